@@ -16,9 +16,11 @@
 //! - [`controller`]: turns requests into records, on the image as it will be once they commit.
 //! - [`features`]: the feature levels known here, and what they change.
 //! - [`cores`]: which core of this node owns which partition.
+//! - [`fact`]: what nodes report to the simulator's invariants.
 
 pub mod controller;
 pub mod cores;
+pub mod fact;
 pub mod features;
 pub mod image;
 pub mod isr;

@@ -144,9 +144,12 @@ pub(crate) struct SimArgs {
     /// How many seeds to run, from the first on.
     #[arg(long, default_value_t = 1)]
     pub(crate) count: u64,
-    /// Nodes of the cluster, each a broker and a controller; one alone meets other faults than several.
+    /// Brokers of the cluster; one alone meets other faults than several.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=5))]
     pub(crate) nodes: u16,
+    /// Controllers on machines of their own; 0 makes every broker a controller [default: 0, 1 or 3, by seed].
+    #[arg(long, requires = "nodes", value_parser = clap::value_parser!(u16).range(..=5))]
+    pub(crate) controllers: Option<u16>,
     /// Answered requests of each run.
     #[arg(long, default_value_t = 500)]
     pub(crate) operations: u32,

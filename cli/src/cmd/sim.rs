@@ -19,7 +19,11 @@ pub(crate) fn run(args: &SimArgs) -> Result<()> {
     if args.trace {
         log_among_lines();
     }
-    let options = Options { nodes: args.nodes, operations: args.operations, plant: None, trace };
+    let options = Options {
+        controllers: args.controllers,
+        trace,
+        ..Options::new(args.nodes, args.operations)
+    };
     let started = Instant::now();
     let done = AtomicU64::new(0);
     let progress = std::io::stderr().is_terminal() && args.count > 1;

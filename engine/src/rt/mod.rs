@@ -174,6 +174,14 @@ impl Rt {
         }
     }
 
+    /// Reports a fact that no client can see to the simulator's invariants. A real node never calls `fact`.
+    #[inline]
+    pub fn report<T: 'static>(&self, fact: impl FnOnce() -> T) {
+        if let RtForm::Sim(core) = &self.0 {
+            core.report(|| Box::new(fact()));
+        }
+    }
+
     /// Lets others run if this core has gone without looking at its sockets and disks for more
     /// than 500 µs, returns at once otherwise. Every loop that can stay ready calls it per request
     /// or per 64 KiB of work. In the simulator every call is a scheduling point.

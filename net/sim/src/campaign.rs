@@ -89,9 +89,10 @@ impl Summary {
 /// How to see a run again.
 #[must_use]
 pub fn replay_command(seed: u64, options: Options) -> String {
-    let nodes = match options.nodes {
-        1 => String::new(),
-        nodes => format!("--nodes {nodes} "),
+    let nodes = match (options.nodes, options.controllers) {
+        (1, _) => String::new(),
+        (nodes, None) => format!("--nodes {nodes} "),
+        (nodes, Some(controllers)) => format!("--nodes {nodes} --controllers {controllers} "),
     };
     format!("odradek sim {nodes}--seed {seed} --operations {} --trace", options.operations)
 }

@@ -52,6 +52,18 @@ pub enum Fault {
     OneWayCut,
     /// A disk takes a hundred times as long for everything.
     SlowDisk,
+    /// A node's wall clock jumps, and later jumps back.
+    ClockJump,
+    /// A node returns with an empty disk.
+    EmptyDisk,
+    /// A broker returns with the disk that it had before an earlier start.
+    OldDisk,
+    /// The active controller dies, the others stand for election at once, and one of them loses power.
+    SplitVote,
+    /// The quorum is upgraded to `kraft.version` 1 and a voter is removed, which then joins again.
+    VoterChange,
+    /// Partitions are assigned to other brokers.
+    Reassignment,
 }
 
 impl Fault {
@@ -76,7 +88,7 @@ impl Fault {
     ];
 
     /// Every kind that happens to several nodes.
-    pub const OF_CLUSTERS: [Self; 16] = [
+    pub const OF_CLUSTERS: [Self; 22] = [
         Self::Kill,
         Self::PowerLoss,
         Self::CrashInRecovery,
@@ -93,6 +105,12 @@ impl Fault {
         Self::FailedWrite,
         Self::FailedSync,
         Self::FailedRead,
+        Self::ClockJump,
+        Self::EmptyDisk,
+        Self::OldDisk,
+        Self::SplitVote,
+        Self::VoterChange,
+        Self::Reassignment,
     ];
 
     /// Those before it are of a time before clients are there.
@@ -133,6 +151,12 @@ impl fmt::Display for Fault {
             Self::Isolation => "isolation",
             Self::OneWayCut => "one-way cut",
             Self::SlowDisk => "slow disk",
+            Self::ClockJump => "clock jump",
+            Self::EmptyDisk => "empty disk",
+            Self::OldDisk => "old disk",
+            Self::SplitVote => "split vote",
+            Self::VoterChange => "voter change",
+            Self::Reassignment => "reassignment",
         })
     }
 }
@@ -162,24 +186,12 @@ pub(crate) fn plan(rng: &mut Rng, operations: u32) -> Vec<(u32, Fault)> {
 pub(crate) fn plan_for_cluster(rng: &mut Rng, operations: u32) -> Vec<(u32, Fault)> {
     let crashes = [Fault::Kill, Fault::Kill, Fault::PowerLoss, Fault::Blackout];
     let mut plan = vec![(moment(rng, operations), *rng.pick(&crashes))];
-    for _ in 0..rng.between(1, 4) {
+    for _ in 0..rng.between(2, 5) {
         plan.push((moment(rng, operations), *rng.pick(&Fault::OF_CLUSTERS)));
     }
     plan.sort_unstable();
     plan
 }
-
-/// Crashes alone, and many: what a planted bug of a cluster does not write to disk, or not to enough of them,
-/// is missed after these.
-pub(crate) fn crashes(rng: &mut Rng, operations: u32) -> Vec<(u32, Fault)> {
-    let crashes = [Fault::Kill, Fault::PowerLoss, Fault::Blackout, Fault::Blackout];
-    let mut plan: Vec<_> =
-        (0..CRASHES).map(|_| (moment(rng, operations), *rng.pick(&crashes))).collect();
-    plan.sort_unstable();
-    plan
-}
-
-const CRASHES: usize = 8;
 
 fn moment(rng: &mut Rng, operations: u32) -> u32 {
     u32::try_from(rng.between(5, 95)).expect("a percentage") * operations / 100

@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
+use engine::ids::BrokerId;
+use replication::fact::Fact;
 use wire::error_code::ErrorCode;
 use wire::primitives::Uuid;
 
@@ -95,6 +97,8 @@ pub(crate) struct Lead {
     pub epoch: i32,
     /// `node.id`; −1 for nobody.
     pub leader: i32,
+    /// Ids of all replicas.
+    pub replicas: Vec<i32>,
     /// Ids of the in-sync replicas.
     pub in_sync: Vec<i32>,
 }
@@ -108,6 +112,15 @@ pub(crate) struct Copy {
     pub audit: Audit,
     /// The number of the audit to compare with, from 0.
     pub original: usize,
+}
+
+/// A step of replication.
+#[derive(Debug)]
+pub(crate) enum Step {
+    /// A node reported a fact.
+    Reported(BrokerId, Fact),
+    /// The batch of this number was acknowledged with `acks=all`.
+    Acked(usize),
 }
 
 /// Something that is no batch and no read.
@@ -275,8 +288,8 @@ pub(crate) struct History {
     pub calm_since: Option<Duration>,
     /// Who was told to lead, by partition and epoch.
     pub leaders: BTreeMap<(Place, i32), BTreeSet<i32>>,
-    /// Who said that it leads the metadata quorum, by epoch.
-    pub controllers: BTreeMap<i32, BTreeSet<i32>>,
+    /// What nodes reported and what producers were told, in the order of time.
+    pub steps: Vec<Step>,
     /// What each replica of a partition had, when nothing else went on.
     pub copies: Vec<Copy>,
     /// Where to print what happens.
@@ -297,9 +310,12 @@ impl History {
         }
     }
 
-    /// Notes a controller that says that it is the active one.
-    pub(crate) fn note_controller(&mut self, epoch: i32, leader: i32) {
-        self.controllers.entry(epoch).or_default().insert(leader);
+    /// The controller that was elected last.
+    pub(crate) fn active_controller(&self) -> Option<BrokerId> {
+        self.steps.iter().rev().find_map(|step| match step {
+            Step::Reported(node, Fact::LedQuorum(_)) => Some(*node),
+            _ => None,
+        })
     }
 
     /// Whether an answer to what was asked then has to know all that was answered before: not if it came

@@ -103,6 +103,13 @@ impl Node {
         outcome.as_ref()?.as_ref().err().map(ToString::to_string)
     }
 
+    /// Whether it ended because its controllers did not let it join in time.
+    pub(crate) fn has_given_up(&self) -> bool {
+        let gave_up =
+            |life: &Life| matches!(*life.outcome.borrow(), Some(Err(BootError::Cluster(_))));
+        self.life.as_ref().is_some_and(gave_up)
+    }
+
     /// Asks the node to stop in order.
     pub(crate) fn stop(&self) {
         if let Some(life) = &self.life {

@@ -26,14 +26,25 @@ use crate::workload::{Client, Scene};
 /// How to run.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
-    /// Nodes of the cluster. One alone has other faults than several.
+    /// Brokers of the cluster. One alone has other faults than several.
     pub nodes: u16,
+    /// Controllers on machines of their own; with 0 every broker is a controller too. By default the seed
+    /// chooses 0, 1 or 3. A single node is always its own controller.
+    pub controllers: Option<u16>,
     /// Answered requests before the clients end.
     pub operations: u32,
     /// A bug to plant, to see it found.
     pub plant: Option<Plant>,
     /// Gets a line for everything that happens.
     pub trace: Option<fn(&str)>,
+}
+
+impl Options {
+    /// Runs without a planted bug or a trace.
+    #[must_use]
+    pub const fn new(nodes: u16, operations: u32) -> Self {
+        Self { nodes, controllers: None, operations, plant: None, trace: None }
+    }
 }
 
 /// The result of a run.
@@ -272,9 +283,7 @@ impl Run {
             Fault::FlippedBit => self.flip_bit(),
             Fault::Reset => self.world.reset_connections(self.node.machine, self.clients),
             Fault::Pause => self.change_roles(),
-            Fault::Blackout | Fault::Isolation | Fault::OneWayCut | Fault::SlowDisk => {
-                unreachable!("a fault of clusters")
-            }
+            _ => unreachable!("{fault} is a fault of clusters"),
         }
     }
 

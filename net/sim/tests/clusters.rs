@@ -20,5 +20,5 @@ fn the_same_seed_gives_the_same_history() {
     assert_eq!((one.hash, one.operations), (other.hash, other.operations));
 }
 
-const OPTIONS: Options = Options { nodes: 3, operations: 300, plant: None, trace: None };
+const OPTIONS: Options = Options::new(3, 300);
 const SEEDS: u64 = 16;

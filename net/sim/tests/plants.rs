@@ -7,14 +7,12 @@ use sim::{Options, Outcome, Plant, run};
 
 #[test]
 fn every_planted_bug_is_found() {
-    find(&Plant::ALL, Options { nodes: 1, operations: 500, plant: None, trace: None });
+    find(&Plant::ALL, Options::new(1, 500));
 }
 
-/// The other bugs of [`Plant::OF_CLUSTERS`] take more runs than the gate has time for.
 #[test]
 fn bugs_that_only_clusters_show_are_found() {
-    let plants = [Plant::UnsyncedFetch, Plant::MinorityMetadata];
-    find(&plants, Options { nodes: 3, operations: 300, plant: None, trace: None });
+    find(&Plant::OF_CLUSTERS, Options::new(3, 300));
 }
 
 fn find(plants: &[Plant], options: Options) {

@@ -29,5 +29,5 @@ fn the_same_seed_gives_the_same_history() {
     }
 }
 
-const OPTIONS: Options = Options { operations: 500, nodes: 1, plant: None, trace: None };
+const OPTIONS: Options = Options::new(1, 500);
 const SEEDS: u64 = 1_000;

@@ -6,6 +6,7 @@ use std::time::Duration;
 use engine::batch::header::{BatchView, Batches};
 use engine::ids::{Offset, TopicId};
 use engine::partition::{ReadBound, ReadSpec};
+use replication::fact::Fact;
 use replication::features;
 use replication::image::Image;
 use replication::record::{self, Content, MetadataRecord};
@@ -64,6 +65,7 @@ impl Replica {
             None => loader.skip_control(info, end),
         }
         self.applied.set(end);
+        self.core.rt.report(|| Fact::Applied(loader.image().clone()));
         Ok(())
     }
 
@@ -82,6 +84,7 @@ impl Replica {
             Content::Control(_) => loader.skip_control(opened.info, opened.end),
         }
         self.applied.set(opened.end);
+        self.core.rt.report(|| Fact::Applied(loader.image().clone()));
         self.snapshots.borrow_mut().applied(monotonic(&self.core), batch.bytes().len());
         Ok(())
     }

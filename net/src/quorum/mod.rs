@@ -34,6 +34,7 @@ use engine::ids::{BrokerId, LeaderEpoch, Offset};
 use engine::rt::sim::Plant;
 use futures_util::lock::Mutex;
 use replication::controller::{DecidedBatch, Decision};
+use replication::fact::Fact;
 use replication::image::{BatchInfo, Image, Loader};
 use replication::quorum::{
     Answer, Effect, ElectionState, Event, Quorum, QuorumDescription, QuorumOptions,
@@ -278,6 +279,7 @@ impl Replica {
                     persisted.map_err(|error| format!("quorum-state: {error}"))?;
                 }
                 Effect::Append { at, epoch, records } => {
+                    self.core.rt.report(|| Fact::LedQuorum(epoch));
                     self.log.lead(epoch);
                     let end = self.append_control(at, epoch, &records).await?;
                     effects.extend(self.handle(Event::Durable { end }));

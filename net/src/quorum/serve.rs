@@ -48,7 +48,11 @@ impl Serve for AskVoter {
             replica.warn_of_stranger(asked.candidate.id);
         }
         // Its answer comes back from the same call, whatever its number.
-        let answer = replica.note(Event::Received { id: RequestId(0), request }).await?;
+        let received = Event::Received { id: RequestId(0), request: request.clone() };
+        let answer = replica.note(received).await?;
+        if answer.vote.is_some_and(|vote| vote.granted) {
+            replica.report_vote(&request);
+        }
         let code = answer.fault.map_or(ErrorCode::NONE, code_of);
         Some((answer, code, replica.known_leader(&listener)))
     }

@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use engine::ids::{BrokerId, LeaderEpoch};
+use replication::fact::Fact;
 use replication::quorum::{Answer, Event, Fault, Known, ReplicaKey, Request, Vote};
 use wire::error_code::ErrorCode;
 use wire::msg::begin_quorum_epoch::{self as begin, BeginQuorumEpochRequest};
@@ -23,6 +24,7 @@ impl Replica {
             tracing::warn!(controller = to.0, "no address is known of this voter");
             return;
         };
+        self.report_vote(&request);
         let replica = Rc::clone(self);
         self.sending.set(self.sending.get() + 1);
         let asking = async move {
@@ -41,6 +43,15 @@ impl Replica {
             replica.sending.set(replica.sending.get() - 1);
         };
         self.core.rt.spawn("voter", asking).detach();
+    }
+
+    /// Tells the simulator that this node votes as `request` asks.
+    pub(super) fn report_vote(&self, request: &Request) {
+        if let Request::Vote(vote) = request
+            && !vote.pre_vote
+        {
+            self.core.rt.report(|| Fact::Voted { epoch: vote.epoch, candidate: vote.candidate.id });
+        }
     }
 }
 

@@ -1,6 +1,7 @@
 //! One simulated core: what an [`crate::rt::Rt`] of the simulated form points to.
 
 use std::{
+    any::Any,
     cell::RefCell,
     future::Future,
     pin::Pin,
@@ -119,6 +120,14 @@ impl Core {
     /// Whether this bug was planted.
     pub(in crate::rt) fn planted(&self, plant: Plant) -> bool {
         self.shared.options.plant == Some(plant)
+    }
+
+    /// Passes a fact to the world's observer, if there is one.
+    #[cold]
+    pub(in crate::rt) fn report(&self, fact: impl FnOnce() -> Box<dyn Any>) {
+        if let Some(observer) = &*self.shared.observer.borrow() {
+            observer(self.node, fact());
+        }
     }
 
     /// Scribbled over, so that no one comes to rely on fresh buffers being zero.

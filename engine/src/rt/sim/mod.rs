@@ -11,6 +11,7 @@
 //! in place).
 
 use std::{
+    any::Any,
     cell::{Cell, RefCell},
     fmt,
     future::Future,
@@ -74,8 +75,14 @@ pub(super) struct Shared {
     net: RefCell<net::Net>,
     nodes: RefCell<Vec<Node>>,
     panics: RefCell<Vec<(NodeId, TaskPanicked)>>,
+    observer: RefCell<Option<Observer>>,
     options: SimOptions,
 }
+
+type Observer = Box<dyn Fn(NodeId, Box<dyn Any>)>;
+
+/// A copy of all disks of a node; see [`World::back_up`].
+pub struct Backup(disk::Disks);
 
 struct Node {
     state: NodeState,
@@ -104,7 +111,7 @@ impl World {
         let sched = Sched::new(rng.fork(), options.poll_time_max);
         let net = RefCell::new(net::Net::new(options.link.clone()));
         let (nodes, panics) = (RefCell::default(), RefCell::default());
-        let shared = Shared { sched, net, nodes, panics, options };
+        let shared = Shared { sched, net, nodes, panics, observer: RefCell::default(), options };
         Self { shared: Rc::new(shared), client: RefCell::default() }
     }
 
@@ -259,6 +266,16 @@ impl World {
         self.shared.sched.random(Rng::next)
     }
 
+    /// Calls `observer` with every fact of type `T` that a node passes to [`Rt::report`].
+    pub fn observe<T: 'static>(&self, observer: impl Fn(NodeId, T) + 'static) {
+        let of_any = move |node, fact: Box<dyn Any>| {
+            if let Ok(fact) = fact.downcast() {
+                observer(node, *fact);
+            }
+        };
+        self.shared.observer.replace(Some(Box::new(of_any)));
+    }
+
     // Nodes.
 
     /// Stops a node at once: all its tasks are dropped where they stand.
@@ -325,6 +342,21 @@ impl World {
     /// Mounts another disk at `path`.
     pub fn add_disk(&self, node: NodeId, path: &Path, options: DiskOptions) {
         self.disks(node).mount(path, options);
+    }
+
+    /// Copies the disks of a node that is down, or has not run yet.
+    #[must_use]
+    pub fn back_up(&self, node: NodeId) -> Backup {
+        Backup(self.disks(node).copy())
+    }
+
+    /// Replaces the disks of a node with an earlier copy.
+    ///
+    /// # Panics
+    /// When the node is up.
+    pub fn restore(&self, node: NodeId, backup: &Backup) {
+        assert!(!self.is_up(node), "{node} is up");
+        self.shared.nodes.borrow_mut()[usize::from(node.0)].disks = backup.0.copy();
     }
 
     /// Changes size or speed of the disk under `path`.
@@ -427,6 +459,7 @@ impl Drop for World {
             node.state = NodeState::Off;
             node.incarnation += 1;
         }
+        drop(self.shared.observer.take());
         drop(self.shared.sched.take_tasks(None));
         drop(self.shared.sched.take_events());
         let cores: Vec<_> = self

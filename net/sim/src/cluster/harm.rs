@@ -11,11 +11,12 @@ use crate::history::Event;
 
 impl Run {
     pub(super) fn inject(&mut self, fault: Fault) {
+        let place = self.some_place();
+        let fault = if self.survives(fault, place) { fault } else { Fault::PowerLoss };
         self.scene.say(|| format!("fault: {fault}"));
         self.scene.history.borrow_mut().whole = false;
         *self.faults.entry(fault).or_default() += 1;
         self.under_way += 1;
-        let place = self.some_place();
         match fault {
             Fault::Kill => self.bounce(place, Crash::Kill),
             Fault::PowerLoss => self.bounce(place, Crash::PowerLoss),
@@ -40,6 +41,12 @@ impl Run {
             Fault::FailedWrite | Fault::FailedSync | Fault::FailedRead => {
                 self.fail_disk(place, fault);
             }
+            Fault::ClockJump => self.jump_clock(place),
+            Fault::EmptyDisk => self.empty_disk(place),
+            Fault::OldDisk => self.roll_disk_back(place),
+            Fault::SplitVote => self.split_vote(),
+            Fault::VoterChange => self.change_voters(),
+            Fault::Reassignment => self.reassign(),
             Fault::CrashInFormat | Fault::FailedMeta | Fault::FullDisk | Fault::FlippedBit => {
                 unreachable!("a fault of single nodes")
             }
@@ -47,16 +54,23 @@ impl Run {
         self.under_way -= 1;
     }
 
+    /// Any node, and the active controller more often than others.
     fn some_place(&mut self) -> usize {
-        usize::try_from(self.rng.below(self.nodes.len() as u64)).expect("an index")
+        let any = usize::try_from(self.rng.below(self.nodes.len() as u64)).expect("an index");
+        if self.rng.one_in(4) { self.active_controller() } else { any }
     }
 
-    fn machine(&self, place: usize) -> NodeId {
+    pub(super) fn active_controller(&self) -> usize {
+        let id = self.scene.history.borrow().active_controller();
+        id.and_then(|id| usize::try_from(id.0 - 1).ok()).unwrap_or(self.layout.controllers.start)
+    }
+
+    pub(super) fn machine(&self, place: usize) -> NodeId {
         self.nodes[place].machine
     }
 
     /// Lets a fault last, for so many milliseconds at most; at times another one comes meanwhile.
-    fn last(&mut self, longest_ms: u64) {
+    pub(super) fn last(&mut self, longest_ms: u64) {
         let longest_ms = *self.rng.pick(&[longest_ms / 20, longest_ms / 4, longest_ms]);
         let time = Duration::from_millis(self.rng.below(longest_ms + 1));
         let scene = std::rc::Rc::clone(&self.scene);
@@ -173,6 +187,15 @@ impl Run {
         self.pass(time, || scene.busy.get() == 0);
     }
 
+    fn jump_clock(&mut self, place: usize) {
+        let most = *self.rng.pick(&[1_000, 60_000, 1_000_000]);
+        let by_ms = self.rng.below(2 * most) as i64 - most as i64;
+        self.scene.say(|| format!("the clock of node {} jumps by {by_ms} ms", place + 1));
+        self.world.jump_wall_clock(self.machine(place), by_ms);
+        self.last(2_000);
+        self.world.jump_wall_clock(self.machine(place), -by_ms);
+    }
+
     fn slow_disk(&mut self, place: usize) {
         // It learns late who leads by now, and which topics there are.
         self.scene.history.borrow_mut().outdated = true;
@@ -185,7 +208,7 @@ impl Run {
         self.usual_disk(place);
     }
 
-    fn usual_disk(&self, place: usize) {
+    pub(super) fn usual_disk(&self, place: usize) {
         let usual = DiskOptions::default();
         self.world.set_disk(self.machine(place), faults::data_dir(), |disk| *disk = usual);
     }
@@ -202,6 +225,7 @@ impl Run {
         let room = *self.rng.pick(&[0, 4_096, 100_000, 1 << 20]);
         let total = space.total_bytes - space.free_bytes + self.rng.below(room + 1);
         self.scene.history.borrow_mut().outdated = true;
+        self.bad_disks.insert(place);
         self.scene.note(Event::DiskFull);
         self.scene.say(|| format!("the disk of node {} is full", place + 1));
         self.world.set_disk(node, dir, |disk| disk.total_bytes = total);
@@ -214,6 +238,7 @@ impl Run {
     fn fail_disk(&mut self, place: usize, fault: Fault) {
         // A node whose metadata log has failed serves for a moment more.
         self.scene.history.borrow_mut().outdated = true;
+        self.bad_disks.insert(place);
         let op = fault.disk_op().expect("a fault of the disk");
         for _ in 0..self.rng.between(1, 3) {
             self.world.fail_next(self.machine(place), faults::data_dir(), op, EIO);

@@ -1,5 +1,4 @@
-//! One run of a cluster: nodes that are brokers and controllers both, their clients, their faults, and the
-//! verdict.
+//! One run of a cluster: brokers and controllers, their clients, their faults, and the verdict.
 //!
 //! ```text
 //! start ─ clients at work ─ faults, at times one within another ─ clients done ─ all healed and in sync ─ audit
@@ -7,24 +6,27 @@
 //! ```
 
 mod harm;
+mod members;
 mod settings;
 
 use std::cell::Cell;
-use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
+use engine::ids::BrokerId;
 use engine::rt::sim::{Crash, NodeId, SimOptions, World};
 
+use self::members::Loss;
+use self::settings::Layout;
 use crate::faults::{self, Fault};
-use crate::history::History;
+use crate::history::{History, Step};
 use crate::invariants;
 use crate::node::{CORES_MAX, Node};
 use crate::rng::Rng;
 use crate::run::{Options, Outcome};
 use crate::workload::member::{Crews, settle};
-use crate::workload::{Client, Scene, quorum, transactions};
+use crate::workload::{Client, Scene, transactions};
 
 /// Runs one seed.
 pub(crate) fn run(seed: u64, options: Options) -> Outcome {
@@ -40,8 +42,10 @@ struct Run {
     crews: Crews,
     clients: NodeId,
     faults: BTreeMap<Fault, u32>,
-    /// A bug is to be found.
-    is_planted: bool,
+    layout: Layout,
+    loss: Loss,
+    /// Places of the nodes whose disks have failed or filled up. Only these may end by themselves.
+    bad_disks: BTreeSet<usize>,
     /// Faults that go on now.
     under_way: u32,
 }
@@ -60,32 +64,48 @@ impl Run {
         let mut crews = Crews::draw(seed);
         let mut common = settings::common(&mut rng);
         common.extend(crews.settings());
-        let nodes = (0..options.nodes).map(|_| Node::new(Rc::clone(&world), common.clone()));
+        let layout = Layout::draw(&mut rng, options);
+        let nodes = layout.nodes().map(|_| Node::new(Rc::clone(&world), common.clone()));
         let mut nodes: Vec<Node> = nodes.collect();
-        settings::introduce(&mut nodes);
+        settings::introduce(&mut nodes, &layout);
         let history = History { trace: options.trace, several: true, ..History::default() };
-        let addrs = nodes.iter().map(|node| node.addr).collect();
+        let addrs = nodes[layout.brokers.clone()].iter().map(|node| node.addr).collect();
         let scene = Scene::new(rt, addrs, options.operations, history);
-        let (clients, faults) = (NodeId(0), BTreeMap::new());
-        let is_planted = options.plant.is_some();
-        Self { seed, rng, world, nodes, scene, crews, clients, faults, is_planted, under_way: 0 }
+        let observer = Rc::clone(&scene);
+        // The clients have the first machine, so a node's machine has the number of its `node.id`.
+        world.observe(move |machine, fact| {
+            let step = Step::Reported(BrokerId(machine.0.into()), fact);
+            observer.history.borrow_mut().steps.push(step);
+        });
+        Self {
+            seed,
+            rng,
+            world,
+            nodes,
+            scene,
+            crews,
+            clients: NodeId(0),
+            faults: BTreeMap::new(),
+            layout,
+            loss: Loss::default(),
+            bad_disks: BTreeSet::new(),
+            under_way: 0,
+        }
     }
 
     fn finish(mut self) -> Outcome {
-        let operations = self.scene.operations_max;
-        let plan = match self.is_planted {
-            true => faults::crashes(&mut self.rng, operations),
-            false => faults::plan_for_cluster(&mut self.rng, operations),
-        };
+        let plan = faults::plan_for_cluster(&mut self.rng, self.scene.operations_max);
         self.start_all();
         self.come_up();
+        if self.rng.one_in(3) {
+            self.ask(|mut client| async move { client.upgrade_quorum().await });
+        }
         let scene = Rc::clone(&self.scene);
+        // Requests that only waited for the cluster are no part of the workload.
+        scene.begin_count();
         scene.populate(&mut self.rng);
         self.crews.start(&scene);
         transactions::start(&scene, self.seed);
-        let controllers =
-            scene.addrs.iter().map(|of| SocketAddr::new(of.ip(), settings::CONTROLLERS));
-        quorum::watch(&scene, controllers);
         for (at, fault) in plan {
             self.work_until(|| scene.operations.get() >= at || scene.busy.get() == 0);
             self.inject(fault);
@@ -144,7 +164,9 @@ impl Run {
         if self.nodes[place].is_begun() {
             return;
         }
-        let cores = usize::try_from(self.rng.between(1, CORES_MAX as u64)).expect("few");
+        // A controller does its work on one core.
+        let most = if self.layout.brokers.contains(&place) { CORES_MAX } else { 1 };
+        let cores = usize::try_from(self.rng.between(1, most as u64)).expect("few");
         self.scene.say(|| format!("node {} starts on {cores} cores", place + 1));
         self.nodes[place].start(cores);
     }
@@ -159,7 +181,13 @@ impl Run {
     /// Waits until all nodes, which meet no faults any more, serve and are in sync. One may still have to end
     /// because of what it met before.
     fn come_up(&mut self) {
-        self.ask(|mut client| async move { client.wait_for_calm().await });
+        let voters = self.layout.controllers.len();
+        self.ask(|mut client| async move {
+            client.wait_for_voters(voters).await;
+            client.wait_for_calm().await;
+        });
+        // Clients do not notice a controller that is still starting.
+        self.world.run_until(AUDIT_MAX, || self.nodes.iter().all(Node::is_ready));
         for (id, node) in (1..).zip(&self.nodes).filter(|(_, node)| !node.is_ready()) {
             let why = node.why_ended().unwrap_or_else(|| "it takes too long".to_owned());
             self.scene.violate("alive", format!("node {id} does not start: {why}"));
@@ -194,7 +222,11 @@ impl Run {
             for place in 0..self.nodes.len() {
                 if ended(&self.nodes[place]) {
                     let why = self.nodes[place].why_ended().unwrap_or_default();
-                    self.scene.say(|| format!("node {} ended: {why}", place + 1));
+                    let message = format!("node {} ended: {why}", place + 1);
+                    match self.bad_disks.contains(&place) || self.nodes[place].has_given_up() {
+                        true => self.scene.say(|| message),
+                        false => self.scene.violate("alive", message),
+                    }
                     self.crash(place, Crash::Kill);
                     self.world.run_for(SERVICE_DELAY);
                     self.start(place);

@@ -1,8 +1,32 @@
 //! How the nodes of a cluster are configured.
 
+use std::ops::Range;
+
 use crate::node::Node;
 use crate::rng::Rng;
-use crate::run::node_settings;
+use crate::run::{Options, node_settings};
+
+/// Which nodes have which role, by their places.
+pub(super) struct Layout {
+    pub(super) brokers: Range<usize>,
+    pub(super) controllers: Range<usize>,
+}
+
+impl Layout {
+    pub(super) fn draw(rng: &mut Rng, options: Options) -> Self {
+        let brokers = 0..usize::from(options.nodes);
+        let drawn = *rng.pick(&[0, 0, 1, 3, 3]);
+        let controllers = match usize::from(options.controllers.unwrap_or(drawn)) {
+            0 => brokers.clone(),
+            count => brokers.end..brokers.end + count,
+        };
+        Self { brokers, controllers }
+    }
+
+    pub(super) fn nodes(&self) -> Range<usize> {
+        0..self.controllers.end
+    }
+}
 
 /// What all nodes have in common. Some clusters are quick to take a node for dead, some have the defaults.
 pub(super) fn common(rng: &mut Rng) -> Vec<String> {
@@ -30,22 +54,37 @@ pub(super) fn common(rng: &mut Rng) -> Vec<String> {
         settings.push(format!("controller.quorum.election.backoff.max.ms={election}"));
         settings.push(format!("controller.quorum.fetch.timeout.ms={}", election * 2));
     }
+    // Nodes restart from snapshots, and those that were away have to fetch one.
+    if rng.one_in(2) {
+        let bytes = rng.between(1_000, 6_000);
+        settings.push(format!("metadata.log.max.record.bytes.between.snapshots={bytes}"));
+        settings.push(format!("metadata.max.retention.bytes={}", rng.pick(&[1, 1, 1 << 20])));
+    }
     settings
 }
 
-/// Tells every node who it is, and where the others are.
-pub(super) fn introduce(nodes: &mut [Node]) {
-    let voter = |(id, node): (usize, &Node)| format!("{id}@{}:{CONTROLLERS}", node.addr.ip());
-    let voters: Vec<String> = (1..).zip(&*nodes).map(voter).collect();
-    for (id, node) in (1..).zip(nodes) {
-        let (addr, ip) = (node.addr, node.addr.ip());
+/// Tells every node who it is, and where the controllers are.
+pub(super) fn introduce(nodes: &mut [Node], layout: &Layout) {
+    let voter = |place: usize| format!("{}@{}:{CONTROLLERS}", place + 1, nodes[place].addr.ip());
+    let voters: Vec<String> = layout.controllers.clone().map(voter).collect();
+    for (place, node) in nodes.iter_mut().enumerate() {
+        let (mut roles, mut listeners) = (Vec::new(), Vec::new());
+        if layout.brokers.contains(&place) {
+            roles.push("broker");
+            listeners.push(format!("PLAINTEXT://{}", node.addr));
+        }
+        if layout.controllers.contains(&place) {
+            roles.push("controller");
+            listeners.push(format!("CONTROLLER://{}:{CONTROLLERS}", node.addr.ip()));
+        }
         node.set([
-            format!("node.id={id}"),
-            format!("listeners=PLAINTEXT://{addr},CONTROLLER://{ip}:{CONTROLLERS}"),
+            format!("node.id={}", place + 1),
+            format!("process.roles={}", roles.join(",")),
+            format!("listeners={}", listeners.join(",")),
             format!("controller.quorum.voters={}", voters.join(",")),
         ]);
     }
 }
 
 /// Port of the listener for controllers.
-pub(super) const CONTROLLERS: u16 = 9093;
+const CONTROLLERS: u16 = 9093;

@@ -7,6 +7,8 @@ mod contiguous;
 mod epochs;
 mod exactly_once;
 mod fenced;
+mod images;
+mod in_sync;
 mod leaders;
 mod log_start;
 mod offsets;
@@ -56,6 +58,8 @@ const TABLE: &[(&str, Check)] = &[
     ("epochs", epochs::check),
     ("exactly_once", exactly_once::check),
     ("fenced", fenced::check),
+    ("images", images::check),
+    ("in_sync", in_sync::check),
     ("leaders", leaders::check),
     ("log_start", log_start::check),
     ("offsets", offsets::check),

@@ -208,6 +208,7 @@ pub(super) fn leads(topic: &MetadataResponseTopic<'_>) -> Vec<Lead> {
         place: Place { topic: topic.topic_id, partition: part.partition_index },
         epoch: part.leader_epoch,
         leader: part.leader_id,
+        replicas: part.replica_nodes.iter().collect(),
         in_sync: part.isr_nodes.iter().collect(),
     };
     partitions.map(lead).collect()

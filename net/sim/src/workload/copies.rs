@@ -22,7 +22,7 @@ impl Client {
             for node in 0..self.scene.addrs.len() {
                 told.push(self.all_leads(node).await);
             }
-            let Some(trouble) = self.trouble(&told) else { break };
+            let Some(trouble) = Self::trouble(&told) else { break };
             if self.scene.now() > deadline {
                 let invariant = if trouble.contains("say") { "images" } else { "alive" };
                 return self.scene.violate(invariant, trouble);
@@ -34,11 +34,10 @@ impl Client {
     }
 
     /// Why there is no calm yet.
-    fn trouble(&self, told: &[Option<Vec<Lead>>]) -> Option<String> {
-        let replicas = usize::try_from(self.scene.replicas()).expect("few");
+    fn trouble(told: &[Option<Vec<Lead>>]) -> Option<String> {
         for (id, told) in (1..).zip(told) {
             let Some(leads) = told else { return Some(format!("node {id} does not answer")) };
-            let lacks = |lead: &&Lead| lead.leader < 0 || lead.in_sync.len() < replicas;
+            let lacks = |lead: &&Lead| lead.leader < 0 || lead.in_sync.len() < lead.replicas.len();
             if let Some(lead) = leads.iter().find(lacks) {
                 return Some(format!("node {id}: not all replicas are back: {lead:?}"));
             }
@@ -62,7 +61,7 @@ impl Client {
         Some(all)
     }
 
-    /// Reads every partition from every node, and compares with the last audit.
+    /// Reads every partition from each of its replicas, and compares with the last audit.
     pub(crate) async fn audit_copies(&mut self) {
         let audits = {
             let history = self.scene.history.borrow();
@@ -72,14 +71,20 @@ impl Client {
             }
             last
         };
+        let leads = loop {
+            if let Some(leads) = self.all_leads(0).await {
+                break leads;
+            }
+        };
         for (place, (original, log_start, high_watermark)) in audits {
             if self.scene.is_doomed(place.topic) {
                 continue;
             }
-            for node in 0..self.scene.addrs.len() {
+            let lead = leads.iter().filter(|lead| lead.place == place);
+            for &node in lead.flat_map(|lead| &lead.replicas) {
+                let index = usize::try_from(node - 1).expect("ids begin at 1");
                 let audit = Audit { place, log_start, high_watermark, records: BTreeMap::new() };
-                let Some(audit) = self.read_copy(node, audit).await else { return };
-                let node = i32::try_from(node).expect("few") + 1;
+                let Some(audit) = self.read_copy(index, audit).await else { return };
                 self.scene.history.borrow_mut().copies.push(Copy { node, audit, original });
             }
         }

@@ -16,6 +16,7 @@ pub(crate) mod plain;
 mod produce;
 pub(crate) mod quorum;
 mod reading;
+pub(crate) mod reassign;
 mod routes;
 pub(crate) mod transactions;
 
@@ -41,7 +42,7 @@ use crate::rng::Rng;
 /// What the clients of a run share.
 pub(crate) struct Scene {
     pub(crate) rt: Rt,
-    /// Of every node.
+    /// Of every broker.
     pub(crate) addrs: Vec<SocketAddr>,
     pub(crate) history: RefCell<History>,
     pub(crate) topics: RefCell<Vec<Topic>>,
@@ -126,7 +127,8 @@ impl Scene {
         }
     }
 
-    fn start<F: Future<Output = ()> + 'static>(
+    /// Starts a client. The run goes on until it has ended.
+    pub(crate) fn start<F: Future<Output = ()> + 'static>(
         self: &Rc<Self>,
         rng: &mut Rng,
         program: impl FnOnce(Client) -> F,
@@ -162,6 +164,12 @@ impl Scene {
     /// another node has to take over, it waits for that.
     pub(crate) fn refusals_max(&self) -> u32 {
         if self.is_alone() { 30 } else { 1_000 }
+    }
+
+    /// Counts operations from here on.
+    pub(crate) fn begin_count(&self) {
+        self.operations.set(0);
+        self.attempts.set(0);
     }
 
     /// Whether the clients have done what they are for.

@@ -12,7 +12,7 @@ use wire::msg::produce::{PartitionProduceData, ProduceRequest, ProduceResponse, 
 use wire::primitives::Records;
 
 use super::Scene;
-use crate::history::{Batch, Place};
+use crate::history::{Batch, Place, Step};
 use crate::record::RecordId;
 use crate::rng::Rng;
 
@@ -153,7 +153,12 @@ pub(super) fn note_told(scene: &Scene, batch: &Prepared, told: Told) {
         return;
     }
     match noted.acked {
-        None => noted.acked = Some(told.base),
+        None => {
+            noted.acked = Some(told.base);
+            if noted.acks == -1 {
+                history.steps.push(Step::Acked(batch.number));
+            }
+        }
         Some(before) if before != told.base => {
             let message = format!(
                 "batch {} was acknowledged at {before}, and again at {}",

@@ -1,53 +1,94 @@
-//! Asks every controller again and again whether it leads the metadata quorum.
+//! An operator who changes the voters of the metadata quorum.
 
-use std::net::SocketAddr;
-use std::rc::Rc;
 use std::time::Duration;
 
+use wire::error_code::ErrorCode;
 use wire::msg::describe_quorum::{
     DescribeQuorumRequest, DescribeQuorumResponse, PartitionRequest, TopicRequest,
 };
+use wire::msg::remove_raft_voter::{RemoveRaftVoterRequest, RemoveRaftVoterResponse};
+use wire::msg::update_features::{FeatureUpdateKey, UpdateFeaturesRequest, UpdateFeaturesResponse};
+use wire::primitives::Uuid;
 
-use super::Scene;
-use crate::client::{Connection, Lost};
+use super::Client;
+use super::audit::PATIENCE;
 
-/// Notes who leads, until the other clients are done.
-pub(crate) fn watch(scene: &Rc<Scene>, controllers: impl Iterator<Item = SocketAddr>) {
-    for controller in controllers {
-        let scene = Rc::clone(scene);
-        let rt = scene.rt.clone();
-        rt.spawn("quorum watch", run(scene, controller)).detach();
+impl Client {
+    /// Raises `kraft.version` to 1. The leader refuses that until every voter has sent UpdateRaftVoter.
+    pub(crate) async fn upgrade_quorum(&mut self) {
+        let update = FeatureUpdateKey {
+            feature: "kraft.version",
+            max_version_level: 1,
+            ..FeatureUpdateKey::default()
+        };
+        let request = UpdateFeaturesRequest {
+            timeout_ms: 5_000,
+            feature_updates: vec![update].into(),
+            validate_only: false,
+        };
+        for _ in 0..TRIES {
+            self.turn_to_any();
+            let answer = self.ask(2, &request, |cur, version| {
+                Ok(ErrorCode(UpdateFeaturesResponse::decode(cur, version)?.error_code))
+            });
+            if answer.await == Some(ErrorCode::NONE) {
+                return self.scene.say(|| "kraft.version is 1".to_owned());
+            }
+            self.scene.rt.sleep(BETWEEN).await;
+        }
+    }
+
+    /// Removes any voter. `controller.quorum.voters` names it, so it asks to be added again.
+    pub(crate) async fn remove_voter(&mut self) {
+        for _ in 0..TRIES {
+            let voters = self.voters().await;
+            if voters.len() > 1 {
+                let (voter_id, voter_directory_id) = *self.rng.pick(&voters);
+                let request =
+                    RemoveRaftVoterRequest { cluster_id: None, voter_id, voter_directory_id };
+                let answer = self.ask(0, &request, |cur, version| {
+                    Ok(ErrorCode(RemoveRaftVoterResponse::decode(cur, version)?.error_code))
+                });
+                let code = answer.await;
+                return self.scene.say(|| format!("remove voter {voter_id}: {code:?}"));
+            }
+            self.scene.rt.sleep(BETWEEN).await;
+        }
+    }
+
+    /// Waits until the quorum has so many voters.
+    pub(crate) async fn wait_for_voters(&mut self, count: usize) {
+        let deadline = self.scene.now() + PATIENCE;
+        loop {
+            let voters = self.voters().await;
+            if voters.len() == count {
+                return;
+            }
+            if self.scene.now() > deadline {
+                let message = format!("not all {count} controllers vote again: {voters:?}");
+                return self.scene.violate("alive", message);
+            }
+            self.scene.rt.sleep(BETWEEN).await;
+        }
+    }
+
+    /// Ids and directories of the voters; empty without an answer.
+    async fn voters(&mut self) -> Vec<(i32, Uuid)> {
+        let partitions = vec![PartitionRequest { partition_index: 0 }].into();
+        let topic = TopicRequest { topic_name: "__cluster_metadata", partitions };
+        let request = DescribeQuorumRequest { topics: vec![topic].into() };
+        self.turn_to_any();
+        let answer = self.ask(2, &request, |cur, version| {
+            let answer = DescribeQuorumResponse::decode(cur, version)?;
+            let part = answer.topics.first().and_then(|topic| topic.partitions.first());
+            Ok(part.map(|part| {
+                let voters = part.current_voters.iter();
+                voters.map(|voter| (voter.replica_id, voter.replica_directory_id)).collect()
+            }))
+        });
+        answer.await.flatten().unwrap_or_default()
     }
 }
 
-async fn run(scene: Rc<Scene>, controller: SocketAddr) {
-    let mut connection = None;
-    while scene.busy.get() > 0 {
-        scene.rt.sleep(BETWEEN).await;
-        if connection.is_none() {
-            connection = Connection::open(&scene.rt, controller).await.ok();
-        }
-        let Some(open) = &mut connection else { continue };
-        match ask(open).await {
-            Ok(Some((epoch, leader))) => scene.history.borrow_mut().note_controller(epoch, leader),
-            Ok(None) => {}
-            Err(_) => connection = None,
-        }
-    }
-}
-
-/// Epoch and id of the leader, if this controller is the one.
-async fn ask(connection: &mut Connection) -> Result<Option<(i32, i32)>, Lost> {
-    let partitions = [PartitionRequest { partition_index: 0 }];
-    let topic = TopicRequest { topic_name: "__cluster_metadata", partitions: (&partitions).into() };
-    let request = DescribeQuorumRequest { topics: vec![topic].into() };
-    let told = connection.ask(0, &request, |cur, version| {
-        let answer = DescribeQuorumResponse::decode(cur, version)?;
-        let part = answer.topics.first().and_then(|topic| topic.partitions.first());
-        Ok(part.filter(|part| part.error_code == 0).map(|part| (part.leader_epoch, part.leader_id)))
-    });
-    told.await
-}
-
-/// Elections take longer.
-const BETWEEN: Duration = Duration::from_millis(20);
+const TRIES: usize = 8;
+const BETWEEN: Duration = Duration::from_millis(200);

@@ -15,6 +15,7 @@ use super::{
 use crate::rt::{DirEntry, OpenMode, Space, rng::Rng};
 
 /// A node's disks. Outlives the node's crashes.
+#[derive(Clone)]
 pub(super) struct Fs {
     names: Names,
     files: BTreeMap<Ino, FileNode>,
@@ -28,6 +29,7 @@ pub(super) struct Fs {
     ended: BTreeMap<DiskOp, u64>,
 }
 
+#[derive(Clone)]
 struct FileNode {
     contents: Contents,
     mount: usize,
@@ -43,6 +45,7 @@ struct FileNode {
 }
 
 /// A file system mounted somewhere in the node's tree: one disk that can be slow, full or broken.
+#[derive(Clone)]
 struct Mount {
     path: PathBuf,
     options: DiskOptions,
@@ -52,6 +55,7 @@ struct Mount {
     dead: bool,
 }
 
+#[derive(Clone)]
 struct Fault {
     prefix: PathBuf,
     op: DiskOp,

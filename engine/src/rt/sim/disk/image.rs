@@ -26,7 +26,7 @@ pub(super) struct Image {
 }
 
 /// A file's two images and the operations that separate them, oldest first.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Contents {
     live: Image,
     durable: Image,
@@ -36,6 +36,7 @@ pub(super) struct Contents {
     before: BTreeMap<u64, Rc<Block>>,
 }
 
+#[derive(Clone)]
 struct Unsynced {
     seq: u64,
     change: Change,
@@ -43,6 +44,7 @@ struct Unsynced {
     forgotten: bool,
 }
 
+#[derive(Clone)]
 enum Change {
     Write(Vec<(u64, Rc<Block>)>),
     SetLen(u64),

@@ -96,6 +96,11 @@ impl Disks {
         Self(Rc::new(RefCell::new(fs::Fs::new(options))))
     }
 
+    /// Other disks with the same contents.
+    pub(super) fn copy(&self) -> Self {
+        Self(Rc::new(RefCell::new(self.0.borrow().clone())))
+    }
+
     pub(super) fn mount(&self, path: &Path, options: DiskOptions) {
         self.0.borrow_mut().mount(path, options);
     }

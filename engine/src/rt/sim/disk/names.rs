@@ -19,6 +19,7 @@ pub(super) type Ino = u64;
 pub(super) const ROOT: Ino = 0;
 
 /// The live and the durable tree.
+#[derive(Clone)]
 pub(super) struct Names {
     live: Tree,
     durable: Tree,

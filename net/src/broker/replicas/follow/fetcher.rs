@@ -12,6 +12,7 @@ use futures_util::future::{Either, LocalBoxFuture, select};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use replication::cores::PartitionKey;
+use replication::fact::Fact;
 use wire::msg::fetch::{FetchRequest, ReplicaState};
 
 use super::session::{Named, Position, Positions, Session, forgotten_topics, topics};
@@ -163,6 +164,7 @@ impl Fetcher {
                 continue;
             }
             let offsets = partition.offsets();
+            core.rt.report(|| Fact::Synced { partition: *key, end: partition.durable_end() });
             let synced = match core.rt.planted(Plant::UnsyncedFetch) {
                 true => offsets.log_end,
                 false => partition.durable_end(),

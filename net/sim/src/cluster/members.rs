@@ -1,0 +1,103 @@
+//! Faults that change who holds data and who votes: lost disks, elections, voters and replicas that come and go.
+
+use std::time::Duration;
+
+use engine::rt::sim::{Backup, Crash};
+
+use super::Run;
+use crate::faults::Fault;
+use crate::workload::reassign;
+
+/// The redundancy that a run has used up.
+#[derive(Default)]
+pub(super) struct Loss {
+    /// A disk was emptied or rolled back.
+    disk: bool,
+    /// A voter was removed, or lost its disk.
+    voter: bool,
+}
+
+impl Run {
+    /// Whether the cluster promises to survive `fault` at this node, after the faults so far.
+    pub(super) fn survives(&self, fault: Fault, place: usize) -> bool {
+        let votes = self.layout.controllers.contains(&place);
+        let has_spare_voter = self.layout.controllers.len() >= 3;
+        match fault {
+            // `min.insync.replicas=2` covers one disk. Two voters cannot spare one.
+            Fault::EmptyDisk => !self.loss.disk && (!votes || has_spare_voter && !self.loss.voter),
+            // No Raft survives a voter that forgets its votes under the same identity.
+            Fault::OldDisk => !self.loss.disk && !votes,
+            Fault::VoterChange => has_spare_voter && !self.loss.disk,
+            Fault::SplitVote => has_spare_voter,
+            _ => true,
+        }
+    }
+
+    pub(super) fn empty_disk(&mut self, place: usize) {
+        self.loss.disk = true;
+        self.loss.voter |= self.layout.controllers.contains(&place);
+        // Clients write no files.
+        let empty = self.world.back_up(self.clients);
+        self.replace_disk(place, &empty);
+    }
+
+    /// Copies a broker's disk, lets the broker serve again, and puts the copy back.
+    pub(super) fn roll_disk_back(&mut self, place: usize) {
+        self.loss.disk = true;
+        self.crash(place, Crash::Kill);
+        let old = self.world.back_up(self.machine(place));
+        self.start(place);
+        self.last(3_000);
+        self.replace_disk(place, &old);
+    }
+
+    fn replace_disk(&mut self, place: usize, disk: &Backup) {
+        self.crash(place, Crash::Kill);
+        self.scene.say(|| format!("node {} gets another disk", place + 1));
+        self.world.restore(self.machine(place), disk);
+        // The copy may have been made during a fault of the disk.
+        self.world.clear_faults(self.machine(place));
+        self.usual_disk(place);
+        self.last(3_000);
+        self.start(place);
+    }
+
+    /// Kills the active controller while two other voters cannot reach each other, so that both stand in one
+    /// epoch. One of them then loses power, and has to remember its vote when the other's request arrives.
+    pub(super) fn split_vote(&mut self) {
+        self.scene.history.borrow_mut().outdated = true;
+        let active = self.active_controller();
+        let mut others: Vec<usize> = self.layout.controllers.clone().collect();
+        others.retain(|other| *other != active);
+        others.sort_by_cached_key(|_| self.rng.next());
+        let (one, other) = (self.machine(others[0]), self.machine(others[1]));
+        self.world.cut(one, other);
+        self.crash(active, Crash::Kill);
+        self.wait_between(100, 300);
+        self.crash(others[0], Crash::PowerLoss);
+        self.start(others[0]);
+        self.wait_between(10, 60);
+        self.world.heal(one, other);
+        self.last(3_000);
+        self.start(active);
+    }
+
+    fn wait_between(&mut self, least_ms: u64, most_ms: u64) {
+        let time = Duration::from_millis(self.rng.between(least_ms, most_ms));
+        self.pass(time, || false);
+    }
+
+    pub(super) fn change_voters(&mut self) {
+        self.loss.voter = true;
+        self.scene.start(&mut self.rng, |mut client| async move {
+            client.upgrade_quorum().await;
+            client.remove_voter().await;
+        });
+        self.last(1_000);
+    }
+
+    pub(super) fn reassign(&mut self) {
+        self.scene.start(&mut self.rng, reassign::run);
+        self.last(200);
+    }
+}

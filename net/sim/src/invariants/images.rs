@@ -1,0 +1,31 @@
+//! Nodes have equal metadata images at equal offsets, whether they decided the records, fetched them, or began
+//! with a snapshot. So a change that any node has applied stays.
+
+use std::collections::BTreeMap;
+
+use replication::fact::Fact;
+
+use super::Report;
+use crate::history::{History, Step};
+
+pub(super) fn check(history: &History, report: &mut Report) {
+    let mut images = BTreeMap::new();
+    for step in &history.steps {
+        let Step::Reported(node, Fact::Applied(image)) = step else { continue };
+        let (first, expected) = *images.entry(image.provenance().end).or_insert((node, image));
+        if image != expected {
+            report.violated(format!(
+                "nodes {first} and {node} have different images at {:?} and {:?}",
+                expected.provenance(),
+                image.provenance()
+            ));
+        }
+    }
+    // Two leaders may end their batches at different offsets.
+    let applied = || images.values().map(|(node, image)| (node, image.provenance()));
+    for ((one, before), (other, after)) in applied().zip(applied().skip(1)) {
+        if after.epoch < before.epoch {
+            report.violated(format!("node {one} applied {before:?}, and node {other} {after:?}"));
+        }
+    }
+}

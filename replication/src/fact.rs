@@ -1,0 +1,30 @@
+//! Steps of replication that no client can see. A node reports them with [`engine::rt::Rt::report`], so that the
+//! simulator finds a broken rule when it is broken, and not only when a later crash loses data.
+
+use engine::ids::{BrokerId, LeaderEpoch, Offset};
+
+use crate::cores::PartitionKey;
+use crate::image::Image;
+
+/// Something that the reporting node has just done.
+#[derive(Clone, Debug)]
+pub enum Fact {
+    /// The node sent its vote in an election of the metadata quorum. A candidate votes for itself.
+    Voted {
+        /// Epoch of the election.
+        epoch: LeaderEpoch,
+        /// The controller that got the vote.
+        candidate: BrokerId,
+    },
+    /// The node appended to the metadata log as the leader of this epoch.
+    LedQuorum(LeaderEpoch),
+    /// The node applied committed metadata, and has this image now.
+    Applied(Image),
+    /// The node follows a partition and is about to fetch.
+    Synced {
+        /// The partition.
+        partition: PartitionKey,
+        /// End of the records on the node's disk.
+        end: Offset,
+    },
+}
