@@ -59,6 +59,7 @@ struct AtStart {
     to_brokers: ClientSecurity,
     to_controllers: ClientSecurity,
     token_secret: Option<Secret>,
+    admin_token: Option<Secret>,
     log_dirs: Vec<PathBuf>,
     cpus: Vec<usize>,
     interrupt_cpus: Vec<usize>,
@@ -110,7 +111,8 @@ impl Config {
             (Origin::Default, Some(set)) => LoadError { origin: set.origin.clone(), ..error },
             _ => error,
         };
-        let all = [&*listeners, &controllers].concat();
+        let mut all = [&*listeners, &controllers].concat();
+        all.extend(settings.odradek_admin_tls.then(tls::admin_listener));
         let logins = of_listeners.logins(&settings, &all).map_err(of_listener)?;
         let mut secured = BTreeMap::new();
         for listener in &all {
@@ -140,7 +142,8 @@ impl Config {
             tls: secured,
             to_brokers: to_brokers.unwrap_or_default(),
             to_controllers,
-            token_secret: token_secret(&layers),
+            token_secret: secret(&layers, "delegation.token.secret.key"),
+            admin_token: secret(&layers, "odradek.admin.token"),
             log_dirs,
             cpus,
             interrupt_cpus,
@@ -352,6 +355,12 @@ impl Config {
         self.inner.start.token_secret.as_ref()
     }
 
+    /// `odradek.admin.token`, if it is set.
+    #[must_use]
+    pub fn admin_token(&self) -> Option<&Secret> {
+        self.inner.start.admin_token.as_ref()
+    }
+
     /// Kafka's keys that were set although they change nothing here, by the reason; to be logged.
     #[must_use]
     pub fn inert(&self) -> BTreeMap<&'static str, Vec<&str>> {
@@ -451,8 +460,8 @@ pub fn validate_broker_dynamic(
     Ok(())
 }
 
-fn token_secret(layers: &Layers) -> Option<Secret> {
-    let row = keys::broker_key("delegation.token.secret.key").expect("a key of the table");
+fn secret(layers: &Layers, key: &str) -> Option<Secret> {
+    let row = keys::broker_key(key).expect("a key of the table");
     layers.effective(row).text().filter(|text| !text.is_empty()).map(Secret::from)
 }
 

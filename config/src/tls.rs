@@ -73,6 +73,8 @@ pub(crate) fn read(
     // As in Kafka: with SASL the key counts only where it is set for the listener.
     let client_auth = match listener.security {
         ListenerSecurity::SaslSsl => reader.own("ssl.client.auth"),
+        // Scrapers and probes are no Kafka clients, and seldom have certificates.
+        _ if name == ADMIN_LISTENER => reader.own("ssl.client.auth"),
         _ => reader.text("ssl.client.auth"),
     };
     let client_auth = client_auth.unwrap_or_else(|| "none".to_owned()).to_ascii_lowercase();
@@ -91,6 +93,12 @@ pub(crate) fn read(
         cipher_suites: reader.list("ssl.cipher.suites"),
         mapping_rules: reader.text("ssl.principal.mapping.rules").unwrap_or_default(),
     }))
+}
+
+/// The admin port as a listener with TLS, so that it takes the same keys as the others.
+pub(crate) fn admin_listener() -> Listener {
+    let (name, host) = (ADMIN_LISTENER.to_owned(), String::new());
+    Listener { name, host, port: 0, security: ListenerSecurity::Ssl }
 }
 
 /// How this node reaches others by their listener of that name.
@@ -170,6 +178,8 @@ impl Reader<'_> {
     }
 }
 
+/// The name of the admin port in `listener.name.…` keys and in [`crate::Config::tls`].
+pub const ADMIN_LISTENER: &str = "ODRADEK_ADMIN";
 const NAMES: &str = "ssl.endpoint.identification.algorithm";
 /// Keys that can also be set for one listener.
 pub(crate) const KEYS: &[&str] = &[

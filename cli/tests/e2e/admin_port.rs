@@ -7,9 +7,13 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::process::Stdio;
 use std::time::Duration;
 
+use config::client::{ClientSecurity, ClientTls};
+use config::tls::StoreAt;
 use rdkafka::consumer::{CommitMode, Consumer};
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
+use security::client::{ClientStream, Security};
 
+use crate::encryption::store;
 use crate::support::broker::{self, Broker, binary, data_of, serve};
 use crate::support::client::{Record, assign, consumer, create_topic, produce, take};
 use crate::support::eventually;
@@ -35,9 +39,12 @@ fn connect(address: SocketAddr) -> TcpStream {
 
 /// Sends these bytes and reads until the port closes.
 fn exchange(address: SocketAddr, request: &[u8]) -> Option<Answer> {
-    let mut stream = connect(address);
+    exchange_on(connect(address), request)
+}
+
+fn exchange_on(mut stream: impl Read + Write, request: &[u8]) -> Option<Answer> {
     // The port may close while it is still being sent to.
-    let _ = stream.write_all(request);
+    let _ = stream.write_all(request).and_then(|()| stream.flush());
     let mut answer = Vec::new();
     // So it may after its answer.
     let _ = stream.read_to_end(&mut answer);
@@ -228,4 +235,31 @@ fn an_address_that_is_taken_is_refused_only_where_it_was_asked_for() {
     let output = child.wait_with_output().expect("a child of ours");
     let log = String::from_utf8_lossy(&output.stderr);
     assert!(log.contains("no metrics and health"), "{log}");
+}
+
+#[test]
+fn tls_and_a_token_keep_strangers_out() {
+    let identity =
+        format!("listener.name.odradek_admin.ssl.keystore.location={}", store("server.pem"));
+    let broker = Broker::own(&["odradek.admin.tls=true", &identity, "odradek.admin.token=zebra7"]);
+    let address = broker.admin();
+    let trusted = Some(StoreAt::File { path: store("ca.pem").into(), password: None });
+    let tls = Some(ClientTls { trusted, identity: None, key_password: None, checks_names: true });
+    let client = Security::load(&ClientSecurity { tls, login: None }).expect("a CA");
+    let request =
+        |path: &str, header: &str| format!("GET {path} HTTP/1.1\r\nHost: test\r\n{header}\r\n");
+    let get = |path: &str, header: &str| {
+        let stream = ClientStream::open(connect(address), "localhost", client.tls.as_ref());
+        exchange_on(stream.expect("TLS"), request(path, header).as_bytes()).expect("an answer")
+    };
+    let token = "Authorization: Bearer zebra7\r\n";
+    assert!(get("/metrics", token).body.contains("odradek_net_connections"));
+    assert!(!get("/healthz", token).body.is_empty());
+    for wrong in ["", "Authorization: Bearer zebra\r\n", "Authorization: Basic zebra7\r\n"] {
+        assert_eq!(get("/metrics", wrong).status, 401, "{wrong}");
+        let probe = get("/healthz", wrong);
+        assert_eq!((probe.status, &*probe.body), (200, ""));
+    }
+    assert!(exchange(address, request("/metrics", token).as_bytes()).is_none(), "no plain HTTP");
+    assert!(!broker.log().contains("zebra7"));
 }

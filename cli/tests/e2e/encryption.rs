@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 
+use crate::admin_port::scrape;
 use crate::logins::{is_missing, run};
 use crate::support::broker::{self, Broker};
 use crate::support::java::Java;
@@ -16,19 +17,24 @@ use crate::support::{eventually, unique};
 const TOPICS: &str = "org.apache.kafka.tools.TopicCommand";
 
 /// The stores of the security crate's tests: a CA, a server called localhost, and Alice.
-fn store(name: &str) -> String {
+pub(crate) fn store(name: &str) -> String {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../net/security/testdata").join(name);
     path.display().to_string()
 }
 
-fn secured(protocol: &str, settings: &[&str]) -> Broker {
+pub(crate) fn secured(protocol: &str, settings: &[&str]) -> Broker {
     let map = format!("listener.security.protocol.map=PLAINTEXT:{protocol}");
     Broker::own(
         &[&[map.as_str(), "advertised.listeners=PLAINTEXT://localhost:0"], settings].concat(),
     )
 }
 
-fn kcat(broker: &Broker, settings: &[&str], arguments: &[&str], input: &str) -> Finished {
+pub(crate) fn kcat(
+    broker: &Broker,
+    settings: &[&str],
+    arguments: &[&str],
+    input: &str,
+) -> Finished {
     let mut command = Command::new("kcat");
     command.args(["-b", broker.address(), "-X", "security.protocol=SSL"]);
     command.args(["-X", &format!("ssl.ca.location={}", store("ca.pem"))]);
@@ -86,6 +92,32 @@ fn a_certificate_is_who_the_client_is() {
     let log = broker.log();
     for told in ["sent a request without TLS; set security.protocol to SSL", "no certificates"] {
         assert!(log.contains(told), "{told}: {log}");
+    }
+}
+
+#[test]
+fn a_connection_keeps_its_keys_when_it_moves_to_another_core() {
+    if is_missing() {
+        return;
+    }
+    let location = format!("ssl.keystore.location={}", store("server.pem"));
+    let broker = secured("SSL", &[&location, "num.partitions=2"]);
+    let (admin, mut written) = (broker.admin(), String::new());
+    let records: String = (0..200).map(|number| format!("{number}\n")).collect();
+    // Without retries a connection that breaks fails the producer.
+    let one_by_one = ["batch.num.messages=1", "max.in.flight=1", "retries=0"];
+    eventually("a connection has moved", Duration::from_secs(60), || {
+        for partition in ["0", "1"] {
+            kcat(&broker, &one_by_one, &["-P", "-t", "t", "-p", partition], &records)
+                .expect_success();
+        }
+        written += &records;
+        let mut series = scrape(admin).into_iter();
+        series.find(|(name, moved)| name.contains("connections_moved") && *moved > 0.0)
+    });
+    for partition in ["0", "1"] {
+        let read = kcat(&broker, &[], &["-C", "-t", "t", "-p", partition, "-e", "-q"], "");
+        assert_eq!(read.expect_success(), written);
     }
 }
 

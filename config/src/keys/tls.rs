@@ -40,6 +40,11 @@ keys! {
             "How a certificate's subject becomes a user's name, as `RULE:pattern/replacement/` with L or U behind it for the case; the first rule that matches counts, and DEFAULT takes the subject as it is.";
     }
 
+    "Access to metrics" {
+        "odradek.admin.token": Password, fixed, example("a-long-random-text"),
+            "The bearer token that `odradek.admin.listener` asks for. Without it a request gets only the status code of `/healthz` and `/readyz`.";
+    }
+
     "Delegation tokens" {
         "delegation.token.secret.key": Password, fixed, example("a long random text"),
             "From it the passwords of delegation tokens follow: the same on all nodes, and known to nobody else. Without it there are no such tokens.";

@@ -51,14 +51,18 @@ impl<'a> Credentials<'a> {
     /// # Errors
     /// If they differ.
     pub fn check(&self, password: Option<&str>) -> Result<(), PlainError> {
-        // Digests are of one length, so that the time tells nothing of the password's.
-        let hash = |text: &str| digest(&SHA256, text.as_bytes());
-        let same = hash(password.unwrap_or_default()).as_ref().ct_eq(hash(self.password).as_ref());
-        match password.is_some() & bool::from(same) {
+        match password.is_some() & is_same_secret(password.unwrap_or_default(), self.password) {
             true => Ok(()),
             false => Err(PlainError::Denied),
         }
     }
+}
+
+/// Compares two secrets in a time that reveals neither their contents nor their lengths.
+#[must_use]
+pub fn is_same_secret(one: &str, other: &str) -> bool {
+    let hash = |text: &str| digest(&SHA256, text.as_bytes());
+    hash(one).as_ref().ct_eq(hash(other).as_ref()).into()
 }
 
 #[cfg(test)]

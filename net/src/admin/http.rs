@@ -1,4 +1,4 @@
-//! The admin port: HTTP/1.1, one request to a connection.
+//! The admin port: HTTP/1.1, with TLS or without, one request to a connection.
 //!
 //! The server is for a few clients, and many must not harm it: at most [`CONNECTIONS_MAX`]
 //! connections, of which the oldest is closed when another comes; a request's head is short and
@@ -15,6 +15,7 @@ use std::time::Duration;
 use axum::Router;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header};
+use axum::middleware::from_fn_with_state;
 use axum::response::{Html, IntoResponse, Response};
 use axum::routing::get;
 use config::Config;
@@ -22,12 +23,16 @@ use config::listener::parse_host_port;
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::task::AbortHandle;
 use tokio::time::{sleep, timeout};
+use tokio_rustls::TlsAcceptor;
 
+use super::guard;
 use super::reporter::{Reporter, Verdict};
 use super::text::Form;
+use crate::core::certificates::Certificates;
 use crate::node::boot::Handle;
 
 /// The port, bound.
@@ -35,6 +40,7 @@ use crate::node::boot::Handle;
 pub(crate) struct Port {
     listener: TcpListener,
     config: Config,
+    tls: Option<Arc<Certificates>>,
 }
 
 /// Binds `odradek.admin.listener`; none where it is empty, or where it is taken and nobody asked for
@@ -42,7 +48,10 @@ pub(crate) struct Port {
 ///
 /// # Errors
 /// Why it cannot be bound.
-pub(crate) fn bind(config: &Config) -> Result<Option<Port>, String> {
+pub(crate) fn bind(
+    config: &Config,
+    tls: Option<Arc<Certificates>>,
+) -> Result<Option<Port>, String> {
     let address = &config.odradek_admin_listener;
     if address.is_empty() {
         return Ok(None);
@@ -52,8 +61,15 @@ pub(crate) fn bind(config: &Config) -> Result<Option<Port>, String> {
         Ok(listener) => {
             if let Ok(addr) = listener.local_addr() {
                 tracing::info!(%addr, "metrics and health");
+                if !addr.ip().is_loopback() && config.admin_token().is_none() {
+                    tracing::warn!(
+                        %addr,
+                        "the admin port shows the names of topics and groups without a token; set \
+                         odradek.admin.token and odradek.admin.tls"
+                    );
+                }
             }
-            Ok(Some(Port { listener, config: config.clone() }))
+            Ok(Some(Port { listener, config: config.clone(), tls }))
         }
         Err(error) if asked_for => Err(format!("odradek.admin.listener = {address}: {error}")),
         Err(error) => {
@@ -101,6 +117,11 @@ impl Port {
             Err(error) => return tracing::error!("no metrics and health: {error}"),
         };
         let reporter = Arc::new(Reporter::new(handle, &self.config));
+        let token = self.config.admin_token().cloned();
+        let routes = routes(reporter).layer(from_fn_with_state(token, guard::check_token));
+        if let Some(tls) = &self.tls {
+            tokio::spawn(guard::renew(Arc::clone(tls)));
+        }
         let mut connections: VecDeque<AbortHandle> = VecDeque::new();
         loop {
             // A failed accept is the want of descriptors: they come back as connections end.
@@ -114,14 +135,28 @@ impl Port {
             {
                 oldest.abort();
             }
-            let life = timeout(LIFE_LIMIT, converse(stream, Arc::clone(&reporter)));
+            let life = timeout(LIFE_LIMIT, connect(stream, self.tls.clone(), routes.clone()));
             connections.push_back(tokio::spawn(life).abort_handle());
         }
     }
 }
 
-async fn converse(stream: TcpStream, reporter: Arc<Reporter>) {
-    let service = TowerToHyperService::new(routes(reporter));
+async fn connect(stream: TcpStream, tls: Option<Arc<Certificates>>, routes: Router) {
+    let Some(tls) = tls else { return converse(Box::new(stream), routes).await };
+    match timeout(HEAD_LIMIT, TlsAcceptor::from(tls.current()).accept(stream)).await {
+        Ok(Ok(stream)) => converse(Box::new(stream), routes).await,
+        Ok(Err(error)) => tracing::debug!("the TLS handshake on the admin port failed: {error}"),
+        Err(_) => tracing::debug!("a TLS handshake on the admin port took over {HEAD_LIMIT:?}"),
+    }
+}
+
+/// A connection with TLS or without. As a trait object, so that the HTTP server is compiled once.
+trait Io: AsyncRead + AsyncWrite + Unpin + Send {}
+
+impl<T: AsyncRead + AsyncWrite + Unpin + Send> Io for T {}
+
+async fn converse(stream: Box<dyn Io>, routes: Router) {
+    let service = TowerToHyperService::new(routes);
     let served = http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(HEAD_LIMIT)

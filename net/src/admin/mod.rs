@@ -19,6 +19,7 @@
 mod digest;
 mod families;
 mod gather;
+mod guard;
 mod health;
 mod http;
 mod reporter;
@@ -33,6 +34,7 @@ use std::sync::Arc;
 
 pub use self::families::reference;
 pub(crate) use self::gather::answer;
+pub(crate) use self::guard::certificates;
 pub(crate) use self::http::{Port, bind};
 use crate::calls::counts::CoreReport;
 

@@ -77,7 +77,7 @@ pub fn serve(
     let config = &limits::widen_answers(config, cores, Path::new("/"));
     report::starting(config, cores, &cpus, available);
     // Before anything is written, as Kafka's listeners.
-    let admin = admin::bind(config).map_err(ServeError::Admin)?;
+    let admin = admin::bind(config, admin::certificates(config)?).map_err(ServeError::Admin)?;
     placement::send_interrupts(config, Path::new("/"));
     let address = admin.as_ref().and_then(Port::address);
     let ready = move |node| ready(Ready { admin: address, ..node });
