@@ -40,7 +40,10 @@ impl Cx {
 
     /// Whether the principal may do `operation` to the resource, where it is only left out of an answer.
     pub(crate) fn may(&self, operation: Operation, kind: ResourceKind, name: &str) -> bool {
-        self.ask(|acls, asker| self.core.authorizer.allows(acls, asker, operation, kind, name))
+        let (authorizer, last) = (&self.core.authorizer, &mut self.conn.last_grant.borrow_mut());
+        authorizer.remembering(last, (operation, kind, name), || {
+            self.ask(|acls, asker| authorizer.allows(acls, asker, operation, kind, name))
+        })
     }
 
     /// Whether the principal may do `operation` to some resource of the kind.

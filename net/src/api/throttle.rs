@@ -1,41 +1,50 @@
 //! Quotas in the life of a request: what it used is charged when its answer is made, the answer tells the
 //! client how long to hold back, and its connection reads no further request for as long.
 
-use std::future::{Future, poll_fn};
-use std::pin::pin;
 use std::rc::Rc;
+use std::task::Poll;
 use std::time::Duration;
 
 use wire::api_key::ApiKey;
 use wire::error_code::ErrorCode;
 
+use super::Cx;
 use super::authz::Operation;
-use super::{Cx, dispatch};
 use crate::conn::read::Frame;
 use crate::conn::reply::Reply;
 use crate::core::quotas::{Limit, Limits, Quota, Turn};
 
-/// Serves a request on a node with quotas: counts the time that it takes of this core.
-pub(crate) async fn metered(cx: Cx, frame: Frame) -> Reply {
-    let after = cx.twin();
-    let core = Rc::clone(&cx.core);
-    let mut turn = Turn { request_bytes: frame.bytes.len(), ..Turn::default() };
-    let mut served = pin!(dispatch(cx, frame));
-    let reply = poll_fn(|task| {
-        turn.since = core.rt.now();
-        core.quotas.turn.set(turn);
-        let polled = served.as_mut().poll(task);
-        turn = core.quotas.turn.take();
-        turn.spent += core.rt.now().since(turn.since);
+/// Counts what one request uses, on a node with quotas.
+pub(crate) struct Meter {
+    cx: Cx,
+    turn: Turn,
+    /// Whether the client has a `request_percentage`. Reading the clock is most of a meter's cost.
+    is_timed: bool,
+}
+
+impl Meter {
+    pub(crate) fn new(cx: &Cx, frame: &Frame) -> Self {
+        let turn = Turn { request_bytes: frame.bytes.len(), ..Turn::default() };
+        let is_timed = !cx.is_exempt() && cx.limits().of(Quota::Time).is_some();
+        Self { cx: cx.twin(), turn, is_timed }
+    }
+
+    /// Runs one step of the request's handler.
+    pub(crate) fn step(&mut self, handler: impl FnOnce() -> Poll<Reply>) -> Poll<Reply> {
+        let core = &self.cx.core;
+        self.turn.since = self.is_timed.then(|| core.rt.now());
+        core.quotas.turn.set(self.turn);
+        let polled = handler();
+        if polled.is_ready() {
+            // Where there is no answer to tell it in, the client waits all the same.
+            self.cx.throttle_ms();
+        }
+        self.turn = core.quotas.turn.take();
+        if let Some(since) = self.turn.since.filter(|_| polled.is_pending()) {
+            self.turn.spent += core.rt.now().since(since);
+        }
         polled
-    })
-    .await;
-    // Where there is no answer to tell it in, the client waits all the same.
-    turn.since = core.rt.now();
-    core.quotas.turn.set(turn);
-    after.throttle_ms();
-    core.quotas.turn.take();
-    reply
+    }
 }
 
 impl Cx {
@@ -127,9 +136,11 @@ impl Cx {
             ApiKey::Fetch => late(Quota::Fetch, answer_bytes as f64),
             _ => Duration::ZERO,
         };
-        let percent = (turn.spent + now.since(turn.since)).as_secs_f64() * 100.0;
-        let window = self.core.node.config.quota_window_size_seconds;
-        let time = late(Quota::Time, percent).min(secs(2, window));
+        let time = turn.since.map_or(Duration::ZERO, |since| {
+            let percent = (turn.spent + now.since(since)).as_secs_f64() * 100.0;
+            let window = self.core.node.config.quota_window_size_seconds;
+            late(Quota::Time, percent).min(secs(2, window))
+        });
         let wait = bytes.max(time).max(turn.owed).min(WAIT_MAX);
         if !wait.is_zero()
             && let Some(unsaid) = self.core.log_limits.throttles.pass(now)

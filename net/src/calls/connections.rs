@@ -5,6 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use engine::ids::BrokerId;
 use engine::rt::StreamHandoff;
+use security::tls::rustls::Connection;
 
 use super::login::Login;
 
@@ -12,8 +13,18 @@ use super::login::Login;
 /// the state that later requests depend on.
 pub(crate) struct Handover {
     pub(crate) stream: StreamHandoff,
+    /// None without TLS, and before the handshake.
+    pub(crate) tls: Option<Box<TlsSession>>,
     pub(crate) unread: Vec<u8>,
     pub(crate) identity: Identity,
+}
+
+/// The keys and buffers of a connection with TLS.
+pub(crate) struct TlsSession {
+    pub(crate) tls: Connection,
+    /// Received, and not decrypted yet from `taken` on.
+    pub(crate) received: Vec<u8>,
+    pub(crate) taken: usize,
 }
 
 /// Who is at the other end, and how they came in.

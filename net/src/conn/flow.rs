@@ -73,10 +73,10 @@ pub(super) async fn run(
 
 fn hand_over(conn: &Conn, reader: Reader) -> Result<Handover, CloseReason> {
     let (stream, unread) = reader.into_parts();
-    let stream = stream.into_handoff().map_err(CloseReason::Adoption)?;
+    let (stream, tls) = stream.into_handoff().map_err(CloseReason::Adoption)?;
     let mut identity = conn.identity.borrow().clone();
     identity.moves += 1;
-    Ok(Handover { stream, unread, identity })
+    Ok(Handover { stream, tls, unread, identity })
 }
 
 struct Flow<'a, F> {
@@ -376,7 +376,7 @@ impl<F: Future<Output = Reply>> Flow<'_, F> {
         if !self.lane.is_empty() || self.next.is_some() || self.ended.is_some() {
             return;
         }
-        if !self.stream.is_portable() || self.conn.muted.get().is_some() {
+        if self.conn.muted.get().is_some() {
             return;
         }
         let moves = self.conn.identity.borrow().moves;

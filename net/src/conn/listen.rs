@@ -80,7 +80,7 @@ fn admit(core: &Rc<Core>, listener: usize, stream: StreamHandoff, peer: SocketAd
         moves: 0,
         broker: None,
     };
-    let handover = Handover { stream, unread: Vec::new(), identity };
+    let handover = Handover { stream, tls: None, unread: Vec::new(), identity };
     if to == core.id() {
         Box::new(handover).take(core, to);
     } else {

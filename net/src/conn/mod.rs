@@ -35,10 +35,12 @@ use engine::rt::{Instant, Stream};
 use self::close::{CloseReason, Severity};
 use self::flow::Ending;
 use self::read::Reader;
+use self::socket::Socket;
 use self::traffic::Traffic;
 use self::watch::Watch;
 use crate::calls::connections::{BrokerHungUp, ConnectionClosed, ConnectionMoved, ConnectionSlot};
 pub(crate) use crate::calls::connections::{Handover, Identity};
+use crate::core::authorizer::LastGrant;
 use crate::core::quotas::Limits;
 use crate::core::{Core, Notice, Take};
 
@@ -58,6 +60,7 @@ pub(crate) struct Conn {
     pub(crate) of_replica: Cell<bool>,
     /// Until when a quota has its client wait: no further request is served before.
     muted: Cell<Option<Instant>>,
+    pub(crate) last_grant: RefCell<LastGrant>,
     /// What its client may use.
     pub(crate) limits: RefCell<Option<Rc<Limits>>>,
     /// The client id of the latest request; most connections have one for life.
@@ -84,6 +87,7 @@ impl Conn {
             watch: Rc::new(Watch::new()),
             traffic: Traffic::new(core.cores()),
             muted: Cell::new(None),
+            last_grant: RefCell::default(),
             limits: RefCell::default(),
             client_id: RefCell::new(Rc::from("")),
         })
@@ -124,7 +128,7 @@ fn host_of(ip: IpAddr) -> String {
 impl Take for Box<Handover> {
     /// Serves the connection on this core from here on.
     fn take(self, core: &Rc<Core>, _from: CoreId) {
-        let Handover { stream, unread, identity } = *self;
+        let Handover { stream, tls, unread, identity } = *self;
         let stream = match Stream::adopt(&core.rt, stream) {
             Ok(stream) => stream,
             Err(error) => {
@@ -138,7 +142,7 @@ impl Take for Box<Handover> {
         let task = serve(
             Rc::clone(core),
             conn,
-            stream,
+            Socket::resume(stream, tls),
             unread,
             Registered { core: Rc::clone(core), entry },
         );
@@ -162,13 +166,13 @@ impl Drop for Registered {
 async fn serve(
     core: Rc<Core>,
     conn: Rc<Conn>,
-    stream: Stream,
+    socket: Socket,
     unread: Vec<u8>,
     _entry: Registered,
 ) {
     let slot =
         SlotReturn { core: Rc::clone(&core), slot: Some(conn.identity.borrow().slot.clone()) };
-    let socket = match secure::secure(&core, &conn, stream).await {
+    let socket = match secure::secure(&core, &conn, socket).await {
         Ok(socket) => socket,
         Err(reason) => return report(&core, &conn.identity.borrow(), &reason),
     };

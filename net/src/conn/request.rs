@@ -1,6 +1,8 @@
 //! A frame that has become a request: header read, row of the API table found.
 
 use std::cell::Cell;
+use std::future::poll_fn;
+use std::pin::pin;
 use std::rc::Rc;
 use std::task::{Context, Poll};
 
@@ -14,6 +16,7 @@ use super::budget::BudgetWait;
 use super::read::Frame;
 use super::reply::{Refusal, Reply};
 use super::watch::Kinds;
+use crate::api::throttle::Meter;
 use crate::api::{self, Cx, Order};
 use crate::core::Core;
 
@@ -124,10 +127,13 @@ impl Request {
             return Reply::Close(refusal);
         }
         let (core, row, started) = (Rc::clone(&self.cx.core), self.cx.row, self.cx.started);
-        let reply = match core.quotas.is_on() {
-            false => api::dispatch(self.cx, self.frame).await,
-            true => Box::pin(api::throttle::metered(self.cx, self.frame)).await,
-        };
+        let mut meter = core.quotas.is_on().then(|| Meter::new(&self.cx, &self.frame));
+        let mut served = pin!(api::dispatch(self.cx, self.frame));
+        let reply = poll_fn(|task| match &mut meter {
+            None => served.as_mut().poll(task),
+            Some(meter) => meter.step(|| served.as_mut().poll(task)),
+        })
+        .await;
         core.requests.answered(api::place(row), core.rt.now().since(started));
         reply
     }

@@ -22,8 +22,10 @@ use crate::core::certificates::Certificates;
 pub(super) async fn secure(
     core: &Rc<Core>,
     conn: &Rc<Conn>,
-    stream: Stream,
+    socket: Socket,
 ) -> Result<Socket, CloseReason> {
+    // A connection that comes from another core has its keys already.
+    let Socket::Plain(stream) = socket else { return Ok(socket) };
     let listener = core.node.listening(conn.identity.borrow().listener);
     let Some(certificates) = &listener.tls else { return Ok(Socket::Plain(stream)) };
     let protocol = listener.security.name();

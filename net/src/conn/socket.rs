@@ -4,7 +4,7 @@
 //! waits in its buffer for the next of them. So receiving stays cancel-safe.
 
 use std::cell::{Cell, RefCell};
-use std::io::{self, ErrorKind, Read, Write};
+use std::io::{self, ErrorKind, IoSlice, Read, Write};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -17,6 +17,8 @@ use security::tls::rustls::{
     ServerConnection,
 };
 
+use crate::calls::connections::TlsSession;
+
 /// A connected socket; clones share it.
 #[derive(Clone)]
 pub(crate) enum Socket {
@@ -27,16 +29,9 @@ pub(crate) enum Socket {
 /// A socket on which both sides have agreed on keys.
 pub(crate) struct Secured {
     stream: Stream,
-    session: RefCell<Session>,
+    session: RefCell<TlsSession>,
     /// How much to receive at a time: follows the traffic, as resting connections are many.
     chunk: Cell<usize>,
-}
-
-struct Session {
-    tls: Connection,
-    /// Received, and not looked at from `taken` on.
-    received: Vec<u8>,
-    taken: usize,
 }
 
 /// Why there is no TLS between client and server.
@@ -103,16 +98,22 @@ impl Socket {
         }
     }
 
-    /// Whether the connection may go on at another core: the keys of TLS stay where they are.
-    pub(super) fn is_portable(&self) -> bool {
-        matches!(self, Self::Plain(_))
+    /// As [`Stream::into_handoff`], with the state of TLS.
+    pub(super) fn into_handoff(self) -> io::Result<(StreamHandoff, Option<Box<TlsSession>>)> {
+        let secured = match self {
+            Self::Plain(stream) => return Ok((stream.into_handoff()?, None)),
+            Self::Tls(secured) => Rc::into_inner(secured),
+        };
+        let Secured { stream, session, .. } = secured
+            .ok_or_else(|| io::Error::other("the socket is still in use on its old core"))?;
+        Ok((stream.into_handoff()?, Some(Box::new(session.into_inner()))))
     }
 
-    /// As [`Stream::into_handoff`].
-    pub(super) fn into_handoff(self) -> io::Result<StreamHandoff> {
-        match self {
-            Self::Plain(stream) => stream.into_handoff(),
-            Self::Tls(_) => unreachable!("the caller asked whether it is portable"),
+    /// Goes on with what [`Self::into_handoff`] returned on another core.
+    pub(super) fn resume(stream: Stream, tls: Option<Box<TlsSession>>) -> Self {
+        match tls {
+            None => Self::Plain(stream),
+            Some(session) => Self::Tls(Rc::new(Secured::with(stream, *session))),
         }
     }
 }
@@ -153,9 +154,13 @@ impl Secured {
         }
     }
 
-    fn new(stream: Stream, tls: Connection) -> Self {
-        let session = RefCell::new(Session { tls, received: Vec::new(), taken: 0 });
-        Self { stream, session, chunk: Cell::new(CHUNK_MIN) }
+    fn new(stream: Stream, mut tls: Connection) -> Self {
+        tls.set_buffer_limit(Some(SEND_BYTES));
+        Self::with(stream, TlsSession { tls, received: Vec::new(), taken: 0 })
+    }
+
+    fn with(stream: Stream, session: TlsSession) -> Self {
+        Self { stream, session: RefCell::new(session), chunk: Cell::new(CHUNK_MIN) }
     }
 
     /// The client's own certificate, if it has one.
@@ -182,25 +187,31 @@ impl Secured {
     }
 
     async fn send(&self, pieces: &[Outgoing<'_>]) -> io::Result<()> {
-        // All at once: a buffer that grows is copied again and again.
-        let len: usize = pieces.iter().map(|piece| piece.bytes().len()).sum();
-        let room = (len + len / 64 + RECORD_OVERHEAD).min(SEND_BYTES + BUFFERED_BYTES);
-        let mut sealed = Vec::with_capacity(room);
         for piece in pieces {
             let mut rest = piece.bytes();
             while !rest.is_empty() {
-                let taken = self.session.borrow_mut().write(rest, &mut sealed)?;
+                let taken = self.session.borrow_mut().tls.writer().write(rest)?;
                 rest = &rest[taken..];
-                if sealed.len() >= SEND_BYTES {
-                    self.stream.send(&[&sealed]).await?;
-                    sealed.clear();
+                if !rest.is_empty() {
+                    self.flush().await?;
                 }
             }
         }
-        match sealed.is_empty() {
-            true => Ok(()),
-            false => self.stream.send(&[&sealed]).await,
+        self.flush().await
+    }
+
+    /// Sends the sealed records from the buffers of rustls. Only what the socket has no room for is copied,
+    /// because the session must not stay borrowed while this waits.
+    async fn flush(&self) -> io::Result<()> {
+        let mut left = Vec::new();
+        {
+            let tls = &mut self.session.borrow_mut().tls;
+            while tls.wants_write() && tls.write_tls(&mut AtOnce(&self.stream))? > 0 {}
+            while tls.wants_write() {
+                tls.write_tls(&mut left)?;
+            }
         }
+        if left.is_empty() { Ok(()) } else { self.stream.send(&[&left]).await }
     }
 
     /// Tells the client that nothing was cut off, if the socket takes it at once.
@@ -260,7 +271,7 @@ async fn say(stream: &Stream, tls: &mut Connection) -> io::Result<()> {
     if said.is_empty() { Ok(()) } else { stream.send(&[&said]).await }
 }
 
-impl Session {
+impl TlsSession {
     /// What the client has said, as far as it was received; 0 is its end.
     fn read(&mut self, buf: &mut [u8]) -> io::Result<Option<usize>> {
         loop {
@@ -278,14 +289,22 @@ impl Session {
             self.tls.process_new_packets().map_err(io::Error::other)?;
         }
     }
+}
 
-    /// Seals the beginning of `plain`; returns how much.
-    fn write(&mut self, plain: &[u8], sealed: &mut Vec<u8>) -> io::Result<usize> {
-        let taken = self.tls.writer().write(plain)?;
-        while self.tls.wants_write() {
-            self.tls.write_tls(sealed)?;
-        }
-        Ok(taken)
+/// Writes what the socket takes without waiting.
+struct AtOnce<'a>(&'a Stream);
+
+impl Write for AtOnce<'_> {
+    fn write(&mut self, buf: &[u8]) -> io::Result<usize> {
+        self.0.try_send(&[IoSlice::new(buf)])
+    }
+
+    fn write_vectored(&mut self, bufs: &[IoSlice<'_>]) -> io::Result<usize> {
+        self.0.try_send(bufs)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
     }
 }
 
@@ -297,7 +316,3 @@ const CHUNK_MIN: usize = 1 << 10;
 const CHUNK_MAX: usize = 64 << 10;
 /// Sealed bytes that are sent at a time: they are still in the processor's cache when the kernel copies them.
 const SEND_BYTES: usize = 128 << 10;
-/// What rustls seals in one go, with what that adds.
-const BUFFERED_BYTES: usize = 66 << 10;
-/// At most what a record of TLS adds to its contents.
-const RECORD_OVERHEAD: usize = 64;

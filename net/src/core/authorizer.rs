@@ -1,10 +1,11 @@
 //! Who may do what, as Kafka's StandardAuthorizer decides it: super users everything, others what the
 //! cluster's access control entries allow. Without `authorizer.class.name` everybody may do everything.
 
+use std::cell::Cell;
 use std::net::IpAddr;
 
 use config::Settings;
-use replication::image::{AccessQuestion, Acls, Verdict};
+use replication::image::{AccessQuestion, Acls, Image, Verdict};
 
 use crate::calls::connections::Principal;
 
@@ -57,6 +58,17 @@ pub(crate) const CLUSTER: &str = "kafka-cluster";
 pub(crate) struct Authorizer {
     /// None where everything is allowed.
     rules: Option<Rules>,
+    /// Changes with the ACLs.
+    generation: Cell<u64>,
+}
+
+/// The last permission that a connection was given. A producer or consumer asks for the same one with every
+/// request.
+#[derive(Debug, Default)]
+pub(crate) struct LastGrant {
+    /// With the [`Authorizer::generation`] that gave it.
+    what: Option<(u64, Operation, ResourceKind)>,
+    name: String,
 }
 
 #[derive(Debug)]
@@ -84,7 +96,33 @@ impl Authorizer {
                 .collect(),
             open: settings.allow_everyone_if_no_acl_found,
         });
-        Self { rules }
+        Self { rules, generation: Cell::default() }
+    }
+
+    /// The metadata has changed.
+    pub(crate) fn published(&self, old: &Image, new: &Image) {
+        if !std::ptr::eq(old.acls(), new.acls()) {
+            self.generation.set(self.generation.get() + 1);
+        }
+    }
+
+    /// Calls `decide`, unless `last` is this very permission and the ACLs have not changed since.
+    pub(crate) fn remembering(
+        &self,
+        last: &mut LastGrant,
+        (operation, kind, name): (Operation, ResourceKind, &str),
+        decide: impl FnOnce() -> bool,
+    ) -> bool {
+        let what = Some((self.generation.get(), operation, kind));
+        if last.what == what && last.name == name {
+            return true;
+        }
+        let allowed = decide();
+        if allowed && self.is_on() && name.len() <= NAME_LEN_KEPT {
+            last.what = what;
+            name.clone_into(&mut last.name);
+        }
+        allowed
     }
 
     /// Whether there are rules at all.
@@ -143,5 +181,34 @@ fn question<'a>(
         operation: operation as i8,
         resource_type: kind as i8,
         resource_name,
+    }
+}
+
+/// The longest name of a topic. Clients make up longer names for groups, which a connection does not keep.
+const NAME_LEN_KEPT: usize = 249;
+
+#[cfg(test)]
+mod tests {
+    use config::Config;
+
+    use super::*;
+
+    #[test]
+    fn a_grant_is_remembered_for_the_same_question_until_the_acls_change() {
+        let class = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+        let authorizer = Authorizer::new(&Config::builder().set(class).build().expect("valid"));
+        let mut last = LastGrant::default();
+        let mut ask = |question, verdict| authorizer.remembering(&mut last, question, || verdict);
+        let write = (Operation::Write, ResourceKind::Topic, "t");
+        assert!(!ask(write, false));
+        assert!(ask(write, true), "a denial is not remembered");
+        assert!(!ask((Operation::Read, ResourceKind::Topic, "t"), false));
+        assert!(!ask((Operation::Write, ResourceKind::Group, "t"), false));
+        assert!(!ask((Operation::Write, ResourceKind::Topic, "u"), false));
+        let image = Image::default();
+        authorizer.published(&image, &image);
+        assert!(ask(write, false), "the ACLs are the same");
+        authorizer.published(&image, &Image::default());
+        assert!(!ask(write, false));
     }
 }

@@ -249,6 +249,7 @@ impl Core {
         self.engine.set_producer_limits(producer_limits(&published.config));
         self.groups.set_published(&published);
         let before = self.image();
+        self.authorizer.published(&before, &published.image);
         self.quotas.published(&before, &published.image);
         self.departed.published(self.rt.now(), &before, &published.image);
         drop(before);

@@ -65,8 +65,8 @@ pub(crate) struct Turn {
     pub(crate) request_bytes: usize,
     /// Time that it took before the present step.
     pub(crate) spent: Duration,
-    /// When the present step began.
-    pub(crate) since: Instant,
+    /// When the present step began; none if the client has no quota of time.
+    pub(crate) since: Option<Instant>,
     /// What it has to wait for already.
     pub(crate) owed: Duration,
     /// What its client was told to wait.
@@ -122,7 +122,8 @@ pub(crate) struct Limit {
 impl Limit {
     /// How long it takes to earn so much.
     pub(crate) fn cost(&self, amount: f64) -> Duration {
-        Duration::try_from_secs_f64(amount / self.per_second).unwrap_or(COST_MAX).min(COST_MAX)
+        // The cast saturates.
+        Duration::from_nanos((amount * 1e9 / self.per_second) as u64).min(COST_MAX)
     }
 }
 

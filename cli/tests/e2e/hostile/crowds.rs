@@ -1,11 +1,13 @@
 //! More connections than anyone means well with.
 
-use std::io::Write;
+use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::thread;
 use std::time::Duration;
 
 use super::witness::Witness;
+use crate::encryption::{kcat, secured, store};
+use crate::logins::is_missing;
 use crate::support::broker::Broker;
 use crate::support::client::{Record, create_topic, produce};
 use crate::support::raw::{self, Bytes, Met};
@@ -42,6 +44,26 @@ fn crowd(broker: &Broker, count: usize, first_words: &[u8]) -> Vec<TcpStream> {
 
 #[test]
 fn half_open_connections_wait_without_cost() {
+    // One after the other: together they need more open files than a process may have.
+    half_open_requests();
+    if !is_missing() {
+        half_open_handshakes();
+    }
+}
+
+fn half_open_handshakes() {
+    let count = CROWD.min(open_files_max() - SPARE_FILES);
+    let mut broker = secured("SSL", &[&format!("ssl.keystore.location={}", store("server.pem"))]);
+    // The first bytes of a ClientHello of 512.
+    let mut waiting = crowd(&broker, count, &[22, 3, 1, 2, 0, 1, 0, 1, 252, 3, 3]);
+    kcat(&broker, &[], &["-P", "-t", "t"], "served\n").expect_success();
+    let last = waiting.last_mut().expect("a crowd");
+    last.set_read_timeout(Some(Duration::from_secs(60))).expect("a socket");
+    assert_eq!(last.read(&mut [0; 16]).expect("closed in time"), 0);
+    super::assert_unharmed(&mut broker);
+}
+
+fn half_open_requests() {
     let count = CROWD.min(open_files_max() - SPARE_FILES);
     let mut broker = super::broker();
     let witness = Witness::start(&broker);

@@ -362,11 +362,7 @@ impl Stream {
         bufs: impl IntoIterator<Item = &'a [u8]>,
         more: bool,
     ) -> io::Result<()> {
-        let mut rest: SmallVec<[libc::iovec; 8]> = bufs
-            .into_iter()
-            .filter(|b| !b.is_empty())
-            .map(|b| libc::iovec { iov_base: b.as_ptr().cast_mut().cast(), iov_len: b.len() })
-            .collect();
+        let mut rest = vectors(bufs);
         let mut first = 0;
         while first < rest.len() {
             let sent = match self.send_now(&mut rest[first..], more)? {
@@ -381,6 +377,11 @@ impl Stream {
             first += advance(&mut rest[first..], sent);
         }
         Ok(())
+    }
+
+    pub(in crate::rt) fn try_send(&self, bufs: &[io::IoSlice<'_>]) -> io::Result<usize> {
+        let sent = self.send_now(&mut vectors(bufs.iter().map(|buf| &**buf)), false)?;
+        Ok(sent.unwrap_or(0))
     }
 
     /// What fits into the socket now; `None` if nothing does.
@@ -440,6 +441,12 @@ impl Drop for Stream {
             self.shutdown();
         }
     }
+}
+
+#[inline]
+fn vectors<'a>(bufs: impl IntoIterator<Item = &'a [u8]>) -> SmallVec<[libc::iovec; 8]> {
+    let bufs = bufs.into_iter().filter(|b| !b.is_empty());
+    bufs.map(|b| libc::iovec { iov_base: b.as_ptr().cast_mut().cast(), iov_len: b.len() }).collect()
 }
 
 /// Takes `sent` bytes off the front of `rest`; how many vectors are done with.
