@@ -8,6 +8,8 @@
 #![forbid(unsafe_code)]
 
 pub mod client;
+#[cfg(test)]
+mod fuzz;
 pub mod oauth;
 pub mod plain;
 pub mod scram;

@@ -236,6 +236,16 @@ mod tests {
         }
     }
 
+    proptest::proptest! {
+        #[test]
+        fn fuzzed_answers_never_grow(damage in crate::fuzz::damage()) {
+            for rest in ["Content-Length: 2\r\n\r\n{}", "Transfer-Encoding: chunked\r\n\r\n2;a\r\n{}\r\n0\r\n\r\n"] {
+                let answer = damage.to(format!("HTTP/1.1 200 OK\r\n{rest}"));
+                assert!(body(&answer).unwrap_or_default().len() <= answer.len());
+            }
+        }
+    }
+
     #[test]
     fn addresses_are_taken_apart() {
         let read = |url| Target::read(url).map(|it| (it.is_secure, it.host, it.port, it.path));

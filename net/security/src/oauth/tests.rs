@@ -167,3 +167,24 @@ fn messages_that_are_none_are_refused() {
         assert!(KeySet::read(wrong.as_bytes()).is_err(), "{wrong}");
     }
 }
+
+proptest::proptest! {
+    #[test]
+    fn fuzzed_tokens_never_prove_another_user(damage in crate::fuzz::damage()) {
+        let issuer = Issuer::new();
+        let (keys, claims) = (issuer.keys(), r#"{"sub":"a","exp":1000100,"iat":1,"nbf":1,"scope":["b"]}"#);
+        let token = issuer.token(ES256, claims);
+        let whole = check(&keys, &CLAIMS, &token).expect("a valid token");
+        let message = damage.to(Bearer::message(&token));
+        if let Ok(proven) = Bearer::read(&message).and_then(|it| it.check(&keys, &CLAIMS, NOW)) {
+            assert_eq!(proven, whole);
+        }
+        // What the issuer signs and publishes may be odd too.
+        drop(check(&keys, &CLAIMS, &issuer.token(ES256, &damage.to_text(claims))));
+        drop(check(&keys, &CLAIMS, &issuer.token(&damage.to_text(ES256), claims)));
+        let others = r#"{"keys":[{"kty":"EC","crv":"P-256","kid":"k","x":"AQAB","y":"AQAB"},{"kty":"RSA","n":"AQAB","e":"AQAB"}]}"#;
+        if let Ok(others) = KeySet::read(&damage.to(others)) {
+            assert!(check(&others, &CLAIMS, &token).is_err());
+        }
+    }
+}
