@@ -2,12 +2,14 @@
 
 use std::cell::RefCell;
 use std::net::SocketAddr;
+use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
 
 use engine::batch::{BatchBuilder, BatchOptions, NewRecord};
 use engine::compress::Codecs;
 use engine::ids::{CoreId, LeaderEpoch, Offset};
+use engine::rt::sim::{DiskOptions, SimOptions, World};
 use engine::rt::{Rt, Stream};
 use wire::api_key::ApiKey;
 use wire::cursor::Cursor;
@@ -25,6 +27,7 @@ use wire::schema::{self, Message};
 use wire::writer::Writer;
 
 use super::replicas::{create, join_other};
+use super::secured::replicating_pair;
 use crate::testing::{Client, Whole};
 
 /// The leader's log: batches of one record.
@@ -212,4 +215,24 @@ fn a_follower_goes_where_its_leader_is() {
     // Nothing here has a place in the leader's log any more.
     *log.borrow_mut() = Log { start: 100, epochs: vec![0; 2], asked: Vec::new() };
     comes_to((102, 100));
+}
+
+#[test]
+fn acks_wait_for_no_long_poll_after_a_connection_broke_during_a_sync() {
+    let world = World::new(72, SimOptions::default());
+    let [leader, follower] = replicating_pair(&world);
+    let write = || {
+        let (rt, addr) = (world.client_rt(), SocketAddr::new(world.ip(leader), 9092));
+        async move { super::produce(&mut Client::connect(&rt, addr).await, "t", 0, &["x"]).await.0 }
+    };
+    let (data, slow) = (Path::new("/data"), Duration::from_millis(200));
+    world.set_disk(follower, data, |disk| (disk.latency_min, disk.latency_max) = (slow, slow));
+    world.client_rt().spawn("producer", write()).detach();
+    world.run_for(slow / 2);
+    world.reset_connections(leader, follower);
+    world.set_disk(follower, data, |disk| *disk = DiskOptions::default());
+    world.run_for(Duration::from_secs(2));
+    for _ in 0..5 {
+        assert_eq!(world.block_on(Duration::from_millis(100), write()), Some(ErrorCode::NONE));
+    }
 }

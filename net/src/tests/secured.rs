@@ -69,13 +69,17 @@ fn start(world: &World, node: NodeId, id: i32, settings: &[String]) -> Handle {
 
 #[test]
 fn nodes_join_and_replicate_by_tls_and_logins() {
-    let world = World::new(71, SimOptions::default());
+    replicating_pair(&World::new(71, SimOptions::default()));
+}
+
+/// Starts two nodes, and returns them, the leader first, when both have a record of `t-0`.
+pub(super) fn replicating_pair(world: &World) -> [NodeId; 2] {
     let nodes = [world.add_node(1), world.add_node(1)];
     let [first, second] = nodes.map(|node| SocketAddr::new(world.ip(node), 9092));
     let controller = format!("controller.quorum.voters=1@{}:9093", first.ip());
     let handles = [
-        start(&world, nodes[0], 1, &[]),
-        start(&world, nodes[1], 2, &["process.roles=broker".to_owned(), controller]),
+        start(world, nodes[0], 1, &[]),
+        start(world, nodes[1], 2, &["process.roles=broker".to_owned(), controller]),
     ];
     let rt = world.client_rt();
     let client = async move {
@@ -97,15 +101,16 @@ fn nodes_join_and_replicate_by_tls_and_logins() {
         assert_eq!(made.await, Some(0), "both brokers are there");
         let mut other = Client::connect(&rt, second).await;
         for _ in 0..100 {
-            for client in [&mut client, &mut other] {
+            for (leader, client) in [&mut client, &mut other].into_iter().enumerate() {
                 if produce(client, "t", 0, &["x"]).await.0 == ErrorCode::NONE {
-                    return;
+                    return leader;
                 }
             }
             rt.sleep(Duration::from_millis(100)).await;
         }
         panic!("the follower does not get the record");
     };
-    world.block_on(Duration::from_secs(120), client).expect("the client ends in time");
+    let leader = world.block_on(Duration::from_secs(120), client).expect("the client ends in time");
     drop(handles);
+    [nodes[leader], nodes[1 - leader]]
 }

@@ -89,6 +89,8 @@ impl Fetcher {
             takes_synced: false,
             has_news: true,
         };
+        // The waits of the previous connection ended with it.
+        self.parts.borrow().values().for_each(|part| part.is_awaited.set(false));
         while !self.parts.borrow().is_empty() {
             if talk.asked.is_empty() {
                 self.find_places(core, &talk).await?;
