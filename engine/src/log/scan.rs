@@ -13,7 +13,7 @@ use futures_util::stream::FuturesOrdered;
 use crate::batch::header::{BatchError, BatchHeader, HEADER_BYTES, is_zero_header};
 use crate::batch::legacy::{StoredSum, stored_header};
 use crate::buf::BLOCK;
-use crate::rt::{DmaBuf, File, Rt};
+use crate::rt::{DMA_ALIGN, DmaBuf, File, Rt};
 
 /// A batch of the file.
 #[derive(Clone, Debug)]
@@ -158,8 +158,10 @@ impl Scanner {
         loop {
             while self.reads.len() < READS_MAX && self.read_at < self.len {
                 let (file, start) = (self.file.clone(), self.read_at);
+                // Most segments that a start scans are far shorter than a whole read.
+                let left = (self.len - start).min(READ_BYTES as u64) as usize;
                 self.reads.push_back(Box::pin(async move {
-                    (start, file.read_at(start, READ_BYTES).await)
+                    (start, file.read_at(start, left.next_multiple_of(DMA_ALIGN)).await)
                 }));
                 self.read_at += READ_BYTES as u64;
             }

@@ -142,6 +142,7 @@ impl Run {
         self.come_up();
         self.settle();
         self.audit();
+        self.scene.close();
         let panics = self.world.panics();
         let mut history = self.scene.history.borrow_mut();
         let of_node = panics.iter().filter(|(node, _)| *node == self.node.machine);

@@ -67,6 +67,9 @@ impl<K: ShardKey, V> Shards<K, V> {
         new: &'a Self,
         mut found: impl FnMut(&'a K, Option<&'a Arc<V>>, Option<&'a Arc<V>>),
     ) {
+        if std::ptr::eq(old, new) {
+            return;
+        }
         for (before, after) in old.shards.iter().zip(new.shards.iter()) {
             if Arc::ptr_eq(before, after) {
                 continue;
@@ -95,7 +98,10 @@ impl<K: ShardKey, V> Shards<K, V> {
 
 impl<K: ShardKey, V: PartialEq> PartialEq for Shards<K, V> {
     fn eq(&self, other: &Self) -> bool {
-        self.len == other.len && self.iter().eq(other.iter())
+        let mut pairs = self.shards.iter().zip(&other.shards);
+        // With equal lengths, the other map has no entries left for a shard that is empty here.
+        self.len == other.len
+            && (self.len == 0 || pairs.all(|(own, other)| own.is_empty() || own == other))
     }
 }
 

@@ -33,7 +33,7 @@ pub(in crate::rt) struct Core {
     id: CoreId,
     incarnation: u32,
     rng: RefCell<Rng>,
-    pool: DmaPool,
+    pub(super) pool: DmaPool,
     disks: Disks,
 }
 

@@ -129,6 +129,7 @@ impl Run {
     }
 
     fn outcome(self) -> Outcome {
+        self.scene.close();
         let panics = self.world.panics();
         let mut history = self.scene.history.borrow_mut();
         let of_nodes = panics.iter().filter(|(node, _)| *node != self.clients);
@@ -218,6 +219,10 @@ impl Run {
             });
             if over || self.scene.now() >= limit {
                 return over;
+            }
+            if !nodes.iter().any(ended) {
+                // All nodes are down and no client waits, so no event moves the clock.
+                self.world.run_for(limit - self.scene.now());
             }
             for place in 0..self.nodes.len() {
                 if ended(&self.nodes[place]) {

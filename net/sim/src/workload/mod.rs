@@ -166,6 +166,11 @@ impl Scene {
         if self.is_alone() { 30 } else { 1_000 }
     }
 
+    /// Drops the members of groups. They hold the scene, which would otherwise never be freed.
+    pub(crate) fn close(&self) {
+        drop(self.members.take());
+    }
+
     /// Counts operations from here on.
     pub(crate) fn begin_count(&self) {
         self.operations.set(0);

@@ -131,8 +131,7 @@ impl Fs {
         if mount.dead {
             return Err(io::Error::from_raw_os_error(libc::EIO));
         }
-        let path = normal(path);
-        match mount.faults.iter().position(|f| f.op == op && path.starts_with(&f.prefix)) {
+        match mount.faults.iter().position(|f| f.op == op && normal(path).starts_with(&f.prefix)) {
             Some(i) => Err(io::Error::from_raw_os_error(mount.faults.remove(i).errno)),
             None => Ok(()),
         }
@@ -405,8 +404,11 @@ impl Fs {
     pub(super) fn dir_synced(&mut self, dir: Ino, mark: u64) {
         self.names.synced(dir, mark);
         // To look at every name takes long, and seldom is there anything to free.
-        if self.files.values().any(FileNode::is_unused) {
-            self.collect();
+        let unused = self.files.iter().filter(|(_, file)| file.is_unused());
+        let mut garbage: BTreeSet<Ino> = unused.map(|(ino, _)| *ino).collect();
+        if !garbage.is_empty() {
+            self.names.reachable().for_each(|named| _ = garbage.remove(&named));
+            garbage.into_iter().for_each(|ino| self.free(ino));
         }
     }
 
@@ -462,6 +464,9 @@ impl Fs {
 
     /// The deepest mount above `path`.
     fn mount_of(&self, path: &Path) -> usize {
+        if self.mounts.len() == 1 {
+            return 0;
+        }
         let path = normal(path);
         let above = self.mounts.iter().enumerate().filter(|(_, m)| path.starts_with(&m.path));
         above.max_by_key(|(_, m)| m.path.components().count()).map_or(0, |(i, _)| i)

@@ -294,19 +294,25 @@ impl Image {
 
     /// The whole blocks that result from writing `bytes` at `pos`.
     fn compose(&self, pos: u64, bytes: &[u8]) -> Vec<(u64, Rc<Block>)> {
-        let mut blocks = Vec::with_capacity(bytes.len() / BLOCK + 2);
+        let mut blocks: Vec<(u64, Rc<Block>)> = Vec::with_capacity(bytes.len() / BLOCK + 2);
         let mut done = 0;
         while done < bytes.len() {
             let at = pos + done as u64;
             let inside = at as usize % BLOCK;
             let n = (BLOCK - inside).min(bytes.len() - done);
             let index = at / BLOCK as u64;
-            let mut block = match (n == BLOCK, self.blocks.get(&index)) {
-                (false, Some(old)) => **old,
-                _ => [0; BLOCK],
+            let part = &bytes[done..done + n];
+            let block = match blocks.last() {
+                // A new journal is megabytes of zeros.
+                Some((_, before)) if before[..] == *part => Rc::clone(before),
+                _ if n == BLOCK => Rc::<[u8]>::from(part).try_into().expect("a whole block"),
+                _ => {
+                    let mut block = self.blocks.get(&index).cloned().unwrap_or_else(zeros);
+                    Rc::make_mut(&mut block)[inside..inside + n].copy_from_slice(part);
+                    block
+                }
             };
-            block[inside..inside + n].copy_from_slice(&bytes[done..done + n]);
-            blocks.push((index, Rc::new(block)));
+            blocks.push((index, block));
             done += n;
         }
         blocks

@@ -351,7 +351,7 @@ impl OpenFile {
     }
 
     pub(in crate::rt) async fn read_at(&self, pos: u64, len: usize) -> io::Result<DmaBuf> {
-        let (ino, mut buf) = (self.ino, self.core.alloc(len));
+        let (ino, mut buf) = (self.ino, self.core.pool.get(len));
         let stale = self.core.planted(Plant::StaleReads);
         self.op(DiskOp::Read, len, move |fs, _| {
             let n = match stale {
