@@ -4,7 +4,7 @@
 //! restarts. If the file is damaged or newer, a new map is made, and the log says so. The directory
 //! of a partition is the one that holds or held it, then the controller's assignment, then the one
 //! with the fewest partitions; the controller is told. So if a directory is lost, its partitions
-//! are reported missing, not created again elsewhere, unless another broker leads them: then they are
+//! are reported missing, not created again elsewhere, unless another broker has their records: then they are
 //! fetched from there.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -225,10 +225,10 @@ impl Homes {
     }
 
     /// Whether a partition whose directory is gone begins anew here: its disk was replaced, and another
-    /// broker leads it. A directory that has failed may come back with its records.
+    /// broker has its records. A directory that has failed may come back with its records.
     fn is_replaced(&self, topic: &Topic, partition: PartitionId) -> bool {
-        let leader = topic.partition(partition).and_then(|partition| partition.leader);
-        self.failed.is_empty() && leader.is_some_and(|leader| leader != self.broker)
+        let can_refill = topic.partition(partition).is_some_and(|it| it.can_refill(self.broker));
+        self.failed.is_empty() && can_refill
     }
 
     /// The directory that holds or held the partition: if it is lost, the partition must not be

@@ -244,6 +244,14 @@ async fn open_log(
             Err(error) => return Err(refuse(core, key, &topic, &error.to_string(), false)),
         }
     }
+    // A reassignment took the log away and brings it back, or somebody removed it.
+    if let Err(OpenError::Missing { path, .. }) = &opened
+        && topic.partition(key.partition).is_some_and(|it| it.can_refill(core.node.id))
+    {
+        tracing::warn!("{} is gone, and is fetched again from its leader", path.display());
+        core.dirs[dir].contents().forget(key.topic, key.partition);
+        opened = Partition::open_one_of_many(&core.engine, spec()).await;
+    }
     match opened {
         Ok((partition, is_new)) => {
             Ok(OpenedLog { topic, partition, new_in: is_new.then_some(dir) })

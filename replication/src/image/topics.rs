@@ -178,6 +178,17 @@ impl Topic {
 }
 
 impl Partition {
+    /// Whether `broker` can get all acknowledged records from other replicas: another one leads, or another one is
+    /// eligible to lead and `broker` is not.
+    #[must_use]
+    pub fn can_refill(&self, broker: BrokerId) -> bool {
+        let mut eligible = self.isr.iter().chain(&self.elr).peekable();
+        match self.leader {
+            Some(leader) => leader != broker,
+            None => eligible.peek().is_some() && eligible.all(|id| *id != broker),
+        }
+    }
+
     /// The directory of `broker`'s replica.
     #[must_use]
     pub fn directory_of(&self, broker: BrokerId) -> Option<Uuid> {
