@@ -152,7 +152,7 @@ pub(crate) const RULES: &[Rule] = &[
         &["internal.", "log.initial.task.delay.ms", "server.max.startup.time.ms", "unstable."],
     ),
     refused(
-        "Kafka has no ZooKeeper since 4.0; a node keeps the metadata itself: leave the key out",
+        "Kafka has no ZooKeeper since 4.0; a node keeps the metadata itself: migrate a ZooKeeper cluster to KRaft with Kafka 3.9 first, and leave the key out",
         &["zookeeper."],
     ),
     refused("dead letter queues are not built yet", &["errors."]),

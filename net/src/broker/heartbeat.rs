@@ -8,6 +8,7 @@ use replication::controller::heartbeat::{Heartbeat, HeartbeatReply};
 use wire::primitives::Uuid;
 
 use super::Broker;
+use super::clock::ClockCheck;
 use crate::controller::link::ControllerLink;
 
 impl Broker {
@@ -61,7 +62,7 @@ impl Broker {
 
 /// Runs for ever.
 pub(super) async fn run(broker: Rc<Broker>) {
-    let mut told = None;
+    let (mut told, mut clock) = (None, ClockCheck::default());
     loop {
         let interval = broker.core.node.config.broker_heartbeat_interval_ms;
         // A session ends soon after a lost heartbeat.
@@ -76,6 +77,14 @@ pub(super) async fn run(broker: Rc<Broker>) {
             tracing::warn!("the controller took no heartbeat of this broker: {failure}");
         }
         told = failed;
+        let applied = broker.replica.committed(|loader| loader.image().provenance());
+        if let Some(ahead_ms) = clock.look(applied, broker.core.rt.wall_ms()) {
+            tracing::warn!(
+                ahead_ms,
+                "this node's clock differs from the active controller's by more than a minute, so retention, \
+                 timestamps and tokens differ between brokers; synchronize both clocks with NTP"
+            );
+        }
     }
 }
 

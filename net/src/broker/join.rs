@@ -7,7 +7,7 @@ use config::Durability;
 use replication::controller::brokers::RegisterBroker;
 use replication::image::Image;
 
-use super::{Broker, epoch_file, publish};
+use super::{Broker, epoch_file, publish, unserved};
 use crate::calls::Failure;
 use crate::calls::broker::Published;
 use crate::controller::link::ControllerLink;
@@ -20,13 +20,13 @@ impl Broker {
     /// Registers, publishes the metadata to every core, and has the controller unfence the broker.
     pub(super) async fn join(&self, dirs: &Dirs, removed: &Removed) -> Result<(), BootError> {
         let (core, id) = (&self.core, self.core.node.id);
+        self.check_cluster(dirs).await.map_err(BootError::Cluster)?;
         let epoch = self.register(dirs).await?;
         self.epoch.set(epoch);
         // What the metadata said before is of an earlier time: by it, data might seem to belong to nobody.
         let is_registered =
             |image: &Image| image.brokers().get(id).is_some_and(|broker| broker.epoch == epoch);
         self.wait_for("its registration", is_registered).await?;
-        self.refuse_share_groups()?;
         epoch_file::write(&core.rt, dirs, epoch).await;
         let since = self.replica.take_removed();
         self.clear_deleted(removed).await;
@@ -40,17 +40,28 @@ impl Broker {
         Ok(())
     }
 
-    /// A cluster with share groups needs brokers that serve them: this one could become their
-    /// coordinator.
-    fn refuse_share_groups(&self) -> Result<(), BootError> {
-        let has_some = self.replica.image().topics().named(SHARE_GROUP_STATE).is_some();
-        if self.core.node.decides_alone() || !has_some {
+    /// Refuses a cluster that needs what this broker does not serve, and warns of an old or empty disk.
+    async fn check_cluster(&self, dirs: &Dirs) -> Result<(), String> {
+        if self.core.node.decides_alone() {
             return Ok(());
         }
-        Err(BootError::Cluster(format!(
-            "the cluster uses share groups, which are not served yet: their state is in topic \
-             {SHARE_GROUP_STATE}; delete the groups and then that topic, or run this node elsewhere"
-        )))
+        let image = self.replica.image();
+        let registered = image.brokers().get(self.core.node.id).map(|broker| broker.epoch);
+        let noted = epoch_file::read(&self.core.rt, dirs).await;
+        // A plain restart must not wait for a broker that hangs.
+        if noted.is_none() || noted != registered {
+            unserved::check_groups(&self.core, &image).await?;
+            if registered.is_some_and(|epoch| epoch != whole_epoch(stops(dirs), noted)) {
+                tracing::warn!(
+                    registered,
+                    on_disk = noted,
+                    "the log directories are not those of this broker's last registration: they are empty, \
+                     an older copy, or left by a crash. The broker fetches from the leaders before it is in \
+                     sync again; if that is unexpected, check log.dirs and its mounts"
+                );
+            }
+        }
+        unserved::check_metadata(&image)
     }
 
     async fn wait_for(&self, what: &str, so: impl Fn(&Image) -> bool) -> Result<(), BootError> {
@@ -100,7 +111,6 @@ impl Broker {
     }
 
     async fn previous_epoch(&self, dirs: &Dirs) -> i64 {
-        let stops = dirs.contents.iter().map(|dir| dir.clean.map(|clean| clean.broker_epoch));
         let image = self.replica.image();
         let config = self.dynamic_config(&image);
         let published = Published { image: Arc::new(image), config };
@@ -113,7 +123,7 @@ impl Broker {
             // The metadata came from others: it says nothing about what these directories hold.
             false => epoch_file::read(&self.core.rt, dirs).await,
         };
-        whole_epoch(stops, known.filter(|_| !cached))
+        whole_epoch(stops(dirs), known.filter(|_| !cached))
     }
 
     /// Finishes deletions of the previous process: directories of topics that the replayed log
@@ -146,6 +156,11 @@ impl Broker {
     }
 }
 
+/// For each directory, the epoch in which the broker stopped in order.
+fn stops(dirs: &Dirs) -> impl Iterator<Item = Option<i64>> {
+    dirs.contents.iter().map(|dir| dir.clean.map(|clean| clean.broker_epoch))
+}
+
 /// Epoch of the incarnation before, if that one lost nothing of what it had acknowledged: it marked
 /// every directory as it stopped in order, or everything it acknowledged was `synced`, whatever
 /// became of it. −1 otherwise.
@@ -157,9 +172,6 @@ fn whole_epoch(mut stops: impl Iterator<Item = Option<i64>>, synced: Option<i64>
 /// How long metadata may take to get here that the controller has committed.
 const NEWS_PATIENCE: Duration = Duration::from_secs(60);
 const HEARTBEAT_PAUSE: Duration = Duration::from_millis(50);
-
-/// Kafka makes it when the first share group comes to be.
-const SHARE_GROUP_STATE: &str = "__share_group_state";
 
 #[cfg(test)]
 mod tests {

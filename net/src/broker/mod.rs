@@ -6,6 +6,7 @@
 
 pub(crate) mod background;
 pub(crate) mod checkpoint_files;
+mod clock;
 pub(crate) mod dir_failure;
 mod directories;
 mod epoch_file;
@@ -18,6 +19,7 @@ pub(crate) mod publish;
 mod publisher;
 mod register;
 pub(crate) mod replicas;
+mod unserved;
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;

@@ -22,6 +22,7 @@ use super::home::Settled;
 use super::{Broker, checkpoint_files};
 use crate::calls::broker::{ApplyChange, Change, DeletePartitions, OpenPartitions, Published};
 use crate::controller::link::ControllerLink;
+use crate::node::boot::error::BootError;
 use crate::quorum::Replica;
 
 /// Publishes for ever.
@@ -29,6 +30,10 @@ pub(super) async fn run(broker: Rc<Broker>, wanted: flume::Receiver<()>) {
     let ending = Ending(Rc::clone(&broker.replica));
     broker.tell_directories();
     while let Ok(()) = wanted.recv_async().await {
+        if let Some(why) = broker.displaced() {
+            broker.replica.stop_node(BootError::Cluster(why));
+            break;
+        }
         let answers = broker.replica.waiting.take();
         broker.publish(|| answers.into_iter().for_each(|finish| finish(Ok(())))).await;
         broker.tell_directories();

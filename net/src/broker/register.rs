@@ -42,6 +42,24 @@ impl Broker {
         }
     }
 
+    /// Says so if another process has registered under this broker's id since. This one must not go on: the
+    /// metadata would make both the leader of the same partitions.
+    pub(super) fn displaced(&self) -> Option<String> {
+        let (id, own) = (self.core.node.id, self.epoch());
+        self.replica.committed(|loader| {
+            let other = loader.image().brokers().get(id)?;
+            if own < 0 || other.incarnation == self.incarnation {
+                return None;
+            }
+            let addresses = other.endpoints.iter().map(|it| format!("{}:{}", it.host, it.port));
+            Some(format!(
+                "another process has registered as broker {id}, at {}; give each broker a node.id and log \
+                 directories of its own",
+                addresses.collect::<Vec<_>>().join(", ")
+            ))
+        })
+    }
+
     fn explained(&self, failure: &Failure) -> String {
         let id = self.core.node.id.0;
         match failure.code {

@@ -84,7 +84,7 @@ pub(crate) struct Replica {
     /// Requests to other voters on their way.
     sending: Cell<usize>,
     /// Rings when a task has ended without which the metadata does not change any more.
-    failed: (flume::Sender<()>, flume::Receiver<()>),
+    failed: (flume::Sender<BootError>, flume::Receiver<BootError>),
 }
 
 impl Replica {
@@ -186,14 +186,18 @@ impl Replica {
 
     /// A task has ended by a defect: nothing can be changed any more.
     pub(crate) fn fail(&self) {
-        // Full means that it was said.
-        let _ = self.failed.0.try_send(());
+        self.stop_node(BootError::Unclean("the metadata role failed; the log says how".to_owned()));
     }
 
-    /// Resolves after [`Self::fail`].
-    pub(crate) async fn failed(&self) {
-        // The other end is in here.
-        let _ = self.failed.1.recv_async().await;
+    /// Has the node stop with this error.
+    pub(crate) fn stop_node(&self, why: BootError) {
+        // The first reason counts.
+        drop(self.failed.0.try_send(why));
+    }
+
+    /// Resolves after [`Self::stop_node`].
+    pub(crate) async fn failed(&self) -> BootError {
+        self.failed.1.recv_async().await.expect("the sender is in here too")
     }
 
     /// Gives the lead up.

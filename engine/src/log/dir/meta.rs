@@ -52,7 +52,9 @@ impl MetaProperties {
         match version.parse::<i32>() {
             Ok(1) => {}
             Ok(0) => {
-                return Err(bad("of a ZooKeeper cluster; migrate it to KRaft with Kafka first"));
+                return Err(bad(
+                    "of a ZooKeeper cluster; migrate it to KRaft with Kafka 3.9 first",
+                ));
             }
             Ok(_) => return Err(bad(&format!("of version {version}; only version 1 is known"))),
             Err(_) => return Err(bad(&format!("of version {version:?}"))),

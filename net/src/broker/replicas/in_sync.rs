@@ -157,6 +157,9 @@ impl InSyncSets {
             let Some(isr) = sets.get_mut(&key) else { return };
             let before = isr.committed().len();
             let effects = isr.handle(&at, event);
+            if let (Event::Tick, Some(_)) = (event, &effects.propose) {
+                warn_if_unreachable(core, isr, image);
+            }
             let now = isr.committed().len();
             core.replication.in_sync_joined.add(now.saturating_sub(before) as u64);
             core.replication.in_sync_left.add(before.saturating_sub(now) as u64);
@@ -201,6 +204,25 @@ impl InSyncSets {
     /// The epoch in which this core leads the partition with other replicas.
     pub(crate) fn leader_epoch(&self, key: PartitionKey) -> Option<LeaderEpoch> {
         self.by_partition.borrow().get(&key).map(Isr::leader_epoch)
+    }
+}
+
+/// Followers are about to leave the ISR. One that is alive and has never fetched probably cannot reach the
+/// address that this broker advertises, and only this broker's settings can mend that.
+#[cold]
+fn warn_if_unreachable(core: &Core, isr: &Isr, image: &Image) {
+    let is_silent = |(id, follower): &(BrokerId, &Follower)| {
+        follower.synced.is_none() && isr.committed().contains(id) && image.brokers().is_active(*id)
+    };
+    if let Some((follower, _)) = isr.followers().find(is_silent)
+        && let Some(address) = core.broker_endpoint(core.node.id)
+        && let Some(unsaid) = core.log_limits.replicas.pass(core.rt.now())
+    {
+        tracing::warn!(
+            unsaid,
+            "broker {follower} is alive but has not fetched from this broker, and leaves the ISR; check that \
+             it can reach {address}, or correct advertised.listeners here"
+        );
     }
 }
 

@@ -515,9 +515,9 @@ async fn serve(
     };
     let served = match select(pin!(asked), pin!(roles.replica.failed())).await {
         Either::Left(_) => Ok(()),
-        Either::Right(_) => {
-            tracing::error!("stopping: the metadata can be changed no more, by a defect");
-            Err(BootError::Unclean("the metadata role failed; the log says how".to_owned()))
+        Either::Right((why, _)) => {
+            tracing::error!("stopping: {why}");
+            Err(why)
         }
     };
     drop(stop);

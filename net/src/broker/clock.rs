@@ -1,0 +1,54 @@
+//! Notices a wall clock that differs from the active controller's, by the timestamps of new metadata.
+
+use replication::image::Provenance;
+
+/// Compares the clocks at each heartbeat.
+#[derive(Default)]
+pub(super) struct ClockCheck {
+    last: Option<Provenance>,
+    /// Heartbeats in a row at which the clocks differed.
+    differed: u32,
+}
+
+impl ClockCheck {
+    /// How many milliseconds this node is ahead, once each time that the clocks have come apart. One look is not
+    /// enough: a broker that was cut off applies old records first.
+    pub(super) fn look(&mut self, applied: Provenance, wall_ms: i64) -> Option<i64> {
+        if self.last.replace(applied) == Some(applied) {
+            return None;
+        }
+        let ahead_ms = wall_ms.saturating_sub(applied.timestamp_ms);
+        let differs = ahead_ms.unsigned_abs() > SKEW_MAX_MS;
+        self.differed = if differs { self.differed.saturating_add(1) } else { 0 };
+        (self.differed == LOOKS).then_some(ahead_ms)
+    }
+}
+
+/// Far more than the time between two heartbeats, by which the newest record may be old.
+const SKEW_MAX_MS: u64 = 60_000;
+const LOOKS: u32 = 3;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wrong_clock_is_reported_once_and_old_metadata_is_not() {
+        let warnings = |looks: &[(i64, i64)]| {
+            let mut check = ClockCheck::default();
+            let look = |&(written_s, now_s): &(i64, i64)| {
+                let applied =
+                    Provenance { timestamp_ms: written_s * 1000, ..Provenance::default() };
+                check.look(applied, now_s * 1000)
+            };
+            looks.iter().filter_map(look).collect::<Vec<_>>()
+        };
+        assert_eq!(warnings(&[(0, 100), (2, 102), (4, 104), (6, 106)]), [100_000]);
+        assert_eq!(warnings(&[(100, 0), (102, 2), (104, 4)]), [-100_000]);
+        assert!(
+            warnings(&[(0, 100), (0, 102), (0, 104), (0, 106)]).is_empty(),
+            "an idle controller"
+        );
+        assert!(warnings(&[(0, 100), (9, 102), (104, 104), (106, 106)]).is_empty(), "catching up");
+    }
+}

@@ -1,0 +1,79 @@
+//! Clusters of Apache Kafka that this broker must not join, because they use what it does not serve.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use replication::image::{self, Image};
+use wire::error_code::ErrorCode;
+use wire::msg::list_groups::{ListGroupsRequest, ListGroupsResponse};
+
+use crate::core::Core;
+use crate::peer::Endpoint;
+
+/// Refuses what the metadata shows.
+pub(super) fn check_metadata(image: &Image) -> Result<(), String> {
+    if let Some(broker) = image.brokers().iter().find(|it| it.migrating_zk && !it.fenced) {
+        return Err(format!(
+            "broker {} still uses ZooKeeper; finish the migration to KRaft with Kafka 3.9 first",
+            broker.id
+        ));
+    }
+    if image.topics().named(SHARE_GROUP_STATE).is_some() {
+        return Err(format!(
+            "the cluster uses share groups, which are not served yet: their state is in topic \
+             {SHARE_GROUP_STATE}; delete the groups and then that topic, or run this node elsewhere"
+        ));
+    }
+    Ok(())
+}
+
+/// Asks the other brokers for share groups and streams groups: this broker could become their coordinator.
+pub(super) async fn check_groups(core: &Core, image: &Image) -> Result<(), String> {
+    let others = image.brokers().iter().filter(|it| it.is_active() && it.id != core.node.id);
+    let asking = others.map(async |broker| {
+        groups_of(core, broker).await.unwrap_or_else(|error| {
+            tracing::warn!(
+                broker = broker.id.0,
+                "this broker joins without knowing whether another coordinates share groups or streams \
+                 groups, which are not served: {error}"
+            );
+            Vec::new()
+        })
+    });
+    let groups: BTreeSet<String> = join_all(asking).await.into_iter().flatten().collect();
+    if groups.is_empty() {
+        return Ok(());
+    }
+    let named: Vec<&str> = groups.iter().take(NAMED_MAX).map(String::as_str).collect();
+    Err(format!(
+        "the cluster uses share groups or streams groups, which are not served yet ({} in all): {}; run \
+         Kafka Streams with group.protocol=classic, and delete the groups with kafka-streams-groups or \
+         kafka-share-groups",
+        groups.len(),
+        named.join(", ")
+    ))
+}
+
+async fn groups_of(core: &Core, broker: &image::Broker) -> Result<Vec<String>, String> {
+    let listener = core.node.config.inter_broker_listener();
+    let found = broker.endpoints.iter().find(|known| *known.name == *listener);
+    let found = found.ok_or_else(|| format!("it has no listener {listener}"))?;
+    let endpoint = Endpoint { host: found.host.to_string(), port: found.port };
+    let request = ListGroupsRequest { types_filter: (&TYPES).into(), ..Default::default() };
+    let answer = core.brokers.ask(&endpoint, &request, PATIENCE).await;
+    let answer = answer.map_err(|error| error.to_string())?;
+    let listed = answer.read::<ListGroupsResponse<'_>>().map_err(|error| error.to_string())?;
+    if listed.error_code != 0 {
+        return Err(format!("it answers {}", ErrorCode(listed.error_code).name()));
+    }
+    let groups =
+        listed.groups.iter().filter(|group| TYPES.contains(&&*group.group_type.to_lowercase()));
+    Ok(groups.map(|group| format!("{} group {}", group.group_type, group.group_id)).collect())
+}
+
+/// Kafka makes it when the first share group comes to be.
+const SHARE_GROUP_STATE: &str = "__share_group_state";
+const TYPES: [&str; 2] = ["share", "streams"];
+const NAMED_MAX: usize = 20;
+const PATIENCE: Duration = Duration::from_secs(3);
