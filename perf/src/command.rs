@@ -8,6 +8,7 @@ use clap::{Args, Subcommand};
 use security::client::Options;
 
 use crate::access::Access;
+use crate::catch_up;
 use crate::compare::{CompareOptions, Compared, Comparison, Contestant, compare};
 use crate::connect;
 use crate::figure::main_load;
@@ -18,6 +19,7 @@ use crate::machine::Machine;
 use crate::measure::hlog;
 use crate::open_files;
 use crate::partitions;
+use crate::quorum;
 use crate::report::{html, markdown, table};
 use crate::run::{RunOptions, run};
 use crate::saturate::{Bound, search};
@@ -38,6 +40,10 @@ pub enum Command {
     Saturate(SaturateArgs),
     /// Measure how long brokers take to create many partitions, to stop and to start with them.
     Partitions(PartitionsArgs),
+    /// Measure what many partitions cost three controllers: creation, failover, restart, fencing a broker.
+    Quorum(PartitionsArgs),
+    /// Measure how fast a broker that was away catches up, and the latency of other clients meanwhile.
+    CatchUp(CatchUpArgs),
     /// Measure how many new connections brokers take a second, with TLS and a login where they have them.
     Connect(ConnectArgs),
     /// Measure what the disk, the loopback interface and memory can do.
@@ -142,12 +148,25 @@ pub struct SaturateArgs {
     security: Options,
 }
 
-/// `odradek perf partitions`.
+/// `odradek perf partitions` and `odradek perf quorum`.
 #[derive(Debug, Args)]
 pub struct PartitionsArgs {
     /// How many partitions; may be repeated.
     #[arg(long, value_name = "PARTITIONS", default_values_t = [1_000, 10_000, 30_000])]
     count: Vec<u32>,
+    #[command(flatten)]
+    brokers: BrokerArgs,
+}
+
+/// `odradek perf catch-up`.
+#[derive(Debug, Args)]
+pub struct CatchUpArgs {
+    /// How much is written while the broker is away; the disk needs room for three copies.
+    #[arg(long, value_name = "SIZE", default_value = "10GB")]
+    backlog: Bytes,
+    /// How long latency is measured, before the broker starts and from its start on.
+    #[arg(long, value_name = "TIME", default_value = "15s")]
+    duration: Span,
     #[command(flatten)]
     brokers: BrokerArgs,
 }
@@ -256,6 +275,14 @@ pub fn execute(command: Command) -> Result<()> {
         Command::Saturate(args) => saturate(&args),
         Command::Partitions(args) => {
             print!("{}", partitions::measure(&args.brokers.options(1, false)?, &args.count)?);
+            Ok(())
+        }
+        Command::Quorum(args) => {
+            print!("{}", quorum::measure(&args.brokers.options(1, false)?, &args.count)?);
+            Ok(())
+        }
+        Command::CatchUp(CatchUpArgs { backlog, duration, brokers }) => {
+            print!("{}", catch_up::measure(&brokers.options(1, false)?, backlog, duration)?);
             Ok(())
         }
         Command::Connect(args) => {

@@ -110,6 +110,17 @@ impl Contestant {
 }
 
 impl CompareOptions {
+    /// The brokers, for a measurement that stops them.
+    pub(crate) fn started(&self) -> Result<Vec<&StartSpec>> {
+        let specs = self.brokers.iter().map(|broker| match broker {
+            Contestant::Start(spec) => Some(spec),
+            Contestant::Running(..) => None,
+        });
+        specs.collect::<Option<_>>().context(
+            "only a broker that is started here can be stopped: give --start, not --bootstrap",
+        )
+    }
+
     /// Finds out what the machine can do under these workloads. Where brokers are elsewhere, its
     /// limits are not theirs, and nothing is measured.
     pub(crate) fn measure_limits(&mut self, workloads: &[Workload], span: Duration) -> Limits {

@@ -159,8 +159,22 @@ impl Control {
         Ok(answer.brokers.len() >= brokers)
     }
 
+    /// Whether all replicas of all partitions are in sync.
+    pub(crate) fn is_in_sync(&mut self) -> Result<bool> {
+        let (answer, _) = self.call(&MetadataRequest { topics: None, ..Default::default() })?;
+        Ok(answer.topics.iter().all(|topic| {
+            topic.partitions.iter().all(|it| it.isr_nodes.len() == it.replica_nodes.len())
+        }))
+    }
+
     /// Creates a topic and waits until all its partitions have leaders.
     pub(crate) fn create_topic(&mut self, name: &str, topic: &Topic) -> Result<TopicView> {
+        self.commit_topic(name, topic)?;
+        self.wait_for_topic(name, topic.partitions)
+    }
+
+    /// Creates a topic in the metadata. Brokers may not know of it yet.
+    pub(crate) fn commit_topic(&mut self, name: &str, topic: &Topic) -> Result<()> {
         let configs: Vec<_> = topic
             .config
             .iter()
@@ -189,7 +203,7 @@ impl Control {
                 made.error_message.unwrap_or("")
             );
         }
-        self.wait_for_topic(name, topic.partitions)
+        Ok(())
     }
 
     /// Waits until a topic has so many partitions, each with a leader.

@@ -14,6 +14,7 @@
 
 mod access;
 mod batch;
+mod catch_up;
 mod clock;
 mod codec;
 mod cold;
@@ -32,6 +33,7 @@ mod measure;
 mod open_files;
 mod partitions;
 mod progress;
+mod quorum;
 mod readback;
 mod report;
 mod rest;

@@ -2,9 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 
-use crate::compare::{CompareOptions, Contestant};
+use crate::compare::CompareOptions;
 use crate::control::Control;
 use crate::report::table;
 use crate::start::{Broker, StartSpec};
@@ -22,12 +22,7 @@ struct Took {
 pub(crate) fn measure(options: &CompareOptions, counts: &[u32]) -> Result<String> {
     let mut rows = Vec::new();
     for &count in counts {
-        for contestant in &options.brokers {
-            let Contestant::Start(spec) = contestant else {
-                bail!(
-                    "only a broker that is started here can be stopped: give --start, not --bootstrap"
-                );
-            };
+        for spec in options.started()? {
             for _ in 0..options.rounds {
                 let took = one(spec, options, count)
                     .with_context(|| format!("{}, {count} partitions", spec.label))?;
@@ -58,7 +53,7 @@ fn one(spec: &StartSpec, options: &CompareOptions, count: u32) -> Result<Took> {
 }
 
 /// Topics that have `count` partitions together.
-fn topics(count: u32) -> Vec<(String, Topic)> {
+pub(crate) fn topics(count: u32) -> Vec<(String, Topic)> {
     let whole = (0..count / PER_TOPIC).map(|_| PER_TOPIC);
     let sizes = whole.chain(Some(count % PER_TOPIC).filter(|rest| *rest > 0));
     let topic = |(number, partitions)| {

@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use rustix::process::Signal;
 
+pub(crate) use self::node::{CLUSTER, CONTROLLER_ID};
 use self::node::{Node, Role};
 pub(crate) use self::tls::Tls;
 use crate::access::Access;
@@ -140,17 +141,7 @@ impl Broker {
         settings: &[String],
         places: &Places,
     ) -> Result<Self> {
-        let name = spec.label.split(':').next().unwrap_or("broker");
-        let name = format!("{name}-{}-{}", std::process::id(), free_port()?);
-        let home = places.home.join(name);
-        fs::create_dir_all(&home).with_context(|| home.display().to_string())?;
-        let mut spec = spec.clone();
-        spec.settings = spec.broker_settings();
-        spec.settings.extend_from_slice(settings);
-        spec.settings.extend(places.tls.iter().flat_map(|tls| tls.settings.clone()));
-        let (nodes, address, access) = (Vec::new(), String::new(), places.access());
-        let places = places.clone();
-        let mut broker = Self { nodes, address, spec, home, places, access, start_s: 0.0 };
+        let mut broker = Self::prepare(spec, settings, places)?;
         let started = Instant::now();
         let start = |role| Node::start(role, &broker.spec, &broker.home, &broker.places);
         let nodes = match brokers {
@@ -168,6 +159,52 @@ impl Broker {
         broker.address = addresses.collect::<Vec<_>>().join(",");
         broker.wait_ready(started)?;
         Ok(broker)
+    }
+
+    /// Starts three controllers without brokers, and does not wait for their election.
+    pub(crate) fn start_quorum(
+        spec: &StartSpec,
+        settings: &[String],
+        places: &Places,
+    ) -> Result<Self> {
+        let mut quorum = Self::prepare(spec, settings, places)?;
+        let all = [free_address()?, free_address()?, free_address()?];
+        for place in 0..all.len() {
+            let role = Role::Voter(place, all.to_vec());
+            quorum.nodes.push(Node::start(role, &quorum.spec, &quorum.home, places)?);
+        }
+        quorum.address = all.join(",");
+        Ok(quorum)
+    }
+
+    /// Makes the directory; there are no nodes yet.
+    fn prepare(spec: &StartSpec, settings: &[String], places: &Places) -> Result<Self> {
+        let name = spec.label.split(':').next().unwrap_or("broker");
+        let name = format!("{name}-{}-{}", std::process::id(), free_port()?);
+        let home = places.home.join(name);
+        fs::create_dir_all(&home).with_context(|| home.display().to_string())?;
+        let mut spec = spec.clone();
+        spec.settings = spec.broker_settings();
+        spec.settings.extend_from_slice(settings);
+        spec.settings.extend(places.tls.iter().flat_map(|tls| tls.settings.clone()));
+        let (nodes, address, access) = (Vec::new(), String::new(), places.access());
+        let places = places.clone();
+        Ok(Self { nodes, address, spec, home, places, access, start_s: 0.0 })
+    }
+
+    /// Sends a signal to one node, and waits for its end. Controllers have the first places.
+    pub(crate) fn end_node(&mut self, place: usize, signal: Signal) -> Result<()> {
+        self.nodes[place].end(signal)
+    }
+
+    /// Starts one node again, and does not wait for it.
+    pub(crate) fn start_node(&mut self, place: usize) -> Result<()> {
+        self.nodes[place].start_again(&self.spec, &self.places)
+    }
+
+    /// The process of one node.
+    pub(crate) fn pid(&self, place: usize) -> u32 {
+        self.nodes[place].pid()
     }
 
     fn brokers(&self) -> impl Iterator<Item = &Node> {
@@ -241,6 +278,10 @@ fn serving(running: &Path) -> Result<PathBuf> {
         beside.display()
     );
     Ok(beside)
+}
+
+fn free_address() -> Result<String> {
+    Ok(format!("127.0.0.1:{}", free_port()?))
 }
 
 /// A port that was free a moment ago.

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::{Places, Program, StartSpec, free_port, kafka};
+use super::{Places, Program, StartSpec, free_address, kafka};
 use crate::access::Access;
 use crate::control::Control;
 
@@ -31,23 +31,29 @@ pub(super) enum Role {
     Controller,
     /// A broker with this id, and where its controller is.
     Broker(usize, String),
+    /// One of several controllers: its place among their addresses.
+    Voter(usize, Vec<String>),
 }
 
 impl Role {
     /// The settings of a cluster, which are the same for all programs; none for a broker alone.
     fn settings(&self, address: &str, protocol: &str) -> Vec<String> {
-        let (role, id, listener, controller) = match self {
+        let (role, id, listener, controllers) = match self {
             Self::Alone => return Vec::new(),
-            Self::Controller => ("controller", CONTROLLER_ID, CONTROLLER, address),
-            Self::Broker(id, controller) => ("broker", *id, protocol, controller.as_str()),
+            Self::Controller => ("controller", CONTROLLER_ID, CONTROLLER, vec![address.to_owned()]),
+            Self::Broker(id, controller) => ("broker", *id, protocol, vec![controller.clone()]),
+            Self::Voter(place, all) => {
+                ("controller", CONTROLLER_ID + place, CONTROLLER, all.clone())
+            }
         };
+        let voters = (CONTROLLER_ID..).zip(controllers).map(|(id, at)| format!("{id}@{at}"));
         vec![
             format!("process.roles={role}"),
             format!("node.id={id}"),
             format!("listeners={listener}://{address}"),
             format!("listener.security.protocol.map={protocol}:{protocol},{CONTROLLER}:PLAINTEXT"),
             format!("controller.listener.names={CONTROLLER}"),
-            format!("controller.quorum.voters={CONTROLLER_ID}@{controller}"),
+            format!("controller.quorum.voters={}", voters.collect::<Vec<_>>().join(",")),
         ]
     }
 }
@@ -60,11 +66,15 @@ impl Node {
         home: &Path,
         places: &Places,
     ) -> Result<Self> {
-        let address = format!("127.0.0.1:{}", free_port()?);
+        let address = match &role {
+            Role::Voter(place, all) => all[*place].clone(),
+            _ => free_address()?,
+        };
         let home = match &role {
             Role::Alone => home.to_owned(),
             Role::Controller => home.join("controller"),
             Role::Broker(id, _) => home.join(format!("broker-{id}")),
+            Role::Voter(place, _) => home.join(format!("controller-{place}")),
         };
         fs::create_dir_all(&home).with_context(|| home.display().to_string())?;
         let child = launch(&role, spec, &home, &address, places)?;
@@ -78,7 +88,7 @@ impl Node {
     }
 
     pub(super) fn is_broker(&self) -> bool {
-        self.role != Role::Controller
+        matches!(self.role, Role::Alone | Role::Broker(..))
     }
 
     pub(super) fn pid(&self) -> u32 {
@@ -180,10 +190,10 @@ fn launch(
 }
 
 /// The id of every cluster that is started here: their nodes know each other by address.
-const CLUSTER: &str = "b2RyYWRlay1wZXJmLXJ1bg";
+pub(crate) const CLUSTER: &str = "b2RyYWRlay1wZXJmLXJ1bg";
 const CONTROLLER: &str = "CONTROLLER";
 /// Far above those of brokers.
-const CONTROLLER_ID: usize = 1000;
+pub(crate) const CONTROLLER_ID: usize = 1000;
 /// A JVM needs seconds, and on a busy machine many.
 const START_LIMIT: Duration = Duration::from_secs(120);
 const STOP_LIMIT: Duration = Duration::from_secs(60);
