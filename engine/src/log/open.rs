@@ -253,8 +253,7 @@ async fn look_or_make(cx: &EngineCx, spec: &LogSpec) -> Result<(DirFiles, bool),
         return Ok((make(cx, spec).await?, true));
     };
     // What a creation leaves that a loss of power cut short: names, and files without their contents.
-    let is_unused = spec.entries.is_empty()
-        && found.entries.iter().all(|entry| entry.len == 0 || entry.name == METADATA_FILE);
+    let is_unused = found.entries.iter().all(|entry| entry.len == 0 || entry.name == METADATA_FILE);
     match found.file(METADATA_FILE) {
         Some(bytes) if !is_unused || parse_metadata(bytes).is_ok() => {
             check_metadata(&spec.path, bytes, spec.topic_id)?;
@@ -262,7 +261,12 @@ async fn look_or_make(cx: &EngineCx, spec: &LogSpec) -> Result<(DirFiles, bool),
                 sync_names(cx, &spec.path).await?;
             }
         }
-        _ => write_metadata(cx, spec).await?,
+        found => {
+            if found.is_some() {
+                refuse_if_known(spec)?;
+            }
+            write_metadata(cx, spec).await?;
+        }
     }
     if found.entries.iter().any(|entry| Stage::parse(&entry.name.to_string_lossy()).is_some()) {
         finish_swaps(cx, &spec.path).await?;

@@ -163,6 +163,10 @@ impl Log {
         }
         let delay = u64::try_from(self.config().file_delete_delay_ms).unwrap_or(0);
         dir.delete_later(vec![to], Duration::from_millis(delay));
+        // A reassignment may bring the partition back, and a start must not replay old bytes into the new log.
+        if let Err(error) = self.appender().leave_journal().await {
+            tracing::warn!(path = %from.display(), %error, "the journal keeps records of a deleted log");
+        }
         Ok(())
     }
 }

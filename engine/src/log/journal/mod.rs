@@ -239,9 +239,10 @@ impl Journal {
         let mut state = self.state.borrow_mut();
         let (ready, open) = (std::mem::take(&mut state.ready), state.open.take());
         let halves = std::mem::take(&mut state.halves);
+        let in_flight: Vec<_> = state.in_flight.iter_mut().map(std::mem::take).collect();
         state.stage = Stage::Closed;
         drop(state);
-        drop((ready, open, halves));
+        drop((ready, open, halves, in_flight));
         self.moved.wake_all();
     }
 
