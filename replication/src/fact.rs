@@ -18,6 +18,15 @@ pub enum Fact {
     },
     /// The node appended to the metadata log as the leader of this epoch.
     LedQuorum(LeaderEpoch),
+    /// The node has the metadata log on disk up to this offset.
+    SyncedMetadata(Offset),
+    /// The node leads the metadata quorum, and has committed the log up to `end`.
+    Committed {
+        /// The new high watermark.
+        end: Offset,
+        /// The last set of voters in the node's log.
+        voters: Vec<BrokerId>,
+    },
     /// The node applied committed metadata, and has this image now.
     Applied(Image),
     /// The node follows a partition and is about to fetch.

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use engine::ids::BrokerId;
 use replication::fact::Fact;
+use replication::image::Image;
 use wire::error_code::ErrorCode;
 use wire::primitives::Uuid;
 
@@ -308,6 +309,15 @@ impl History {
         for lead in leads.iter().filter(|lead| lead.leader >= 0) {
             self.leaders.entry((lead.place, lead.epoch)).or_default().insert(lead.leader);
         }
+    }
+
+    /// The newest metadata that any node has applied.
+    pub(crate) fn newest_image(&self) -> Option<&Image> {
+        let images = self.steps.iter().filter_map(|step| match step {
+            Step::Reported(_, Fact::Applied(image)) => Some(image),
+            _ => None,
+        });
+        images.max_by_key(|image| image.provenance().end)
     }
 
     /// The controller that was elected last.

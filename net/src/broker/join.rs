@@ -8,7 +8,6 @@ use replication::controller::brokers::RegisterBroker;
 use replication::image::Image;
 
 use super::{Broker, epoch_file, publish, unserved};
-use crate::calls::Failure;
 use crate::calls::broker::Published;
 use crate::controller::link::ControllerLink;
 use crate::core::node::{endpoints, supported_features};
@@ -78,13 +77,19 @@ impl Broker {
         let deadline = self.core.rt.now() + NEWS_PATIENCE;
         loop {
             let reply = ControllerLink::of(&self.core).heartbeat(self.heartbeat(false)).await;
-            let reply =
-                reply.map_err(|failure: Failure| BootError::Metadata(failure.to_string()))?;
-            if !reply.is_fenced {
-                return Ok(());
+            let why = match reply {
+                Ok(reply) if !reply.is_fenced => return Ok(()),
+                Ok(_) => "this broker stays fenced".to_owned(),
+                Err(_) if self.core.gives_up() => return Err(BootError::Stopped),
+                // The controllers may be electing another.
+                Err(failure) => failure.to_string(),
+            };
+            if self.core.node.decides_alone() {
+                return Err(BootError::Metadata(why));
             }
-            if self.core.node.decides_alone() || self.core.rt.now() >= deadline {
-                return Err(BootError::Metadata("this broker stays fenced".to_owned()));
+            if let Some(why) = self.displaced().or((self.core.rt.now() >= deadline).then_some(why))
+            {
+                return Err(BootError::Cluster(why));
             }
             self.core.rt.sleep(HEARTBEAT_PAUSE).await;
             self.publish(|| ()).await;

@@ -89,7 +89,7 @@ impl ActiveController {
     ///
     /// A decision that fits no batch is refused alone. If an append fails, or the controller
     /// panics, this decision and all after it are void: the rest of the round is dropped, and a new
-    /// controller starts from the committed metadata.
+    /// controller starts from the committed metadata: on another voter, if there is one.
     async fn round(&self, jobs: Vec<Job>) {
         let _turn = self.writing.lock().await;
         let mut waiting = Vec::new();
@@ -125,8 +125,21 @@ impl ActiveController {
         }
         let committed = self.replica.commit().await;
         self.answer(waiting, &committed);
-        if let Some(reason) = committed.err().or(failure) {
-            self.start_anew(&reason).await;
+        match committed.err().or(failure) {
+            Some(reason) if self.replica.is_alone() => self.start_anew(&reason).await,
+            Some(reason) => self.give_way(&reason).await,
+            None => {}
+        }
+    }
+
+    /// Leaves the office to another voter, whose disk may have room.
+    async fn give_way(&self, reason: &str) {
+        *self.state.borrow_mut() = None;
+        if !self.is_over() && self.replica.is_leading() {
+            tracing::warn!(
+                "this controller resigns, because a change of the metadata failed: {reason}"
+            );
+            self.replica.resign().await;
         }
     }
 
@@ -134,6 +147,8 @@ impl ActiveController {
         let mut published = Vec::new();
         for (answer, finish) in waiting {
             match (answer, committed) {
+                // Brokers and clients then ask the next controller.
+                (_, Err(_)) if !self.replica.is_alone() => finish(Err(ProposeError::NotController)),
                 (_, Err(reason)) => finish(Err(ProposeError::Log(reason.clone()))),
                 (Answer::Committed, Ok(())) => finish(Ok(())),
                 (Answer::Published, Ok(())) => published.push(finish),

@@ -37,7 +37,7 @@ pub(super) struct Others {
     /// Controllers by id, as other controllers told.
     addresses: RefCell<BTreeMap<BrokerId, Endpoint>>,
     /// Why nothing could be fetched last, if so.
-    trouble: RefCell<Option<Trouble>>,
+    pub(super) trouble: RefCell<Option<Trouble>>,
     /// The newest high watermark that a leader told; −1 for none.
     committed: Cell<i64>,
     /// The controller that answered last, and when.

@@ -46,7 +46,7 @@ use self::applied::Waiting;
 use self::apply::none_removed;
 use self::clock::Clock;
 pub(crate) use self::files::MetaFiles;
-use self::follow::{Others, millis};
+use self::follow::{Others, Trouble, millis};
 use self::log::MetaLog;
 pub(crate) use self::log::quorum_config;
 use self::moved::Moved;
@@ -83,6 +83,8 @@ pub(crate) struct Replica {
     others: Others,
     /// Requests to other voters on their way.
     sending: Cell<usize>,
+    /// An effect of the quorum has failed; see [`Self::execute`].
+    is_broken: Cell<bool>,
     /// Rings when a task has ended without which the metadata does not change any more.
     failed: (flume::Sender<BootError>, flume::Receiver<BootError>),
 }
@@ -143,8 +145,10 @@ impl Replica {
             clock: Clock::default(),
             others: Others::default(),
             sending: Cell::default(),
+            is_broken: Cell::default(),
             failed: flume::bounded(1),
         });
+        core.rt.report(|| Fact::SyncedMetadata(end));
         replica.execute(effects).await.map_err(BootError::Metadata)?;
         replica.note_voters();
         core.rt.spawn("metadata-log", housekeep(Rc::clone(&replica))).detach();
@@ -224,6 +228,11 @@ impl Replica {
         self.quorum.borrow().voters().is_only(self.core.node.id)
     }
 
+    /// Whether this node leads the quorum.
+    pub(crate) fn is_leading(&self) -> bool {
+        self.leads.get().is_some()
+    }
+
     /// Resolves when this node leads the quorum, and has everything before in its image.
     pub(crate) async fn elected(&self) {
         loop {
@@ -269,10 +278,37 @@ impl Replica {
     }
 
     fn handle(&self, event: Event) -> Vec<Effect> {
-        self.quorum.borrow_mut().handle(monotonic(&self.core), event)
+        let (rt, mut quorum) = (&self.core.rt, self.quorum.borrow_mut());
+        rt.report(|| Fact::SyncedMetadata(self.log.partition().durable_end()));
+        let (leads, before) = (quorum.leader() == Some(self.core.node.id), quorum.high_watermark());
+        let effects = quorum.handle(monotonic(&self.core), event);
+        if let Some(end) = quorum.high_watermark().filter(|end| leads && Some(*end) != before) {
+            rt.report(|| Fact::Committed { end, voters: quorum.voters().ids().collect() });
+        }
+        effects
     }
 
+    /// After an effect has failed, the quorum's state is ahead of the disk: it may hold a vote that was never
+    /// synced, or a lead whose first record is missing. So a node among others stops, and they go on without it.
     async fn execute(self: &Rc<Self>, effects: Vec<Effect>) -> Result<Option<Answer>, String> {
+        if self.is_broken.get() {
+            return Err("this node stops, because it could not write the metadata".to_owned());
+        }
+        let outcome = self.execute_in_order(effects).await;
+        if let Err(reason) = &outcome
+            && !self.is_alone()
+        {
+            self.is_broken.set(true);
+            self.others.trouble.replace(Some(Trouble::Defect(reason.clone())));
+            self.fail();
+        }
+        outcome
+    }
+
+    async fn execute_in_order(
+        self: &Rc<Self>,
+        effects: Vec<Effect>,
+    ) -> Result<Option<Answer>, String> {
         let mut effects = VecDeque::from(effects);
         let mut answered = None;
         while let Some(effect) = effects.pop_front() {
@@ -400,6 +436,7 @@ fn options(core: &Core) -> QuorumOptions {
         election_backoff_max: millis(config.controller_quorum_election_backoff_max_ms),
         fetch_timeout: millis(config.controller_quorum_fetch_timeout_ms),
         seed: core.rt.random_u64(),
+        plant: core.rt.planted(Plant::LateVoters).then_some(Plant::LateVoters),
     }
 }
 

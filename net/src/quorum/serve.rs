@@ -107,6 +107,9 @@ impl Replica {
     }
 
     async fn find(self: &Rc<Self>, asked: &ReadMetadataLog) -> Result<MetadataFound, ErrorCode> {
+        if self.is_broken.get() {
+            return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
+        }
         self.quorum.borrow().check_fetch(asked.epoch).map_err(code_of)?;
         if asked.from < Offset::ZERO || asked.last_epoch > asked.epoch {
             return Err(ErrorCode::INVALID_REQUEST);

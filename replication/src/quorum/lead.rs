@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use engine::ids::{BrokerId, LeaderEpoch, Offset};
+use engine::rt::sim::Plant;
 use wire::record::control::{KRaftVersionRecord, LeaderChangeMessage, LeaderChangeVoter};
 
 use super::messages::{Fault, Request};
@@ -140,7 +141,8 @@ impl Quorum {
     /// Commits what a majority has on disk.
     pub(super) fn commit_as_leader(&mut self, out: &mut Vec<Effect>) {
         let State::Leader(leadership) = &self.state else { return };
-        let set = self.voters();
+        let late = self.high_watermark.filter(|_| self.options.plant == Some(Plant::LateVoters));
+        let set = late.and_then(|end| self.voters.before(end)).unwrap_or(self.voters());
         let end = |(&id, _): (&BrokerId, &_)| match id == self.config.node {
             true => leadership.durable.unwrap_or(Offset::ZERO),
             false => leadership.progress(set, id).map_or(Offset::ZERO, |progress| progress.end),

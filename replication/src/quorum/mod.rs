@@ -43,6 +43,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use engine::ids::{BrokerId, LeaderEpoch, Offset};
+use engine::rt::sim::Plant;
 use wire::primitives::Uuid;
 
 pub use self::describe::{QuorumDescription, ReplicaDescription};
@@ -82,6 +83,8 @@ pub struct QuorumOptions {
     pub fetch_timeout: Duration,
     /// Where random waits begin. Two nodes with one seed would stand for election at the same time.
     pub seed: u64,
+    /// A bug that a simulation has planted.
+    pub plant: Option<Plant>,
 }
 
 impl Default for QuorumOptions {
@@ -91,6 +94,7 @@ impl Default for QuorumOptions {
             election_backoff_max: Duration::from_secs(1),
             fetch_timeout: Duration::from_secs(2),
             seed: 0,
+            plant: None,
         }
     }
 }

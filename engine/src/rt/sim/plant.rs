@@ -56,16 +56,19 @@ pub enum Plant {
     ForgottenVotes,
     /// The active controller takes what it sends to the others for what they have.
     MinorityMetadata,
+    /// A new set of voters counts only once it is committed.
+    LateVoters,
 }
 
 impl Plant {
     /// Bugs that only show in a cluster of several nodes.
-    pub const OF_CLUSTERS: [Self; 5] = [
+    pub const OF_CLUSTERS: [Self; 6] = [
         Self::SkippedTruncation,
         Self::EarlyIsr,
         Self::UnsyncedFetch,
         Self::ForgottenVotes,
         Self::MinorityMetadata,
+        Self::LateVoters,
     ];
 
     /// Every one that shows on a single node.
@@ -119,6 +122,7 @@ impl fmt::Display for Plant {
             Self::UnsyncedFetch => "unsynced-fetch",
             Self::ForgottenVotes => "forgotten-votes",
             Self::MinorityMetadata => "minority-metadata",
+            Self::LateVoters => "late-voters",
         })
     }
 }

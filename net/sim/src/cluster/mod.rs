@@ -188,7 +188,7 @@ impl Run {
             client.wait_for_calm().await;
         });
         // Clients do not notice a controller that is still starting.
-        self.world.run_until(AUDIT_MAX, || self.nodes.iter().all(Node::is_ready));
+        self.world.run_until(START_MAX, || self.nodes.iter().all(Node::is_ready));
         for (id, node) in (1..).zip(&self.nodes).filter(|(_, node)| !node.is_ready()) {
             let why = node.why_ended().unwrap_or_else(|| "it takes too long".to_owned());
             self.scene.violate("alive", format!("node {id} does not start: {why}"));
@@ -251,6 +251,10 @@ impl Run {
 
     /// Has a client of its own do something, in time.
     fn ask<F: Future<Output = ()> + 'static>(&mut self, what: impl FnOnce(Client) -> F) {
+        // The verdict stands, and a broken cluster would let every further step wait for its timeout.
+        if !self.scene.history.borrow().violations.is_empty() {
+            return;
+        }
         let task = what(Client::new(&self.scene, self.rng.fork()));
         let done = Rc::new(Cell::new(false));
         let told = Rc::clone(&done);
@@ -268,6 +272,7 @@ impl Run {
 /// Clients do their operations in seconds, waiting for faults to pass included.
 const RUN_MAX: Duration = Duration::from_secs(900);
 const AUDIT_MAX: Duration = Duration::from_secs(600);
+const START_MAX: Duration = Duration::from_secs(30);
 /// A service manager starts a service again after this time.
 const SERVICE_DELAY: Duration = Duration::from_millis(20);
 /// A run takes some thousands of polls for each operation.

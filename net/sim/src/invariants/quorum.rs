@@ -1,4 +1,5 @@
 //! The metadata quorum has one leader in each epoch, and a controller votes for one candidate in each epoch.
+//! The leader commits only what a majority of the newest voters has synced.
 
 use std::collections::BTreeMap;
 
@@ -9,6 +10,8 @@ use crate::history::{History, Step};
 
 pub(super) fn check(history: &History, report: &mut Report) {
     let (mut leaders, mut votes) = (BTreeMap::new(), BTreeMap::new());
+    // The most that each node ever had: its Fetch may reach the leader after it has lost its disk.
+    let mut synced = BTreeMap::new();
     for step in &history.steps {
         match step {
             Step::Reported(node, Fact::LedQuorum(epoch)) => {
@@ -24,6 +27,18 @@ pub(super) fn check(history: &History, report: &mut Report) {
                 if first != candidate {
                     report.violated(format!(
                         "controller {node} voted for {first} and for {candidate} in epoch {epoch}"
+                    ));
+                }
+            }
+            Step::Reported(node, Fact::SyncedMetadata(end)) => {
+                let most = synced.entry(node).or_insert(end);
+                *most = end.max(*most);
+            }
+            Step::Reported(node, Fact::Committed { end, voters }) => {
+                let having = voters.iter().filter(|id| synced.get(id) >= Some(&end)).count();
+                if having <= voters.len() / 2 {
+                    report.violated(format!(
+                        "controller {node} committed up to {end}, which {having} of {voters:?} have synced"
                     ));
                 }
             }

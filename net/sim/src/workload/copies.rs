@@ -2,7 +2,10 @@
 //! partition.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
+use engine::ids::BrokerId;
+use replication::image::Image;
 use wire::error_code::ErrorCode;
 use wire::msg::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use wire::msg::metadata::{MetadataRequest, MetadataResponse};
@@ -11,22 +14,26 @@ use super::Client;
 use super::admin::leads;
 use super::audit::PATIENCE;
 use super::reading::raw_parts;
-use crate::history::{Audit, Copy, Lead};
+use crate::history::{Audit, Copy, Lead, Place};
 
 impl Client {
-    /// Waits until all nodes say the same of all topics, and every replica is in sync.
+    /// Waits until all nodes say of all topics what the newest metadata has, and every replica is in sync.
     pub(crate) async fn wait_for_calm(&mut self) {
-        let deadline = self.scene.now() + PATIENCE * 2;
+        let began = self.scene.now();
+        let deadline = began + PATIENCE * 2;
         loop {
             let mut told = Vec::new();
             for node in 0..self.scene.addrs.len() {
                 told.push(self.all_leads(node).await);
             }
-            let Some(trouble) = Self::trouble(&told) else { break };
+            let Some(trouble) = self.trouble(&told) else { break };
             if self.scene.now() > deadline {
                 let invariant = if trouble.contains("say") { "images" } else { "alive" };
                 return self.scene.violate(invariant, trouble);
             }
+            // A cluster that is not back at once waits for a timeout of seconds.
+            let waited = self.scene.now() - began;
+            self.scene.rt.sleep((waited / 4).min(Duration::from_secs(2))).await;
             self.back_off().await;
         }
         self.scene.history.borrow_mut().whole = true;
@@ -34,7 +41,7 @@ impl Client {
     }
 
     /// Why there is no calm yet.
-    fn trouble(told: &[Option<Vec<Lead>>]) -> Option<String> {
+    fn trouble(&self, told: &[Option<Vec<Lead>>]) -> Option<String> {
         for (id, told) in (1..).zip(told) {
             let Some(leads) = told else { return Some(format!("node {id} does not answer")) };
             let lacks = |lead: &&Lead| lead.leader < 0 || lead.in_sync.len() < lead.replicas.len();
@@ -42,8 +49,10 @@ impl Client {
                 return Some(format!("node {id}: not all replicas are back: {lead:?}"));
             }
         }
-        let differ = told.iter().any(|other| *other != told[0]);
-        differ.then(|| format!("the nodes say different things: {told:?}"))
+        // All brokers may be behind the controller alike.
+        let newest = self.scene.history.borrow().newest_image().map(leads_in);
+        let differ = told.iter().any(|other| *other != newest);
+        differ.then(|| format!("the nodes say {told:?}, but the metadata has {newest:?}"))
     }
 
     async fn all_leads(&mut self, node: usize) -> Option<Vec<Lead>> {
@@ -53,12 +62,7 @@ impl Client {
             let response = MetadataResponse::decode(cur, version)?;
             Ok(response.topics.iter().flat_map(|topic| leads(&topic)).collect::<Vec<_>>())
         });
-        let mut all = answer.await?;
-        all.sort_by_key(|lead| lead.place);
-        for lead in &mut all {
-            lead.in_sync.sort_unstable();
-        }
-        Some(all)
+        answer.await.map(sorted)
     }
 
     /// Reads every partition from each of its replicas, and compares with the last audit.
@@ -147,4 +151,22 @@ impl Client {
         }
         Some(copy)
     }
+}
+
+fn leads_in(image: &Image) -> Vec<Lead> {
+    let ids = |brokers: &[BrokerId]| brokers.iter().map(|id| id.0).collect();
+    let leads = image.topics().partitions().map(|(topic, index, partition)| Lead {
+        place: Place { topic: topic.id.0, partition: index.0 },
+        epoch: partition.leader_epoch.0,
+        leader: partition.leader.map_or(-1, |id| id.0),
+        replicas: ids(&partition.replicas),
+        in_sync: ids(&partition.isr),
+    });
+    sorted(leads.collect())
+}
+
+fn sorted(mut leads: Vec<Lead>) -> Vec<Lead> {
+    leads.sort_by_key(|lead| lead.place);
+    leads.iter_mut().for_each(|lead| lead.in_sync.sort_unstable());
+    leads
 }

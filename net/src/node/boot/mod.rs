@@ -299,7 +299,11 @@ impl Roles {
         if first.is_none() {
             replica.catch_up().await?;
         }
-        let broker = Broker::start(&replica, dirs, &removed, wanted, incarnation).await?;
+        let starting = Broker::start(&replica, dirs, &removed, wanted, incarnation);
+        let broker = match select(pin!(starting), pin!(replica.failed())).await {
+            Either::Left((broker, _)) => broker?,
+            Either::Right((why, _)) => return Err(why),
+        };
         if let Some(terms) = terms {
             first.iter().for_each(ActiveController::keep_watch);
             core.rt.spawn("controller", terms.serve(first)).detach();
