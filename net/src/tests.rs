@@ -10,6 +10,7 @@ mod loads;
 mod lost;
 mod metadata;
 mod moved;
+mod overtaking;
 mod quorums;
 mod quotas;
 mod replicas;

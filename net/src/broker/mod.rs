@@ -15,6 +15,7 @@ mod home;
 mod join;
 mod loads;
 pub(crate) mod moves;
+mod overtake;
 pub(crate) mod publish;
 mod publisher;
 mod register;

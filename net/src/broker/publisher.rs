@@ -3,7 +3,7 @@
 //!
 //! Clients that wait for a change are answered when every core has it. Deleted partitions are
 //! removed from the disks after that, and before the next step: a topic of the same name finds
-//! nothing in its way.
+//! nothing in its way. New leaders do not wait for that: see [`overtake`](super::overtake).
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -19,6 +19,7 @@ use wire::primitives::Uuid;
 use wire::record::metadata::RemoveTopicRecord;
 
 use super::home::Settled;
+use super::overtake::Pending;
 use super::{Broker, checkpoint_files};
 use crate::calls::broker::{ApplyChange, Change, DeletePartitions, OpenPartitions, Published};
 use crate::controller::link::ControllerLink;
@@ -61,14 +62,20 @@ impl Broker {
         if before.provenance() == image.provenance() {
             return answer();
         }
+        let mut pending = Pending::new(self, image.clone());
         if let Some(without) = without_replaced(&before, &image) {
-            self.put_into_effect(without, || ()).await;
+            self.put_into_effect(without, &mut pending, || ()).await;
         }
-        self.put_into_effect(image, answer).await;
+        self.put_into_effect(image, &mut pending, answer).await;
     }
 
     /// One step, from what the cores have to `image`.
-    async fn put_into_effect(&self, image: Image, answer: impl FnOnce()) {
+    async fn put_into_effect(
+        &self,
+        image: Image,
+        pending: &mut Pending<'_>,
+        answer: impl FnOnce(),
+    ) {
         let delta = image::delta(&self.core.image(), &image);
         let Settled { placed, left } = self.homes.borrow_mut().settle(&delta);
         let removes = !delta.topics_deleted.is_empty() || !left.is_empty();
@@ -81,25 +88,35 @@ impl Broker {
         let published = Published { image: Arc::new(image), config };
         let change = Arc::new(Change { published, delta, placed, left });
         if !change.placed.is_empty() {
-            self.prepare(&change).await;
+            pending.during(self.prepare(&change)).await;
         }
-        let apply = |core| self.core.call(core, ApplyChange(Arc::clone(&change)));
+        self.apply(&pending.rebased(&change)).await;
+        answer();
+        if removes {
+            pending.during(self.remove(&change)).await;
+        }
+        if moved {
+            pending.during(self.save_homes()).await;
+        }
+    }
+
+    /// Gives every core the new roles and the image.
+    pub(super) async fn apply(&self, change: &Arc<Change>) {
+        let apply = |core| self.core.call(core, ApplyChange(Arc::clone(change)));
         let calls: Vec<_> = self.core.mesh.cores().map(apply).collect();
         for (core, outcome) in join_all(calls).await.into_iter().enumerate() {
             if let Err(error) = outcome {
                 tracing::error!(core, "does not have the newest metadata: {error}");
             }
         }
-        answer();
-        if removes {
-            let delete = |core| self.core.call(core, DeletePartitions(Arc::clone(&change)));
-            // A stopped core cannot delete directories; the next start does it.
-            drop(join_all(self.core.mesh.cores().map(delete).collect::<Vec<_>>()).await);
-            checkpoint_files::forget_deleted(&self.core).await;
-        }
-        if moved {
-            self.save_homes().await;
-        }
+    }
+
+    /// Deletes the partitions that this node has no more.
+    async fn remove(&self, change: &Arc<Change>) {
+        let delete = |core| self.core.call(core, DeletePartitions(Arc::clone(change)));
+        // A stopped core cannot delete directories; the next start does it.
+        drop(join_all(self.core.mesh.cores().map(delete).collect::<Vec<_>>()).await);
+        checkpoint_files::forget_deleted(&self.core).await;
     }
 
     /// Tells the controller which directories hold partitions, where it does not know. What fails

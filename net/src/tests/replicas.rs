@@ -107,7 +107,7 @@ pub(super) async fn create(client: &mut Client, brokers: &[i32], configs: &[(&st
 }
 
 /// The in-sync replicas of `t-0` and its leader.
-async fn in_sync(client: &mut Client) -> (Vec<i32>, i32) {
+pub(super) async fn in_sync(client: &mut Client) -> (Vec<i32>, i32) {
     let topic = MetadataRequestTopic { name: Some("t"), ..Default::default() };
     let request = MetadataRequest { topics: Some(vec![topic].into()), ..Default::default() };
     let found = client.ask(ApiKey::Metadata, 12, &request, |cur| {

@@ -68,6 +68,25 @@ impl Delta {
     }
 }
 
+impl Image {
+    /// This image with the brokers of `newer`, and with its leaders and ISRs where they are newer and the replicas
+    /// are the same. A broker can put that into effect without opening or deleting a log.
+    #[must_use]
+    pub fn with_leaders_of(&self, newer: &Self) -> Self {
+        let mut image = Self { brokers: Arc::clone(&newer.brokers), ..self.clone() };
+        for PartitionChange { topic, partition, old, new } in delta(self, newer).partitions_changed
+        {
+            if old.is_some_and(|old| {
+                old.replicas == new.replicas && old.partition_epoch < new.partition_epoch
+            }) && let Some(topic) = Arc::make_mut(&mut image.topics).by_id.get_mut(&topic.id)
+            {
+                topic.partitions.insert_mut(partition, new);
+            }
+        }
+        image
+    }
+}
+
 /// The difference between two images, where `new` came from `old` by records. The cost depends on
 /// the changes, not on the size. Unrelated images give the right answer slowly.
 #[must_use]
