@@ -3,12 +3,14 @@
 use std::time::Duration;
 
 use rdkafka::topic_partition_list::Offset;
+use tempfile::TempDir;
 
 use crate::support::broker::{self, Broker, data_of};
 use crate::support::client::{self, Record, consume, produce};
 use crate::support::java::Java;
 use crate::support::kafka::Kafka;
-use crate::support::process;
+use crate::support::raw::{self, Bytes, Met};
+use crate::support::{eventually, process};
 
 /// A broker of our own joins the cluster, keeps a topic through `kill -9` and a stop in order, and is
 /// found by clients of the node at `other`.
@@ -38,12 +40,51 @@ fn assert_serves(java: &Java, controller: &str, other: &str) {
     assert_eq!(produce(broker.address(), &[], "ours", &[Record::of("more").to(1)]), [(1, 500)]);
 }
 
+/// What broker 2 prints when it cannot join the cluster of this controller.
+pub(crate) fn refusal(home: &TempDir, controller: &str, settings: &[&str]) -> String {
+    let mut command = broker::serve(&data_of(home), "127.0.0.1:0");
+    let servers = format!("controller.quorum.bootstrap.servers={controller}");
+    for setting in ["node.id=2", "process.roles=broker", &servers].iter().chain(settings) {
+        command.args(["--set", setting]);
+    }
+    process::run(command, b"", Duration::from_secs(60)).expect_failure()
+}
+
+/// Has Kafka make a streams group, by the first StreamsGroupHeartbeat of a member with an empty topology.
+fn make_streams_group(kafka: &Kafka) {
+    let address = kafka.address().parse().expect("an address");
+    let find = Bytes::new().i16(7).raw(b"counter").request(10, 0, false);
+    let text = |bytes: Bytes, text: &str| bytes.raw(&[text.len() as u8 + 1]).raw(text.as_bytes());
+    // Group, member, two epochs, no instance and rack, the rebalance timeout.
+    let joins = text(text(Bytes::new(), "counter"), "m").i32(0).i32(0).raw(&[0, 0]).i32(60_000);
+    // A topology of epoch 0 without parts, and three empty lists of tasks.
+    let joins = joins.raw(&[1]).i32(0).raw(&[1, 0, 1, 1, 1]);
+    // The process; no endpoint, tags or offsets; no shutdown.
+    let joins = text(joins, "p").raw(&[0xff, 0, 0, 0, 0, 0]).request(88, 0, true);
+    eventually("Kafka has a streams group", client::LIMIT, || {
+        raw::meet(address, &find, raw::LIMIT);
+        let Met::Answered(answer) = raw::meet(address, &joins, raw::LIMIT) else { return None };
+        (answer[9..11] == [0, 0]).then_some(())
+    });
+}
+
 #[test]
 fn our_broker_serves_under_kafkas_controller() {
     let Some(java) = Java::get() else { return };
     let home = broker::home();
     let kafka = Kafka::boot(java, home.path(), &data_of(&home), &[]);
     assert_serves(java, kafka.controller(), kafka.address());
+}
+
+#[test]
+fn a_cluster_with_a_streams_group_is_refused() {
+    let Some(java) = Java::get() else { return };
+    let home = broker::home();
+    let kafka =
+        Kafka::boot(java, home.path(), &data_of(&home), &["offsets.topic.num.partitions=1"]);
+    make_streams_group(&kafka);
+    let told = refusal(&broker::home(), kafka.controller(), &[]);
+    assert!(told.contains("(1 in all): streams group counter"), "{told}");
 }
 
 /// At the levels of a new 4.4 cluster, which Kafka 4.3 could not join.
@@ -72,16 +113,7 @@ fn our_broker_serves_under_our_controller() {
 fn a_broker_of_another_cluster_is_refused() {
     let (_first, controller) = Broker::with_controller(&[]);
     let home = broker::home();
-    let mut command = broker::serve(&data_of(&home), "127.0.0.1:0");
-    for setting in [
-        "node.id=2",
-        "process.roles=broker",
-        "cluster.id=MkU3OEVBNTcwNTJENDM2Qg",
-        &format!("controller.quorum.bootstrap.servers={controller}"),
-    ] {
-        command.args(["--set", setting]);
-    }
-    let finished = process::run(command, b"", Duration::from_secs(60)).expect_failure();
+    let finished = refusal(&home, &controller, &["cluster.id=MkU3OEVBNTcwNTJENDM2Qg"]);
     assert!(finished.contains("but cluster.id says MkU3OEVBNTcwNTJENDM2Qg"), "{finished}");
     assert!(!data_of(&home).join("meta.properties").exists(), "nothing was formatted");
 }

@@ -23,8 +23,8 @@ use crate::support::client::{self, ENDLESS, LIMIT, Producer, Record};
 use crate::support::cluster::Cluster;
 use crate::support::eventually;
 
-const TOPIC: &str = "replicated";
-const PARTITIONS: usize = 12;
+pub(crate) const TOPIC: &str = "replicated";
+pub(crate) const PARTITIONS: usize = 12;
 /// Records of one partition that may wait for an acknowledgement.
 const UNACKED_MAX: u64 = 400;
 
@@ -44,7 +44,7 @@ struct Part {
 
 /// A time without acknowledgements.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Pause {
+pub(crate) struct Pause {
     length: Duration,
     /// How long after the kill it began.
     after: Duration,
@@ -68,14 +68,14 @@ struct Parts {
 }
 
 /// A load in a thread of its own, which goes on while brokers are killed and started.
-struct Load {
+pub(crate) struct Load {
     parts: Arc<Mutex<Parts>>,
     over: Arc<AtomicBool>,
     thread: JoinHandle<()>,
 }
 
 impl Load {
-    fn start(addresses: &str, mut random: Random) -> Self {
+    pub(crate) fn start(addresses: &str, mut random: Random) -> Self {
         let parts = (0..PARTITIONS).map(|partition| Part::new(partition, Instant::now()));
         let parts = Parts { killed: Instant::now(), all: parts.collect() };
         let parts = Arc::new(Mutex::new(parts));
@@ -97,7 +97,7 @@ impl Load {
     }
 
     /// Begins to measure anew.
-    fn killed(&self) {
+    pub(crate) fn killed(&self) {
         let mut parts = self.parts.lock().expect("no holder panics");
         parts.killed = Instant::now();
         let killed = parts.killed;
@@ -109,7 +109,7 @@ impl Load {
 
     /// The longest time that any partition was without acknowledgements since the last kill, once all
     /// of them go on.
-    fn pause(&self) -> Option<Pause> {
+    pub(crate) fn pause(&self) -> Option<Pause> {
         assert!(!self.thread.is_finished(), "the load goes on");
         let parts = self.parts.lock().expect("no holder panics");
         let pauses = parts.all.iter().map(|part| part.goes_on.then_some(part.pause));
@@ -117,7 +117,7 @@ impl Load {
     }
 
     /// Stops, and returns how many records each partition got.
-    fn finish(self) -> Vec<u64> {
+    pub(crate) fn finish(self) -> Vec<u64> {
         self.over.store(true, Ordering::Relaxed);
         self.thread.join().expect("the load has seen no fault");
         let parts = self.parts.lock().expect("no holder panics");
@@ -169,7 +169,7 @@ fn value_of(partition: usize, number: u64) -> Vec<u8> {
 }
 
 /// Reads every partition to its end.
-fn verify(cluster: &Cluster, sent: &[u64]) {
+pub(crate) fn verify(cluster: &Cluster, sent: &[u64]) {
     for (partition, count) in sent.iter().enumerate() {
         let consumer = client::consumer(&cluster.addresses(), &[("fetch.wait.max.ms", "10")]);
         let number = i32::try_from(partition).expect("few");
@@ -242,6 +242,11 @@ fn nothing_acknowledged_is_lost_when_brokers_are_killed() {
         at(99),
         at(100)
     );
+    stop_and_compare(&mut cluster);
+}
+
+/// Stops the brokers when they are in sync: their logs are equal then.
+pub(crate) fn stop_and_compare(cluster: &mut Cluster) {
     cluster.in_sync(TOPIC);
     for broker in &mut cluster.brokers {
         assert!(broker.stop().success(), "{}", broker.log());

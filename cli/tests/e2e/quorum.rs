@@ -97,7 +97,7 @@ fn each_of_three_combined_nodes_is_killed_and_nothing_is_lost() {
 }
 
 /// One more combined node, which learns the cluster from the controller at `first`.
-fn join(id: i32, first: &str, settings: &[&str]) -> Broker {
+pub(crate) fn join(id: i32, first: &str, settings: &[&str]) -> Broker {
     let (port, controller) = (free_port(), free_port());
     let own = [
         "controller.listener.names=CONTROLLER".to_owned(),
@@ -116,7 +116,7 @@ fn odradek(arguments: &[&str]) -> String {
 }
 
 /// Ids of the voters, the leader first.
-fn voters(address: &str) -> Vec<i32> {
+pub(crate) fn voters(address: &str) -> Vec<i32> {
     let said = odradek(&["quorum", "describe", "--bootstrap-server", address]);
     let rows = said.lines().skip(1).map(|line| line.split_whitespace().collect::<Vec<_>>());
     let mut voters: Vec<_> = rows.filter(|row| row[1] != "observer").collect();

@@ -53,7 +53,9 @@ fn half_open_connections_wait_without_cost() {
 
 fn half_open_handshakes() {
     let count = CROWD.min(open_files_max() - SPARE_FILES);
-    let mut broker = secured("SSL", &[&format!("ssl.keystore.location={}", store("server.pem"))]);
+    let identity = format!("ssl.keystore.location={}", store("server.pem"));
+    // A client waits a second whenever it finds the backlog full.
+    let mut broker = secured("SSL", &[&identity, "socket.listen.backlog.size=4096"]);
     // The first bytes of a ClientHello of 512.
     let mut waiting = crowd(&broker, count, &[22, 3, 1, 2, 0, 1, 0, 1, 252, 3, 3]);
     kcat(&broker, &[], &["-P", "-t", "t"], "served\n").expect_success();

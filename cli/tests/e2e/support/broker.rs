@@ -74,10 +74,15 @@ impl Broker {
 
     /// A broker of our own that is a controller for others too, and where it is that.
     pub(crate) fn with_controller(settings: &[&str]) -> (Self, String) {
+        Self::with_controller_on(home(), settings)
+    }
+
+    /// The same on a prepared home.
+    pub(crate) fn with_controller_on(home: TempDir, settings: &[&str]) -> (Self, String) {
         let (port, controller) = (free_port(), format!("127.0.0.1:{}", free_port()));
         let listeners = format!("listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://{controller}");
         let own = [&*listeners, "controller.listener.names=CONTROLLER"];
-        (Self::own(&[&own, settings].concat()), controller)
+        (Self::on(home, &[&own, settings].concat()), controller)
     }
 
     /// The cluster's id, which other nodes need.

@@ -4,35 +4,41 @@ use std::time::Duration;
 
 use rdkafka::admin::{NewTopic, TopicReplication};
 use rdkafka::consumer::Consumer;
+use tempfile::TempDir;
 
-use super::broker::{Broker, free_port};
+use super::broker::{Broker, free_port, home};
 use super::client::{self, LIMIT};
 use super::eventually;
 
 pub(crate) struct Cluster {
     /// Dropped last, so that the brokers can tell it that they go.
     pub(crate) brokers: Vec<Broker>,
-    _controller: Broker,
+    pub(crate) controller: Broker,
 }
 
 impl Cluster {
     /// Brokers 1 to 3, each in a rack of its own, under controller 100.
     pub(crate) fn start(settings: &[&str]) -> Self {
+        Self::on(|_| home(), settings)
+    }
+
+    /// The same on prepared homes; the controller's has number 0.
+    pub(crate) fn on(home: impl Fn(usize) -> TempDir, settings: &[&str]) -> Self {
         let address = format!("127.0.0.1:{}", free_port());
         let voters = format!("controller.quorum.voters=100@{address}");
         let common = ["controller.listener.names=CONTROLLER", &voters];
         let own = ["process.roles=controller", "node.id=100"];
         let listeners = format!("listeners=CONTROLLER://{address}");
-        let controller = Broker::own(&[&common[..], &own, &[&*listeners]].concat());
+        let controller = Broker::on(home(0), &[&common[..], &own, &[&*listeners]].concat());
         let id = format!("cluster.id={}", controller.cluster_id());
-        let broker = |number: i32| {
+        let broker = |number: usize| {
             let node = format!("node.id={number}");
             let listeners = format!("listeners=PLAINTEXT://127.0.0.1:{}", free_port());
             let rack = format!("broker.rack=rack-{number}");
             let own = ["process.roles=broker", &*node, &*rack, &*listeners, &*id];
-            Broker::own(&[&common[..], &own, settings].concat())
+            Broker::on(home(number), &[&common[..], &own, settings].concat())
         };
-        Self { brokers: (1..=3).map(broker).collect(), _controller: controller }
+        Self { brokers: (1..=3).map(broker).collect(), controller }
     }
 
     /// Where all brokers are, for clients.

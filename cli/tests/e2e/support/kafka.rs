@@ -95,14 +95,25 @@ impl Kafka {
         cluster_id: &str,
         brokers: usize,
     ) -> Self {
+        Self::format_voter(java, home, settings, cluster_id, &[]);
+        Self::start(java, home, port, brokers)
+    }
+
+    /// Writes the settings of such a node, and formats its directory with `options` if it is new.
+    pub(crate) fn format_voter(
+        java: &Java,
+        home: &Path,
+        settings: &[String],
+        cluster_id: &str,
+        options: &[&str],
+    ) {
         let properties = home.join("server.properties");
         let data = home.join("data");
         let own = format!("process.roles=broker,controller\nlog.dirs={}\n", data.display());
         fs::write(&properties, own + &settings.join("\n")).expect("a writable home");
         if !data.join("meta.properties").exists() {
-            format(java, &properties, cluster_id, &[]);
+            format(java, &properties, cluster_id, options);
         }
-        Self::start(java, home, port, brokers)
     }
 
     /// Starts the node of `home`, and waits until it shows as many brokers.

@@ -4,6 +4,7 @@ pub(crate) mod broker;
 pub(crate) mod client;
 pub(crate) mod cluster;
 pub(crate) mod directory;
+pub(crate) mod disks;
 pub(crate) mod fetched;
 pub(crate) mod java;
 pub(crate) mod kafka;

@@ -1,0 +1,163 @@
+//! Clusters and directories that are older than this program: Kafka's feature levels from 3.9 on, what Kafka knows
+//! of users, and the directory of a single node of our own first release.
+
+use std::process::Command;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use rdkafka::consumer::Consumer;
+use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
+
+use crate::kill_nine::{Load, verify};
+use crate::logins::{is_missing, kcat};
+use crate::quorum::{CLUSTER, Voters, join, longest_silence, voters};
+use crate::replicas::{create, in_sync};
+use crate::support::broker::{Broker, data_of, home};
+use crate::support::client::{self, LIMIT, Record};
+use crate::support::java::Java;
+use crate::support::kafka::Kafka;
+use crate::support::{eventually, process};
+
+const FEATURES: &str = "org.apache.kafka.tools.FeatureCommand";
+
+/// Two of our nodes and one of Kafka 4.4 vote together. While one of ours is down, no change is committed
+/// without Kafka's node.
+#[test]
+fn a_mixed_quorum_fails_over_at_each_metadata_version_from_3_9_on() {
+    let (Some(java), Some(newest)) = (Java::get(), Java::newest()) else { return };
+    let (quorum, homes) = (Voters::new(), [(); 3].map(|()| home()));
+    let settings = |place| {
+        let short = ["broker.session.timeout.ms=4000", "broker.heartbeat.interval.ms=500"];
+        [quorum.settings(place), short.map(str::to_owned).to_vec()].concat()
+    };
+    for (place, home) in homes.iter().enumerate() {
+        Kafka::format_voter(
+            java,
+            home.path(),
+            &settings(place),
+            CLUSTER,
+            &["--release-version", "3.9"],
+        );
+    }
+    let [first, second, kafkas] = homes;
+    let (mut ours, _kafka) = thread::scope(|scope| {
+        let ours = [(0, first), (1, second)].map(|(place, home)| {
+            let settings = settings(place);
+            scope.spawn(move || {
+                Broker::on(home, &settings.iter().map(String::as_str).collect::<Vec<_>>())
+            })
+        });
+        let kafka = Kafka::vote(newest, kafkas.path(), quorum.ports[2].0, &settings(2), CLUSTER, 3);
+        (ours.map(|node| node.join().expect("it starts")), kafka)
+    });
+    let all = quorum.bootstrap();
+    create(&all, "kept", 3);
+    let mut load = Load::new(&all, "kept", "16384");
+    let features =
+        |words: &[&str]| java.run(FEATURES, &[&["--bootstrap-server", &all], words].concat());
+    for (round, (level, name)) in
+        [(21, "3.9-IV0"), (25, "4.0-IV3"), (27, "4.1-IV1"), (29, "4.2-IV1")].iter().enumerate()
+    {
+        if round > 0 {
+            features(&["upgrade", "--feature", &format!("metadata.version={level}")]);
+        }
+        ours[round % 2].kill();
+        longest_silence(&mut load, 3_000);
+        ours[round % 2].restart();
+        in_sync(&all, "kept", 3);
+        let told = features(&["describe"]);
+        let is_at = |feature: &str, level: &str| {
+            let level = format!("FinalizedVersionLevel: {level}");
+            told.lines().any(|line| line.contains(feature) && line.contains(&level))
+        };
+        assert!(is_at("metadata.version", name) && is_at("eligible.leader", "0"), "{told}");
+    }
+    load.finish();
+    verify(&all, "kept", &load);
+}
+
+#[test]
+fn kafkas_users_acls_and_quotas_apply_from_the_first_request() {
+    let Some(java) = Java::get().filter(|_| !is_missing()) else { return };
+    let home = home();
+    let authorizer =
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    let kafka = Kafka::boot(
+        java,
+        home.path(),
+        &data_of(&home),
+        &[authorizer, "super.users=User:ANONYMOUS"],
+    );
+    let tool = |class: &str, words: &str| {
+        let words = format!("--bootstrap-server {} {words}", kafka.address());
+        java.run(class, &words.split(' ').collect::<Vec<_>>())
+    };
+    for config in ["SCRAM-SHA-512=[password=hers]", "producer_byte_rate=50000"] {
+        let alter =
+            format!("--alter --entity-type users --entity-name alice --add-config {config}");
+        tool("kafka.admin.ConfigCommand", &alter);
+    }
+    tool(
+        "org.apache.kafka.tools.AclCommand",
+        "--add --allow-principal User:alice --producer --topic hers",
+    );
+    for topic in ["hers", "his"] {
+        client::create_topic(kafka.address(), topic, 1, &[]);
+    }
+    kafka.stop();
+
+    let sasl = "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT";
+    let settings =
+        [authorizer, sasl, "sasl.enabled.mechanisms=SCRAM-SHA-512", "quota.window.num=1"];
+    let broker = Broker::on(home, &settings);
+    let write = |topic: &str, records: &str| {
+        let one_by_one = ["-P", "-t", topic, "-X", "batch.num.messages=1", "-X", "max.in.flight=1"];
+        kcat(&broker, ["SCRAM-SHA-512", "alice", "hers"], &one_by_one, records)
+    };
+    let began = Instant::now();
+    write("hers", &format!("{}\n", "x".repeat(25_000)).repeat(5)).expect_success();
+    assert!(began.elapsed() >= Duration::from_millis(1900), "four records wait half a second each");
+    let told = write("his", "x\n").expect_failure();
+    assert!(told.contains("Topic authorization failed"), "{told}");
+}
+
+/// Commit `a0df79b` wrote the archive's directory and was then killed. Topic `old` has the records `1` to `100`
+/// in partition 0 of two, and group `readers` has read 40 of them.
+#[test]
+fn a_directory_of_the_first_release_becomes_the_first_of_three_nodes() {
+    let Some(java) = Java::get() else { return };
+    let home = home();
+    let mut tar = Command::new("tar");
+    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/e2e/support/a0df79b.tar.gz");
+    tar.args(["-xzf", archive, "-C"]).arg(home.path());
+    process::run(tar, b"", LIMIT).expect_success();
+    let (mut first, controller) = Broker::with_controller_on(home, &[]);
+    let others =
+        [2, 3].map(|id| join(id, &controller, &["controller.quorum.auto.join.enable=true"]));
+    let second = others[0].address();
+    eventually("all three vote", LIMIT, || (voters(second).len() == 3).then_some(()));
+
+    let moves = [("old", 0), ("old", 1), ("__consumer_offsets", 0)].map(|(topic, partition)| {
+        format!(r#"{{"topic":"{topic}","partition":{partition},"replicas":[1,2,3]}}"#)
+    });
+    let plan = first.data().with_file_name("plan.json");
+    std::fs::write(&plan, format!(r#"{{"partitions":[{}]}}"#, moves.join(",")))
+        .expect("a writable home");
+    let plan = plan.display().to_string();
+    let execute = ["--bootstrap-server", second, "--execute", "--reassignment-json-file", &plan];
+    java.run("org.apache.kafka.tools.reassign.ReassignPartitionsCommand", &execute);
+    in_sync(second, "old", 3);
+    in_sync(second, "__consumer_offsets", 3);
+
+    first.kill();
+    let idempotent = [("enable.idempotence", "true")];
+    assert_eq!(client::produce(second, &idempotent, "old", &[Record::of("101").to(0)]), [(0, 100)]);
+    let read = client::consume(second, "old", 0, Offset::Beginning, 101);
+    let expected: Vec<_> = (1..=101).map(|number| format!("{number}").into_bytes()).collect();
+    assert_eq!(client::payloads(&read), expected);
+    let mut asked = TopicPartitionList::new();
+    asked.add_partition("old", 0);
+    let committed =
+        client::consumer(second, &[("group.id", "readers")]).committed_offsets(asked, LIMIT);
+    assert_eq!(committed.expect("an answer").elements()[0].offset(), Offset::Offset(40));
+}
