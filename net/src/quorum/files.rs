@@ -45,6 +45,26 @@ impl MetaFiles {
         Ok(true)
     }
 
+    /// Whether this voter began with an empty log, and has not earned its vote yet.
+    pub(crate) async fn is_marked_blank(&self) -> Result<bool, BootError> {
+        let path = self.dir.with_file_name(BLANK);
+        match self.rt.read_file(&path, 1).await {
+            Ok(_) => Ok(true),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+            Err(error) => Err(BootError::Metadata(format!("{}: {error}", path.display()))),
+        }
+    }
+
+    /// Sets or removes that mark, durably.
+    pub(crate) async fn mark_blank(&self, is_blank: bool) -> io::Result<()> {
+        let path = self.dir.with_file_name(BLANK);
+        if is_blank {
+            return self.rt.replace_file(&path, b"").await;
+        }
+        self.rt.remove_file(&path).await?;
+        self.rt.sync_dir(self.dir.parent().unwrap_or(&self.dir)).await
+    }
+
     /// The segments' first offsets, in order.
     pub(crate) async fn segments(&self) -> Result<Vec<(i64, PathBuf)>, BootError> {
         let base = |name: &String| name.strip_suffix(".log")?.parse().ok();
@@ -151,3 +171,5 @@ const QUORUM_STATE: &str = "quorum-state";
 const SMALL_FILE_MAX: usize = 64 << 10;
 /// Metadata of a few million partitions.
 pub(crate) const SNAPSHOT_MAX: usize = 2 << 30;
+/// An empty file in the log directory, which Kafka passes over.
+const BLANK: &str = "odradek-no-vote";

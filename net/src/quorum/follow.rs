@@ -284,6 +284,8 @@ impl Follower {
         };
         let channel = channel?;
         let (epoch, asked) = {
+            // A leader that has just stepped down learns within the turn where its log ends.
+            let _turn = replica.turn.lock().await;
             let quorum = replica.quorum.borrow();
             let (end, last_epoch) = quorum.log_end();
             let part = FetchPartition {
@@ -304,9 +306,10 @@ impl Follower {
         let topic =
             FetchTopic { topic: METADATA_TOPIC, topic_id: Uuid::ONE, partitions: (&parts).into() };
         let node = &replica.core.node;
+        let replica_id = if replica.quorum.borrow().may_be_counted() { node.id.0 } else { -1 };
         let request = FetchRequest {
             cluster_id: Some(&node.cluster_id),
-            replica_state: ReplicaState { replica_id: node.id.0, replica_epoch: -1 },
+            replica_state: ReplicaState { replica_id, replica_epoch: -1 },
             max_wait_ms: wait_ms(&node.config),
             max_bytes: parts[0].partition_max_bytes,
             session_epoch: -1,

@@ -83,6 +83,8 @@ pub(crate) struct Replica {
     others: Others,
     /// Requests to other voters on their way.
     sending: Cell<usize>,
+    /// Whether the disk says that this voter has no vote yet.
+    is_marked_blank: Cell<bool>,
     /// An effect of the quorum has failed; see [`Self::execute`].
     is_broken: Cell<bool>,
     /// Rings when a task has ended without which the metadata does not change any more.
@@ -118,6 +120,7 @@ impl Replica {
                 voters: voters.iter().map(|voter| BrokerId(voter.id)).collect(),
             });
         }
+        replayed.quorum.was_blank = log.files.is_marked_blank().await?;
         let now = monotonic(core);
         let (quorum, effects) = Quorum::join(now, config, options(core), replayed.quorum.clone())?;
         let is_alone = quorum.voters().is_only(core.node.id);
@@ -145,6 +148,7 @@ impl Replica {
             clock: Clock::default(),
             others: Others::default(),
             sending: Cell::default(),
+            is_marked_blank: Cell::new(replayed.quorum.was_blank),
             is_broken: Cell::default(),
             failed: flume::bounded(1),
         });
@@ -344,7 +348,23 @@ impl Replica {
                 effect => return Err(format!("the quorum asks for what is not known: {effect:?}")),
             }
         }
+        self.mark_blank().await?;
         Ok(answered)
+    }
+
+    /// An empty log shows by itself that this voter has no vote. From the first append on, a mark has to.
+    async fn mark_blank(&self) -> Result<(), String> {
+        let is_marked = self.is_marked_blank.get();
+        let wanted = {
+            let quorum = self.quorum.borrow();
+            quorum.is_blank() && (is_marked || quorum.leader().is_some())
+        };
+        if wanted != is_marked {
+            let marked = self.log.files.mark_blank(wanted).await;
+            marked.map_err(|error| format!("cannot note whether this node may vote: {error}"))?;
+            self.is_marked_blank.set(wanted);
+        }
+        Ok(())
     }
 
     async fn append_control(

@@ -15,7 +15,7 @@ pub struct Following {
     /// Whether the leader has resigned or its process is gone.
     pub(super) ended: bool,
     /// What the leader says is committed; this node may not have all of it yet.
-    committed: Offset,
+    pub(super) committed: Offset,
 }
 
 impl Following {
@@ -95,12 +95,11 @@ impl Quorum {
         }
         following.heard = true;
         following.committed = following.committed.max(high_watermark);
-        if high_watermark > Offset::ZERO && self.log_end >= high_watermark {
-            self.blank = None;
-        }
         if !following.ended {
             self.wait_for_leader(out);
         }
+        self.note_heard(leader);
+        self.ask_for_epochs(out);
         self.commit_as_follower(out);
     }
 

@@ -23,9 +23,11 @@
 //! | `vote` | standing for election, and votes given to others |
 //! | `lead` | the leader: high watermark, check-quorum, resignation |
 //! | `follow` | the follower: who is followed, and what of the log is committed |
+//! | `blank` | a voter that may have lost its disk |
 //! | `membership` | voters that are added, removed and updated |
 //! | `messages` | what voters say to each other |
 
+mod blank;
 mod describe;
 pub mod election;
 mod follow;
@@ -39,13 +41,14 @@ pub mod snapshot;
 mod vote;
 pub mod voters;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use engine::ids::{BrokerId, LeaderEpoch, Offset};
 use engine::rt::sim::Plant;
 use wire::primitives::Uuid;
 
+use self::blank::Blank;
 pub use self::describe::{QuorumDescription, ReplicaDescription};
 pub use self::election::{DataVersion, ElectionState, ElectionStateError};
 pub use self::follow::Following;
@@ -124,10 +127,8 @@ pub struct Quorum {
     elections_lost: u32,
     /// Stands for the voters until they are known.
     nobody: VoterSet,
-    /// Set while this voter's log is empty and its id alone makes it a voter: it may have lost its disk, and
-    /// what was committed with it. So it has no vote until it has everything that is committed, or knows
-    /// that the others' logs, those in here, are empty too.
-    blank: Option<BTreeSet<BrokerId>>,
+    /// Set while this node may lack what it once acknowledged.
+    blank: Option<Blank>,
 }
 
 /// What this node is in the present epoch.

@@ -1,11 +1,12 @@
 //! The state after a start, from what is on disk.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use engine::ids::{BrokerId, LeaderEpoch, Offset};
 use wire::primitives::Uuid;
 
+use super::blank::Blank;
 use super::election::ElectionState;
 use super::voters::{History, Voter, VoterSet};
 use super::{
@@ -23,6 +24,8 @@ pub struct Recovered {
     pub log_end: Offset,
     /// Epoch of the last batch, or of the snapshot that the log starts at; 0 if neither exists.
     pub last_epoch: i32,
+    /// Whether the node stopped while [`Quorum::is_blank`] held.
+    pub was_blank: bool,
     pub(super) voters: History<VoterSet>,
     pub(super) kraft_version: History<i16>,
 }
@@ -121,7 +124,8 @@ impl Quorum {
         options: QuorumOptions,
         recovered: Recovered,
     ) -> Result<Self, StartError> {
-        let Recovered { election, log_end, last_epoch, mut voters, kraft_version } = recovered;
+        let Recovered { election, log_end, last_epoch, was_blank, mut voters, kraft_version } =
+            recovered;
         let level = kraft_version.last().map_or(0, |(_, &level)| level);
         if !(0..=KRAFT_VERSION_MAX).contains(&level) {
             return Err(StartError::KraftVersion(level));
@@ -146,7 +150,8 @@ impl Quorum {
             None => State::Unattached,
         };
         let several = voters.last().is_some_and(|(_, set)| set.voters.len() > 1);
-        let blank = (level == 0 && several && log_end == Offset::ZERO).then(BTreeSet::new);
+        let may_lack = was_blank || log_end == Offset::ZERO;
+        let blank = (level == 0 && several && may_lack).then(Blank::default);
         Ok(Self {
             random: options.seed,
             elections_lost: 0,

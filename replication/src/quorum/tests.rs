@@ -105,14 +105,69 @@ fn a_voter_that_may_have_lost_its_disk_has_no_vote_until_it_has_what_is_committe
     lost.handle(Duration::ZERO, heard(Offset(120)));
     assert!(lost.blank.is_some());
     let end = Offset(120);
-    lost.handle(Duration::ZERO, Event::Replicated { end, last_epoch: LeaderEpoch(4) });
+    lost.handle(Duration::ZERO, Event::Replicated { end, last_epoch: epoch });
     lost.handle(Duration::ZERO, heard(Offset(120)));
     assert!(lost.blank.is_none());
+    // A leader alone is not believed: the third voter may have replaced it with this node's old disk.
+    for third_epoch in [epoch, LeaderEpoch(7)] {
+        let mut lost = start();
+        lost.handle(Duration::ZERO, Event::Learned(Known { epoch, leader: Some(leader) }));
+        lost.handle(Duration::ZERO, Event::Replicated { end, last_epoch: epoch });
+        let asked = lost.handle(Duration::ZERO, heard(end));
+        assert!(asked.iter().any(|effect| matches!(effect, Effect::Send { to: BrokerId(2), .. })));
+        assert!(lost.is_blank() && !lost.may_be_counted());
+        let answer =
+            Answer { known: Known { epoch: third_epoch, leader: None }, fault: None, vote: None };
+        lost.handle(Duration::ZERO, Event::Answered { from: BrokerId(2), answer });
+        assert_eq!((lost.epoch(), lost.is_blank()), (third_epoch, third_epoch != epoch));
+    }
     // In a new cluster nobody has a log.
     let mut new = start();
     assert!(!grants(&new.handle(Duration::ZERO, asked_by(2, 0, true))));
     assert!(grants(&new.handle(Duration::ZERO, asked_by(3, 0, true))));
     assert!(grants(&new.handle(Duration::ZERO, asked_by(2, 0, false))));
+}
+
+#[test]
+fn a_voter_that_restarts_while_it_refills_still_has_no_vote() {
+    for was_blank in [false, true] {
+        let voters = [1, 2, 3].map(BrokerId).to_vec();
+        let election = Some(ElectionState { epoch: 1, leader: None, voted: None, voters });
+        let recovered = Recovered {
+            election,
+            log_end: Offset(9),
+            last_epoch: 1,
+            was_blank,
+            ..Recovered::default()
+        };
+        let joined = Quorum::join(Duration::ZERO, config(), QuorumOptions::default(), recovered);
+        let answered = joined.expect("known").0.handle(Duration::ZERO, asked_by(2, 100, false));
+        assert_eq!(grants(&answered), !was_blank);
+    }
+}
+
+/// The leader of two voters wrote its own removal, and both lost power before the other had read it.
+#[test]
+fn a_removed_leader_leads_once_more_to_commit_its_removal() {
+    let mut recovered = Recovered { log_end: Offset(51), last_epoch: 5, ..formatted() };
+    let mut set = format::own_voter_set(&config());
+    let other = Voter { directory: Uuid([2; 16]), ..set.voters[&BrokerId(1)].clone() };
+    set.voters.insert(BrokerId(2), other);
+    recovered.observe(Offset(10), &ControlRecord::KRaftVoters(voters_record(&set)));
+    set.voters.remove(&BrokerId(1));
+    recovered.observe(Offset(50), &ControlRecord::KRaftVoters(voters_record(&set)));
+    let joined = Quorum::join(Duration::ZERO, config(), QuorumOptions::default(), recovered);
+    let (mut quorum, _) = joined.expect("known");
+    assert!(!grants(&quorum.handle(Duration::ZERO, asked_by(2, 50, true))));
+    for pre_vote in [true, false] {
+        let vote = Some(Vote { pre_vote, granted: true });
+        let answer = Answer { known: quorum.known(), fault: None, vote };
+        quorum.handle(Duration::ZERO, Event::Answered { from: BrokerId(2), answer });
+    }
+    assert!(matches!(quorum.state(), State::Leader(_)));
+    let replica = ReplicaKey { id: BrokerId(2), directory: Uuid([2; 16]) };
+    quorum.handle(Duration::ZERO, Event::Fetched { replica, end: Offset(52) });
+    assert_eq!((quorum.high_watermark(), quorum.state()), (Some(Offset(52)), &State::Resigned));
 }
 
 /// Two of three voters notice at the same time that the leader's process has ended, and each votes for

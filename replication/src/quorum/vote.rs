@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use engine::ids::{BrokerId, LeaderEpoch, Offset};
+use engine::ids::{BrokerId, LeaderEpoch};
 
 use super::messages::{Answer, Fault, Request, Vote, VoteRequest};
 use super::voters::ReplicaKey;
@@ -61,12 +61,16 @@ impl Quorum {
         if self.others().is_empty() {
             return self.campaign(out);
         }
+        self.ask_for_pre_votes(out);
+    }
+
+    fn ask_for_pre_votes(&mut self, out: &mut Vec<Effect>) {
         let leader = self.known().leader;
         self.timers.clear();
-        let granted = BTreeSet::from([self.config.node]);
+        let granted = self.own_vote();
         self.state = State::Prospective(Ballot { granted, leader, ..Ballot::default() });
         self.ask_for_votes(true, out);
-        self.wait_for_election(out);
+        self.rest(out);
     }
 
     /// Stands for election in a new epoch, with its own vote. A lone voter has won with that; the two
@@ -86,7 +90,7 @@ impl Quorum {
         };
         self.enter(LeaderEpoch(self.epoch + 1));
         self.voted = Some(self.own_key());
-        let granted = BTreeSet::from([self.config.node]);
+        let granted = self.own_vote();
         self.state = State::Candidate(Ballot { granted, rejected, leader: None });
         if self.others().is_empty() {
             return self.lead(out);
@@ -96,7 +100,7 @@ impl Quorum {
         self.wait_for_election(out);
     }
 
-    fn ask_for_votes(&self, pre_vote: bool, out: &mut Vec<Effect>) {
+    pub(super) fn ask_for_votes(&self, pre_vote: bool, out: &mut Vec<Effect>) {
         for (&id, voter) in self.voters().voters.iter().filter(|(id, _)| **id != self.config.node) {
             let request = Request::Vote(VoteRequest {
                 candidate: self.own_key(),
@@ -113,7 +117,9 @@ impl Quorum {
     /// An answer to a request of this node.
     pub(super) fn answered(&mut self, from: BrokerId, answer: Answer, out: &mut Vec<Effect>) {
         let Answer { known, fault, vote } = answer;
-        if self.learn(known, out) || known.epoch != self.epoch() || fault.is_some() {
+        let is_news = self.learn(known, out);
+        self.note_heard(from);
+        if is_news || known.epoch != self.epoch() || fault.is_some() {
             return;
         }
         let Some(vote) = vote else { return };
@@ -206,6 +212,15 @@ impl Quorum {
             if !up_to_date && self.blank.is_none() && matches!(self.state, State::Prospective(_)) {
                 self.stand(out);
             }
+            // The candidate has not read this node's removal, so it needs a vote that it cannot get. This node
+            // leads once more to commit the removal.
+            if !up_to_date
+                && self.blank.is_none()
+                && self.would_change_leader()
+                && self.is_being_removed()
+            {
+                self.ask_for_pre_votes(out);
+            }
             return Ok(granted);
         }
         let free = match (&self.state, self.voted) {
@@ -238,17 +253,18 @@ impl Quorum {
         self.kraft_version() < 1 && !voters.is_empty() && !voters.contains_key(&id)
     }
 
-    /// A new cluster begins when all its voters know that nobody has a log.
-    fn note_log_of(&mut self, voter: BrokerId, log_end: Offset) {
-        let others = self.others();
-        let Some(blank) = &mut self.blank else { return };
-        match log_end {
-            Offset::ZERO => blank.insert(voter),
-            _ => blank.remove(&voter),
-        };
-        if others.iter().all(|other| blank.contains(other)) {
-            self.blank = None;
-        }
+    /// Whether the newest set of voters removes this node, and may not be committed.
+    fn is_being_removed(&self) -> bool {
+        self.voters.last().is_some_and(|(at, set)| {
+            !set.has(self.own_key())
+                && self.high_watermark.is_none_or(|committed| committed <= at)
+                && self.voters.before(at).is_some_and(|before| before.has(self.own_key()))
+        })
+    }
+
+    /// A node that is no voter does not count its own vote.
+    fn own_vote(&self) -> BTreeSet<BrokerId> {
+        self.is_voter().then_some(self.config.node).into_iter().collect()
     }
 
     /// Whether this node has no leader that it is content with.

@@ -94,6 +94,14 @@ impl Client {
         }
     }
 
+    /// Whether the node has lost its replica during the audit. A broker may forward a reassignment long after
+    /// its client gave up.
+    fn was_reassigned(&self, node: usize, place: Place) -> bool {
+        let leads = self.scene.history.borrow().newest_image().map(leads_in).unwrap_or_default();
+        let id = i32::try_from(node).expect("few") + 1;
+        leads.iter().any(|lead| lead.place == place && !lead.replicas.contains(&id))
+    }
+
     /// Reads what a node has of a partition, up to the high watermark of its leader.
     async fn read_copy(&mut self, node: usize, mut copy: Audit) -> Option<Audit> {
         let deadline = self.scene.now() + PATIENCE;
@@ -137,6 +145,11 @@ impl Client {
                     from = batch.last + 1;
                     copy.records.extend((batch.base..).zip(batch.records));
                 }
+            }
+            if code == Some(ErrorCode::NOT_LEADER_OR_FOLLOWER)
+                && self.was_reassigned(node, copy.place)
+            {
+                return Some(Audit { log_start: copy.high_watermark, ..copy });
             }
             if from == before && self.scene.now() > deadline {
                 let (place, id) = (copy.place, node + 1);
