@@ -132,7 +132,8 @@ impl Plan {
 fn said(found: &Result<Found, ErrorCode>) -> Said {
     match found {
         Ok(found) => {
-            let offsets = found.offsets.as_ref();
+            // A follower that has to truncate ignores the offsets, so the next answer must repeat them.
+            let offsets = found.offsets.as_ref().filter(|_| found.diverging.is_none());
             Said {
                 high_watermark: offsets.map_or(-1, |offsets| offsets.high_watermark.0),
                 log_start: offsets.map_or(-1, |offsets| offsets.log_start.0),
