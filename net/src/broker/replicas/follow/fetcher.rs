@@ -184,7 +184,7 @@ impl Fetcher {
                 };
                 talk.awaited.push(waiting.boxed_local());
             }
-            if !is_settled || lags && !talk.takes_synced {
+            if !is_settled || lags && (part.is_behind || !talk.takes_synced) {
                 continue;
             }
             let position = Position {

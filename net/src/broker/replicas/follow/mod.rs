@@ -72,6 +72,9 @@ struct Part {
     pause: Duration,
     /// The leader has nothing at the log's end.
     is_off: bool,
+    /// The log ends below the leader's high watermark. It does not read ahead of its sync then: a backlog would
+    /// fill the disk's queue and the core's write buffers, and hold up the partitions that are in sync.
+    is_behind: bool,
     /// Somebody waits for its sync.
     is_awaited: Rc<Cell<bool>>,
 }
@@ -129,6 +132,7 @@ impl Fetcher {
                 resume_at: Instant::ZERO,
                 pause: PAUSE_MIN,
                 is_off: false,
+                is_behind: false,
                 is_awaited: Rc::default(),
             };
             parts.insert(key, part);

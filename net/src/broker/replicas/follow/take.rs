@@ -27,6 +27,8 @@ use crate::peer::Answer;
 enum Taken {
     /// There is nothing to wait for but its sync.
     Done,
+    /// The same, but the log still ends below the leader's high watermark.
+    Behind,
     /// The leader has nothing at this log's end.
     OffRange,
     /// It is tried again after a while.
@@ -84,8 +86,9 @@ impl Fetcher {
     fn note(&self, core: &Core, key: PartitionKey, taken: Taken) {
         let mut parts = self.parts.borrow_mut();
         let Some(part) = parts.get_mut(&key) else { return };
+        part.is_behind = matches!(taken, Taken::Behind);
         match taken {
-            Taken::Done => part.pause = PAUSE_MIN,
+            Taken::Done | Taken::Behind => part.pause = PAUSE_MIN,
             Taken::OffRange => part.is_off = true,
             Taken::Failed(reason) => {
                 part.resume_at = core.rt.now() + part.pause;
@@ -208,6 +211,7 @@ async fn take_partition(
     let is_next = partition.offsets().log_end == asked.from;
     let records = if is_next { records } else { Slice::empty() };
     match partition.append_as_follower(records, leader).await {
+        Ok(end) if end < leader.high_watermark => Taken::Behind,
         Ok(_) => Taken::Done,
         Err(error) => failed(&error),
     }
