@@ -4,6 +4,7 @@
 //! The harness registers three brokers itself and sends their heartbeats. No log is opened, so the figures are the
 //! controllers' alone, and no broker's limit of open files ends the run.
 
+use std::net::TcpListener;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -47,9 +48,11 @@ fn one(spec: &StartSpec, options: &CompareOptions, count: u32) -> Result<Vec<Str
     let settings = ["broker.session.timeout.ms=3600000".to_owned()];
     let nodes = Broker::start_quorum(spec, &settings, &options.places)?;
     let mut quorum = Quorum { nodes, active: 0, changes: 0 };
-    let mut epoch = -1;
+    // A controller fences a broker whose port refuses connections.
+    let listener = TcpListener::bind("127.0.0.1:0")?;
+    let (port, mut epoch) = (listener.local_addr()?.port(), -1);
     for id in 1..=BROKERS {
-        epoch = quorum.ask(|control| register(control, id))?;
+        epoch = quorum.ask(|control| register(control, id, port))?;
         quorum.ask(|control| heartbeat(control, id, epoch, false))?;
     }
     let began = Instant::now();
@@ -127,7 +130,7 @@ impl Quorum {
 }
 
 /// Registers a broker that supports the controller's own feature levels; returns its epoch.
-fn register(control: &mut Control, id: u8) -> Result<i64> {
+fn register(control: &mut Control, id: u8, port: u16) -> Result<i64> {
     let hello = ApiVersionsRequest { client_software_name: "perf", client_software_version: "1" };
     let (versions, _) = control.call(&hello)?;
     let features = versions.supported_features.iter();
@@ -138,8 +141,7 @@ fn register(control: &mut Control, id: u8) -> Result<i64> {
         min_supported_version: *min,
         max_supported_version: *max,
     });
-    // Nothing can listen on port 0.
-    let listener = Listener { name: "PLAINTEXT", host: "127.0.0.1", port: 0, security_protocol: 0 };
+    let listener = Listener { name: "PLAINTEXT", host: "127.0.0.1", port, security_protocol: 0 };
     let request = BrokerRegistrationRequest {
         broker_id: id.into(),
         cluster_id: CLUSTER,

@@ -6,7 +6,7 @@ use std::path::Path;
 use anyhow::Result;
 use config::client::{ClientSecurity, ClientTls};
 use config::tls::StoreAt;
-use rcgen::{CertificateParams, KeyPair};
+use rcgen::{CertificateParams, KeyPair, PKCS_ECDSA_P256_SHA256};
 use security::client::Security;
 
 use crate::access::Access;
@@ -23,7 +23,8 @@ pub(crate) struct Tls {
 impl Tls {
     /// Makes key and certificate, and keeps them below `home`.
     pub(crate) fn make(home: &Path) -> Result<Self> {
-        let key = KeyPair::generate()?;
+        // The kind of key that `odradek secure` makes.
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
         let names = ["localhost".to_owned(), "127.0.0.1".to_owned()];
         let certificate = CertificateParams::new(names)?.self_signed(&key)?.pem();
         let (trusted, identity) = (home.join("tls-ca.pem"), home.join("tls-broker.pem"));

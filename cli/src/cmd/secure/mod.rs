@@ -11,7 +11,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use anyhow::{Context, Result, bail, ensure};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
-    Issuer, KeyPair, KeyUsagePurpose, date_time_ymd,
+    Issuer, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, date_time_ymd,
 };
 use security::client::random_text;
 
@@ -41,7 +41,7 @@ fn init(dir: &Path, mut nodes: Vec<String>, port: u16) -> Result<()> {
     let members = settings::cluster(&nodes, port)?;
     fs::create_dir_all(dir).with_context(|| format!("cannot make {}", dir.display()))?;
     let dir = whole(dir)?;
-    let key = KeyPair::generate()?;
+    let key = new_key()?;
     let authority = authority()?.self_signed(&key)?;
     // First, so that what is there stays.
     match write(&dir.join(CA_KEY), &key.serialize_pem(), true) {
@@ -100,7 +100,7 @@ fn add(dir: &Path, node: &str, port: u16, password: &str, member: Option<&Member
     };
     let (ca, ca_key) = (read(CA)?, read(CA_KEY)?);
     let issuer = Issuer::from_ca_cert_pem(&ca, KeyPair::from_pem(&ca_key)?)?;
-    let key = KeyPair::generate()?;
+    let key = new_key()?;
     let certificate = certificate(node)?.signed_by(&key, &issuer)?;
     let (pem, settings) = (format!("{node}.pem"), format!("{node}.properties"));
     let (pem, settings) = (dir.join(pem), dir.join(settings));
@@ -118,6 +118,11 @@ fn add(dir: &Path, node: &str, port: u16, password: &str, member: Option<&Member
         }
     }
     Ok(())
+}
+
+/// P-256 is as strong as the key exchange. With rcgen's default, P-384, a handshake costs several times as much.
+fn new_key() -> Result<KeyPair> {
+    Ok(KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?)
 }
 
 fn authority() -> Result<CertificateParams> {
