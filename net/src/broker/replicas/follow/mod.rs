@@ -1,5 +1,6 @@
-//! The partitions of one core that another broker leads, and the tasks that fetch them: one for each leader,
-//! with one connection and one fetch session.
+//! The partitions of one core that another broker leads, and the tasks that fetch them. Each has one
+//! connection and one fetch session. For each leader one task fetches the partitions that are in sync, and another
+//! those that catch up: `acks=all` must not wait while the leader reads a backlog from its disk.
 //!
 //! ```text
 //!  roles ──▶ Followed ──▶ Fetcher: what is wanted ──▶ request ──▶ leader
@@ -46,10 +47,10 @@ enum Trouble {
     Peer(#[from] PeerError),
 }
 
-/// What one core follows, by leader.
+/// What one core follows, by leader and by whether this broker is in the ISR.
 #[derive(Default)]
 pub(crate) struct Followed {
-    fetchers: RefCell<BTreeMap<BrokerId, Rc<Fetcher>>>,
+    fetchers: RefCell<BTreeMap<(BrokerId, bool), Rc<Fetcher>>>,
 }
 
 /// Fetches from one leader.
@@ -92,14 +93,15 @@ impl Followed {
         partition.become_follower(FollowerSpec { epoch });
         let is_replica = registered.replicas.contains(&core.node.id);
         let leader = registered.leader.filter(|_| is_replica);
-        for (id, fetcher) in &*self.fetchers.borrow() {
-            if Some(*id) != leader {
+        let lane = leader.map(|leader| (leader, registered.isr.contains(&core.node.id)));
+        for (other, fetcher) in &*self.fetchers.borrow() {
+            if Some(*other) != lane {
                 fetcher.forget(key);
             }
         }
-        let Some(leader) = leader else { return };
+        let Some(lane @ (leader, _)) = lane else { return };
         let mut fetchers = self.fetchers.borrow_mut();
-        let fetcher = fetchers.entry(leader).or_insert_with(|| Fetcher::start(core, leader));
+        let fetcher = fetchers.entry(lane).or_insert_with(|| Fetcher::start(core, leader));
         fetcher.add(key, partition, epoch);
     }
 

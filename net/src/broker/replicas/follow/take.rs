@@ -190,6 +190,10 @@ async fn take_partition(
             partition.offsets().log_end,
             EpochEnd { epoch: LeaderEpoch(end.epoch), end: Offset(end.end_offset) },
         );
+        if (from, partition.last_epoch()) != (asked.from, asked.last_epoch) {
+            // The answer is about an earlier state of this log, which another answer has mended.
+            return Taken::Done;
+        }
         return match partition.truncate_by_epoch(asked.epoch, end).await {
             Ok(to) => {
                 let partition = &*partition.name();
