@@ -2,7 +2,6 @@
 //! client how long to hold back, and its connection reads no further request for as long.
 
 use std::rc::Rc;
-use std::task::Poll;
 use std::time::Duration;
 
 use wire::api_key::ApiKey;
@@ -11,7 +10,6 @@ use wire::error_code::ErrorCode;
 use super::Cx;
 use super::authz::Operation;
 use crate::conn::read::Frame;
-use crate::conn::reply::Reply;
 use crate::core::quotas::{Limit, Limits, Quota, Turn};
 
 /// Counts what one request uses, on a node with quotas.
@@ -29,21 +27,25 @@ impl Meter {
         Self { cx: cx.twin(), turn, is_timed }
     }
 
-    /// Runs one step of the request's handler.
-    pub(crate) fn step(&mut self, handler: impl FnOnce() -> Poll<Reply>) -> Poll<Reply> {
+    /// The request's handler is about to be polled.
+    #[inline]
+    pub(crate) fn enter(&self) {
         let core = &self.cx.core;
-        self.turn.since = self.is_timed.then(|| core.rt.now());
-        core.quotas.turn.set(self.turn);
-        let polled = handler();
-        if polled.is_ready() {
+        core.quotas.turn.set(Turn { since: self.is_timed.then(|| core.rt.now()), ..self.turn });
+    }
+
+    /// The handler has returned.
+    #[inline]
+    pub(crate) fn leave(&mut self, is_done: bool) {
+        let core = &self.cx.core;
+        if is_done && core.quotas.turn.get().told.is_none() {
             // Where there is no answer to tell it in, the client waits all the same.
             self.cx.throttle_ms();
         }
         self.turn = core.quotas.turn.take();
-        if let Some(since) = self.turn.since.filter(|_| polled.is_pending()) {
+        if let Some(since) = self.turn.since.filter(|_| !is_done) {
             self.turn.spent += core.rt.now().since(since);
         }
-        polled
     }
 }
 

@@ -131,7 +131,12 @@ impl Request {
         let mut served = pin!(api::dispatch(self.cx, self.frame));
         let reply = poll_fn(|task| match &mut meter {
             None => served.as_mut().poll(task),
-            Some(meter) => meter.step(|| served.as_mut().poll(task)),
+            Some(meter) => {
+                meter.enter();
+                let polled = served.as_mut().poll(task);
+                meter.leave(polled.is_ready());
+                polled
+            }
         })
         .await;
         core.requests.answered(api::place(row), core.rt.now().since(started));
