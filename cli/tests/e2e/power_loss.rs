@@ -1,4 +1,4 @@
-//! All nodes of a cluster lose power at once under load, on disks that drop what was not synced.
+//! All nodes of a cluster lose power at once under load, on disks that drop unsynced writes.
 //!
 //! ```sh
 //! ODRADEK_KILL_ROUNDS=50 cargo test -p odradek --test e2e power_loss -- --nocapture

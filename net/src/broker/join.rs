@@ -34,7 +34,7 @@ impl Broker {
         self.park_strays().await;
         self.unfence().await?;
         let serves = |image: &Image| image.brokers().get(id).is_some_and(|broker| !broker.fenced);
-        self.wait_for("that it serves", serves).await?;
+        self.wait_for("that it serves", |image| serves(image) || core.gives_up()).await?;
         self.publish(|| ()).await;
         Ok(())
     }
@@ -79,8 +79,9 @@ impl Broker {
             let reply = ControllerLink::of(&self.core).heartbeat(self.heartbeat(false)).await;
             let why = match reply {
                 Ok(reply) if !reply.is_fenced => return Ok(()),
+                // Its logs are open by now, so the node goes on to stop in order.
+                _ if self.core.gives_up() => return Ok(()),
                 Ok(_) => "this broker stays fenced".to_owned(),
-                Err(_) if self.core.gives_up() => return Err(BootError::Stopped),
                 // The controllers may be electing another.
                 Err(failure) => failure.to_string(),
             };

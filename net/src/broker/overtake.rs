@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{Either, select};
-use replication::image::{self, Image, Provenance};
+use replication::image::{self, Image};
 
 use super::Broker;
 use crate::calls::broker::{Change, Published};
@@ -15,24 +15,24 @@ use crate::calls::broker::{Change, Published};
 pub(super) struct Pending<'a> {
     broker: &'a Broker,
     image: Image,
-    /// The metadata whose leaders the cores were given ahead of `image`, if any.
-    ahead: Option<Provenance>,
+    /// Whether the cores were given leaders that may be newer than `image`.
+    is_overtaken: bool,
 }
 
 impl<'a> Pending<'a> {
     pub(super) fn new(broker: &'a Broker, image: Image) -> Self {
-        Self { broker, image, ahead: None }
+        Self { broker, image, is_overtaken: false }
     }
 
     /// Runs `slow`, and gives the cores the newest leaders meanwhile.
     pub(super) async fn during(&mut self, slow: impl Future<Output = ()>) {
-        let (broker, mut slow) = (self.broker, pin!(slow));
+        let (broker, mut slow, mut given) = (self.broker, pin!(slow), None);
         while let Either::Right(_) = select(slow.as_mut(), broker.core.rt.sleep(PATIENCE)).await {
             let newest = broker.replica.image();
-            if self.ahead == Some(newest.provenance()) || broker.displaced().is_some() {
+            if given == Some(newest.provenance()) || broker.displaced().is_some() {
                 continue;
             }
-            self.ahead = Some(newest.provenance());
+            (given, self.is_overtaken) = (Some(newest.provenance()), true);
             // By way of the pending image: a replica that it is about to delete must not rejoin the ISR.
             let image = broker.core.image().with_leaders_of(&self.image.with_leaders_of(&newest));
             let published = Published { image: Arc::new(image), config: broker.core.config() };
@@ -42,7 +42,7 @@ impl<'a> Pending<'a> {
 
     /// `change`, without taking back the leaders that have overtaken it.
     pub(super) fn rebased(&self, change: &Arc<Change>) -> Arc<Change> {
-        if self.ahead.is_none() {
+        if !self.is_overtaken {
             return Arc::clone(change);
         }
         let image = Arc::new(change.published.image.with_leaders_of(&self.broker.core.image()));

@@ -178,15 +178,12 @@ impl Topic {
 }
 
 impl Partition {
-    /// Whether `broker` can get all acknowledged records from other replicas: another one leads, or another one is
-    /// eligible to lead and `broker` is not.
+    /// Whether `broker` may begin with an empty log: other replicas have all acknowledged records, and it cannot be
+    /// elected before it has fetched them.
     #[must_use]
     pub fn can_refill(&self, broker: BrokerId) -> bool {
         let mut eligible = self.isr.iter().chain(&self.elr).peekable();
-        match self.leader {
-            Some(leader) => leader != broker,
-            None => eligible.peek().is_some() && eligible.all(|id| *id != broker),
-        }
+        eligible.peek().is_some() && eligible.all(|id| *id != broker)
     }
 
     /// The directory of `broker`'s replica.
@@ -214,5 +211,24 @@ impl ShardKey for TopicId {
         // Ids are random except for a few reserved ones. Shards are in order of id, so iteration is
         // too.
         self.0.0[0]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_replica_that_could_be_elected_does_not_begin_empty() {
+        let [leader, eligible, behind] = [1, 2, 3].map(BrokerId);
+        let led = Partition {
+            leader: Some(leader),
+            isr: vec![leader],
+            elr: vec![eligible],
+            ..Partition::default()
+        };
+        assert_eq!([leader, eligible, behind].map(|id| led.can_refill(id)), [false, false, true]);
+        assert!(Partition { leader: None, isr: Vec::new(), ..led }.can_refill(behind));
+        assert!(!Partition::default().can_refill(behind), "nobody is known to have the records");
     }
 }

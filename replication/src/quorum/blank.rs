@@ -47,6 +47,11 @@ impl Quorum {
 
     /// A voter has asked for a vote, and its log ends at `log_end`.
     pub(super) fn note_log_of(&mut self, voter: BrokerId, log_end: Offset) {
+        // It may have lost its disk, and then its fetches do not tell the leader so.
+        if let State::Leader(leadership) = &mut self.state {
+            let of_voter = leadership.replicas.iter_mut().filter(|(key, _)| key.id == voter);
+            of_voter.for_each(|(_, progress)| progress.end = progress.end.min(log_end));
+        }
         let others = self.others();
         let Some(blank) = &mut self.blank else { return };
         match log_end {

@@ -118,7 +118,9 @@ impl Quorum {
     pub(super) fn answered(&mut self, from: BrokerId, answer: Answer, out: &mut Vec<Effect>) {
         let Answer { known, fault, vote } = answer;
         let is_news = self.learn(known, out);
-        self.note_heard(from);
+        if fault != Some(Fault::OtherReplica) {
+            self.note_heard(from);
+        }
         if is_news || known.epoch != self.epoch() || fault.is_some() {
             return;
         }

@@ -1,4 +1,4 @@
-//! Disks that lose what was not synced when their power is cut. This needs the right to mount.
+//! Disks that lose unsynced writes when their power is cut. This needs the right to mount.
 //!
 //! ```text
 //! node ─▶ ext4 ─▶ loop device ─▶ image file in the page cache of an outer ext4 ─▶ loop device ─▶ file

@@ -207,7 +207,7 @@ impl InSyncSets {
     }
 }
 
-/// Followers are about to leave the ISR. One that is alive and has never fetched probably cannot reach the
+/// Followers are about to leave the ISR. A live follower that has never fetched probably cannot reach the
 /// address that this broker advertises, and only this broker's settings can mend that.
 #[cold]
 fn warn_if_unreachable(core: &Core, isr: &Isr, image: &Image) {

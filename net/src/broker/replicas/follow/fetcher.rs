@@ -79,7 +79,7 @@ impl Fetcher {
         }
     }
 
-    /// Fetches by one connection until there is nothing to follow.
+    /// Fetches by one connection until there is nothing to follow, or another connection is needed.
     async fn talk(&self, core: &Rc<Core>) -> Result<(), Trouble> {
         let mut talk = Talk {
             channel: self.connect(core).await?,
@@ -94,6 +94,9 @@ impl Fetcher {
         while !self.parts.borrow().is_empty() {
             if talk.asked.is_empty() {
                 self.find_places(core, &talk).await?;
+            } else if self.has_gained.get() && !talk.takes_synced {
+                // Only a new connection ends this leader's long poll, for which `acks=all` would wait.
+                return Ok(());
             }
             let now = core.rt.now();
             if self.resumes_at.get().is_some_and(|at| at <= now) {
@@ -106,6 +109,7 @@ impl Fetcher {
             if may_ask_at.is_some_and(|at| at <= now) {
                 let wanted = self.wanted(core, &talk);
                 talk.has_news = false;
+                self.has_gained.set(false);
                 if !wanted.is_empty() && (talk.takes_synced || talk.awaited.is_empty()) {
                     self.ask(core, &mut talk, wanted).await?;
                     continue;

@@ -59,6 +59,8 @@ pub(super) struct Fetcher {
     parts: RefCell<BTreeMap<PartitionKey, Part>>,
     /// When the first of those that are left in peace is to be asked for again.
     resumes_at: Cell<Option<Instant>>,
+    /// A partition was added since the last request.
+    has_gained: Cell<bool>,
     /// Holds one signal at most: the partitions are others.
     changed: flume::Sender<()>,
     to_look: flume::Receiver<()>,
@@ -114,8 +116,8 @@ impl Followed {
 impl Fetcher {
     fn start(core: &Rc<Core>, leader: BrokerId) -> Rc<Self> {
         let (changed, to_look) = flume::bounded(1);
-        let (parts, resumes_at) = (RefCell::default(), Cell::default());
-        let fetcher = Rc::new(Self { leader, parts, resumes_at, changed, to_look });
+        let (parts, resumes_at, has_gained) = Default::default();
+        let fetcher = Rc::new(Self { leader, parts, resumes_at, has_gained, changed, to_look });
         let (me, core) = (Rc::clone(&fetcher), Rc::clone(core));
         let rt = core.rt.clone();
         rt.spawn("replica fetcher", async move { me.live(core).await }).detach();
@@ -138,6 +140,7 @@ impl Fetcher {
                 is_awaited: Rc::default(),
             };
             parts.insert(key, part);
+            self.has_gained.set(true);
             let _ = self.changed.try_send(());
         }
     }

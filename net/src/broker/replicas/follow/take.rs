@@ -114,23 +114,23 @@ impl Fetcher {
         };
         let off: Vec<_> = self.parts.borrow_mut().iter_mut().filter_map(off).collect();
         for (key, partition, epoch) in off {
+            let from = partition.offsets().log_end;
             let start = place(core, talk, key, &partition, epoch, EARLIEST).await?;
             let end = place(core, talk, key, &partition, epoch, LATEST).await?;
             let taken = match (start, end) {
-                (Ok(start), Ok(end)) => {
-                    let from = partition.offsets().log_end;
-                    match partition.fit_range(epoch, start..end).await {
-                        Ok(to) => {
-                            let partition = &*partition.name();
-                            tracing::info!(
-                                partition,
-                                "goes on at {to}, not at {from}: the leader has {start} to {end}"
-                            );
-                            Taken::Done
-                        }
-                        Err(error) => failed(&error),
+                // The partition has gone to the leader's other fetcher meanwhile, and that has mended the log.
+                _ if partition.offsets().log_end != from => Taken::Done,
+                (Ok(start), Ok(end)) => match partition.fit_range(epoch, start..end).await {
+                    Ok(to) => {
+                        let partition = &*partition.name();
+                        tracing::info!(
+                            partition,
+                            "goes on at {to}, not at {from}: the leader has {start} to {end}"
+                        );
+                        Taken::Done
                     }
-                }
+                    Err(error) => failed(&error),
+                },
                 (Err(code), _) | (_, Err(code)) => Taken::Failed(code.name().to_owned()),
             };
             self.note(core, key, taken);
