@@ -87,11 +87,11 @@ impl Log {
     /// # Errors
     /// As [`Log::open`].
     pub(crate) async fn inspect(rt: &Rt, path: &Path, topic_id: TopicId) -> Result<(), OpenError> {
-        let metadata = path.join(METADATA_FILE);
-        match rt.read_file(&metadata, METADATA_MAX).await {
-            Ok(bytes) => check_metadata(path, &bytes, topic_id)?,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => return Err(LogError::io("read", &metadata, &error).into()),
+        if let Some(found) = look(rt, path).await?
+            && let Some(bytes) = found.file(METADATA_FILE)
+            && (!is_unused(&found) || parse_metadata(bytes).is_ok())
+        {
+            check_metadata(path, bytes, topic_id)?;
         }
         refuse_interrupted(rt, path).await
     }
@@ -252,12 +252,15 @@ async fn look_or_make(cx: &EngineCx, spec: &LogSpec) -> Result<(DirFiles, bool),
         refuse_if_known(spec)?;
         return Ok((make(cx, spec).await?, true));
     };
-    // What a creation leaves that a loss of power cut short: names, and files without their contents.
-    let is_unused = found.entries.iter().all(|entry| entry.len == 0 || entry.name == METADATA_FILE);
+    let is_unused = is_unused(&found);
     match found.file(METADATA_FILE) {
         Some(bytes) if !is_unused || parse_metadata(bytes).is_ok() => {
             check_metadata(&spec.path, bytes, spec.topic_id)?;
             if !spec.settled {
+                if is_unused {
+                    // The process that created the file may have been killed before it synced it.
+                    write_metadata(cx, spec).await?;
+                }
                 sync_names(cx, &spec.path).await?;
             }
         }
@@ -273,6 +276,11 @@ async fn look_or_make(cx: &EngineCx, spec: &LogSpec) -> Result<(DirFiles, bool),
         found = look(&cx.rt, &spec.path).await?.unwrap_or_default();
     }
     Ok((found, false))
+}
+
+/// Whether the directory holds no more than a creation leaves, which a loss of power may have cut short.
+fn is_unused(found: &DirFiles) -> bool {
+    found.entries.iter().all(|entry| entry.len == 0 || entry.name == METADATA_FILE)
 }
 
 /// What is in a partition's directory; `None` if it is not there.

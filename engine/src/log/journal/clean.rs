@@ -142,6 +142,16 @@ impl Journal {
         };
         self.work.raise();
         let Some(file) = file else { return Ok(()) };
+        let retired = self.retire(file, generation, is_filled).await;
+        if retired.is_err() {
+            // The file may still be marked as in use, so the directory must not count as closed in order.
+            self.state.borrow_mut().stage = Stage::Failed;
+        }
+        retired
+    }
+
+    /// Marks both halves as unused, and closes the file.
+    async fn retire(&self, file: File, generation: u64, is_filled: bool) -> Result<(), LogError> {
         let failed = |error| LogError::io("close", &self.path, &error);
         for start in [0, self.half_bytes()] {
             self.write_head(&file, start, generation, false).await.map_err(failed)?;
