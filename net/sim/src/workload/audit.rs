@@ -136,6 +136,10 @@ impl Client {
                     continue;
                 }
             }
+            if code == Some(ErrorCode::UNKNOWN_TOPIC_ID) && self.scene.is_doomed(place.topic) {
+                // A broker has forwarded the deletion late, after the topics were listed.
+                return true;
+            }
             // Perhaps the leader epoch has changed.
             self.list_topics().await;
             if self.scene.now() > deadline {

@@ -112,8 +112,11 @@ impl Burst {
             note_told(&client.scene, &batch, *told);
             if told.code.is_ok() {
                 self.in_flight_max = UNDER_WAY_MAX as usize;
-                self.left.retain(|other| other.number != batch.number);
-                sent -= 1;
+                // Behind a refused batch it keeps its place: a broker remembers only the last five sequences.
+                if refused.is_none() {
+                    self.left.retain(|other| other.number != batch.number);
+                    sent -= 1;
+                }
             } else {
                 // Batches sent behind a refused one cannot fit: only the first refusal counts.
                 refused = refused.or(Some(told.code));

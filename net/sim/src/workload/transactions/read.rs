@@ -19,6 +19,8 @@ struct Part {
     next: i64,
     /// Nothing is behind it.
     is_end: bool,
+    /// First offset and producer id of the transactions that the broker reports as aborted.
+    aborted: BTreeSet<(i64, i64)>,
 }
 
 impl Client {
@@ -103,7 +105,15 @@ impl Client {
             Ok(part.filter(|part| part.error_code == 0).map(|part| committed(&part, from)))
         };
         match self.ask(16, &request, read).await?? {
-            Ok(part) => Some(part),
+            Ok(part) => {
+                let Part { seen, next, aborted, .. } = &part;
+                self.scene.say(|| {
+                    format!(
+                        "ledger-{partition} has {seen:?} in {from}..{next}, aborted {aborted:?}"
+                    )
+                });
+                Some(part)
+            }
             Err(what) => {
                 self.scene.violate("transactions", format!("{partition} from {from}: {what}"));
                 None
@@ -116,11 +126,12 @@ impl Client {
 fn committed(part: &PartitionData<'_>, from: i64) -> Result<Part, String> {
     let Some(Records::Inline(bytes)) = part.records else {
         let is_end = from == part.high_watermark;
-        return Ok(Part { seen: Vec::new(), next: from, is_end });
+        return Ok(Part { seen: Vec::new(), next: from, is_end, aborted: BTreeSet::new() });
     };
     let aborted = part.aborted_transactions.iter().flat_map(|all| all.iter());
     let mut to_come: BTreeSet<(i64, i64)> =
         aborted.map(|txn| (txn.first_offset, txn.producer_id)).collect();
+    let aborted = to_come.clone();
     let (mut open, mut seen, mut next) = (BTreeSet::new(), Vec::new(), from);
     for batch in &mut Batches::new(bytes) {
         // The last one may be cut short.
@@ -146,7 +157,7 @@ fn committed(part: &PartitionData<'_>, from: i64) -> Result<Part, String> {
             seen.push(number.ok_or("a record is damaged")?);
         }
     }
-    Ok(Part { seen, next, is_end: next == part.high_watermark })
+    Ok(Part { seen, next, is_end: next == part.high_watermark, aborted })
 }
 
 /// As for the other audits: more than any start and any transaction takes.
