@@ -24,6 +24,12 @@ impl Cx {
             let (principal, peer, api) = (&identity.principal, identity.peer, self.row.key.name());
             let name = &name[..name.floor_char_boundary(NAME_LEN_SHOWN)];
             tracing::info!(%principal, %peer, api, unsaid, "denied: {operation:?} on {kind:?} {name:?}");
+            if operation == Operation::ClusterAction {
+                tracing::warn!(
+                    "{api} is a request between nodes. If {peer} is a node of this cluster, the ACLs lock it out: \
+                     add {principal} to super.users on every node"
+                );
+            }
         }
         allowed
     }

@@ -25,7 +25,10 @@ impl Broker {
         // What the metadata said before is of an earlier time: by it, data might seem to belong to nobody.
         let is_registered =
             |image: &Image| image.brokers().get(id).is_some_and(|broker| broker.epoch == epoch);
-        self.wait_for("its registration", is_registered).await?;
+        self.wait_for("its registration", |image| is_registered(image) || core.gives_up()).await?;
+        if !is_registered(&self.replica.image()) {
+            return Err(BootError::Stopped);
+        }
         epoch_file::write(&core.rt, dirs, epoch).await;
         let since = self.replica.take_removed();
         self.clear_deleted(removed).await;
@@ -85,7 +88,7 @@ impl Broker {
                 // The controllers may be electing another.
                 Err(failure) => failure.to_string(),
             };
-            if self.core.node.decides_alone() {
+            if self.has_own_controller() {
                 return Err(BootError::Metadata(why));
             }
             if let Some(why) = self.displaced().or((self.core.rt.now() >= deadline).then_some(why))

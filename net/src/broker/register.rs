@@ -23,7 +23,7 @@ impl Broker {
         loop {
             let failure = match link.register(request.clone()).await {
                 Ok(epoch) => return Ok(epoch),
-                Err(failure) if core.node.decides_alone() => {
+                Err(failure) if self.has_own_controller() => {
                     return Err(BootError::Metadata(failure.to_string()));
                 }
                 Err(failure) => failure,
@@ -40,6 +40,12 @@ impl Broker {
             }
             core.rt.sleep(AGAIN).await;
         }
+    }
+
+    /// Whether this node's controller took office before the broker started, so that a refusal is final. A node
+    /// that learns during its start that it is the last voter has to elect itself first.
+    pub(super) fn has_own_controller(&self) -> bool {
+        self.core.node.decides_alone() && self.core.controller.get().is_some()
     }
 
     /// Says so if another process has registered under this broker's id since. This one must not go on: the
@@ -75,6 +81,10 @@ impl Broker {
             ErrorCode::UNSUPPORTED_VERSION => format!(
                 "the cluster uses features at levels that this program does not know; start a version \
                  that does: {failure}"
+            ),
+            ErrorCode::CLUSTER_AUTHORIZATION_FAILED => format!(
+                "the controller does not register broker {id}: {failure} Add the user that this node logs in \
+                 as to super.users on every node; the controller's log names that user"
             ),
             _ => format!("the controller does not register broker {id}: {failure}"),
         }
