@@ -27,6 +27,7 @@ pub mod text;
 pub mod tls;
 
 mod choice;
+mod connections;
 mod describe;
 mod environment;
 mod error;
@@ -45,6 +46,7 @@ mod value;
 pub use choice::{
     BatchValidation, CleanupPolicy, CompressionType, Durability, LogFormat, LogLevel, TimestampType,
 };
+pub use connections::ListenerLimits;
 pub use describe::{Described, DescribedSynonym};
 pub use error::{ConfigError, LoadError, LoadErrors, Origin, Problem};
 pub use group::{validate_group_change, validate_subscription};

@@ -285,7 +285,8 @@ pub(crate) const JAAS: &str = "sasl.jaas.config";
 const ENABLED: &str = "sasl.enabled.mechanisms";
 const REAUTH: &str = "connections.max.reauth.ms";
 /// What can be set for one listener.
-const KEYS: &[&str] = &[JAAS, ENABLED, REAUTH, CALLBACK];
+const KEYS: &[&str] =
+    &[JAAS, ENABLED, REAUTH, CALLBACK, "max.connections", "max.connection.creation.rate"];
 const CALLBACK: &str = "sasl.server.callback.handler.class";
 /// Kafka's check of tokens, in whichever package a release has it.
 const VALIDATOR: &str = "OAuthBearerValidatorCallbackHandler";

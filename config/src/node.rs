@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use crate::client::ClientSecurity;
+use crate::connections::ListenerLimits;
 use crate::error::{ConfigError, LoadError, Origin, Problem};
 use crate::group;
 use crate::keys::{self, Settings};
@@ -56,6 +57,7 @@ struct AtStart {
     members: Members,
     /// By listener, of those with TLS.
     tls: BTreeMap<String, Tls>,
+    limits: BTreeMap<String, ListenerLimits>,
     to_brokers: ClientSecurity,
     to_controllers: ClientSecurity,
     token_secret: Option<Secret>,
@@ -132,6 +134,8 @@ impl Config {
         let (cpus, interrupt_cpus) = cpus(&settings).map_err(fault)?;
         group::check_defaults(&layers).map_err(fault)?;
         let log_dirs = settings.log_dirs.iter().map(PathBuf::from).collect();
+        let limits =
+            |it: &Listener| (it.name.clone(), ListenerLimits::read(&of_listeners, &it.name));
         let start = AtStart {
             listeners,
             advertised,
@@ -140,6 +144,7 @@ impl Config {
             controller_advertised: controllers_advertised,
             members,
             tls: secured,
+            limits: all.iter().map(limits).collect(),
             to_brokers: to_brokers.unwrap_or_default(),
             to_controllers,
             token_secret: secret(&layers, "delegation.token.secret.key"),
@@ -245,6 +250,12 @@ impl Config {
     #[must_use]
     pub fn tls(&self, listener: &str) -> Option<&Tls> {
         self.inner.start.tls.get(listener)
+    }
+
+    /// The limits that are set for the listener of this name alone.
+    #[must_use]
+    pub fn listener_limits(&self, listener: &str) -> ListenerLimits {
+        self.inner.start.limits.get(listener).copied().unwrap_or_default()
     }
 
     /// `log.dirs`, at least one, no two alike.

@@ -181,3 +181,10 @@ columns! {
 fn unsigned(n: i64) -> u64 {
     u64::try_from(n).unwrap_or(0)
 }
+/// The entries of `IP:COUNT,…`; `None` for each one of another form.
+pub(crate) fn address_counts(text: &str) -> impl Iterator<Item = Option<(std::net::IpAddr, u32)>> {
+    text.split(',').filter(|entry| !entry.trim().is_empty()).map(|entry| {
+        let (ip, count) = entry.rsplit_once(':')?;
+        Some((ip.trim().trim_matches(['[', ']']).parse().ok()?, count.trim().parse().ok()?))
+    })
+}

@@ -185,15 +185,15 @@ keys! {
         "connections.max.idle.ms" connections_max_idle_ms: LimitMillis = 600_000, fixed,
             "How long a connection may be silent before it is closed; negative for ever.";
         "max.connections" max_connections: Count = 2_147_483_647, min(0), dynamic,
-            "Most connections at a time.";
+            "Most connections at a time. Controller listeners accept more, and so does the inter-broker listener if clients have another.";
         "max.connections.per.ip" max_connections_per_ip: Count = 2_147_483_647, min(0), dynamic,
             "Most connections at a time from one address.";
-        "max.connections.per.ip.overrides" max_connections_per_ip_overrides: Text = "", dynamic,
-            default_only("limits for single addresses are not built yet; max.connections.per.ip holds for all"),
-            "Most connections from the addresses named, as `HOST:COUNT`.";
+        "max.connections.per.ip.overrides" max_connections_per_ip_overrides: Text = "",
+            checked(address_counts, ADDRESS_COUNTS), dynamic,
+            "Replaces `max.connections.per.ip` for the addresses named.";
         "max.connection.creation.rate" max_connection_creation_rate: Count = 2_147_483_647, min(0),
-            dynamic, default_only("a limit on new connections is not built yet; max.connections holds"),
-            "Most new connections in a second.";
+            dynamic,
+            "Most new connections in a second; further ones wait. It exempts the same listeners as `max.connections`.";
         "odradek.request.progress.timeout.ms" odradek_request_progress_timeout_ms: Millis = 10_000,
             min(1), fixed,
             "How long a request that has begun to arrive may make no progress before its memory is taken back and its connection closed.";
@@ -470,6 +470,7 @@ fn super_users(value: &Value) -> Result<(), Problem> {
     }
 }
 
+const ADDRESS_COUNTS: &str = "a list of `IP:COUNT`, without host names";
 const CPUS: &str = "a list of CPU numbers and ranges, as `0-3,8`";
 
 /// `kafka-storage format` takes any text; usual are 22 characters of base64url.
@@ -528,6 +529,14 @@ fn admin_listener(value: &Value) -> Result<(), Problem> {
     }
     let parsed = listener::parse_host_port(text);
     parsed.map(drop).map_err(|why| Problem::Text(format!("{why}; write {ADMIN_LISTENER}")))
+}
+
+fn address_counts(value: &Value) -> Result<(), Problem> {
+    let Value::Text(text) = value else { return Ok(()) };
+    match crate::value::address_counts(text).all(|entry| entry.is_some()) {
+        true => Ok(()),
+        false => Err(Problem::Text(format!("Value must be {ADDRESS_COUNTS}"))),
+    }
 }
 
 fn cpus(value: &Value) -> Result<(), Problem> {

@@ -90,6 +90,7 @@ impl Principal {
 /// A connection's place in the limits; given back to core 0 when it ends.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ConnectionSlot {
+    pub(crate) listener: usize,
     pub(crate) ip: IpAddr,
 }
 

@@ -36,6 +36,9 @@ pub(crate) enum CloseReason {
     /// The peer did not end the handshake of TLS.
     #[error("did not end the TLS handshake in time")]
     SlowHandshake,
+    /// The peer kept a connection without logging in.
+    #[error("did not log in within {0} seconds; is its security.protocol that of this listener?")]
+    SlowLogin(u64),
     /// The peer's certificate stands for no user.
     #[error("has a certificate of {0}, which no rule of ssl.principal.mapping.rules matches")]
     Nobody(String),
@@ -74,6 +77,7 @@ impl CloseReason {
             | Self::BadPrefix(_)
             | Self::NoTls(_)
             | Self::SlowHandshake
+            | Self::SlowLogin(_)
             | Self::Nobody(_)
             | Self::Adoption(_)
             | Self::Refused(_) => Severity::Notable,

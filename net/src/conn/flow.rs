@@ -447,7 +447,7 @@ mod tests {
             principal: Principal::anonymous(),
             login: None,
             software: None,
-            slot: ConnectionSlot { ip: peer.ip() },
+            slot: ConnectionSlot { listener: 0, ip: peer.ip() },
             moves: 0,
             broker: None,
         };

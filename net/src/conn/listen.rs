@@ -13,6 +13,7 @@ use std::time::Duration;
 use engine::ids::CoreId;
 use engine::rt::{Listener, StreamHandoff};
 
+use super::slots::{Limits, Pace};
 use crate::calls::connections::{ConnectionClosed, ConnectionMoved, Handover, Identity, Principal};
 use crate::core::{Core, Notice, Take};
 
@@ -30,9 +31,17 @@ impl Take for ConnectionMoved {
 
 /// Accepts on core 0 until the listener is shut down.
 pub(crate) async fn accept(core: Rc<Core>, listener: Listener, index: usize) {
+    let pace = Pace::default();
     loop {
         match listener.accept().await {
-            Ok((stream, peer)) => admit(&core, index, stream, peer),
+            Ok((stream, peer)) => {
+                admit(&core, index, stream, peer);
+                let pause = creation_pause(&core, index, &pace);
+                if !pause.is_zero() {
+                    core.metrics.connections_throttled.inc();
+                    core.rt.sleep(pause).await;
+                }
+            }
             Err(_) if core.is_draining() => return,
             // It was shut down, as when a start fails.
             Err(error) if error.kind() == io::ErrorKind::InvalidInput => return,
@@ -50,6 +59,26 @@ pub(crate) async fn accept(core: Rc<Core>, listener: Listener, index: usize) {
     }
 }
 
+/// Whether the broker's limits leave the listener out: a crowd of clients must not cut the nodes off each other.
+fn is_exempt(core: &Core, listener: usize) -> bool {
+    let node = &core.node;
+    let is_inter_broker = *node.listening(listener).name == *node.config.inter_broker_listener();
+    node.is_for_controllers(listener) || (is_inter_broker && node.listeners.len() > 1)
+}
+
+/// How long the listener accepts nothing after a connection, by `max.connection.creation.rate`.
+fn creation_pause(core: &Core, listener: usize, own: &Pace) -> Duration {
+    let (now, config) = (core.rt.now(), core.config());
+    let rate = config.listener_limits(&core.node.listening(listener).name).creation_rate;
+    let pause = rate.map_or(Duration::ZERO, |rate| own.count(now, rate));
+    match is_exempt(core, listener) {
+        true => pause,
+        false => {
+            pause.max(core.connection_slots.pace.count(now, config.max_connection_creation_rate))
+        }
+    }
+}
+
 fn admit(core: &Rc<Core>, listener: usize, stream: StreamHandoff, peer: SocketAddr) {
     if core.quotas.is_on()
         && let Some(late) = too_early(core, peer.ip())
@@ -57,9 +86,13 @@ fn admit(core: &Rc<Core>, listener: usize, stream: StreamHandoff, peer: SocketAd
         return hold(core, stream, late);
     }
     let config = core.config();
-    let (node_max, ip_max) =
-        (config.max_connections as usize, config.max_connections_per_ip as usize);
-    let (slot, to) = match core.connection_slots.take(peer.ip(), node_max, ip_max) {
+    let own = config.listener_limits(&core.node.listening(listener).name).connections;
+    let limits = Limits {
+        node: if is_exempt(core, listener) { usize::MAX } else { config.max_connections as usize },
+        listener: own.map_or(usize::MAX, |most| most as usize),
+        ip: config.max_connections_from(peer.ip()) as usize,
+    };
+    let (slot, to) = match core.connection_slots.take(peer.ip(), listener, limits) {
         Ok(taken) => taken,
         Err(full) => {
             core.metrics.connections_over_limit.inc();

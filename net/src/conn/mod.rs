@@ -179,6 +179,7 @@ async fn serve(
     let (memory, most) = (Rc::clone(&core.memory), Rc::clone(&conn.frame_bytes_max));
     let reader = Reader::new(socket.clone(), memory, &unread, most);
     drop(unread);
+    let _deadline = secure::limit_login(&core, &conn);
     match flow::run(&core, &conn, socket, reader).await {
         Ending::Closed(reason) => {
             let identity = conn.identity.borrow();

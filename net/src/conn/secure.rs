@@ -65,5 +65,28 @@ async fn shake_hands(
     }
 }
 
+/// Closes the connection unless its client logs in soon. The timer ends when the result is dropped.
+pub(super) fn limit_login(core: &Core, conn: &Rc<Conn>) -> Option<flume::Sender<()>> {
+    let is_stranger = |conn: &Conn| {
+        conn.identity.borrow().login.as_ref().is_some_and(|login| login.session.is_none())
+    };
+    if !is_stranger(conn) {
+        return None;
+    }
+    let (guard, dropped) = flume::bounded(1);
+    let (rt, conn) = (core.rt.clone(), Rc::clone(conn));
+    let timer = async move {
+        let is_late =
+            matches!(select(rt.sleep(LOGIN_LIMIT), dropped.recv_async()).await, Either::Left(_));
+        if is_late && is_stranger(&conn) {
+            conn.watch.kill(CloseReason::SlowLogin(LOGIN_LIMIT.as_secs()));
+        }
+    };
+    core.rt.spawn("login deadline", timer).detach();
+    Some(guard)
+}
+
+/// Kafka's clients give up by then (`socket.connection.setup.timeout.max.ms`).
+const LOGIN_LIMIT: Duration = Duration::from_secs(30);
 /// A handshake takes two round trips.
 const HANDSHAKE_LIMIT: Duration = Duration::from_secs(10);

@@ -317,6 +317,46 @@ fn limits_on_connections_hold() {
 }
 
 #[test]
+fn a_listener_has_its_own_limit() {
+    let shell = Shell::start(10, 2, &["listener.name.plaintext.max.connections=1"]);
+    shell.run(MINUTE, |rt, addr| async move {
+        let first = Client::connect(&rt, addr).await;
+        assert!(Client::connect(&rt, addr).await.is_closed().await);
+        drop(first);
+        rt.sleep(Duration::from_secs(1)).await;
+        is_served(&rt, addr).await;
+    });
+}
+
+#[test]
+fn connections_above_the_creation_rate_wait() {
+    for prefix in ["", "listener.name.plaintext."] {
+        let shell = Shell::start(10, 2, &[&format!("{prefix}max.connection.creation.rate=10")]);
+        shell.run(MINUTE, |rt, addr| async move {
+            let began = rt.now();
+            for _ in 0..36 {
+                is_served(&rt, addr).await;
+            }
+            assert_eq!(rt.now().since(began).as_secs(), 2, "ten at once, then ten a second");
+        });
+    }
+}
+
+#[test]
+fn a_client_that_never_logs_in_is_closed() {
+    let sasl = [
+        "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT",
+        "sasl.enabled.mechanisms=SCRAM-SHA-256",
+    ];
+    let shell = Shell::start(10, 2, &sasl);
+    shell.run(MINUTE, |rt, addr| async move {
+        let began = rt.now();
+        assert!(Client::connect(&rt, addr).await.recv_frame().await.is_none());
+        assert_eq!(rt.now().since(began).as_secs(), 30);
+    });
+}
+
+#[test]
 fn draining_answers_what_has_come_and_closes() {
     let shell = Shell::start(11, 2, &[]);
     let client = shell.run(MINUTE, |rt, addr| async move {
