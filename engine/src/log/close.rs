@@ -39,12 +39,19 @@ impl Log {
             leaving.cut.extend(cut.then(|| self.site.path()));
         }
         let _files = self.side_files_lock.lock().await;
+        // Aborted transactions cannot wait with the other files: any checkpoint may write this log's entry,
+        // and a start does not read what an entry covers.
+        let failed =
+            |error| LogError::io("save the aborted transactions of", &self.site.path(), &error);
+        self.save_txns_left_behind().await.map_err(failed)?;
         if self.saved.get() != Some(self.extent()) {
+            if let Some(txns) = active.txns_to_save() {
+                self.save_txns(&active, &txns).await.map_err(failed)?;
+            }
             active.finish_time_index();
             active.close_sidecar();
             leaving.files = self.files_beside(&active).await;
         }
-        leaving.files.extend(self.unsaved_txns());
         leaving.files.extend(self.epochs_to_save().map(|(path, text, _)| (path, text)));
         self.site.dir().leave_behind(leaving).await?;
         self.site.dir().unregister(self, Some(self.entry_now()));
@@ -98,7 +105,6 @@ impl Log {
             (segment.path(FileKind::TimeIndex), times),
             (FileKind::Snapshot.path(&self.site.path(), self.log_end()), producers),
         ];
-        files.extend(segment.txns_to_save().map(|txns| (segment.path(FileKind::TxnIndex), txns)));
         match segment.pages_to_save().map(Pages::whole_file) {
             Some(Ok(file)) => files.push((segment.path(FileKind::Sidecar), file)),
             Some(Err(pages)) => self.save_blocks(segment, pages).await,
@@ -181,15 +187,6 @@ impl Log {
             }
         }
         Ok(())
-    }
-
-    /// The same as files, for a log that is being closed.
-    fn unsaved_txns(&self) -> Vec<(PathBuf, Vec<u8>)> {
-        let Some(from) = self.unsaved_txns_from.take() else { return Vec::new() };
-        let segments = self.segments_from(from).into_iter();
-        let unsaved =
-            segments.filter_map(|s| Some((s.path(FileKind::TxnIndex), s.txns_to_save()?)));
-        unsaved.collect()
     }
 
     /// Replaces a file beside a segment; a failure is reported here.

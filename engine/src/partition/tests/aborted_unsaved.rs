@@ -1,4 +1,4 @@
-//! Aborted transactions whose `.txnindex` file found no room when their segment was closed.
+//! Aborted transactions whose `.txnindex` file is not written yet when the power fails.
 
 use std::rc::Rc;
 
@@ -13,8 +13,7 @@ use crate::ids::{Offset, ProducerEpoch, ProducerId};
 use crate::partition::{Origin, Partition, ReadBound, ReadSpec};
 use crate::rt::sim::{Crash, DiskOp, SimOptions, World};
 
-/// Aborts one transaction, then fills its segment and begins the next.
-async fn abort_and_roll(partition: &Rc<Partition>) {
+async fn abort(partition: &Rc<Partition>) {
     let options = BatchOptions {
         producer_id: ProducerId(7),
         producer_epoch: ProducerEpoch(0),
@@ -26,6 +25,11 @@ async fn abort_and_roll(partition: &Rc<Partition>) {
     let marker = marker.to_batch(options);
     let marker = crate::buf::Slice::from_vec(marker);
     append(partition, marker, Origin::Coordinator).await.expect("taken");
+}
+
+/// Aborts one transaction, then fills its segment and begins the next.
+async fn abort_and_roll(partition: &Rc<Partition>) {
+    abort(partition).await;
     for tag in 2..6 {
         produce(partition, batch_at(tag, 1, 5_000, 1_000, None)).await;
     }
@@ -75,4 +79,24 @@ fn a_power_loss_does_not_forget_them() {
             assert_eq!(aborted(&partition).await, [0], "{failures} failures, closed: {is_closed}");
         });
     }
+}
+
+#[test]
+fn a_checkpoint_during_a_stop_does_not_forget_them() {
+    let world = World::new(1, SimOptions::default());
+    let node = world.add_node(1);
+    let config = || TopicConfig { retention_ms: None, ..TopicConfig::default() };
+    on(&world, node, async move |rt| {
+        let kit = Kit::start(&rt).await;
+        let partition = kit.lead(config(), 0).await;
+        abort(&partition).await;
+        partition.close().await.expect("closes");
+        kit.dir.checkpoint().await.expect("written");
+    });
+    world.crash(node, Crash::PowerLoss);
+    world.restart(node);
+    on(&world, node, async move |rt| {
+        let partition = Kit::start(&rt).await.lead(config(), 1).await;
+        assert_eq!(aborted(&partition).await, [0]);
+    });
 }
