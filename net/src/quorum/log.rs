@@ -173,8 +173,11 @@ impl MetaLog {
         &self.partition
     }
 
-    /// Moves the log's start, durably; segments below it go.
-    pub(crate) async fn start_at(&self, start: Offset) -> Result<(), String> {
+    /// Moves the log's start to the end of a snapshot, durably; segments below it go.
+    pub(crate) async fn start_at(&self, snapshot: SnapshotId) -> Result<(), String> {
+        // The log may be empty afterwards, or after a truncation. With an older epoch every fetch would diverge.
+        self.base_epoch.set(LeaderEpoch(snapshot.epoch));
+        let start = snapshot.end;
         if !self.partition.is_leader() {
             self.wanted_start.set(start);
             return self.started_at(start).await;

@@ -91,9 +91,11 @@ impl Replica {
         let stored = self.log.files.stored_snapshots().await.map_err(|error| error.to_string())?;
         let log = self.log.partition();
         let plan = retention::retain(policy, &stored, log.size_bytes(), self.core.rt.wall_ms());
-        if let Some(start) = plan.log_start {
-            self.log.start_at(start).await?;
-            self.quorum.borrow_mut().trim(start);
+        if let Some(oldest) =
+            stored.iter().map(|it| it.id).find(|id| Some(id.end) == plan.log_start)
+        {
+            self.log.start_at(oldest).await?;
+            self.quorum.borrow_mut().trim(oldest.end);
         }
         let left = retention::orphans(&stored, log.offsets().log_start);
         let gone: BTreeSet<_> = plan.delete.into_iter().chain(left).collect();
