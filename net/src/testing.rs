@@ -48,10 +48,12 @@ impl Shell {
         let world = World::new(seed, SimOptions::default());
         let sim_node = world.add_node(cores);
         let builder = settings.iter().fold(Config::builder(), |builder, set| builder.set(set));
+        let config = builder.build().expect("a test sets what is valid");
+        let logins = config.logins("PLAINTEXT").cloned().map(Arc::new);
         let node = Arc::new(Node {
             id: BrokerId(1),
             cluster_id: "AAAAAAAAAAAAAAAAAAAAAA".to_owned(),
-            config: builder.build().expect("a test sets what is valid"),
+            config,
             apis: crate::api::KEYS,
             kraft_version: AtomicI16::new(1),
             decides_alone: AtomicBool::new(true),
@@ -60,7 +62,7 @@ impl Shell {
                 name: "PLAINTEXT".to_owned(),
                 security: ListenerSecurity::Plaintext,
                 tls: None,
-                logins: None,
+                logins,
                 token_keys: None,
                 advertised_host: "localhost".to_owned(),
                 advertised_port: 9092,

@@ -15,7 +15,6 @@ mod home;
 mod join;
 mod loads;
 pub(crate) mod moves;
-mod overtake;
 pub(crate) mod publish;
 mod publisher;
 mod register;

@@ -3,15 +3,17 @@
 //!
 //! Clients that wait for a change are answered when every core has it. Deleted partitions are
 //! removed from the disks after that, and before the next step: a topic of the same name finds
-//! nothing in its way. New leaders do not wait for that: see [`overtake`](super::overtake).
+//! nothing in its way. New leaders do not wait for that: see [`Pending`].
 
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use config::Config;
 use engine::ids::{PartitionId, TopicId};
-use futures_util::future::join_all;
+use futures_util::future::{Either, join_all, select};
 use replication::controller::directories::AssignDirectories;
 use replication::cores::PartitionKey;
 use replication::image::{self, ConfigResource, Image};
@@ -19,7 +21,6 @@ use wire::primitives::Uuid;
 use wire::record::metadata::RemoveTopicRecord;
 
 use super::home::Settled;
-use super::overtake::Pending;
 use super::{Broker, checkpoint_files};
 use crate::calls::broker::{ApplyChange, Change, DeletePartitions, OpenPartitions, Published};
 use crate::controller::link::ControllerLink;
@@ -101,7 +102,7 @@ impl Broker {
     }
 
     /// Gives every core the new roles and the image.
-    pub(super) async fn apply(&self, change: &Arc<Change>) {
+    async fn apply(&self, change: &Arc<Change>) {
         let apply = |core| self.core.call(core, ApplyChange(Arc::clone(change)));
         let calls: Vec<_> = self.core.mesh.cores().map(apply).collect();
         for (core, outcome) in join_all(calls).await.into_iter().enumerate() {
@@ -204,5 +205,52 @@ fn without_replaced(before: &Image, after: &Image) -> Option<Image> {
     Some(without)
 }
 
+/// An image that is being published. New leaders and ISRs overtake it while it waits for a disk; otherwise a
+/// failover would wait until a large topic is created or deleted.
+struct Pending<'a> {
+    broker: &'a Broker,
+    image: Image,
+    /// Whether the cores were given leaders that may be newer than `image`.
+    is_overtaken: bool,
+}
+
+impl<'a> Pending<'a> {
+    fn new(broker: &'a Broker, image: Image) -> Self {
+        Self { broker, image, is_overtaken: false }
+    }
+
+    /// Runs `slow`, and gives the cores the newest leaders meanwhile.
+    async fn during(&mut self, slow: impl Future<Output = ()>) {
+        let (broker, mut slow, mut given) = (self.broker, pin!(slow), None);
+        while let Either::Right(_) = select(slow.as_mut(), broker.core.rt.sleep(PATIENCE)).await {
+            let newest = broker.replica.image();
+            if given == Some(newest.provenance()) || broker.displaced().is_some() {
+                continue;
+            }
+            (given, self.is_overtaken) = (Some(newest.provenance()), true);
+            // By way of the pending image: a replica that it is about to delete must not rejoin the ISR.
+            let image = broker.core.image().with_leaders_of(&self.image.with_leaders_of(&newest));
+            let published = Published { image: Arc::new(image), config: broker.core.config() };
+            broker.apply(&self.change_to(published)).await;
+        }
+    }
+
+    /// `change`, without taking back the leaders that have overtaken it.
+    fn rebased(&self, change: &Arc<Change>) -> Arc<Change> {
+        if !self.is_overtaken {
+            return Arc::clone(change);
+        }
+        let image = Arc::new(change.published.image.with_leaders_of(&self.broker.core.image()));
+        self.change_to(Published { image, config: change.published.config.clone() })
+    }
+
+    fn change_to(&self, published: Published) -> Arc<Change> {
+        let delta = image::delta(&self.broker.core.image(), &published.image);
+        Arc::new(Change { published, delta, placed: Vec::new(), left: Vec::new() })
+    }
+}
+
+/// Longer than a healthy disk takes for a few partitions, and small beside a failover.
+const PATIENCE: Duration = Duration::from_millis(20);
 /// Partitions in one request, as in Kafka.
 const ASSIGNMENTS_MAX: usize = 2048;
