@@ -10,6 +10,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use rcgen::{KeyPair, PKCS_ED25519, PublicKeyData, SigningKey};
 
+use crate::encryption::{secured, store};
 use crate::logins::{as_admin, guarded};
 use crate::support::broker::{self, Broker, binary};
 use crate::support::eventually;
@@ -110,14 +111,19 @@ fn unsigned(header: &str, user: &str, seconds: i64) -> String {
     format!("{}.{}", URL_SAFE_NO_PAD.encode(header), URL_SAFE_NO_PAD.encode(claims))
 }
 
-/// By the token in a file, with the settings that Kafka's documentation names.
-fn java_logs_in(broker: &Broker, token: &Path) {
+/// Over TLS, by the token in a file, with the settings that Kafka's documentation names.
+fn java_logs_in(settings: &[&str], token: &Path) {
     let Some(java) = Java::get() else { return };
+    let identity = format!("ssl.keystore.location={}", store("server.pem"));
+    let broker = secured("SASL_SSL", &[settings, &[identity.as_str()]].concat());
+    let (server, trusted) =
+        (format!("localhost:{}", broker.socket_address().port()), store("trust.jks"));
     let url = format!("file://{}", token.display());
     let module = "org.apache.kafka.common.security.oauthbearer.OAuthBearer";
     let properties = token.with_extension("properties");
     let text = format!(
-        "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=OAUTHBEARER\n\
+        "security.protocol=SASL_SSL\nsasl.mechanism=OAUTHBEARER\n\
+         ssl.truststore.location={trusted}\nssl.truststore.password=secret1\n\
          sasl.jaas.config={module}LoginModule required;\n\
          sasl.login.callback.handler.class={module}LoginCallbackHandler\n\
          sasl.oauthbearer.token.endpoint.url={url}\n"
@@ -130,7 +136,7 @@ fn java_logs_in(broker: &Broker, token: &Path) {
     });
     let mut command = java.command("org.apache.kafka.tools.TopicCommand", "off");
     command.env("JAVA_TOOL_OPTIONS", allowed.join(" "));
-    command.args(["--list", "--bootstrap-server", broker.address(), "--command-config"]);
+    command.args(["--list", "--bootstrap-server", &server, "--command-config"]);
     command.arg(&properties);
     process::run(command, b"", Duration::from_secs(60)).expect_success();
 }
@@ -141,13 +147,14 @@ fn who_has_a_signed_token_gets_in() {
     let home = broker::home();
     let keys = home.path().join("keys.json");
     fs::write(&keys, issuer.keys()).expect("a writable home");
-    let broker = Broker::own(&[
-        "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT",
+    let settings = [
         "sasl.enabled.mechanisms=OAUTHBEARER",
         &format!("sasl.oauthbearer.jwks.endpoint.url=file://{}", keys.display()),
         "sasl.oauthbearer.expected.audience=odradek",
         "sasl.oauthbearer.clock.skew.seconds=0",
-    ]);
+    ];
+    let plain = ["listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT"];
+    let broker = Broker::own(&[&plain[..], &settings].concat());
     let file = home.path().join("token");
     let properties = home.path().join("client.properties");
     let text = format!(
@@ -164,7 +171,7 @@ fn who_has_a_signed_token_gets_in() {
         process::run(command, b"", Duration::from_secs(60))
     };
     list(&issuer.token("alice", 60)).expect_success();
-    java_logs_in(&broker, &file);
+    java_logs_in(&settings, &file);
     // It waits for records for longer than its token holds.
     create_topic_as(&broker, &properties, "empty");
     fs::write(&file, issuer.token("alice", 4)).expect("a writable home");
