@@ -1,17 +1,31 @@
-//! The epoch of this broker's registration, in each of its log directories: with it the next start shows
-//! that the directories hold everything that was acknowledged in that epoch, although nobody stopped
-//! this one in order. An older copy of a directory has an older epoch, and shows nothing.
+//! The epoch of this broker's registration, in each of its log directories. With it the next start shows that
+//! the directories hold everything that was acknowledged in that epoch, also after a crash. An older copy of a
+//! directory has an older epoch, and shows nothing.
+//!
+//! The controller commits a registration before the broker can write its epoch. A broker that crashes in between
+//! would look like an older copy, and lose its place among the eligible leaders. So a starting broker first adds
+//! its incarnation id to the file; writing the epoch removes the ids.
+//!
+//! ```text
+//! 42                        the epoch, or -1
+//! kTMm0cZ3QpOG3nSgdLUhTw    a line for each later start that did not write its epoch
+//! ```
+
+use std::io;
+use std::path::Path;
+use std::time::Duration;
 
 use engine::rt::Rt;
+use replication::image::Broker;
+use wire::primitives::Uuid;
 
 use crate::node::boot::dirs::Dirs;
 
-/// The epoch that all directories agree on.
-pub(super) async fn read(rt: &Rt, dirs: &Dirs) -> Option<i64> {
+/// The epoch that all directories agree on. `registered` is this broker in the metadata.
+pub(super) async fn read(rt: &Rt, dirs: &Dirs, registered: Option<&Broker>) -> Option<i64> {
     let mut agreed = None;
     for dir in &dirs.contents {
-        let bytes = rt.read_file(&dir.path.join(FILE), BYTES_MAX).await.ok()?;
-        let epoch: i64 = String::from_utf8(bytes).ok()?.trim().parse().ok()?;
+        let epoch = epoch_in(&text(rt, &dir.path).await, registered.map(identity))?;
         if agreed.is_some_and(|agreed| agreed != epoch) {
             return None;
         }
@@ -20,19 +34,87 @@ pub(super) async fn read(rt: &Rt, dirs: &Dirs) -> Option<i64> {
     agreed
 }
 
-/// Notes the epoch, before anything is acknowledged in it.
+/// Notes that this process is about to register as `incarnation`.
+pub(super) async fn announce(rt: &Rt, dirs: &Dirs, registered: Option<&Broker>, incarnation: Uuid) {
+    for dir in &dirs.contents {
+        let text = with_start(&text(rt, &dir.path).await, registered.map(identity), incarnation);
+        // A disk that fails here fails again when the epoch is written, which warns.
+        drop(rt.replace_file(&dir.path.join(FILE), text.as_bytes()).await);
+    }
+}
+
+/// Notes the epoch, before anything is acknowledged in it. A directory that is full gets it when it has room:
+/// without it, the start after a crash gives up the broker's places among the eligible leaders.
 pub(super) async fn write(rt: &Rt, dirs: &Dirs, epoch: i64) {
     for dir in &dirs.contents {
-        let file = dir.path.join(FILE);
-        if let Err(error) = rt.replace_file(&file, format!("{epoch}\n").as_bytes()).await {
-            let file = file.display();
-            // Without it the next start after a crash gives its places among in-sync replicas up.
-            tracing::warn!(%file, "the broker's epoch is not noted: {error}");
-            drop(rt.remove_file(&dir.path.join(FILE)).await);
-        }
+        let (file, text) = (dir.path.join(FILE), format!("{epoch}\n"));
+        let Err(error) = rt.replace_file(&file, text.as_bytes()).await else { continue };
+        tracing::warn!(file = %file.display(), "the broker's epoch is not noted: {error}");
+        let own = rt.clone();
+        let retry = async move {
+            let is_full = |error: io::Error| error.kind() == io::ErrorKind::StorageFull;
+            while own.replace_file(&file, text.as_bytes()).await.is_err_and(is_full) {
+                own.sleep(AGAIN).await;
+            }
+        };
+        rt.spawn("broker epoch", retry).detach();
     }
+}
+
+async fn text(rt: &Rt, dir: &Path) -> String {
+    let bytes = rt.read_file(&dir.join(FILE), BYTES_MAX).await.unwrap_or_default();
+    String::from_utf8(bytes).unwrap_or_default()
+}
+
+fn identity(broker: &Broker) -> (Uuid, i64) {
+    (broker.incarnation, broker.epoch)
+}
+
+fn epoch_in(text: &str, registered: Option<(Uuid, i64)>) -> Option<i64> {
+    let mut lines = text.lines();
+    let noted: i64 = lines.next()?.trim().parse().ok()?;
+    let interrupted = registered.filter(|(id, _)| lines.any(|line| line == id.to_string()));
+    interrupted.map(|(_, epoch)| epoch).or((noted >= 0).then_some(noted))
+}
+
+fn with_start(text: &str, registered: Option<(Uuid, i64)>, incarnation: Uuid) -> String {
+    let epoch = epoch_in(text, registered).unwrap_or(-1);
+    // The registration of an earlier start may still be on its way to the controller.
+    let earlier = text.lines().skip(1).take(STARTS_MAX - 1);
+    earlier.fold(format!("{epoch}\n{incarnation}\n"), |text, line| text + line + "\n")
 }
 
 /// A plain file of ours: Kafka passes over it.
 const FILE: &str = "odradek-broker-epoch";
-const BYTES_MAX: usize = 64;
+const AGAIN: Duration = Duration::from_millis(200);
+const STARTS_MAX: usize = 8;
+const BYTES_MAX: usize = 512;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn id(number: u8) -> Uuid {
+        Uuid([number; 16])
+    }
+
+    #[test]
+    fn a_crash_between_registration_and_its_epoch_is_no_older_copy() {
+        let served = Some((id(1), 7));
+        assert_eq!(epoch_in("7\n", served), Some(7));
+        let starting = with_start("7\n", served, id(2));
+        assert_eq!(epoch_in(&starting, served), Some(7), "crashed before the registration");
+        assert_eq!(epoch_in(&starting, Some((id(2), 9))), Some(9), "crashed after it");
+        assert_eq!(epoch_in(&starting, Some((id(3), 11))), Some(7), "a copy that missed a start");
+        assert_eq!(epoch_in(&with_start("", served, id(2)), served), None, "an empty disk");
+    }
+
+    #[test]
+    fn many_failed_starts_keep_the_epoch_and_the_file_small() {
+        let registered = Some((id(2), 9));
+        let first = with_start("7\n", None, id(2));
+        let last = (3..100).fold(first, |text, start| with_start(&text, registered, id(start)));
+        assert_eq!(epoch_in(&last, registered), Some(9));
+        assert!(last.len() <= BYTES_MAX);
+    }
+}

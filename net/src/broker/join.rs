@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use config::Durability;
 use replication::controller::brokers::RegisterBroker;
-use replication::image::Image;
+use replication::image::{self, Image};
 
 use super::{Broker, epoch_file, publish, unserved};
 use crate::calls::broker::Published;
@@ -20,6 +20,10 @@ impl Broker {
     pub(super) async fn join(&self, dirs: &Dirs, removed: &Removed) -> Result<(), BootError> {
         let (core, id) = (&self.core, self.core.node.id);
         self.check_cluster(dirs).await.map_err(BootError::Cluster)?;
+        if !core.node.decides_alone() {
+            let image = self.replica.image();
+            epoch_file::announce(&core.rt, dirs, self.own(&image), self.incarnation).await;
+        }
         let epoch = self.register(dirs).await?;
         self.epoch.set(epoch);
         // What the metadata said before is of an earlier time: by it, data might seem to belong to nobody.
@@ -48,8 +52,8 @@ impl Broker {
             return Ok(());
         }
         let image = self.replica.image();
-        let registered = image.brokers().get(self.core.node.id).map(|broker| broker.epoch);
-        let noted = epoch_file::read(&self.core.rt, dirs).await;
+        let registered = self.own(&image).map(|broker| broker.epoch);
+        let noted = epoch_file::read(&self.core.rt, dirs, self.own(&image)).await;
         // A plain restart must not wait for a broker that hangs.
         if noted.is_none() || noted != registered {
             unserved::check_groups(&self.core, &image).await?;
@@ -64,6 +68,11 @@ impl Broker {
             }
         }
         unserved::check_metadata(&image)
+    }
+
+    /// This broker's last registration.
+    fn own<'a>(&self, image: &'a Image) -> Option<&'a image::Broker> {
+        Some(image.brokers().get(self.core.node.id)?)
     }
 
     async fn wait_for(&self, what: &str, so: impl Fn(&Image) -> bool) -> Result<(), BootError> {
@@ -128,9 +137,9 @@ impl Broker {
             config.odradek_durability == Durability::WriteCache
         });
         let known = match self.core.node.decides_alone() {
-            true => published.image.brokers().get(self.core.node.id).map(|known| known.epoch),
+            true => self.own(&published.image).map(|known| known.epoch),
             // The metadata came from others: it says nothing about what these directories hold.
-            false => epoch_file::read(&self.core.rt, dirs).await,
+            false => epoch_file::read(&self.core.rt, dirs, self.own(&published.image)).await,
         };
         whole_epoch(stops(dirs), known.filter(|_| !cached))
     }
@@ -175,7 +184,7 @@ fn stops(dirs: &Dirs) -> impl Iterator<Item = Option<i64>> {
 /// became of it. −1 otherwise.
 fn whole_epoch(mut stops: impl Iterator<Item = Option<i64>>, synced: Option<i64>) -> i64 {
     let first = stops.next().flatten();
-    first.filter(|_| stops.all(|other| other == first)).or(synced).unwrap_or(-1)
+    first.filter(|_| stops.all(|other| other == first)).max(synced).unwrap_or(-1)
 }
 
 /// How long metadata may take to get here that the controller has committed.
@@ -193,6 +202,7 @@ mod tests {
         assert_eq!(epoch(&[Some(7), None], None), -1, "one directory was not closed");
         assert_eq!(epoch(&[Some(7), Some(5)], None), -1);
         assert_eq!(epoch(&[None], Some(9)), 9, "killed, but everything was synced");
+        assert_eq!(epoch(&[Some(7)], Some(9)), 9, "stopped in order, and killed in the next start");
         assert_eq!(epoch(&[None], None), -1);
     }
 }
