@@ -210,13 +210,19 @@ impl Partition {
         leaves: EpochEnd,
     ) -> Result<Offset, FollowError> {
         let me = Rc::clone(self);
-        let common = move |partition: &Self| match partition.epoch_end(leaves.epoch) {
+        let common = move |partition: &Self| partition.common_end(leaves);
+        self.finish("truncation", async move { me.truncate(epoch, common).await }).await
+    }
+
+    /// Where [`Partition::truncate_by_epoch`] would cut the log.
+    #[must_use]
+    pub fn common_end(&self, leaves: EpochEnd) -> Offset {
+        match self.epoch_end(leaves.epoch) {
             // This log lacks the leader's epoch: behind an earlier one nothing is the leader's.
             Some(own) if own.epoch != leaves.epoch => own.end,
             Some(own) => own.end.min(leaves.end),
             None => leaves.end,
-        };
-        self.finish("truncation", async move { me.truncate(epoch, common).await }).await
+        }
     }
 
     async fn truncate(

@@ -58,7 +58,16 @@ pub(crate) async fn check(
         [] if config.is_only_controller() => {
             check_alone(rt, config, listeners, found, Some(replayed)).await
         }
-        _ => Ok(Checked { replayed: Some(replayed), ..follows }),
+        _ => {
+            if config.is_only_controller() {
+                tracing::warn!(
+                    "the quorum has other voters, but this node's settings name none of them, so on an empty \
+                     disk it would begin a second cluster; set controller.quorum.bootstrap.servers to all \
+                     controllers"
+                );
+            }
+            Ok(Checked { replayed: Some(replayed), ..follows })
+        }
     }
 }
 

@@ -57,7 +57,7 @@ pub(super) struct Others {
 pub(super) enum Trouble {
     #[error(transparent)]
     Peer(#[from] PeerError),
-    #[error("{endpoint} answers {}", .code.name())]
+    #[error("{endpoint} answers {}{}", .code.name(), remedy(*.code))]
     Refused { endpoint: Endpoint, code: ErrorCode },
     #[error("{endpoint} knows no leader")]
     NoLeader { endpoint: Endpoint },
@@ -72,6 +72,16 @@ pub(super) enum Trouble {
     /// This node cannot go on.
     #[error("{0}")]
     Defect(String),
+}
+
+fn remedy(code: ErrorCode) -> &'static str {
+    match code {
+        ErrorCode::CLUSTER_AUTHORIZATION_FAILED => {
+            "; add the user that this node logs in as to super.users on every node. The controller's log \
+             names that user"
+        }
+        _ => "",
+    }
 }
 
 impl Replica {
@@ -482,7 +492,8 @@ impl Follower {
         if leaves.epoch >= 0 {
             let leaves =
                 EpochEnd { epoch: LeaderEpoch(leaves.epoch), end: Offset(leaves.end_offset) };
-            let end = partition.truncate_by_epoch(epoch, leaves).await.map_err(defect)?;
+            // Checked before the cut: this may be the last copy of those records.
+            let end = partition.common_end(leaves).max(partition.offsets().log_start);
             if !self.replica.quorum.borrow().may_truncate(end) {
                 return Err(Trouble::Defect(format!(
                     "the leader has other records than this node below what was committed, at {end}; \
@@ -490,6 +501,7 @@ impl Follower {
                     self.replica.log.files.dir.display()
                 )));
             }
+            let end = partition.truncate_by_epoch(epoch, leaves).await.map_err(defect)?;
             let restarted = Event::Restarted { end, last_epoch: self.replica.log.last_epoch() };
             return self.replica.tell_in_turn(restarted).await;
         }

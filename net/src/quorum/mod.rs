@@ -37,7 +37,7 @@ use replication::controller::{DecidedBatch, Decision};
 use replication::fact::Fact;
 use replication::image::{BatchInfo, Image, Loader};
 use replication::quorum::{
-    Answer, Effect, ElectionState, Event, Quorum, QuorumDescription, QuorumOptions,
+    Answer, Effect, ElectionState, Event, Quorum, QuorumDescription, QuorumOptions, State,
 };
 use replication::record::{self, BatchPlace, ControlRecord};
 
@@ -277,8 +277,15 @@ impl Replica {
     /// happens to it: so a vote is on disk before it is answered. The answer, if the event was a request.
     pub(super) async fn tell(self: &Rc<Self>, event: Event) -> Result<Option<Answer>, String> {
         let _turn = self.turn.lock().await;
+        let has_resigned = || matches!(self.quorum.borrow().state(), State::Resigned);
+        let had_resigned = has_resigned();
         let effects = self.handle(event);
-        self.execute(effects).await
+        let answer = self.execute(effects).await;
+        // The fetch loop rests during a resignation. No leader calls a removed voter, so it has to look for one.
+        if had_resigned && !has_resigned() {
+            self.moved.note();
+        }
+        answer
     }
 
     fn handle(&self, event: Event) -> Vec<Effect> {
@@ -426,7 +433,9 @@ impl Replica {
         self.log.follow(epoch).await;
         // What a log has that fails now does not matter any more.
         let Some(end) = self.log.on_disk().await else { return };
-        let last_epoch = self.log.last_epoch();
+        // A leader's last record is of its own epoch, also if a snapshot has replaced it. With a lower epoch
+        // this node would vote for a candidate that lacks committed records.
+        let (_, last_epoch) = self.quorum.borrow().log_end();
         self.handle(Event::Restarted { end, last_epoch });
     }
 

@@ -116,7 +116,7 @@ impl Run {
     }
 
     /// Nobody reaches a node, or only clients do.
-    fn isolate(&mut self, place: usize, from_clients: bool) {
+    pub(super) fn isolate(&mut self, place: usize, from_clients: bool) {
         self.scene.history.borrow_mut().outdated = true;
         self.scene.say(|| format!("node {} is cut off", place + 1));
         let others = self.others(place, from_clients);

@@ -93,6 +93,13 @@ impl Run {
             client.upgrade_quorum().await;
             client.remove_voter().await;
         });
+        // A removal that cannot be committed leaves the voters with different lists.
+        if self.rng.one_in(3) {
+            self.wait_between(0, 6);
+            let voters: Vec<usize> = self.layout.controllers.clone().collect();
+            let place = *self.rng.pick(&voters);
+            self.isolate(place, false);
+        }
         self.last(1_000);
     }
 

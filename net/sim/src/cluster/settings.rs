@@ -54,7 +54,7 @@ pub(super) fn common(rng: &mut Rng) -> Vec<String> {
         settings.push(format!("controller.quorum.election.backoff.max.ms={election}"));
         settings.push(format!("controller.quorum.fetch.timeout.ms={}", election * 2));
     }
-    // Nodes restart from snapshots, and those that were away have to fetch one.
+    // Nodes restart from snapshots, and a node that was down has to fetch a snapshot.
     if rng.one_in(2) {
         let bytes = rng.between(1_000, 6_000);
         settings.push(format!("metadata.log.max.record.bytes.between.snapshots={bytes}"));
