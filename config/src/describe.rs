@@ -1,6 +1,7 @@
 //! What DescribeConfigs answers: every key with its value, where that is from, and what else is
 //! set behind it.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use crate::group;
@@ -15,7 +16,7 @@ use crate::value::Value;
 #[derive(Clone, Debug, PartialEq)]
 pub struct Described {
     /// Kafka's name.
-    pub name: &'static str,
+    pub name: Cow<'static, str>,
     /// The value in force; `None` is null, also in place of a secret.
     pub value: Option<String>,
     /// The layer that the value is from.
@@ -55,7 +56,14 @@ impl Config {
             }
             described
         });
-        all.collect()
+        let of_listeners = self.stores().dynamic.iter().map(|(name, (key, text))| Described {
+            name: name.clone().into(),
+            value: (!key.sensitive()).then(|| text.reveal().to_owned()),
+            source: Source::DynamicBroker,
+            read_only: false,
+            ..self.describe(key)
+        });
+        all.chain(of_listeners).collect()
     }
 
     /// The keys that are set for all brokers of the cluster: what the broker with the empty name
@@ -139,7 +147,7 @@ impl Config {
             None => key.default_value(),
         };
         Described {
-            name: key.name,
+            name: key.name.into(),
             value: shown(key, &value),
             source: synonyms.first().map_or(Source::Default, |synonym| synonym.source),
             read_only: key.read_only(),

@@ -21,12 +21,65 @@ pub(crate) struct LoginModule {
     pub(crate) options: BTreeMap<String, String>,
 }
 
+impl LoginModule {
+    /// The module as a value of `sasl.jaas.config`.
+    pub(crate) fn line(&self) -> String {
+        let quoted = |text: &str| {
+            let text = text.replace('\\', "\\\\").replace('"', "\\\"");
+            format!("\"{}\"", text.replace('\n', "\\n").replace('\r', "\\r"))
+        };
+        let options = self.options.iter().map(|(key, value)| quoted(key) + "=" + &quoted(value));
+        format!("{} required {};", self.class, options.collect::<Vec<_>>().join(" "))
+    }
+}
+
 /// Reads one module.
 pub(crate) fn parse(text: &str) -> Result<LoginModule, String> {
     let mut tokens = Tokens { rest: text.chars().peekable() };
     let Some(Token::Word(class)) = tokens.next()? else {
         return Err("it begins with the name of a login module".to_owned());
     };
+    let module = module(class, &mut tokens)?;
+    match tokens.next()? {
+        None => Ok(module),
+        Some(_) => Err("only one login module is expected, and nothing behind its ;".to_owned()),
+    }
+}
+
+/// Reads a JAAS file: `NAME { MODULE; MODULE; };` any number of times.
+pub(crate) fn parse_file(text: &str) -> Result<BTreeMap<String, Vec<LoginModule>>, String> {
+    let mut tokens = Tokens { rest: text.chars().peekable() };
+    let mut sections = BTreeMap::new();
+    loop {
+        let name = match tokens.next()? {
+            None => return Ok(sections),
+            Some(Token::Mark(';')) => continue,
+            Some(Token::Word(name) | Token::Quoted(name)) => name,
+            Some(Token::Mark(mark)) => return Err(format!("{mark} is where a section begins")),
+        };
+        if tokens.next()? != Some(Token::Mark('{')) {
+            return Err(
+                "a section begins with its name and a brace, as in KafkaServer {".to_owned()
+            );
+        }
+        let modules = section(&mut tokens).map_err(|why| format!("section {name}: {why}"))?;
+        sections.insert(name, modules);
+    }
+}
+
+fn section(tokens: &mut Tokens<'_>) -> Result<Vec<LoginModule>, String> {
+    let mut modules = Vec::new();
+    loop {
+        match tokens.next()? {
+            Some(Token::Mark('}')) => return Ok(modules),
+            Some(Token::Word(class)) => modules.push(module(class, tokens)?),
+            _ => return Err("a login module or the closing brace is missing".to_owned()),
+        }
+    }
+}
+
+/// Reads what follows the name of a module, up to its semicolon.
+fn module(class: String, tokens: &mut Tokens<'_>) -> Result<LoginModule, String> {
     match tokens.next()? {
         Some(Token::Word(flag)) if FLAGS.iter().any(|known| known.eq_ignore_ascii_case(&flag)) => {}
         _ => return Err(format!("after {class} one of {} is missing", FLAGS.join(", "))),
@@ -35,8 +88,10 @@ pub(crate) fn parse(text: &str) -> Result<LoginModule, String> {
     loop {
         let key = match tokens.next()? {
             Some(Token::Word(key) | Token::Quoted(key)) => key,
-            Some(Token::Mark(';')) => break,
-            None => return Err("the semicolon at its end is missing".to_owned()),
+            Some(Token::Mark(';')) => return Ok(LoginModule { class, options }),
+            None | Some(Token::Mark('}')) => {
+                return Err("the semicolon at its end is missing".to_owned());
+            }
             Some(Token::Mark(mark)) => return Err(format!("{mark} is where an option begins")),
         };
         if tokens.next()? != Some(Token::Mark('=')) {
@@ -46,10 +101,6 @@ pub(crate) fn parse(text: &str) -> Result<LoginModule, String> {
             Some(Token::Word(value) | Token::Quoted(value)) => drop(options.insert(key, value)),
             _ => return Err(format!("the value of {key} needs quotes")),
         }
-    }
-    match tokens.next()? {
-        None => Ok(LoginModule { class, options }),
-        Some(_) => Err("only one login module is expected, and nothing behind its ;".to_owned()),
     }
 }
 

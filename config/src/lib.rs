@@ -11,7 +11,7 @@
 //!                                                       └── < overrides of one topic ──> TopicConfig
 //! ```
 //!
-//! This crate reads one file at start-up and otherwise does no I/O. A configuration never changes
+//! This crate reads files at start-up and otherwise does no I/O. A configuration never changes
 //! in place: a changed setting is a new [`Config`].
 
 pub mod alter;
@@ -34,11 +34,14 @@ mod error;
 mod file;
 mod group;
 mod jaas;
+mod jaas_file;
 mod layer;
 mod load;
 mod memory;
 mod node;
+mod providers;
 mod quorum;
+mod stores;
 mod table;
 mod topic;
 mod value;
@@ -56,6 +59,7 @@ pub use load::ConfigBuilder;
 pub use memory::CoreMemory;
 pub use node::{BrokerScope, Config, validate_broker_dynamic};
 pub use quorum::{Roles, Voter};
+pub use stores::listener_of_store;
 pub use table::{DefaultValue, Key, Kind, Scope, Standing, Synonym, Unit};
 pub use topic::{
     inert_topic_overrides, validate_internal_overrides, validate_topic_change,

@@ -1,20 +1,32 @@
 //! How a configuration is put together at start: defaults, file, environment, options.
 
+use std::fmt;
 use std::path::Path;
 
 use crate::error::{LoadError, LoadErrors, Origin, Problem};
 use crate::keys::foreign::{self, Effect};
 use crate::layer::Static;
 use crate::node::{Config, Start};
+use crate::providers::{self, Providers, Variables};
 use crate::table::Key;
 use crate::value::{self, Value};
-use crate::{environment, file, keys};
+use crate::{environment, file, jaas_file, keys};
 
 /// Collects what file, environment and options say; what is said later wins.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub struct ConfigBuilder {
+    /// Checked at the end, because a value may refer to a provider that is declared later.
+    entries: Vec<file::Entry>,
+    variables: Variables,
     start: Start,
     errors: Vec<LoadError>,
+}
+
+impl fmt::Debug for ConfigBuilder {
+    /// Without entries and variables, which hold passwords.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ConfigBuilder").field("errors", &self.errors).finish_non_exhaustive()
+    }
 }
 
 impl ConfigBuilder {
@@ -39,21 +51,21 @@ impl ConfigBuilder {
 
     fn entries(mut self, entries: Result<Vec<file::Entry>, Vec<LoadError>>) -> Self {
         match entries {
-            Ok(entries) => entries
-                .into_iter()
-                .fold(self, |builder, entry| builder.put(&entry.key, &entry.value, entry.origin)),
-            Err(mut errors) => {
-                self.errors.append(&mut errors);
-                self
-            }
+            Ok(entries) => self.entries.extend(entries),
+            Err(errors) => self.errors.extend(errors),
         }
+        self
     }
 
     /// Takes environment variables as Apache Kafka's container image does, `KAFKA_NODE_ID` for
     /// `node.id`; those that name no key are passed over.
     #[must_use]
     pub fn environment(mut self, variables: impl IntoIterator<Item = (String, String)>) -> Self {
-        let (settings, strangers) = environment::settings(variables);
+        self.variables = variables.into_iter().collect();
+        let (settings, mut strangers) = environment::settings(self.variables.clone());
+        let options = self.variables.get(jaas_file::VARIABLE);
+        self.start.jaas_file = options.and_then(|options| jaas_file::path_in(options));
+        strangers.retain(|it| it != jaas_file::VARIABLE || self.start.jaas_file.is_none());
         let nameless = "they name no key of Kafka's";
         self.start.idle.extend(strangers.into_iter().map(|variable| (variable, nameless)));
         let advertised = settings.iter().find(|setting| setting.key == "advertised.listeners");
@@ -63,7 +75,7 @@ impl ConfigBuilder {
         let builder = settings.into_iter().fold(self, |builder, it| {
             builder.put(&it.key, &it.value, Origin::Environment(it.variable))
         });
-        match listeners.filter(|_| !builder.start.fixed.contains_key("listeners")) {
+        match listeners.filter(|_| builder.entries.iter().all(|it| it.key != "listeners")) {
             Some((origin, listeners)) => builder.put("listeners", &listeners, origin),
             None => builder,
         }
@@ -85,19 +97,7 @@ impl ConfigBuilder {
     /// Takes a value that an option of its own gives, such as `--data` for `log.dirs`.
     #[must_use]
     pub fn put(mut self, name: &str, text: &str, origin: Origin) -> Self {
-        if let Some(of_listener) = name.strip_prefix("listener.name.") {
-            let put = self.start.of_listeners.put(of_listener, text, origin.clone());
-            self.errors.extend(put.err().map(|message| LoadError { origin, message }));
-            return self;
-        }
-        match accept(name, text) {
-            Ok(Accepted::Value(key, value)) => {
-                self.start.fixed.insert(key.name, Static { value, origin });
-            }
-            Ok(Accepted::Idle(why)) => drop(self.start.idle.insert(name.to_owned(), why)),
-            Ok(Accepted::Default) => {}
-            Err(message) => self.errors.push(LoadError { origin, message }),
-        }
+        self.entries.push(file::Entry { key: name.to_owned(), value: text.to_owned(), origin });
         self
     }
 
@@ -110,12 +110,43 @@ impl ConfigBuilder {
     }
 
     /// Fails with everything that is wrong; what must fit together is checked last.
-    pub fn build(self) -> Result<Config, LoadErrors> {
+    pub fn build(mut self) -> Result<Config, LoadErrors> {
+        let providers = Providers::declared_in(&self.entries).map_err(|it| LoadErrors(vec![it]))?;
+        for file::Entry { key, value, origin } in self.entries {
+            let text = providers.resolve(&value, &self.variables);
+            let text = text.map_err(|why| format!("{key}: {why}"));
+            let taken = text.and_then(|text| take(&mut self.start, &key, &text, origin.clone()));
+            self.errors.extend(taken.err().map(|message| LoadError { origin, message }));
+        }
         if !self.errors.is_empty() {
             return Err(LoadErrors(self.errors));
         }
         Config::from_start(self.start).map_err(|error| LoadErrors(vec![error]))
     }
+}
+
+fn take(start: &mut Start, name: &str, text: &str, origin: Origin) -> Result<(), String> {
+    let accepted = match name.strip_prefix("listener.name.") {
+        Some(of_listener) => match idle_of_listener(of_listener) {
+            Some(why) => Accepted::Idle(why),
+            None => return start.of_listeners.put(of_listener, text, origin),
+        },
+        None if providers::is_class(name) => return Ok(()),
+        None => accept(name, text)?,
+    };
+    match accepted {
+        Accepted::Value(key, value) => drop(start.fixed.insert(key.name, Static { value, origin })),
+        Accepted::Idle(why) => drop(start.idle.insert(name.to_owned(), why)),
+        Accepted::Default => {}
+    }
+    Ok(())
+}
+
+/// Why a key of TLS or SASL behind a listener's name changes nothing, if it changes nothing without the name.
+fn idle_of_listener(name: &str) -> Option<&'static str> {
+    let key = &name[name.find(".ssl.").or_else(|| name.find(".sasl."))? + 1..];
+    let rule = foreign::rule(key).filter(|_| keys::broker_key(key).is_none())?;
+    (rule.effect == Effect::None).then_some(rule.why)
 }
 
 /// What becomes of a key that is set at start.

@@ -314,6 +314,7 @@ mod tests {
             "sasl.enabled.mechanisms=SCRAM-SHA-512",
             "listener.name.sasl_plaintext.sasl.enabled.mechanisms=PLAIN, SCRAM-SHA-256",
             "connections.max.reauth.ms=7",
+            "listener.name.sasl_plaintext.ssl.protocol=TLSv1.3",
             "listener.name.sasl_plaintext.scram-sha-256.connections.max.reauth.ms=9",
             "listener.name.sasl_plaintext.scram-sha-256.sasl.jaas.config=whatever",
             PLAIN,

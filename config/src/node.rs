@@ -9,7 +9,6 @@ use std::sync::Arc;
 use crate::client::ClientSecurity;
 use crate::connections::ListenerLimits;
 use crate::error::{ConfigError, LoadError, Origin, Problem};
-use crate::group;
 use crate::keys::{self, Settings};
 use crate::layer::{Layers, Static};
 use crate::listener::{self, Advertised, Fault, HostName, HostPort, Listener, Listeners};
@@ -17,9 +16,11 @@ use crate::load::ConfigBuilder;
 use crate::logins::{Logins, OfListeners, Secret};
 use crate::memory::CoreMemory;
 use crate::quorum::{self, Members, Roles, Voter};
+use crate::stores::{self, Stores};
 use crate::table::{Key, Scope, Standing};
 use crate::tls::{self, Tls};
 use crate::value::{self, Value};
+use crate::{group, jaas_file};
 
 /// One broker's configuration at one moment. Cloning is cheap, and clones may go to any core.
 ///
@@ -34,6 +35,7 @@ struct Inner {
     layers: Layers,
     /// The value of each topic key, in the table's order, for a topic that does not set it.
     topic_defaults: Vec<Value>,
+    stores: Stores,
     start: Arc<AtStart>,
 }
 
@@ -55,11 +57,8 @@ struct AtStart {
     logins: BTreeMap<String, Logins>,
     controller_advertised: Vec<Advertised>,
     members: Members,
-    /// By listener, of those with TLS.
-    tls: BTreeMap<String, Tls>,
+    stores: Stores,
     limits: BTreeMap<String, ListenerLimits>,
-    to_brokers: ClientSecurity,
-    to_controllers: ClientSecurity,
     token_secret: Option<Secret>,
     admin_token: Option<Secret>,
     log_dirs: Vec<PathBuf>,
@@ -74,6 +73,8 @@ struct AtStart {
 pub(crate) struct Start {
     pub(crate) fixed: BTreeMap<&'static str, Static>,
     pub(crate) of_listeners: OfListeners,
+    /// The path that `KAFKA_OPTS` names.
+    pub(crate) jaas_file: Option<String>,
     /// See [`AtStart::idle`].
     pub(crate) idle: BTreeMap<String, &'static str>,
     /// See [`ConfigBuilder::host_name`].
@@ -98,7 +99,7 @@ impl Config {
 
     /// Checks what must fit together; each value alone has been checked.
     pub(crate) fn from_start(start: Start) -> Result<Self, LoadError> {
-        let Start { fixed, of_listeners, idle, host_name } = start;
+        let Start { fixed, mut of_listeners, jaas_file, idle, host_name } = start;
         let layers = Layers { fixed: Arc::new(fixed), ..Layers::default() };
         let settings = Settings::read(|key| layers.effective(key));
         let fault = |(key, message): (&str, String)| {
@@ -115,6 +116,10 @@ impl Config {
         };
         let mut all = [&*listeners, &controllers].concat();
         all.extend(settings.odradek_admin_tls.then(tls::admin_listener));
+        let of_controllers = listener::of_controllers(&settings, &controllers).map_err(fault)?;
+        if let Some(path) = &jaas_file {
+            jaas_file::apply(path, all.iter().chain([&of_controllers]), &mut of_listeners)?;
+        }
         let logins = of_listeners.logins(&settings, &all).map_err(of_listener)?;
         let mut secured = BTreeMap::new();
         for listener in &all {
@@ -123,19 +128,21 @@ impl Config {
         }
         let members = quorum::read(&settings, &controllers, &host).map_err(fault)?;
         let mechanism = &settings.sasl_mechanism_inter_broker_protocol;
-        let outgoing = |to: &Listener, by: &str| tls::outgoing(to, by, &of_listeners, &layers);
+        let outgoing = |to: &Listener, by: &str| {
+            tls::outgoing(to, by, &of_listeners, &layers).map(|how| (to.name.clone(), how))
+        };
         let to_brokers = between(&settings, &listeners).map(|to| outgoing(to, mechanism));
-        let to_brokers = to_brokers.transpose()?;
-        let of_controllers = listener::of_controllers(&settings, &controllers).map_err(fault)?;
+        let to_brokers = to_brokers.transpose()?.unwrap_or_default();
         let mechanism = &settings.sasl_mechanism_controller_protocol;
         let to_controllers = outgoing(&of_controllers, mechanism)?;
-        quorum::check_login(&settings, &members, &of_controllers, &to_controllers)
+        quorum::check_login(&settings, &members, &of_controllers, &to_controllers.1)
             .map_err(fault)?;
         let (cpus, interrupt_cpus) = cpus(&settings).map_err(fault)?;
         group::check_defaults(&layers).map_err(fault)?;
         let log_dirs = settings.log_dirs.iter().map(PathBuf::from).collect();
         let limits =
             |it: &Listener| (it.name.clone(), ListenerLimits::read(&of_listeners, &it.name));
+        let stores = Stores { listeners: secured, to_brokers, to_controllers, dynamic: [].into() };
         let start = AtStart {
             listeners,
             advertised,
@@ -143,10 +150,8 @@ impl Config {
             logins,
             controller_advertised: controllers_advertised,
             members,
-            tls: secured,
+            stores: stores.clone(),
             limits: all.iter().map(limits).collect(),
-            to_brokers: to_brokers.unwrap_or_default(),
-            to_controllers,
             token_secret: secret(&layers, "delegation.token.secret.key"),
             admin_token: secret(&layers, "odradek.admin.token"),
             log_dirs,
@@ -155,7 +160,7 @@ impl Config {
             idle,
         };
         let topic_defaults = topic_defaults(&layers);
-        let inner = Inner { settings, layers, topic_defaults, start: Arc::new(start) };
+        let inner = Inner { settings, layers, topic_defaults, stores, start: Arc::new(start) };
         Ok(Self { inner: Arc::new(inner) })
     }
 
@@ -172,7 +177,8 @@ impl Config {
         let mut errors = Vec::new();
         let mut layer = |scope, entries: &BTreeMap<String, String>| {
             let mut values = BTreeMap::new();
-            for (name, text) in entries {
+            let is_store = |name| scope == BrokerScope::Broker && stores::key(name).is_some();
+            for (name, text) in entries.iter().filter(|(name, _)| !is_store(name)) {
                 match dynamic_key(scope, name).and_then(|key| Ok((key, parse(key, text)?))) {
                     Ok((key, value)) => drop(values.insert(key.name, value)),
                     Err(error) => errors.push(error),
@@ -196,6 +202,7 @@ impl Config {
         let inner = Inner {
             settings: Settings::read(|key| layers.effective(key)),
             topic_defaults: topic_defaults(&layers),
+            stores: self.inner.start.stores.with_dynamic(broker),
             layers,
             start: Arc::clone(&self.inner.start),
         };
@@ -222,6 +229,7 @@ impl Config {
         let inner = Inner {
             settings: Settings::read(|key| layers.effective(key)),
             topic_defaults: self.inner.topic_defaults.clone(),
+            stores: self.inner.stores.clone(),
             start: Arc::clone(&self.inner.start),
             layers,
         };
@@ -249,7 +257,7 @@ impl Config {
     /// How the listener of this name is secured; none without TLS.
     #[must_use]
     pub fn tls(&self, listener: &str) -> Option<&Tls> {
-        self.inner.start.tls.get(listener)
+        self.inner.stores.listeners.get(listener)
     }
 
     /// The limits that are set for the listener of this name alone.
@@ -351,13 +359,13 @@ impl Config {
     /// How this node connects to other brokers.
     #[must_use]
     pub fn to_brokers(&self) -> &ClientSecurity {
-        &self.inner.start.to_brokers
+        &self.inner.stores.to_brokers.1
     }
 
     /// How this node connects to controllers.
     #[must_use]
     pub fn to_controllers(&self) -> &ClientSecurity {
-        &self.inner.start.to_controllers
+        &self.inner.stores.to_controllers.1
     }
 
     /// `delegation.token.secret.key`; none where there are no delegation tokens.
@@ -400,6 +408,10 @@ impl Config {
 
     pub(crate) fn topic_defaults(&self) -> &[Value] {
         &self.inner.topic_defaults
+    }
+
+    pub(crate) fn stores(&self) -> &Stores {
+        &self.inner.stores
     }
 
     pub(crate) fn layers(&self) -> &Layers {
@@ -453,6 +465,10 @@ pub fn validate_broker_dynamic(
     }
     let mut layers = Layers { fixed: Arc::clone(&config.layers().fixed), ..Layers::default() };
     for (name, text) in changed() {
+        if let Some((_, key)) = stores::key(name) {
+            check_store_key(scope, name, key)?;
+            continue;
+        }
         let key = dynamic_key(scope, name)?;
         let value = parse(key, text)?;
         supported(key, text, &value)?;
@@ -469,6 +485,17 @@ pub fn validate_broker_dynamic(
         }
     }
     Ok(())
+}
+
+fn check_store_key(scope: BrokerScope, name: &str, key: &Key) -> Result<(), ConfigError> {
+    match scope {
+        BrokerScope::ClusterDefault => Err(ConfigError::NotClusterWide { keys: vec![key.name] }),
+        BrokerScope::Broker if key.sensitive() => Err(ConfigError::Conflict(format!(
+            "{name} would be stored in clear text in the metadata log. Give the new store the password that \
+             the broker has, or change the password in the broker's file and restart it."
+        ))),
+        BrokerScope::Broker => Ok(()),
+    }
 }
 
 fn secret(layers: &Layers, key: &str) -> Option<Secret> {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use crate::support::broker::{self, Broker};
 use crate::support::java::Java;
 use crate::support::process::{self, Finished};
+use crate::support::raw::{self, Bytes, Met};
 use crate::support::{eventually, skip, unique};
 
 const CONFIGS: &str = "kafka.admin.ConfigCommand";
@@ -148,4 +149,21 @@ fn a_client_that_logs_in_again_stays_connected() {
     let told = as_admin(java, &broker, PRODUCER, "--command-config", &load);
     assert!(told.contains("60 records sent"), "{told}");
     assert!(!broker.log().contains("log in again"), "{}", broker.log());
+}
+
+#[test]
+fn a_mechanism_that_is_not_offered_is_answered_with_those_that_are() {
+    let broker = guarded(&[]);
+    for mechanism in ["GSSAPI", "NO-SUCH"] {
+        let handshake = Bytes::new().string(mechanism).request(17, 1, false);
+        let Met::Answered(answer) = raw::meet(broker.socket_address(), &handshake, raw::LIMIT)
+        else {
+            panic!("no answer to {mechanism}");
+        };
+        assert_eq!(answer[4..6], [0, 33], "UNSUPPORTED_SASL_MECHANISM");
+        assert!(String::from_utf8_lossy(&answer).contains("SCRAM-SHA-512"));
+    }
+    eventually("the log has a hint", raw::LIMIT, || {
+        broker.log().contains("Kerberos").then_some(())
+    });
 }

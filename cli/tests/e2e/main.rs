@@ -9,6 +9,8 @@
 
 mod admin_port;
 mod audit;
+mod certificates;
+mod cluster_tools;
 mod commands;
 mod compaction;
 mod controller;

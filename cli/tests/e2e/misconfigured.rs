@@ -1,8 +1,10 @@
 //! Mistakes in setting up a cluster: each is named on the node whose operator can mend it.
 
 use std::fs;
+use std::io::Write;
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
 use rdkafka::admin::{NewTopic, TopicReplication};
 
@@ -10,6 +12,7 @@ use crate::join_cluster::refusal;
 use crate::replicas::{create, in_sync, join};
 use crate::support::broker::{Broker, data_of, free_port, home};
 use crate::support::client::{self, LIMIT, Record};
+use crate::support::raw::{self, Bytes, Met};
 use crate::support::{eventually, process};
 
 fn copy(from: &Path, to: &Path) {
@@ -78,4 +81,28 @@ fn a_broker_that_followers_cannot_reach_names_its_address() {
     assert_eq!(made.expect("an answer"), [Ok("led-by-2".to_owned())]);
     let remedy = format!("it can reach {nowhere}, or correct advertised.listeners here");
     eventually("the leader warns", LIMIT, || second.log().contains(&remedy).then_some(()));
+}
+
+#[test]
+fn a_broker_that_the_authorizer_locks_out_names_the_remedy() {
+    let authorizer =
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    let (first, controller) = Broker::with_controller(&[authorizer]);
+    let id = format!("cluster.id={}", first.cluster_id());
+    let told = refusal(&home(), &controller, &[&id, "initial.broker.registration.timeout.ms=2000"]);
+    assert!(told.contains("super.users"), "{told}");
+    let log = first.log();
+    assert!(log.contains("super.users") && log.contains("ANONYMOUS"), "{log}");
+}
+
+#[test]
+fn clients_that_use_up_max_connections_do_not_keep_a_broker_out() {
+    let (first, controller) = Broker::with_controller(&["max.connections=1"]);
+    let versions = Bytes::new().request(18, 0, false);
+    let mut only = raw::connect(first.socket_address());
+    only.write_all(&versions).expect("an open connection");
+    assert!(matches!(raw::read_frame(&mut only, LIMIT), Met::Answered(_)));
+    let more = raw::meet(first.socket_address(), &versions, Duration::from_millis(500));
+    assert!(!matches!(more, Met::Answered(_)), "a second client is served");
+    assert!(join(&first, &controller, 2).is_running());
 }

@@ -172,6 +172,31 @@ fn a_node_becomes_the_first_of_three_and_one_returns_without_its_disk() {
     odradek(&["quorum", "remove", "1", "--bootstrap-server", second.address()]);
     assert_eq!(voters(second.address()).len(), 2);
     first.restart();
+    assert!(first.log().contains("it would begin a second cluster"), "{}", first.log());
     let read = client::consume(second.address(), "old", 0, Offset::Beginning, 1);
     assert_eq!(client::payloads(&read), [b"kept"]);
+}
+
+#[test]
+fn the_last_of_three_controllers_is_made_the_only_voter() {
+    let three = Voters::new();
+    let mut nodes = three.start(0..3);
+    create(&three.bootstrap(), "kept", 3);
+    client::produce(&three.bootstrap(), &[], "kept", &[Record::of("old").to(0)]);
+    // All at once, so that the survivor stays in the ISR.
+    nodes.iter().for_each(|node| node.signal(libc::SIGSTOP));
+    nodes.iter_mut().for_each(Broker::kill);
+    let last = &mut nodes[0];
+    let data = last.data().display().to_string();
+    odradek(&["quorum", "recover", "--data", &data, "--others-are-lost"]);
+    last.restart();
+    assert_eq!(voters(last.address()), [1]);
+    in_sync(last.address(), "kept", 1);
+    client::produce(last.address(), &[], "kept", &[Record::of("new").to(0)]);
+    let read = client::consume(last.address(), "kept", 0, Offset::Beginning, 2);
+    assert_eq!(client::payloads(&read), [b"old", b"new"]);
+
+    let controller = format!("127.0.0.1:{}", three.ports[0].1);
+    let _new = join(4, &controller, &["controller.quorum.auto.join.enable=true"]);
+    eventually("a new node votes", LIMIT, || (voters(last.address()).len() == 2).then_some(()));
 }

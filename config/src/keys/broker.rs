@@ -401,10 +401,15 @@ keys! {
             "Least severe log lines that are written.";
     }
 
+    "Secrets outside the configuration" {
+        "config.providers" config_providers: List = "", fixed,
+            "Names of providers for references such as `${file:PATH:KEY}` in other values. `config.providers.NAME.class` is Kafka's `FileConfigProvider`, `DirectoryConfigProvider` or `EnvVarConfigProvider`.";
+    }
+
     "Metrics and health" {
         "odradek.admin.listener" odradek_admin_listener: Text = "127.0.0.1:9644",
             checked(admin_listener, ADMIN_LISTENER), fixed,
-            "Address for `/metrics`, `/healthz` and `/readyz` over HTTP, as `HOST:PORT`: port 0 takes any free port, empty is none. Without `odradek.admin.token` it is open to whoever reaches it. A broker whose address is taken does not start, but where this key is not set: then it goes without, so that several run on one machine.";
+            "Address for `/metrics`, `/healthz` and `/readyz` over HTTP, as `HOST:PORT`: port 0 takes any free port, empty is none. Without `odradek.admin.token` the port needs no login. If the address is in use, the broker does not start. If the default address is in use, it starts without the port, so that several brokers run on one machine.";
         "odradek.admin.tls" odradek_admin_tls: Bool = false, fixed,
             "Whether `odradek.admin.listener` speaks HTTPS, with the certificate of `ssl.keystore.location`. Keys that begin with `listener.name.odradek_admin.ssl.` give it another, or make it ask for client certificates.";
         "odradek.metrics.topics.max" odradek_metrics_topics_max: Count = 500, range(0, 100_000), fixed,

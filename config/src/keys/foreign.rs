@@ -40,9 +40,11 @@ pub(crate) fn rule(name: &str) -> Option<&'static Rule> {
         .or_else(|| find(|rule, name| rule.ends_with('.') && name.starts_with(rule)))
 }
 
-/// Whether Kafka has a broker key of exactly this name, or lets one be made up of a listener's.
+/// Whether Kafka has a broker key of exactly this name, or lets one be made of a listener's or provider's name.
 pub(crate) fn is_kafkas(name: &str) -> bool {
-    kafkas(name).is_some() || name.starts_with("listener.name.")
+    kafkas(name).is_some()
+        || name.starts_with("listener.name.")
+        || name.starts_with("config.providers.")
 }
 
 /// Whether this is what holds in Kafka where nobody sets the key.
@@ -193,7 +195,14 @@ pub(crate) const RULES: &[Rule] = &[
             "sasl.oauthbearer.token.endpoint.url",
         ],
     ),
-    refused("keys for one listener are read when the broker starts", &["listener.name."]),
+    idle(
+        "providers resolve only the node's own settings at start, so they need no limits",
+        &["config.providers."],
+    ),
+    refused(
+        "of the keys for one listener only the paths of its stores change while the broker runs",
+        &["listener.name."],
+    ),
     refused(
         "the window of throttles on replicas is fixed",
         &["replication.quota.", "alter.log.dirs.replication.quota."],
@@ -215,7 +224,6 @@ pub(crate) const RULES: &[Rule] = &[
             "client.quota.callback.class",
             "create.topic.policy.class.name",
             "principal.builder.class",
-            "config.providers",
             "sasl.client.callback.handler.class",
             "sasl.login.callback.handler.class",
             "sasl.login.class",

@@ -8,7 +8,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use config::Config;
 use config::logins::Secret;
-use config::tls::ADMIN_LISTENER;
+use config::tls::{ADMIN_LISTENER, Tls};
 use security::plain::is_same_secret;
 
 use crate::core::certificates::{self, Certificates};
@@ -22,10 +22,10 @@ pub(crate) fn certificates(config: &Config) -> Result<Option<Arc<Certificates>>,
 }
 
 /// Reads the certificate again whenever its file changes.
-pub(super) async fn renew(certificates: Arc<Certificates>) {
+pub(super) async fn renew(certificates: Arc<Certificates>, settings: Tls) {
     loop {
         tokio::time::sleep(certificates::REFRESH).await;
-        certificates.refresh();
+        certificates.refresh(&settings);
     }
 }
 

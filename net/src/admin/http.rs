@@ -119,8 +119,10 @@ impl Port {
         let reporter = Arc::new(Reporter::new(handle, &self.config));
         let token = self.config.admin_token().cloned();
         let routes = routes(reporter).layer(from_fn_with_state(token, guard::check_token));
-        if let Some(tls) = &self.tls {
-            tokio::spawn(guard::renew(Arc::clone(tls)));
+        if let (Some(tls), Some(settings)) =
+            (&self.tls, self.config.tls(config::tls::ADMIN_LISTENER))
+        {
+            tokio::spawn(guard::renew(Arc::clone(tls), settings.clone()));
         }
         let mut connections: VecDeque<AbortHandle> = VecDeque::new();
         loop {

@@ -1,5 +1,9 @@
 //! AlterConfigs (33), v0–2: replaces all configs of what it names, decided by the controller.
 
+use std::collections::{BTreeMap, BTreeSet};
+
+use config::alter::Op;
+use config::tls::ADMIN_LISTENER;
 use replication::controller::configs::{AlterConfigs, AlterResource, ConfigsChange};
 use replication::image::{ConfigResource, ResourceKind};
 use wire::error_code::ErrorCode;
@@ -11,6 +15,7 @@ use super::Cx;
 use super::authz::Operation;
 use super::errors::Failure;
 use crate::conn::reply::Reply;
+use crate::core::certificates;
 
 /// What became of one resource.
 pub(super) struct Altered {
@@ -54,7 +59,10 @@ pub(super) async fn alter(
     let (mut altered, mut allowed) = (Vec::new(), Vec::new());
     for asked in resources {
         match cx.permits_config(Operation::AlterConfigs, &asked.resource) {
-            Ok(()) => allowed.push(asked),
+            Ok(()) => match check_stores(cx, &asked).await {
+                Ok(()) => allowed.push(asked),
+                Err(failure) => altered.push(Altered::not(asked.resource, failure)),
+            },
             Err(code) => altered.push(Altered::not(asked.resource, Failure::bare(code))),
         }
     }
@@ -68,6 +76,38 @@ pub(super) async fn alter(
             .extend(asked.into_iter().map(|resource| Altered::not(resource, failure.clone()))),
     }
     altered
+}
+
+/// Refuses new key and trust stores that this broker cannot use. The controller does not see its files.
+async fn check_stores(cx: &Cx, asked: &AlterResource) -> Result<(), Failure> {
+    if asked.resource != ConfigResource::broker(cx.core.node.id) {
+        return Ok(());
+    }
+    let image = cx.core.image();
+    let mut after =
+        image.configs().get(&asked.resource).map(|it| (**it).clone()).unwrap_or_default();
+    let named: Vec<_> = match &asked.change {
+        ConfigsChange::Replace(all) => all.iter().map(|(key, value)| (key, value)).collect(),
+        ConfigsChange::Incremental(all) => {
+            let set = all.iter().filter(|(_, op, _)| Op::from_id(*op) == Some(Op::Set));
+            set.map(|(key, _, value)| (key, value)).collect()
+        }
+    };
+    after.extend(named.iter().filter_map(|(key, value)| Some(((*key).clone(), (*value).clone()?))));
+    let listeners: BTreeSet<_> =
+        named.iter().filter_map(|(key, _)| config::listener_of_store(key)).collect();
+    for listener in listeners {
+        let invalid =
+            |why| Failure::new(ErrorCode::INVALID_REQUEST, format!("Listener {listener}: {why}"));
+        let (config, _) = cx.core.config().with_dynamic(&BTreeMap::new(), &after);
+        let Some(tls) = config.tls(&listener).filter(|_| listener != ADMIN_LISTENER).cloned()
+        else {
+            return Err(invalid("this broker has no such listener with TLS".to_owned()));
+        };
+        let checked = cx.core.rt.blocking(move || certificates::check(&tls)).await;
+        checked.unwrap_or_else(|panicked| Err(panicked.to_string())).map_err(invalid)?;
+    }
+    Ok(())
 }
 
 impl Altered {

@@ -115,7 +115,7 @@ fn success<'a>(
         return CreatableTopicResult { topic_config_error_code: withheld, configs: None, ..result };
     }
     let configs = described.iter().map(|config| CreatableTopicConfigs {
-        name: config.name,
+        name: &config.name,
         value: config.value.as_deref(),
         read_only: config.read_only,
         config_source: config.source.id(),

@@ -132,7 +132,7 @@ fn configs<'a, C: FromIterator<DescribeConfigsResourceResult<'a>>>(
     let wanted = |name: &str| keys.is_empty() || keys.contains(name);
     match found {
         Found::Keys(all) => {
-            let wanted = all.iter().filter(|described| wanted(described.name));
+            let wanted = all.iter().filter(|described| wanted(&described.name));
             wanted.map(|described| config(described, request)).collect()
         }
         Found::Loggers => {
@@ -153,7 +153,7 @@ fn config<'a>(
         source: synonym.source.id(),
     });
     DescribeConfigsResourceResult {
-        name: described.name,
+        name: &described.name,
         value: described.value.as_deref(),
         read_only: described.read_only,
         config_source: Source::id(described.source),

@@ -51,7 +51,7 @@ pub(crate) enum Refusal {
     )]
     Expired,
     /// A login by a mechanism that the listener does not offer.
-    #[error("asked to log in by {asked:?}; this listener offers {offered}")]
+    #[error("asked to log in by {asked:?}; this listener offers {offered}{}", if .asked == "GSSAPI" { KERBEROS } else { "" })]
     UnknownMechanism { asked: String, offered: String },
     /// A login that failed.
     #[error("could not log in as {user:?} by {mechanism}: {why}")]
@@ -193,6 +193,9 @@ impl Records {
 
 /// A slice is copied where it is so much shorter than what it keeps.
 const WORTH_COPYING: usize = 4;
+
+const KERBEROS: &str =
+    ". Kerberos is the default of most clients and is not built; set sasl.mechanism in the client";
 
 #[cfg(test)]
 mod tests {

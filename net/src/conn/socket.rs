@@ -48,7 +48,7 @@ pub(crate) enum NoTls {
          ssl.truststore.location or ssl.ca.location, and connect to a name that the certificate has"
     )]
     Untrusted(AlertDescription),
-    #[error("{0}")]
+    #[error("{}", security::tls::explain(.0))]
     Refused(Error),
     #[error("broke off: {0}")]
     Broken(#[from] io::Error),

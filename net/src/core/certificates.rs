@@ -1,5 +1,5 @@
-//! The certificates of a listener, and how they change: when a file does, new connections have the new
-//! certificate within seconds. Old connections keep theirs.
+//! The certificates of a listener, and how they change: when a file or its path does, new connections have
+//! the new certificate within seconds. Old connections keep theirs.
 
 use std::fs;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -17,13 +17,11 @@ use security::tls::{
 #[derive(Debug)]
 pub(crate) struct Certificates {
     listener: String,
-    settings: Tls,
     /// From certificates to users.
     pub(crate) rules: PrincipalRules,
     /// What new connections get. Held for a moment.
     current: Mutex<Arc<ServerConfig>>,
-    /// When the files were changed last, as far as they were read.
-    seen: Mutex<Vec<Option<SystemTime>>>,
+    seen: Seen,
 }
 
 impl Certificates {
@@ -31,10 +29,10 @@ impl Certificates {
     pub(crate) fn load(listener: &str, settings: &Tls) -> Result<Self, String> {
         let rules = PrincipalRules::read(&settings.mapping_rules)
             .map_err(|error| format!("ssl.principal.mapping.rules: {error}"))?;
-        let seen = Mutex::new(changed(stores(settings)));
-        let config = read(listener, settings)?;
-        let (listener, settings) = (listener.to_owned(), settings.clone());
-        Ok(Self { listener, settings, rules, current: Mutex::new(Arc::new(config)), seen })
+        let seen = Seen::of(stores(settings));
+        let config = read(Some(listener), settings)?;
+        let listener = listener.to_owned();
+        Ok(Self { listener, rules, current: Mutex::new(Arc::new(config)), seen })
     }
 
     /// For a new connection.
@@ -42,18 +40,13 @@ impl Certificates {
         Arc::clone(&self.current.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Reads the stores again if a file has changed. Blocks.
-    pub(crate) fn refresh(&self) {
-        let now = changed(stores(&self.settings));
-        {
-            let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
-            if *seen == now {
-                return;
-            }
-            *seen = now;
+    /// Reads the stores again if they have changed. Blocks.
+    pub(crate) fn refresh(&self, settings: &Tls) {
+        if !self.seen.update(stores(settings)) {
+            return;
         }
         let listener = &self.listener;
-        match read(listener, &self.settings) {
+        match read(Some(listener), settings) {
             Ok(config) => {
                 *self.current.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(config);
             }
@@ -73,21 +66,17 @@ const SOON: Duration = Duration::from_secs(14 * 24 * 3600);
 /// How this node connects to others, as their client; all cores share it.
 #[derive(Debug, Default)]
 pub(crate) struct Outgoing {
-    settings: ClientSecurity,
     /// What new connections get. Held for a moment.
     current: Mutex<Security>,
-    /// As in [`Certificates`].
-    seen: Mutex<Vec<Option<SystemTime>>>,
+    seen: Seen,
 }
 
 impl Outgoing {
     /// Reads the stores. Blocks.
     pub(crate) fn load(settings: &ClientSecurity) -> Result<Self, String> {
+        let seen = Seen::of(outgoing_stores(settings));
         let current = Security::load(settings).map_err(|error| error.to_string())?;
-        let (settings, seen) = (settings.clone(), Mutex::default());
-        let outgoing = Self { settings, current: Mutex::new(current), seen };
-        *outgoing.seen.lock().unwrap_or_else(PoisonError::into_inner) = outgoing.changed();
-        Ok(outgoing)
+        Ok(Self { current: Mutex::new(current), seen })
     }
 
     /// For a new connection.
@@ -95,40 +84,50 @@ impl Outgoing {
         self.current.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Reads the stores again if a file has changed. Blocks.
-    pub(crate) fn refresh(&self) {
-        let now = self.changed();
-        {
-            let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
-            if *seen == now {
-                return;
-            }
-            *seen = now;
+    /// Reads the stores again if they have changed. Blocks.
+    pub(crate) fn refresh(&self, settings: &ClientSecurity) {
+        if !self.seen.update(outgoing_stores(settings)) {
+            return;
         }
-        match Security::load(&self.settings) {
+        match Security::load(settings) {
             Ok(new) => *self.current.lock().unwrap_or_else(PoisonError::into_inner) = new,
             Err(error) => tracing::error!(
                 "the changed certificates cannot be shown to other nodes, and the old ones stay: {error}"
             ),
         }
     }
+}
 
-    fn changed(&self) -> Vec<Option<SystemTime>> {
-        let stores =
-            self.settings.tls.iter().flat_map(|tls| tls.identity.iter().chain(&tls.trusted));
-        changed(stores)
+/// The stores that were read last, each with the time of its file.
+#[derive(Debug, Default)]
+struct Seen(Mutex<Vec<(StoreAt, Option<SystemTime>)>>);
+
+impl Seen {
+    fn of<'a>(stores: impl Iterator<Item = &'a StoreAt>) -> Self {
+        let seen = Self::default();
+        seen.update(stores);
+        seen
+    }
+
+    /// Remembers the stores as they are now, and returns whether they have changed.
+    fn update<'a>(&self, stores: impl Iterator<Item = &'a StoreAt>) -> bool {
+        let time = |store: &StoreAt| match store {
+            StoreAt::File { path, .. } => fs::metadata(path).and_then(|it| it.modified()).ok(),
+            StoreAt::Inline(_) => None,
+        };
+        let now: Vec<_> = stores.map(|store| (store.clone(), time(store))).collect();
+        let mut seen = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        std::mem::replace(&mut *seen, now) != *seen
     }
 }
 
-fn changed<'a>(stores: impl Iterator<Item = &'a StoreAt>) -> Vec<Option<SystemTime>> {
-    let files = stores.filter_map(|store| match store {
-        StoreAt::File { path, .. } => Some(path),
-        StoreAt::Inline(_) => None,
-    });
-    files.map(|path| fs::metadata(path).and_then(|found| found.modified()).ok()).collect()
+/// Whether a listener could use these stores. Blocks.
+pub(crate) fn check(settings: &Tls) -> Result<(), String> {
+    read(None, settings).map(drop)
 }
 
-fn read(listener: &str, settings: &Tls) -> Result<ServerConfig, String> {
+/// Reads the stores, and logs the certificate if a `listener` is going to use it.
+fn read(listener: Option<&str>, settings: &Tls) -> Result<ServerConfig, String> {
     let (bytes, password, place) = content(&settings.identity)?;
     let key_password = settings.key_password.as_ref().map(|it| it.reveal());
     let identity = read_identity(&bytes, password.as_deref(), key_password)
@@ -160,13 +159,14 @@ fn read(listener: &str, settings: &Tls) -> Result<ServerConfig, String> {
 
 /// Says which certificate is used, and how long it can be. One that has ended is refused: no client
 /// would take it.
-fn tell(listener: &str, subject: &str, until: i64) -> Result<(), String> {
+fn tell(listener: Option<&str>, subject: &str, until: i64) -> Result<(), String> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let seconds = until.saturating_sub(i64::try_from(now.as_secs()).unwrap_or(i64::MAX));
     let left = Duration::from_secs(u64::try_from(seconds).unwrap_or_default());
     let days = left.as_secs() / (24 * 3600);
     match left {
         Duration::ZERO => Err(format!("the certificate of {subject} has expired; renew it")),
+        _ if listener.is_none() => Ok(()),
         _ if left < SOON => {
             tracing::warn!(listener, subject, days, "the certificate expires soon; renew it");
             Ok(())
@@ -180,4 +180,8 @@ fn tell(listener: &str, subject: &str, until: i64) -> Result<(), String> {
 
 fn stores(settings: &Tls) -> impl Iterator<Item = &StoreAt> {
     std::iter::once(&settings.identity).chain(&settings.trusted)
+}
+
+fn outgoing_stores(settings: &ClientSecurity) -> impl Iterator<Item = &StoreAt> {
+    settings.tls.iter().flat_map(|tls| tls.identity.iter().chain(&tls.trusted))
 }

@@ -58,13 +58,15 @@ impl Node {
     }
 
     /// Takes new certificates where files have changed, and new keys of tokens. Blocks.
-    pub(crate) fn renew_certificates(&self, now: Instant) {
+    pub(crate) fn renew_certificates(&self, config: &Config, now: Instant) {
         for listener in self.listeners.iter().chain(&self.controller_listeners) {
-            listener.tls.iter().for_each(|it| it.refresh());
+            if let (Some(certificates), Some(tls)) = (&listener.tls, config.tls(&listener.name)) {
+                certificates.refresh(tls);
+            }
             listener.token_keys.iter().for_each(|it| it.refresh(now));
         }
-        self.to_brokers.refresh();
-        self.to_controllers.refresh();
+        self.to_brokers.refresh(config.to_brokers());
+        self.to_controllers.refresh(config.to_controllers());
     }
 
     /// Whether anything about it has a certificate, or keys of tokens.

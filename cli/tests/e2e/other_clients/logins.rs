@@ -1,4 +1,5 @@
-//! Clients in several languages log in by each mechanism, over TLS.
+//! Clients in several languages log in by each mechanism, over TLS. Of these clients only franz-go and Java
+//! (`tokens.rs`) can log in with a delegation token.
 
 use std::path::Path;
 
@@ -43,6 +44,7 @@ impl Guarded {
             ),
             &format!("sasl.oauthbearer.jwks.endpoint.url=file://{}", keys.display()),
             "sasl.oauthbearer.expected.audience=odradek",
+            "delegation.token.secret.key=shared by all nodes",
         ]);
         let (_, port) = broker.address().rsplit_once(':').expect("an address");
         let address = format!("localhost:{port}");
@@ -96,7 +98,7 @@ fn franz_go_logs_in() {
     if !process::available("go", "version") {
         return skip("go is needed for franz-go");
     }
-    let folder = fetched("franz-go-logins", |folder| {
+    let folder = fetched("franz-go-logins-and-tokens", |folder| {
         fs::write(folder.join("main.go"), include_str!("logins.go")).expect("a writable folder");
         let module = "module logins\n\ngo 1.24.0\n\nrequire github.com/twmb/franz-go v1.22.3\n";
         fs::write(folder.join("go.mod"), module).expect("a writable folder");

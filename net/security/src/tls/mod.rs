@@ -64,11 +64,34 @@ pub enum TlsError {
     #[error("{0}")]
     Nothing(String),
     /// The key is of another certificate, or of a kind that is not known.
-    #[error("the certificate or its key cannot be used: {0}")]
+    #[error("the certificate or its key cannot be used: {}", explain(.0))]
     Identity(rustls::Error),
     /// Client certificates could not be checked.
     #[error("client certificates cannot be checked: {0}")]
     Trust(String),
+}
+
+/// An error of `rustls` in words, with the remedy for the common mistakes in certificates.
+#[must_use]
+pub fn explain(error: &rustls::Error) -> String {
+    use rustls::CertificateError::{Expired, ExpiredContext, Other, UnknownIssuer};
+    use rustls::Error::{InconsistentKeys, InvalidCertificate};
+    match error {
+        InconsistentKeys(_) => "the private key belongs to another certificate".to_owned(),
+        InvalidCertificate(Expired | ExpiredContext { .. }) => {
+            "the certificate has expired; renew it".to_owned()
+        }
+        InvalidCertificate(UnknownIssuer) => {
+            format!("{error}; add the CA that signed it to ssl.truststore.location")
+        }
+        // `rustls` has no variant for it.
+        InvalidCertificate(Other(other)) if other.to_string().contains("UnsupportedCertVersion") => {
+            "the certificate is X.509 version 1, and version 3 is needed; sign it again with an extension, \
+             as in openssl x509 -req -extfile FILE with subjectAltName=DNS:HOST in FILE"
+                .to_owned()
+        }
+        _ => error.to_string(),
+    }
 }
 
 impl ServerOptions<'_> {

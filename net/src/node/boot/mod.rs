@@ -533,10 +533,10 @@ async fn serve(
 /// Looks for new certificates until the node stops.
 async fn renew(core: Rc<Core>) {
     while !core.is_draining() {
-        core.rt.sleep(certificates::REFRESH).await;
-        let (node, now) = (Arc::clone(&core.node), core.rt.now());
+        let (node, config, now) = (Arc::clone(&core.node), core.config(), core.rt.now());
         // A panic in it was logged, and the old certificates stay.
-        drop(core.rt.blocking(move || node.renew_certificates(now)).await);
+        drop(core.rt.blocking(move || node.renew_certificates(&config, now)).await);
+        core.rt.sleep(certificates::REFRESH).await;
     }
 }
 

@@ -1,6 +1,6 @@
 //! The partitions of one core that another broker leads, and the tasks that fetch them. Each has one
-//! connection and one fetch session. For each leader one task fetches the partitions that are in sync, and another
-//! those that catch up: `acks=all` must not wait while the leader reads a backlog from its disk.
+//! connection and one fetch session. Each leader gets two tasks, for partitions in the ISR and for partitions
+//! that catch up: `acks=all` must not wait while the leader reads a backlog from its disk.
 //!
 //! ```text
 //!  roles ──▶ Followed ──▶ Fetcher: what is wanted ──▶ request ──▶ leader

@@ -1,0 +1,92 @@
+//! Certificates that cannot be used, and a key store that `kafka-configs` replaces.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use rcgen::{CertificateParams, KeyPair, date_time_ymd};
+
+use crate::encryption::{kcat, secured, store};
+use crate::logins::{is_missing, run};
+use crate::support::broker::{self, Broker, free_port};
+use crate::support::client::LIMIT;
+use crate::support::java::Java;
+use crate::support::{eventually, process};
+
+/// Writes a self-signed certificate that ends in `year`, with its key or another, and returns the path.
+fn write(dir: &Path, year: i32, has_own_key: bool) -> String {
+    let [own, other] = [(); 2].map(|()| KeyPair::generate().expect("a key"));
+    let mut params = CertificateParams::new(["localhost".to_owned()]).expect("a name");
+    params.not_after = date_time_ymd(year, 1, 1);
+    let certificate = params.self_signed(&own).expect("a certificate");
+    let key = if has_own_key { own } else { other };
+    let path = dir.join(format!("{year}-{has_own_key}.pem"));
+    fs::write(&path, key.serialize_pem() + &certificate.pem()).expect("a writable home");
+    path.display().to_string()
+}
+
+#[test]
+fn a_broker_does_not_start_with_a_certificate_that_no_client_takes() {
+    let home = broker::home();
+    for (file, why) in [
+        (write(home.path(), 2020, true), "has expired; renew it"),
+        (write(home.path(), 2999, false), "the private key belongs to another certificate"),
+        (store("version-1.pem"), "X.509 version 1"),
+    ] {
+        let mut command = broker::serve(&broker::data_of(&home), "127.0.0.1:0");
+        command.args(["--set", "listener.security.protocol.map=PLAINTEXT:SSL"]);
+        command.args(["--set", &format!("ssl.keystore.location={file}")]);
+        let told = process::run(command, b"", LIMIT).expect_failure();
+        assert!(told.contains(why), "{told}");
+    }
+}
+
+#[test]
+fn a_client_with_an_expired_certificate_is_refused_and_both_sides_say_why() {
+    if is_missing() {
+        return;
+    }
+    let home = broker::home();
+    let expired = write(home.path(), 2020, true);
+    let identity = format!("ssl.keystore.location={}", store("server.pem"));
+    let trusted = format!("ssl.truststore.location={expired}");
+    let broker = secured("SSL", &[&identity, &trusted, "ssl.client.auth=required"]);
+    let own = ["certificate", "key"].map(|part| format!("ssl.{part}.location={expired}"));
+    let said = kcat(&broker, &[&own[0], &own[1]], &["-L", "-m", "3"], "").expect_failure();
+    assert!(said.contains("certificate expired"), "{said}");
+    assert!(broker.log().contains("the certificate has expired"), "{}", broker.log());
+}
+
+#[test]
+fn kafka_configs_gives_a_listener_another_key_store() {
+    let Some(java) = Java::get().filter(|_| !is_missing()) else { return };
+    let home = broker::home();
+    let (plain, tls) = (format!("127.0.0.1:{}", free_port()), format!("localhost:{}", free_port()));
+    let mut broker = Broker::own(&[
+        &format!("listeners=PLAINTEXT://{plain},SSL://{tls}"),
+        &format!("ssl.keystore.location={}", write(home.path(), 2999, true)),
+    ]);
+    let is_trusted = || {
+        let mut command = Command::new("kcat");
+        command.args(["-b", &tls, "-L", "-m", "2", "-X", "security.protocol=SSL", "-X"]);
+        command.arg(format!("ssl.ca.location={}", store("ca.pem")));
+        run(command, "").status.success()
+    };
+    let configs = |arguments: &[&str]| {
+        let scope = ["--bootstrap-server", &plain, "--broker", "1"];
+        let finished = java.finish("kafka.admin.ConfigCommand", &[&scope, arguments].concat(), b"");
+        finished.out + &finished.err
+    };
+    let setting = |path: &str| format!("listener.name.ssl.ssl.keystore.location={path}");
+    assert!(!is_trusted());
+    let told = configs(&["--alter", "--add-config", &setting(&write(home.path(), 2020, true))]);
+    assert!(told.contains("has expired"), "{told}");
+    let good = setting(&store("server.pem"));
+    configs(&["--alter", "--add-config", &good]);
+    let told = configs(&["--describe"]);
+    assert!(told.contains(&good), "{told}");
+    eventually("the new certificate is there", LIMIT, || is_trusted().then_some(()));
+    broker.kill();
+    broker.restart();
+    eventually("it outlasts a restart", LIMIT, || is_trusted().then_some(()));
+}

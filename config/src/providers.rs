@@ -1,0 +1,170 @@
+//! Kafka's config providers, which keep secrets out of the configuration file.
+//!
+//! ```text
+//! config.providers=file
+//! config.providers.file.class=org.apache.kafka.common.config.provider.FileConfigProvider
+//! ssl.keystore.password=${file:/run/secrets.properties:keystore}
+//! ```
+//!
+//! Only the settings at start are resolved. Otherwise a client that may alter configs could read the node's files.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::Path;
+
+use crate::error::LoadError;
+use crate::file::Entry;
+use crate::{properties, text};
+
+/// The providers that come with Kafka.
+#[derive(Clone, Copy, Debug)]
+enum Provider {
+    /// `${NAME:FILE:KEY}`: a key of a properties file.
+    File,
+    /// `${NAME:DIRECTORY:FILE}`: a whole file, as Kubernetes mounts secrets.
+    Directory,
+    /// `${NAME:VARIABLE}`
+    Environment,
+}
+
+/// The providers of a configuration, by their names in it.
+#[derive(Default)]
+pub(crate) struct Providers(BTreeMap<String, Provider>);
+
+/// Environment variables by name.
+pub(crate) type Variables = BTreeMap<String, String>;
+
+/// Whether a key names the class of a provider.
+pub(crate) fn is_class(key: &str) -> bool {
+    key.starts_with("config.providers.") && key.ends_with(".class")
+}
+
+impl Providers {
+    pub(crate) fn declared_in(entries: &[Entry]) -> Result<Self, LoadError> {
+        let last = |key: &str| entries.iter().rfind(|entry| entry.key == key);
+        let Some(list) = last(KEY) else { return Ok(Self::default()) };
+        let names = list.value.split(',').map(str::trim).filter(|name| !name.is_empty());
+        let declared = names.map(|name| {
+            let key = format!("{KEY}.{name}.class");
+            let class = last(&key);
+            let provider = match class.and_then(|it| it.value.trim().strip_prefix(PACKAGE)) {
+                Some("FileConfigProvider") => Provider::File,
+                Some("DirectoryConfigProvider") => Provider::Directory,
+                Some("EnvVarConfigProvider") => Provider::Environment,
+                _ => {
+                    let message = format!(
+                        "{key} must be {PACKAGE}FileConfigProvider, DirectoryConfigProvider or \
+                         EnvVarConfigProvider: other Java classes cannot be loaded"
+                    );
+                    return Err(LoadError {
+                        origin: class.unwrap_or(list).origin.clone(),
+                        message,
+                    });
+                }
+            };
+            Ok((name.to_owned(), provider))
+        });
+        declared.collect::<Result<_, _>>().map(Self)
+    }
+
+    /// `value` with its references replaced. Text that names no provider stays, as it may be part of a password.
+    pub(crate) fn resolve(&self, value: &str, variables: &Variables) -> Result<String, String> {
+        let (mut resolved, mut rest) = (String::new(), value);
+        while let Some((before, behind)) = rest.split_once("${") {
+            resolved += before;
+            let reference = behind.split_once('}').and_then(|(reference, after)| {
+                let (name, place) = reference.split_once(':')?;
+                Some((self.0.get(name)?, place, after))
+            });
+            let (text, after) = match reference {
+                Some((provider, place, after)) => (provider.read(place, variables)?, after),
+                None => ("${".to_owned(), behind),
+            };
+            resolved += &text;
+            rest = after;
+        }
+        Ok(resolved + rest)
+    }
+}
+
+impl Provider {
+    /// Kafka leaves a reference to a missing key as it is, which would make it the password. Here it is an error.
+    fn read(self, place: &str, variables: &Variables) -> Result<String, String> {
+        let read = |path: &Path| {
+            fs::read(path).map_err(|error| format!("cannot read {}: {error}", path.display()))
+        };
+        match (self, place.split_once(':')) {
+            (Self::Environment, _) => {
+                let value = variables.get(place.trim_start_matches(':')).cloned();
+                value.ok_or_else(|| format!("the environment variable {place} is not set"))
+            }
+            (Self::Directory, Some((path, name))) => {
+                let text = text::decode_or_latin1(&read(&Path::new(path).join(name))?);
+                Ok(text.trim_end_matches(['\r', '\n']).to_owned())
+            }
+            (Self::File, Some((path, key))) => {
+                let all = properties::parse(&read(Path::new(path))?)
+                    .map_err(|wrong| format!("{path}:{}: \\u needs four hex digits", wrong.line))?;
+                let found = all.into_iter().rfind(|property| property.key == key);
+                found.map(|it| it.value).ok_or_else(|| format!("{path} has no key {key}"))
+            }
+            (_, None) => Err(format!("{place} lacks a key; write ${{PROVIDER:PATH:KEY}}")),
+        }
+    }
+}
+
+const KEY: &str = "config.providers";
+const PACKAGE: &str = "org.apache.kafka.common.config.provider.";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Config;
+
+    /// The value of a password after resolving; `DIR` stands for a directory with two files.
+    fn resolved(value: &str) -> Result<String, String> {
+        let dir = tempfile::tempdir().expect("a directory");
+        fs::write(dir.path().join("all"), "a=first\nb = ${env:WORD}\n").expect("writable");
+        fs::write(dir.path().join("one"), "whole\n").expect("writable");
+        let value = value.replace("DIR", &dir.path().display().to_string());
+        let class =
+            ("KAFKA_CONFIG_PROVIDERS_ENV_CLASS", &*format!("{PACKAGE}EnvVarConfigProvider"));
+        let config = Config::builder()
+            .environment([class, ("WORD", "set")].map(|(name, it)| (name.into(), it.into())))
+            .set(&format!("odradek.admin.token={value}"))
+            .set("config.providers=file, dir,env")
+            .set(&format!("config.providers.file.class={PACKAGE}FileConfigProvider"))
+            .set("config.providers.file.param.allowed.paths=/run")
+            .set(&format!("config.providers.dir.class={PACKAGE}DirectoryConfigProvider"))
+            .build()
+            .map_err(|errors| errors.to_string())?;
+        Ok(config.admin_token().expect("it is set").reveal().to_owned())
+    }
+
+    #[test]
+    fn references_are_replaced_once() {
+        for (value, expected) in [
+            ("${file:DIR/all:a}-${dir:DIR:one}-${env:WORD}", "first-whole-set"),
+            ("${file:DIR/all:b}", "${env:WORD}"),
+            ("${other:x}${${env:WORD}${", "${other:x}${set${"),
+        ] {
+            assert_eq!(resolved(value).as_deref(), Ok(expected));
+        }
+    }
+
+    #[test]
+    fn a_reference_to_nothing_is_refused() {
+        for (value, why) in [
+            ("${file:DIR/all:c}", "has no key c"),
+            ("${file:DIR/all}", "lacks a key"),
+            ("${dir:DIR:none}", "cannot read"),
+            ("${env:NONE}", "NONE is not set"),
+        ] {
+            let error = resolved(value).expect_err(value);
+            assert!(error.contains(why) && error.contains("odradek.admin.token"), "{error}");
+        }
+        let vault = Config::builder().set("config.providers=v").set("config.providers.v.class=a.B");
+        let error = vault.build().expect_err("an unknown class").to_string();
+        assert!(error.contains("other Java classes cannot be loaded"), "{error}");
+    }
+}
