@@ -34,7 +34,10 @@ pub(crate) enum QuorumCommand {
 Changes that only the lost controllers had are lost with them: topics, partitions' leaders, settings,
 permissions. Where others had some, they must not come back with their old metadata: delete
 __cluster_metadata-0 and odradek-core-0.checkpoint on the other controllers before they start. Then add
-them (odradek quorum add).")]
+them (odradek quorum add).
+
+If the lost nodes were brokers too, partitions whose last in-sync replica they held stay offline. To go on
+with the records that are left: kafka-leader-election --election-type unclean --all-topic-partitions.")]
     Recover {
         /// The node's log directory; with several, the one that has __cluster_metadata-0.
         #[arg(long, value_name = "DIR", default_value = "./data")]
