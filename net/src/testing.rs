@@ -57,6 +57,7 @@ impl Shell {
             apis: crate::api::KEYS,
             kraft_version: AtomicI16::new(1),
             decides_alone: AtomicBool::new(true),
+            session_has_expired: AtomicBool::new(false),
             cores,
             listeners: vec![Listening {
                 name: "PLAINTEXT".to_owned(),

@@ -19,7 +19,6 @@ use engine::buf::Slice;
 use engine::error::AppendError;
 use engine::ids::{PartitionId, TopicId};
 use engine::partition::{Acks, AppendOptions, Appended, Partition, TxnCheckId};
-use futures_util::FutureExt;
 use futures_util::future::{Either, join_all, select};
 use replication::controller::names::is_internal;
 use replication::cores::PartitionKey;
@@ -264,8 +263,9 @@ impl Serve for ProduceCall {
                 .map(|append| append.map(|(appended, _)| appended))
                 .collect();
         }
-        let mut timer = core.deadlines.at(core.rt.now() + timeout);
-        let mut late = false;
+        let now = core.rt.now();
+        let deadline = now + timeout;
+        let mut timer = core.deadlines.at(deadline.min(now + LOOK_AGAIN));
         let mut outcomes = Parts::with_capacity(appends.len());
         for append in appends {
             let (appended, partition) = match append {
@@ -275,21 +275,23 @@ impl Serve for ProduceCall {
                     continue;
                 }
             };
-            let acked = partition.acked(appended.last);
-            let acked = if late {
-                acked.now_or_never()
-            } else {
-                match select(acked, &mut timer).await {
-                    Either::Left((acked, _)) => Some(acked),
-                    Either::Right(_) => None,
+            let mut acked = partition.acked(appended.last);
+            let acked = loop {
+                if let Either::Left((acked, _)) = select(&mut acked, &mut timer).await {
+                    break acked.map_err(|error| Failure::told(&error));
                 }
+                let now = core.rt.now();
+                if now >= deadline {
+                    break Err(Failure::bare(ErrorCode::REQUEST_TIMED_OUT));
+                }
+                let key =
+                    PartitionKey { topic: partition.topic_id(), partition: partition.partition() };
+                if core.in_sync.is_cut_off(&core, key) {
+                    break Err(Failure::bare(ErrorCode::NOT_LEADER_OR_FOLLOWER));
+                }
+                timer = core.deadlines.at(deadline.min(now + LOOK_AGAIN));
             };
-            late |= acked.is_none();
-            outcomes.push(match acked {
-                Some(Ok(())) => Ok(appended),
-                Some(Err(error)) => Err(Failure::told(&error).into()),
-                None => Err(Failure::bare(ErrorCode::REQUEST_TIMED_OUT).into()),
-            });
+            outcomes.push(acked.map(|()| appended).map_err(ProduceRefusal::from));
         }
         outcomes
     }
@@ -312,7 +314,7 @@ async fn append_all(core: &Core, mut parts: Parts<ProducePart>, acks: Acks) -> P
 
 /// Appends without waiting; `None` where that is not possible.
 fn append_now(core: &Core, part: &ProducePart, options: AppendOptions) -> Option<Begun> {
-    let partition = match partition(core, part.key) {
+    let partition = match writable(core, part.key, options.acks) {
         Ok(partition) => partition,
         Err(refused) => return Some(Err(refused)),
     };
@@ -321,9 +323,17 @@ fn append_now(core: &Core, part: &ProducePart, options: AppendOptions) -> Option
 }
 
 async fn append(core: &Core, part: ProducePart, options: AppendOptions) -> Begun {
-    let partition = partition(core, part.key)?;
+    let partition = writable(core, part.key, options.acks)?;
     let appended = partition.append_as_leader(part.records, options).await;
     begun(core, partition, appended)
+}
+
+/// Refuses `acks=all` before the append where it cannot be acknowledged, so that retries leave no duplicates.
+fn writable(core: &Core, key: PartitionKey, acks: Acks) -> Result<Rc<Partition>, ProduceRefusal> {
+    if acks == Acks::All && core.in_sync.is_cut_off(core, key) {
+        return Err(Failure::bare(ErrorCode::NOT_LEADER_OR_FOLLOWER).into());
+    }
+    partition(core, key)
 }
 
 fn partition(core: &Core, key: PartitionKey) -> Result<Rc<Partition>, ProduceRefusal> {
@@ -364,6 +374,8 @@ fn refused(core: &Core, partition: &Partition, error: &AppendError) -> ProduceRe
     ProduceRefusal { failure, records }
 }
 
+/// How often an `acks=all` that waits checks whether its leader is cut off.
+const LOOK_AGAIN: Duration = Duration::from_millis(100);
 /// Client id of Kafka's administration tools.
 const ADMIN_CLIENT: &str = "__admin_client";
 /// Version from which on clients understand `current_leader`.

@@ -1,15 +1,21 @@
 //! Heartbeats: what tells the controller that this broker is alive, how far it is, and which of its log
 //! directories have failed.
 
+use std::pin::pin;
 use std::rc::Rc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use engine::rt::Instant;
+use futures_util::future::{Either, select};
 use replication::controller::heartbeat::{Heartbeat, HeartbeatReply};
 use wire::primitives::Uuid;
 
 use super::Broker;
 use super::clock::ClockCheck;
+use crate::calls::Failure;
 use crate::controller::link::ControllerLink;
+use crate::quorum::millis;
 
 impl Broker {
     /// Tells the controller; it says what this broker is to do.
@@ -28,6 +34,29 @@ impl Broker {
     fn failed_directories(&self) -> Vec<Uuid> {
         let failed = self.core.dirs.iter().filter(|dir| dir.failure().is_some());
         failed.filter_map(|dir| dir.contents().meta.directory_id).collect()
+    }
+
+    /// Sends one heartbeat, and tells the cores if the session expires at `session_end` before it is accepted.
+    async fn renew_session(&self, session_end: &mut Instant) -> Result<(), Failure> {
+        let (core, sent) = (&self.core, self.core.rt.now());
+        let link = ControllerLink::of(core);
+        let reply = pin!(link.heartbeat(self.heartbeat(false)));
+        let reply = match select(core.rt.sleep_until(*session_end), reply).await {
+            Either::Left(((), reply)) => {
+                if !core.node.session_has_expired.swap(true, Ordering::Relaxed) {
+                    tracing::warn!(
+                        "no controller has accepted a heartbeat within broker.session.timeout.ms; partitions \
+                         whose followers are silent too answer NOT_LEADER_OR_FOLLOWER until one does"
+                    );
+                }
+                reply.await
+            }
+            Either::Right((reply, _)) => reply,
+        };
+        reply?;
+        *session_end = sent + millis(core.node.config.broker_session_timeout_ms);
+        core.node.session_has_expired.store(false, Ordering::Relaxed);
+        Ok(())
     }
 
     /// Leaves in order: gives up what it leads.
@@ -63,6 +92,8 @@ impl Broker {
 /// Runs for ever.
 pub(super) async fn run(broker: Rc<Broker>) {
     let (mut told, mut clock) = (None, ClockCheck::default());
+    let session = millis(broker.core.node.config.broker_session_timeout_ms);
+    let mut session_end = broker.core.rt.now() + session;
     loop {
         let interval = broker.core.node.config.broker_heartbeat_interval_ms;
         // A session ends soon after a lost heartbeat.
@@ -71,8 +102,7 @@ pub(super) async fn run(broker: Rc<Broker>) {
         if broker.core.is_draining() {
             return;
         }
-        let beat = broker.heartbeat(false);
-        let failed = ControllerLink::of(&broker.core).heartbeat(beat).await.err();
+        let failed = broker.renew_session(&mut session_end).await.err();
         if let Some(failure) = failed.as_ref().filter(|failure| told.as_ref() != Some(*failure)) {
             tracing::warn!("the controller took no heartbeat of this broker: {failure}");
         }
@@ -86,10 +116,6 @@ pub(super) async fn run(broker: Rc<Broker>) {
             );
         }
     }
-}
-
-fn millis(setting: i64) -> Duration {
-    Duration::from_millis(u64::try_from(setting).unwrap_or(0))
 }
 
 /// Wait after a heartbeat that the controller did not take.

@@ -32,6 +32,8 @@ pub(crate) struct Node {
     pub(crate) kraft_version: AtomicI16,
     /// Whether this node is the quorum's only voter: then it has nobody to ask.
     pub(crate) decides_alone: AtomicBool,
+    /// Whether no controller has accepted a heartbeat of this broker for `broker.session.timeout.ms`.
+    pub(crate) session_has_expired: AtomicBool,
     /// Threads that serve.
     pub(crate) cores: usize,
     /// In the order of `listeners`, as bound.

@@ -562,7 +562,8 @@ pub(super) fn defect(error: impl std::fmt::Display) -> Trouble {
     Trouble::Defect(error.to_string())
 }
 
-pub(super) fn millis(setting: i64) -> Duration {
+/// A setting in milliseconds as a duration.
+pub(crate) fn millis(setting: i64) -> Duration {
     Duration::from_millis(u64::try_from(setting).unwrap_or(0))
 }
 

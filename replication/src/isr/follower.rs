@@ -31,6 +31,8 @@ pub struct Follower {
     pub synced: Option<Offset>,
     /// Its first offset.
     pub log_start: Offset,
+    /// When it fetched last, or when the leader began to expect it.
+    pub(super) heard: Duration,
     /// When it last had all that the leader had; none if it never did.
     pub caught_up: Option<Duration>,
     /// Where the leader's log ended at some fetch, and when that was: once the follower has all below on
@@ -50,6 +52,7 @@ impl Follower {
             read: Offset::ZERO,
             synced: None,
             log_start: Offset::ZERO,
+            heard: now,
             caught_up: in_sync.then_some(now),
             mark: (now, Offset(i64::MAX)),
             lap: None,
@@ -62,7 +65,7 @@ impl Follower {
         // What is not read yet cannot be known to be the leader's.
         let synced = fetch.synced.unwrap_or(fetch.read).min(fetch.read);
         let first = self.synced.is_none();
-        self.broker_epoch = fetch.broker_epoch;
+        (self.broker_epoch, self.heard) = (fetch.broker_epoch, now);
         (self.read, self.synced, self.log_start) = (fetch.read, Some(synced), fetch.log_start);
         let (then, end_then) = self.mark;
         if synced >= log_end {

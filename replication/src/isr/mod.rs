@@ -217,6 +217,13 @@ impl Isr {
         members.max_by_key(|(_, follower)| follower.synced).map(|(id, _)| *id)
     }
 
+    /// Whether a member of the committed set has not fetched since `since`. Nothing more is acknowledged until it
+    /// does, or the controller removes it.
+    #[must_use]
+    pub fn has_silent_member(&self, since: Duration) -> bool {
+        self.followers.iter().any(|(id, follower)| follower.heard < since && self.isr.contains(id))
+    }
+
     /// What is known of the followers.
     pub fn followers(&self) -> impl Iterator<Item = (BrokerId, &Follower)> {
         self.followers.iter().map(|(id, follower)| (*id, follower))

@@ -306,3 +306,15 @@ fn a_replica_that_is_taken_away_counts_no_more() {
     assert_eq!(leader.fetch(THREE, 100, 30), Effects::default());
     assert_eq!(leader.isr.followers().count(), 1);
 }
+
+#[test]
+fn only_members_count_as_silent() {
+    let second = Duration::from_secs;
+    let mut leader = Leader::new(&[ME, TWO], 1);
+    assert!(!leader.isr.has_silent_member(second(0)), "a new leader waits for the first fetch");
+    assert!(leader.isr.has_silent_member(second(1)));
+    leader.now = second(5);
+    leader.fetch(TWO, 40, 40);
+    assert!(!leader.isr.has_silent_member(second(5)), "2 lags but fetches, and 3 is no member");
+    assert!(leader.isr.has_silent_member(second(6)));
+}

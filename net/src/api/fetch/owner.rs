@@ -124,6 +124,10 @@ fn look(core: &Core, part: &FetchPart, call: &FetchCall) -> Result<Found, ErrorC
     }
     let available = partition.available(part.want.from, call.bound);
     found.available = available.map_err(|error| error.code())?;
+    // A consumer would wait here for records that go to another leader.
+    if found.available == 0 && call.replica.is_none() && core.in_sync.is_cut_off(core, part.key) {
+        return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
+    }
     Ok(found)
 }
 

@@ -5,6 +5,7 @@
 
 use std::cell::RefCell;
 use std::rc::Rc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use engine::ids::{BrokerId, LeaderEpoch, Offset};
@@ -18,6 +19,7 @@ use replication::isr::{Event, Follower, FollowerFetch, Isr, IsrSettings, Moment,
 
 use crate::calls::fetch::{FetchPart, FetchingReplica};
 use crate::core::Core;
+use crate::quorum::millis;
 
 /// The sets of one core, and the changes of them that the controller is to be asked for.
 pub(crate) struct InSyncSets {
@@ -84,6 +86,24 @@ impl InSyncSets {
     /// Whether a broker is in the in-sync set of a partition that this core leads.
     pub(crate) fn has_member(&self, key: PartitionKey, id: BrokerId) -> bool {
         self.by_partition.borrow().get(&key).is_some_and(|isr| isr.committed().contains(&id))
+    }
+
+    /// Whether this leader has lost both the controller and a member of the ISR. It can neither commit records nor
+    /// shrink the ISR, and has probably been replaced without hearing of it, so clients should look elsewhere.
+    /// A leader that has lost only the controller goes on serving.
+    #[inline]
+    pub(crate) fn is_cut_off(&self, core: &Core, key: PartitionKey) -> bool {
+        core.node.session_has_expired.load(Ordering::Relaxed) && self.has_silent_member(core, key)
+    }
+
+    #[cold]
+    fn has_silent_member(&self, core: &Core, key: PartitionKey) -> bool {
+        let config = &core.node.config;
+        // The session may have begun a heartbeat interval before the last fetch. An idle follower is in a long poll.
+        let silence =
+            (config.broker_session_timeout_ms / 2).max(2 * config.replica_fetch_wait_max_ms);
+        let since = monotonic(core.rt.now()).saturating_sub(millis(silence));
+        self.by_partition.borrow().get(&key).is_some_and(|isr| isr.has_silent_member(since))
     }
 
     /// A replica in sync that stands in this rack and has what a consumer wants next, if this broker leads
@@ -238,7 +258,7 @@ fn settings(core: &Core, key: PartitionKey) -> IsrSettings {
 
 /// `replica.lag.time.max.ms`
 pub(super) fn lag_max(core: &Core) -> Duration {
-    Duration::from_millis(u64::try_from(core.node.config.replica_lag_time_max_ms).unwrap_or(0))
+    millis(core.node.config.replica_lag_time_max_ms)
 }
 
 pub(super) fn monotonic(now: Instant) -> Duration {

@@ -423,6 +423,7 @@ async fn prepare(
         apis: api::KEYS,
         kraft_version: AtomicI16::new(checked.kraft_version),
         decides_alone: AtomicBool::new(checked.is_alone),
+        session_has_expired: AtomicBool::new(false),
         cores,
         listeners: listening,
         controller_listeners,
