@@ -1,5 +1,6 @@
 //! Kafka's tools look at a cluster of ours, healthy and with a broker down.
 
+use crate::support::broker::home;
 use crate::support::client::{self, LIMIT, Record};
 use crate::support::cluster::Cluster;
 use crate::support::eventually;
@@ -29,4 +30,35 @@ fn kafkas_tools_show_which_replicas_are_missing() {
     shows([3, 3, 0]);
     cluster.brokers[1].kill();
     shows([3, 0, 3]);
+}
+
+/// Apart from the numbers of nodes and replicas, Apache Kafka 4.3.1 gives the same lines.
+#[test]
+fn a_web_ui_gets_what_it_asks_for() {
+    let Some(java) = Java::get() else { return };
+    let cluster = Cluster::start(&[]);
+    cluster.create_topic("seen", 3, &[]);
+    let idempotent = [("enable.idempotence", "true")];
+    client::produce(&cluster.addresses(), &idempotent, "seen", &[Record::of("one").to(0)]);
+    let told = java.run_source("Overview.java", home().path(), &[&cluster.addresses(), "seen"]);
+    let expected = "brokers: [1, 2, 3]
+controller is a broker: true
+operations: [CREATE, ALTER, DESCRIBE, CLUSTER_ACTION, DESCRIBE_CONFIGS, ALTER_CONFIGS, IDEMPOTENT_WRITE]
+has metadata.version: true
+voters and observers: 1 3
+broker 1: true true
+broker 2: true true
+broker 3: true true
+ISR sizes: [3, 3, 3]
+min.insync.replicas: 2 DYNAMIC_TOPIC_CONFIG true
+end offset: 1
+producers: 1
+groups: [readers]
+state: Empty
+committed: 1
+internal: [__consumer_offsets, seen]
+quotas: 0
+ACLs: SecurityDisabledException
+";
+    assert_eq!(told, expected);
 }

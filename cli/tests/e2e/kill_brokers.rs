@@ -45,7 +45,7 @@ struct Part {
 /// A time without acknowledgements.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Pause {
-    length: Duration,
+    pub(crate) length: Duration,
     /// How long after the kill it began.
     after: Duration,
     partition: usize,
@@ -197,8 +197,7 @@ fn log_of(broker: &Broker, partition: usize) -> Vec<u8> {
 
 #[test]
 fn nothing_acknowledged_is_lost_when_brokers_are_killed() {
-    let number = |name: &str| env::var(name).ok().map(|text| text.parse().expect(name));
-    let kills = number("ODRADEK_KILL_ROUNDS").unwrap_or(3);
+    let kills = rounds().unwrap_or(3);
     let mut random = Random(number("ODRADEK_KILL_SEED").unwrap_or(0x9e37_79b9_7f4a_7c15) | 1);
     let mut cluster = Cluster::start(&[]);
     let partitions = i32::try_from(PARTITIONS).expect("few");
@@ -232,17 +231,29 @@ fn nothing_acknowledged_is_lost_when_brokers_are_killed() {
     }
     let sent = load.finish();
     verify(&cluster, &sent);
-    pauses.sort();
-    let at = |part: usize| pauses[((pauses.len() - 1) * part).div_ceil(100)];
     println!(
         "{} records over {kills} kills: none lost, doubled or reordered; longest time without an \
-         acknowledgement in any partition after a kill: median {:.0?}, p99 {:.0?}, longest {:.0?}",
+         acknowledgement in any partition after a kill: {}",
         sent.iter().sum::<u64>(),
-        at(50),
-        at(99),
-        at(100)
+        percentiles(pauses)
     );
     stop_and_compare(&mut cluster);
+}
+
+/// How many faults the long form of a test asks for.
+pub(crate) fn rounds() -> Option<u64> {
+    number("ODRADEK_KILL_ROUNDS")
+}
+
+fn number(variable: &str) -> Option<u64> {
+    env::var(variable).ok().map(|text| text.parse().expect(variable))
+}
+
+pub(crate) fn percentiles(mut times: Vec<Duration>) -> String {
+    times.sort();
+    let at = |part: usize| times[(times.len() * part).div_ceil(100) - 1];
+    let [median, p99, longest] = [50, 99, 100].map(|part| at(part).as_millis());
+    format!("median {median} ms, p99 {p99} ms, longest {longest} ms")
 }
 
 /// Stops the brokers when they are in sync: their logs are equal then.

@@ -6,10 +6,10 @@
 
 use std::fs::{self, File};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::thread;
 use std::time::Duration;
-use std::{env, thread};
 
-use crate::kill_brokers::{Load, PARTITIONS, TOPIC, stop_and_compare, verify};
+use crate::kill_brokers::{Load, PARTITIONS, TOPIC, rounds, stop_and_compare, verify};
 use crate::kill_nine::Random;
 use crate::support::client::LIMIT;
 use crate::support::cluster::Cluster;
@@ -38,7 +38,7 @@ fn nothing_acknowledged_is_lost_when_all_nodes_lose_power() {
     // Where mounting is forbidden, the simulator alone cuts the power.
     let Some(disks) = Disks::new(4) else { return println!("skipped: no right to mount") };
     assert_unsynced_writes_are_lost(&disks);
-    let rounds = env::var("ODRADEK_KILL_ROUNDS").map_or(2, |text| text.parse().expect("a number"));
+    let rounds = rounds().unwrap_or(2);
     let mut random = Random(0x2545_f491_4f6c_dd1d);
     let mut cluster = Cluster::on(|node| disks.home(node), &[]);
     let partitions = i32::try_from(PARTITIONS).expect("few");
@@ -48,7 +48,7 @@ fn nothing_acknowledged_is_lost_when_all_nodes_lose_power() {
         eventually("every partition is written to", LIMIT, || load.pause());
         thread::sleep(Duration::from_millis(random.below(800)));
         let mut nodes: Vec<_> =
-            cluster.brokers.iter_mut().chain([&mut cluster.controller]).collect();
+            cluster.brokers.iter_mut().chain(&mut cluster.controllers).collect();
         nodes.iter().for_each(|node| node.signal(libc::SIGKILL));
         nodes.iter_mut().for_each(|node| node.kill());
         disks.lose_power();

@@ -20,7 +20,7 @@ pub(crate) const LIMIT: Duration = Duration::from_secs(40);
 /// What makes nodes voters of one quorum, by their place in it.
 pub(crate) struct Voters {
     pub(crate) ports: [(u16, u16); 3],
-    list: String,
+    pub(crate) list: String,
 }
 
 impl Voters {
@@ -41,7 +41,7 @@ impl Voters {
     }
 
     /// Starts ours at these places. None serves before two of them have elected a controller.
-    fn start(&self, places: Range<usize>) -> Vec<Broker> {
+    pub(crate) fn start(&self, places: Range<usize>) -> Vec<Broker> {
         let start = |place| {
             let settings = [self.settings(place), vec![format!("cluster.id={CLUSTER}")]].concat();
             std::thread::spawn(move || {
@@ -179,11 +179,12 @@ fn a_node_becomes_the_first_of_three_and_one_returns_without_its_disk() {
 
 #[test]
 fn the_last_of_three_controllers_is_made_the_only_voter() {
+    let Some(java) = Java::get() else { return };
     let three = Voters::new();
     let mut nodes = three.start(0..3);
     create(&three.bootstrap(), "kept", 3);
     client::produce(&three.bootstrap(), &[], "kept", &[Record::of("old").to(0)]);
-    // All at once, so that the survivor stays in the ISR.
+    // All at once, so that no node is fenced in between.
     nodes.iter().for_each(|node| node.signal(libc::SIGSTOP));
     nodes.iter_mut().for_each(Broker::kill);
     let last = &mut nodes[0];
@@ -191,6 +192,13 @@ fn the_last_of_three_controllers_is_made_the_only_voter() {
     odradek(&["quorum", "recover", "--data", &data, "--others-are-lost"]);
     last.restart();
     assert_eq!(voters(last.address()), [1]);
+    // Its restart took the survivor out of the ISRs, while the lost brokers still had their sessions.
+    eventually("the lost brokers are fenced", LIMIT, || {
+        (last.log().matches("fenced: ").count() >= 2).then_some(())
+    });
+    let elect = ["--election-type", "unclean", "--all-topic-partitions"];
+    let elect = [&["--bootstrap-server", last.address()][..], &elect].concat();
+    java.run("org.apache.kafka.tools.LeaderElectionCommand", &elect);
     in_sync(last.address(), "kept", 1);
     client::produce(last.address(), &[], "kept", &[Record::of("new").to(0)]);
     let read = client::consume(last.address(), "kept", 0, Offset::Beginning, 2);

@@ -1,4 +1,4 @@
-//! A controller by itself and three brokers, all of our own.
+//! Three brokers and their controllers, all of our own.
 
 use std::time::Duration;
 
@@ -11,9 +11,9 @@ use super::client::{self, LIMIT};
 use super::eventually;
 
 pub(crate) struct Cluster {
-    /// Dropped last, so that the brokers can tell it that they go.
     pub(crate) brokers: Vec<Broker>,
-    pub(crate) controller: Broker,
+    /// Nodes that are controllers only. Dropped last, so that the brokers can tell them that they go.
+    pub(crate) controllers: Vec<Broker>,
 }
 
 impl Cluster {
@@ -38,7 +38,7 @@ impl Cluster {
             let own = ["process.roles=broker", &*node, &*rack, &*listeners, &*id];
             Broker::on(home(number), &[&common[..], &own, settings].concat())
         };
-        Self { brokers: (1..=3).map(broker).collect(), controller }
+        Self { brokers: (1..=3).map(broker).collect(), controllers: vec![controller] }
     }
 
     /// Where all brokers are, for clients.

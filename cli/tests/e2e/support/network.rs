@@ -4,10 +4,11 @@
 //! itself. This needs the right to change the machine's network.
 
 use std::process::{Command, Stdio};
+use std::sync::atomic::{AtomicU32, Ordering};
 
 /// A bridge, and the nodes on it.
 pub(crate) struct Network {
-    /// Sets the names apart from those of other test runs.
+    /// Sets the names apart from those of other tests and test runs.
     run: u32,
     nodes: u8,
 }
@@ -15,7 +16,9 @@ pub(crate) struct Network {
 impl Network {
     /// As many nodes, all connected; none without the right to make them.
     pub(crate) fn new(nodes: u8) -> Option<Self> {
-        let network = Self { run: std::process::id(), nodes };
+        static MADE: AtomicU32 = AtomicU32::new(0);
+        let run = std::process::id() * 4 + MADE.fetch_add(1, Ordering::Relaxed);
+        let network = Self { run, nodes };
         let bridge = network.bridge();
         let at_bridge = format!("{}/24", network.address(254));
         let is_made = ip(&["link", "add", &bridge, "type", "bridge"])
@@ -40,6 +43,20 @@ impl Network {
     pub(crate) fn connect(&self, node: u8, on: bool) {
         let state = if on { "up" } else { "down" };
         assert!(ip(&["link", "set", &self.cable(node), state]), "node {node} {state}");
+    }
+
+    /// Drops everything between a node and the other nodes, or ends that. The test still reaches all of them.
+    pub(crate) fn isolate(&self, node: u8, on: bool) {
+        let others = (1..=self.nodes).filter(|other| *other != node);
+        for (from, to) in others.flat_map(|other| [(node, other), (other, node)]) {
+            let (namespace, address) = (self.namespace(from), self.address(to));
+            // Packets for a hardware address that nobody has vanish without an error.
+            let change: &[&str] = match on {
+                true => &["replace", &address, "lladdr", "02:00:00:00:00:01", "nud", "permanent"],
+                false => &["del", &address],
+            };
+            assert!(ip(&[&["-n", &namespace, "neigh"], change, &["dev", "eth0"]].concat()));
+        }
     }
 
     /// The node's address, from 1 on.

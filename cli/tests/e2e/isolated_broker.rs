@@ -1,0 +1,105 @@
+//! A broker that clients still reach, but that has lost other nodes. The clients have their default timeouts.
+//!
+//! The long form has Kafka's default session of 9 s:
+//!
+//! ```sh
+//! ODRADEK_KILL_ROUNDS=6 cargo test -p odradek --test e2e isolated_broker::clients -- --nocapture
+//! ```
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use rdkafka::consumer::{BaseConsumer, Consumer};
+use rdkafka::message::Message;
+use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
+
+use crate::kill_brokers::{Load, PARTITIONS, TOPIC, percentiles, rounds, verify};
+use crate::kill_nine::Random;
+use crate::quorum::{CLUSTER, LIMIT};
+use crate::replicas::in_sync;
+use crate::support::broker::Broker;
+use crate::support::client::{self, Record};
+use crate::support::cluster::Cluster;
+use crate::support::eventually;
+use crate::support::network::Network;
+
+const SHORT_SESSION: [&str; 2] =
+    ["broker.session.timeout.ms=3000", "broker.heartbeat.interval.ms=500"];
+/// Below librdkafka's `request.timeout.ms` of 30 s, after which a producer would leave by itself.
+const PAUSE_MAX: Duration = Duration::from_secs(20);
+
+/// Brokers 1 to 3 and controller 4, each in its namespace.
+fn start(network: &Network, settings: &[&str]) -> Cluster {
+    let node = |id: u8, role: &str, listener: &str| {
+        let own = [
+            &*format!("node.id={id}"),
+            &format!("process.roles={role}"),
+            &format!("cluster.id={CLUSTER}"),
+            &format!("listeners={listener}://{}:9092", network.address(id)),
+            "controller.listener.names=CONTROLLER",
+            &format!("controller.quorum.voters=4@{}:9092", network.address(4)),
+        ];
+        Broker::inside(&network.namespace(id), &[&own, settings].concat())
+    };
+    let controllers = vec![node(4, "controller", "CONTROLLER")];
+    Cluster { controllers, brokers: (1..=3).map(|id| node(id, "broker", "PLAINTEXT")).collect() }
+}
+
+/// Reads until every partition has delivered a record that was made after `since_ms`.
+fn read_past(consumer: &BaseConsumer, since_ms: i64) {
+    let (mut has_new, deadline) = ([false; PARTITIONS], Instant::now() + PAUSE_MAX);
+    while has_new.contains(&false) {
+        assert!(Instant::now() < deadline, "partitions with new records: {has_new:?}");
+        if let Some(Ok(message)) = consumer.poll(Duration::from_millis(50)) {
+            let partition = usize::try_from(message.partition()).expect("an index");
+            has_new[partition] |= message.timestamp().to_millis() > Some(since_ms);
+        }
+    }
+}
+
+#[test]
+fn clients_leave_a_leader_that_is_cut_off_from_the_other_nodes() {
+    // Where namespaces are forbidden, the simulator alone cuts nodes off.
+    let Some(network) = Network::new(4) else { return println!("skipped: no right to make one") };
+    let cluster = start(&network, if rounds().is_some() { &[] } else { &SHORT_SESSION });
+    cluster.create_topic(TOPIC, i32::try_from(PARTITIONS).expect("few"), &[]);
+    let consumer = client::consumer(&cluster.addresses(), &[]);
+    let mut all = TopicPartitionList::new();
+    all.add_partition_range(TOPIC, 0, i32::try_from(PARTITIONS - 1).expect("few"));
+    all.set_all_offsets(Offset::Beginning).expect("a valid offset");
+    consumer.assign(&all).expect("an assignment");
+    let (load, mut pauses) = (Load::start(&cluster.addresses(), Random(1)), Vec::new());
+    for node in (1..=3).cycle().take(usize::try_from(rounds().unwrap_or(1)).expect("few")) {
+        read_past(&consumer, rdkafka::message::Timestamp::now().to_millis().expect("a time"));
+        network.isolate(node, true);
+        load.killed();
+        // Acknowledgements that were on their way do not end the pause.
+        thread::sleep(Duration::from_millis(500));
+        read_past(&consumer, rdkafka::message::Timestamp::now().to_millis().expect("a time"));
+        thread::sleep(Duration::from_millis(100));
+        let pause = eventually("every partition is written to", LIMIT, || load.pause());
+        println!("broker {node} is cut off: {pause}");
+        pauses.push(pause.length);
+        network.isolate(node, false);
+        // The broker that was cut off tells its old metadata until it has caught up.
+        in_sync(cluster.brokers[usize::from(node) % 3].address(), TOPIC, 3);
+    }
+    let sent = load.finish();
+    verify(&cluster, &sent);
+    println!("longest time without an acknowledgement in any partition: {}", percentiles(pauses));
+}
+
+#[test]
+fn brokers_that_have_lost_only_the_controller_go_on_serving() {
+    let mut cluster = Cluster::start(&SHORT_SESSION);
+    cluster.create_topic(TOPIC, 3, &[]);
+    cluster.controllers[0].kill();
+    eventually("the sessions have expired", LIMIT, || {
+        let has_expired = |it: &Broker| it.log().contains("no controller has accepted a heartbeat");
+        cluster.brokers.iter().all(has_expired).then_some(())
+    });
+    let records = [0, 1, 2].map(|partition| Record::of("after").to(partition));
+    let no_retry = [("acks", "all"), ("retries", "0")];
+    let written = client::produce(&cluster.addresses(), &no_retry, TOPIC, &records);
+    assert_eq!(written, [(0, 0), (1, 0), (2, 0)]);
+}
