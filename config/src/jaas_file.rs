@@ -13,6 +13,8 @@ use crate::{jaas, text};
 
 /// The environment variable with the JVM's options.
 pub(crate) const VARIABLE: &str = "KAFKA_OPTS";
+/// Why the variable has no effect, where the node starts without the file.
+pub(crate) const UNREAD: &str = "the JAAS file that it names cannot be read";
 
 /// The file that the JVM's options name.
 pub(crate) fn path_in(options: &str) -> Option<String> {
@@ -24,11 +26,13 @@ pub(crate) fn path_in(options: &str) -> Option<String> {
 }
 
 /// Gives each listener with SASL the modules of its section. Without such a listener the file is not read.
+/// Returns why the file cannot be read, if so: the node may not need it.
 pub(crate) fn apply<'a>(
-    path: &str,
+    path: Option<&str>,
     listeners: impl Iterator<Item = &'a Listener>,
     of_listeners: &mut OfListeners,
-) -> Result<(), LoadError> {
+) -> Result<Option<String>, LoadError> {
+    let Some(path) = path else { return Ok(None) };
     let origin = Origin::Environment(VARIABLE.to_owned());
     let fail = |why: String| LoadError {
         origin: origin.clone(),
@@ -38,9 +42,12 @@ pub(crate) fn apply<'a>(
     let mut lacking: Vec<_> = names.flat_map(|name| MECHANISMS.map(|kind| (name, kind))).collect();
     lacking.retain(|(name, kind)| of_listeners.find(name, kind.name(), JAAS).is_none());
     if lacking.is_empty() {
-        return Ok(());
+        return Ok(None);
     }
-    let bytes = fs::read(path).map_err(|error| fail(error.to_string()))?;
+    let bytes = match fs::read(path) {
+        Ok(bytes) => bytes,
+        Err(error) => return Ok(Some(fail(error.to_string()).message)),
+    };
     let sections = jaas::parse_file(&text::decode_or_latin1(&bytes)).map_err(fail)?;
     for (name, kind) in lacking {
         let own = format!("{}.{SECTION}", name.to_ascii_lowercase());
@@ -50,7 +57,7 @@ pub(crate) fn apply<'a>(
             of_listeners.put(&key, &module.line(), origin.clone()).map_err(fail)?;
         }
     }
-    Ok(())
+    Ok(None)
 }
 
 const SECTION: &str = "KafkaServer";
@@ -100,6 +107,19 @@ mod tests {
         }
         assert_eq!(config.to_brokers().login.as_ref().map(|it| &*it.user), Some("node"));
         assert!(config.inert().is_empty(), "the variable has an effect");
+    }
+
+    #[test]
+    fn a_missing_file_stops_only_a_node_that_needs_it() {
+        let load = |mechanism: &str| {
+            let options = "-Djava.security.auth.login.config=/no/such/file".to_owned();
+            let builder = Config::builder().environment([("KAFKA_OPTS".to_owned(), options)]);
+            let builder = builder.set("listeners=SASL_PLAINTEXT://h:1");
+            builder.set(&format!("sasl.enabled.mechanisms={mechanism}")).build()
+        };
+        assert_eq!(load("SCRAM-SHA-256").expect("its users are in the metadata").inert().len(), 1);
+        let error = load("PLAIN").expect_err("it has no users").to_string();
+        assert!(error.contains("JAAS file /no/such/file: No such file"), "{error}");
     }
 
     #[test]

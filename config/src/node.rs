@@ -99,7 +99,7 @@ impl Config {
 
     /// Checks what must fit together; each value alone has been checked.
     pub(crate) fn from_start(start: Start) -> Result<Self, LoadError> {
-        let Start { fixed, mut of_listeners, jaas_file, idle, host_name } = start;
+        let Start { fixed, mut of_listeners, jaas_file, mut idle, host_name } = start;
         let layers = Layers { fixed: Arc::new(fixed), ..Layers::default() };
         let settings = Settings::read(|key| layers.effective(key));
         let fault = |(key, message): (&str, String)| {
@@ -117,10 +117,13 @@ impl Config {
         let mut all = [&*listeners, &controllers].concat();
         all.extend(settings.odradek_admin_tls.then(tls::admin_listener));
         let of_controllers = listener::of_controllers(&settings, &controllers).map_err(fault)?;
-        if let Some(path) = &jaas_file {
-            jaas_file::apply(path, all.iter().chain([&of_controllers]), &mut of_listeners)?;
-        }
-        let logins = of_listeners.logins(&settings, &all).map_err(of_listener)?;
+        let served = all.iter().chain([&of_controllers]);
+        let unread = jaas_file::apply(jaas_file.as_deref(), served, &mut of_listeners)?;
+        idle.extend(unread.as_ref().map(|_| (jaas_file::VARIABLE.to_owned(), jaas_file::UNREAD)));
+        let logins = of_listeners.logins(&settings, &all).map_err(|error| {
+            let because = unread.map(|why| format!("; {why}")).unwrap_or_default();
+            of_listener(LoadError { message: error.message + &because, ..error })
+        })?;
         let mut secured = BTreeMap::new();
         for listener in &all {
             let tls = tls::read(listener, &of_listeners, &layers).map_err(of_listener)?;
