@@ -10,7 +10,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use rdkafka::consumer::{BaseConsumer, Consumer};
-use rdkafka::message::Message;
+use rdkafka::message::{Message, Timestamp};
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 
 use crate::kill_brokers::{Load, PARTITIONS, TOPIC, percentiles, rounds, verify};
@@ -22,6 +22,7 @@ use crate::support::client::{self, Record};
 use crate::support::cluster::Cluster;
 use crate::support::eventually;
 use crate::support::network::Network;
+use crate::support::raw::{self, Bytes, Met};
 
 const SHORT_SESSION: [&str; 2] =
     ["broker.session.timeout.ms=3000", "broker.heartbeat.interval.ms=500"];
@@ -45,15 +46,32 @@ fn start(network: &Network, settings: &[&str]) -> Cluster {
     Cluster { controllers, brokers: (1..=3).map(|id| node(id, "broker", "PLAINTEXT")).collect() }
 }
 
-/// Reads until every partition has delivered a record that was made after `since_ms`.
-fn read_past(consumer: &BaseConsumer, since_ms: i64) {
+/// Reads until every partition has delivered a record that was made after this call.
+fn read_up_to_now(consumer: &BaseConsumer) {
+    let now_ms = Timestamp::now().to_millis();
     let (mut has_new, deadline) = ([false; PARTITIONS], Instant::now() + PAUSE_MAX);
     while has_new.contains(&false) {
         assert!(Instant::now() < deadline, "partitions with new records: {has_new:?}");
         if let Some(Ok(message)) = consumer.poll(Duration::from_millis(50)) {
             let partition = usize::try_from(message.partition()).expect("an index");
-            has_new[partition] |= message.timestamp().to_millis() > Some(since_ms);
+            has_new[partition] |= message.timestamp().to_millis() > now_ms;
         }
+    }
+}
+
+/// franz-go goes to the leader that a Produce answer names without asking for metadata.
+fn assert_names_only_others(cluster: &Cluster, place: usize) {
+    let length = |count: usize| u32::try_from(count + 1).expect("few");
+    let head = Bytes::new().uvarint(0).i16(-1).i32(1_000).uvarint(length(1));
+    let topic = head.uvarint(length(TOPIC.len())).raw(TOPIC.as_bytes()).uvarint(length(PARTITIONS));
+    let parts =
+        (0..).take(PARTITIONS).fold(topic, |all, index| all.i32(index).uvarint(1).uvarint(0));
+    let request = parts.uvarint(0).uvarint(0).request(0, 10, true);
+    let answer = raw::meet(cluster.brokers[place].socket_address(), &request, raw::LIMIT);
+    let Met::Answered(answer) = answer else { panic!("{answer:?}") };
+    for (at, broker) in cluster.brokers.iter().enumerate() {
+        let host = broker.socket_address().ip().to_string();
+        assert_eq!(String::from_utf8_lossy(&answer).contains(&host), at != place, "{host}");
     }
 }
 
@@ -70,16 +88,17 @@ fn clients_leave_a_leader_that_is_cut_off_from_the_other_nodes() {
     consumer.assign(&all).expect("an assignment");
     let (load, mut pauses) = (Load::start(&cluster.addresses(), Random(1)), Vec::new());
     for node in (1..=3).cycle().take(usize::try_from(rounds().unwrap_or(1)).expect("few")) {
-        read_past(&consumer, rdkafka::message::Timestamp::now().to_millis().expect("a time"));
+        read_up_to_now(&consumer);
         network.isolate(node, true);
         load.killed();
         // Acknowledgements that were on their way do not end the pause.
         thread::sleep(Duration::from_millis(500));
-        read_past(&consumer, rdkafka::message::Timestamp::now().to_millis().expect("a time"));
+        read_up_to_now(&consumer);
         thread::sleep(Duration::from_millis(100));
         let pause = eventually("every partition is written to", LIMIT, || load.pause());
         println!("broker {node} is cut off: {pause}");
         pauses.push(pause.length);
+        assert_names_only_others(&cluster, usize::from(node) - 1);
         network.isolate(node, false);
         // The broker that was cut off tells its old metadata until it has caught up.
         in_sync(cluster.brokers[usize::from(node) % 3].address(), TOPIC, 3);
@@ -91,15 +110,17 @@ fn clients_leave_a_leader_that_is_cut_off_from_the_other_nodes() {
 
 #[test]
 fn brokers_that_have_lost_only_the_controller_go_on_serving() {
-    let mut cluster = Cluster::start(&SHORT_SESSION);
+    let mut cluster = Cluster::start(&[]);
     cluster.create_topic(TOPIC, 3, &[]);
+    let records = [0, 1, 2].map(|partition| Record::of("any").to(partition));
+    // After this every broker knows the topic.
+    client::produce(&cluster.addresses(), &[("enable.idempotence", "true")], TOPIC, &records);
     cluster.controllers[0].kill();
     eventually("the sessions have expired", LIMIT, || {
         let has_expired = |it: &Broker| it.log().contains("no controller has accepted a heartbeat");
         cluster.brokers.iter().all(has_expired).then_some(())
     });
-    let records = [0, 1, 2].map(|partition| Record::of("after").to(partition));
     let no_retry = [("acks", "all"), ("retries", "0")];
     let written = client::produce(&cluster.addresses(), &no_retry, TOPIC, &records);
-    assert_eq!(written, [(0, 0), (1, 0), (2, 0)]);
+    assert_eq!(written, [(0, 1), (1, 1), (2, 1)]);
 }

@@ -4,21 +4,31 @@
 use engine::ids::BrokerId;
 use replication::image::{Broker, Endpoint, Image, Partition};
 
+use super::Cx;
+
 /// The leaders that one answer names.
 pub(super) struct Leaders<'a> {
     image: &'a Image,
     /// The listener that the client came in by.
     listener: &'a str,
     named: Vec<BrokerId>,
+    /// This broker, while it may have been replaced without knowing it.
+    doubted: Option<BrokerId>,
 }
 
 impl<'a> Leaders<'a> {
-    pub(super) fn new(image: &'a Image, listener: &'a str) -> Self {
-        Self { image, listener, named: Vec::new() }
+    pub(super) fn new(image: &'a Image, cx: &'a Cx) -> Self {
+        let node = &cx.core.node;
+        let doubted = node.has_expired_session().then_some(node.id);
+        Self { image, listener: &cx.listener().name, named: Vec::new(), doubted }
     }
 
     /// The partition's leader, −1 for none, and its epoch.
     pub(super) fn name(&mut self, partition: &Partition) -> (i32, i32) {
+        // franz-go follows any hint without asking for metadata, and would come straight back.
+        if self.doubted.is_some() && partition.leader == self.doubted {
+            return (-1, -1);
+        }
         if let Some(leader) = partition.leader
             && !self.named.contains(&leader)
         {

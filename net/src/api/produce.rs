@@ -166,10 +166,9 @@ fn answer(cx: &Cx, request: &ProduceRequest<'_>, slots: &[Slot<'_>]) -> Reply {
     let mut responses: Parts<_> = slots.iter().map(partition_response).collect();
     let has_moved = cx.version >= LEADERS_NAMED && slots.iter().any(Slot::has_moved);
     let image = has_moved.then(|| cx.image());
-    let listener = &cx.listener().name;
     let node_endpoints = image
         .as_deref()
-        .map(|image| name_leaders(image, listener, request, &mut responses))
+        .map(|image| name_leaders(image, cx, request, &mut responses))
         .unwrap_or_default();
     let mut rest = responses.as_slice();
     let topics = request.topic_data.iter().map(|topic| {
@@ -189,11 +188,11 @@ fn answer(cx: &Cx, request: &ProduceRequest<'_>, slots: &[Slot<'_>]) -> Reply {
 /// Tells the leader of each partition that is not led here; answers where they are.
 fn name_leaders<'a>(
     image: &'a Image,
-    listener: &'a str,
+    cx: &'a Cx,
     request: &ProduceRequest<'_>,
     responses: &mut [PartitionProduceResponse<'_>],
 ) -> Vec<NodeEndpoint<'a>> {
-    let mut leaders = Leaders::new(image, listener);
+    let mut leaders = Leaders::new(image, cx);
     let mut rest = responses;
     for topic in &request.topic_data {
         let (own, later) = rest.split_at_mut(topic.partition_data.len());

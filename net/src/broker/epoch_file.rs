@@ -1,6 +1,6 @@
 //! The epoch of this broker's registration, in each of its log directories. With it the next start shows that
-//! the directories hold everything that was acknowledged in that epoch, also after a crash. An older copy of a
-//! directory has an older epoch, and shows nothing.
+//! the directories hold everything that was acknowledged in that epoch, also after a crash. A copy made
+//! before the broker's last start has an older epoch, and shows nothing.
 //!
 //! The controller commits a registration before the broker can write its epoch. A broker that crashes in between
 //! would look like an older copy, and lose its place among the eligible leaders. So a starting broker first adds

@@ -36,6 +36,13 @@ impl Broker {
         failed.filter_map(|dir| dir.contents().meta.directory_id).collect()
     }
 
+    /// The controller's setting decides how long a session lasts. A broker with long heartbeat intervals may
+    /// have kept the default of its own.
+    fn session(&self) -> Duration {
+        let config = &self.core.node.config;
+        millis(config.broker_session_timeout_ms.max(2 * config.broker_heartbeat_interval_ms))
+    }
+
     /// Sends one heartbeat, and tells the cores if the session expires at `session_end` before it is accepted.
     async fn renew_session(&self, session_end: &mut Instant) -> Result<(), Failure> {
         let (core, sent) = (&self.core, self.core.rt.now());
@@ -46,7 +53,7 @@ impl Broker {
                 if !core.node.session_has_expired.swap(true, Ordering::Relaxed) {
                     tracing::warn!(
                         "no controller has accepted a heartbeat within broker.session.timeout.ms; partitions \
-                         whose followers are silent too answer NOT_LEADER_OR_FOLLOWER until one does"
+                         with a silent follower answer NOT_LEADER_OR_FOLLOWER until one does"
                     );
                 }
                 reply.await
@@ -54,7 +61,7 @@ impl Broker {
             Either::Right((reply, _)) => reply,
         };
         reply?;
-        *session_end = sent + millis(core.node.config.broker_session_timeout_ms);
+        *session_end = sent + self.session();
         core.node.session_has_expired.store(false, Ordering::Relaxed);
         Ok(())
     }
@@ -92,8 +99,7 @@ impl Broker {
 /// Runs for ever.
 pub(super) async fn run(broker: Rc<Broker>) {
     let (mut told, mut clock) = (None, ClockCheck::default());
-    let session = millis(broker.core.node.config.broker_session_timeout_ms);
-    let mut session_end = broker.core.rt.now() + session;
+    let mut session_end = broker.core.rt.now() + broker.session();
     loop {
         let interval = broker.core.node.config.broker_heartbeat_interval_ms;
         // A session ends soon after a lost heartbeat.

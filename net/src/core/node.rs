@@ -83,6 +83,11 @@ impl Node {
         self.decides_alone.load(Ordering::Relaxed)
     }
 
+    /// See [`Self::session_has_expired`].
+    pub(crate) fn has_expired_session(&self) -> bool {
+        self.session_has_expired.load(Ordering::Relaxed)
+    }
+
     /// The listener of that number, as connections have it.
     pub(crate) fn listening(&self, index: usize) -> &Listening {
         self.listeners

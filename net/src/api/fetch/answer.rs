@@ -49,7 +49,7 @@ impl Plan {
             image: &image,
             read_committed: self.bound == ReadBound::LastStable,
             records: Records::default(),
-            leaders: Leaders::new(&image, &cx.listener().name),
+            leaders: Leaders::new(&image, cx),
         };
         let mut partitions: Parts<PartitionData<'_>> = Parts::with_capacity(self.slots.len());
         // Topics, with where their partitions end.

@@ -5,7 +5,6 @@
 
 use std::cell::RefCell;
 use std::rc::Rc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use engine::ids::{BrokerId, LeaderEpoch, Offset};
@@ -93,13 +92,14 @@ impl InSyncSets {
     /// A leader that has lost only the controller goes on serving.
     #[inline]
     pub(crate) fn is_cut_off(&self, core: &Core, key: PartitionKey) -> bool {
-        core.node.session_has_expired.load(Ordering::Relaxed) && self.has_silent_member(core, key)
+        core.node.has_expired_session() && self.has_silent_member(core, key)
     }
 
     #[cold]
     fn has_silent_member(&self, core: &Core, key: PartitionKey) -> bool {
         let config = &core.node.config;
-        // The session may have begun a heartbeat interval before the last fetch. An idle follower is in a long poll.
+        // Less than a session, because the last fetch usually comes after the last heartbeat. More than a long
+        // poll, because an idle follower sends nothing during one.
         let silence =
             (config.broker_session_timeout_ms / 2).max(2 * config.replica_fetch_wait_max_ms);
         let since = monotonic(core.rt.now()).saturating_sub(millis(silence));
