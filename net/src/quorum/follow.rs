@@ -205,7 +205,13 @@ async fn run(replica: Rc<Replica>) {
             Either::Left(_) => false,
             Either::Right(_) => true,
         };
-        pause = if follower.doubts { (pause * 2).min(PAUSE_MAX) } else { least };
+        // The pause grows only when every controller was asked: the next in turn may be the new leader.
+        let has_asked_all = follower.asked.is_multiple_of(replica.controllers().len().max(1));
+        if !follower.doubts {
+            pause = least;
+        } else if has_asked_all {
+            pause = (pause * 2).min(PAUSE_MAX);
+        }
         follower.channel = None;
     }
 }
