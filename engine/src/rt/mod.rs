@@ -78,6 +78,16 @@ impl Rt {
         }
     }
 
+    /// [`Rt::now`] as of the kernel's last tick, some milliseconds ago, for a fraction of the cost. Most short spans
+    /// measure zero by it and a few a whole tick, so their sum is right on average.
+    #[must_use]
+    pub fn coarse_now(&self) -> Instant {
+        match &self.0 {
+            RtForm::Real(core) => core.coarse_now(),
+            RtForm::Sim(core) => core.now(),
+        }
+    }
+
     /// Wall clock in milliseconds since the Unix epoch; it may jump either way.
     #[must_use]
     pub fn wall_ms(&self) -> i64 {

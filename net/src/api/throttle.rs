@@ -12,11 +12,12 @@ use super::authz::Operation;
 use crate::conn::read::Frame;
 use crate::core::quotas::{Limit, Limits, Quota, Turn};
 
-/// Counts what one request uses, on a node with quotas.
+/// Counts what one request uses, on a node with quotas. It reads the coarse clock: the exact one would be most of
+/// its cost, and quotas are averages over seconds.
 pub(crate) struct Meter {
     cx: Cx,
     turn: Turn,
-    /// Whether the client has a `request_percentage`. Reading the clock is most of a meter's cost.
+    /// Whether the client has a `request_percentage`.
     is_timed: bool,
 }
 
@@ -31,7 +32,9 @@ impl Meter {
     #[inline]
     pub(crate) fn enter(&self) {
         let core = &self.cx.core;
-        core.quotas.turn.set(Turn { since: self.is_timed.then(|| core.rt.now()), ..self.turn });
+        core.quotas
+            .turn
+            .set(Turn { since: self.is_timed.then(|| core.rt.coarse_now()), ..self.turn });
     }
 
     /// The handler has returned.
@@ -44,7 +47,7 @@ impl Meter {
         }
         self.turn = core.quotas.turn.take();
         if let Some(since) = self.turn.since.filter(|_| !is_done) {
-            self.turn.spent += core.rt.now().since(since);
+            self.turn.spent += core.rt.coarse_now().since(since);
         }
     }
 }
@@ -125,7 +128,7 @@ impl Cx {
             return turn.owed;
         }
         let limits = self.limits();
-        let now = self.core.rt.now();
+        let now = self.core.rt.coarse_now();
         let late = |quota: Quota, amount: f64| match limits.of(quota) {
             Some(limit) => {
                 let owed = limit.account.charge(now, limit.cost(amount));

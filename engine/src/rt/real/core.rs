@@ -16,6 +16,7 @@ use glommio::{
     io::{DmaBuffer, ReadResult},
     timer,
 };
+use rustix::time::{ClockId, clock_gettime};
 
 use super::{lend::Lender, net::Accepting, op::InFlight};
 use crate::{
@@ -28,6 +29,8 @@ pub(in crate::rt) struct Core {
     id: CoreId,
     /// The start of the process's monotonic clock, the same on all cores.
     epoch: std::time::Instant,
+    /// The same moment on the kernel's monotonic clock.
+    kernel_epoch: Duration,
     hash_seed: u64,
     pool: DmaPool,
     lender: Rc<Lender>,
@@ -64,6 +67,7 @@ impl Core {
         let core = Rc::new(Self {
             id,
             epoch: common.epoch,
+            kernel_epoch: clock(ClockId::Monotonic).saturating_sub(common.epoch.elapsed()),
             hash_seed: common.hash_seed,
             lender: Rc::new(Lender::new(pool.clone())),
             pool,
@@ -102,11 +106,13 @@ impl Core {
         Instant::from_nanos(u64::try_from(self.epoch.elapsed().as_nanos()).unwrap_or(u64::MAX))
     }
 
+    pub(in crate::rt) fn coarse_now(&self) -> Instant {
+        Instant::ZERO + clock(ClockId::MonotonicCoarse).saturating_sub(self.kernel_epoch)
+    }
+
     pub(in crate::rt) fn busy(&self) -> Duration {
         // The executor's own count starts anew whenever somebody reads it.
-        let used = rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime);
-        let part = |of: i64| u64::try_from(of).unwrap_or(0);
-        Duration::from_secs(part(used.tv_sec)) + Duration::from_nanos(part(used.tv_nsec))
+        clock(ClockId::ThreadCPUTime)
     }
 
     pub(in crate::rt) fn wall_ms(&self) -> i64 {
@@ -228,6 +234,11 @@ impl Core {
         let done = result.lock().unwrap_or_else(PoisonError::into_inner).take();
         done.expect("the pool says that it is done when it is")
     }
+}
+
+fn clock(id: ClockId) -> Duration {
+    let (time, part) = (clock_gettime(id), |of: i64| u64::try_from(of).unwrap_or(0));
+    Duration::from_secs(part(time.tv_sec)) + Duration::from_nanos(part(time.tv_nsec))
 }
 
 /// A yield alone would not do: glommio looks at its rings only when no task is runnable. The shortest

@@ -49,6 +49,13 @@ behaviours! {
         assert!(done.get());
     }
 
+    async fn the_coarse_clock_follows_the_exact_one(rt: Rt, _dir: PathBuf) {
+        let before = rt.now();
+        rt.sleep(Duration::from_millis(200)).await;
+        let coarse = rt.coarse_now();
+        assert!(before < coarse && coarse <= rt.now() + Duration::from_millis(100));
+    }
+
     async fn timers_fire_in_order_and_not_early(rt: Rt, _dir: PathBuf) {
         let order = Rc::new(RefCell::new(Vec::new()));
         let start = rt.now();
