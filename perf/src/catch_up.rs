@@ -51,19 +51,22 @@ fn one(
     rest::wait(&options.places.home)?;
     let clients = Workload { duration: span, ..Workload::parse("clients", CLIENTS)? };
     let before = p99(&clients, &loading)?;
-    let (took, during) = thread::scope(|scope| {
+    let (took, during, stall) = thread::scope(|scope| {
         let returning = scope.spawn(|| {
             thread::sleep(clients.warmup.0);
             come_back(&mut cluster)
         });
-        let during = p99(&clients, &loading);
-        (returning.join().expect("it does not panic"), during)
+        let during = scope.spawn(|| p99(&clients, &loading));
+        let stall = rest::longest_write(&options.places.home, || during.is_finished());
+        let joined = "it does not panic";
+        (returning.join().expect(joined), during.join().expect(joined), stall)
     });
     let (seconds, during) = (took?.as_secs_f64(), during?);
     Ok(vec![
         spec.label.clone(),
         format!("{seconds:.1}"),
         format!("{:.0}", backlog.0 as f64 / 1e6 / seconds),
+        nanos(stall?.as_nanos().try_into()?),
         nanos(before),
         nanos(during),
         format!("{:.2}", during as f64 / before as f64),
@@ -113,8 +116,15 @@ rate = 1000
 end-to-end = true
 "#;
 
-const HEAD: [&str; 6] =
-    ["broker", "in sync after s", "MB/s", "p99 before", "p99 meanwhile", "ratio"];
+const HEAD: [&str; 7] = [
+    "broker",
+    "in sync after s",
+    "MB/s",
+    "disk's longest sync",
+    "p99 before",
+    "p99 meanwhile",
+    "ratio",
+];
 /// Place of the last broker.
 const AWAY: usize = 3;
 const PATIENCE: Duration = Duration::from_secs(1_800);

@@ -28,6 +28,18 @@ pub(crate) fn wait(folder: &Path) -> Result<bool> {
     }
 }
 
+/// The longest time that the disk below `folder` takes for a small synced write, until `is_over`.
+pub(crate) fn longest_write(folder: &Path, is_over: impl Fn() -> bool) -> Result<Duration> {
+    let (probe, mut longest) = (Probe::create(folder)?, Duration::ZERO);
+    while !is_over() {
+        let began = Instant::now();
+        probe.write().context("seeing how busy the disk is")?;
+        longest = longest.max(began.elapsed());
+        thread::sleep(PAUSE);
+    }
+    Ok(longest)
+}
+
 /// A file without a name, so that nothing is left of it.
 struct Probe(File);
 
