@@ -98,7 +98,7 @@ fn the_cluster_describes_what_is_set_for_it() {
         &set(&[("max.connections", "6")]),
     );
     let described = config.describe_cluster();
-    let names: Vec<_> = described.iter().map(|described| described.name).collect();
+    let names: Vec<_> = described.iter().map(|described| &*described.name).collect();
     assert_eq!(names, ["max.connections", "log.cleanup.policy"]);
     assert_eq!(described[0].value.as_deref(), Some("5"));
     assert_eq!(synonyms(&described[0]), ["DYNAMIC_DEFAULT_BROKER_CONFIG:max.connections=5"]);

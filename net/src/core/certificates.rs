@@ -109,7 +109,7 @@ impl Seen {
         seen
     }
 
-    /// Remembers the stores as they are now, and returns whether they have changed.
+    /// Records the path and modification time of each store, and returns whether any has changed.
     fn update<'a>(&self, stores: impl Iterator<Item = &'a StoreAt>) -> bool {
         let time = |store: &StoreAt| match store {
             StoreAt::File { path, .. } => fs::metadata(path).and_then(|it| it.modified()).ok(),
