@@ -61,9 +61,21 @@ pub(super) async fn write(rt: &Rt, dirs: &Dirs, epoch: i64) {
     }
 }
 
+/// Empty without the file. A read that fails is repeated, because a start without the epoch gives up the broker's
+/// places among the eligible leaders for good.
 async fn text(rt: &Rt, dir: &Path) -> String {
-    let bytes = rt.read_file(&dir.join(FILE), BYTES_MAX).await.unwrap_or_default();
-    String::from_utf8(bytes).unwrap_or_default()
+    let file = dir.join(FILE);
+    for _ in 0..READS_MAX {
+        match rt.read_file(&file, BYTES_MAX).await {
+            Ok(bytes) => return String::from_utf8(bytes).unwrap_or_default(),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => break,
+            Err(error) => {
+                tracing::warn!(file = %file.display(), "cannot read the broker's epoch: {error}")
+            }
+        }
+        rt.sleep(AGAIN).await;
+    }
+    String::new()
 }
 
 fn identity(broker: &Broker) -> (Uuid, i64) {
@@ -87,6 +99,7 @@ fn with_start(text: &str, registered: Option<(Uuid, i64)>, incarnation: Uuid) ->
 /// A plain file of ours: Kafka passes over it.
 const FILE: &str = "odradek-broker-epoch";
 const AGAIN: Duration = Duration::from_millis(200);
+const READS_MAX: usize = 5;
 const STARTS_MAX: usize = 8;
 const BYTES_MAX: usize = 512;
 
