@@ -1,12 +1,16 @@
 //! Who is told that it knows the leader epoch of a partition makes it known: from then on no earlier
 //! one is taken for right, and nothing is appended under one. Kafka: KIP-101, KIP-320. Of several nodes a
-//! former leader may not know for a while that it is one; what it appends then is never read.
+//! former leader may not know for a while that it is one; what it appends then is never read, unless
+//! it is elected again and so keeps its log.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use engine::ids::{PartitionId, TopicId};
+use replication::fact::Fact;
+
 use super::Report;
-use crate::history::{History, Place, Read};
+use crate::history::{History, Place, Read, Step};
 
 pub(super) fn check(history: &History, report: &mut Report) {
     // Of each partition: since when, and the highest epoch that was taken for right.
@@ -37,13 +41,24 @@ fn appended(history: &History, read: &Read, known: &[(Duration, i32)], report: &
         let sent = batch.records.first().and_then(|id| history.batches.get(id.batch())?.sent);
         let Some(sent) = sent else { continue };
         let floor = floor(known, sent);
-        if batch.epoch < floor {
+        if batch.epoch < floor && !leads_again(history, read.place, batch.epoch, floor) {
             report.violated(format!(
                 "offset {} of {}, sent at {sent:?}, was appended under epoch {}, after epoch {floor}",
                 batch.base, read.place, batch.epoch
             ));
         }
     }
+}
+
+/// Whether the leader of epoch `stale` in a cluster also leads in epoch `floor` or a later one.
+fn leads_again(history: &History, place: Place, stale: i32, floor: i32) -> bool {
+    let leads = history.steps.iter().filter_map(|step| {
+        let Step::Reported(_, Fact::Applied(image)) = step else { return None };
+        let found = image.topics().partition(TopicId(place.topic), PartitionId(place.partition))?;
+        Some((found.leader_epoch.0, found.leader?))
+    });
+    let leaders: BTreeMap<_, _> = leads.collect();
+    history.several && leaders.range(floor..).any(|(_, leader)| leaders.get(&stale) == Some(leader))
 }
 
 /// The highest epoch that somebody knew at a time.
