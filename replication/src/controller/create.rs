@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use config::TopicConfig;
 use engine::ids::{BrokerId, LeaderEpoch, PartitionId, TopicId};
 use wire::record::metadata::{ConfigRecord, MetadataRecord, TopicRecord};
 
@@ -103,7 +104,7 @@ impl Controller {
     ) -> Result<CreatedTopic, Refusal> {
         self.check_name(&topic.name)?;
         let configs = self.check_configs(&topic.configs, topic.internal)?;
-        let partitions = if topic.assignments.is_empty() {
+        let mut partitions = if topic.assignments.is_empty() {
             self.place_new_topic(turn, topic)?
         } else {
             self.assigned(topic)?
@@ -112,7 +113,9 @@ impl Controller {
         records.push(TopicRecord { name: topic.name.clone(), topic_id: id.0 }.into());
         self.write_configs(&topic.name, &configs, records);
         let version = self.metadata_version();
-        for (index, partition) in (0..).zip(&partitions) {
+        let min_isr = TopicConfig::effective(&self.config, &configs).min_insync_replicas;
+        for (index, partition) in (0..).zip(&mut partitions) {
+            self.make_absent_replicas_eligible(partition, min_isr);
             records.push(partition_record(id, PartitionId(index), partition, version).into());
         }
         let replicas = partitions.first().map_or(0, |partition| partition.replicas.len());
@@ -338,6 +341,15 @@ impl Controller {
             recovery: LeaderRecovery::Recovered,
             ..Partition::default()
         })
+    }
+
+    /// A partition that begins with too few replicas in sync commits nothing, so its other replicas lack nothing.
+    /// Kafka leaves them out of the ELR, and then one lost disk leaves the partition without a leader.
+    pub(super) fn make_absent_replicas_eligible(&self, new: &mut Partition, min_isr: u32) {
+        if self.elr_enabled() && new.isr.len() < min_isr as usize {
+            new.elr = new.replicas.iter().copied().filter(|id| !new.isr.contains(id)).collect();
+            new.elr.sort_unstable();
+        }
     }
 
     pub(super) fn usable_brokers(&self) -> Vec<UsableBroker> {

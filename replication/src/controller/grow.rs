@@ -91,11 +91,12 @@ impl Controller {
             }
         };
         let (mut created, version) = (Vec::new(), self.metadata_version());
+        let min_isr = self.image.configs().of_topic(&self.config, &topic.name).min_insync_replicas;
         for (index, replicas) in (present..).zip(placed) {
             if request.assignments.is_some() {
                 self.check_assignment(&replicas, Some(factor))?;
             }
-            let partition = self.new_partition(replicas).ok_or_else(|| {
+            let mut partition = self.new_partition(replicas).ok_or_else(|| {
                 if request.assignments.is_some() {
                     Refusal::new(
                         ErrorKind::InvalidReplicaAssignment,
@@ -111,6 +112,7 @@ impl Controller {
                     )
                 }
             })?;
+            self.make_absent_replicas_eligible(&mut partition, min_isr);
             let id = PartitionId(i32::try_from(index).expect("the count asked for is an i32"));
             created.push(partition_record(topic.id, id, &partition, version).into());
         }
