@@ -16,16 +16,15 @@ use crate::{environment, file, jaas_file, keys};
 #[derive(Default)]
 pub struct ConfigBuilder {
     /// Checked at the end, because a value may refer to a provider that is declared later.
-    entries: Vec<file::Entry>,
+    entries: Vec<Result<file::Entry, LoadError>>,
     variables: Variables,
     start: Start,
-    errors: Vec<LoadError>,
 }
 
 impl fmt::Debug for ConfigBuilder {
     /// Without entries and variables, which hold passwords.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ConfigBuilder").field("errors", &self.errors).finish_non_exhaustive()
+        f.debug_struct("ConfigBuilder").finish_non_exhaustive()
     }
 }
 
@@ -37,7 +36,7 @@ impl ConfigBuilder {
             Ok(bytes) => self.entries(file::read(path, &bytes)),
             Err(error) => {
                 let message = format!("cannot read {}: {error}", path.display());
-                self.errors.push(LoadError { origin: Origin::Flag("--config"), message });
+                self.entries.push(Err(LoadError { origin: Origin::Flag("--config"), message }));
                 self
             }
         }
@@ -51,8 +50,8 @@ impl ConfigBuilder {
 
     fn entries(mut self, entries: Result<Vec<file::Entry>, Vec<LoadError>>) -> Self {
         match entries {
-            Ok(entries) => self.entries.extend(entries),
-            Err(errors) => self.errors.extend(errors),
+            Ok(entries) => self.entries.extend(entries.into_iter().map(Ok)),
+            Err(errors) => self.entries.extend(errors.into_iter().map(Err)),
         }
         self
     }
@@ -75,7 +74,8 @@ impl ConfigBuilder {
         let builder = settings.into_iter().fold(self, |builder, it| {
             builder.put(&it.key, &it.value, Origin::Environment(it.variable))
         });
-        match listeners.filter(|_| builder.entries.iter().all(|it| it.key != "listeners")) {
+        match listeners.filter(|_| builder.entries.iter().flatten().all(|it| it.key != "listeners"))
+        {
             Some((origin, listeners)) => builder.put("listeners", &listeners, origin),
             None => builder,
         }
@@ -88,7 +88,7 @@ impl ConfigBuilder {
             Some((key, value)) => self.put(key.trim(), value, Origin::Set),
             None => {
                 let message = format!("{argument}: not of the form KEY=VALUE");
-                self.errors.push(LoadError { origin: Origin::Set, message });
+                self.entries.push(Err(LoadError { origin: Origin::Set, message }));
                 self
             }
         }
@@ -97,7 +97,7 @@ impl ConfigBuilder {
     /// Takes a value that an option of its own gives, such as `--data` for `log.dirs`.
     #[must_use]
     pub fn put(mut self, name: &str, text: &str, origin: Origin) -> Self {
-        self.entries.push(file::Entry { key: name.to_owned(), value: text.to_owned(), origin });
+        self.entries.push(Ok(file::Entry { key: name.to_owned(), value: text.to_owned(), origin }));
         self
     }
 
@@ -112,14 +112,16 @@ impl ConfigBuilder {
     /// Fails with everything that is wrong; what must fit together is checked last.
     pub fn build(mut self) -> Result<Config, LoadErrors> {
         let providers = Providers::declared_in(&self.entries).map_err(|it| LoadErrors(vec![it]))?;
-        for file::Entry { key, value, origin } in self.entries {
+        let outcomes = self.entries.into_iter().map(|entry| {
+            let file::Entry { key, value, origin } = entry?;
             let text = providers.resolve(&value, &self.variables);
             let text = text.map_err(|why| format!("{key}: {why}"));
             let taken = text.and_then(|text| take(&mut self.start, &key, &text, origin.clone()));
-            self.errors.extend(taken.err().map(|message| LoadError { origin, message }));
-        }
-        if !self.errors.is_empty() {
-            return Err(LoadErrors(self.errors));
+            taken.map_err(|message| LoadError { origin, message })
+        });
+        let errors: Vec<_> = outcomes.filter_map(Result::err).collect();
+        if !errors.is_empty() {
+            return Err(LoadErrors(errors));
         }
         Config::from_start(self.start).map_err(|error| LoadErrors(vec![error]))
     }
@@ -131,7 +133,7 @@ fn take(start: &mut Start, name: &str, text: &str, origin: Origin) -> Result<(),
             Some(why) => Accepted::Idle(why),
             None => return start.of_listeners.put(of_listener, text, origin),
         },
-        None if providers::is_class(name) => return Ok(()),
+        None if providers::is_class(name) => Accepted::Idle(providers::UNNAMED),
         None => accept(name, text)?,
     };
     match accepted {

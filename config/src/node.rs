@@ -20,7 +20,7 @@ use crate::stores::{self, Stores};
 use crate::table::{Key, Scope, Standing};
 use crate::tls::{self, Tls};
 use crate::value::{self, Value};
-use crate::{group, jaas_file};
+use crate::{group, jaas_file, providers};
 
 /// One broker's configuration at one moment. Cloning is cheap, and clones may go to any core.
 ///
@@ -102,6 +102,7 @@ impl Config {
         let Start { fixed, mut of_listeners, jaas_file, mut idle, host_name } = start;
         let layers = Layers { fixed: Arc::new(fixed), ..Layers::default() };
         let settings = Settings::read(|key| layers.effective(key));
+        providers::note_used(&settings, &mut idle);
         let fault = |(key, message): (&str, String)| {
             let origin = layers.fixed.get(key).map(|fixed| fixed.origin.clone());
             LoadError { origin: origin.unwrap_or(Origin::Default), message }

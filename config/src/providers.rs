@@ -14,6 +14,7 @@ use std::path::Path;
 
 use crate::error::LoadError;
 use crate::file::Entry;
+use crate::keys::Settings;
 use crate::{properties, text};
 
 /// The providers that come with Kafka.
@@ -39,9 +40,19 @@ pub(crate) fn is_class(key: &str) -> bool {
     key.starts_with("config.providers.") && key.ends_with(".class")
 }
 
+/// Why the class of a provider has no effect.
+pub(crate) const UNNAMED: &str = "config.providers does not name their providers";
+
+/// Takes the classes of the providers in use off the list of keys without effect.
+pub(crate) fn note_used(settings: &Settings, idle: &mut BTreeMap<String, &'static str>) {
+    for name in &settings.config_providers {
+        idle.remove(&format!("{KEY}.{name}.class"));
+    }
+}
+
 impl Providers {
-    pub(crate) fn declared_in(entries: &[Entry]) -> Result<Self, LoadError> {
-        let last = |key: &str| entries.iter().rfind(|entry| entry.key == key);
+    pub(crate) fn declared_in(entries: &[Result<Entry, LoadError>]) -> Result<Self, LoadError> {
+        let last = |key: &str| entries.iter().flatten().rfind(|entry| entry.key == key);
         let Some(list) = last(KEY) else { return Ok(Self::default()) };
         let names = list.value.split(',').map(str::trim).filter(|name| !name.is_empty());
         let declared = names.map(|name| {
@@ -134,10 +145,12 @@ mod tests {
             .set(&format!("odradek.admin.token={value}"))
             .set("config.providers=file, dir,env")
             .set(&format!("config.providers.file.class={PACKAGE}FileConfigProvider"))
+            .set("config.providers.spare.class=a.B")
             .set("config.providers.file.param.allowed.paths=/run")
             .set(&format!("config.providers.dir.class={PACKAGE}DirectoryConfigProvider"))
             .build()
             .map_err(|errors| errors.to_string())?;
+        assert_eq!(config.inert()[UNNAMED], ["config.providers.spare.class"]);
         Ok(config.admin_token().expect("it is set").reveal().to_owned())
     }
 
