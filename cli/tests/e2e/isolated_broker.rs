@@ -69,10 +69,12 @@ fn assert_names_only_others(cluster: &Cluster, place: usize) {
     let request = parts.uvarint(0).uvarint(0).request(0, 10, true);
     let answer = raw::meet(cluster.brokers[place].socket_address(), &request, raw::LIMIT);
     let Met::Answered(answer) = answer else { panic!("{answer:?}") };
-    for (at, broker) in cluster.brokers.iter().enumerate() {
-        let host = broker.socket_address().ip().to_string();
-        assert_eq!(String::from_utf8_lossy(&answer).contains(&host), at != place, "{host}");
-    }
+    let is_named = |broker: &Broker| {
+        String::from_utf8_lossy(&answer).contains(&broker.socket_address().ip().to_string())
+    };
+    assert!(!is_named(&cluster.brokers[place]), "it names itself");
+    // After earlier rounds it may have led every partition.
+    assert!(rounds().is_some() || cluster.brokers.iter().any(is_named), "it names no leader");
 }
 
 #[test]

@@ -813,20 +813,19 @@ fn replicas_that_miss_the_creation_of_a_partition_below_min_isr_may_lead_it() {
     let mut world = World::new(3);
     for id in [2, 3] {
         let beat = Heartbeat { want_fence: true, ..world.beat(id) };
-        world.turn(|c, turn| c.heartbeat(turn, &beat));
+        assert!(world.turn(|c, turn| c.heartbeat(turn, &beat)).outcome.is_ok());
     }
     let strict = configured("strict", "min.insync.replicas", Some("2"));
     world.create(vec![NewTopic { replication_factor: 3, ..strict }, topic("lax", 1, 3)]);
     let topics = vec![GrowTopic { name: "strict".to_owned(), count: 2, assignments: None }];
-    world.turn(|c, turn| {
-        c.create_partitions(turn, &CreatePartitions { topics, validate_only: false })
-    });
+    let request = CreatePartitions { topics, validate_only: false };
+    assert_eq!(world.turn(|c, turn| c.create_partitions(turn, &request)).records.len(), 1);
     assert_eq!(world.partition("lax", 0).elr, [], "broker 1 commits records alone");
     assert_eq!(world.partition("strict", 1).elr, ids(&[2, 3]));
     // Broker 1 returns without its records.
     world.start_broker(1, 2, -1);
     let beat = world.beat(3);
-    world.turn(|c, turn| c.heartbeat(turn, &beat));
+    assert!(world.turn(|c, turn| c.heartbeat(turn, &beat)).outcome.is_ok());
     assert_eq!(world.partition("strict", 0).leader, Some(BrokerId(3)));
 }
 
