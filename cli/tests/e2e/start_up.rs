@@ -63,7 +63,7 @@ fn idling_costs_next_to_nothing() {
     };
     thread::sleep(Duration::from_secs(1));
     let alone = measure();
-    let memory = broker.memory_now() >> 20;
+    let memory = broker.memory_allocated() >> 20;
     let connections: Vec<_> = (0..1000)
         .map(|_| {
             let mut stream = raw::connect(broker.socket_address());
@@ -76,7 +76,8 @@ fn idling_costs_next_to_nothing() {
     let connected = measure();
     drop(connections);
     println!("idle: {alone:.3} of a core, {connected:.3} with 1000 connections, {memory} MiB");
-    assert!(memory <= 64, "{memory} MiB");
+    // With the 20 MiB that an idle release has resident of its program, 64 MiB in all.
+    assert!(memory <= 44, "{memory} MiB");
     // The goals on an otherwise idle machine are 1 and 2 %. A broker that polls instead of sleeping
     // takes a whole core, however busy the machine is.
     assert!(alone <= 0.3 && connected <= 0.4, "{alone} {connected}");

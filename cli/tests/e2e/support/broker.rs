@@ -196,6 +196,12 @@ impl Broker {
         self.status_kib("VmRSS:") * 1024
     }
 
+    /// The same without the pages of its program. Linux maps more or fewer of those, used or not, depending on how
+    /// the file got into the page cache.
+    pub(crate) fn memory_allocated(&self) -> u64 {
+        (self.status_kib("RssAnon:") + self.status_kib("RssShmem:")) * 1024
+    }
+
     /// Processor time used so far, by all its threads.
     pub(crate) fn processor_time(&self) -> Duration {
         let stat = fs::read_to_string(self.proc("stat")).expect("it runs");
