@@ -13,6 +13,7 @@ mod moved;
 mod overtaking;
 mod quorums;
 mod quotas;
+mod refusals;
 mod replicas;
 mod secured;
 mod transactions;
@@ -49,8 +50,16 @@ pub(crate) async fn produce(
     partition: i32,
     values: &[&str],
 ) -> (ErrorCode, i64) {
-    let bytes = batch(values);
-    let data = PartitionProduceData { index: partition, records: Some(Records::Inline(&bytes)) };
+    produce_batch(client, topic, partition, &batch(values)).await
+}
+
+async fn produce_batch(
+    client: &mut Client,
+    topic: &str,
+    partition: i32,
+    bytes: &[u8],
+) -> (ErrorCode, i64) {
+    let data = PartitionProduceData { index: partition, records: Some(Records::Inline(bytes)) };
     let topic = TopicProduceData {
         name: topic,
         partition_data: vec![data].into(),

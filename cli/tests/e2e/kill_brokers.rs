@@ -13,6 +13,7 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 use std::{env, fmt, fs};
 
+use engine::batch::BatchHeader;
 use rdkafka::consumer::Consumer;
 use rdkafka::message::Message;
 use rdkafka::topic_partition_list::Offset;
@@ -271,5 +272,17 @@ pub(crate) fn stop_and_compare(cluster: &mut Cluster) {
     for partition in 0..PARTITIONS {
         let logs = [0, 1, 2].map(|broker| log_of(&cluster.brokers[broker], partition));
         assert!(logs[0] == logs[1] && logs[1] == logs[2], "replicas of {partition} are equal");
+        assert_one_producer_epoch(&logs[0], partition);
+    }
+}
+
+/// librdkafka answers OUT_OF_ORDER_SEQUENCE_NUMBER with a new epoch, under which it may write a batch
+/// again. A duplicate needs bad luck as well, so this check is the more sensitive one.
+fn assert_one_producer_epoch(mut log: &[u8], partition: usize) {
+    while !log.is_empty() {
+        let batch = BatchHeader::decode(log).expect("a whole batch");
+        let (epoch, offset) = (batch.producer_epoch.0, batch.base_offset);
+        assert_eq!(epoch, 0, "the producer's epoch at offset {offset} of partition {partition}");
+        log = &log[batch.size()..];
     }
 }

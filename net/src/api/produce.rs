@@ -10,6 +10,7 @@
 //! v12 partitions join their transaction by themselves (KIP-890), see `in_txn`
 
 mod in_txn;
+pub(crate) mod refusals;
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -30,6 +31,7 @@ use wire::msg::produce::{
 };
 use wire::primitives::Records;
 
+use self::refusals::Place;
 use super::Cx;
 use super::errors::{Coded, check_codec};
 use super::leaders::Leaders;
@@ -130,9 +132,17 @@ impl<'a> Plan<'a> {
                 true => home.and(Err(ErrorCode::INVALID_TOPIC_EXCEPTION)),
                 false => home,
             };
+            let (refusals, place) = (&self.cx.core.refusals, || Place::requested(topic, index));
+            let home = home.and_then(|home| refusals.check(place, bytes).map(|()| home));
             let slot = self.slots.len();
             let outcome = match home {
-                Err(code) => Some(Err(Failure::bare(code).into())),
+                Err(code) => {
+                    if refusals.note(place(), bytes, code) {
+                        // Only this core knows of the refusal, so the next batch has to arrive here.
+                        self.cx.conn.traffic.postpone_move();
+                    }
+                    Some(Err(Failure::bare(code).into()))
+                }
                 Ok((key, home)) => {
                     let records = match bytes {
                         [] => Slice::empty(),
@@ -313,26 +323,48 @@ async fn append_all(core: &Core, mut parts: Parts<ProducePart>, acks: Acks) -> P
 
 /// Appends without waiting; `None` where that is not possible.
 fn append_now(core: &Core, part: &ProducePart, options: AppendOptions) -> Option<Begun> {
-    let partition = match writable(core, part.key, options.acks) {
-        Ok(partition) => partition,
-        Err(refused) => return Some(Err(refused)),
+    let outcome = match writable(core, part, options.acks) {
+        Ok(partition) => {
+            let appended = partition.append_now(&part.records, options)?;
+            begun(core, partition, appended)
+        }
+        Err(refused) => Err(refused),
     };
-    let appended = partition.append_now(&part.records, options)?;
-    Some(begun(core, partition, appended))
+    Some(outcome.map_err(|refused| remember(core, part, refused)))
 }
 
 async fn append(core: &Core, part: ProducePart, options: AppendOptions) -> Begun {
-    let partition = writable(core, part.key, options.acks)?;
-    let appended = partition.append_as_leader(part.records, options).await;
-    begun(core, partition, appended)
+    let outcome = match writable(core, &part, options.acks) {
+        Ok(partition) => {
+            let appended = partition.append_as_leader(part.records.clone(), options).await;
+            begun(core, partition, appended)
+        }
+        Err(refused) => Err(refused),
+    };
+    outcome.map_err(|refused| remember(core, &part, refused))
 }
 
 /// Refuses `acks=all` before the append where it cannot be acknowledged, so that retries leave no duplicates.
-fn writable(core: &Core, key: PartitionKey, acks: Acks) -> Result<Rc<Partition>, ProduceRefusal> {
-    if acks == Acks::All && core.in_sync.is_cut_off(core, key) {
+fn writable(core: &Core, part: &ProducePart, acks: Acks) -> Result<Rc<Partition>, ProduceRefusal> {
+    if acks == Acks::All && core.in_sync.is_cut_off(core, part.key) {
         return Err(Failure::bare(ErrorCode::NOT_LEADER_OR_FOLLOWER).into());
     }
-    partition(core, key)
+    let partition = partition(core, part.key)?;
+    core.refusals.check(|| Place::Owned(part.key), &part.records).map_err(Failure::bare)?;
+    Ok(partition)
+}
+
+/// Notes a refusal for the producer's next batch, and returns what the producer is told.
+fn remember(core: &Core, part: &ProducePart, mut refused: ProduceRefusal) -> ProduceRefusal {
+    let place = Place::Owned(part.key);
+    // The batch before may have been refused while this one waited behind it.
+    if refused.failure.code == ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER
+        && let Err(code) = core.refusals.check(|| place, &part.records)
+    {
+        refused = Failure::bare(code).into();
+    }
+    core.refusals.note(place, &part.records, refused.failure.code);
+    refused
 }
 
 fn partition(core: &Core, key: PartitionKey) -> Result<Rc<Partition>, ProduceRefusal> {

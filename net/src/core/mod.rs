@@ -51,6 +51,7 @@ use self::quotas::Quotas;
 use self::role::Role;
 pub(crate) use self::serve::{Notice, Serve, Take};
 use crate::api::fetch::session::cache::Sessions;
+use crate::api::produce::refusals::Refusals;
 use crate::broker::Broker;
 use crate::broker::replicas::follow::Followed;
 use crate::broker::replicas::in_sync::InSyncSets;
@@ -109,6 +110,7 @@ pub(crate) struct Core {
     /// This core's hold on each of `log.dirs`, in their order.
     pub(crate) dirs: Vec<Rc<LogDir>>,
     pub(crate) partitions: Partitions,
+    pub(crate) refusals: Refusals,
     /// Who follows the partitions that this core leads.
     pub(crate) in_sync: InSyncSets,
     /// The partitions that this core fetches from their leaders.
@@ -175,6 +177,7 @@ impl Core {
             engine,
             dirs: node.dirs.iter().map(|dir| attach(&rt, &node, dir)).collect(),
             partitions: Partitions::new(&rt),
+            refusals: Refusals::new(&rt),
             in_sync: InSyncSets::new(&rt),
             followed: Followed::default(),
             uncompacted: RefCell::default(),

@@ -120,7 +120,7 @@ pub(super) async fn in_sync(client: &mut Client) -> (Vec<i32>, i32) {
 }
 
 /// The broker that follows.
-struct Replica {
+pub(super) struct Replica {
     client: Client,
     topic: Uuid,
     id: i32,
@@ -132,7 +132,7 @@ struct Replica {
 
 /// What a leader answers: code, high watermark, bytes of records, diverging epoch and its end.
 #[derive(Debug, PartialEq, Eq)]
-struct Told(ErrorCode, i64, usize, (i32, i64));
+pub(super) struct Told(ErrorCode, i64, usize, (i32, i64));
 
 impl Replica {
     fn request(&self, from: i64, last_epoch: i32, wait_ms: i32) -> FetchRequest<'static> {
@@ -158,7 +158,7 @@ impl Replica {
         }
     }
 
-    async fn fetch(&mut self, from: i64, last_epoch: i32) -> Told {
+    pub(super) async fn fetch(&mut self, from: i64, last_epoch: i32) -> Told {
         self.fetch_within(from, last_epoch, 0).await
     }
 
@@ -177,7 +177,11 @@ impl Replica {
 }
 
 /// A node with topic `t` on it and on another broker, which does not fetch yet.
-fn led_here(seed: u64, settings: &[&str], configs: &[(&str, &str)]) -> (Whole, i64, Uuid) {
+pub(super) fn led_here(
+    seed: u64,
+    settings: &[&str],
+    configs: &[(&str, &str)],
+) -> (Whole, i64, Uuid) {
     let mut node = Whole::new(seed, 2, settings);
     let addr = node.addr;
     let joined = node.probe(move |core| join_other(core, addr));
@@ -193,7 +197,7 @@ fn led_here(seed: u64, settings: &[&str], configs: &[(&str, &str)]) -> (Whole, i
     (node, epoch, topic)
 }
 
-async fn replica(rt: &Rt, addr: SocketAddr, epoch: i64, topic: Uuid) -> Replica {
+pub(super) async fn replica(rt: &Rt, addr: SocketAddr, epoch: i64, topic: Uuid) -> Replica {
     let client = Client::connect(rt, addr).await;
     Replica { client, topic, id: OTHER.0, epoch, synced: -1, log_start: 0 }
 }

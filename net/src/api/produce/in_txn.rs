@@ -12,7 +12,7 @@ use engine::rt::sim::Plant;
 use futures_util::future::join_all;
 use wire::error_code::ErrorCode;
 
-use super::{Begun, append, append_now, options, partition};
+use super::{Begun, append, append_now, options, partition, remember};
 use crate::api::txns;
 use crate::calls::produce::ProducePart;
 use crate::calls::transactions::ProducingTxn;
@@ -36,7 +36,7 @@ pub(super) async fn append_all(
     }
     let checks = check(core, txn, &parts, &producers).await;
     let appends = parts.into_iter().zip(checks).map(|(part, checked)| async move {
-        let check = checked.map_err(Failure::bare)?;
+        let check = checked.map_err(|code| remember(core, &part, Failure::bare(code).into()))?;
         let options = options(acks, check.as_ref().map(TxnCheck::id));
         match append_now(core, &part, options) {
             Some(begun) => begun,

@@ -1,0 +1,130 @@
+//! The batch that follows a refused one is refused for the same reason.
+//!
+//! An idempotent producer has several batches in flight. The reason for refusing one may be gone when
+//! the next arrives: the topic is known by then, or the ISR has grown. Both obvious answers do harm:
+//!
+//! - A log that does not know the producer takes any sequence. librdkafka then believes that the
+//!   refused batch was written too, so its records are lost.
+//! - After OUT_OF_ORDER_SEQUENCE_NUMBER librdkafka begins a new epoch for all its partitions. It sends
+//!   unanswered batches again under that epoch, so those that were written are doubled.
+//!
+//! Each batch is refused this way once. A producer that really skips a sequence hears so when it retries.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use engine::batch::BatchHeader;
+use engine::batch::header::sequence_after;
+use engine::ids::{ProducerEpoch, ProducerId};
+use engine::rt::{Instant, Rt};
+use replication::cores::PartitionKey;
+use wire::error_code::ErrorCode;
+use wire::msg::produce::TopicProduceData;
+use wire::primitives::Uuid;
+
+/// Each producer's latest batch that this core refused with a retriable error, by partition.
+pub(crate) struct Refusals {
+    rt: Rt,
+    refused: RefCell<BTreeMap<(Place, ProducerId), Refused>>,
+    latest: Cell<Instant>,
+}
+
+/// A partition, as the step that refuses knows it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Place {
+    /// On the connection's core, where the topic may be unknown. A checksum bounds the name's size.
+    Requested { name_crc: u32, id: Uuid, partition: i32 },
+    /// On the core that owns it.
+    Owned(PartitionKey),
+}
+
+impl Place {
+    pub(super) fn requested(topic: &TopicProduceData<'_>, partition: i32) -> Self {
+        let name_crc = crc32fast::hash(topic.name.as_bytes());
+        Self::Requested { name_crc, id: topic.topic_id, partition }
+    }
+}
+
+struct Refused {
+    epoch: ProducerEpoch,
+    next_sequence: i32,
+    code: ErrorCode,
+    at: Instant,
+}
+
+impl Refusals {
+    pub(crate) fn new(rt: &Rt) -> Self {
+        Self { rt: rt.clone(), refused: RefCell::default(), latest: Cell::new(Instant::ZERO) }
+    }
+
+    /// Fails with the error of the batch right before `records`, if that was refused and has not come
+    /// again.
+    pub(super) fn check(
+        &self,
+        place: impl FnOnce() -> Place,
+        records: &[u8],
+    ) -> Result<(), ErrorCode> {
+        let mut all = self.refused.borrow_mut();
+        if all.is_empty() {
+            return Ok(());
+        }
+        let now = self.rt.now();
+        if now.since(self.latest.get()) >= REMEMBERED_FOR {
+            all.clear();
+        }
+        let Some(batch) = idempotent(records) else { return Ok(()) };
+        let key = (place(), batch.producer_id);
+        let Some(refused) = all.get(&key) else { return Ok(()) };
+        let is_current =
+            refused.epoch == batch.producer_epoch && now.since(refused.at) < REMEMBERED_FOR;
+        // Sequences have 31 bits, and wrap.
+        let ahead = batch.base_sequence.wrapping_sub(refused.next_sequence) << 1;
+        if !is_current || ahead < 0 {
+            all.remove(&key);
+        } else if ahead == 0 {
+            return Err(refused.code);
+        }
+        Ok(())
+    }
+
+    /// Remembers that `records` were refused, if the producer will send them again. Returns whether it did.
+    pub(super) fn note(&self, place: Place, records: &[u8], code: ErrorCode) -> bool {
+        let Some(batch) = idempotent(records).filter(|_| is_temporary(code)) else { return false };
+        let (mut all, at) = (self.refused.borrow_mut(), self.rt.now());
+        if all.len() >= REMEMBERED_MAX {
+            // The newer half stays: a batch in flight follows within moments.
+            let mut times: Vec<_> = all.values().map(|refused| refused.at).collect();
+            let median = *times.select_nth_unstable(REMEMBERED_MAX / 2).1;
+            all.retain(|_, refused| refused.at > median);
+        }
+        let next_sequence = sequence_after(batch.last_sequence(), 1);
+        let refused = Refused { epoch: batch.producer_epoch, next_sequence, code, at };
+        all.insert((place, batch.producer_id), refused);
+        self.latest.set(at);
+        true
+    }
+}
+
+fn idempotent(records: &[u8]) -> Option<BatchHeader> {
+    BatchHeader::decode(records)
+        .ok()
+        .filter(|batch| batch.has_producer() && batch.base_sequence >= 0)
+}
+
+fn is_temporary(code: ErrorCode) -> bool {
+    matches!(
+        code,
+        ErrorCode::NOT_LEADER_OR_FOLLOWER
+            | ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
+            | ErrorCode::UNKNOWN_TOPIC_ID
+            | ErrorCode::NOT_ENOUGH_REPLICAS
+            | ErrorCode::KAFKA_STORAGE_ERROR
+            | ErrorCode::CONCURRENT_TRANSACTIONS
+    )
+}
+
+/// About 2 MB for a core. Beyond it the oldest are forgotten, and their successors get Kafka's answers.
+const REMEMBERED_MAX: usize = 16_384;
+/// A batch in flight is older than the default `request.timeout.ms` by then.
+const REMEMBERED_FOR: Duration = Duration::from_secs(30);

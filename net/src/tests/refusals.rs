@@ -1,0 +1,79 @@
+//! An idempotent producer's batch that arrives when the reason for refusing the one before is gone.
+
+use std::time::Duration;
+
+use engine::batch::{BatchBuilder, BatchOptions, NewRecord};
+use engine::compress::Codecs;
+use engine::ids::{ProducerEpoch, ProducerId};
+use wire::error_code::ErrorCode;
+
+use super::produce_batch;
+use super::replicas::{in_sync, led_here, replica};
+use crate::testing::{Client, Whole};
+
+/// Sends a batch of two records to `t-0`.
+async fn send(client: &mut Client, producer: i64, base_sequence: i32) -> (ErrorCode, i64) {
+    let (producer_id, producer_epoch) = (ProducerId(producer), ProducerEpoch(0));
+    let options = BatchOptions { producer_id, producer_epoch, base_sequence, ..Default::default() };
+    let mut builder = BatchBuilder::new(options);
+    for _ in 0..2 {
+        builder.push(&NewRecord { timestamp: 1_700_000_000_000, ..NewRecord::default() });
+    }
+    produce_batch(client, "t", 0, &builder.build(&mut Codecs::default())).await
+}
+
+#[test]
+fn a_topic_that_appears_does_not_begin_with_the_second_batch() {
+    for first in [0, i32::MAX - 1] {
+        Whole::start(1, 2, &[]).run(move |rt, addr| async move {
+            let mut client = Client::connect(&rt, addr).await;
+            let [second, third] = [2, 4].map(|step| first.wrapping_add(step) & i32::MAX);
+            let unknown = (ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, -1);
+            assert_eq!(send(&mut client, 7, first).await, unknown);
+            assert_eq!(client.create("t", 1, &[]).await, ErrorCode::NONE);
+            assert_eq!(send(&mut client, 7, second).await, unknown);
+            assert_eq!(send(&mut client, 7, third).await, unknown);
+            assert_eq!(send(&mut client, 8, 0).await, (ErrorCode::NONE, 0), "another producer");
+            for (sequence, offset) in [(first, 2), (second, 4), (third, 6)] {
+                assert_eq!(send(&mut client, 7, sequence).await, (ErrorCode::NONE, offset));
+            }
+        });
+    }
+}
+
+#[test]
+fn a_batch_behind_a_refused_one_is_not_out_of_order() {
+    let settings = ["replica.lag.time.max.ms=2000"];
+    let (node, epoch, topic) = led_here(3, &settings, &[("min.insync.replicas", "2")]);
+    node.run(|rt, addr| async move {
+        let mut client = Client::connect(&rt, addr).await;
+        let mut replica = replica(&rt, addr, epoch, topic).await;
+        let mut producer = Client::connect(&rt, addr).await;
+        let first = rt.spawn("produce", async move { send(&mut producer, 7, 0).await });
+        rt.sleep(Duration::from_secs(5)).await;
+        let few = (ErrorCode::NOT_ENOUGH_REPLICAS, -1);
+        assert_eq!(send(&mut client, 7, 2).await, few);
+        replica.fetch(2, 0).await;
+        assert_eq!(first.await.expect("answered"), (ErrorCode::NONE, 0));
+        assert_eq!(in_sync(&mut client).await, (vec![1, 2], 1));
+        assert_eq!(send(&mut client, 7, 4).await, few);
+        let gap = (ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER, -1);
+        assert_eq!(send(&mut client, 7, 4).await, gap, "this producer does skip a batch");
+    });
+}
+
+#[test]
+fn old_refusals_are_forgotten() {
+    Whole::start(2, 1, &[]).run(|rt, addr| async move {
+        let mut client = Client::connect(&rt, addr).await;
+        let unknown = (ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, -1);
+        for producer in 0..17_000 {
+            assert_eq!(send(&mut client, producer, 0).await, unknown);
+        }
+        assert_eq!(client.create("t", 1, &[]).await, ErrorCode::NONE);
+        assert_eq!(send(&mut client, 16_999, 2).await, unknown);
+        assert_eq!(send(&mut client, 0, 2).await, (ErrorCode::NONE, 0), "there were too many");
+        rt.sleep(Duration::from_secs(30)).await;
+        assert_eq!(send(&mut client, 16_998, 2).await, (ErrorCode::NONE, 2), "it is long ago");
+    });
+}
