@@ -28,8 +28,6 @@ pub(crate) const TOPIC: &str = "replicated";
 pub(crate) const PARTITIONS: usize = 12;
 /// Records of one partition that may wait for an acknowledgement.
 const UNACKED_MAX: u64 = 400;
-/// librdkafka's `RD_KAFKA_OFFSET_INVALID`.
-const NO_OFFSET: i64 = -1001;
 
 /// What the load knows of one partition. Its records are numbered as their offsets have to be, as one
 /// idempotent producer writes each once.
@@ -154,11 +152,7 @@ fn take_acks(producer: &Producer, parts: &Mutex<Parts>) {
         let place = end.unwrap_or_else(|error| panic!("record {number} of {partition}: {error}"));
         let expected =
             (i32::try_from(partition).expect("few"), i64::try_from(number).expect("few"));
-        // librdkafka has no offset for a batch whose retry was refused, and that it takes for written because
-        // the next one was. `verify` checks where its records are.
-        if place != (expected.0, NO_OFFSET) {
-            assert_eq!(place, expected, "partition and offset of a record");
-        }
+        assert_eq!(place, expected, "partition and offset of a record");
         let mut parts = parts.lock().expect("no holder panics");
         let (now, killed) = (Instant::now(), parts.killed);
         let part = &mut parts.all[partition];

@@ -150,7 +150,9 @@ impl Log {
                 }
             }
         }
-        self.state.borrow_mut().producers = producers;
+        let mut state = self.state.borrow_mut();
+        producers.keep_batches_of(&state.producers);
+        state.producers = producers;
         Ok(())
     }
 }

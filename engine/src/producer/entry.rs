@@ -72,6 +72,14 @@ impl ProducerEntry {
         self.last_timestamp = mark.timestamp;
     }
 
+    /// Adds the batches of `other` that are older than all remembered here, as far as there is room.
+    pub(super) fn keep_batches_of(&mut self, other: &Self) {
+        let Some(oldest) = self.marks.first().filter(|_| self.epoch == other.epoch) else { return };
+        let older = other.marks.partition_point(|mark| mark.last_offset < oldest.last_offset);
+        let room = MARKS - self.marks.len();
+        self.marks.insert_from_slice(0, &other.marks[older.saturating_sub(room)..older]);
+    }
+
     pub(super) fn is_expired(&self, now: i64, expiration_ms: i64) -> bool {
         let last = self.last_timestamp.max(self.last_seen);
         self.current_txn_first.is_none() && now.saturating_sub(last) >= expiration_ms

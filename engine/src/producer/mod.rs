@@ -175,6 +175,16 @@ impl ProducerStates {
         self.end = self.end.max(log_start);
     }
 
+    /// Takes over the batches that were remembered `before` a truncation and are still in the log. A
+    /// snapshot holds one batch of a producer, which may yet retry five.
+    pub fn keep_batches_of(&mut self, before: &Self) {
+        for (id, entry) in &mut self.entries {
+            if let Some(before) = before.get(*id) {
+                entry.keep_batches_of(before);
+            }
+        }
+    }
+
     /// Forgets producers that were idle for too long; answers how many.
     pub fn expire(&mut self, now: i64) -> usize {
         let before = self.entries.len();

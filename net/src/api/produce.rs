@@ -29,7 +29,7 @@ use wire::msg::produce::{
     BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse,
     ProduceRequest, ProduceResponse, TopicProduceData, TopicProduceResponse,
 };
-use wire::primitives::Records;
+use wire::primitives::{Records, Uuid};
 
 use self::refusals::Place;
 use super::Cx;
@@ -48,10 +48,24 @@ use crate::core::{Core, Serve};
 struct Slot<'a> {
     index: i32,
     topic: &'a str,
+    topic_id: Uuid,
+    records: &'a [u8],
     outcome: Option<Result<Appended, ProduceRefusal>>,
 }
 
 impl Slot<'_> {
+    fn place(&self) -> Place {
+        Place::requested(self.topic, self.topic_id, self.index)
+    }
+
+    /// Notes a refusal for the producer's next batch on this connection.
+    fn remember(&self, cx: &Cx, code: ErrorCode) {
+        if let Some(until) = cx.core.refusals.note(self.place(), self.records, code) {
+            // Only this core knows of the refusal, so the next batch has to arrive here.
+            cx.conn.stays_until.set(until);
+        }
+    }
+
     /// Whether another broker leads the partition.
     fn has_moved(&self) -> bool {
         let code = ErrorCode::NOT_LEADER_OR_FOLLOWER;
@@ -93,7 +107,12 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
     let call = |parts| ProduceCall { acks, timeout, parts, txn: txn.clone() };
     for (slot, outcome) in scatter.ask(cx, call).await {
         let outcome = outcome.unwrap_or_else(|error| Err(Failure::told(&error).into()));
-        slots[slot].outcome = Some(outcome);
+        let slot = &mut slots[slot];
+        slot.outcome = Some(outcome);
+        // Also after the append: this broker may truncate the batch and be elected again.
+        if slot.has_moved() {
+            slot.remember(cx, ErrorCode::NOT_LEADER_OR_FOLLOWER);
+        }
     }
     answer(cx, &request, &slots)
 }
@@ -132,27 +151,23 @@ impl<'a> Plan<'a> {
                 true => home.and(Err(ErrorCode::INVALID_TOPIC_EXCEPTION)),
                 false => home,
             };
-            let (refusals, place) = (&self.cx.core.refusals, || Place::requested(topic, index));
-            let home = home.and_then(|home| refusals.check(place, bytes).map(|()| home));
-            let slot = self.slots.len();
-            let outcome = match home {
+            let (topic, topic_id) = (topic.name, topic.topic_id);
+            let mut slot = Slot { index, topic, topic_id, records: bytes, outcome: None };
+            let refusals = &self.cx.core.refusals;
+            match home.and_then(|home| refusals.check(|| slot.place(), bytes).map(|()| home)) {
                 Err(code) => {
-                    if refusals.note(place(), bytes, code) {
-                        // Only this core knows of the refusal, so the next batch has to arrive here.
-                        self.cx.conn.traffic.postpone_move();
-                    }
-                    Some(Err(Failure::bare(code).into()))
+                    slot.remember(self.cx, code);
+                    slot.outcome = Some(Err(Failure::bare(code).into()));
                 }
                 Ok((key, home)) => {
                     let records = match bytes {
                         [] => Slice::empty(),
                         bytes => self.frame.bytes.subslice_of(bytes),
                     };
-                    self.scatter.add(home.core, slot, ProducePart { key, records });
-                    None
+                    self.scatter.add(home.core, self.slots.len(), ProducePart { key, records });
                 }
-            };
-            self.slots.push(Slot { index, topic: topic.name, outcome });
+            }
+            self.slots.push(slot);
         }
     }
 }
@@ -357,9 +372,9 @@ fn writable(core: &Core, part: &ProducePart, acks: Acks) -> Result<Rc<Partition>
 /// Notes a refusal for the producer's next batch, and returns what the producer is told.
 fn remember(core: &Core, part: &ProducePart, mut refused: ProduceRefusal) -> ProduceRefusal {
     let place = Place::Owned(part.key);
-    // The batch before may have been refused while this one waited behind it.
+    // An earlier batch may have been refused while this one waited behind it.
     if refused.failure.code == ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER
-        && let Err(code) = core.refusals.check(|| place, &part.records)
+        && let Some((code, _)) = core.refusals.before(|| place, &part.records)
     {
         refused = Failure::bare(code).into();
     }

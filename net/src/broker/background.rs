@@ -12,6 +12,7 @@ use replication::cores::PartitionKey;
 use crate::broker::{dir_failure, publish};
 use crate::conn::watch::{Kinds, Patience, TICK};
 use crate::core::Core;
+use crate::quorum::millis;
 
 /// Judges every connection of the core once a tick, for ever.
 pub(crate) async fn sweep(core: Rc<Core>) {
@@ -171,10 +172,6 @@ fn cleaner_limits(core: &Core) -> CleanerLimits {
 
 fn check_interval(core: &Core) -> Duration {
     millis(core.config().log_retention_check_interval_ms)
-}
-
-fn millis(interval: i64) -> Duration {
-    Duration::from_millis(u64::try_from(interval).unwrap_or(0))
 }
 
 /// Least time between two looks for a log to compact.

@@ -32,11 +32,6 @@ impl Traffic {
         }
     }
 
-    /// Keeps the connection on its core for a full count of requests.
-    pub(crate) fn postpone_move(&self) {
-        self.requests.set(0);
-    }
-
     /// The core that the connection should move to, having moved `moves` times before.
     pub(crate) fn better_home(&self, own: CoreId, moves: u32) -> Option<CoreId> {
         let needed = REQUESTS_MIN.checked_shl(moves.min(MOVES_MAX)).unwrap_or(u32::MAX);

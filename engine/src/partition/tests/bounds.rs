@@ -158,6 +158,33 @@ fn ended_transactions_hold_nothing_back_after_a_truncation() {
 }
 
 #[test]
+fn retries_are_recognised_after_a_truncation_behind_a_snapshot() {
+    sim::run(4, async |rt| {
+        let kit = Kit::start(&rt).await;
+        let config = TopicConfig { segment_bytes: 1 << 20, ..TopicConfig::default() };
+        let partition = kit.lead(config, 0).await;
+        let sent = |sequence| batch_at(1, 1, 10, 5, Some((7, 0, sequence)));
+        for sequence in 0..3 {
+            produce(&partition, sent(sequence)).await;
+        }
+        // The second one begins a segment, and so a snapshot is written.
+        produce(&partition, batch(2, 1, 600_000)).await;
+        produce(&partition, batch(3, 1, 600_000)).await;
+        rt.sleep(std::time::Duration::from_secs(1)).await;
+        partition.become_leader(frozen(0)).expect("a new epoch");
+        append_unacknowledged(&partition, sent(3)).await;
+        partition.become_follower(FollowerSpec { epoch: LeaderEpoch(1) });
+        partition.truncate_to(partition.leader_epoch(), Offset(5)).await.expect("truncated");
+        partition.become_leader(frozen(2)).expect("a new epoch");
+        for (sequence, offset) in [(0, 0), (1, 1), (2, 2), (3, 5)] {
+            let options = AppendOptions { acks: Acks::Leader, ..AppendOptions::default() };
+            let told = partition.append_as_leader(sent(sequence), options).await.expect("in order");
+            assert_eq!((told.first, told.duplicate), (Offset(offset), sequence < 3));
+        }
+    });
+}
+
+#[test]
 fn a_snapshot_of_producers_behind_the_log_is_not_believed() {
     sim::run(5, async |rt| {
         let kit = Kit::start(&rt).await;

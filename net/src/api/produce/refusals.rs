@@ -20,7 +20,6 @@ use engine::ids::{ProducerEpoch, ProducerId};
 use engine::rt::{Instant, Rt};
 use replication::cores::PartitionKey;
 use wire::error_code::ErrorCode;
-use wire::msg::produce::TopicProduceData;
 use wire::primitives::Uuid;
 
 /// Each producer's latest batch that this core refused with a retriable error, by partition.
@@ -40,9 +39,8 @@ pub(super) enum Place {
 }
 
 impl Place {
-    pub(super) fn requested(topic: &TopicProduceData<'_>, partition: i32) -> Self {
-        let name_crc = crc32fast::hash(topic.name.as_bytes());
-        Self::Requested { name_crc, id: topic.topic_id, partition }
+    pub(super) fn requested(name: &str, id: Uuid, partition: i32) -> Self {
+        Self::Requested { name_crc: crc32fast::hash(name.as_bytes()), id, partition }
     }
 }
 
@@ -65,32 +63,44 @@ impl Refusals {
         place: impl FnOnce() -> Place,
         records: &[u8],
     ) -> Result<(), ErrorCode> {
+        match self.before(place, records) {
+            Some((code, true)) => Err(code),
+            _ => Ok(()),
+        }
+    }
+
+    /// The error of an earlier batch that was refused and has not come again, and whether `records`
+    /// follow it directly. A retry ends the memory of it.
+    pub(super) fn before(
+        &self,
+        place: impl FnOnce() -> Place,
+        records: &[u8],
+    ) -> Option<(ErrorCode, bool)> {
         let mut all = self.refused.borrow_mut();
         if all.is_empty() {
-            return Ok(());
+            return None;
         }
         let now = self.rt.now();
         if now.since(self.latest.get()) >= REMEMBERED_FOR {
             all.clear();
         }
-        let Some(batch) = idempotent(records) else { return Ok(()) };
+        let batch = idempotent(records)?;
         let key = (place(), batch.producer_id);
-        let Some(refused) = all.get(&key) else { return Ok(()) };
+        let refused = all.get(&key)?;
         let is_current =
             refused.epoch == batch.producer_epoch && now.since(refused.at) < REMEMBERED_FOR;
         // Sequences have 31 bits, and wrap.
         let ahead = batch.base_sequence.wrapping_sub(refused.next_sequence) << 1;
-        if !is_current || ahead < 0 {
-            all.remove(&key);
-        } else if ahead == 0 {
-            return Err(refused.code);
+        if is_current && ahead >= 0 {
+            return Some((refused.code, ahead == 0));
         }
-        Ok(())
+        all.remove(&key);
+        None
     }
 
-    /// Remembers that `records` were refused, if the producer will send them again. Returns whether it did.
-    pub(super) fn note(&self, place: Place, records: &[u8], code: ErrorCode) -> bool {
-        let Some(batch) = idempotent(records).filter(|_| is_temporary(code)) else { return false };
+    /// Remembers that `records` were refused, if the producer will send them again. Returns until when.
+    pub(super) fn note(&self, place: Place, records: &[u8], code: ErrorCode) -> Option<Instant> {
+        let batch = idempotent(records).filter(|_| is_temporary(code))?;
         let (mut all, at) = (self.refused.borrow_mut(), self.rt.now());
         if all.len() >= REMEMBERED_MAX {
             // The newer half stays: a batch in flight follows within moments.
@@ -102,7 +112,7 @@ impl Refusals {
         let refused = Refused { epoch: batch.producer_epoch, next_sequence, code, at };
         all.insert((place, batch.producer_id), refused);
         self.latest.set(at);
-        true
+        Some(at + REMEMBERED_FOR)
     }
 }
 

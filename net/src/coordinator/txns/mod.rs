@@ -36,6 +36,7 @@ use super::no_host::NoHost;
 use super::topic::TRANSACTION_STATE;
 use super::write;
 use crate::core::Core;
+use crate::quorum::millis;
 
 /// The transactional ids of one core.
 pub(crate) struct Transactions {
@@ -142,10 +143,6 @@ fn settings(config: &Config, partition: &Partition, plant: Option<PlantedBug>) -
 /// The bug that a simulation has planted in transactions.
 fn planted(rt: &Rt) -> Option<PlantedBug> {
     rt.planted(Plant::UnfencedProducers).then_some(PlantedBug::UnfencedProducers)
-}
-
-fn millis(ms: i64) -> Duration {
-    Duration::from_millis(u64::try_from(ms).unwrap_or(0))
 }
 
 /// How long a client may wait for a record, as for those of groups.
