@@ -25,7 +25,8 @@ fn a_quorum_is_measured() {
 
 #[test]
 fn catching_up_is_measured() {
-    let row = perf(&["catch-up", "--backlog", "6MiB", "--duration", "500ms"]);
+    // Large enough that the partitions take turns.
+    let row = perf(&["catch-up", "--backlog", "120MiB", "--duration", "1s"]);
     let ratio = row.split_whitespace().last().and_then(|cell| cell.parse::<f64>().ok());
     assert!(ratio.is_some_and(f64::is_finite), "{row}");
 }

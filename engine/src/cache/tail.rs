@@ -36,8 +36,9 @@ struct Cached {
 }
 
 impl Cached {
-    fn is_empty(&self) -> bool {
-        self.chunk.end() == self.chunk.start()
+    /// An empty chunk does not count: it is about to be filled.
+    fn is_written(&self) -> bool {
+        self.chunk.end() > self.chunk.start() && self.written == self.chunk.end()
     }
 }
 
@@ -144,14 +145,27 @@ impl Tail {
         }
     }
 
+    /// Forgets the chunks that the device has, except the newest.
+    pub(crate) fn forget_written(&self) {
+        loop {
+            let first = {
+                let mut chunks = self.chunks.borrow_mut();
+                if chunks.len() < 2 || !chunks[0].is_written() {
+                    return;
+                }
+                chunks.pop_front()
+            };
+            self.release(first);
+        }
+    }
+
     fn evict_first(&self) -> bool {
         let first = {
             let mut chunks = self.chunks.borrow_mut();
             match chunks.front() {
                 // A claim without a chunk: it was superseded or forgotten.
                 None => None,
-                // An empty chunk is about to be filled.
-                Some(first) if !first.is_empty() && first.written == first.chunk.end() => {
+                Some(first) if first.is_written() => {
                     // Nobody would find what it is filled with from now on.
                     first.chunk.seal();
                     chunks.pop_front()

@@ -78,6 +78,11 @@ impl Log {
         }
     }
 
+    /// Frees the memory of records that are in the files. Readers get them from there.
+    pub(crate) fn forget_cached_tail(&self) {
+        self.site.tail.forget_written();
+    }
+
     /// Counts what a reader was given, and has what it will ask for next read ahead.
     pub(crate) fn note_read(self: &Rc<Self>, read: &Bytes, from_disk: bool) {
         let metrics = &self.site.cx.metrics;

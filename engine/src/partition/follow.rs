@@ -58,6 +58,10 @@ impl Partition {
         self.readers[ReadBound::LogEnd as usize].wake_below(self.log.log_end());
         appended?;
         self.learn(leader)?;
+        if self.log.log_end() < leader.high_watermark.0 {
+            // Nobody reads a backlog here, and it would push the other partitions' records out.
+            self.log.forget_cached_tail();
+        }
         Ok(Offset(self.log.log_end()))
     }
 

@@ -288,6 +288,7 @@ impl Serve for ProduceCall {
                 .collect();
         }
         let now = core.rt.now();
+        core.followed.pace.note_clients(now);
         let deadline = now + timeout;
         let mut timer = core.deadlines.at(deadline.min(now + LOOK_AGAIN));
         let mut outcomes = Parts::with_capacity(appends.len());

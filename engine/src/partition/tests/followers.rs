@@ -68,6 +68,25 @@ fn epochs(partition: &Partition) -> Vec<(i32, i64)> {
 }
 
 #[test]
+fn a_backlog_does_not_fill_the_cache() {
+    sim::run(2, async |rt| {
+        let kit = Kit::start(&rt).await;
+        let leader = kit.lead(TopicConfig::default(), 3).await;
+        for tag in 0..40 {
+            produce(&leader, batch(tag, 1, 400_000)).await;
+        }
+        let before = kit.cx.memory().tail_bytes;
+        let follower = follower(&kit, 1, 3, TopicConfig::default()).await;
+        while copy(&leader, &follower).await < leader.offsets().log_end {
+            rt.sleep(Duration::from_millis(100)).await;
+        }
+        let cached = kit.cx.memory().tail_bytes - before;
+        assert!(cached <= 4 << 20, "{cached} bytes of 16 MB are cached");
+        assert!(bytes(&follower).await == bytes(&leader).await, "the logs differ");
+    });
+}
+
+#[test]
 fn a_follower_has_what_its_leader_has() {
     sim::run(1, async |rt| {
         let kit = Kit::start(&rt).await;

@@ -60,6 +60,10 @@ pub(super) fn common(rng: &mut Rng) -> Vec<String> {
         settings.push(format!("metadata.log.max.record.bytes.between.snapshots={bytes}"));
         settings.push(format!("metadata.max.retention.bytes={}", rng.pick(&[1, 1, 1 << 20])));
     }
+    // A few batches are a backlog then, which a follower copies in turns.
+    if rng.one_in(3) {
+        settings.push(format!("replica.fetch.max.bytes={}", rng.between(1, 2_000)));
+    }
     settings
 }
 

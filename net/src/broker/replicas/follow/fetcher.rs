@@ -11,7 +11,6 @@ use engine::rt::sim::Plant;
 use futures_util::future::{Either, LocalBoxFuture, select};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
-use replication::cores::PartitionKey;
 use replication::fact::Fact;
 use wire::msg::fetch::{FetchRequest, ReplicaState};
 
@@ -38,7 +37,7 @@ pub(super) struct Talk {
 
 /// A request that was sent.
 pub(super) struct Asked {
-    at: Instant,
+    pub(super) at: Instant,
     pub(super) named: Named,
     /// Everything that it is about.
     pub(super) positions: Positions,
@@ -153,8 +152,9 @@ impl Fetcher {
         let now = core.rt.now();
         let throttle = core.replica_throttle(Side::Follower);
         let pause = throttle.as_ref().map_or(Duration::ZERO, |throttle| throttle.wait(now));
+        let per_partition = size(core.node.config.replica_fetch_max_bytes);
         let mut wanted = Positions::new();
-        for (key, part) in &*self.parts.borrow() {
+        for (key, part) in &mut *self.parts.borrow_mut() {
             let partition = &part.partition;
             // A log that has failed stays so until the next start.
             if part.resume_at > now || partition.failure().is_some() {
@@ -162,11 +162,9 @@ impl Fetcher {
             }
             if let Some(throttle) = throttle.as_ref().filter(|_| !pause.is_zero())
                 && throttle.names(&partition.config(), key.partition, core.node.id)
-                && !is_in_sync(core, *key)
+                && !self.is_in_sync
             {
-                let resume_at = now + pause;
-                let first = self.resumes_at.get().unwrap_or(resume_at);
-                self.resumes_at.set(Some(first.min(resume_at)));
+                self.resume_by(now + pause);
                 continue;
             }
             let offsets = partition.offsets();
@@ -191,7 +189,14 @@ impl Fetcher {
             if !is_settled || lags && (part.is_behind || !talk.takes_synced) {
                 continue;
             }
+            let (turn_at, max_bytes) =
+                core.followed.pace.turn(now, &mut part.backlog).unwrap_or((now, per_partition));
+            if turn_at > now {
+                self.resume_by(turn_at);
+                continue;
+            }
             let position = Position {
+                max_bytes: max_bytes.min(per_partition),
                 epoch: part.epoch,
                 from: offsets.log_end,
                 synced,
@@ -207,19 +212,17 @@ impl Fetcher {
         let config = &core.node.config;
         let now = core.rt.now();
         let named = talk.session.ask(&wanted);
-        let size = |bytes| i32::try_from(bytes).unwrap_or(i32::MAX);
         let wait = i32::try_from(config.replica_fetch_wait_max_ms).unwrap_or(i32::MAX);
         // A leader that takes one request at a time is not to hold up who was left out of this one.
         let resumes = self.resumes_at.get().map(|at| at.since(now).as_millis());
         let resumes = resumes.and_then(|ms| i32::try_from(ms).ok()).unwrap_or(wait);
-        let per_partition = size(config.replica_fetch_max_bytes);
         let request = FetchRequest {
             max_wait_ms: if talk.takes_synced { wait } else { wait.min(resumes) },
             min_bytes: size(config.replica_fetch_min_bytes),
             max_bytes: size(config.replica_fetch_response_max_bytes),
             session_id: named.id,
             session_epoch: named.epoch,
-            topics: topics(&named.changed, per_partition, talk.takes_synced).into(),
+            topics: topics(&named.changed, talk.takes_synced).into(),
             forgotten_topics_data: forgotten_topics(&named.forgotten).into(),
             ..asking(core, &talk.channel)?
         };
@@ -229,12 +232,8 @@ impl Fetcher {
     }
 }
 
-/// Whether the metadata has this broker in the partition's in-sync set.
-fn is_in_sync(core: &Core, key: PartitionKey) -> bool {
-    core.with_image(|image| {
-        let partition = image.topics().partition(key.topic, key.partition);
-        partition.is_some_and(|partition| partition.isr.contains(&core.node.id))
-    })
+fn size(bytes: u64) -> i32 {
+    i32::try_from(bytes).unwrap_or(i32::MAX)
 }
 
 /// Who asks, as versions have it.

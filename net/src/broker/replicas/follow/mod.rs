@@ -14,6 +14,7 @@
 //! records, the follower sends the next one at once, and so `acks=all` waits for no long poll.
 
 mod fetcher;
+mod pace;
 mod session;
 mod take;
 
@@ -29,6 +30,7 @@ use replication::cores::PartitionKey;
 use replication::image;
 use wire::client::ClientError;
 
+use self::pace::{Backlog, Pace};
 use crate::core::Core;
 use crate::peer::PeerError;
 
@@ -51,11 +53,14 @@ enum Trouble {
 #[derive(Default)]
 pub(crate) struct Followed {
     fetchers: RefCell<BTreeMap<(BrokerId, bool), Rc<Fetcher>>>,
+    pub(crate) pace: Pace,
 }
 
 /// Fetches from one leader.
 pub(super) struct Fetcher {
     leader: BrokerId,
+    /// This broker is in the ISR of all its partitions, or of none.
+    is_in_sync: bool,
     parts: RefCell<BTreeMap<PartitionKey, Part>>,
     /// When the first of those that are left in peace is to be asked for again.
     resumes_at: Cell<Option<Instant>>,
@@ -78,6 +83,7 @@ struct Part {
     /// The log ends below the leader's high watermark. It does not read ahead of its sync then: a backlog would
     /// fill the disk's queue and the core's write buffers, and hold up the partitions that are in sync.
     is_behind: bool,
+    backlog: Backlog,
     /// Somebody waits for its sync.
     is_awaited: Rc<Cell<bool>>,
 }
@@ -101,9 +107,9 @@ impl Followed {
                 fetcher.forget(key);
             }
         }
-        let Some(lane @ (leader, _)) = lane else { return };
+        let Some(lane) = lane else { return };
         let mut fetchers = self.fetchers.borrow_mut();
-        let fetcher = fetchers.entry(lane).or_insert_with(|| Fetcher::start(core, leader));
+        let fetcher = fetchers.entry(lane).or_insert_with(|| Fetcher::start(core, lane));
         fetcher.add(key, partition, epoch);
     }
 
@@ -114,10 +120,11 @@ impl Followed {
 }
 
 impl Fetcher {
-    fn start(core: &Rc<Core>, leader: BrokerId) -> Rc<Self> {
+    fn start(core: &Rc<Core>, (leader, is_in_sync): (BrokerId, bool)) -> Rc<Self> {
         let (changed, to_look) = flume::bounded(1);
         let (parts, resumes_at, has_gained) = Default::default();
-        let fetcher = Rc::new(Self { leader, parts, resumes_at, has_gained, changed, to_look });
+        let fetcher =
+            Rc::new(Self { leader, is_in_sync, parts, resumes_at, has_gained, changed, to_look });
         let (me, core) = (Rc::clone(&fetcher), Rc::clone(core));
         let rt = core.rt.clone();
         rt.spawn("replica fetcher", async move { me.live(core).await }).detach();
@@ -137,12 +144,18 @@ impl Fetcher {
                 pause: PAUSE_MIN,
                 is_off: false,
                 is_behind: false,
+                backlog: Backlog::NEW,
                 is_awaited: Rc::default(),
             };
             parts.insert(key, part);
             self.has_gained.set(true);
             let _ = self.changed.try_send(());
         }
+    }
+
+    /// Has the fetcher look at its partitions at this time, or sooner.
+    fn resume_by(&self, at: Instant) {
+        self.resumes_at.set(Some(self.resumes_at.get().map_or(at, |first| first.min(at))));
     }
 
     fn forget(&self, key: PartitionKey) {

@@ -20,6 +20,8 @@ pub(super) struct Position {
     pub(super) last_epoch: Option<LeaderEpoch>,
     /// Its first offset.
     pub(super) log_start: Offset,
+    /// How much it wants at a time.
+    pub(super) max_bytes: i32,
 }
 
 /// All that is to be fetched from one leader.
@@ -79,11 +81,7 @@ impl Session {
 }
 
 /// Partitions of one topic, as a request has them.
-pub(super) fn topics(
-    positions: &Positions,
-    max_bytes: i32,
-    takes_synced: bool,
-) -> Vec<FetchTopic<'static>> {
+pub(super) fn topics(positions: &Positions, takes_synced: bool) -> Vec<FetchTopic<'static>> {
     let mut topics: Vec<(wire::primitives::Uuid, Vec<FetchPartition>)> = Vec::new();
     for (key, position) in positions {
         let partition = FetchPartition {
@@ -92,7 +90,7 @@ pub(super) fn topics(
             fetch_offset: position.from.0,
             last_fetched_epoch: position.last_epoch.map_or(-1, |epoch| epoch.0),
             log_start_offset: position.log_start.0,
-            partition_max_bytes: max_bytes,
+            partition_max_bytes: position.max_bytes,
             synced_offset: if takes_synced { position.synced.0 } else { -1 },
             ..FetchPartition::default()
         };
@@ -132,7 +130,7 @@ mod tests {
 
     fn at(from: i64) -> Position {
         let (epoch, from) = (LeaderEpoch(3), Offset(from));
-        Position { epoch, from, synced: from, last_epoch: None, log_start: Offset(0) }
+        Position { epoch, from, synced: from, last_epoch: None, log_start: Offset(0), max_bytes: 1 }
     }
 
     #[test]

@@ -6,6 +6,7 @@ use engine::buf::Slice;
 use engine::error::FollowError;
 use engine::ids::{LeaderEpoch, Offset, PartitionId, TopicId};
 use engine::partition::{EpochEnd, LeaderLog, Partition};
+use engine::rt::Instant;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 use replication::cores::PartitionKey;
@@ -17,6 +18,7 @@ use wire::msg::list_offsets::{
 use wire::primitives::Records;
 
 use super::fetcher::{ANSWER_MAX, Asked, Talk, backoff};
+use super::pace::Backlog;
 use super::session::Position;
 use super::{Fetcher, PAUSE_MIN, TOLD_FROM, Trouble};
 use crate::core::Core;
@@ -27,8 +29,8 @@ use crate::peer::Answer;
 enum Taken {
     /// There is nothing to wait for but its sync.
     Done,
-    /// The same, but the log still ends below the leader's high watermark.
-    Behind,
+    /// The same, but the log went from `from` to `to`, and still ends below the leader's high watermark.
+    Behind { from: Offset, to: Offset, high_watermark: Offset },
     /// The leader has nothing at this log's end.
     OffRange,
     /// It is tried again after a while.
@@ -66,6 +68,9 @@ impl Fetcher {
                 if let (Some(partition), Some(asked)) = (followed, asked.positions.get(&key)) {
                     let (asked, records) = (*asked, records_of(answer, &data));
                     core.replication.bytes_fetched.add(records.len() as u64);
+                    if self.is_in_sync && !records.is_empty() {
+                        core.followed.pace.note_clients(now);
+                    }
                     if let Some(throttle) = &throttle
                         && throttle.names(&partition.config(), key.partition, core.node.id)
                     {
@@ -77,23 +82,28 @@ impl Fetcher {
             }
         }
         for (key, taken) in join_all(taking).await {
-            self.note(core, key, taken);
+            self.note(core, key, taken, asked.at);
         }
         Ok(())
     }
 
     /// Notes when a partition is to be asked for again.
-    fn note(&self, core: &Core, key: PartitionKey, taken: Taken) {
+    fn note(&self, core: &Core, key: PartitionKey, taken: Taken, asked_at: Instant) {
         let mut parts = self.parts.borrow_mut();
         let Some(part) = parts.get_mut(&key) else { return };
-        part.is_behind = matches!(taken, Taken::Behind);
+        part.is_behind = matches!(taken, Taken::Behind { .. });
         match taken {
-            Taken::Done | Taken::Behind => part.pause = PAUSE_MIN,
+            Taken::Behind { from, to, high_watermark } if !self.is_in_sync => {
+                part.backlog.copied(asked_at, from, to, high_watermark);
+            }
+            _ => part.backlog = Backlog::NEW,
+        }
+        match taken {
+            Taken::Done | Taken::Behind { .. } => part.pause = PAUSE_MIN,
             Taken::OffRange => part.is_off = true,
             Taken::Failed(reason) => {
                 part.resume_at = core.rt.now() + part.pause;
-                let first = self.resumes_at.get().unwrap_or(part.resume_at);
-                self.resumes_at.set(Some(first.min(part.resume_at)));
+                self.resume_by(part.resume_at);
                 part.pause = (part.pause * 2).min(backoff(core));
                 // A leader that has just been elected may not know it yet.
                 if part.pause >= TOLD_FROM
@@ -133,7 +143,7 @@ impl Fetcher {
                 },
                 (Err(code), _) | (_, Err(code)) => Taken::Failed(code.name().to_owned()),
             };
-            self.note(core, key, taken);
+            self.note(core, key, taken, core.rt.now());
         }
         Ok(())
     }
@@ -214,8 +224,9 @@ async fn take_partition(
     // Another answer may have brought the same.
     let is_next = partition.offsets().log_end == asked.from;
     let records = if is_next { records } else { Slice::empty() };
+    let high_watermark = leader.high_watermark;
     match partition.append_as_follower(records, leader).await {
-        Ok(end) if end < leader.high_watermark => Taken::Behind,
+        Ok(to) if to < high_watermark => Taken::Behind { from: asked.from, to, high_watermark },
         Ok(_) => Taken::Done,
         Err(error) => failed(&error),
     }

@@ -1,0 +1,133 @@
+//! Partitions that catch up take turns while clients wait for the same disk. Without I/O.
+//!
+//! A sync waits for all writes that the disk has queued. So while a core serves `acks=all`, it copies
+//! backlogs in small pieces, about one at a time. The time that a piece took, from the request to the
+//! sync, is the length of a turn: no rate has to be configured for the disk or the network.
+
+use std::cell::Cell;
+use std::time::Duration;
+
+use engine::ids::Offset;
+use engine::rt::Instant;
+
+/// The turns of one core.
+#[derive(Debug)]
+pub(crate) struct Pace {
+    /// Clients count as present until then.
+    clients_until: Cell<Instant>,
+    /// End of the last turn that was given out.
+    free_at: Cell<Instant>,
+}
+
+impl Default for Pace {
+    fn default() -> Self {
+        Self { clients_until: Cell::new(Instant::ZERO), free_at: Cell::new(Instant::ZERO) }
+    }
+}
+
+impl Pace {
+    /// This core has written records whose acknowledgement may wait for its disk.
+    pub(crate) fn note_clients(&self, now: Instant) {
+        self.clients_until.set(now + CLIENTS_FOR);
+    }
+
+    /// When a partition whose last piece is synced may ask for the next, and for how many bytes. `None` if it
+    /// does not take turns. Asking again gives the same turn.
+    pub(super) fn turn(&self, now: Instant, backlog: &mut Backlog) -> Option<(Instant, i32)> {
+        if !backlog.can_wait || now >= self.clients_until.get() {
+            return None;
+        }
+        if let Some(asked_at) = backlog.asked_at.take() {
+            backlog.turn_at = now.max(self.free_at.get());
+            self.free_at.set(backlog.turn_at + now.since(asked_at).min(TURN_MAX));
+        }
+        Some((backlog.turn_at, PIECE_BYTES))
+    }
+}
+
+/// How a partition that is not in the ISR gets on.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Backlog {
+    /// The leader's high watermark in the last answer that had records.
+    high_watermark: Option<Offset>,
+    can_wait: bool,
+    /// When the last piece was asked for, until the next one has a turn.
+    asked_at: Option<Instant>,
+    turn_at: Instant,
+}
+
+impl Backlog {
+    pub(super) const NEW: Self =
+        Self { high_watermark: None, can_wait: false, asked_at: None, turn_at: Instant::ZERO };
+
+    /// The records `from..to` have come.
+    ///
+    /// The partition goes on at full speed unless it copies twice as fast as producers write, or it might
+    /// never catch up. It also does so near the end, because it joins the ISR only at the high watermark.
+    pub(super) fn copied(&mut self, asked_at: Instant, from: Offset, to: Offset, high: Offset) {
+        let copied = to.0.saturating_sub(from.0);
+        if copied <= 0 {
+            return;
+        }
+        let produced = self.high_watermark.replace(high).map_or(0, |before| high.0 - before.0);
+        self.can_wait = produced <= copied / 2 && (high.0 - to.0) / LAST_PIECES > copied;
+        self.asked_at = Some(asked_at);
+    }
+}
+
+/// An SSD writes this in about a millisecond.
+const PIECE_BYTES: i32 = 512 << 10;
+/// Beyond this a piece has waited for a distant leader or a stalled disk, which is no reason to idle.
+const TURN_MAX: Duration = Duration::from_millis(20);
+const LAST_PIECES: i64 = 4;
+const CLIENTS_FOR: Duration = Duration::from_secs(1);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(ms: u64) -> Instant {
+        Instant::ZERO + Duration::from_millis(ms)
+    }
+
+    /// A partition that asked at 10 ms, and got 100 of `high` records.
+    fn behind(high: i64) -> Backlog {
+        let mut backlog = Backlog::NEW;
+        backlog.copied(at(10), Offset(0), Offset(100), Offset(high));
+        backlog
+    }
+
+    fn with_clients() -> Pace {
+        let pace = Pace::default();
+        pace.note_clients(at(0));
+        pace
+    }
+
+    #[test]
+    fn a_turn_is_as_long_as_the_piece_before_took() {
+        let (pace, mut backlogs) = (with_clients(), [behind(9_000); 3]);
+        for _ in 0..2 {
+            let turns = backlogs.each_mut().map(|backlog| pace.turn(at(13), backlog));
+            assert_eq!(turns, [13, 16, 19].map(|ms| Some((at(ms), PIECE_BYTES))));
+        }
+        let turns = [behind(9_000); 2].map(|mut backlog| pace.turn(at(510), &mut backlog));
+        assert_eq!(turns, [510, 530].map(|ms| Some((at(ms), PIECE_BYTES))), "after a stall");
+    }
+
+    #[test]
+    fn without_clients_nobody_waits() {
+        assert_eq!(Pace::default().turn(at(13), &mut behind(9_000)), None);
+        assert_eq!(with_clients().turn(at(1_000), &mut behind(9_000)), None);
+    }
+
+    #[test]
+    fn a_partition_does_not_wait_near_its_end_or_behind_fast_producers() {
+        let pace = with_clients();
+        assert_eq!(pace.turn(at(13), &mut behind(500)), None);
+        let mut backlog = behind(9_000);
+        backlog.copied(at(13), Offset(100), Offset(200), Offset(9_051));
+        assert_eq!(pace.turn(at(14), &mut backlog), None);
+        backlog.copied(at(14), Offset(200), Offset(300), Offset(9_101));
+        assert!(pace.turn(at(15), &mut backlog).is_some());
+    }
+}
