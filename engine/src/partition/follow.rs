@@ -59,7 +59,7 @@ impl Partition {
         appended?;
         self.learn(leader)?;
         if self.log.log_end() < leader.high_watermark.0 {
-            // Nobody reads a backlog here, and it would push the other partitions' records out.
+            // Nobody reads a backlog here, and it would evict other partitions from the tail cache.
             self.log.forget_cached_tail();
         }
         Ok(Offset(self.log.log_end()))

@@ -109,8 +109,9 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
         let outcome = outcome.unwrap_or_else(|error| Err(Failure::told(&error).into()));
         let slot = &mut slots[slot];
         slot.outcome = Some(outcome);
-        // Also after the append: this broker may truncate the batch and be elected again.
-        if slot.has_moved() {
+        // A batch that was appended and then refused counts too: this broker may truncate it and be
+        // elected again.
+        if slot.has_moved() && !cx.core.refusals.knows_later(slot.place(), slot.records) {
             slot.remember(cx, ErrorCode::NOT_LEADER_OR_FOLLOWER);
         }
     }

@@ -11,6 +11,7 @@
 //! Each batch is refused this way once. A producer that really skips a sequence hears so when it retries.
 
 use std::cell::{Cell, RefCell};
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -51,6 +52,13 @@ struct Refused {
     at: Instant,
 }
 
+impl Refused {
+    /// Whether `batch` begins before, at or after the end of this one. Sequences have 31 bits, and wrap.
+    fn compare(&self, batch: &BatchHeader) -> Ordering {
+        (batch.base_sequence.wrapping_sub(self.next_sequence) << 1).cmp(&0)
+    }
+}
+
 impl Refusals {
     pub(crate) fn new(rt: &Rt) -> Self {
         Self { rt: rt.clone(), refused: RefCell::default(), latest: Cell::new(Instant::ZERO) }
@@ -89,13 +97,22 @@ impl Refusals {
         let refused = all.get(&key)?;
         let is_current =
             refused.epoch == batch.producer_epoch && now.since(refused.at) < REMEMBERED_FOR;
-        // Sequences have 31 bits, and wrap.
-        let ahead = batch.base_sequence.wrapping_sub(refused.next_sequence) << 1;
-        if is_current && ahead >= 0 {
-            return Some((refused.code, ahead == 0));
+        let order = refused.compare(&batch);
+        if is_current && order.is_ge() {
+            return Some((refused.code, order.is_eq()));
         }
         all.remove(&key);
         None
+    }
+
+    /// Whether a later batch was refused while `records` waited for their answer.
+    pub(super) fn knows_later(&self, place: Place, records: &[u8]) -> bool {
+        idempotent(records).is_some_and(|batch| {
+            let all = self.refused.borrow();
+            all.get(&(place, batch.producer_id)).is_some_and(|refused| {
+                refused.epoch == batch.producer_epoch && refused.compare(&batch).is_lt()
+            })
+        })
     }
 
     /// Remembers that `records` were refused, if the producer will send them again. Returns until when.

@@ -59,10 +59,10 @@ pub(crate) struct Followed {
 /// Fetches from one leader.
 pub(super) struct Fetcher {
     leader: BrokerId,
-    /// This broker is in the ISR of all its partitions, or of none.
+    /// Whether this fetcher's partitions have this broker in their ISR.
     is_in_sync: bool,
     parts: RefCell<BTreeMap<PartitionKey, Part>>,
-    /// When the first of those that are left in peace is to be asked for again.
+    /// When the first partition that waits after an error, for a throttle or for its turn may be asked for.
     resumes_at: Cell<Option<Instant>>,
     /// A partition was added since the last request.
     has_gained: Cell<bool>,

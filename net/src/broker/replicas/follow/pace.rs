@@ -1,4 +1,4 @@
-//! Partitions that catch up take turns while clients wait for the same disk. Without I/O.
+//! Partitions that catch up take turns while clients wait for the same disk. This module does no I/O.
 //!
 //! A sync waits for all writes that the disk has queued. So while a core serves `acks=all`, it copies
 //! backlogs in small pieces, about one at a time. The time that a piece took, from the request to the
@@ -28,7 +28,10 @@ impl Default for Pace {
 impl Pace {
     /// This core has written records whose acknowledgement may wait for its disk.
     pub(crate) fn note_clients(&self, now: Instant) {
-        self.clients_until.set(now + CLIENTS_FOR);
+        if now >= self.clients_until.replace(now + CLIENTS_FOR) {
+            // Without clients nobody has waited for the turns that were given out.
+            self.free_at.set(now);
+        }
     }
 
     /// When a partition whose last piece is synced may ask for the next, and for how many bytes. `None` if it
@@ -41,15 +44,19 @@ impl Pace {
             backlog.turn_at = now.max(self.free_at.get());
             self.free_at.set(backlog.turn_at + now.since(asked_at).min(TURN_MAX));
         }
-        Some((backlog.turn_at, PIECE_BYTES))
+        // The wait ends early if the clients leave.
+        Some((backlog.turn_at.min(self.clients_until.get()), PIECE_BYTES))
     }
 }
 
-/// How a partition that is not in the ISR gets on.
+/// Progress of a partition that catches up outside the ISR.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Backlog {
     /// The leader's high watermark in the last answer that had records.
     high_watermark: Option<Offset>,
+    /// Records to copy at full speed, until twice as many are copied as producers have written.
+    debt: i64,
+    /// Whether the partition takes turns.
     can_wait: bool,
     /// When the last piece was asked for, until the next one has a turn.
     asked_at: Option<Instant>,
@@ -57,8 +64,13 @@ pub(super) struct Backlog {
 }
 
 impl Backlog {
-    pub(super) const NEW: Self =
-        Self { high_watermark: None, can_wait: false, asked_at: None, turn_at: Instant::ZERO };
+    pub(super) const NEW: Self = Self {
+        high_watermark: None,
+        debt: 0,
+        can_wait: false,
+        asked_at: None,
+        turn_at: Instant::ZERO,
+    };
 
     /// The records `from..to` have come.
     ///
@@ -70,15 +82,18 @@ impl Backlog {
             return;
         }
         let produced = self.high_watermark.replace(high).map_or(0, |before| high.0 - before.0);
-        self.can_wait = produced <= copied / 2 && (high.0 - to.0) / LAST_PIECES > copied;
+        self.debt =
+            self.debt.saturating_add(produced.saturating_mul(2)).saturating_sub(copied).max(0);
+        self.can_wait = self.debt == 0 && (high.0 - to.0) / LAST_PIECES > copied;
         self.asked_at = Some(asked_at);
     }
 }
 
 /// An SSD writes this in about a millisecond.
 const PIECE_BYTES: i32 = 512 << 10;
-/// Beyond this a piece has waited for a distant leader or a stalled disk, which is no reason to idle.
+/// Longest turn. A slower piece has waited for a distant leader or a stalled disk, which is no reason to idle.
 const TURN_MAX: Duration = Duration::from_millis(20);
+/// So many pieces before the high watermark are copied without waiting.
 const LAST_PIECES: i64 = 4;
 const CLIENTS_FOR: Duration = Duration::from_secs(1);
 
@@ -125,9 +140,20 @@ mod tests {
         let pace = with_clients();
         assert_eq!(pace.turn(at(13), &mut behind(500)), None);
         let mut backlog = behind(9_000);
-        backlog.copied(at(13), Offset(100), Offset(200), Offset(9_051));
-        assert_eq!(pace.turn(at(14), &mut backlog), None);
-        backlog.copied(at(14), Offset(200), Offset(300), Offset(9_101));
-        assert!(pace.turn(at(15), &mut backlog).is_some());
+        // Producers wrote 500 records while it waited.
+        for piece in 1..=10 {
+            let (from, to) = (Offset(piece * 100), Offset(piece * 100 + 100));
+            backlog.copied(at(13), from, to, Offset(9_500));
+            assert_eq!(pace.turn(at(14), &mut backlog).is_some(), piece == 10, "piece {piece}");
+        }
+    }
+
+    #[test]
+    fn turns_end_with_the_clients() {
+        let pace = with_clients();
+        let turns = [behind(9_000); 200].map(|mut backlog| pace.turn(at(30), &mut backlog));
+        assert_eq!(turns[199], Some((at(1_000), PIECE_BYTES)));
+        pace.note_clients(at(2_000));
+        assert_eq!(pace.turn(at(2_000), &mut behind(9_000)), Some((at(2_000), PIECE_BYTES)));
     }
 }

@@ -222,11 +222,11 @@ async fn take_partition(
         log_start: Offset(data.log_start_offset.max(0)),
     };
     // Another answer may have brought the same.
-    let is_next = partition.offsets().log_end == asked.from;
-    let records = if is_next { records } else { Slice::empty() };
+    let from = partition.offsets().log_end;
+    let records = if from == asked.from { records } else { Slice::empty() };
     let high_watermark = leader.high_watermark;
     match partition.append_as_follower(records, leader).await {
-        Ok(to) if to < high_watermark => Taken::Behind { from: asked.from, to, high_watermark },
+        Ok(to) if to < high_watermark => Taken::Behind { from, to, high_watermark },
         Ok(_) => Taken::Done,
         Err(error) => failed(&error),
     }
