@@ -12,7 +12,7 @@ use replication::cores::PartitionKey;
 use crate::broker::{dir_failure, publish};
 use crate::conn::watch::{Kinds, Patience, TICK};
 use crate::core::Core;
-use crate::quorum::millis;
+use crate::core::deadlines::millis;
 
 /// Judges every connection of the core once a tick, for ever.
 pub(crate) async fn sweep(core: Rc<Core>) {

@@ -15,7 +15,7 @@ use super::Broker;
 use super::clock::ClockCheck;
 use crate::calls::Failure;
 use crate::controller::link::ControllerLink;
-use crate::quorum::millis;
+use crate::core::deadlines::millis;
 
 impl Broker {
     /// Tells the controller; it says what this broker is to do.

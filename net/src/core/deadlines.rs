@@ -119,6 +119,11 @@ impl Drop for Deadline {
     }
 }
 
+/// A setting in milliseconds as a duration.
+pub(crate) fn millis(setting: i64) -> Duration {
+    Duration::from_millis(u64::try_from(setting).unwrap_or(0))
+}
+
 /// How late a deadline may be noticed.
 const TICK: Duration = Duration::from_millis(20);
 

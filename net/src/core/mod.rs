@@ -147,7 +147,6 @@ impl Core {
     /// A core that serves nothing yet.
     pub(crate) fn new(rt: Rt, node: Arc<Node>, port: Rc<MeshPort<Msg<Self>>>) -> Rc<Self> {
         let share = node.config.core_memory(node.cores);
-        let size = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX);
         let frame_bytes_max = size(node.config.socket_request_max_bytes);
         let memory = Memory {
             pool: FramePool::new(part(FRAMES_KEPT, node.cores)),
@@ -159,19 +158,7 @@ impl Core {
         };
         let session_slots = node.config.max_incremental_fetch_session_cache_slots as usize;
         let published = Published { image: Arc::default(), config: node.config.clone() };
-        // Readers of old records need a few windows each: of a small cache that is a larger part.
-        let cold = (share.cache / 8).max(COLD_BYTES_MIN.min(share.cache / 4));
-        // Active and closed segments have a quarter each; connections have the rest.
-        let files = size(rt.open_files_max() / 4) / node.cores;
-        let engine_limits = EngineLimits {
-            tail_bytes: size(share.cache - cold),
-            cold_bytes: size(cold),
-            // What the journal holds back stays in memory: as much as the tail may wait with.
-            dirty_bytes: size((share.cache - cold) / 2).max(EngineLimits::default().dirty_bytes),
-            shelf: ShelfLimits { segments: files.min(1_000), ..ShelfLimits::default() },
-            open_files: files,
-        };
-        let engine = EngineCx::new(rt.clone(), engine_limits);
+        let engine = EngineCx::new(rt.clone(), engine_limits(&rt, share.cache, node.cores));
         engine.set_producer_limits(producer_limits(&node.config));
         Rc::new(Self {
             engine,
@@ -327,6 +314,26 @@ fn attach(rt: &Rt, node: &Node, contents: &Arc<DirContents>) -> Rc<LogDir> {
         logs_min: node.config.odradek_journal_partitions_min as usize,
     });
     dir
+}
+
+/// Divides a core's cache and its share of the open files.
+fn engine_limits(rt: &Rt, cache: u64, cores: usize) -> EngineLimits {
+    // Readers of old records need a few windows each: of a small cache that is a larger part.
+    let cold = (cache / 8).max(COLD_BYTES_MIN.min(cache / 4));
+    // Active and closed segments have a quarter each; connections have the rest.
+    let files = size(rt.open_files_max() / 4) / cores;
+    EngineLimits {
+        tail_bytes: size(cache - cold),
+        cold_bytes: size(cold),
+        // What the journal holds back stays in memory: as much as the tail may wait with.
+        dirty_bytes: size((cache - cold) / 2).max(EngineLimits::default().dirty_bytes),
+        shelf: ShelfLimits { segments: files.min(1_000), ..ShelfLimits::default() },
+        open_files: files,
+    }
+}
+
+fn size(bytes: u64) -> usize {
+    usize::try_from(bytes).unwrap_or(usize::MAX)
 }
 
 /// A core's part of what all cores share, but enough to do its work.

@@ -14,7 +14,8 @@ use wire::msg::fetch_snapshot::{
 
 use super::Replica;
 use super::files::SNAPSHOT_MAX;
-use super::follow::{Trouble, defect, millis};
+use super::follow::{Trouble, defect};
+use crate::core::deadlines::millis;
 use crate::node::boot::dirs::METADATA_TOPIC;
 use crate::peer::Channel;
 

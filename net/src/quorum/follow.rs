@@ -27,6 +27,7 @@ use wire::msg::fetch::{
 use wire::primitives::Uuid;
 
 use super::{Replica, monotonic};
+use crate::core::deadlines::millis;
 use crate::node::boot::dirs::METADATA_TOPIC;
 use crate::node::boot::error::BootError;
 use crate::peer::{Answer, Channel, Endpoint, PeerError, Peers};
@@ -566,11 +567,6 @@ fn look_through(records: &[u8]) -> Result<(&[u8], ControlRecords), String> {
 
 pub(super) fn defect(error: impl std::fmt::Display) -> Trouble {
     Trouble::Defect(error.to_string())
-}
-
-/// A setting in milliseconds as a duration.
-pub(crate) fn millis(setting: i64) -> Duration {
-    Duration::from_millis(u64::try_from(setting).unwrap_or(0))
 }
 
 /// How long a leader may wait for news before it answers, as Kafka's nodes have it.

@@ -46,7 +46,6 @@ use self::applied::Waiting;
 use self::apply::none_removed;
 use self::clock::Clock;
 pub(crate) use self::files::MetaFiles;
-pub(crate) use self::follow::millis;
 use self::follow::{Others, Trouble};
 use self::log::MetaLog;
 pub(crate) use self::log::quorum_config;
@@ -56,6 +55,7 @@ use self::snapshots::Snapshots;
 use self::uncommitted::{Batch, Uncommitted};
 use crate::calls::metadata::ProposeError;
 use crate::core::Core;
+use crate::core::deadlines::millis;
 use crate::node::boot::dirs::Dirs;
 use crate::node::boot::error::BootError;
 

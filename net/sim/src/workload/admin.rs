@@ -160,9 +160,7 @@ impl Client {
         });
         let (code, log_start) = answer.await.flatten()?;
         let by_all = self.scene.is_alone() || self.scene.history.borrow().whole;
-        // The request names the topic, and a broker that is behind answers for an earlier one of that name.
-        let is_namesake = |topic: &Topic| topic.name == name && topic.id != place.topic;
-        if code.is_ok() && (by_all || !self.scene.topics.borrow().iter().any(is_namesake)) {
+        if code.is_ok() && !self.scene.is_ambiguous(&name, place.topic) {
             self.scene.note(Event::Trimmed { place, log_start, by_all });
         }
         Some(code)

@@ -114,7 +114,9 @@ impl Client {
         if !code.is_ok() {
             return None;
         }
-        self.scene.note(Event::Found { place, sent, timestamp, offset });
+        if !self.scene.is_ambiguous(&name, place.topic) {
+            self.scene.note(Event::Found { place, sent, timestamp, offset });
+        }
         Some(offset)
     }
 }

@@ -18,7 +18,7 @@ use replication::isr::{Event, Follower, FollowerFetch, Isr, IsrSettings, Moment,
 
 use crate::calls::fetch::{FetchPart, FetchingReplica};
 use crate::core::Core;
-use crate::quorum::millis;
+use crate::core::deadlines::millis;
 
 /// The sets of one core, and the changes of them that the controller is to be asked for.
 pub(crate) struct InSyncSets {

@@ -36,7 +36,7 @@ use super::no_host::NoHost;
 use super::topic::TRANSACTION_STATE;
 use super::write;
 use crate::core::Core;
-use crate::quorum::millis;
+use crate::core::deadlines::millis;
 
 /// The transactional ids of one core.
 pub(crate) struct Transactions {
