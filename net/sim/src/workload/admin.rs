@@ -160,7 +160,9 @@ impl Client {
         });
         let (code, log_start) = answer.await.flatten()?;
         let by_all = self.scene.is_alone() || self.scene.history.borrow().whole;
-        if code.is_ok() && !self.scene.is_ambiguous(&name, place.topic) {
+        // The request names the topic, and a broker that is behind answers for an earlier one of that name.
+        let is_namesake = |topic: &Topic| topic.name == name && topic.id != place.topic;
+        if code.is_ok() && (by_all || !self.scene.topics.borrow().iter().any(is_namesake)) {
             self.scene.note(Event::Trimmed { place, log_start, by_all });
         }
         Some(code)

@@ -114,9 +114,7 @@ impl Client {
         if !code.is_ok() {
             return None;
         }
-        if !self.scene.is_ambiguous(&name, place.topic) {
-            self.scene.note(Event::Found { place, sent, timestamp, offset });
-        }
+        self.scene.note(Event::Found { place, sent, timestamp, offset });
         Some(offset)
     }
 }

@@ -218,13 +218,6 @@ impl Scene {
         topics.iter().find(|known| known.id == topic).map(|known| known.name.clone())
     }
 
-    /// Whether a broker that is behind may answer a request by `name` for an earlier topic of that name.
-    pub(crate) fn is_ambiguous(&self, name: &str, topic: Uuid) -> bool {
-        let all_are_current = self.is_alone() || self.history.borrow().whole;
-        let is_namesake = |known: &Topic| known.name == name && known.id != topic;
-        !all_are_current && self.topics.borrow().iter().any(is_namesake)
-    }
-
     /// Whether the topic's deletion was asked for.
     pub(crate) fn is_doomed(&self, topic: Uuid) -> bool {
         self.topics.borrow().iter().any(|known| known.id == topic && known.doomed)
