@@ -20,7 +20,7 @@ use super::{FileKind, Log, State, names};
 use crate::batch::legacy::stored_header;
 use crate::buf::BLOCK;
 use crate::cx::EngineCx;
-use crate::error::{LogError, OpenError};
+use crate::error::{DirError, LogError, OpenError};
 use crate::ids::{Offset, TopicId};
 use crate::rt::{DirEntry, DirFiles, Rt};
 use crate::waiters::FifoLock;
@@ -366,8 +366,17 @@ fn parse_metadata(bytes: &[u8]) -> Result<TopicId, &'static str> {
 
 /// The topic that the partition's directory `dir` belongs to, where it can be read.
 pub(super) async fn topic_id(rt: &Rt, dir: &Path) -> Option<TopicId> {
-    let bytes = rt.read_file(&dir.join(METADATA_FILE), METADATA_MAX).await.ok()?;
-    parse_metadata(&bytes).ok()
+    try_topic_id(rt, dir).await.ok().flatten()
+}
+
+/// The same for callers that discard something: a failed read must not pass for a deleted topic.
+pub(super) async fn try_topic_id(rt: &Rt, dir: &Path) -> Result<Option<TopicId>, DirError> {
+    let path = dir.join(METADATA_FILE);
+    match rt.read_file(&path, METADATA_MAX).await {
+        Ok(bytes) => Ok(parse_metadata(&bytes).ok()),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(DirError::io("read", &path, &error)),
+    }
 }
 
 /// A log that is never compacted has nothing that a compaction left.

@@ -8,7 +8,7 @@ use std::rc::Rc;
 use wire::primitives::Uuid;
 
 use super::super::names::partition_dir;
-use super::super::open::topic_id;
+use super::super::open::{topic_id, try_topic_id};
 use super::super::relocate::Note;
 use super::deleted::deleted_path;
 use super::{DirContents, LogDir, TopicPartition};
@@ -76,7 +76,7 @@ async fn superseded(
         let Some(note) = note else { continue };
         let is_source = |index: &&usize| dirs[**index].meta.directory_id == Some(Uuid(note.from));
         let Some(&source) = holders.iter().find(is_source) else { continue };
-        if topic_id(rt, &path).await != topic_id(rt, &place(source)).await {
+        if try_topic_id(rt, &path).await? != try_topic_id(rt, &place(source)).await? {
             continue;
         }
         let stayed = place(source).join(Note::stayed(Uuid(note.id)));

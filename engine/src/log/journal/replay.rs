@@ -18,7 +18,7 @@ use crate::batch::header::{BatchHeader, BatchView};
 use crate::buf::BLOCK;
 use crate::error::DirError;
 use crate::log::FileKind;
-use crate::log::open::topic_id;
+use crate::log::open::try_topic_id;
 use crate::rt::{File, OpenMode, Rt};
 
 /// Totals of a replay of a log directory's journals.
@@ -257,7 +257,7 @@ async fn put_log(
     journal: &Path,
     act: Act,
 ) -> Result<u64, DirError> {
-    if topic_id(rt, place).await.is_none_or(|found| found.0 != topic) {
+    if try_topic_id(rt, place).await?.is_none_or(|found| found.0 != topic) {
         // Deleted, or deleted and made anew.
         return Ok(0);
     }
