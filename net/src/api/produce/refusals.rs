@@ -6,7 +6,8 @@
 //! - A log that does not know the producer takes any sequence. librdkafka then believes that the
 //!   refused batch was written too, so its records are lost.
 //! - After OUT_OF_ORDER_SEQUENCE_NUMBER librdkafka begins a new epoch for all its partitions. It sends
-//!   unanswered batches again under that epoch, so those that were written are doubled.
+//!   every unacknowledged batch again under that epoch. The log cannot recognise these retries, so it
+//!   stores a batch that it already has a second time.
 //!
 //! Each batch is refused this way once. A producer that really skips a sequence hears so when it retries.
 
