@@ -374,14 +374,28 @@ fn writable(core: &Core, part: &ProducePart, acks: Acks) -> Result<Rc<Partition>
 /// Notes a refusal for the producer's next batch, and returns what the producer is told.
 fn remember(core: &Core, part: &ProducePart, mut refused: ProduceRefusal) -> ProduceRefusal {
     let place = Place::Owned(part.key);
-    // An earlier batch may have been refused while this one waited behind it.
-    if refused.failure.code == ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER
-        && let Some((code, _)) = core.refusals.before(|| place, &part.records)
-    {
-        refused = Failure::bare(code).into();
+    if refused.failure.code == ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER {
+        // An earlier batch may have been refused while this one waited behind it.
+        let before = core.refusals.before(|| place, &part.records).map(|(code, _)| code);
+        if let Some(code) = before.or_else(|| first_gap(core, part)) {
+            refused = Failure::bare(code).into();
+        }
     }
     core.refusals.note(place, &part.records, refused.failure.code);
     refused
+}
+
+/// A retriable error for a batch that is out of order for the first time, if the partition may have had another
+/// leader. librdkafka can send a batch here while it still requeues the one that the old leader refused.
+fn first_gap(core: &Core, part: &ProducePart) -> Option<ErrorCode> {
+    let (image, place) = (core.image(), Place::Gap(part.key));
+    let partition = image.topics().partition(part.key.topic, part.key.partition)?;
+    let may_have_moved = partition.replicas.len() > 1 && partition.leader_epoch.0 > 0;
+    if !may_have_moved || core.refusals.knows_later(place, &part.records) {
+        return None;
+    }
+    let code = ErrorCode::NOT_ENOUGH_REPLICAS;
+    core.refusals.note(place, &part.records, code).map(|_| code)
 }
 
 fn partition(core: &Core, key: PartitionKey) -> Result<Rc<Partition>, ProduceRefusal> {

@@ -1,5 +1,6 @@
 //! An idempotent producer's batch that arrives when the reason for refusing the one before is gone.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use engine::batch::{BatchBuilder, BatchOptions, NewRecord};
@@ -7,8 +8,9 @@ use engine::compress::Codecs;
 use engine::ids::{ProducerEpoch, ProducerId};
 use wire::error_code::ErrorCode;
 
+use super::controllers::Remote;
 use super::produce_batch;
-use super::replicas::{in_sync, led_here, replica};
+use super::replicas::{create, in_sync, led_here, replica};
 use crate::testing::{Client, Whole};
 
 /// Sends a batch of two records to `t-0`.
@@ -59,6 +61,36 @@ fn a_batch_behind_a_refused_one_is_not_out_of_order() {
         assert_eq!(send(&mut client, 7, 4).await, few);
         let gap = (ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER, -1);
         assert_eq!(send(&mut client, 7, 4).await, gap, "this producer does skip a batch");
+    });
+}
+
+#[test]
+fn a_new_leader_asks_once_for_a_retry_of_a_batch_that_skips_one() {
+    let mut node = Whole::new(6, 2, &[]);
+    let controller = SocketAddr::new(node.addr.ip(), 9093);
+    node.set(&[
+        &format!("listeners=PLAINTEXT://{},CONTROLLER://{controller}", node.addr),
+        "controller.listener.names=CONTROLLER",
+        "broker.session.timeout.ms=3000",
+        "broker.heartbeat.interval.ms=500",
+    ]);
+    node.boot();
+    let cluster = node.ready().expect("it serves").cluster_id;
+    node.run(move |rt, addr| async move {
+        // The first leader sends no heartbeat after this one.
+        let mut other = Remote::register(&rt, controller, &cluster, 9).await;
+        assert!(other.beat(other.epoch).await);
+        let mut client = Client::connect(&rt, addr).await;
+        create(&mut client, &[2, 1], &[]).await;
+        rt.sleep(Duration::from_secs(5)).await;
+        let (retry, gap) =
+            (ErrorCode::NOT_ENOUGH_REPLICAS, ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER);
+        let ok = ErrorCode::NONE;
+        for (sequence, code) in
+            [(0, ok), (4, retry), (6, retry), (2, ok), (4, ok), (6, ok), (10, retry), (10, gap)]
+        {
+            assert_eq!(send(&mut client, 7, sequence).await.0, code, "sequence {sequence}");
+        }
     });
 }
 

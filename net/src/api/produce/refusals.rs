@@ -38,6 +38,8 @@ pub(super) enum Place {
     Requested { name_crc: u32, id: Uuid, partition: i32 },
     /// On the core that owns it.
     Owned(PartitionKey),
+    /// The same, for a batch that was out of order. Its retry does not remove this entry.
+    Gap(PartitionKey),
 }
 
 impl Place {
@@ -106,7 +108,7 @@ impl Refusals {
         None
     }
 
-    /// Whether a later batch was refused while `records` waited for their answer.
+    /// Whether the refused batch that is remembered is `records` or a later one.
     pub(super) fn knows_later(&self, place: Place, records: &[u8]) -> bool {
         idempotent(records).is_some_and(|batch| {
             let all = self.refused.borrow();
