@@ -343,7 +343,7 @@ async fn sync_names(cx: &EngineCx, path: &Path) -> Result<(), OpenError> {
 fn check_metadata(dir: &Path, bytes: &[u8], expected: TopicId) -> Result<(), OpenError> {
     let found = parse_metadata(bytes).map_err(|reason| OpenError::Unreadable {
         path: dir.join(METADATA_FILE),
-        reason: format!("{reason}; restore the file, or move the partition's directory away"),
+        reason: format!("{reason}; {METADATA_REMEDY}"),
     })?;
     if found != expected {
         return Err(OpenError::OtherTopic { path: dir.to_owned(), found, expected });
@@ -369,14 +369,21 @@ pub(super) async fn topic_id(rt: &Rt, dir: &Path) -> Option<TopicId> {
     try_topic_id(rt, dir).await.ok().flatten()
 }
 
-/// The same for callers that discard something: a failed read must not pass for a deleted topic.
+/// The same for callers that discard something: a failed read or a damaged file must not pass for a
+/// deleted topic.
 pub(super) async fn try_topic_id(rt: &Rt, dir: &Path) -> Result<Option<TopicId>, DirError> {
     let path = dir.join(METADATA_FILE);
-    match rt.read_file(&path, METADATA_MAX).await {
-        Ok(bytes) => Ok(parse_metadata(&bytes).ok()),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(DirError::io("read", &path, &error)),
+    let reason = match rt.read_file(&path, METADATA_MAX).await.map(|bytes| parse_metadata(&bytes)) {
+        Ok(Ok(topic)) => return Ok(Some(topic)),
+        Ok(Err(reason)) => reason,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        Err(error) => return Err(DirError::io("read", &path, &error)),
+    };
+    let entries = rt.list_dir(dir).await.map_err(|error| DirError::io("list", dir, &error))?;
+    if is_unused(&DirFiles { entries, files: Vec::new() }) {
+        return Ok(None);
     }
+    Err(DirError::unreadable(&path, format!("{reason}; {METADATA_REMEDY}")))
 }
 
 /// A log that is never compacted has nothing that a compaction left.
@@ -500,6 +507,7 @@ pub(super) async fn indexes_of_entry(
 
 /// Kafka's file that names the topic.
 pub(super) const METADATA_FILE: &str = "partition.metadata";
+const METADATA_REMEDY: &str = "restore the file, or move the partition's directory away";
 /// It has two short lines.
 const METADATA_MAX: usize = 4096;
 /// Bytes of a file of leader epochs that has one for every start of a busy broker in decades.

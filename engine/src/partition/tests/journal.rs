@@ -520,6 +520,30 @@ fn a_failed_read_of_the_topic_id_keeps_the_journal() {
 }
 
 #[test]
+fn a_damaged_topic_id_keeps_the_journal() {
+    let (world, node) = world(5);
+    on(&world, node, async |rt| {
+        let (_kit, partition) = lead_journaled(&rt, 0).await;
+        for tag in 1..10 {
+            produce(&partition, batch(tag, 1, 700)).await;
+        }
+    });
+    crash(&world, node, Crash::PowerLoss);
+    let flip = || world.flip_bit(node, &partition_dir().join("partition.metadata"), 0, 1);
+    flip().expect("the file exists");
+    on(&world, node, async |rt| {
+        let contents = DirContents::read(&rt, Path::new(ROOT)).await.expect("readable");
+        let error = contents.replay_journals(&rt, 1).await.expect_err("the file is damaged");
+        assert!(error.to_string().contains("restore the file"), "{error}");
+    });
+    flip().expect("the file exists");
+    on(&world, node, async |rt| {
+        let partition = journaled(&rt).await.lead(TopicConfig::default(), 1).await;
+        assert_eq!(read_all(&partition, 0).await.len(), 10);
+    });
+}
+
+#[test]
 fn what_a_replay_finds_in_memory_alone_is_written_again() {
     for seed in 0..20 {
         replay_after_a_failed_sync(seed, 0);
