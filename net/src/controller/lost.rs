@@ -41,8 +41,9 @@ pub(crate) struct Lost {
 
 impl Lost {
     /// Notes whose port refuses. Who only hung up may have had no use for the connection any more.
+    /// A broker that dies twice counts once.
     fn note(&self, now: Duration, broker: BrokerOf) {
-        self.lately.borrow_mut().retain(|&(_, known)| known != broker);
+        self.lately.borrow_mut().retain(|&(_, known)| known.id != broker.id);
         self.lately.borrow_mut().push((now, broker));
     }
 
@@ -177,12 +178,17 @@ pub(crate) async fn reach(replica: Rc<Replica>, lost: Rc<Lost>) {
         let others = image.brokers().iter().filter(|broker| broker.id != core.node.id);
         others.map(|broker| BrokerOf { id: broker.id, epoch: broker.epoch }).collect::<Vec<_>>()
     };
+    // A broker opens its port when it is unfenced. After a long recovery the pause is long, so it begins anew.
+    let watched = |image: &Image| {
+        (others(image), image.brokers().iter().map(|broker| broker.fenced).collect::<Vec<_>>())
+    };
     let mut pause = REACH_MIN;
     while !core.is_draining() {
-        let registered = replica.committed(|loader| others(loader.image()));
+        let seen = replica.committed(|loader| watched(loader.image()));
+        let registered = &seen.0;
         lost.reached.borrow_mut().retain(|broker, _| registered.contains(broker));
         let mut is_done = true;
-        for &broker in &registered {
+        for &broker in registered {
             if lost.reached.borrow().contains_key(&broker) {
                 continue;
             }
@@ -191,7 +197,7 @@ pub(crate) async fn reach(replica: Rc<Replica>, lost: Rc<Lost>) {
                 None => is_done = false,
             }
         }
-        let changed = replica.differs(&registered, others);
+        let changed = replica.differs(&seen, watched);
         if is_done {
             changed.await;
             pause = REACH_MIN;
@@ -245,6 +251,8 @@ mod tests {
         lost.note(now, broker(3, 8));
         assert_eq!(lost.together(now, &[broker(1, 5), broker(2, 7), broker(3, 8)]), 2);
         assert_eq!(lost.together(now, &[broker(1, 5), broker(2, 9), broker(3, 8)]), 1);
+        lost.note(now, broker(3, 10));
+        assert_eq!(lost.together(now, &[]), 1, "it died twice");
         assert_eq!(lost.together(now + TOGETHER, &[]), 0);
     }
 }

@@ -91,7 +91,7 @@ async fn follow(client: &mut Client, epoch: i32, from: i64, last: i32, known: i6
 pub(super) struct Remote {
     client: Client,
     pub(super) epoch: i64,
-    _listener: Listener,
+    listener: Listener,
 }
 
 impl Remote {
@@ -100,7 +100,7 @@ impl Remote {
         let client = Client::connect(rt, controller).await;
         let ip = client.stream.local_addr().ip();
         let listener = rt.listen(SocketAddr::new(ip, 0), 16).await.expect("a free port");
-        Self { client, epoch, _listener: listener }
+        Self { client, epoch, listener }
     }
 
     pub(super) async fn register(
@@ -109,9 +109,21 @@ impl Remote {
         cluster_id: &str,
         directory: u8,
     ) -> Self {
+        let remote = Self::register_closed(rt, controller, cluster_id, directory).await;
+        remote.listener.open().expect("a bound port");
+        remote
+    }
+
+    /// The same for a broker whose port still refuses connections.
+    async fn register_closed(
+        rt: &Rt,
+        controller: SocketAddr,
+        cluster_id: &str,
+        directory: u8,
+    ) -> Self {
         let mut client = Client::connect(rt, controller).await;
         let ip = client.stream.local_addr().ip();
-        let listener = rt.listen(SocketAddr::new(ip, 0), 16).await.expect("a free port");
+        let listener = rt.bind(SocketAddr::new(ip, 0), 16).expect("a free port");
         let host = ip.to_string();
         let listening = Listening {
             name: "PLAINTEXT",
@@ -140,7 +152,7 @@ impl Remote {
         });
         let (code, epoch) = answer.await.expect("answered");
         assert_eq!(code, ErrorCode::NONE);
-        Self { client, epoch, _listener: listener }
+        Self { client, epoch, listener }
     }
 
     /// Whether the controller lets it serve.
@@ -254,7 +266,7 @@ fn a_broker_that_ended_is_fenced_at_once_and_a_silent_one_after_its_session() {
             rt.sleep(Duration::from_secs(1)).await;
             assert_eq!(serving(&mut client).await, [1, 2]);
             let since = rt.now();
-            let kept = (!ended).then_some(&remote._listener);
+            let kept = (!ended).then_some(&remote.listener);
             match kept {
                 Some(_) => remote.client.stream.shutdown().await,
                 None => drop(remote),
@@ -268,6 +280,27 @@ fn a_broker_that_ended_is_fenced_at_once_and_a_silent_one_after_its_session() {
             assert_eq!(named(&mut client).await, [1, 2], "clients turn to other leaders first");
             rt.sleep(Duration::from_secs(5)).await;
             assert_eq!(named(&mut client).await, [1]);
+        }
+    });
+}
+
+#[test]
+fn a_broker_that_ends_right_after_a_long_recovery_is_fenced_at_once() {
+    let (node, controller) = node(&[]);
+    let cluster_id = node.ready().expect("it serves").cluster_id;
+    node.run(move |rt, addr| async move {
+        let mut client = Client::connect(&rt, addr).await;
+        for (turn, recovery_ms) in (1..).zip([2_000, 2_150, 2_300, 2_450]) {
+            let mut remote = Remote::register_closed(&rt, controller, &cluster_id, turn).await;
+            rt.sleep(Duration::from_millis(recovery_ms)).await;
+            assert!(remote.beat(remote.epoch).await);
+            remote.listener.open().expect("a bound port");
+            rt.sleep(Duration::from_millis(100)).await;
+            assert_eq!(serving(&mut client).await, [1, 2]);
+            drop(remote);
+            rt.sleep(Duration::from_millis(300)).await;
+            assert_eq!(serving(&mut client).await, [1], "after a recovery of {recovery_ms} ms");
+            rt.sleep(Duration::from_secs(10)).await;
         }
     });
 }
