@@ -62,7 +62,7 @@ pub use wait::{AckFuture, ReadableFuture};
 
 use crate::cx::EngineCx;
 use crate::error::{LogError, OpenError};
-use crate::ids::{LeaderEpoch, Offset, PartitionId, TopicId};
+use crate::ids::{LeaderEpoch, Offset, PartitionId, ProducerId, TopicId};
 use crate::log::checkpoint::Entry;
 use crate::log::dir::{LogDir, TopicPartition};
 use crate::log::relocate::{Note, Relocation};
@@ -336,6 +336,12 @@ impl Partition {
     #[must_use]
     pub fn producers(&self) -> Vec<ActiveProducer> {
         self.log.producers(|producers| producers.active().collect())
+    }
+
+    /// Whether the log remembers a batch of this producer.
+    #[must_use]
+    pub fn knows_producer(&self, id: ProducerId) -> bool {
+        self.log.producers(|producers| producers.get(id).is_some())
     }
 
     /// Whether a transaction has records here and no end yet.

@@ -368,6 +368,13 @@ fn writable(core: &Core, part: &ProducePart, acks: Acks) -> Result<Rc<Partition>
     }
     let partition = partition(core, part.key)?;
     core.refusals.check(|| Place::Owned(part.key), &part.records).map_err(Failure::bare)?;
+    // A log takes any sequence from a producer that it does not know, and would so skip the first batch.
+    let begins_late = refusals::idempotent(&part.records).is_some_and(|batch| {
+        batch.base_sequence > 0 && !partition.knows_producer(batch.producer_id)
+    });
+    if begins_late && let Some(code) = first_gap(core, part) {
+        return Err(Failure::bare(code).into());
+    }
     Ok(partition)
 }
 

@@ -91,6 +91,12 @@ fn a_new_leader_asks_once_for_a_retry_of_a_batch_that_skips_one() {
         {
             assert_eq!(send(&mut client, 7, sequence).await.0, code, "sequence {sequence}");
         }
+        for (sequence, code) in [(2, retry), (4, retry), (0, ok), (2, ok), (4, ok)] {
+            assert_eq!(send(&mut client, 8, sequence).await.0, code, "new producer, {sequence}");
+        }
+        for (sequence, code) in [(20, retry), (22, retry), (20, ok), (22, ok)] {
+            assert_eq!(send(&mut client, 9, sequence).await.0, code, "expired one, {sequence}");
+        }
     });
 }
 

@@ -136,7 +136,8 @@ impl Refusals {
     }
 }
 
-fn idempotent(records: &[u8]) -> Option<BatchHeader> {
+/// The header of the first batch, if an idempotent producer sent it.
+pub(super) fn idempotent(records: &[u8]) -> Option<BatchHeader> {
     BatchHeader::decode(records)
         .ok()
         .filter(|batch| batch.has_producer() && batch.base_sequence >= 0)
