@@ -29,6 +29,8 @@ pub enum Fact {
     },
     /// The node applied committed metadata, and has this image now.
     Applied(Image),
+    /// All cores of the broker answer clients from this image now.
+    Published(Image),
     /// The node follows a partition and is about to fetch.
     Synced {
         /// The partition.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
-use engine::ids::BrokerId;
+use engine::ids::{BrokerId, TopicId};
 use replication::fact::Fact;
 use replication::image::Image;
 use wire::error_code::ErrorCode;
@@ -318,6 +318,15 @@ impl History {
             _ => None,
         });
         images.max_by_key(|image| image.provenance().end)
+    }
+
+    /// Whether the metadata that `broker` published last has `topic`.
+    pub(crate) fn has_published(&self, broker: BrokerId, topic: Uuid) -> bool {
+        let image = self.steps.iter().rev().find_map(|step| match step {
+            Step::Reported(node, Fact::Published(image)) if *node == broker => Some(image),
+            _ => None,
+        });
+        image.is_some_and(|image| image.topics().get(TopicId(topic)).is_some())
     }
 
     /// The controller that was elected last.

@@ -16,6 +16,7 @@ use engine::ids::{PartitionId, TopicId};
 use futures_util::future::{Either, join_all, select};
 use replication::controller::directories::AssignDirectories;
 use replication::cores::PartitionKey;
+use replication::fact::Fact;
 use replication::image::{self, ConfigResource, Image};
 use wire::primitives::Uuid;
 use wire::record::metadata::RemoveTopicRecord;
@@ -110,6 +111,7 @@ impl Broker {
                 tracing::error!(core, "does not have the newest metadata: {error}");
             }
         }
+        self.core.rt.report(|| Fact::Published(Image::clone(&change.published.image)));
     }
 
     /// Deletes the partitions that this node has no more.

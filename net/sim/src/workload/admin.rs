@@ -152,6 +152,7 @@ impl Client {
         let topic = DeleteRecordsTopic { name: &name, partitions: vec![part].into() };
         let request = DeleteRecordsRequest { topics: vec![topic].into(), timeout_ms: 5_000 };
         self.turn_to_leader(place).await;
+        let is_ambiguous = self.may_reach_namesake(place.topic);
         let answer = self.ask(2, &request, |cur, version| {
             let response = DeleteRecordsResponse::decode(cur, version)?;
             let topic = response.topics.first();
@@ -160,9 +161,7 @@ impl Client {
         });
         let (code, log_start) = answer.await.flatten()?;
         let by_all = self.scene.is_alone() || self.scene.history.borrow().whole;
-        // The request names the topic, and a broker that is behind answers for an earlier one of that name.
-        let is_namesake = |topic: &Topic| topic.name == name && topic.id != place.topic;
-        if code.is_ok() && (by_all || !self.scene.topics.borrow().iter().any(is_namesake)) {
+        if code.is_ok() && !is_ambiguous {
             self.scene.note(Event::Trimmed { place, log_start, by_all });
         }
         Some(code)

@@ -103,7 +103,7 @@ impl Client {
             ..ListOffsetsRequest::default()
         };
         self.turn_to_leader(place).await;
-        let sent = self.scene.now();
+        let (sent, is_ambiguous) = (self.scene.now(), self.may_reach_namesake(place.topic));
         let answer = self.ask(7, &request, |cur, version| {
             let response = ListOffsetsResponse::decode(cur, version)?;
             let topic = response.topics.first();
@@ -114,7 +114,9 @@ impl Client {
         if !code.is_ok() {
             return None;
         }
-        self.scene.note(Event::Found { place, sent, timestamp, offset });
+        if !is_ambiguous {
+            self.scene.note(Event::Found { place, sent, timestamp, offset });
+        }
         Some(offset)
     }
 }

@@ -5,6 +5,9 @@
 
 use std::collections::BTreeMap;
 
+use engine::ids::BrokerId;
+use wire::primitives::Uuid;
+
 use super::Client;
 use crate::history::{Lead, Place};
 
@@ -40,6 +43,19 @@ impl Client {
         if let Some(leader) = self.routes.leaders.get(&place) {
             self.routes.to = *leader;
         }
+    }
+
+    /// Whether the broker that is asked next may take the name of `topic` for a deleted topic of that name.
+    /// Brokers learn of a new topic one after the other, also in a healthy cluster.
+    pub(super) fn may_reach_namesake(&self, topic: Uuid) -> bool {
+        let topics = self.scene.topics.borrow();
+        let name = self.scene.name_of(topic);
+        let has_namesake =
+            topics.iter().any(|known| Some(&known.name) == name.as_ref() && known.id != topic);
+        let broker = BrokerId(i32::try_from(self.routes.to + 1).expect("few nodes"));
+        has_namesake
+            && !self.scene.is_alone()
+            && !self.scene.history.borrow().has_published(broker, topic)
     }
 
     /// Whether one request can be about both, as far as this client knows.
