@@ -1,10 +1,13 @@
 //! Kafka's tools look at a cluster of ours, healthy and with a broker down.
 
+use std::fs::{self, File};
+
 use crate::support::broker::home;
 use crate::support::client::{self, LIMIT, Record};
 use crate::support::cluster::Cluster;
 use crate::support::eventually;
 use crate::support::java::Java;
+use crate::support::process::Running;
 
 #[test]
 fn kafkas_tools_show_which_replicas_are_missing() {
@@ -30,6 +33,28 @@ fn kafkas_tools_show_which_replicas_are_missing() {
     shows([3, 3, 0]);
     cluster.brokers[1].kill();
     shows([3, 0, 3]);
+}
+
+#[test]
+fn kafkas_tool_compares_the_replicas() {
+    let Some(java) = Java::get() else { return };
+    let cluster = Cluster::start(&[]);
+    cluster.create_topic("seen", 3, &[]);
+    let records: Vec<_> = (0..300).map(|n| Record::of(n.to_string()).to(n % 3)).collect();
+    client::produce(&cluster.addresses(), &[("acks", "all")], "seen", &records);
+    let home = home();
+    let report = home.path().join("report");
+    let mut tool = java.command("org.apache.kafka.tools.ReplicaVerificationTool", "off");
+    tool.args(["--broker-list", &cluster.addresses(), "--topics-include", "seen"]);
+    tool.args(["--time", "-2", "--report-interval-ms", "100", "--max-wait-ms", "100"]);
+    tool.stdout(File::create(&report).expect("a writable home"));
+    let _running = Running::start(tool);
+    // It starts at offset 0, and moves on only over batches that all replicas have sent.
+    let told = eventually("the tool has compared all records", LIMIT, || {
+        let told = fs::read_to_string(&report).expect("it was created");
+        told.contains("max lag is 0 for partition").then_some(told)
+    });
+    assert!(told.contains("at offset 100 among 3 partitions"), "{told}");
 }
 
 /// Apart from the numbers of nodes and replicas, Apache Kafka 4.3.1 gives the same lines.

@@ -320,7 +320,10 @@ pub(crate) fn check_epoch(partition: &Partition, known: LeaderEpoch) -> Result<(
     check_reader(partition, known, false)
 }
 
-/// The same for a reader, who may read `from_followers`, too.
+/// The `replica_id` of a tool that reads every replica, as `kafka-replica-verification` does.
+pub(crate) const DEBUGGING_REPLICA: i32 = -2;
+
+/// As [`check_epoch`] for a reader, who may read `from_followers`, too.
 pub(crate) fn check_reader(
     partition: &Partition,
     known: LeaderEpoch,

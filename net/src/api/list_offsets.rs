@@ -17,7 +17,7 @@ use wire::msg::list_offsets::{
 use wire::primitives::Uuid;
 
 use super::Cx;
-use super::errors::{Coded, check_epoch};
+use super::errors::{Coded, DEBUGGING_REPLICA, check_reader};
 use super::scatter::Scatter;
 use crate::calls::logs::{FoundOffsets, ListOffset, ListOffsets};
 use crate::conn::reply::Reply;
@@ -29,6 +29,7 @@ pub(super) async fn handle(cx: &Cx, request: ListOffsetsRequest<'_>) -> Reply {
         (-1, _) => ReadBound::HighWatermark,
         _ => ReadBound::LogEnd,
     };
+    let from_followers = request.replica_id == DEBUGGING_REPLICA;
     let named_twice = named_twice(&request);
     let mut found = Vec::new();
     let mut scatter = Scatter::new();
@@ -46,7 +47,8 @@ pub(super) async fn handle(cx: &Cx, request: ListOffsetsRequest<'_>) -> Reply {
                 Err(code) => Err(code),
                 Ok(((key, home), query)) => {
                     let epoch = LeaderEpoch(asked.current_leader_epoch);
-                    scatter.add(home.core, slot, ListOffset { key, epoch, query, up_to });
+                    let part = ListOffset { key, epoch, query, up_to, from_followers };
+                    scatter.add(home.core, slot, part);
                     Ok(None)
                 }
             });
@@ -140,7 +142,7 @@ impl Serve for ListOffsets {
 
 async fn find(core: &Core, part: ListOffset) -> Result<Option<FoundOffset>, ErrorCode> {
     let partition = core.partitions.open(part.key).map_err(|error| error.code())?;
-    check_epoch(&partition, part.epoch)?;
+    check_reader(&partition, part.epoch, part.from_followers)?;
     let found = partition.list_offset(part.query, part.up_to).await;
     let found = found.map_err(|error| error.code())?;
     // Of a former leader's records the new one may not know yet which were acknowledged. An offset

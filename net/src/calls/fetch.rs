@@ -18,6 +18,8 @@ pub(crate) struct FetchCall {
     pub(crate) replica: Option<FetchingReplica>,
     /// Where a consumer stands that reads from the nearest replica, which need not be the leader.
     pub(crate) rack: Option<Arc<str>>,
+    /// Whether a follower may answer.
+    pub(crate) from_followers: bool,
     pub(crate) step: FetchStep,
 }
 

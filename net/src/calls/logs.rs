@@ -19,6 +19,8 @@ pub(crate) struct ListOffset {
     pub(crate) epoch: LeaderEpoch,
     pub(crate) query: OffsetQuery,
     pub(crate) up_to: ReadBound,
+    /// Whether a follower may answer.
+    pub(crate) from_followers: bool,
 }
 
 /// The result for each part, in order; none if no record matches.

@@ -372,7 +372,8 @@ fn the_latest_offset_is_told_once_it_cannot_go_back() {
         };
         let latest = async || {
             let (query, up_to) = (OffsetQuery::Latest, ReadBound::HighWatermark);
-            let asked = ListOffset { key, epoch: LeaderEpoch::NONE, query, up_to };
+            let asked =
+                ListOffset { key, epoch: LeaderEpoch::NONE, query, up_to, from_followers: false };
             let found = core.call(core.id(), ListOffsets(vec![asked])).await.expect("answered");
             found[0].map(|found| found.expect("there is an end").offset)
         };

@@ -4,7 +4,7 @@
 mod cluster;
 
 use std::path::Path;
-use std::process::{Child, Command};
+use std::process::Command;
 use std::thread;
 use std::time::Duration;
 
@@ -15,7 +15,8 @@ use crate::support::broker::{Broker, home};
 use crate::support::client::{self, Record, assert_drained, assign, create_topic, produce, take};
 use crate::support::fetched::fetched;
 use crate::support::java::Java;
-use crate::support::{process, skip};
+use crate::support::process::{self, Running};
+use crate::support::skip;
 
 const LIMIT: Duration = Duration::from_secs(120);
 
@@ -26,22 +27,6 @@ fn read_committed(address: &str, topic: &str, partition: i32, count: usize) -> V
     let read = take(&reader, count);
     assert_drained(&reader);
     client::payloads(&read).into_iter().map(<[u8]>::to_vec).collect()
-}
-
-/// A program that is killed at the end.
-struct Running(Child);
-
-impl Running {
-    fn start(mut command: Command) -> Self {
-        Self(command.spawn().expect("a program"))
-    }
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
 }
 
 #[test]

@@ -104,3 +104,19 @@ pub(crate) fn limit_open_files(command: &mut Command, files: u64) {
     // SAFETY: what runs between fork and exec only calls `setrlimit`, which may be called there.
     unsafe { command.pre_exec(set) };
 }
+
+/// A program that is killed at the end.
+pub(crate) struct Running(pub(crate) Child);
+
+impl Running {
+    pub(crate) fn start(mut command: Command) -> Self {
+        Self(command.spawn().expect("a program"))
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}

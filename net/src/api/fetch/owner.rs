@@ -89,7 +89,7 @@ async fn serve(core: &Rc<Core>, call: FetchCall, waits: impl Fn(&FetchPart) -> b
 /// Looks up the available records without any I/O.
 fn look(core: &Core, part: &FetchPart, call: &FetchCall) -> Result<Found, ErrorCode> {
     let partition = core.partitions.open(part.key).map_err(|error| error.code())?;
-    check_reader(&partition, compared(core, part.want.epoch), call.rack.is_some())?;
+    check_reader(&partition, compared(core, part.want.epoch), call.from_followers)?;
     let replica = call.replica.map(|replica| (replica, core.image()));
     if let Some((replica, image)) = &replica
         && !core.in_sync.knows(part, *replica, image)
@@ -112,11 +112,12 @@ fn look(core: &Core, part: &FetchPart, call: &FetchCall) -> Result<Found, ErrorC
         core.in_sync.fetched(core, part, replica, &partition, &image);
         found.offsets = Some(partition.offsets());
     }
+    if call.from_followers && !partition.is_leader() && part.want.from > partition.offsets().log_end
+    {
+        // Not even the leader's log is known to end here.
+        return Err(ErrorCode::OFFSET_NOT_AVAILABLE);
+    }
     if let Some(rack) = &call.rack {
-        if !partition.is_leader() && part.want.from > partition.offsets().log_end {
-            // Not even the leader's log is known to end here.
-            return Err(ErrorCode::OFFSET_NOT_AVAILABLE);
-        }
         found.nearer = core.in_sync.nearer(core, part, rack);
         if found.nearer.is_some() {
             return Ok(found);

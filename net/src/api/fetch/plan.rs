@@ -16,6 +16,7 @@ use super::owner::{granted_bytes, grants, has_enough};
 use crate::api::Cx;
 use crate::api::authz::{CLUSTER, Operation, ResourceKind};
 use crate::api::errors::Coded;
+use crate::api::errors::DEBUGGING_REPLICA;
 use crate::api::fetch::session;
 use crate::api::scatter::Scatter;
 use crate::calls::Parts;
@@ -42,6 +43,7 @@ struct Terms {
     bound: ReadBound,
     replica: Option<FetchingReplica>,
     rack: Option<Arc<str>>,
+    from_followers: bool,
     min_bytes: usize,
     max_bytes: usize,
     max_wait: Duration,
@@ -54,6 +56,8 @@ pub(super) struct Plan {
     pub(super) replica: Option<FetchingReplica>,
     /// Where a consumer stands that reads from the nearest replica.
     pub(super) rack: Option<Arc<str>>,
+    /// Whether a follower may answer.
+    pub(super) from_followers: bool,
     pub(super) min_bytes: usize,
     pub(super) max_bytes: usize,
     pub(super) max_wait: Duration,
@@ -95,6 +99,7 @@ impl Request {
             if replica.is_some() { usize::MAX } else { cx.fetch_bytes_max() },
         ];
         let max_bytes = limits.into_iter().min().expect("there are four");
+        let rack = rack(cx, replica, request.rack_id);
         let terms = Terms {
             bound: match (replica, request.isolation_level) {
                 (Some(_), _) => ReadBound::LogEnd,
@@ -102,7 +107,8 @@ impl Request {
                 _ => ReadBound::HighWatermark,
             },
             replica,
-            rack: rack(cx, replica, request.rack_id),
+            from_followers: rack.is_some() || id == DEBUGGING_REPLICA,
+            rack,
             min_bytes: size(request.min_bytes).min(max_bytes),
             max_bytes,
             max_wait: Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0))
@@ -186,8 +192,18 @@ impl Plan {
             }
         };
         let slots = slots(cx, asked, terms.replica.is_some());
-        let Terms { bound, replica, rack, min_bytes, max_bytes, max_wait } = terms;
-        Ok(Self { slots, bound, replica, rack, min_bytes, max_bytes, max_wait, session })
+        let Terms { bound, replica, rack, from_followers, min_bytes, max_bytes, max_wait } = terms;
+        Ok(Self {
+            slots,
+            bound,
+            replica,
+            rack,
+            from_followers,
+            min_bytes,
+            max_bytes,
+            max_wait,
+            session,
+        })
     }
 
     /// The partitions that this node has, with their slots.
@@ -278,8 +294,8 @@ impl Plan {
     }
 
     fn call(&self, parts: Parts<FetchPart>, step: FetchStep) -> FetchCall {
-        let rack = self.rack.clone();
-        FetchCall { parts, bound: self.bound, replica: self.replica, rack, step }
+        let (rack, from_followers) = (self.rack.clone(), self.from_followers);
+        FetchCall { parts, bound: self.bound, replica: self.replica, rack, from_followers, step }
     }
 
     /// Asks the owners; slots that nobody was asked about have their error, or nothing.

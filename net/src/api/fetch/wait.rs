@@ -61,7 +61,7 @@ impl Plan {
             }
         }
         let need = self.min_bytes.saturating_sub(have).div_ceil(cores.len().max(1)).max(1);
-        let from_followers = self.rack.is_some();
+        let from_followers = self.from_followers;
         let wait =
             |(core, parts)| (core, FetchWait { parts, bound: self.bound, from_followers, need });
         cores.into_iter().map(wait).collect()
