@@ -127,7 +127,8 @@ pub(super) async fn image_with_topic(cx: &Cx, topic: &str) -> Result<Arc<Image>,
     if image.topics().named(topic).is_some() {
         return Ok(image);
     }
-    let topics = new_topic(topic, &cx.core.config(), &image).into_iter().collect();
+    let topics =
+        new_topic(topic, &cx.core.config(), &image, cx.core.uptime()).into_iter().collect();
     let outcomes = cx.change(CreateTopics { topics, validate_only: false }).await;
     let unavailable = |code: ErrorCode, why: Option<&str>| {
         let why = why.map_or_else(|| code.message().to_owned(), str::to_owned);

@@ -155,7 +155,7 @@ async fn create_missing(cx: &Cx, request: &MetadataRequest<'_>) -> BTreeMap<Stri
             refused.insert(name, ErrorCode::TOPIC_AUTHORIZATION_FAILED);
         } else if auto {
             let (partitions, replication_factor) = (-1, -1);
-            match coordinator::new_topic(&name, &cx.core.config(), &image) {
+            match coordinator::new_topic(&name, &cx.core.config(), &image, cx.core.uptime()) {
                 Some(topic) => topics.push(topic),
                 // Other internal topics are made by their coordinators, with settings of their own.
                 None if names::is_internal(&name) => {}

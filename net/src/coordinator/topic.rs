@@ -1,5 +1,7 @@
 //! The topics of coordinators, and which group or transactional id is in which partition of them.
 
+use std::time::Duration;
+
 use config::Config;
 use replication::controller::create::NewTopic;
 use replication::image::Image;
@@ -10,12 +12,33 @@ pub(crate) const CONSUMER_OFFSETS: &str = "__consumer_offsets";
 /// The topic that transactions are in.
 pub(crate) const TRANSACTION_STATE: &str = "__transaction_state";
 
+/// How long the first broker of a new cluster expects the others, if no replication factor is set.
+const WAIT_FOR_BROKERS: Duration = Duration::from_secs(10);
+
 /// A topic that the broker makes for itself, as it is when the first coordinator is looked up. None if it
-/// is none of these.
-pub(crate) fn new_topic(name: &str, config: &Config, image: &Image) -> Option<NewTopic> {
+/// is none of these. This broker has run for `uptime`.
+pub(crate) fn new_topic(
+    name: &str,
+    config: &Config,
+    image: &Image,
+    uptime: Duration,
+) -> Option<NewTopic> {
+    // The topic keeps its replicas for good. With more replicas than brokers the controller refuses it, and the
+    // client asks again.
+    let replicas = |key: &str, wanted: i16| {
+        let waits = config.origin(key).is_some() || uptime < WAIT_FOR_BROKERS;
+        if waits && !config.is_only_controller() { wanted } else { wanted.min(brokers(image)) }
+    };
     match name {
-        CONSUMER_OFFSETS => Some(consumer_offsets(config, image)),
-        TRANSACTION_STATE => Some(transaction_state(config, image)),
+        CONSUMER_OFFSETS => {
+            let wanted = config.offsets_topic_replication_factor;
+            Some(consumer_offsets(config, replicas("offsets.topic.replication.factor", wanted)))
+        }
+        TRANSACTION_STATE => {
+            let key = "transaction.state.log.replication.factor";
+            let wanted = config.transaction_state_log_replication_factor;
+            Some(transaction_state(config, replicas(key, wanted)))
+        }
         _ => None,
     }
 }
@@ -30,8 +53,7 @@ fn set(key: &str, value: &impl ToString) -> (String, Option<String>) {
     (key.to_owned(), Some(value.to_string()))
 }
 
-fn transaction_state(config: &Config, image: &Image) -> NewTopic {
-    let replicas = config.transaction_state_log_replication_factor.min(brokers(image));
+fn transaction_state(config: &Config, replicas: i16) -> NewTopic {
     let partitions = config.transaction_state_log_num_partitions;
     let min_isr = config.transaction_state_log_min_isr.min(u32::try_from(replicas).unwrap_or(1));
     NewTopic {
@@ -50,11 +72,11 @@ fn transaction_state(config: &Config, image: &Image) -> NewTopic {
     }
 }
 
-fn consumer_offsets(config: &Config, image: &Image) -> NewTopic {
+fn consumer_offsets(config: &Config, replicas: i16) -> NewTopic {
     NewTopic {
         name: CONSUMER_OFFSETS.to_owned(),
         partitions: i32::try_from(config.offsets_topic_num_partitions).unwrap_or(i32::MAX),
-        replication_factor: config.offsets_topic_replication_factor.min(brokers(image)),
+        replication_factor: replicas,
         configs: vec![
             set("cleanup.policy", &"compact"),
             set("compression.type", &"producer"),
@@ -83,7 +105,8 @@ mod tests {
     fn a_broker_that_is_away_gets_its_replica() {
         let mut image = Image::default();
         let replicas = |image: &Image, name| {
-            let topic = new_topic(name, &Config::default(), image).expect("it is internal");
+            let topic =
+                new_topic(name, &Config::default(), image, Duration::ZERO).expect("it is internal");
             topic.replication_factor
         };
         for (broker_id, expected) in [(1, 1), (2, 2), (3, 3), (4, 3)] {
@@ -97,6 +120,31 @@ mod tests {
             image.replay(&record.into()).expect("a new broker");
             assert_eq!(replicas(&image, CONSUMER_OFFSETS), expected);
             assert_eq!(replicas(&image, TRANSACTION_STATE), expected);
+        }
+    }
+
+    #[test]
+    fn the_first_broker_of_a_cluster_waits_for_the_others() {
+        let mut image = Image::default();
+        let first = RegisterBrokerRecord { broker_id: 1, ..RegisterBrokerRecord::default() };
+        image.replay(&first.into()).expect("a new broker");
+        let keys = [
+            (CONSUMER_OFFSETS, "offsets.topic.replication.factor=3"),
+            (TRANSACTION_STATE, "transaction.state.log.replication.factor=3"),
+        ];
+        for (name, explicit) in keys {
+            let replicas = |settings: &[&str], seconds| {
+                let config = settings.iter().fold(Config::builder(), |all, one| all.set(one));
+                let config = config.build().expect("valid");
+                let topic = new_topic(name, &config, &image, Duration::from_secs(seconds));
+                topic.expect("it is internal").replication_factor
+            };
+            let (role, voters) =
+                ("process.roles=broker", "controller.quorum.voters=9@127.0.0.1:9093");
+            assert_eq!(replicas(&[role, voters], 9), 3);
+            assert_eq!(replicas(&[role, voters], 10), 1, "no others have come");
+            assert_eq!(replicas(&[role, voters, explicit], 3_600), 3);
+            assert_eq!(replicas(&[explicit], 0), 1, "one node expects no others");
         }
     }
 

@@ -21,6 +21,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use config::Config;
 use engine::buf::FramePool;
@@ -30,7 +31,7 @@ use engine::log::ShelfLimits;
 use engine::log::dir::{DirContents, LogDir};
 use engine::log::journal::JournalLimits;
 use engine::producer::ProducerLimits;
-use engine::rt::{MeshPort, Rt};
+use engine::rt::{Instant, MeshPort, Rt};
 use futures_util::lock::Mutex;
 use replication::cores::PartitionKey;
 use replication::image::Image;
@@ -111,6 +112,7 @@ pub(crate) struct Core {
     pub(crate) dirs: Vec<Rc<LogDir>>,
     pub(crate) partitions: Partitions,
     pub(crate) refusals: Refusals,
+    started: Instant,
     /// Who follows the partitions that this core leads.
     pub(crate) in_sync: InSyncSets,
     /// The partitions that this core fetches from their leaders.
@@ -165,6 +167,7 @@ impl Core {
             dirs: node.dirs.iter().map(|dir| attach(&rt, &node, dir)).collect(),
             partitions: Partitions::new(&rt),
             refusals: Refusals::new(&rt),
+            started: rt.now(),
             in_sync: InSyncSets::new(&rt),
             followed: Followed::default(),
             uncompacted: RefCell::default(),
@@ -263,6 +266,11 @@ impl Core {
     /// Whether that was asked.
     pub(crate) fn gives_up(&self) -> bool {
         self.stopping.gives_up.get()
+    }
+
+    /// Time since this core started.
+    pub(crate) fn uptime(&self) -> Duration {
+        self.rt.now().since(self.started)
     }
 
     /// Whether the core finishes what it has and takes nothing new.
