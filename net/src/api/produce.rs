@@ -372,7 +372,10 @@ fn writable(core: &Core, part: &ProducePart, acks: Acks) -> Result<Rc<Partition>
     let begins_late = refusals::idempotent(&part.records).is_some_and(|batch| {
         batch.base_sequence > 0 && !partition.knows_producer(batch.producer_id)
     });
-    if begins_late && let Some(code) = first_gap(core, part) {
+    if begins_late
+        && partition.is_leader()
+        && let Some(code) = first_gap(core, part)
+    {
         return Err(Failure::bare(code).into());
     }
     Ok(partition)
@@ -397,7 +400,7 @@ fn remember(core: &Core, part: &ProducePart, mut refused: ProduceRefusal) -> Pro
 fn first_gap(core: &Core, part: &ProducePart) -> Option<ErrorCode> {
     let (image, place) = (core.image(), Place::Gap(part.key));
     let partition = image.topics().partition(part.key.topic, part.key.partition)?;
-    let may_have_moved = partition.replicas.len() > 1 && partition.leader_epoch.0 > 0;
+    let may_have_moved = partition.leader_epoch.0 > 0 && image.brokers().iter().nth(1).is_some();
     if !may_have_moved || core.refusals.knows_later(place, &part.records) {
         return None;
     }
