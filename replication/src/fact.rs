@@ -31,6 +31,13 @@ pub enum Fact {
     Applied(Image),
     /// All cores of the broker answer clients from this image now.
     Published(Image),
+    /// The broker deletes its replica of a partition, or sets it aside.
+    Removed {
+        /// Name of the topic. A directory that belongs to no topic is known by no id.
+        topic: String,
+        /// The partition.
+        partition: i32,
+    },
     /// The node follows a partition and is about to fetch.
     Synced {
         /// The partition.

@@ -287,6 +287,8 @@ pub(crate) struct History {
     pub whole: bool,
     /// Since when all nodes know the same, at the end of the run.
     pub calm_since: Option<Duration>,
+    /// The broker that was cut off at the end of the run, for longer than its session.
+    pub cut_off: Option<BrokerId>,
     /// Who was told to lead, by partition and epoch.
     pub leaders: BTreeMap<(Place, i32), BTreeSet<i32>>,
     /// What nodes reported and what producers were told, in the order of time.

@@ -43,7 +43,21 @@ fn find(plants: &[Plant], options: Options) {
 /// The first run that shows the bug.
 fn hunt(plant: Plant, options: Options) -> Option<Outcome> {
     let options = Options { plant: Some(plant), ..options };
-    (1..=SEEDS).map(|seed| run(seed, options)).find(|outcome| !outcome.violations.is_empty())
+    (1..=SEEDS).map(|seed| run(seed, options)).find(|outcome| {
+        let mut found = outcome.violations.iter().map(|violation| violation.invariant);
+        found.any(|invariant| watcher(plant).is_none_or(|watcher| watcher == invariant))
+    })
+}
+
+/// The invariant that has to find the bug, where another one might do so too and hide that it is blind.
+fn watcher(plant: Plant) -> Option<&'static str> {
+    match plant {
+        Plant::EarlyStrays => Some("removals"),
+        Plant::EndlessSessions => Some("bounded"),
+        Plant::EarlyIsr | Plant::UnsyncedFetch => Some("in_sync"),
+        Plant::ForgottenVotes | Plant::MinorityMetadata | Plant::LateVoters => Some("quorum"),
+        _ => None,
+    }
 }
 
 /// Without a plant these pass: `seeds` runs them too.

@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use config::Durability;
+use engine::rt::sim::Plant;
 use replication::controller::brokers::RegisterBroker;
+use replication::fact::Fact;
 use replication::image::{self, Image};
 
 use super::{Broker, epoch_file, publish, unserved};
@@ -37,6 +39,9 @@ impl Broker {
         let since = self.replica.take_removed();
         self.clear_deleted(removed).await;
         self.clear_deleted(&since).await;
+        if core.rt.planted(Plant::EarlyStrays) {
+            self.park_strays().await;
+        }
         self.publish(|| ()).await;
         self.park_strays().await;
         self.unfence().await?;
@@ -156,6 +161,7 @@ impl Broker {
             if !removed[&topic].contains(&id) || image.topics().get(id).is_some() {
                 continue;
             }
+            self.core.rt.report(|| Fact::Removed { topic: topic.to_string(), partition });
             match log_dir.discard(&topic, partition).await {
                 Ok(()) => self.homes.borrow_mut().lose(&topic, partition),
                 Err(error) => tracing::error!(topic, partition, "not deleted: {error}"),
@@ -167,6 +173,7 @@ impl Broker {
     async fn park_strays(&self) {
         let strays = self.homes.borrow_mut().forget();
         for (dir, topic, partition) in strays {
+            self.core.rt.report(|| Fact::Removed { topic: topic.to_string(), partition });
             if let Err(error) = self.core.dirs[dir].set_aside(&topic, partition).await {
                 tracing::error!(topic, partition, "of no topic, and cannot be set aside: {error}");
             }

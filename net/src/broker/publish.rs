@@ -20,6 +20,7 @@ use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use replication::cores::PartitionKey;
+use replication::fact::Fact;
 use replication::image::{self, ConfigResource, Delta, Image, ResourceKind, Topic};
 
 use crate::calls::broker::{
@@ -358,7 +359,11 @@ async fn delete(core: &Rc<Core>, topic: &Topic, partition: PartitionId) {
     core.partitions.unsettle(key);
     core.in_sync.forget(key);
     core.followed.forget(key);
-    let deleted = match (core.partitions.remove(key), home) {
+    let owned = core.partitions.remove(key);
+    if owned.is_some() {
+        core.rt.report(|| Fact::Removed { topic: topic.name.to_string(), partition: partition.0 });
+    }
+    let deleted = match (owned, home) {
         (Some(Owned::Open(open)), _) => open.delete().await,
         (Some(Owned::Offline { .. }), Some(home)) => discard(core, home, topic, partition).await,
         _ => Ok(()),

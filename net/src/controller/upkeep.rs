@@ -3,6 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use engine::rt::sim::Plant;
 use replication::controller::Controller;
 
 use super::ActiveController;
@@ -35,6 +36,9 @@ pub(crate) async fn watch(office: Rc<ActiveController>) {
         }
         if deadline.is_none() || office.read(Controller::next_session_deadline) != Ok(deadline) {
             continue;
+        }
+        if office.core.rt.planted(Plant::EndlessSessions) {
+            return;
         }
         while let Ok(Some(silent)) =
             office.propose_only(|controller, turn| controller.fence_stale_broker(turn.now)).await

@@ -58,17 +58,23 @@ pub enum Plant {
     MinorityMetadata,
     /// A new set of voters counts only once it is committed.
     LateVoters,
+    /// A broker sets partitions aside before it knows which ones the metadata gives it.
+    EarlyStrays,
+    /// The controller does not fence a silent broker.
+    EndlessSessions,
 }
 
 impl Plant {
     /// Bugs that only show in a cluster of several nodes.
-    pub const OF_CLUSTERS: [Self; 6] = [
+    pub const OF_CLUSTERS: [Self; 8] = [
         Self::SkippedTruncation,
         Self::EarlyIsr,
         Self::UnsyncedFetch,
         Self::ForgottenVotes,
         Self::MinorityMetadata,
         Self::LateVoters,
+        Self::EarlyStrays,
+        Self::EndlessSessions,
     ];
 
     /// Every one that shows on a single node.
@@ -123,6 +129,8 @@ impl fmt::Display for Plant {
             Self::ForgottenVotes => "forgotten-votes",
             Self::MinorityMetadata => "minority-metadata",
             Self::LateVoters => "late-voters",
+            Self::EarlyStrays => "early-strays",
+            Self::EndlessSessions => "endless-sessions",
         })
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use engine::ids::CoreId;
+use engine::ids::{BrokerId, CoreId};
 use engine::rt::sim::{Crash, DiskOptions, LinkOptions, NodeId};
 
 use super::Run;
@@ -123,6 +123,21 @@ impl Run {
         others.iter().for_each(|other| self.world.cut(self.machine(place), *other));
         self.last(25_000);
         others.iter().for_each(|other| self.world.heal(self.machine(place), *other));
+    }
+
+    /// Cuts a broker off, and gives the others time to go on without it.
+    pub(super) fn cut_off_for_good(&mut self) {
+        let brokers = self.layout.brokers.len();
+        // Of two voters neither can be missed.
+        if brokers < 3 || !self.scene.history.borrow().violations.is_empty() {
+            return;
+        }
+        let place = usize::try_from(self.rng.below(brokers as u64)).expect("an index");
+        self.scene.say(|| format!("node {} is cut off for good", place + 1));
+        let machine = self.machine(place);
+        self.others(place, true).iter().for_each(|other| self.world.cut(machine, *other));
+        self.world.run_for(REPLACEMENT_MAX);
+        self.scene.history.borrow_mut().cut_off = Some(BrokerId(machine.0.into()));
     }
 
     fn others(&self, place: usize, and_clients: bool) -> Vec<NodeId> {
@@ -263,4 +278,6 @@ impl Run {
 /// Faults that go on at the same time.
 const TOGETHER_MAX: u32 = 3;
 const STOP_MAX: Duration = Duration::from_secs(60);
+/// The longest session, and some rounds of electing a controller.
+const REPLACEMENT_MAX: Duration = Duration::from_secs(15);
 const EIO: i32 = 5;

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! start ─ clients at work ─ faults, at times one within another ─ clients done ─ all healed and in sync ─ audit
-//!       ─ all lose power ─ start ─ in sync ─ groups settle ─ audit
+//!       ─ all lose power ─ start ─ in sync ─ groups settle ─ audit ─ at times a broker is cut off for good
 //! ```
 
 mod harm;
@@ -125,6 +125,9 @@ impl Run {
             settle(scene).await;
         });
         self.audit();
+        if self.rng.one_in(8) {
+            self.cut_off_for_good();
+        }
         self.outcome()
     }
 

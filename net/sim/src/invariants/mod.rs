@@ -2,6 +2,7 @@
 
 mod acked;
 mod alive;
+mod bounded;
 mod committed;
 mod contiguous;
 mod epochs;
@@ -14,6 +15,7 @@ mod log_start;
 mod offsets;
 mod owned;
 mod quorum;
+mod removals;
 mod replicas;
 mod stable;
 mod topics;
@@ -53,6 +55,7 @@ type Check = fn(&History, &mut Report);
 const TABLE: &[(&str, Check)] = &[
     ("acked", acked::check),
     ("alive", alive::check),
+    ("bounded", bounded::check),
     ("committed", committed::check),
     ("contiguous", contiguous::check),
     ("epochs", epochs::check),
@@ -65,6 +68,7 @@ const TABLE: &[(&str, Check)] = &[
     ("offsets", offsets::check),
     ("owned", owned::check),
     ("quorum", quorum::check),
+    ("removals", removals::check),
     ("replicas", replicas::check),
     ("stable", stable::check),
     ("topics", topics::check),

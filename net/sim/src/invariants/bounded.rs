@@ -1,0 +1,16 @@
+//! A broken broker costs the others bounded time: soon after its session has ended, no partition that has other
+//! replicas in sync waits for it. Some runs end with a broker that is cut off for good.
+
+use super::Report;
+use crate::history::History;
+
+pub(super) fn check(history: &History, report: &mut Report) {
+    let Some((broker, image)) = history.cut_off.zip(history.newest_image()) else { return };
+    for (topic, id, partition) in image.topics().partitions() {
+        if partition.isr.len() > 1 && partition.isr.contains(&broker) {
+            let (topic, id) = (&topic.name, id.0);
+            report
+                .violated(format!("{topic}-{id} still waits for node {broker}, which is cut off"));
+        }
+    }
+}
