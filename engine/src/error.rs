@@ -16,7 +16,7 @@ use crate::producer::ProducerError;
 #[non_exhaustive]
 pub enum LogError {
     /// The file system is full. Nothing was half-written: the log goes on once there is room.
-    #[error("no space left for {log}")]
+    #[error("no space left for {log}; free space on its disk, or move partitions away")]
     DiskFull {
         /// Directory name of the log.
         log: Arc<str>,

@@ -28,7 +28,7 @@ use wire::writer::Writer;
 
 use super::replicas::{create, join_other};
 use super::secured::replicating_pair;
-use crate::testing::{Client, Whole};
+use crate::testing::{Client, Lines, Whole};
 
 /// The leader's log: batches of one record.
 #[derive(Default)]
@@ -235,4 +235,30 @@ fn acks_wait_for_no_long_poll_after_a_connection_broke_during_a_sync() {
     for _ in 0..5 {
         assert_eq!(world.block_on(Duration::from_millis(100), write()), Some(ErrorCode::NONE));
     }
+}
+
+#[test]
+fn a_follower_with_a_full_disk_says_so_and_catches_up_later() {
+    let lines = Lines::of("no space");
+    tracing::subscriber::with_default(lines.clone(), || {
+        let world = World::new(73, SimOptions::default());
+        let [leader, follower] = replicating_pair(&world);
+        let write = || {
+            let (rt, addr) = (world.client_rt(), SocketAddr::new(world.ip(leader), 9092));
+            let written = async move {
+                let value = "x".repeat(900_000);
+                super::produce(&mut Client::connect(&rt, addr).await, "t", 0, &[&value]).await.0
+            };
+            world.block_on(Duration::from_secs(2), written)
+        };
+        let data = Path::new("/data");
+        world.set_disk(follower, data, |disk| disk.total_bytes = 0);
+        // The follower may have room that it reserved before.
+        let stalled = (0..100).map(|_| write()).find(|code| *code != Some(ErrorCode::NONE));
+        assert_eq!(stalled, Some(None), "two replicas have to have what is acknowledged");
+        let said = lines.take();
+        assert!(said.iter().any(|line| line.contains("for t-0; free space")), "{said:?}");
+        world.set_disk(follower, data, |disk| *disk = DiskOptions::default());
+        assert_eq!(write(), Some(ErrorCode::NONE));
+    });
 }
