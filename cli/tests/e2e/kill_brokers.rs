@@ -28,6 +28,8 @@ pub(crate) const TOPIC: &str = "replicated";
 pub(crate) const PARTITIONS: usize = 12;
 /// Records of one partition that may wait for an acknowledgement.
 const UNACKED_MAX: u64 = 400;
+/// librdkafka's `RD_KAFKA_OFFSET_INVALID`.
+const NO_OFFSET: i64 = -1001;
 
 /// What the load knows of one partition. Its records are numbered as their offsets have to be, as one
 /// idempotent producer writes each once.
@@ -152,7 +154,13 @@ fn take_acks(producer: &Producer, parts: &Mutex<Parts>) {
         let place = end.unwrap_or_else(|error| panic!("record {number} of {partition}: {error}"));
         let expected =
             (i32::try_from(partition).expect("few"), i64::try_from(number).expect("few"));
-        assert_eq!(place, expected, "partition and offset of a record");
+        // librdkafka may send a batch to the new leader while it still requeues the one before. If the log has that
+        // one, librdkafka reports it as written, without an offset. `verify` checks where its records are.
+        if place == (expected.0, NO_OFFSET) {
+            println!("record {number} of {partition} was acknowledged without an offset");
+        } else {
+            assert_eq!(place, expected, "partition and offset of a record");
+        }
         let mut parts = parts.lock().expect("no holder panics");
         let (now, killed) = (Instant::now(), parts.killed);
         let part = &mut parts.all[partition];
