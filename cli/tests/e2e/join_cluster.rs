@@ -103,6 +103,15 @@ fn our_broker_serves_under_the_newest_kafkas_controller() {
 }
 
 #[test]
+fn our_broker_serves_under_the_newest_kafkas_controller_at_the_levels_of_4_3() {
+    let Some((java, newest)) = Java::get().zip(Java::newest()) else { return };
+    let (home, levels) = (broker::home(), ["--release-version", "4.3"]);
+    let short = ["broker.session.timeout.ms=4000"];
+    let kafka = Kafka::boot_formatted(newest, home.path(), &data_of(&home), &short, &levels);
+    assert_serves(java, kafka.controller(), kafka.address());
+}
+
+#[test]
 fn our_broker_serves_under_our_controller() {
     let Some(java) = Java::get() else { return };
     let (first, controller) = Broker::with_controller(&[]);

@@ -6,27 +6,34 @@ use std::time::Duration;
 use crate::support::broker::{binary, home};
 use crate::support::process;
 
-/// The row of the one broker that was measured.
-fn perf(arguments: &[&str]) -> String {
+/// The row of the result that has this label.
+fn perf(label: &str, arguments: &[&str]) -> String {
     let home = home();
     let mut command = Command::new(binary());
     command.arg("perf").args(arguments).args(["--start", "odradek", "--rounds", "1", "--data"]);
     command.arg(home.path());
     // It waits up to a minute for a disk that other tests keep busy.
     let table = process::run(command, b"", Duration::from_secs(180)).expect_success();
-    table.lines().find(|row| row.starts_with("odradek")).expect(&table).to_owned()
+    table.lines().find(|row| row.starts_with(label)).expect(&table).to_owned()
 }
 
 #[test]
 fn a_quorum_is_measured() {
-    let row = perf(&["quorum", "--count", "1500"]);
+    let row = perf("odradek", &["quorum", "--count", "1500"]);
     assert_eq!(row.matches(" MB").count(), 5, "a time and memory for each step: {row}");
 }
 
 #[test]
 fn catching_up_is_measured() {
     // Large enough that the partitions take turns.
-    let row = perf(&["catch-up", "--backlog", "120MiB", "--duration", "1s"]);
+    let row = perf("odradek", &["catch-up", "--backlog", "120MiB", "--duration", "1s"]);
     let ratio = row.split_whitespace().last().and_then(|cell| cell.parse::<f64>().ok());
     assert!(ratio.is_some_and(f64::is_finite), "{row}");
+}
+
+#[test]
+fn three_brokers_are_measured() {
+    let load = ["compare", "replicated-4k", "--nodes", "3", "--duration", "1s", "--warmup", "1s"];
+    let row = perf("records checked", &load);
+    assert!(row.contains("100 %"), "{row}");
 }

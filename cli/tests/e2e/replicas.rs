@@ -151,3 +151,42 @@ fn kafkas_tool_moves_a_partition_within_a_rate() {
     let expected = records.iter().map(|record| record.value.as_deref().expect("set"));
     assert_eq!(client::payloads(&read), expected.collect::<Vec<_>>());
 }
+
+#[test]
+fn followers_delete_and_compact_as_their_leader_does() {
+    let quick = ["log.retention.check.interval.ms=200", "log.cleaner.backoff.ms=100"];
+    let mut cluster = Cluster::start(&quick);
+    let small = [("segment.bytes", "1048576"), ("file.delete.delay.ms", "0")];
+    let policies = [
+        ("short", [("retention.bytes", "1500000"), ("retention.ms", "-1")]),
+        ("compact", [("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0.01")]),
+    ];
+    let record = |n: u8| Record { key: Some(vec![n % 2]), ..Record::of(vec![n; 100_000]) }.to(0);
+    let records: Vec<_> = (0..80).map(record).collect();
+    for (topic, policy) in policies {
+        cluster.create_topic(topic, 1, &[small, policy].concat());
+        let settings = [("acks", "all"), ("batch.num.messages", "1")];
+        client::produce(&cluster.addresses(), &settings, topic, &records);
+        for broker in &cluster.brokers {
+            eventually(&format!("each replica of {topic} shrinks"), FAILOVER, || {
+                let files = fs::read_dir(broker.data().join(format!("{topic}-0"))).ok()?.flatten();
+                let logs =
+                    files.filter(|file| file.path().extension().is_some_and(|it| it == "log"));
+                let bytes: u64 = logs.filter_map(|file| Some(file.metadata().ok()?.len())).sum();
+                (bytes < 4_000_000).then_some(())
+            });
+        }
+    }
+    // Whoever leads, the newest records are there.
+    for victim in 0..3 {
+        cluster.brokers[victim].kill();
+        for (topic, _) in policies {
+            let consumer = client::consumer(&cluster.addresses(), &[]);
+            client::assign(&consumer, topic, 0, rdkafka::topic_partition_list::Offset::Offset(78));
+            let read = client::take_over_restart(&consumer, 2);
+            assert!(client::payloads(&read) == [[78; 100_000], [79; 100_000]], "{topic}");
+        }
+        cluster.brokers[victim].restart();
+        policies.iter().for_each(|(topic, _)| cluster.in_sync(topic));
+    }
+}

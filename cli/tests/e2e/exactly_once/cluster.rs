@@ -1,17 +1,21 @@
 //! Transactions whose partitions, offsets and coordinators are on several brokers, of which one is killed.
 
+use std::collections::BTreeSet;
 use std::thread;
 use std::time::Duration;
 
+use rdkafka::consumer::Consumer;
 use rdkafka::error::KafkaError;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer as _};
 use rdkafka::topic_partition_list::Offset;
 
 use super::read_committed;
-use crate::replicas::{create, join};
+use crate::replicas::{create, in_sync, join};
 use crate::support::broker::{Broker, home};
 use crate::support::client::{self, LIMIT, Record, produce};
 use crate::support::java::Java;
+use crate::support::kafka::Kafka;
+use crate::support::raw::{self, Bytes};
 use crate::support::skip;
 
 /// Of each topic; its leaders are all three brokers.
@@ -73,6 +77,49 @@ fn transactions_over_several_brokers_are_whole_also_when_one_is_killed() {
         let read = read_committed(&all, "spread", partition, committed.len());
         assert_eq!(read, committed, "partition {partition}");
     }
+}
+
+/// Each kind of broker verifies partitions with the other's coordinator, and writes its markers.
+#[test]
+fn transactions_span_our_broker_and_apache_kafkas() {
+    let Some(java) = Java::get() else { return };
+    let (first, controller) = Broker::with_controller(&["node.id=1"]);
+    let (home, voters) = (home(), format!("1@{controller}"));
+    let _kafka = Kafka::join(java, home.path(), 2, &voters, &first.cluster_id(), 2);
+    let address = first.address();
+    create(address, "mixed", 2);
+    // Our broker has to get the first FindCoordinator: Kafka's would wait for a third broker.
+    let find = Bytes::new().string("a").raw(&[1]).request(10, 1, false);
+    raw::meet(first.socket_address(), &find, raw::LIMIT);
+    in_sync(address, "__transaction_state", 2);
+    let mut committed = Vec::new();
+    for id in IDS {
+        let settings = [("transactional.id", id), ("log_level", "0")];
+        let producer: BaseProducer =
+            client::config(address, &settings).create().expect("a producer");
+        producer.init_transactions(LIMIT).expect("a coordinator");
+        producer.begin_transaction().expect("none is open");
+        for partition in 0..PARTITIONS {
+            let record = BaseRecord::<(), str>::to("mixed").partition(partition).payload("aborted");
+            producer.send(record).expect("room in the queue");
+        }
+        producer.flush(LIMIT).and_then(|()| producer.abort_transaction(LIMIT)).expect("aborted");
+        assert!(write(&producer, "mixed", id).expect("an end"), "{id} commits");
+        committed.push(id.as_bytes());
+    }
+    for partition in 0..PARTITIONS {
+        assert_eq!(read_committed(address, "mixed", partition, IDS.len()), committed);
+    }
+    let leaders = |topic: &str, partitions: &[i32]| -> BTreeSet<i32> {
+        let metadata = client::consumer(address, &[]).fetch_metadata(Some(topic), LIMIT);
+        let metadata = metadata.expect("an answer");
+        let all = metadata.topics()[0].partitions().iter();
+        all.filter(|it| partitions.contains(&it.id())).map(|it| it.leader()).collect()
+    };
+    assert_eq!(leaders("mixed", &[0, 1, 2]), [1, 2].into());
+    // The hash of an id of one letter is that letter.
+    let coordinating = IDS.map(|id| i32::from(id.as_bytes()[0]) % 50);
+    assert_eq!(leaders("__transaction_state", &coordinating), [1, 2].into());
 }
 
 #[test]

@@ -28,6 +28,17 @@ impl Kafka {
     ///
     /// `settings` are lines of `server.properties` that go beyond one node's minimum.
     pub(crate) fn boot(java: &Java, home: &Path, data: &Path, settings: &[&str]) -> Self {
+        Self::boot_formatted(java, home, data, settings, &[])
+    }
+
+    /// The same, with more `options` for `kafka-storage format`.
+    pub(crate) fn boot_formatted(
+        java: &Java,
+        home: &Path,
+        data: &Path,
+        settings: &[&str],
+        options: &[&str],
+    ) -> Self {
         let (port, controller_port) = (free_port(), free_port());
         let properties = home.join("server.properties");
         let lines = [
@@ -50,7 +61,7 @@ impl Kafka {
         fs::write(&properties, text).expect("a writable home");
         if !data.join("meta.properties").exists() {
             let id = java.run("kafka.tools.StorageTool", &["random-uuid"]);
-            format(java, &properties, id.trim(), &["--standalone"]);
+            format(java, &properties, id.trim(), &[&["--standalone"], options].concat());
         }
         let mut kafka = Self::start(java, home, port, 1);
         kafka.controller = format!("127.0.0.1:{controller_port}");
