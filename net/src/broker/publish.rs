@@ -31,6 +31,12 @@ use crate::core::{Core, Serve};
 
 impl Serve for OpenPartitions {
     async fn serve(core: Rc<Core>, Self(change): Self) -> Opened {
+        let _turn = core.partitions.change_lock.lock().await;
+        // Metadata still arrives while the node stops. A log opened now would be written to in a directory that
+        // is marked as closed in order. The next start opens it.
+        if core.partitions.are_closed.get() {
+            return Opened::default();
+        }
         for &(key, home) in &change.placed {
             core.partitions.settle(key, home);
         }

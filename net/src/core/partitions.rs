@@ -1,7 +1,7 @@
 //! The partitions of this node: which core owns each (every core knows), and the ones this core
 //! owns.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -41,8 +41,10 @@ pub(crate) enum Unserved {
 pub(crate) struct Partitions {
     homes: RefCell<Map<PartitionKey, Home>>,
     owned: RefCell<Map<PartitionKey, Owned>>,
-    /// Held while an offline partition is opened after all, and while any is deleted or closed.
+    /// Held while partitions are opened, deleted or closed.
     pub(crate) change_lock: Mutex<()>,
+    /// The node stops, and has closed them.
+    pub(crate) are_closed: Cell<bool>,
 }
 
 impl Partitions {
@@ -52,6 +54,7 @@ impl Partitions {
             homes: RefCell::new(Map::with_hasher(rt.hash_state())),
             owned: RefCell::new(Map::with_hasher(rt.hash_state())),
             change_lock: Mutex::new(()),
+            are_closed: Cell::new(false),
         }
     }
 

@@ -32,6 +32,7 @@ use wire::primitives::{Records, Uuid};
 
 use super::{batch, produce};
 use crate::calls::logs::{ListOffset, ListOffsets};
+use crate::calls::node::ClosePartitions;
 use crate::controller::link::ControllerLink;
 use crate::core::Core;
 use crate::core::node::supported_features;
@@ -474,4 +475,20 @@ fn who_may_only_read_is_no_replica() {
         (replica.id, replica.epoch) = (-1, -1);
         assert_eq!(replica.fetch(0, -1).await.0, ErrorCode::NONE, "a consumer may read");
     });
+}
+
+#[test]
+fn a_node_that_has_closed_its_logs_opens_no_new_ones() {
+    let mut node = Whole::new(4, 1, &[]);
+    let open = node.probe(|core| async move {
+        let failures = core.call(core.id(), ClosePartitions).await.expect("answered");
+        assert!(failures.is_empty(), "{failures:?}");
+        core.rt.sleep(Duration::from_secs(2)).await;
+        (core.image().topics().len(), core.partitions.all_open().len())
+    });
+    node.boot();
+    node.run(|rt, addr| async move {
+        assert_eq!(Client::connect(&rt, addr).await.create("t", 1, &[]).await, ErrorCode::NONE);
+    });
+    assert_eq!(node.taken(&open), (1, 0), "topics and open logs");
 }

@@ -103,6 +103,7 @@ impl Serve for DrainConnections {
 impl Serve for ClosePartitions {
     async fn serve(core: Rc<Core>, _: Self) -> Vec<String> {
         let _turn = core.partitions.change_lock.lock().await;
+        core.partitions.are_closed.set(true);
         core.groups.close();
         core.transactions.close();
         // What it holds of many logs is synced together; each would sync its own. Whoever seals the
