@@ -312,7 +312,7 @@ keys! {
         "offsets.topic.num.partitions" offsets_topic_num_partitions: Count = 50, min(1), fixed,
             "Partitions of `__consumer_offsets` when it is created; not to be changed later.";
         "offsets.topic.replication.factor" offsets_topic_replication_factor: Short = 3, range(1, 32_767), fixed,
-            "Replicas of `__consumer_offsets` when it is created. If this is set on a node of a cluster, the topic waits for as many brokers, as in Kafka. Otherwise it takes fewer where there are fewer; a node of a cluster does so only 10 s after its start.";
+            "Replicas of `__consumer_offsets` when it is created. If this is set, the topic waits for as many brokers, as in Kafka. If not, it takes fewer from 10 s after the broker has joined. A node that is its own only controller never waits.";
         "offsets.topic.segment.bytes" offsets_topic_segment_bytes: IntBytes = 104_857_600, min(1_048_576), fixed,
             "`segment.bytes` of `__consumer_offsets` when it is created.";
         "offsets.topic.compression.codec" offsets_topic_compression_codec: Count = 0, range(0, 4), fixed,
@@ -342,7 +342,7 @@ keys! {
             "Partitions of `__transaction_state` when it is created; not to be changed later.";
         "transaction.state.log.replication.factor" transaction_state_log_replication_factor: Short = 3,
             range(1, 32_767), fixed,
-            "Replicas of `__transaction_state` when it is created. If this is set on a node of a cluster, the topic waits for as many brokers, as in Kafka. Otherwise it takes fewer where there are fewer; a node of a cluster does so only 10 s after its start.";
+            "Replicas of `__transaction_state` when it is created. If this is set, the topic waits for as many brokers, as in Kafka. If not, it takes fewer from 10 s after the broker has joined. A node that is its own only controller never waits.";
         "transaction.state.log.segment.bytes" transaction_state_log_segment_bytes: IntBytes = 104_857_600,
             min(1_048_576), fixed,
             "`segment.bytes` of `__transaction_state` when it is created.";

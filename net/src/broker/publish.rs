@@ -57,6 +57,7 @@ impl Serve for ApplyChange {
             }
         }
         core.set_published(change.published.clone());
+        core.joined.get_or_init(|| core.rt.now());
         if !change.delta.brokers_changed.is_empty() {
             // Nobody waits for a follower that is fenced.
             core.in_sync.tick(&core);

@@ -16,7 +16,7 @@ pub(crate) const TRANSACTION_STATE: &str = "__transaction_state";
 const WAIT_FOR_BROKERS: Duration = Duration::from_secs(10);
 
 /// A topic that the broker makes for itself, as it is when the first coordinator is looked up. None if it
-/// is none of these. This broker has run for `uptime`.
+/// is none of these. This broker joined the cluster `uptime` ago.
 pub(crate) fn new_topic(
     name: &str,
     config: &Config,

@@ -17,7 +17,7 @@ mod role;
 mod serve;
 pub(crate) mod token_keys;
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -112,7 +112,8 @@ pub(crate) struct Core {
     pub(crate) dirs: Vec<Rc<LogDir>>,
     pub(crate) partitions: Partitions,
     pub(crate) refusals: Refusals,
-    started: Instant,
+    /// When the broker first published metadata, right after it registered.
+    pub(crate) joined: OnceCell<Instant>,
     /// Who follows the partitions that this core leads.
     pub(crate) in_sync: InSyncSets,
     /// The partitions that this core fetches from their leaders.
@@ -167,7 +168,7 @@ impl Core {
             dirs: node.dirs.iter().map(|dir| attach(&rt, &node, dir)).collect(),
             partitions: Partitions::new(&rt),
             refusals: Refusals::new(&rt),
-            started: rt.now(),
+            joined: OnceCell::new(),
             in_sync: InSyncSets::new(&rt),
             followed: Followed::default(),
             uncompacted: RefCell::default(),
@@ -268,9 +269,9 @@ impl Core {
         self.stopping.gives_up.get()
     }
 
-    /// Time since this core started.
+    /// Time since the broker joined its cluster.
     pub(crate) fn uptime(&self) -> Duration {
-        self.rt.now().since(self.started)
+        self.joined.get().map_or(Duration::ZERO, |joined| self.rt.now().since(*joined))
     }
 
     /// Whether the core finishes what it has and takes nothing new.

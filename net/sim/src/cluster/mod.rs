@@ -62,7 +62,7 @@ impl Run {
         // The first machine of the world.
         let rt = world.client_rt();
         let mut crews = Crews::draw(seed);
-        let mut common = settings::common(&mut rng);
+        let mut common = settings::common(&mut rng, options);
         common.extend(crews.settings());
         let layout = Layout::draw(&mut rng, options);
         let nodes = layout.nodes().map(|_| Node::new(Rc::clone(&world), common.clone()));

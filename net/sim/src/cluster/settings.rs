@@ -29,20 +29,21 @@ impl Layout {
 }
 
 /// What all nodes have in common. Some clusters are quick to take a node for dead, some have the defaults.
-pub(super) fn common(rng: &mut Rng) -> Vec<String> {
+pub(super) fn common(rng: &mut Rng, options: Options) -> Vec<String> {
     let mut settings = node_settings(rng);
     let own = [
         "cluster.id=AAAAAAAAAAAAAAAAAAAAAg",
         "controller.listener.names=CONTROLLER",
         "default.replication.factor=3",
         "min.insync.replicas=2",
-        "offsets.topic.replication.factor=3",
-        "transaction.state.log.replication.factor=3",
         "transaction.state.log.min.isr=2",
         // Lets readers compare replicas.
         "replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector",
     ];
     settings.extend(own.map(str::to_owned));
+    for topic in ["offsets.topic", "transaction.state.log"] {
+        settings.push(format!("{topic}.replication.factor={}", options.nodes.min(3)));
+    }
     if rng.one_in(2) {
         settings.push(format!("broker.session.timeout.ms={}", rng.between(1_000, 4_000)));
         settings.push("broker.heartbeat.interval.ms=300".to_owned());
