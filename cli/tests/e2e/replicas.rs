@@ -177,7 +177,7 @@ fn followers_delete_and_compact_as_their_leader_does() {
             });
         }
     }
-    // Whoever leads, the newest records are there.
+    // Each broker is killed in turn, so that a former follower has to serve the newest records.
     for victim in 0..3 {
         cluster.brokers[victim].kill();
         for (topic, _) in policies {

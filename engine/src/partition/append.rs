@@ -306,7 +306,7 @@ impl Partition {
         }
         let first = sent(batch).and_then(|sent| away.before(self.cx.rt.now(), sent));
         let Some(first) = first else { return Ok(()) };
-        if self.log.producers(|producers| producers.get(batch.producer_id).is_some()) {
+        if self.knows_producer(batch.producer_id) {
             return Ok(());
         }
         Err(ProducerError::OutOfOrderSequence {

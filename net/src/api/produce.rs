@@ -395,8 +395,8 @@ fn remember(core: &Core, part: &ProducePart, mut refused: ProduceRefusal) -> Pro
     refused
 }
 
-/// A retriable error for a batch that is out of order for the first time, if the partition may have had another
-/// leader. librdkafka can send a batch here while it still requeues the one that the old leader refused.
+/// Returns a retriable error the first time that a batch skips a sequence, if the leader may have changed.
+/// librdkafka can send batch N+1 to the new leader before it retries batch N, which the old leader refused.
 fn first_gap(core: &Core, part: &ProducePart) -> Option<ErrorCode> {
     let (image, place) = (core.image(), Place::Gap(part.key));
     let partition = image.topics().partition(part.key.topic, part.key.partition)?;

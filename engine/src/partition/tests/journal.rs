@@ -499,8 +499,8 @@ fn replay_after_a_failed_sync(seed: u64, number: i32) {
     });
 }
 
-#[test]
-fn a_failed_read_of_the_topic_id_keeps_the_journal() {
+/// The journal has the last nine batches, which the log has not synced.
+fn lose_power_after_ten_batches() -> (World, NodeId) {
     let (world, node) = world(5);
     on(&world, node, async |rt| {
         let (_kit, partition) = lead_journaled(&rt, 0).await;
@@ -509,6 +509,12 @@ fn a_failed_read_of_the_topic_id_keeps_the_journal() {
         }
     });
     crash(&world, node, Crash::PowerLoss);
+    (world, node)
+}
+
+#[test]
+fn a_failed_read_of_the_topic_id_keeps_the_journal() {
+    let (world, node) = lose_power_after_ten_batches();
     world.fail_next(node, &partition_dir().join("partition.metadata"), DiskOp::Read, libc::EIO);
     on(&world, node, async |rt| {
         let contents = DirContents::read(&rt, Path::new(ROOT)).await.expect("readable");
@@ -521,14 +527,7 @@ fn a_failed_read_of_the_topic_id_keeps_the_journal() {
 
 #[test]
 fn a_damaged_topic_id_keeps_the_journal() {
-    let (world, node) = world(5);
-    on(&world, node, async |rt| {
-        let (_kit, partition) = lead_journaled(&rt, 0).await;
-        for tag in 1..10 {
-            produce(&partition, batch(tag, 1, 700)).await;
-        }
-    });
-    crash(&world, node, Crash::PowerLoss);
+    let (world, node) = lose_power_after_ten_batches();
     let flip = || world.flip_bit(node, &partition_dir().join("partition.metadata"), 0, 1);
     flip().expect("the file exists");
     on(&world, node, async |rt| {
