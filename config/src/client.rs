@@ -3,9 +3,10 @@
 use std::fmt;
 use std::path::PathBuf;
 
-use crate::jaas;
+use crate::jaas::{self, Mistake};
 use crate::logins::{MechanismKind, Secret};
 use crate::oauth;
+use crate::secret::redact;
 use crate::tls::StoreAt;
 
 /// What `security.protocol` and the properties beside it ask for.
@@ -57,6 +58,7 @@ pub fn read(mut get: impl FnMut(&'static str) -> Option<String>) -> Result<Clien
         "SASL_PLAINTEXT" => (false, true),
         "SASL_SSL" => (true, true),
         other => {
+            let other = redact(other);
             return Err(format!(
                 "security.protocol = {other}: one of PLAINTEXT, SSL, SASL_PLAINTEXT, SASL_SSL is \
                  expected"
@@ -109,7 +111,8 @@ fn store(
 
 fn login(get: &mut impl FnMut(&'static str) -> Option<String>) -> Result<ClientLogin, String> {
     let name = get("sasl.mechanism").unwrap_or_else(|| "GSSAPI".to_owned());
-    let mechanism = mechanism(&name).map_err(|why| format!("sasl.mechanism = {name}: {why}"))?;
+    let mechanism =
+        mechanism(&name).map_err(|why| format!("sasl.mechanism = {}: {why}", redact(&name)))?;
     if mechanism == MechanismKind::OAuthBearer {
         // Its login module says nothing.
         get(JAAS);
@@ -142,20 +145,13 @@ pub fn mechanism(name: &str) -> Result<MechanismKind, String> {
 }
 
 /// User and password of a login module's line.
-pub(crate) fn from_jaas(mechanism: MechanismKind, line: &str) -> Result<ClientLogin, String> {
-    let mut module = jaas::parse(line)?;
-    let expected = module_of(mechanism);
-    if module.class != expected {
-        return Err(format!(
-            "{} is not the module of {}, {expected}",
-            module.class,
-            mechanism.name()
-        ));
-    }
-    let is_delegated = module.options.remove("tokenauth").is_some_and(|it| it == "true");
-    let mut option = |key: &str| {
-        let value = module.options.remove(key).filter(|value| !value.is_empty());
-        value.ok_or_else(|| format!("the option {key} is missing"))
+pub(crate) fn from_jaas(mechanism: MechanismKind, line: &str) -> Result<ClientLogin, Mistake> {
+    let module = jaas::parse(line)?;
+    let options = &module.of_class(module_of(mechanism))?.options;
+    let is_delegated = options.get("tokenauth").is_some_and(|it| it == "true");
+    let option = |key: &'static str| {
+        let value = options.get(key).filter(|value| !value.is_empty());
+        value.cloned().ok_or(Mistake::MissingOption(key))
     };
     let (user, password) = (option("username")?, option("password")?.into());
     Ok(ClientLogin { mechanism, user, password, token: None, is_delegated })
@@ -229,7 +225,7 @@ mod tests {
             (sasl.to_owned(), "sasl.mechanism = GSSAPI"),
             (format!("{sasl}sasl.mechanism=PLAIN\n"), "sasl.jaas.config is missing"),
             (format!("{sasl}sasl.mechanism=OAUTHBEARER\n"), "token.endpoint.url is missing"),
-            (format!("{plain}a.B required password=\"secret\";"), "not the module of PLAIN"),
+            (format!("{plain}a.B required password=\"secret\";"), "must be org.apache.kafka"),
             (format!("{plain}{module} required password=\"secret\";"), "username is missing"),
         ] {
             let error = of(&text).expect_err(&text);

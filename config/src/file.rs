@@ -9,7 +9,7 @@ use toml::de::{DeTable, DeValue};
 
 use crate::error::{LoadError, Origin};
 use crate::keys::foreign::{self, Effect};
-use crate::{properties, text};
+use crate::{properties, secret, text};
 
 /// One `key = value` of a file, the value as Kafka would write it.
 #[derive(Debug, PartialEq)]
@@ -17,6 +17,15 @@ pub(crate) struct Entry {
     pub(crate) key: String,
     pub(crate) value: String,
     pub(crate) origin: Origin,
+    /// See [`properties::Property::may_continue_secret`].
+    pub(crate) may_continue_secret: bool,
+}
+
+impl Entry {
+    /// An entry from a source in which one setting cannot run over into the next.
+    pub(crate) fn new(key: String, value: String, origin: Origin) -> Self {
+        Self { key, value, origin, may_continue_secret: false }
+    }
 }
 
 /// Every entry of a file of either kind, in its order.
@@ -31,12 +40,17 @@ pub(crate) fn read(path: &Path, bytes: &[u8]) -> Result<Vec<Entry>, Vec<LoadErro
         let is_jaas = |it: &properties::Property| it.key.ends_with(".jaas.config");
         if let Some(it) = found.iter().find(|it| it.like_comment && !is_jaas(it)) {
             let why = "a comment needs a line of its own; write \\# if it belongs to the value";
-            return Err(fail(it.line, format!("{} = {}: {why}", it.key, it.value)));
+            let line = match it.may_continue_secret {
+                true => secret::AFTER_SECRET.to_owned(),
+                false => secret::setting(&it.key, &it.value),
+            };
+            return Err(fail(it.line, format!("{line}: {why}")));
         }
         let entry = |it: properties::Property| Entry {
             key: it.key,
             value: it.value,
             origin: Origin::File { path: path.to_owned(), line: it.line },
+            may_continue_secret: it.may_continue_secret,
         };
         found.into_iter().map(entry).collect()
     } else {
@@ -59,8 +73,9 @@ fn one_key_two_values(entries: &[Entry]) -> Option<LoadError> {
         let Effect::StandsFor(key) = foreign::rule(&entry.key)?.effect else { return None };
         let other = entries.iter().find(|it| it.key == key && it.value != entry.value)?;
         let message = format!(
-            "{} = {}: this is another name of {key}, which is {} in the same file; leave one out",
-            entry.key, entry.value, other.value
+            "{}: this is another name of {key}, which is {} in the same file; leave one out",
+            secret::setting(&entry.key, &entry.value),
+            secret::redact(&other.value)
         );
         Some(LoadError { origin: entry.origin.clone(), message })
     })
@@ -128,7 +143,7 @@ impl Reader<'_> {
         };
         match text {
             Some(parts) => {
-                let entry = Entry { key, value: parts.join(","), origin: self.origin(at) };
+                let entry = Entry::new(key, parts.join(","), self.origin(at));
                 self.entries.push((at, entry));
             }
             None => {
@@ -206,10 +221,9 @@ mod tests {
     fn the_name_tells_the_format() {
         let kafkas = b"node.id=1\nlog.dirs=/a,\\\n  /b\n";
         let entries = super::read(Path::new("d/server.properties"), kafkas).expect("right");
-        let entry = |key: &str, value: &str, line| Entry {
-            key: key.to_owned(),
-            value: value.to_owned(),
-            origin: Origin::File { path: "d/server.properties".into(), line },
+        let entry = |key: &str, value: &str, line| {
+            let origin = Origin::File { path: "d/server.properties".into(), line };
+            Entry::new(key.to_owned(), value.to_owned(), origin)
         };
         assert_eq!(entries, [entry("node.id", "1", 1), entry("log.dirs", "/a,/b", 2)]);
         assert!(super::read(Path::new("SERVER.PROPERTIES"), kafkas).is_ok());

@@ -6,22 +6,59 @@
 //!
 //! One module, a flag, options, a semicolon. Values that hold more than letters, digits and `_-.$` are
 //! in quotes, where a backslash takes the next character as it is, but for `\n` and the like.
-//! `//`, `/*` and a lone `/` begin comments. Messages name no value: it may be a password.
+//! `//`, `/*` and a lone `/` begin comments.
+//!
+//! After a slip any word may be a password, so a [`Mistake`] has a position and no text of the line.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::iter::Peekable;
 use std::str::Chars;
+
+/// What is wrong with a line or file. It is `Copy` and borrows nothing, so it cannot quote them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Mistake {
+    /// The token at this line and column, both from 1, does not fit.
+    Syntax { what: &'static str, line: usize, column: usize },
+    /// The login module is not this class.
+    OtherModule { expected: &'static str },
+    /// This option is missing or empty.
+    MissingOption(&'static str),
+    /// An option `user_NAME` lacks the name or the password.
+    EmptyUser,
+}
+
+impl fmt::Display for Mistake {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Syntax { what, line: 1, column } => write!(f, "at character {column}: {what}"),
+            Self::Syntax { what, line, column } => {
+                write!(f, "line {line}, character {column}: {what}")
+            }
+            Self::OtherModule { expected } => {
+                write!(f, "the login module of this mechanism must be {expected}")
+            }
+            Self::MissingOption(key) => write!(f, "the option {key} is missing"),
+            Self::EmptyUser => f.write_str("an option user_NAME has an empty name or password"),
+        }
+    }
+}
 
 /// What a line says.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct LoginModule {
     /// The Java class.
-    pub(crate) class: String,
+    class: String,
     /// Of equal keys the last one counts.
     pub(crate) options: BTreeMap<String, String>,
 }
 
 impl LoginModule {
+    /// The module, if it is of this class.
+    pub(crate) fn of_class(&self, expected: &'static str) -> Result<&Self, Mistake> {
+        if self.class == expected { Ok(self) } else { Err(Mistake::OtherModule { expected }) }
+    }
+
     /// The module as a value of `sasl.jaas.config`.
     pub(crate) fn line(&self) -> String {
         let quoted = |text: &str| {
@@ -34,79 +71,95 @@ impl LoginModule {
 }
 
 /// Reads one module.
-pub(crate) fn parse(text: &str) -> Result<LoginModule, String> {
-    let mut tokens = Tokens { rest: text.chars().peekable() };
-    let Some(Token::Word(class)) = tokens.next()? else {
-        return Err("it begins with the name of a login module".to_owned());
-    };
-    let module = module(class, &mut tokens)?;
-    match tokens.next()? {
-        None => Ok(module),
-        Some(_) => Err("only one login module is expected, and nothing behind its ;".to_owned()),
-    }
+pub(crate) fn parse(text: &str) -> Result<LoginModule, Mistake> {
+    read(text, |tokens| {
+        let Some(Token::Word(class)) = tokens.next()? else {
+            return Err("it begins with the name of a login module");
+        };
+        let module = module(class, tokens)?;
+        match tokens.next()? {
+            None => Ok(module),
+            Some(_) => Err("only one login module is expected, and nothing behind its ;"),
+        }
+    })
 }
 
 /// Reads a JAAS file: `NAME { MODULE; MODULE; };` any number of times.
-pub(crate) fn parse_file(text: &str) -> Result<BTreeMap<String, Vec<LoginModule>>, String> {
-    let mut tokens = Tokens { rest: text.chars().peekable() };
-    let mut sections = BTreeMap::new();
-    loop {
-        let name = match tokens.next()? {
-            None => return Ok(sections),
-            Some(Token::Mark(';')) => continue,
-            Some(Token::Word(name) | Token::Quoted(name)) => name,
-            Some(Token::Mark(mark)) => return Err(format!("{mark} is where a section begins")),
-        };
-        if tokens.next()? != Some(Token::Mark('{')) {
-            return Err(
-                "a section begins with its name and a brace, as in KafkaServer {".to_owned()
-            );
+pub(crate) fn parse_file(text: &str) -> Result<BTreeMap<String, Vec<LoginModule>>, Mistake> {
+    read(text, |tokens| {
+        let mut sections = BTreeMap::new();
+        loop {
+            let name = match tokens.next()? {
+                None => return Ok(sections),
+                Some(Token::Mark(';')) => continue,
+                Some(Token::Word(name) | Token::Quoted(name)) => name,
+                Some(Token::Mark(_)) => return Err("the name of a section is expected"),
+            };
+            if tokens.next()? != Some(Token::Mark('{')) {
+                return Err("a section begins with its name and a brace, as in KafkaServer {");
+            }
+            sections.insert(name, section(tokens)?);
         }
-        let modules = section(&mut tokens).map_err(|why| format!("section {name}: {why}"))?;
-        sections.insert(name, modules);
-    }
+    })
 }
 
-fn section(tokens: &mut Tokens<'_>) -> Result<Vec<LoginModule>, String> {
+/// Runs `parse`, and adds the position of the last token to its error.
+fn read<T>(
+    text: &str,
+    parse: impl FnOnce(&mut Tokens<'_>) -> Result<T, &'static str>,
+) -> Result<T, Mistake> {
+    let rest = text.chars().peekable();
+    let mut tokens = Tokens { last: rest.clone(), rest };
+    parse(&mut tokens).map_err(|what| {
+        let before = text.chars().take(text.chars().count() - tokens.last.count());
+        let (line, column) = before.fold((1, 1), |(line, column), letter| match letter {
+            '\n' => (line + 1, 1),
+            _ => (line, column + 1),
+        });
+        Mistake::Syntax { what, line, column }
+    })
+}
+
+fn section(tokens: &mut Tokens<'_>) -> Result<Vec<LoginModule>, &'static str> {
     let mut modules = Vec::new();
     loop {
         match tokens.next()? {
             Some(Token::Mark('}')) => return Ok(modules),
             Some(Token::Word(class)) => modules.push(module(class, tokens)?),
-            _ => return Err("a login module or the closing brace is missing".to_owned()),
+            _ => return Err("a login module or the closing brace is missing"),
         }
     }
 }
 
 /// Reads what follows the name of a module, up to its semicolon.
-fn module(class: String, tokens: &mut Tokens<'_>) -> Result<LoginModule, String> {
+fn module(class: String, tokens: &mut Tokens<'_>) -> Result<LoginModule, &'static str> {
     match tokens.next()? {
         Some(Token::Word(flag)) if FLAGS.iter().any(|known| known.eq_ignore_ascii_case(&flag)) => {}
-        _ => return Err(format!("after {class} one of {} is missing", FLAGS.join(", "))),
+        _ => return Err("required, requisite, sufficient or optional must follow the module"),
     }
     let mut options = BTreeMap::new();
     loop {
         let key = match tokens.next()? {
             Some(Token::Word(key) | Token::Quoted(key)) => key,
             Some(Token::Mark(';')) => return Ok(LoginModule { class, options }),
-            None | Some(Token::Mark('}')) => {
-                return Err("the semicolon at its end is missing".to_owned());
+            None | Some(Token::Mark('}')) => return Err("the semicolon at its end is missing"),
+            Some(Token::Mark(_)) => {
+                return Err("an option is expected; a value with punctuation needs quotes");
             }
-            Some(Token::Mark(mark)) => return Err(format!("{mark} is where an option begins")),
         };
         if tokens.next()? != Some(Token::Mark('=')) {
-            return Err(format!("the option {key} has no value; write {key}=\"…\""));
+            return Err("the option before this has no value; write NAME=\"VALUE\"");
         }
         match tokens.next()? {
             Some(Token::Word(value) | Token::Quoted(value)) => drop(options.insert(key, value)),
-            _ => return Err(format!("the value of {key} needs quotes")),
+            _ => return Err("the value needs quotes"),
         }
     }
 }
 
 const FLAGS: [&str; 4] = ["required", "requisite", "sufficient", "optional"];
 
-#[derive(Debug, PartialEq, Eq)]
+#[derive(PartialEq, Eq)]
 enum Token {
     Word(String),
     Quoted(String),
@@ -115,11 +168,14 @@ enum Token {
 
 struct Tokens<'a> {
     rest: Peekable<Chars<'a>>,
+    /// The text from the last token on.
+    last: Peekable<Chars<'a>>,
 }
 
 impl Tokens<'_> {
-    fn next(&mut self) -> Result<Option<Token>, String> {
+    fn next(&mut self) -> Result<Option<Token>, &'static str> {
         loop {
+            self.last = self.rest.clone();
             match self.rest.next() {
                 None => return Ok(None),
                 Some(letter) if letter.is_whitespace() => {}
@@ -150,7 +206,7 @@ impl Tokens<'_> {
         while self.rest.next_if(|letter| !matches!(letter, '\n' | '\r')).is_some() {}
     }
 
-    fn quoted(&mut self, quote: char) -> Result<Token, String> {
+    fn quoted(&mut self, quote: char) -> Result<Token, &'static str> {
         let mut text = String::new();
         while let Some(letter) = self.rest.next() {
             let letter = match letter {
@@ -167,7 +223,7 @@ impl Tokens<'_> {
             };
             text.push(letter);
         }
-        Err("a quote is not closed".to_owned())
+        Err("a quote is not closed")
     }
 }
 
@@ -209,11 +265,14 @@ mod tests {
             ("a.B maybe;", "required"),
             ("a.B required a=\"secret\"", "semicolon"),
             ("a.B required a=\"secret;", "a quote is not closed"),
-            ("a.B required a secret;", "a has no value"),
-            ("a.B required a=;", "the value of a needs quotes"),
+            ("a.B required a secret;", "at character 16: the option before this has no value"),
+            ("a.B required password=0\"secret\";", "at character 32: the option before"),
+            ("a.B required\n  a=b@secret;", "line 2, character 6: an option is expected"),
+            ("secret;", "must follow the module"),
+            ("a.B required a=;", "the value needs quotes"),
             ("a.B required a=b; c.D required;", "only one"),
         ] {
-            let error = parse(text).err().expect(text);
+            let error = parse(text).err().expect(text).to_string();
             assert!(error.contains(why) && !error.contains("secret"), "{text}: {error}");
         }
     }

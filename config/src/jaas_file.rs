@@ -48,11 +48,12 @@ pub(crate) fn apply<'a>(
         Ok(bytes) => bytes,
         Err(error) => return Ok(Some(fail(error.to_string()).message)),
     };
-    let sections = jaas::parse_file(&text::decode_or_latin1(&bytes)).map_err(fail)?;
+    let sections = jaas::parse_file(&text::decode_or_latin1(&bytes));
+    let sections = sections.map_err(|mistake| fail(mistake.to_string()))?;
     for (name, kind) in lacking {
         let own = format!("{}.{SECTION}", name.to_ascii_lowercase());
         let mut modules = sections.get(&own).or(sections.get(SECTION)).into_iter().flatten();
-        if let Some(module) = modules.find(|module| module.class == module_of(kind)) {
+        if let Some(module) = modules.find(|module| module.of_class(module_of(kind)).is_ok()) {
             let key = format!("{name}.{}.{JAAS}", kind.name());
             of_listeners.put(&key, &module.line(), origin.clone()).map_err(fail)?;
         }
@@ -125,7 +126,7 @@ mod tests {
     #[test]
     fn mistakes_are_named_without_passwords() {
         for (text, why) in [
-            (format!("KafkaServer {{ {PLAIN} user_a=secret }};"), "KafkaServer: the semicolon"),
+            (format!("KafkaServer {{ {PLAIN} user_a=secret }};"), "character 94: the semicolon"),
             (format!("KafkaServer {{ {PLAIN} user_a=secret;"), "closing brace"),
             (format!("{PLAIN} user_a=secret;"), "begins with its name"),
             (format!("KafkaClient {{ {PLAIN} user_a=secret; }};"), "nobody could log in"),

@@ -23,6 +23,7 @@ pub mod listener;
 pub mod logins;
 pub mod oauth;
 pub mod properties;
+pub mod secret;
 pub mod text;
 pub mod tls;
 

@@ -10,7 +10,7 @@ use crate::node::{Config, Start};
 use crate::providers::{self, Providers, Variables};
 use crate::table::Key;
 use crate::value::{self, Value};
-use crate::{environment, file, jaas_file, keys};
+use crate::{environment, file, jaas_file, keys, secret};
 
 /// Collects what file, environment and options say; what is said later wins.
 #[derive(Default)]
@@ -87,7 +87,7 @@ impl ConfigBuilder {
         match argument.split_once('=') {
             Some((key, value)) => self.put(key.trim(), value, Origin::Set),
             None => {
-                let message = format!("{argument}: not of the form KEY=VALUE");
+                let message = format!("{}: not of the form KEY=VALUE", secret::redact(argument));
                 self.entries.push(Err(LoadError { origin: Origin::Set, message }));
                 self
             }
@@ -97,7 +97,7 @@ impl ConfigBuilder {
     /// Takes a value that an option of its own gives, such as `--data` for `log.dirs`.
     #[must_use]
     pub fn put(mut self, name: &str, text: &str, origin: Origin) -> Self {
-        self.entries.push(Ok(file::Entry { key: name.to_owned(), value: text.to_owned(), origin }));
+        self.entries.push(Ok(file::Entry::new(name.to_owned(), text.to_owned(), origin)));
         self
     }
 
@@ -113,11 +113,10 @@ impl ConfigBuilder {
     pub fn build(mut self) -> Result<Config, LoadErrors> {
         let providers = Providers::declared_in(&self.entries).map_err(|it| LoadErrors(vec![it]))?;
         let outcomes = self.entries.into_iter().map(|entry| {
-            let file::Entry { key, value, origin } = entry?;
-            let text = providers.resolve(&value, &self.variables);
-            let text = text.map_err(|why| format!("{key}: {why}"));
-            let taken = text.and_then(|text| take(&mut self.start, &key, &text, origin.clone()));
-            taken.map_err(|message| LoadError { origin, message })
+            let entry = entry?;
+            let taken = resolve(&entry, &providers, &self.variables)
+                .and_then(|text| take(&mut self.start, &entry, &text));
+            taken.map_err(|message| LoadError { origin: entry.origin, message })
         });
         let errors: Vec<_> = outcomes.filter_map(Result::err).collect();
         if !errors.is_empty() {
@@ -127,18 +126,42 @@ impl ConfigBuilder {
     }
 }
 
-fn take(start: &mut Start, name: &str, text: &str, origin: Origin) -> Result<(), String> {
+/// The value of an entry with the references to providers replaced.
+fn resolve(
+    entry: &file::Entry,
+    providers: &Providers,
+    variables: &Variables,
+) -> Result<String, String> {
+    let key = || match entry.may_continue_secret {
+        true => secret::AFTER_SECRET.to_owned(),
+        false => secret::redact(&entry.key),
+    };
+    if secret::is_known(&entry.key) && secret::is_swallowed(&entry.key, &entry.value) {
+        let why = "its value includes the setting of a secret; give that a line of its own, and \
+                   remove the backslash at the end of this one";
+        return Err(format!("{}: {why}", key()));
+    }
+    providers.resolve(&entry.value, variables).map_err(|why| format!("{}: {why}", key()))
+}
+
+fn take(start: &mut Start, entry: &file::Entry, text: &str) -> Result<(), String> {
+    let (name, origin) = (&*entry.key, entry.origin.clone());
     let accepted = match name.strip_prefix("listener.name.") {
         Some(of_listener) => match idle_of_listener(of_listener) {
             Some(why) => Accepted::Idle(why),
             None => return start.of_listeners.put(of_listener, text, origin),
         },
         None if providers::is_class(name) => Accepted::Idle(providers::UNNAMED),
+        None if entry.may_continue_secret && foreign::rule(name).is_none() => {
+            let hint = keys::hint(name, keys::broker_keys());
+            let hint = hint.unwrap_or_else(|| "no such key".to_owned());
+            return Err(format!("{} cannot be set: {hint}", secret::AFTER_SECRET));
+        }
         None => accept(name, text)?,
     };
     match accepted {
         Accepted::Value(key, value) => drop(start.fixed.insert(key.name, Static { value, origin })),
-        Accepted::Idle(why) => drop(start.idle.insert(name.to_owned(), why)),
+        Accepted::Idle(why) => drop(start.idle.insert(secret::redact(name), why)),
         Accepted::Default => {}
     }
     Ok(())
@@ -171,10 +194,10 @@ fn accept(name: &str, text: &str) -> Result<Accepted, String> {
         let known =
             matches!(problem, Problem::OneOf { .. }) || problem.to_string().ends_with(&allowed);
         let allowed = if known { String::new() } else { format!(" (allowed: {allowed})") };
-        format!("{name} = {text}: {problem}{allowed}")
+        format!("{}: {problem}{allowed}", secret::setting(name, text))
     };
     let value = key.parse(text).map_err(refused)?;
-    key.supports(&value).map_err(|why| format!("{name} = {text}: {why}"))?;
+    key.supports(&value).map_err(|why| format!("{}: {why}", secret::setting(name, text)))?;
     Ok(Accepted::Value(key, value))
 }
 
@@ -186,7 +209,7 @@ fn accept_foreign(name: &str, text: &str) -> Result<Accepted, String> {
         Effect::None => {
             let kind = foreign::type_of(name);
             match kind.map(|kind| value::parse(kind, text)) {
-                Some(Err(problem)) => Err(format!("{name} = {text}: {problem}")),
+                Some(Err(problem)) => Err(format!("{}: {problem}", secret::setting(name, text))),
                 _ => Ok(Accepted::Idle(rule.why)),
             }
         }
@@ -201,7 +224,9 @@ fn unknown(name: &str) -> String {
         let instead = default.map(|key| format!("; its default is {}", key.name));
         return format!("{name} is set on topics{}", instead.unwrap_or_default());
     }
-    match keys::hint(name, keys::broker_keys()) {
+    let hint = keys::hint(name, keys::broker_keys());
+    let name = secret::redact(name);
+    match hint {
         Some(hint) => format!("{name} cannot be set: {hint}"),
         None => {
             format!("{name}: no such key; REFERENCE.md and `odradek config reference` list all")

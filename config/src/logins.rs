@@ -11,10 +11,11 @@ use std::fmt;
 
 use crate::client::{self, ClientLogin};
 use crate::error::{LoadError, Origin};
-use crate::jaas;
+use crate::jaas::{self, Mistake};
 use crate::keys::{self, Settings};
 use crate::listener::Listener;
 use crate::oauth::{self, OAuth};
+use crate::secret;
 use crate::tls;
 use crate::value::Value;
 
@@ -90,7 +91,7 @@ impl From<String> for Secret {
 
 impl fmt::Debug for Secret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("[hidden]")
+        f.write_str(secret::HIDDEN)
     }
 }
 
@@ -116,7 +117,8 @@ impl OfListeners {
         };
         let Some(key) = KEYS.iter().chain(tls::KEYS).chain(oauth::KEYS).find(named) else {
             return Err(format!(
-                "listener.name.{name} cannot be set: of the keys for one listener there are {}",
+                "listener.name.{} cannot be set: of the keys for one listener there are {}",
+                secret::redact(name),
                 [KEYS, tls::KEYS, oauth::KEYS].concat().join(", ")
             ));
         };
@@ -261,24 +263,22 @@ impl OfListeners {
             );
             return Err(LoadError { origin: Origin::Default, message });
         };
-        let fail = |message| LoadError { origin: origin.clone(), message };
-        let module = jaas::parse(line.reveal()).map_err(|why| fail(format!("{key}: {why}")))?;
-        if module.class != PLAIN_MODULE {
-            let class = module.class;
-            return Err(fail(format!("{key}: {class} is not the module of PLAIN, {PLAIN_MODULE}")));
-        }
-        let users = module.options.into_iter().filter_map(|(option, password)| {
-            Some((option.strip_prefix("user_")?.to_owned(), Secret(password)))
-        });
-        let users: BTreeMap<_, _> = users.collect();
-        if let Some((user, _)) = users.iter().find(|(user, it)| user.is_empty() || it.0.is_empty())
-        {
-            return Err(fail(format!(
-                "{key}: user_{user}: neither name nor password may be empty"
-            )));
-        }
-        Ok(users)
+        users_in(line).map_err(|mistake| LoadError {
+            origin: origin.clone(),
+            message: format!("{key}: {mistake}"),
+        })
     }
+}
+
+fn users_in(line: &Secret) -> Result<BTreeMap<String, Secret>, Mistake> {
+    let module = jaas::parse(line.reveal())?;
+    let options = module.of_class(PLAIN_MODULE)?.options.iter();
+    let users = options.filter_map(|(key, password)| Some((key.strip_prefix("user_")?, password)));
+    let users = users.map(|(user, password)| match user.is_empty() || password.is_empty() {
+        true => Err(Mistake::EmptyUser),
+        false => Ok((user.to_owned(), Secret(password.clone()))),
+    });
+    users.collect()
 }
 
 pub(crate) const JAAS: &str = "sasl.jaas.config";
@@ -338,7 +338,7 @@ mod tests {
             (vec![], "offer GSSAPI, which is not built yet"),
             (vec![plain.to_owned()], "nobody could log in: set listener.name.sasl_plaintext.plain"),
             (vec![plain.to_owned(), of("plain.sasl.jaas.config=a.B required x=\"secret")], "quote"),
-            (vec![plain.to_owned(), of("plain.sasl.jaas.config=a.B required;")], "a.B is not"),
+            (vec![plain.to_owned(), of("plain.sasl.jaas.config=a.B required;")], "must be org.a"),
             (vec![of("sasl.jaas.config=secret")], "the mechanism is missing"),
             (vec![of("connections.max.reauth.ms=-1")], "at least 0"),
             (vec![of("num.network.threads=3")], "of the keys for one listener there are"),

@@ -10,7 +10,7 @@
 //!
 //! The text is UTF-8 or ISO-8859-1. Of a key that comes twice the later value counts.
 
-use crate::text;
+use crate::{secret, text};
 
 /// One `key=value`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,6 +24,9 @@ pub struct Property {
     /// Whether a blank and `#` are in the value, as if a comment could stand behind it. Java takes
     /// them for a part of the value; who means that writes `\#`.
     pub like_comment: bool,
+    /// Whether it may be the rest of a secret whose line lacks the backslash: no known key stands
+    /// between the two. Messages must not show even its key.
+    pub may_continue_secret: bool,
 }
 
 /// An escape that says no character.
@@ -38,6 +41,7 @@ pub struct WrongEscape {
 pub fn parse(bytes: &[u8]) -> Result<Vec<Property>, WrongEscape> {
     let text = text::decode_or_latin1(bytes).replace("\r\n", "\n").replace('\r', "\n");
     let mut properties = Vec::new();
+    let mut is_after_secret = false;
     let mut lines = (1..).zip(text.split('\n').map(|line| line.trim_start_matches(is_blank)));
     while let Some((line, first)) = lines.next() {
         if first.is_empty() || first.starts_with(['#', '!']) {
@@ -54,7 +58,11 @@ pub fn parse(bytes: &[u8]) -> Result<Vec<Property>, WrongEscape> {
         let (key, value) = split(&whole);
         let plain = |text| unescape(text).ok_or(WrongEscape { line });
         let like_comment = value.contains(" #") || value.contains("\t#");
-        properties.push(Property { key: plain(key)?, value: plain(value)?, line, like_comment });
+        let (key, value) = (plain(key)?, plain(value)?);
+        let is_secret = secret::is_named_in(&key);
+        let may_continue_secret = is_after_secret && !secret::is_known(&key);
+        is_after_secret = is_secret || may_continue_secret || secret::is_swallowed(&key, &value);
+        properties.push(Property { key, value, line, like_comment, may_continue_secret });
     }
     Ok(properties)
 }

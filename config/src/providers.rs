@@ -9,8 +9,8 @@
 //! Only the settings at start are resolved. Otherwise a client that may alter configs could read the node's files.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::path::Path;
+use std::{fs, io};
 
 use crate::error::LoadError;
 use crate::file::Entry;
@@ -26,6 +26,30 @@ enum Provider {
     Directory,
     /// `${NAME:VARIABLE}`
     Environment,
+}
+
+/// Why a reference cannot be resolved. It is `Copy`, so it cannot quote the reference: one that lacks
+/// its closing brace runs on into the passwords behind it.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+#[error("reference {number} to a config provider: {why}")]
+pub(crate) struct Unresolved {
+    /// Among the references of the value, from 1.
+    number: usize,
+    why: Missing,
+}
+
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+enum Missing {
+    #[error("its environment variable is not set")]
+    Variable,
+    #[error("cannot read its file: {0}")]
+    File(io::ErrorKind),
+    #[error("in line {0} of its file \\u needs four hex digits")]
+    HexDigits(usize),
+    #[error("its file has no such key")]
+    KeyInFile,
+    #[error("it lacks a key; write ${{PROVIDER:PATH:KEY}}")]
+    Key,
 }
 
 /// The providers of a configuration, by their names in it.
@@ -79,8 +103,8 @@ impl Providers {
     }
 
     /// `value` with its references replaced. Text that names no provider stays, as it may be part of a password.
-    pub(crate) fn resolve(&self, value: &str, variables: &Variables) -> Result<String, String> {
-        let (mut resolved, mut rest) = (String::new(), value);
+    pub(crate) fn resolve(&self, value: &str, variables: &Variables) -> Result<String, Unresolved> {
+        let (mut resolved, mut rest, mut number) = (String::new(), value, 0);
         while let Some((before, behind)) = rest.split_once("${") {
             resolved += before;
             let reference = behind.split_once('}').and_then(|(reference, after)| {
@@ -88,7 +112,11 @@ impl Providers {
                 Some((self.0.get(name)?, place, after))
             });
             let (text, after) = match reference {
-                Some((provider, place, after)) => (provider.read(place, variables)?, after),
+                Some((provider, place, after)) => {
+                    number += 1;
+                    let text = provider.read(place, variables);
+                    (text.map_err(|why| Unresolved { number, why })?, after)
+                }
                 None => ("${".to_owned(), behind),
             };
             resolved += &text;
@@ -100,14 +128,12 @@ impl Providers {
 
 impl Provider {
     /// Kafka leaves a reference to a missing key as it is, which would make it the password. Here it is an error.
-    fn read(self, place: &str, variables: &Variables) -> Result<String, String> {
-        let read = |path: &Path| {
-            fs::read(path).map_err(|error| format!("cannot read {}: {error}", path.display()))
-        };
+    fn read(self, place: &str, variables: &Variables) -> Result<String, Missing> {
+        let read = |path: &Path| fs::read(path).map_err(|error| Missing::File(error.kind()));
         match (self, place.split_once(':')) {
             (Self::Environment, _) => {
                 let value = variables.get(place.trim_start_matches(':')).cloned();
-                value.ok_or_else(|| format!("the environment variable {place} is not set"))
+                value.ok_or(Missing::Variable)
             }
             (Self::Directory, Some((path, name))) => {
                 let text = text::decode_or_latin1(&read(&Path::new(path).join(name))?);
@@ -115,11 +141,11 @@ impl Provider {
             }
             (Self::File, Some((path, key))) => {
                 let all = properties::parse(&read(Path::new(path))?)
-                    .map_err(|wrong| format!("{path}:{}: \\u needs four hex digits", wrong.line))?;
+                    .map_err(|wrong| Missing::HexDigits(wrong.line))?;
                 let found = all.into_iter().rfind(|property| property.key == key);
-                found.map(|it| it.value).ok_or_else(|| format!("{path} has no key {key}"))
+                found.map(|it| it.value).ok_or(Missing::KeyInFile)
             }
-            (_, None) => Err(format!("{place} lacks a key; write ${{PROVIDER:PATH:KEY}}")),
+            (_, None) => Err(Missing::Key),
         }
     }
 }
@@ -168,13 +194,15 @@ mod tests {
     #[test]
     fn a_reference_to_nothing_is_refused() {
         for (value, why) in [
-            ("${file:DIR/all:c}", "has no key c"),
+            ("${file:DIR/all:c}", "has no such key"),
             ("${file:DIR/all}", "lacks a key"),
             ("${dir:DIR:none}", "cannot read"),
-            ("${env:NONE}", "NONE is not set"),
+            ("${env:WORD}${env:NONE}", "reference 2 to a config provider: its environment"),
+            ("${env:WORD zebra7 ${env:WORD}", "is not set"),
         ] {
             let error = resolved(value).expect_err(value);
             assert!(error.contains(why) && error.contains("odradek.admin.token"), "{error}");
+            assert!(!error.contains("zebra7"), "{error}");
         }
         let vault = Config::builder().set("config.providers=v").set("config.providers.v.class=a.B");
         let error = vault.build().expect_err("an unknown class").to_string();

@@ -189,7 +189,9 @@ fn move_to(
 pub(crate) fn key_values(args: &[String]) -> Result<Vec<(&str, &str)>> {
     args.iter()
         .map(|arg| {
-            arg.split_once('=').with_context(|| format!("{arg:?} is not of the form KEY=VALUE"))
+            let wrong =
+                || format!("{:?} is not of the form KEY=VALUE", config::secret::redact(arg));
+            arg.split_once('=').with_context(wrong)
         })
         .collect()
 }

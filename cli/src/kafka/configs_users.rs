@@ -3,6 +3,7 @@
 use std::ffi::OsString;
 
 use anyhow::Result;
+use config::secret::redact;
 use wire::error_code::ErrorCode;
 
 use super::configs_change::Changes;
@@ -165,7 +166,9 @@ impl Parts {
 
     fn limits(&self, changes: &Changes) -> Result<Vec<(String, Option<f64>)>, Failed> {
         let set = changes.add.iter().map(|(key, value)| {
-            let wrong = || format!("Cannot parse quota configuration value for {key}: {value}");
+            // A misspelt name of a SCRAM mechanism ends up here, with its password.
+            let wrong =
+                || redact(&format!("Cannot parse quota configuration value for {key}: {value}"));
             Ok((key.clone(), Some(value.parse::<f64>().map_err(|_| wrong())?)))
         });
         let removed = changes.delete.iter().map(|key| Ok((key.clone(), None)));

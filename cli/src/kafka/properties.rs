@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::str::FromStr;
 
+use config::secret::{self, redact};
 use security::client::Security;
 
 use super::Failed;
@@ -17,11 +18,14 @@ pub(super) struct Properties {
     /// The option they were given by, for messages.
     option: &'static str,
     left: BTreeMap<String, String>,
+    /// What messages say of each key. Values from files are left out, because that of an unknown key may
+    /// be a secret.
+    shown: BTreeMap<String, String>,
 }
 
 impl Properties {
     pub(super) fn new(option: &'static str) -> Self {
-        Self { option, left: BTreeMap::new() }
+        Self { option, left: BTreeMap::new(), shown: BTreeMap::new() }
     }
 
     /// From a file and from options `KEY=VALUE`, which win.
@@ -44,6 +48,10 @@ impl Properties {
             .map_err(|error| format!("can't read {}: {error}", path.display()))?;
         let properties = config::properties::parse(&bytes)
             .map_err(|error| format!("{}, line {}: {error}", path.display(), error.line))?;
+        for it in &properties {
+            let key = if it.may_continue_secret { secret::AFTER_SECRET } else { &redact(&it.key) };
+            self.shown.insert(it.key.clone(), format!("{}:{}: {key}", path.display(), it.line));
+        }
         self.left.extend(properties.into_iter().map(|it| (it.key, it.value)));
         Ok(())
     }
@@ -52,8 +60,10 @@ impl Properties {
     pub(super) fn add(&mut self, properties: &[String]) -> Result<(), Failed> {
         for property in properties {
             let (key, value) = property.split_once('=').ok_or_else(|| {
+                let property = redact(property);
                 format!("Invalid command line properties: {property} is not of the form key=value")
             })?;
+            self.shown.insert(key.trim().to_owned(), redact(property));
             self.left.insert(key.trim().to_owned(), value.to_owned());
         }
         Ok(())
@@ -103,8 +113,11 @@ impl Properties {
     /// Warns about properties that make no difference here, as Kafka's clients do for unknown ones,
     /// and refuses the rest.
     pub(super) fn pass_over_rest(mut self) -> Result<(), Failed> {
-        let unused: Vec<_> =
-            self.left.extract_if(.., |key, _| is_indifferent(key)).map(|(key, _)| key).collect();
+        let unused: Vec<_> = self
+            .left
+            .extract_if(.., |key, _| is_indifferent(key))
+            .map(|(key, _)| redact(&key))
+            .collect();
         self.refuse_rest()?;
         if !unused.is_empty() {
             let unused = unused.join(", ");
@@ -116,9 +129,9 @@ impl Properties {
     /// Refuses properties that have no meaning here.
     pub(super) fn refuse_rest(self) -> Result<(), Failed> {
         match self.left.first_key_value() {
-            Some((key, value)) => {
-                let option = self.option;
-                Err(format!("{option}: {key}={value} has no meaning for this program").into())
+            Some((key, _)) => {
+                let key = &self.shown[key];
+                Err(format!("{}: {key} has no meaning for this program", self.option).into())
             }
             None => Ok(()),
         }
@@ -134,7 +147,7 @@ fn is_indifferent(key: &str) -> bool {
 }
 
 fn wrong(key: &str, value: &str) -> Failed {
-    format!("Invalid value {value} for configuration {key}").into()
+    format!("Invalid value {} for configuration {key}", redact(value)).into()
 }
 
 /// Properties of Kafka 4.3's producers, consumers and admin clients that only affect speed,
@@ -247,5 +260,22 @@ mod tests {
         properties.add(&["security.protocol=SASL_SSL".into()]).expect("properties");
         assert!(properties.access("h:1", "x").is_err(), "nobody is named");
         assert!(Properties::new("").add(&["nothing".into()]).is_err());
+    }
+
+    #[test]
+    fn errors_do_not_show_secrets() {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        for (text, why) in [
+            ("basic.auth.user.info=anna:zebra7", "basic.auth.user.info has no meaning"),
+            ("sasl.jaas.config=a.B required\npassword=\"zebra7\";", ":2: this line"),
+            ("ssl.key.password=\nzebra7", ":2: this line"),
+        ] {
+            std::fs::write(&file, text).expect("writable");
+            let properties = Properties::of("--command-config", Some(file.path()), &[]);
+            let error = properties.expect("a file").pass_over_rest().expect_err(text).0;
+            assert!(error.contains(why) && !error.contains("zebra7"), "{error}");
+        }
+        let error = Properties::new("").add(&["ssl.key.password zebra7".into()]).expect_err("no =");
+        assert!(!error.0.contains("zebra7"), "{}", error.0);
     }
 }

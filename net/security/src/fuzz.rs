@@ -1,9 +1,10 @@
 //! Our own parsers get valid input with random damage. None may panic, and none may let a damaged login pass.
-//! `PROPTEST_CASES` sets the number of inputs for each.
+//! `PROPTEST_CASES` sets the number of inputs for each, and `PROPTEST_RNG_SEED` chooses other ones.
 
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
+use proptest::test_runner::RngSeed;
 
 use crate::plain::Credentials;
 use crate::scram::{Challenge, ClientFirst, Credential, Hash, ScramClient};
@@ -66,7 +67,41 @@ fn scram(mut carry: impl FnMut(usize, Vec<u8>) -> Vec<u8>) -> Option<String> {
     client.answer(&carry(3, signature)).ok().map(|_| first.user.clone())
 }
 
+#[test]
+fn property_tests_have_a_fixed_seed() {
+    let seed = ProptestConfig::default().rng_seed;
+    assert!(matches!(seed, RngSeed::Fixed(_)), ".cargo/config.toml sets PROPTEST_RNG_SEED");
+}
+
+/// Lines of a broker's file with a secret, as key and rest.
+const SECRET_LINES: &[(&str, &str)] = &[
+    ("ssl.keystore.password", "=zebra7\n"),
+    ("odradek.admin.token", " = ${env:A}zebra7${env:A} # old\n"),
+    ("ssl.keystore.key", "=-----BEGIN KEY----- \\\n zebra7 \\\n -----END KEY-----\n"),
+    (
+        "listener.name.sasl_plaintext.plain.sasl.jaas.config",
+        "=org.apache.kafka.common.security.plain.PlainLoginModule required \\\n username=\"${env:A}\" \\\n \
+         password=\"zebra7\" user_a=\"zebra7\" user_b=\"${env:A}\";\n",
+    ),
+];
+
 proptest! {
+    #[test]
+    fn fuzzed_files_keep_secrets_out_of_errors(damage in damage(), line in select(SECRET_LINES)) {
+        let head = "listeners=SASL_PLAINTEXT://h:1\nsasl.enabled.mechanisms=PLAIN\n\
+            sasl.mechanism.inter.broker.protocol=PLAIN\nconfig.providers=env\n\
+            config.providers.env.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider\n";
+        let text = [head.as_bytes(), line.0.as_bytes(), &damage.to(line.1)].concat();
+        let file = tempfile::Builder::new().suffix(".properties").tempfile().expect("a file");
+        std::fs::write(&file, &text).expect("writable");
+        let builder = config::Config::builder().file(file.path());
+        let said = match builder.environment([("A".to_owned(), "a".to_owned())]).build() {
+            Ok(config) => format!("{:?}", config.inert()),
+            Err(errors) => errors.to_string(),
+        };
+        prop_assert!(!said.contains("zebra7"), "{}", said);
+    }
+
     #[test]
     fn fuzzed_plain_needs_the_password(damage in damage()) {
         let message = damage.to("alice\0alice\0hers");

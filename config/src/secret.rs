@@ -1,0 +1,121 @@
+//! What messages may quote of a setting.
+//!
+//! A slip moves a password to where none is expected: into the key if the `=` is missing, into the
+//! previous value after a stray backslash, into the next key after a missing one. So messages do not
+//! format a line themselves but use these functions, and [`setting`] shows the values of known,
+//! public keys only. Errors about JAAS lines and providers have types that cannot hold input at all.
+
+use crate::keys::{self, foreign};
+use crate::table::Kind;
+
+/// Stands in a message for text that is left out.
+pub const HIDDEN: &str = "[hidden]";
+
+/// Stands for the key of a line that may be the rest of a secret.
+pub const AFTER_SECRET: &str =
+    "this line (not shown, because it may continue the secret above it without a backslash)";
+
+/// A key, or other text that should hold no secret, up to the first name of a secret in it.
+#[must_use]
+pub fn redact(text: &str) -> String {
+    match end_of_name(text) {
+        Some(end) if end < text.len() => format!("{}{HIDDEN}", &text[..end]),
+        _ => text.to_owned(),
+    }
+}
+
+/// `key = value`, with the value only if the key is known to be public.
+pub(crate) fn setting(key: &str, value: &str) -> String {
+    let is_public = kind(key).is_some_and(|kind| kind != Kind::Password);
+    let value = if is_public { redact(value) } else { HIDDEN.to_owned() };
+    format!("{} = {value}", redact(key))
+}
+
+/// Whether the key is that of a secret, or holds the name of one.
+pub(crate) fn is_named_in(key: &str) -> bool {
+    end_of_name(key).is_some()
+}
+
+/// Whether the key is one of a broker's, so that its line is not the rest of another.
+pub(crate) fn is_known(key: &str) -> bool {
+    kind(key).is_some()
+}
+
+/// Whether the value of a public key has taken in the line of a secret. Such a value would be
+/// logged and sent to clients.
+pub(crate) fn is_swallowed(key: &str, value: &str) -> bool {
+    let is_set_in_value = |name: &&str| {
+        let mut behind = value.split(*name).skip(1);
+        behind.any(|rest| rest.trim_start().starts_with(['=', ':']))
+    };
+    !is_named_in(key) && NAMES.iter().any(is_set_in_value)
+}
+
+fn kind(key: &str) -> Option<Kind> {
+    keys::broker_key(key).map(|row| row.kind).or_else(|| foreign::type_of(key))
+}
+
+fn end_of_name(text: &str) -> Option<usize> {
+    let text = text.to_ascii_lowercase();
+    NAMES.iter().filter_map(|name| Some(text.find(name)? + name.len())).min()
+}
+
+/// How the keys of secrets end, those of brokers and those of clients.
+const NAMES: [&str; 11] = [
+    "password",
+    "passphrase",
+    "jaas.config",
+    "keystore.key",
+    "certificate.chain",
+    "truststore.certificates",
+    "secret.key",
+    "client.secret",
+    "admin.token",
+    "auth.token",
+    "user.info",
+];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Config;
+
+    #[test]
+    fn every_sensitive_key_has_a_known_ending() {
+        let ours = keys::broker_keys().filter(|key| key.sensitive()).map(|key| key.name);
+        let kafkas = foreign::BROKER.lines().filter_map(|line| line.split_once("\tPASSWORD"));
+        for key in ours.chain(kafkas.map(|(key, _)| key)) {
+            assert_eq!(end_of_name(key), Some(key.len()), "{key}");
+        }
+    }
+
+    #[test]
+    fn slips_in_a_file_are_located_without_the_secret() {
+        for (text, why) in [
+            ("ssl.keystore.password=zebra7 # old", ":1: ssl.keystore.password = [hidden]: a comm"),
+            ("ssl.keystore.pasword=zebra7 # old", ":1: ssl.keystore.pasword = [hidden]: a comment"),
+            ("ssl.keystore.passwordzebra7", "did you mean ssl.keystore.password?"),
+            ("ssl.keystore.password=\nzebra7", ":2: this line (not shown"),
+            ("ssl.keystore.password=\nzebra7 a # b", ":2: this line (not shown"),
+            ("ssl.keystore.key=-----BEGIN\nMIIE\nzebra7\n", ":3: this line (not shown"),
+            ("num.partitions=3\\\nssl.key.password zebra7", "= 3ssl.key.password[hidden]: Not a"),
+            ("broker.rack=a\\\nssl.key.password=zebra7", ":1: broker.rack: its value includes"),
+            ("listener.name.a.ssl.key.passwordzebra7", "password[hidden] cannot be set"),
+            ("ssl.key.password=zebra7\nnode.id=1\nzzzzzz=1", ":3: zzzzzz: no such key"),
+        ] {
+            let dir = tempfile::tempdir().expect("a directory");
+            let path = dir.path().join("server.properties");
+            std::fs::write(&path, text).expect("writable");
+            let error = Config::builder().file(&path).build().expect_err(text).to_string();
+            assert!(error.contains(why) && !error.contains("zebra7"), "{text}: {error}");
+        }
+    }
+
+    #[test]
+    fn slips_in_an_option_do_not_show_the_secret() {
+        for argument in ["ssl.key.password zebra7", "ssl.key.password:zebra7=="] {
+            let error = Config::builder().set(argument).build().expect_err(argument).to_string();
+            assert!(error.contains("ssl.key.password") && !error.contains("zebra7"), "{error}");
+        }
+    }
+}
