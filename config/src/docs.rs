@@ -266,7 +266,9 @@ from, the later over the earlier:
 3. environment variables, named as for Apache Kafka's container image: `KAFKA_LOG_RETENTION_HOURS=48`
    is `log.retention.hours=48` (`_` for a dot, `__` for an underscore, `___` for a dash). Others, such
    as `KAFKA_HEAP_OPTS`, change nothing and are listed in the log. Beside one of them `CLUSTER_ID` is `cluster.id`, and where
-   only `KAFKA_ADVERTISED_LISTENERS` is set, the broker listens on its ports on every address,
+   only `KAFKA_ADVERTISED_LISTENERS` is set, the broker listens on its ports on every address. The names of Bitnami's
+   image count too, where the same key is not set by the other name: `KAFKA_CFG_…`, `KAFKA_KRAFT_CLUSTER_ID`,
+   `KAFKA_TLS_CLIENT_AUTH` and `KAFKA_TLS_<LISTENER>_CLIENT_AUTH`,
 4. `--data`, `--listen` and `--set KEY=VALUE`,
 5. what Kafka's tools set for all brokers while they run
    (`kafka-configs --entity-type brokers --entity-default --alter …`),

@@ -4,6 +4,7 @@
 //! KAFKA_LOG_RETENTION_HOURS=48                log.retention.hours     _ is a dot
 //! KAFKA_ODRADEK_WRITE___CACHE_MAX_MS=50       odradek.write-cache…    ___ is a dash, __ an underscore
 //! CLUSTER_ID=…                                cluster.id, beside any of the others
+//! KAFKA_CFG_NODE_ID=1                         node.id, as Bitnami's image names it
 //! ```
 //!
 //! Variables that name no key are not ours: `KAFKA_HEAP_OPTS`, or `KAFKA_PORT`, which Kubernetes sets
@@ -19,7 +20,8 @@ pub(crate) struct Setting {
     pub(crate) value: String,
 }
 
-/// What the variables set, and those that look as if they did; each in the order of their names.
+/// What the variables set, and those that look as if they did; each in the order of their names,
+/// except that Bitnami's come first: where both are set, the name of Kafka's own image wins.
 pub(crate) fn settings(
     variables: impl IntoIterator<Item = (String, String)>,
 ) -> (Vec<Setting>, Vec<String>) {
@@ -37,7 +39,7 @@ pub(crate) fn settings(
     if !settings.is_empty() && settings.iter().all(|it| it.key != "cluster.id") {
         settings.extend(cluster);
     }
-    settings.sort_by(|a, b| a.variable.cmp(&b.variable));
+    settings.sort_by_key(|it| (bitnami_name(&it.variable).is_none(), it.variable.clone()));
     strangers.sort();
     (settings, strangers)
 }
@@ -45,13 +47,28 @@ pub(crate) fn settings(
 /// The key that a variable names. Of Odradek's own only those whose names are nobody else's:
 /// `KAFKA_LOG_LEVEL` is often meant for a client.
 fn key(variable: &str) -> Option<String> {
-    let name = variable.strip_prefix(PREFIX)?.to_ascii_lowercase().replace('_', ".");
+    let name =
+        bitnami_name(variable).or_else(|| variable.strip_prefix(PREFIX).map(str::to_owned))?;
+    let name = name.to_ascii_lowercase().replace('_', ".");
     let name = name.replace("...", "-").replace("..", "_");
     let is_ours =
         name == "cluster.id" || name.starts_with("odradek.") || name.starts_with("cores.");
     // These two belong to Kafka's authorizer, and are in none of its tables.
     let is_ours = is_ours || name == "super.users" || name == "allow.everyone.if.no.acl.found";
     (is_ours || foreign::is_kafkas(&name)).then_some(name)
+}
+
+/// What stands behind `KAFKA_` in Kafka's image for a variable of Bitnami's. To ignore these would leave
+/// a broker open that is meant to demand logins or certificates.
+fn bitnami_name(variable: &str) -> Option<String> {
+    match variable.strip_prefix(PREFIX)? {
+        "KRAFT_CLUSTER_ID" => Some("CLUSTER_ID".to_owned()),
+        "TLS_CLIENT_AUTH" => Some("SSL_CLIENT_AUTH".to_owned()),
+        name => name.strip_prefix("CFG_").map(str::to_owned).or_else(|| {
+            let listener = name.strip_prefix("TLS_")?.strip_suffix("_CLIENT_AUTH")?;
+            Some(format!("LISTENER_NAME_{}_SSL_CLIENT_AUTH", listener.replace('_', "__")))
+        }),
+    }
 }
 
 const PREFIX: &str = "KAFKA_";
@@ -116,5 +133,27 @@ mod tests {
         let listeners = listeners_for("A://b-1:9092, B://[::1]:9093");
         assert_eq!(listeners.as_deref(), Some("A://0.0.0.0:9092,B://0.0.0.0:9093"));
         assert_eq!(listeners_for("b-1:9092"), None);
+    }
+
+    #[test]
+    fn bitnamis_names_count_and_those_of_kafkas_image_win() {
+        let set = of(&[
+            ("KAFKA_BROKER_RACK", "wins"),
+            ("KAFKA_CFG_BROKER_RACK", "loses"),
+            ("KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP", "A:SASL_SSL"),
+            ("KAFKA_CFG_NO_SUCH_KEY", "1"),
+            ("KAFKA_KRAFT_CLUSTER_ID", "mine"),
+            ("KAFKA_TLS_CLIENT_AUTH", "required"),
+            ("KAFKA_TLS_SASL_SSL_CLIENT_AUTH", "requested"),
+        ]);
+        let expected = [
+            ("broker.rack", "loses"),
+            ("listener.security.protocol.map", "A:SASL_SSL"),
+            ("cluster.id", "mine"),
+            ("ssl.client.auth", "required"),
+            ("listener.name.sasl_ssl.ssl.client.auth", "requested"),
+            ("broker.rack", "wins"),
+        ];
+        assert_eq!(set, pairs(&expected));
     }
 }

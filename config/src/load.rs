@@ -67,7 +67,7 @@ impl ConfigBuilder {
         strangers.retain(|it| it != jaas_file::VARIABLE || self.start.jaas_file.is_none());
         let nameless = "they name no key of Kafka's";
         self.start.idle.extend(strangers.into_iter().map(|variable| (variable, nameless)));
-        let advertised = settings.iter().find(|setting| setting.key == "advertised.listeners");
+        let advertised = settings.iter().rfind(|setting| setting.key == "advertised.listeners");
         let listeners = advertised.and_then(|it| {
             Some((Origin::Environment(it.variable.clone()), environment::listeners_for(&it.value)?))
         });
