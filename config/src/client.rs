@@ -67,8 +67,8 @@ pub fn read(mut get: impl FnMut(&'static str) -> Option<String>) -> Result<Clien
     };
     let tls = match has_tls {
         true => Some(ClientTls {
-            trusted: store(&mut get, TRUSTSTORE),
-            identity: store(&mut get, KEYSTORE),
+            trusted: store(&mut get, TRUSTSTORE)?,
+            identity: store(&mut get, KEYSTORE)?,
             key_password: get("ssl.key.password").map(Secret::from),
             checks_names: get("ssl.endpoint.identification.algorithm")
                 .is_none_or(|algorithm| !algorithm.is_empty()),
@@ -97,15 +97,16 @@ const KEYSTORE: StoreKeys = (
 fn store(
     get: &mut impl FnMut(&'static str) -> Option<String>,
     (inline, location, password, kind): StoreKeys,
-) -> Option<StoreAt> {
+) -> Result<Option<StoreAt>, String> {
     // Stores are told apart by their content.
     get(kind);
     let parts: Vec<String> = inline.iter().filter_map(|key| get(key)).collect();
     let (path, password) = (get(location), get(password).map(Secret::from));
-    match (parts.is_empty(), path) {
-        (false, _) => Some(StoreAt::Inline(parts.join("\n").into())),
-        (true, Some(path)) => Some(StoreAt::File { path: PathBuf::from(path), password }),
-        (true, None) => None,
+    match (parts.iter().all(String::is_empty), path.filter(|path| !path.is_empty())) {
+        (false, Some(_)) => Err(format!("{location} and {} are both set; remove one", inline[0])),
+        (false, None) => Ok(Some(StoreAt::Inline(parts.join("\n").into()))),
+        (true, Some(path)) => Ok(Some(StoreAt::File { path: PathBuf::from(path), password })),
+        (true, None) => Ok(None),
     }
 }
 
@@ -222,6 +223,10 @@ mod tests {
         let module = "org.apache.kafka.common.security.plain.PlainLoginModule";
         for (text, why) in [
             ("security.protocol=TLS\n".to_owned(), "one of PLAINTEXT"),
+            (
+                "security.protocol=SSL\nssl.truststore.location=a\nssl.truststore.certificates=secret".to_owned(),
+                "are both set",
+            ),
             (sasl.to_owned(), "sasl.mechanism = GSSAPI"),
             (format!("{sasl}sasl.mechanism=PLAIN\n"), "sasl.jaas.config is missing"),
             (format!("{sasl}sasl.mechanism=OAUTHBEARER\n"), "token.endpoint.url is missing"),

@@ -125,11 +125,9 @@ impl Config {
             let because = unread.map(|why| format!("; {why}")).unwrap_or_default();
             of_listener(LoadError { message: error.message + &because, ..error })
         })?;
-        let mut secured = BTreeMap::new();
-        for listener in &all {
-            let tls = tls::read(listener, &of_listeners, &layers).map_err(of_listener)?;
-            secured.extend(tls.map(|tls| (listener.name.clone(), tls)));
-        }
+        let served = all.iter().chain([&of_controllers]);
+        idle.extend(served.flat_map(|it| tls::overridden(it, &of_listeners, &layers)));
+        let secured = tls::read_all(&all, &of_listeners, &layers).map_err(of_listener)?;
         let members = quorum::read(&settings, &controllers, &host).map_err(fault)?;
         let mechanism = &settings.sasl_mechanism_inter_broker_protocol;
         let outgoing = |to: &Listener, by: &str| {
@@ -143,7 +141,6 @@ impl Config {
             .map_err(fault)?;
         let (cpus, interrupt_cpus) = cpus(&settings).map_err(fault)?;
         group::check_defaults(&layers).map_err(fault)?;
-        let log_dirs = settings.log_dirs.iter().map(PathBuf::from).collect();
         let limits =
             |it: &Listener| (it.name.clone(), ListenerLimits::read(&of_listeners, &it.name));
         let stores = Stores { listeners: secured, to_brokers, to_controllers, dynamic: [].into() };
@@ -158,7 +155,7 @@ impl Config {
             limits: all.iter().map(limits).collect(),
             token_secret: secret(&layers, "delegation.token.secret.key"),
             admin_token: secret(&layers, "odradek.admin.token"),
-            log_dirs,
+            log_dirs: settings.log_dirs.iter().map(PathBuf::from).collect(),
             cpus,
             interrupt_cpus,
             idle,

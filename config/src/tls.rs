@@ -1,6 +1,7 @@
 //! How each listener with TLS is secured: Kafka's keys that begin with `ssl.`, which can also be set for
 //! one listener, as `listener.name.<listener>.ssl.keystore.location`.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use crate::client::{ClientSecurity, ClientTls};
@@ -51,8 +52,22 @@ struct Reader<'a> {
     layers: &'a Layers,
 }
 
+/// TLS on those of the listeners that have it, by their names.
+pub(crate) fn read_all(
+    listeners: &[Listener],
+    of_listeners: &OfListeners,
+    layers: &Layers,
+) -> Result<BTreeMap<String, Tls>, LoadError> {
+    let mut secured = BTreeMap::new();
+    for listener in listeners {
+        let tls = read(listener, of_listeners, layers)?;
+        secured.extend(tls.map(|tls| (listener.name.clone(), tls)));
+    }
+    Ok(secured)
+}
+
 /// TLS on this listener; none if it has none.
-pub(crate) fn read(
+fn read(
     listener: &Listener,
     of_listeners: &OfListeners,
     layers: &Layers,
@@ -124,15 +139,13 @@ pub(crate) fn outgoing(
 
 impl Reader<'_> {
     fn identity(&self) -> Option<StoreAt> {
-        let key = self.text("ssl.keystore.key");
-        let chain = self.text("ssl.keystore.certificate.chain");
-        let inline = key.map(|key| format!("{key}\n{}", chain.unwrap_or_default()));
-        self.store("ssl.keystore.location", "ssl.keystore.password", inline)
+        let chain = self.text(CHAIN).unwrap_or_default();
+        let inline = self.text(KEYSTORE.inline).map(|key| format!("{key}\n{chain}"));
+        self.store(&KEYSTORE, inline)
     }
 
     fn trusted(&self) -> Option<StoreAt> {
-        let inline = self.text("ssl.truststore.certificates");
-        self.store("ssl.truststore.location", "ssl.truststore.password", inline)
+        self.store(&TRUSTSTORE, self.text(TRUSTSTORE.inline))
     }
 
     /// Set to nothing, names are not checked.
@@ -164,19 +177,59 @@ impl Reader<'_> {
         }
     }
 
-    fn store(
-        &self,
-        location: &'static str,
-        password: &'static str,
-        inline: Option<String>,
-    ) -> Option<StoreAt> {
-        let file = self.text(location).map(|path| StoreAt::File {
+    /// What is set for the listener comes before what is set for all, and then a file before PEM text.
+    fn store(&self, keys: &StoreKeys, inline: Option<String>) -> Option<StoreAt> {
+        let is_inline = self.own(keys.inline).is_some() && self.own(keys.location).is_none();
+        let file = self.text(keys.location).filter(|_| !is_inline).map(|path| StoreAt::File {
             path: path.into(),
-            password: self.text(password).map(Secret::from),
+            password: self.text(keys.password).map(Secret::from),
         });
         file.or_else(|| inline.map(|text| StoreAt::Inline(text.into())))
     }
 }
+
+/// The keys with PEM text that this listener ignores for a file that is no more specific, with the reason.
+pub(crate) fn overridden(
+    listener: &Listener,
+    of_listeners: &OfListeners,
+    layers: &Layers,
+) -> Vec<(String, &'static str)> {
+    let reader = Reader { listener, of_listeners, layers };
+    let texts =
+        [(&KEYSTORE, KEYSTORE.inline), (&KEYSTORE, CHAIN), (&TRUSTSTORE, TRUSTSTORE.inline)];
+    let ignored = texts.into_iter().filter_map(|(keys, key)| {
+        reader.store(keys, None).filter(|_| listener.security.is_tls())?;
+        match reader.own(key) {
+            Some(_) => Some(format!("listener.name.{}.{key}", listener.name.to_ascii_lowercase())),
+            None if reader.own(keys.location).is_some() => None,
+            None => reader.text(key).map(|_| key.to_owned()),
+        }
+    });
+    ignored.map(|key| (key, OVERRIDDEN)).collect()
+}
+
+/// Why the keys of [`overridden`] have no effect.
+const OVERRIDDEN: &str =
+    "the store also has a location, and that file is used; remove one of the two";
+
+/// The keys that say where a store is.
+struct StoreKeys {
+    location: &'static str,
+    password: &'static str,
+    inline: &'static str,
+}
+
+const KEYSTORE: StoreKeys = StoreKeys {
+    location: "ssl.keystore.location",
+    password: "ssl.keystore.password",
+    inline: "ssl.keystore.key",
+};
+const TRUSTSTORE: StoreKeys = StoreKeys {
+    location: "ssl.truststore.location",
+    password: "ssl.truststore.password",
+    inline: "ssl.truststore.certificates",
+};
+const CHAIN: &str = "ssl.keystore.certificate.chain";
 
 /// The name of the admin port in `listener.name.…` keys and in [`crate::Config::tls`].
 pub const ADMIN_LISTENER: &str = "ODRADEK_ADMIN";
@@ -240,5 +293,27 @@ mod tests {
         assert!(load(&[]).expect_err("refused").contains("SSL needs a certificate"));
         let sets = ["ssl.keystore.location=/a", "ssl.client.auth=requested"];
         assert!(load(&sets).expect_err("refused").contains("set ssl.truststore.location"));
+    }
+
+    #[test]
+    fn a_listeners_pem_text_wins_over_the_common_file() {
+        let files = ["ssl.keystore.location=/all.pem", "ssl.truststore.location=/ca.pem"];
+        let own = [
+            "listener.name.ssl.ssl.keystore.key=K",
+            "listener.name.ssl.ssl.keystore.certificate.chain=C",
+            "listener.name.ssl.ssl.truststore.certificates=T",
+            "inter.broker.listener.name=SSL",
+        ];
+        let config = load(&[&files[..], &own].concat()).expect("valid");
+        let inline = |text: &str| StoreAt::Inline(text.to_owned().into());
+        let tls = config.tls("SSL").expect("it has TLS");
+        assert_eq!((&tls.identity, &tls.trusted), (&inline("K\nC"), &Some(inline("T"))));
+        assert_eq!(config.to_brokers().tls.as_ref().map(|it| &it.trusted), Some(&tls.trusted));
+        let other = config.tls("SASL_SSL").expect("it has TLS");
+        assert!(matches!(other.trusted, Some(StoreAt::File { .. })));
+        assert!(config.inert().is_empty());
+
+        let both = load(&[&files[..], &["ssl.truststore.certificates=T"]].concat()).expect("valid");
+        assert_eq!(both.inert()[OVERRIDDEN], ["ssl.truststore.certificates"]);
     }
 }
