@@ -8,7 +8,7 @@ use proptest::test_runner::RngSeed;
 
 use crate::plain::Credentials;
 use crate::scram::{Challenge, ClientFirst, Credential, Hash, ScramClient};
-use crate::tls::{PrincipalRules, describe, read_identity, read_trusted};
+use crate::tls::{PrincipalRules, describe, principal_mistake, read_identity, read_trusted};
 
 /// Places in an input, each with the number of bytes to remove there and the bytes to insert.
 #[derive(Clone, Debug)]
@@ -136,6 +136,8 @@ proptest! {
     fn fuzzed_certificates_and_rules_do_not_panic(damage in damage()) {
         let valid = read_trusted(include_bytes!("../testdata/ca.pem"), None).expect("a store");
         let subject = describe(&damage.to(&valid[0]).into()).map(|it| it.subject);
+        drop(principal_mistake(&damage.to_text(r"User:CN=#140161+O=é\ ,2.5=#00")));
+        drop(read_trusted(&damage.to(include_bytes!("../testdata/ca.pem")), None));
         if let Ok(rules) = PrincipalRules::read(&damage.to_text(r"RULE:^CN=([a-z]+)\/?.*$/$1@x/L,DEFAULT")) {
             drop(rules.apply("CN=alice,O=é"));
             drop(rules.apply(&subject.unwrap_or_default()));

@@ -1,5 +1,6 @@
 //! The client's side: for our commands, and for nodes that connect to others.
 
+mod common_name;
 mod http;
 #[cfg(feature = "options")]
 mod options;

@@ -78,10 +78,11 @@ impl Options {
         if let Some(user) = &self.user {
             let name = self.sasl_mechanism.as_deref().unwrap_or("SCRAM-SHA-512");
             let mechanism = mechanism(name).map_err(|why| format!("{name}: {why}"))?;
+            let user = user.strip_prefix("User:").unwrap_or(user);
             let password = password(user).map_err(|why| format!("{why:#}"))?.into();
             security.login = Some(ClientLogin {
                 mechanism,
-                user: user.clone(),
+                user: user.to_owned(),
                 password,
                 ..ClientLogin::default()
             });

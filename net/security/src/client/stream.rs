@@ -8,6 +8,7 @@ use std::sync::Arc;
 use rustls::{CertificateError, ClientConfig, ClientConnection};
 
 use super::tls::server_name;
+use crate::tls::explain;
 
 /// A connected socket.
 #[derive(Debug)]
@@ -59,7 +60,7 @@ impl<S: Read + Write> TlsStream<S> {
         let name = server_name(host).map_err(io::Error::other)?;
         let mut tls = ClientConnection::new(Arc::clone(config), name).map_err(io::Error::other)?;
         while tls.is_handshaking() {
-            tls.complete_io(&mut below).map_err(|error| explained(error, host))?;
+            tls.complete_io(&mut below).map_err(explained)?;
         }
         Ok(Self { tls, below: BufReader::with_capacity(AHEAD_BYTES, below) })
     }
@@ -74,8 +75,8 @@ impl<S: Read + Write> TlsStream<S> {
 }
 
 /// What to do about a server that is not believed.
-fn explained(error: io::Error, host: &str) -> io::Error {
-    use CertificateError::{NotValidForName, NotValidForNameContext, UnknownIssuer};
+fn explained(error: io::Error) -> io::Error {
+    use CertificateError::{NotValidForNameContext, UnknownIssuer};
     let cause = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
     let text = match cause {
         Some(rustls::Error::InvalidCertificate(UnknownIssuer)) => {
@@ -83,9 +84,9 @@ fn explained(error: io::Error, host: &str) -> io::Error {
              ssl.truststore.location"
                 .to_owned()
         }
-        Some(rustls::Error::InvalidCertificate(
-            NotValidForName | NotValidForNameContext { .. },
-        )) => format!("its certificate is not for {host}; connect to a name that it has"),
+        Some(cause @ rustls::Error::InvalidCertificate(NotValidForNameContext { .. })) => {
+            explain(cause)
+        }
         Some(rustls::Error::InvalidMessage(_)) => "it does not speak TLS on this port".to_owned(),
         _ => return error,
     };

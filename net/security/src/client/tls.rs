@@ -16,6 +16,7 @@ use rustls::{
     version,
 };
 
+use super::common_name;
 use crate::tls::{Identity, describe, provider, read_identity, read_trusted};
 
 /// How a client speaks TLS.
@@ -142,8 +143,8 @@ const SYSTEM_STORES: [&str; 4] = [
     "/etc/ssl/cert.pem",
 ];
 
-/// As Java does, also believes a certificate that is in the trust store itself; and any name, if names are
-/// not to be checked.
+/// As Java does, also trusts a certificate that is in the trust store itself, and a host in the CN; and any
+/// name, if names are not to be checked.
 #[derive(Debug)]
 struct Verifier {
     inner: Arc<WebPkiServerVerifier>,
@@ -164,12 +165,12 @@ impl ServerCertVerifier for Verifier {
         match self.inner.verify_server_cert(end_entity, intermediates, name, ocsp, now) {
             // The chain was looked at before.
             Err(Error::InvalidCertificate(NotValidForName | NotValidForNameContext { .. }))
-                if !self.checks_names =>
+                if !self.checks_names || self.has_in_cn(end_entity, intermediates, name) =>
             {
                 Ok(ServerCertVerified::assertion())
             }
             Err(_) if self.trusts(end_entity, now) => {
-                if self.checks_names {
+                if self.checks_names && !common_name::is_for(end_entity, name) {
                     let parsed = ParsedCertificate::try_from(end_entity)?;
                     rustls::client::verify_server_name(&parsed, name)?;
                 }
@@ -203,8 +204,58 @@ impl ServerCertVerifier for Verifier {
 }
 
 impl Verifier {
+    /// Which CA has signed is not known here, so one that limits names is enough to say no.
+    fn has_in_cn(
+        &self,
+        certificate: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+    ) -> bool {
+        common_name::is_for(certificate, name)
+            && !intermediates.iter().any(common_name::limits_names)
+            && !self.trusted.iter().any(common_name::limits_names)
+    }
+
     fn trusts(&self, certificate: &CertificateDer<'_>, now: UnixTime) -> bool {
         let is_valid = describe(certificate).is_some_and(|it| it.is_valid_at(now.as_secs()));
         is_valid && self.trusted.iter().any(|known| known == certificate)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tls::explain;
+
+    #[test]
+    fn the_cn_counts_only_where_nothing_else_names_hosts() {
+        let all = read_trusted(include_bytes!("../../testdata/name-in-cn.pem"), None);
+        let [in_cn, with_other_name, ca, limited_ca] = &all.expect("a store")[..] else {
+            panic!("four certificates");
+        };
+        let verify = |certificate, trusted: &CertificateDer<'static>, host| {
+            let mut roots = RootCertStore::empty();
+            roots.add(trusted.clone()).expect("a certificate");
+            let inner =
+                WebPkiServerVerifier::builder_with_provider(roots.into(), provider().into());
+            let (inner, trusted) = (inner.build().expect("a root"), vec![trusted.clone()]);
+            let verifier = Verifier { inner, trusted, checks_names: true };
+            let name = server_name(host).expect("a name");
+            let verified =
+                verifier.verify_server_cert(certificate, &[], &name, &[], UnixTime::now());
+            verified.map(drop).map_err(|error| explain(&error))
+        };
+        assert_eq!(verify(in_cn, ca, "localhost"), Ok(()));
+        assert_eq!(verify(in_cn, in_cn, "localhost"), Ok(()));
+        for (certificate, trusted, host, why) in [
+            (in_cn, ca, "other", "subjectAltName=DNS:other"),
+            (in_cn, ca, "127.0.0.1", "subjectAltName=IP:127.0.0.1"),
+            (in_cn, limited_ca, "localhost", "subjectAltName=DNS:localhost"),
+            (with_other_name, ca, "localhost", "subjectAltName=DNS:localhost"),
+            (in_cn, with_other_name, "localhost", "add the CA"),
+        ] {
+            let error = verify(certificate, trusted, host).expect_err(why);
+            assert!(error.contains(why), "{error}");
+        }
     }
 }

@@ -6,6 +6,8 @@
 
 use regex::Regex;
 
+use super::spelling::respell;
+
 /// The rules in order.
 #[derive(Clone, Debug)]
 pub struct PrincipalRules(Vec<Rule>);
@@ -15,7 +17,11 @@ enum Rule {
     /// The subject as it is.
     Default,
     Replace {
+        /// Decides whether the rule applies.
+        whole: Regex,
+        /// The same without anchors: Kafka then replaces each of its matches.
         pattern: Regex,
+        /// In the syntax of `regex`.
         with: String,
         case: Case,
     },
@@ -65,9 +71,8 @@ impl PrincipalRules {
     pub fn apply(&self, subject: &str) -> Option<String> {
         self.0.iter().find_map(|rule| match rule {
             Rule::Default => Some(subject.to_owned()),
-            Rule::Replace { pattern, with, case } => {
-                let mut name = String::new();
-                pattern.captures(subject)?.expand(with, &mut name);
+            Rule::Replace { whole, pattern, with, case } => {
+                let name = whole.is_match(subject).then(|| replace_all(pattern, subject, with))?;
                 Some(match case {
                     Case::Kept => name,
                     Case::Lower => name.to_lowercase(),
@@ -76,6 +81,90 @@ impl PrincipalRules {
             }
         })
     }
+
+    /// Whether a name looks like one that these rules made of a subject before it was written as
+    /// in Java: it has an `=` or `#` without a backslash that no replacement accounts for, the
+    /// hexadecimal form of a string, or a backslash that was meant for the rule.
+    #[must_use]
+    pub fn may_be_outdated(&self, name: &str) -> bool {
+        let replacements = self.0.iter().filter_map(|rule| match rule {
+            Rule::Default => None,
+            Rule::Replace { with, .. } => Some(with),
+        });
+        let replacements: Vec<_> = replacements.collect();
+        let is_suspect = |mark: char| {
+            let is_bare = name.replace(&format!("\\{mark}"), "").contains(mark);
+            match replacements.iter().any(|with| with.contains(mark)) {
+                true => !is_bare && name.contains(mark),
+                false => is_bare,
+            }
+        };
+        !replacements.is_empty() && respell(name).is_none() && (is_suspect('=') || is_suspect('#'))
+    }
+}
+
+/// Java's `replaceAll`, which unlike that of `regex` finds an empty match right behind another.
+fn replace_all(pattern: &Regex, text: &str, with: &str) -> String {
+    let (mut replaced, mut copied, mut from) = (String::new(), 0, Some(0));
+    while let Some(found) = from.and_then(|from| pattern.captures_at(text, from)) {
+        let range = found.get_match().range();
+        replaced.push_str(&text[copied..range.start]);
+        found.expand(with, &mut replaced);
+        copied = range.end;
+        from = match range.is_empty() {
+            true => text[copied..].chars().next().map(|letter| copied + letter.len_utf8()),
+            false => Some(copied),
+        };
+    }
+    replaced + &text[copied..]
+}
+
+/// Java's pattern for `regex`. In Java the classes of letters, digits and blanks are those of ASCII.
+fn translate_pattern(java: &str) -> String {
+    let (mut pattern, mut letters) = (String::new(), java.chars());
+    while let Some(letter) = letters.next() {
+        match (letter == '\\').then(|| letters.next()).flatten() {
+            None => pattern.push(letter),
+            Some('w') => pattern.push_str("[[:word:]]"),
+            Some('W') => pattern.push_str("[[:^word:]]"),
+            Some('d') => pattern.push_str("[[:digit:]]"),
+            Some('D') => pattern.push_str("[[:^digit:]]"),
+            Some('s') => pattern.push_str("[[:space:]]"),
+            Some('S') => pattern.push_str("[[:^space:]]"),
+            // For `regex` these two would be the edges of a word.
+            Some(mark @ ('<' | '>')) => pattern.push(mark),
+            Some(other) => pattern.extend(['\\', other]),
+        }
+    }
+    pattern
+}
+
+/// Java's replacement for `regex`. A backslash takes the next character as it is, and the number of a
+/// group has as many digits as name one. Kafka keeps a reference to a missing group as text.
+fn translate_replacement(java: &str, groups: usize) -> String {
+    let digit = |letter: &char| letter.to_digit(10).map(|digit| digit as usize);
+    let (mut with, mut letters) = (String::new(), java.chars().peekable());
+    while let Some(letter) = letters.next() {
+        match (letter, letters.peek().and_then(digit)) {
+            ('\\', _) => match letters.next() {
+                Some('$') => with.push_str("$$"),
+                other => with.extend(other),
+            },
+            ('$', Some(first)) if first > groups => with.push_str("$$"),
+            ('$', Some(_)) => {
+                let mut group = 0;
+                while let Some(longer) = letters.peek().and_then(digit).map(|it| group * 10 + it)
+                    && longer <= groups
+                {
+                    group = longer;
+                    letters.next();
+                }
+                with.push_str(&format!("${{{group}}}"));
+            }
+            _ => with.push(letter),
+        }
+    }
+    with
 }
 
 /// `pattern/replacement/` with its case, and what stands behind it.
@@ -88,23 +177,23 @@ fn replacing(text: &str) -> Result<(Rule, &str), WrongRule> {
         Some(b'U') => (Case::Upper, &rest[1..]),
         _ => (Case::Kept, rest),
     };
-    let whole = Regex::new(&format!("^(?:{pattern})$"))
-        .map_err(|error| WrongRule(format!("{pattern} is no pattern: {error}")))?;
-    // Java's `$1x` is the first group and an x; here it would be a group called `1x`.
-    let group = Regex::new(r"\$(\d)").expect("a valid pattern");
-    let with = group.replace_all(&with, "$${$1}").into_owned();
-    Ok((Rule::Replace { pattern: whole, with, case }, rest))
+    let wrong = |error| WrongRule(format!("{pattern} is no pattern: {error}"));
+    let translated = translate_pattern(pattern);
+    let whole = Regex::new(&format!("^(?:{translated})$")).map_err(wrong)?;
+    let pattern = Regex::new(&translated).map_err(wrong)?;
+    let with = translate_replacement(with, pattern.captures_len() - 1);
+    Ok((Rule::Replace { whole, pattern, with, case }, rest))
 }
 
 /// What is before the first slash without a backslash, and what is behind it.
-fn until_slash(text: &str) -> Option<(String, &str)> {
+fn until_slash(text: &str) -> Option<(&str, &str)> {
     let mut escaped = false;
     let end = text.find(|letter| {
         let ends = letter == '/' && !escaped;
         escaped = letter == '\\' && !escaped;
         ends
     })?;
-    Some((text[..end].replace("\\/", "/"), &text[end + 1..]))
+    Some((&text[..end], &text[end + 1..]))
 }
 
 #[cfg(test)]
@@ -120,12 +209,32 @@ mod tests {
             ("RULE:CN=(\\w+)/$1/L", "CN=Al", Some("al")),
             ("RULE:CN=(\\w+)/$1/L", "CN=Al,O=b", None),
             ("RULE:CN=a\\/b/c\\/d/", "CN=a/b", Some("c/d")),
+            (r"RULE:CN=(.*)/CN\=$1\$$10$2/", "CN=a", Some("CN=a$a0$2")),
+            ("RULE:(.*)/x$1/", "CN=a", Some("xCN=ax")),
+            ("RULE:CN=(.*?)/$1@x/", "CN=a", Some("@xa")),
+            (r"RULE:CN=([\w.]+)/$1/,DEFAULT", "CN=j\u{f6}rg", Some("CN=j\u{f6}rg")),
         ] {
             let rules = PrincipalRules::read(rules).expect(rules);
             assert_eq!(rules.apply(subject).as_deref(), name);
         }
         for wrong in ["default", "RULE:a", "RULE:a/b", "RULE:(/b/", "DEFAULT x"] {
             assert!(PrincipalRules::read(wrong).is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn names_from_the_former_spelling_are_recognized() {
+        for (rules, name, is_outdated) in [
+            ("RULE:CN=(.*)/$1/", "app=billing", true),
+            ("RULE:CN=(.*)/$1/", "#140161", true),
+            (r"RULE:CN=(.*)/CN\=$1/", r"CN\=anna", true),
+            ("RULE:CN=(.*)/$1/", r"app\=billing", false),
+            ("RULE:CN=(.*)/user=$1/", "user=anna", false),
+            ("RULE:CN=(.*)/$1/,DEFAULT", "O=Shop", false),
+            ("DEFAULT", "app=billing", false),
+        ] {
+            let read = PrincipalRules::read(rules).expect(rules);
+            assert_eq!(read.may_be_outdated(name), is_outdated, "{rules} {name}");
         }
     }
 }

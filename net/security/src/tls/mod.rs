@@ -3,13 +3,15 @@
 
 mod jks;
 mod mapping;
+mod pem;
+mod spelling;
 mod store;
 mod subject;
 
 use std::sync::Arc;
 
 use rustls::crypto::{CryptoProvider, ring};
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::server::{ServerConfig, WebPkiClientVerifier};
 use rustls::{RootCertStore, SupportedProtocolVersion, version};
@@ -17,6 +19,7 @@ use rustls::{RootCertStore, SupportedProtocolVersion, version};
 pub use rustls;
 
 pub use self::mapping::{PrincipalRules, WrongRule};
+pub use self::spelling::principal_mistake;
 pub use self::store::{StoreError, read_identity, read_trusted};
 pub use self::subject::{Certificate, describe};
 
@@ -74,7 +77,9 @@ pub enum TlsError {
 /// An error of `rustls` in words, with the remedy for the common mistakes in certificates.
 #[must_use]
 pub fn explain(error: &rustls::Error) -> String {
-    use rustls::CertificateError::{Expired, ExpiredContext, Other, UnknownIssuer};
+    use rustls::CertificateError::{
+        Expired, ExpiredContext, NotValidForNameContext, Other, UnknownIssuer,
+    };
     use rustls::Error::{InconsistentKeys, InvalidCertificate};
     match error {
         InconsistentKeys(_) => "the private key belongs to another certificate".to_owned(),
@@ -83,6 +88,14 @@ pub fn explain(error: &rustls::Error) -> String {
         }
         InvalidCertificate(UnknownIssuer) => {
             format!("{error}; add the CA that signed it to ssl.truststore.location")
+        }
+        InvalidCertificate(NotValidForNameContext { expected, .. }) => {
+            let kind = if matches!(expected, ServerName::IpAddress(_)) { "IP" } else { "DNS" };
+            let host = expected.to_str();
+            format!(
+                "its certificate is not for {host}; connect to a name that it has, or sign it \
+                 again with subjectAltName={kind}:{host}"
+            )
         }
         // `rustls` has no variant for it.
         InvalidCertificate(Other(other)) if other.to_string().contains("UnsupportedCertVersion") => {

@@ -1,13 +1,11 @@
 //! Key and trust stores, told apart by their content: PEM, PKCS12, JKS. Names of files and
 //! `ssl.keystore.type` do not matter, as they are wrong often enough.
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use p12_keystore::{KeyStore, KeyStoreEntry, Pkcs12ImportPolicy};
 use pkcs8::EncryptedPrivateKeyInfoRef;
-use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 
+use super::pem::{self, Block};
 use super::{Identity, jks};
 
 /// Why a store cannot be used. No password is shown.
@@ -20,6 +18,17 @@ pub enum StoreError {
     /// Broken, or locked by another password.
     #[error("it is broken, or its password is another: {0}")]
     Locked(String),
+    /// A block of PEM cannot be read. Its text may be a private key, and is not shown.
+    #[error("its PEM block number {block} is cut off or is not Base64")]
+    BrokenPem {
+        /// From 1.
+        block: usize,
+    },
+    /// The private key has OpenSSL's old encryption.
+    #[error(
+        "its private key is encrypted in OpenSSL's old way; convert it by openssl pkcs8 -topk8"
+    )]
+    LegacyEncryption,
     /// The private key is encrypted, and there is no password for it.
     #[error("its private key is encrypted; set ssl.key.password")]
     NeedsPassword,
@@ -43,9 +52,9 @@ pub fn read_identity(
 ) -> Result<Identity, StoreError> {
     let own = key_password.or(password);
     let identity = match kind(bytes)? {
-        Kind::Pem => {
-            let key = pem_key(bytes, own)?;
-            Identity { chain: pem_certificates(bytes)?, key }
+        Kind::Pem(blocks) => {
+            let key = pem_key(&blocks, own)?;
+            Identity { chain: pem_certificates(&blocks)?, key }
         }
         Kind::Pkcs12 => {
             let store = pkcs12(bytes, password, Pkcs12ImportPolicy::Relaxed)?;
@@ -73,7 +82,7 @@ pub fn read_trusted(
     password: Option<&str>,
 ) -> Result<Vec<CertificateDer<'static>>, StoreError> {
     let trusted = match kind(bytes)? {
-        Kind::Pem => pem_certificates(bytes)?,
+        Kind::Pem(blocks) => pem_certificates(&blocks)?,
         Kind::Pkcs12 => {
             let store = pkcs12(bytes, password, Pkcs12ImportPolicy::Raw)?;
             let certificates = store.entries().filter_map(|(_, entry)| match entry {
@@ -91,7 +100,7 @@ pub fn read_trusted(
 }
 
 enum Kind {
-    Pem,
+    Pem(Vec<Block>),
     Pkcs12,
     Jks,
 }
@@ -101,8 +110,10 @@ fn kind(bytes: &[u8]) -> Result<Kind, StoreError> {
         _ if bytes.starts_with(&jks::MAGIC) => Ok(Kind::Jks),
         // A sequence of more than 127 bytes.
         [0x30, len, ..] if *len >= 0x80 => Ok(Kind::Pkcs12),
-        _ if bytes.windows(11).any(|part| part == b"-----BEGIN ") => Ok(Kind::Pem),
-        _ => Err(StoreError::Unknown),
+        _ => match pem::blocks(bytes) {
+            blocks if blocks.is_empty() => Err(StoreError::Unknown),
+            blocks => Ok(Kind::Pem(blocks)),
+        },
     }
 }
 
@@ -115,28 +126,34 @@ fn pkcs12(
         .map_err(|error| StoreError::Locked(error.to_string()))
 }
 
-fn pem_certificates(bytes: &[u8]) -> Result<Vec<CertificateDer<'static>>, StoreError> {
-    let certificates: Result<_, _> = CertificateDer::pem_slice_iter(bytes).collect();
-    certificates.map_err(|error| StoreError::Locked(error.to_string()))
+fn pem_certificates(blocks: &[Block]) -> Result<Vec<CertificateDer<'static>>, StoreError> {
+    let labels = ["CERTIFICATE", "X509 CERTIFICATE", "TRUSTED CERTIFICATE"];
+    let blocks = blocks.iter().filter(|block| labels.contains(&&*block.label));
+    let certificates = blocks.map(|block| {
+        let mut der = block.decode()?;
+        // OpenSSL puts its own notes behind a TRUSTED CERTIFICATE.
+        let behind = x509_parser::parse_x509_certificate(&der).map_or(0, |(rest, _)| rest.len());
+        der.truncate(der.len() - behind);
+        Ok(der.into())
+    });
+    certificates.collect()
 }
 
 /// PKCS#8, PKCS#1 and SEC1, where Kafka takes the first only; also encrypted.
-fn pem_key(bytes: &[u8], password: Option<&str>) -> Result<PrivateKeyDer<'static>, StoreError> {
-    if let Ok(key) = PrivateKeyDer::from_pem_slice(bytes) {
-        return Ok(key);
+fn pem_key(blocks: &[Block], password: Option<&str>) -> Result<PrivateKeyDer<'static>, StoreError> {
+    for block in blocks {
+        return Ok(match &*block.label {
+            "PRIVATE KEY" => PrivateKeyDer::Pkcs8(block.decode()?.into()),
+            "RSA PRIVATE KEY" => PrivateKeyDer::Pkcs1(block.decode()?.into()),
+            "EC PRIVATE KEY" => PrivateKeyDer::Sec1(block.decode()?.into()),
+            _ => continue,
+        });
     }
-    let encrypted = encrypted(bytes).ok_or(StoreError::NoKey)?;
+    let encrypted = blocks.iter().find(|block| block.label == "ENCRYPTED PRIVATE KEY");
+    let encrypted = encrypted.ok_or(StoreError::NoKey)?.decode()?;
     let password = password.ok_or(StoreError::NeedsPassword)?;
     let locked = |error: &dyn std::fmt::Display| StoreError::Locked(error.to_string());
     let info = EncryptedPrivateKeyInfoRef::try_from(&*encrypted).map_err(|it| locked(&it))?;
     let key = info.decrypt(password).map_err(|error| locked(&error))?;
     Ok(PrivatePkcs8KeyDer::from(key.as_bytes().to_vec()).into())
-}
-
-/// The section that `rustls` does not know.
-fn encrypted(bytes: &[u8]) -> Option<Vec<u8>> {
-    let text = std::str::from_utf8(bytes).ok()?;
-    let (_, rest) = text.split_once("-----BEGIN ENCRYPTED PRIVATE KEY-----")?;
-    let (body, _) = rest.split_once("-----END ")?;
-    STANDARD.decode(body.split_whitespace().collect::<String>()).ok()
 }

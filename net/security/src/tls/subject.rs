@@ -2,6 +2,7 @@
 //! specific part first, `CN=alice,OU=Dev,O=Acme\, Inc,C=FI`.
 
 use rustls::pki_types::CertificateDer;
+use x509_parser::asn1_rs::Tag;
 use x509_parser::x509::{AttributeTypeAndValue, X509Name};
 
 /// The facts of a certificate that people ask for.
@@ -47,10 +48,10 @@ fn name(name: &X509Name<'_>) -> String {
 fn attribute(attribute: &AttributeTypeAndValue<'_>) -> String {
     let oid = attribute.attr_type().to_id_string();
     let known = NAMES.iter().find(|(known, _)| *known == oid);
-    match (known, attribute.as_str()) {
-        (Some((_, name)), Ok(text)) => format!("{name}={}", escaped(text)),
+    let value = attribute.attr_value();
+    match (known, value_text(value.tag().0, value.data)) {
+        (Some((_, name)), Some(text)) => format!("{name}={text}"),
         (known, _) => {
-            let value = attribute.attr_value();
             let bytes = [&header(value.tag().0, value.data.len())[..], value.data].concat();
             let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
             format!("{}=#{hex}", known.map_or(&*oid, |(_, name)| *name))
@@ -73,20 +74,44 @@ fn header(tag: u32, len: usize) -> Vec<u8> {
     header
 }
 
-fn escaped(text: &str) -> String {
-    let mut out = String::new();
-    let last = text.chars().count().saturating_sub(1);
-    for (at, letter) in text.chars().enumerate() {
-        let at_edge = letter == ' ' && (at == 0 || at == last) || letter == '#' && at == 0;
-        if at_edge || matches!(letter, ',' | '+' | '"' | '\\' | '<' | '>' | ';') {
-            out.push('\\');
+/// A value of the ASN.1 type `tag` as Java writes it; none where that is hexadecimal.
+pub(super) fn value_text(tag: u32, bytes: &[u8]) -> Option<String> {
+    let text = match Tag(tag) {
+        Tag::Utf8String => String::from_utf8_lossy(bytes).into_owned(),
+        // Java 17 reads these as UTF-8 and later versions as ISO-8859-1. This is the reading that
+        // gives sensible letters.
+        Tag::PrintableString | Tag::T61String | Tag::Ia5String | Tag::GeneralString => {
+            let latin1 = |_| bytes.iter().map(|&byte| char::from(byte)).collect();
+            String::from_utf8(bytes.to_vec()).unwrap_or_else(latin1)
         }
-        out.push(letter);
+        Tag::BmpString => {
+            let (units, []) = bytes.as_chunks::<2>() else { return None };
+            String::from_utf16_lossy(
+                &units.iter().map(|it| u16::from_be_bytes(*it)).collect::<Vec<_>>(),
+            )
+        }
+        _ => return None,
+    };
+    Some(escaped(&text))
+}
+
+fn escaped(text: &str) -> String {
+    let start = text.len() - text.trim_start_matches([' ', '\r']).len();
+    let inner = start..text.trim_end_matches([' ', '\r']).len();
+    let mut out = String::new();
+    for (at, letter) in text.char_indices() {
+        match letter {
+            '\0' => out.push_str("\\00"),
+            _ if !inner.contains(&at) || ",=+<>#;\"\\".contains(letter) => {
+                out.extend(['\\', letter])
+            }
+            _ => out.push(letter),
+        }
     }
     out
 }
 
-const NAMES: [(&str, &str); 9] = [
+pub(super) const NAMES: [(&str, &str); 9] = [
     ("2.5.4.3", "CN"),
     ("2.5.4.6", "C"),
     ("2.5.4.7", "L"),
@@ -97,3 +122,35 @@ const NAMES: [(&str, &str); 9] = [
     ("0.9.2342.19200300.100.1.1", "UID"),
     ("0.9.2342.19200300.100.1.25", "DC"),
 ];
+
+#[cfg(test)]
+mod tests {
+    use x509_parser::prelude::FromDer;
+
+    use super::*;
+
+    /// The subject whose only part is a CN of this type.
+    fn subject(tag: u8, value: &[u8]) -> String {
+        let len = u8::try_from(value.len()).expect("short");
+        let head = [0x30, 11 + len, 0x31, 9 + len, 0x30, 7 + len, 6, 3, 0x55, 4, 3, tag, len];
+        name(&X509Name::from_der(&[&head, value].concat()).expect("a name").1)
+    }
+
+    #[test]
+    fn subjects_are_written_as_java_writes_them() {
+        for (tag, value, expected) in [
+            (12, &b"app=billing"[..], r"CN=app\=billing"),
+            (12, b"team#1", r"CN=team\#1"),
+            (12, b"  a b\0=#  ", r"CN=\ \ a b\00\=\#\ \ "),
+            (12, b"  ", r"CN=\ \ "),
+            (20, b"svc_orders", "CN=svc_orders"),
+            (20, b"j\xf6rg", "CN=j\u{f6}rg"),
+            (20, b"j\xc3\xb6rg", "CN=j\u{f6}rg"),
+            (27, b"ab", "CN=ab"),
+            (30, b"\0j\0\xf6", "CN=j\u{f6}"),
+            (18, b"12", "CN=#12023132"),
+        ] {
+            assert_eq!(subject(tag, value), expected);
+        }
+    }
+}

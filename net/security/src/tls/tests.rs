@@ -112,3 +112,26 @@ fn keys_are_agreed_on_the_cheap_way() {
     let names: Vec<_> = provider().kx_groups.iter().map(|group| group.name()).collect();
     assert_eq!(names, [rustls::NamedGroup::X25519, rustls::NamedGroup::secp256r1]);
 }
+
+#[test]
+fn every_pem_block_counts_wherever_it_stands() {
+    let plain = read_identity(SERVER, None, None).expect("a store");
+    let text = std::str::from_utf8(SERVER).expect("text");
+    let utf16 = format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let forms = [
+        format!("\u{feff}{text}"),
+        text.replace('\n', " "),
+        text.replace('\n', ""),
+        text.replace('\n', "\r\n    "),
+        text.replace(" CERTIFICATE", " TRUSTED CERTIFICATE"),
+        format!("# -----BEGIN CERTIFICATE-----\n# old\n# -----END CERTIFICATE-----\n{text}"),
+    ];
+    for form in forms.map(String::into_bytes).into_iter().chain([utf16]) {
+        let identity = read_identity(&form, None, None).expect("a store");
+        assert_eq!((&identity.chain, &identity.key), (&plain.chain, &plain.key));
+    }
+    let bundle = [b"\xef\xbb\xbf", CA, b"\xef\xbb\xbf", CA].concat();
+    assert_eq!(read_trusted(&bundle, None).map(|all| all.len()), Ok(2));
+    let cut = [&CA[..200], CA].concat();
+    assert_eq!(read_trusted(&cut, None), Err(StoreError::BrokenPem { block: 1 }));
+}
