@@ -8,11 +8,14 @@
 //! Which algorithms a signature may have follows from the key, never from the token: one with `none`, or
 //! with a secret in place of a key pair, is believed by nobody.
 
+mod keys;
+
 use base64::Engine as _;
 use base64::alphabet::URL_SAFE;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
-use ring::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm};
 use serde_json::{Map, Value};
+
+pub use self::keys::{KeySet, SkippedKey};
 
 /// What a client shows.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,26 +23,6 @@ pub struct Bearer<'a> {
     token: &'a str,
     /// As whom it wants to act, where it says so.
     identity: Option<&'a str>,
-}
-
-/// The keys that tokens are signed by (JWKS, RFC 7517).
-#[derive(Debug, Default)]
-pub struct KeySet(Vec<SigningKey>);
-
-#[derive(Debug)]
-struct SigningKey {
-    id: Option<String>,
-    /// The only algorithm that it is for, if it says so.
-    algorithm: Option<String>,
-    public: PublicKey,
-}
-
-#[derive(Debug)]
-enum PublicKey {
-    Rsa(RsaPublicKeyComponents<Vec<u8>>),
-    P256(Vec<u8>),
-    P384(Vec<u8>),
-    Ed25519(Vec<u8>),
 }
 
 /// What a token has to say.
@@ -84,6 +67,9 @@ pub enum OAuthError {
         "its token is signed by a key that sasl.oauthbearer.jwks.endpoint.url does not have: {0}"
     )]
     UnknownKey(String),
+    /// The key is in the set, and of no use here.
+    #[error("its token cannot be checked, because {0}")]
+    UnusableKey(SkippedKey),
     /// Somebody changed it, or another key signed it.
     #[error("the signature of its token is wrong")]
     Forged,
@@ -152,122 +138,6 @@ impl<'a> Bearer<'a> {
             _ => Ok(proven),
         }
     }
-}
-
-impl KeySet {
-    /// Reads a JWKS. Keys of other kinds, and those for encryption, are left out.
-    ///
-    /// # Errors
-    /// If it is none, or has no key that is of use.
-    pub fn read(json: &[u8]) -> Result<Self, String> {
-        let set: Value =
-            serde_json::from_slice(json).map_err(|error| format!("no JWKS: {error}"))?;
-        let keys = set.get("keys").and_then(Value::as_array).ok_or("no JWKS: it has no keys")?;
-        let keys: Vec<_> = keys.iter().filter_map(SigningKey::read).take(KEYS_MAX).collect();
-        match keys.is_empty() {
-            true => {
-                Err("it has no public key of RSA, of the curves P-256 or P-384, or of Ed25519"
-                    .into())
-            }
-            false => Ok(Self(keys)),
-        }
-    }
-
-    /// How many keys there are.
-    #[must_use]
-    pub fn count(&self) -> usize {
-        self.0.len()
-    }
-
-    fn verify(
-        &self,
-        header: &Map<String, Value>,
-        signed: &[u8],
-        signature: &[u8],
-    ) -> Result<(), OAuthError> {
-        let text = |name| header.get(name).and_then(Value::as_str);
-        let algorithm = text("alg").ok_or(OAuthError::Malformed("the token names no algorithm"))?;
-        if algorithm.eq_ignore_ascii_case("none") {
-            return Err(OAuthError::Unsigned);
-        }
-        // What a token says is critical has to be understood (RFC 7515), and nothing is.
-        if header.contains_key("crit") {
-            return Err(OAuthError::Malformed("the token wants an extension"));
-        }
-        let id = text("kid");
-        let named = |key: &&SigningKey| id.is_none() || key.id.as_deref() == id;
-        let mut named = self.0.iter().filter(named).peekable();
-        if named.peek().is_none() {
-            return Err(OAuthError::UnknownKey(shown(id.unwrap_or("without a name"))));
-        }
-        let mut fitting = named.filter(|key| key.is_for(algorithm)).peekable();
-        if fitting.peek().is_none() {
-            return Err(OAuthError::Algorithm(shown(algorithm)));
-        }
-        match fitting.any(|key| key.public.verifies(algorithm, signed, signature)) {
-            true => Ok(()),
-            false => Err(OAuthError::Forged),
-        }
-    }
-}
-
-impl SigningKey {
-    fn read(key: &Value) -> Option<Self> {
-        let text = |name| key.get(name).and_then(Value::as_str);
-        if text("use").is_some_and(|purpose| purpose != "sig") {
-            return None;
-        }
-        let bytes = |name| text(name).and_then(decode);
-        let point = || Some([&[4], &*bytes("x")?, &*bytes("y")?].concat());
-        let public = match (text("kty")?, text("crv")) {
-            ("RSA", _) => PublicKey::Rsa(RsaPublicKeyComponents { n: bytes("n")?, e: bytes("e")? }),
-            ("EC", Some("P-256")) => PublicKey::P256(point()?),
-            ("EC", Some("P-384")) => PublicKey::P384(point()?),
-            ("OKP", Some("Ed25519")) => PublicKey::Ed25519(bytes("x")?),
-            _ => return None,
-        };
-        let own = |name| text(name).map(str::to_owned);
-        Some(Self { id: own("kid"), algorithm: own("alg"), public })
-    }
-
-    fn is_for(&self, algorithm: &str) -> bool {
-        self.algorithm.as_deref().is_none_or(|own| own == algorithm)
-            && match &self.public {
-                PublicKey::Rsa(_) => rsa(algorithm).is_some(),
-                PublicKey::P256(_) => algorithm == "ES256",
-                PublicKey::P384(_) => algorithm == "ES384",
-                PublicKey::Ed25519(_) => matches!(algorithm, "EdDSA" | "Ed25519"),
-            }
-    }
-}
-
-impl PublicKey {
-    /// Whether this key made the signature, by an algorithm that the key is for.
-    fn verifies(&self, algorithm: &str, signed: &[u8], signature: &[u8]) -> bool {
-        let by = |how: &'static dyn VerificationAlgorithm, key: &[u8]| {
-            UnparsedPublicKey::new(how, key).verify(signed, signature).is_ok()
-        };
-        match self {
-            Self::Rsa(key) => {
-                rsa(algorithm).is_some_and(|how| key.verify(how, signed, signature).is_ok())
-            }
-            Self::P256(key) => by(&signature::ECDSA_P256_SHA256_FIXED, key),
-            Self::P384(key) => by(&signature::ECDSA_P384_SHA384_FIXED, key),
-            Self::Ed25519(key) => by(&signature::ED25519, key),
-        }
-    }
-}
-
-fn rsa(algorithm: &str) -> Option<&'static signature::RsaParameters> {
-    Some(match algorithm {
-        "RS256" => &signature::RSA_PKCS1_2048_8192_SHA256,
-        "RS384" => &signature::RSA_PKCS1_2048_8192_SHA384,
-        "RS512" => &signature::RSA_PKCS1_2048_8192_SHA512,
-        "PS256" => &signature::RSA_PSS_2048_8192_SHA256,
-        "PS384" => &signature::RSA_PSS_2048_8192_SHA384,
-        "PS512" => &signature::RSA_PSS_2048_8192_SHA512,
-        _ => return None,
-    })
 }
 
 impl Claims<'_> {
@@ -357,8 +227,6 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(
 );
 /// Tokens have a few kilobytes.
 const MESSAGE_LEN_MAX: usize = 64 << 10;
-/// A token without `kid` is tried with each.
-const KEYS_MAX: usize = 64;
 const SHOWN_MAX: usize = 100;
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ use std::fs;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::thread;
 use std::time::{Duration, SystemTime};
 
 use config::client::{ClientSecurity, ClientTls};
@@ -25,6 +26,8 @@ pub(crate) struct TokenKeys {
     /// A token named another key.
     wanted: AtomicBool,
     seen: Mutex<Seen>,
+    /// The last refresh, which may still run.
+    refreshing: Mutex<Option<thread::JoinHandle<()>>>,
 }
 
 /// How far the keys were looked at.
@@ -55,7 +58,15 @@ impl TokenKeys {
             current: Mutex::default(),
             wanted: AtomicBool::new(false),
             seen: Mutex::default(),
+            refreshing: Mutex::default(),
         };
+        if settings.issuer.is_none() {
+            tracing::warn!(
+                listener,
+                "tokens of any issuer are accepted if one of the keys signed them, and providers \
+                 may share keys between tenants; set sasl.oauthbearer.expected.issuer"
+            );
+        }
         match (&settings.keys, keys.read(now)) {
             (KeysAt::File(_), Err(why)) => Err(why),
             _ => Ok(keys),
@@ -72,8 +83,22 @@ impl TokenKeys {
         self.wanted.store(true, Ordering::Relaxed);
     }
 
+    /// Takes new keys where it is time, on a thread of its own, so that a slow provider holds up neither the
+    /// reload of certificates nor the few threads that file operations share.
+    pub(crate) fn refresh_in_background(self: &Arc<Self>, now: Instant) {
+        let mut refreshing = self.refreshing.lock().unwrap_or_else(PoisonError::into_inner);
+        if refreshing.as_ref().is_some_and(|thread| !thread.is_finished()) || !self.is_due(now) {
+            return;
+        }
+        let keys = Arc::clone(self);
+        match thread::Builder::new().name("token-keys".into()).spawn(move || keys.refresh(now)) {
+            Ok(thread) => *refreshing = Some(thread),
+            Err(error) => tracing::warn!("cannot start a thread to fetch keys of tokens: {error}"),
+        }
+    }
+
     /// Takes new keys where it is time. Blocks.
-    pub(crate) fn refresh(&self, now: Instant) {
+    fn refresh(&self, now: Instant) {
         if self.is_due(now) {
             self.wanted.store(false, Ordering::Relaxed);
             // It was told.
@@ -113,6 +138,10 @@ impl TokenKeys {
             Ok(keys) => {
                 let count = keys.count();
                 tracing::debug!(listener, place, count, "keys of tokens read");
+                let known = self.current();
+                for skipped in keys.skipped().iter().filter(|key| !known.skipped().contains(key)) {
+                    tracing::warn!(listener, place, "{skipped}; tokens that it signs are rejected");
+                }
                 *self.current.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(keys);
                 Ok(())
             }
@@ -138,7 +167,6 @@ const BETWEEN_WANTED: Duration = Duration::from_secs(60);
 mod tests {
     use std::io::{Read, Write};
     use std::net::TcpListener;
-    use std::thread;
 
     use super::*;
 
@@ -187,6 +215,34 @@ mod tests {
         keys.want();
         assert_eq!((after(930), after(961)), (2, 3), "once a minute at most");
         assert_eq!((after(4000), after(4561)), (3, 4));
+    }
+
+    #[test]
+    fn a_slow_provider_holds_up_nobody_and_gets_one_request() {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+        let url = format!("http://{}/keys", listener.local_addr().expect("bound"));
+        let accept = || {
+            let (mut stream, _) = listener.accept().expect("a client");
+            let _ = stream.read(&mut [0; 4096]).expect("a request");
+            stream
+        };
+        let respond = |count| format!("HTTP/1.1 200 OK\r\n\r\n{}", jwks(count));
+        let keys = thread::scope(|scope| {
+            scope.spawn(|| accept().write_all(respond(1).as_bytes()).expect("sent"));
+            TokenKeys::load("L", &settings(KeysAt::Url { url, trusted: None }), at(1))
+        });
+        let keys = Arc::new(keys.expect("loaded"));
+        keys.refresh_in_background(at(4000));
+        let mut waiting = accept();
+        keys.refresh_in_background(at(4010));
+        assert_eq!(keys.current().count(), 1);
+        waiting.write_all(respond(2).as_bytes()).expect("sent");
+        drop(waiting);
+        let thread = keys.refreshing.lock().expect("not poisoned").take();
+        thread.expect("it was started").join().expect("it ends");
+        assert_eq!(keys.current().count(), 2);
+        listener.set_nonblocking(true).expect("a socket");
+        assert!(listener.accept().is_err(), "there was no second request");
     }
 
     #[test]

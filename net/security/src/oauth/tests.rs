@@ -1,7 +1,7 @@
 //! Tokens signed here by keys of each kind but RSA, and one of RSA from RFC 7515.
 
 use ring::rand::SystemRandom;
-use ring::signature::{EcdsaKeyPair, Ed25519KeyPair, KeyPair};
+use ring::signature::{self, EcdsaKeyPair, Ed25519KeyPair, KeyPair};
 
 use super::*;
 
@@ -132,6 +132,24 @@ fn keys_of_other_kinds_verify() {
     let token = "eyJhbGciOiJSUzI1NiJ9.eyJpc3MiOiJqb2UiLA0KICJleHAiOjEzMDA4MTkzODAsDQogImh0dHA6Ly9leGFtcGxlLmNvbS9pc19yb290Ijp0cnVlfQ.cC4hiUPoj9Eetdgtv3hF80EGrhuB__dzERat0XF9g2VtQgr9PJbu3XOiZj5RZmh7AAuHIm4Bh-0Qc_lF5YKt_O8W2Fp5jujGbds9uJdbF9CUAr7t1dnZcAcQjbKBYNX4BAynRFdiuB--f_nZLgrnbyTyWzO75vRK5h6xBArLIARNPvkSjtQBMHlb1L07Qe7K0GarZRmB_eSN9383LcOLn6_dO--xi12jzDwusC-eOkHWEsqtFZESc6BfI7noOPqvhJ1phCnvWh6IeYI2w9QOYEUipUTI8np6LbgGY9Fs98rqVt5AXLIhWkWywlVmtVrBp0igcN_IoypGlUPQGe77Rw";
     let error = check(&keys, &CLAIMS, token).expect_err("it lacks iat").to_string();
     assert!(error.contains("lacks exp or iat"), "the signature is right: {error}");
+
+    // Four letters are three zero bytes before the same number.
+    let padded = set.replace(r#""n":""#, r#""n":"AAAA"#).replace("AQAB", "AAAAAQAB");
+    let keys = KeySet::read(padded.as_bytes()).expect("a key");
+    assert_eq!(check(&keys, &CLAIMS, token).map_err(|it| it.to_string()), Err(error));
+}
+
+#[test]
+fn keys_that_cannot_be_used_are_named() {
+    let set = r#"{"keys":[{"kty":"OKP","crv":"Ed25519","x":"AAAA","kid":"good"},
+        {"kty":"RSA","n":"AQAB","e":"AQAB","kid":"short"},{"kty":"OKP","crv":"Ed448","kid":"k"},
+        {"kty":"RSA","use":"enc","kid":"other"}]}"#;
+    let keys = KeySet::read(set.as_bytes()).expect("a key");
+    let skipped: Vec<_> = keys.skipped().iter().map(ToString::to_string).collect();
+    assert_eq!((keys.count(), skipped.len()), (1, 2));
+    assert_eq!(skipped[0], r#"the key "short" cannot be used: an RSA key needs 2048 to 8192 bits"#);
+    let error = check(&keys, &CLAIMS, &Issuer::new().token(ES256, "{}"));
+    assert_eq!(error, Err(OAuthError::UnusableKey(keys.skipped()[1].clone())));
 }
 
 #[test]

@@ -1,0 +1,196 @@
+//! The public keys of an issuer (JWKS, RFC 7517), and the signatures that they make.
+
+use ring::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm};
+use serde_json::{Map, Value};
+
+use super::{OAuthError, decode, shown};
+
+/// The keys that tokens are signed by.
+#[derive(Debug, Default)]
+pub struct KeySet {
+    usable: Vec<SigningKey>,
+    skipped: Vec<SkippedKey>,
+}
+
+/// A signing key of the issuer that cannot be used.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the key {:?} cannot be used: {why}", .id.as_deref().unwrap_or_default())]
+pub struct SkippedKey {
+    id: Option<String>,
+    why: &'static str,
+}
+
+#[derive(Debug)]
+struct SigningKey {
+    id: Option<String>,
+    /// The only algorithm that it is for, if it says so.
+    algorithm: Option<String>,
+    public: PublicKey,
+}
+
+#[derive(Debug)]
+enum PublicKey {
+    Rsa(RsaPublicKeyComponents<Vec<u8>>),
+    P256(Vec<u8>),
+    P384(Vec<u8>),
+    Ed25519(Vec<u8>),
+}
+
+impl KeySet {
+    /// Reads a JWKS. Keys for encryption are left out.
+    ///
+    /// # Errors
+    /// If it is none, or has no key that is of use.
+    pub fn read(json: &[u8]) -> Result<Self, String> {
+        let set: Value =
+            serde_json::from_slice(json).map_err(|error| format!("no JWKS: {error}"))?;
+        let keys = set.get("keys").and_then(Value::as_array).ok_or("no JWKS: it has no keys")?;
+        let mut set = Self::default();
+        for key in keys {
+            let text = |name| key.get(name).and_then(Value::as_str);
+            if text("use").is_some_and(|purpose| purpose != "sig") {
+                continue;
+            }
+            let public = match set.usable.len() < KEYS_MAX {
+                true => PublicKey::read(key),
+                false => Err("only the first 64 keys are used"),
+            };
+            let (id, algorithm) = (text("kid").map(str::to_owned), text("alg").map(str::to_owned));
+            match public {
+                Ok(public) => set.usable.push(SigningKey { id, algorithm, public }),
+                Err(why) if set.skipped.len() < KEYS_MAX => {
+                    set.skipped.push(SkippedKey { id: id.as_deref().map(shown), why });
+                }
+                Err(_) => {}
+            }
+        }
+        match (set.usable.is_empty(), set.skipped.first()) {
+            (false, _) => Ok(set),
+            (true, Some(skipped)) => Err(format!("it has no usable key; {skipped}")),
+            (true, None) => Err("it has no key for signatures".to_owned()),
+        }
+    }
+
+    /// How many keys can be used.
+    #[must_use]
+    pub fn count(&self) -> usize {
+        self.usable.len()
+    }
+
+    /// The signing keys that cannot be used.
+    #[must_use]
+    pub fn skipped(&self) -> &[SkippedKey] {
+        &self.skipped
+    }
+
+    pub(super) fn verify(
+        &self,
+        header: &Map<String, Value>,
+        signed: &[u8],
+        signature: &[u8],
+    ) -> Result<(), OAuthError> {
+        let text = |name| header.get(name).and_then(Value::as_str);
+        let algorithm = text("alg").ok_or(OAuthError::Malformed("the token names no algorithm"))?;
+        if algorithm.eq_ignore_ascii_case("none") {
+            return Err(OAuthError::Unsigned);
+        }
+        // What a token says is critical has to be understood (RFC 7515), and nothing is.
+        if header.contains_key("crit") {
+            return Err(OAuthError::Malformed("the token wants an extension"));
+        }
+        let id = text("kid");
+        let named = |key: &&SigningKey| id.is_none() || key.id.as_deref() == id;
+        let mut named = self.usable.iter().filter(named).peekable();
+        if named.peek().is_none() {
+            if let Some(skipped) = self.skipped.iter().find(|key| key.id.as_deref() == id) {
+                return Err(OAuthError::UnusableKey(skipped.clone()));
+            }
+            return Err(OAuthError::UnknownKey(shown(id.unwrap_or("without a name"))));
+        }
+        let mut fitting = named.filter(|key| key.is_for(algorithm)).peekable();
+        if fitting.peek().is_none() {
+            return Err(OAuthError::Algorithm(shown(algorithm)));
+        }
+        match fitting.any(|key| key.public.verifies(algorithm, signed, signature)) {
+            true => Ok(()),
+            false => Err(OAuthError::Forged),
+        }
+    }
+}
+
+impl SigningKey {
+    fn is_for(&self, algorithm: &str) -> bool {
+        self.algorithm.as_deref().is_none_or(|own| own == algorithm)
+            && match &self.public {
+                PublicKey::Rsa(_) => rsa(algorithm).is_some(),
+                PublicKey::P256(_) => algorithm == "ES256",
+                PublicKey::P384(_) => algorithm == "ES384",
+                PublicKey::Ed25519(_) => matches!(algorithm, "EdDSA" | "Ed25519"),
+            }
+    }
+}
+
+impl PublicKey {
+    fn read(key: &Value) -> Result<Self, &'static str> {
+        const BROKEN: &str = "a number in it is missing or malformed";
+        let text = |name| key.get(name).and_then(Value::as_str);
+        let bytes = |name| text(name).and_then(decode).ok_or(BROKEN);
+        // Some issuers put a zero before a number and others drop one (RFC 7518, section 6.3.1.1).
+        let number = |name| {
+            bytes(name).map(|it| it.into_iter().skip_while(|byte| *byte == 0).collect::<Vec<_>>())
+        };
+        let point = |len: usize| {
+            let mut point = vec![UNCOMPRESSED];
+            for number in [number("x")?, number("y")?] {
+                point.resize(point.len() + len.checked_sub(number.len()).ok_or(BROKEN)?, 0);
+                point.extend(number);
+            }
+            Ok::<_, &'static str>(point)
+        };
+        Ok(match (text("kty"), text("crv")) {
+            (Some("RSA"), _) => {
+                let (n, e) = (number("n")?, number("e")?);
+                if !(2048 / 8..=8192 / 8).contains(&n.len()) {
+                    return Err("an RSA key needs 2048 to 8192 bits");
+                }
+                Self::Rsa(RsaPublicKeyComponents { n, e })
+            }
+            (Some("EC"), Some("P-256")) => Self::P256(point(32)?),
+            (Some("EC"), Some("P-384")) => Self::P384(point(48)?),
+            (Some("OKP"), Some("Ed25519")) => Self::Ed25519(bytes("x")?),
+            _ => return Err("it is not of RSA, P-256, P-384 or Ed25519"),
+        })
+    }
+
+    /// Whether this key made the signature, by an algorithm that the key is for.
+    fn verifies(&self, algorithm: &str, signed: &[u8], signature: &[u8]) -> bool {
+        let by = |how: &'static dyn VerificationAlgorithm, key: &[u8]| {
+            UnparsedPublicKey::new(how, key).verify(signed, signature).is_ok()
+        };
+        match self {
+            Self::Rsa(key) => {
+                rsa(algorithm).is_some_and(|how| key.verify(how, signed, signature).is_ok())
+            }
+            Self::P256(key) => by(&signature::ECDSA_P256_SHA256_FIXED, key),
+            Self::P384(key) => by(&signature::ECDSA_P384_SHA384_FIXED, key),
+            Self::Ed25519(key) => by(&signature::ED25519, key),
+        }
+    }
+}
+
+fn rsa(algorithm: &str) -> Option<&'static signature::RsaParameters> {
+    Some(match algorithm {
+        "RS256" => &signature::RSA_PKCS1_2048_8192_SHA256,
+        "RS384" => &signature::RSA_PKCS1_2048_8192_SHA384,
+        "RS512" => &signature::RSA_PKCS1_2048_8192_SHA512,
+        "PS256" => &signature::RSA_PSS_2048_8192_SHA256,
+        "PS384" => &signature::RSA_PSS_2048_8192_SHA384,
+        "PS512" => &signature::RSA_PSS_2048_8192_SHA512,
+        _ => return None,
+    })
+}
+
+/// A token without `kid` is tried with each.
+const KEYS_MAX: usize = 64;
+/// Begins a point that has both coordinates (SEC 1).
+const UNCOMPRESSED: u8 = 4;
