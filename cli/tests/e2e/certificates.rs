@@ -6,6 +6,7 @@ use std::process::Command;
 
 use rcgen::{CertificateParams, KeyPair, date_time_ymd};
 
+use crate::admin_port::scrape;
 use crate::encryption::{kcat, secured, store};
 use crate::logins::{is_missing, run};
 use crate::support::broker::{self, Broker, free_port};
@@ -89,4 +90,16 @@ fn kafka_configs_gives_a_listener_another_key_store() {
     broker.kill();
     broker.restart();
     eventually("it outlasts a restart", LIMIT, || is_trusted().then_some(()));
+}
+
+#[test]
+fn a_metric_has_the_end_of_the_certificate_in_use() {
+    let home = broker::home();
+    let (plain, tls) = (free_port(), free_port());
+    let broker = Broker::own(&[
+        &format!("listeners=PLAINTEXT://127.0.0.1:{plain},SSL://localhost:{tls}"),
+        &format!("ssl.keystore.location={}", write(home.path(), 2100, true)),
+    ]);
+    let end = scrape(broker.admin())[r#"odradek_certificate_expiry_seconds{listener="SSL"}"#];
+    assert_eq!(end, 4_102_444_800.0);
 }

@@ -10,8 +10,8 @@ use replication::cores::PartitionKey;
 
 use super::Report;
 use super::families::{
-    BuildMetrics, ControllerMetrics, CoordinatorMetrics, LagMetrics, OffsetsMetrics,
-    PartitionMetrics, ProcessMetrics, TopicMetrics,
+    BuildMetrics, CertificateMetrics, ControllerMetrics, CoordinatorMetrics, LagMetrics,
+    OffsetsMetrics, PartitionMetrics, ProcessMetrics, TopicMetrics,
 };
 
 use super::text::{Form, Page, Row};
@@ -82,11 +82,22 @@ pub(super) fn page(
     lags(&mut page, report, &held, all(), limits.lags);
     one(&mut page, all().map(|counts| &counts.transactions));
     page.one(&controller(report).snapshot());
+    certificates(&mut page, report);
     page.one(&process.snapshot());
     let build = BuildMetrics::default();
     build.info.set(1);
     page.table(&[(vec![env!("CARGO_PKG_VERSION")], &build.snapshot())]);
     page.finish()
+}
+
+fn certificates(page: &mut Page, report: &Report) {
+    let rows = report.certificates.iter().map(|(listener, until)| {
+        let metrics = CertificateMetrics::default();
+        metrics.expiry_seconds.set(*until);
+        (listener.as_str(), metrics.snapshot())
+    });
+    let rows: Vec<_> = rows.collect();
+    page.table(&rows.iter().map(|(listener, it)| (vec![*listener], it)).collect::<Vec<_>>());
 }
 
 /// One snapshot for each key, of all cores.

@@ -130,6 +130,13 @@ engine::metrics! {
 }
 
 engine::metrics! {
+    /// The certificate of a listener.
+    pub(crate) CertificateMetrics by [listener] {
+        expiry_seconds: Gauge "When the certificate that new connections get expires, seconds of Unix time",
+    }
+}
+
+engine::metrics! {
     /// The process.
     pub(crate) ProcessMetrics {
         cpu: Time "Processor time of all threads",
@@ -165,6 +172,7 @@ const FAMILIES: &[(&str, &[Description])] = &[
     ("Offsets of groups", OffsetsMetrics::DESCRIPTIONS),
     ("Transactions", TransactionMetrics::DESCRIPTIONS),
     ("Metadata and controller", ControllerMetrics::DESCRIPTIONS),
+    ("Certificates", CertificateMetrics::DESCRIPTIONS),
     ("Process", ProcessMetrics::DESCRIPTIONS),
     ("Program", BuildMetrics::DESCRIPTIONS),
 ];

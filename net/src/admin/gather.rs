@@ -57,6 +57,7 @@ async fn report(core: &Rc<Core>, counts: bool, serving: bool) -> Report {
         image: core.image(),
         quorum: core.replica.get().and_then(|replica| replica.describe().ok()),
         node: core.node.id,
+        certificates: core.node.certificate_expiries(),
     }
 }
 

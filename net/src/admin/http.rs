@@ -116,7 +116,7 @@ impl Port {
             Ok(listener) => listener,
             Err(error) => return tracing::error!("no metrics and health: {error}"),
         };
-        let reporter = Arc::new(Reporter::new(handle, &self.config));
+        let reporter = Arc::new(Reporter::new(handle, &self.config, self.tls.clone()));
         let token = self.config.admin_token().cloned();
         let routes = routes(reporter).layer(from_fn_with_state(token, guard::check_token));
         if let (Some(tls), Some(settings)) =

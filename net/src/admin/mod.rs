@@ -58,6 +58,8 @@ pub(crate) struct Report {
     pub(crate) quorum: Option<QuorumDescription>,
     /// This node.
     pub(crate) node: engine::ids::BrokerId,
+    /// When its certificates expire, in Unix seconds by listener.
+    pub(crate) certificates: Vec<(String, i64)>,
 }
 
 /// How far a node is.

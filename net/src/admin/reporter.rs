@@ -10,6 +10,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use axum::body::Bytes;
 use config::Config;
+use config::tls::ADMIN_LISTENER;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
@@ -18,6 +19,7 @@ use super::gather::ANSWER_LIMIT;
 use super::text::Form;
 use super::{Report, health};
 use crate::calls::counts::CoreReport;
+use crate::core::certificates::Certificates;
 use crate::node::boot::Handle;
 
 /// See the module.
@@ -26,6 +28,8 @@ pub(super) struct Reporter {
     handle: Handle,
     limits: Limits,
     started_seconds: i64,
+    /// The admin port's own certificate, which the node does not know.
+    tls: Option<Arc<Certificates>>,
     heard: Mutex<Heard>,
 }
 
@@ -56,7 +60,7 @@ impl Heard {
 pub(super) type Verdict = Result<String, String>;
 
 impl Reporter {
-    pub(super) fn new(handle: Handle, config: &Config) -> Self {
+    pub(super) fn new(handle: Handle, config: &Config, tls: Option<Arc<Certificates>>) -> Self {
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         Self {
             handle,
@@ -65,6 +69,7 @@ impl Reporter {
                 lags: config.odradek_metrics_lags_max as usize,
             },
             started_seconds: i64::try_from(since.as_secs()).unwrap_or(i64::MAX),
+            tls,
             heard: Mutex::default(),
         }
     }
@@ -80,6 +85,8 @@ impl Reporter {
         let page = self.ask(true).await.map(|mut report| {
             heard.ever = true;
             heard.fill_in(&mut report);
+            let own = self.tls.as_ref().and_then(|tls| tls.expiry.until());
+            report.certificates.extend(own.map(|until| (ADMIN_LISTENER.to_owned(), until)));
             let process = digest::process(self.started_seconds);
             let page = digest::page(&report, &process, &mut heard.shown, self.limits, form);
             heard.shots = report.cores;
@@ -163,6 +170,7 @@ mod tests {
             image: Arc::default(),
             quorum: None,
             node: engine::ids::BrokerId(1),
+            certificates: Vec::new(),
         };
         let mut heard = Heard::default();
         let mut first = report(vec![shot("a"), None]);

@@ -235,7 +235,14 @@ fn topics_beyond_the_limit_are_added_up_and_those_shown_stay() {
 }
 
 fn bare(phase: Phase, shots: Vec<Option<CoreReport>>) -> Report {
-    Report { phase, cores: shots, image: Arc::default(), quorum: None, node: BrokerId(1) }
+    Report {
+        phase,
+        cores: shots,
+        image: Arc::default(),
+        quorum: None,
+        node: BrokerId(1),
+        certificates: Vec::new(),
+    }
 }
 
 fn well() -> Option<CoreReport> {

@@ -3,15 +3,17 @@
 
 use std::fs;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime};
 
 use config::client::ClientSecurity;
 use config::tls::{StoreAt, Tls};
-use security::client::{Security, content};
+use security::client::{ClientOptions, Security, content};
 use security::tls::rustls::ServerConfig;
 use security::tls::{
-    ClientAuth, PrincipalRules, ServerOptions, describe, read_identity, read_trusted,
+    Certificate, ClientAuth, PrincipalRules, ServerOptions, describe, read_identity, read_trusted,
 };
+
+use super::expiry::{Expiry, unix_seconds};
 
 /// TLS on one listener; all cores share it.
 #[derive(Debug)]
@@ -21,6 +23,7 @@ pub(crate) struct Certificates {
     pub(crate) rules: PrincipalRules,
     /// What new connections get. Held for a moment.
     current: Mutex<Arc<ServerConfig>>,
+    pub(crate) expiry: Expiry,
     seen: Seen,
 }
 
@@ -30,9 +33,12 @@ impl Certificates {
         let rules = PrincipalRules::read(&settings.mapping_rules)
             .map_err(|error| format!("ssl.principal.mapping.rules: {error}"))?;
         let seen = Seen::of(stores(settings));
-        let config = read(Some(listener), settings)?;
+        let (config, certificate) = read(settings)?;
+        let expiry = Expiry::default();
+        expiry.set(certificate);
+        expiry.log(listener);
         let listener = listener.to_owned();
-        Ok(Self { listener, rules, current: Mutex::new(Arc::new(config)), seen })
+        Ok(Self { listener, rules, current: Mutex::new(Arc::new(config)), expiry, seen })
     }
 
     /// For a new connection.
@@ -40,14 +46,19 @@ impl Certificates {
         Arc::clone(&self.current.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Reads the stores again if they have changed. Blocks.
+    /// Reads the stores again if they have changed, and warns of the certificate's end. Blocks.
     pub(crate) fn refresh(&self, settings: &Tls) {
-        if !self.seen.update(stores(settings)) {
-            return;
+        if self.seen.update(stores(settings)) {
+            self.reload(settings);
         }
+        self.expiry.log(&self.listener);
+    }
+
+    fn reload(&self, settings: &Tls) {
         let listener = &self.listener;
-        match read(Some(listener), settings) {
-            Ok(config) => {
+        match read(settings) {
+            Ok((config, certificate)) => {
+                self.expiry.set(certificate);
                 *self.current.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(config);
             }
             Err(error) => tracing::error!(
@@ -60,14 +71,13 @@ impl Certificates {
 
 /// How often files are looked at.
 pub(crate) const REFRESH: Duration = Duration::from_secs(10);
-/// A certificate that ends so soon is warned of.
-const SOON: Duration = Duration::from_secs(14 * 24 * 3600);
 
 /// How this node connects to others, as their client; all cores share it.
 #[derive(Debug, Default)]
 pub(crate) struct Outgoing {
     /// What new connections get. Held for a moment.
     current: Mutex<Security>,
+    pub(crate) expiry: Expiry,
     seen: Seen,
 }
 
@@ -76,7 +86,9 @@ impl Outgoing {
     pub(crate) fn load(settings: &ClientSecurity) -> Result<Self, String> {
         let seen = Seen::of(outgoing_stores(settings));
         let current = Security::load(settings).map_err(|error| error.to_string())?;
-        Ok(Self { current: Mutex::new(current), seen })
+        let expiry = Expiry::default();
+        expiry.set(client_certificate(settings));
+        Ok(Self { current: Mutex::new(current), expiry, seen })
     }
 
     /// For a new connection.
@@ -90,7 +102,10 @@ impl Outgoing {
             return;
         }
         match Security::load(settings) {
-            Ok(new) => *self.current.lock().unwrap_or_else(PoisonError::into_inner) = new,
+            Ok(new) => {
+                self.expiry.set(client_certificate(settings));
+                *self.current.lock().unwrap_or_else(PoisonError::into_inner) = new;
+            }
             Err(error) => tracing::error!(
                 "the changed certificates cannot be shown to other nodes, and the old ones stay: {error}"
             ),
@@ -123,11 +138,11 @@ impl Seen {
 
 /// Whether a listener could use these stores. Blocks.
 pub(crate) fn check(settings: &Tls) -> Result<(), String> {
-    read(None, settings).map(drop)
+    read(settings).map(drop)
 }
 
-/// Reads the stores, and logs the certificate if a `listener` is going to use it.
-fn read(listener: Option<&str>, settings: &Tls) -> Result<ServerConfig, String> {
+/// Reads the stores. An expired certificate is rejected: no client would accept it.
+fn read(settings: &Tls) -> Result<(ServerConfig, Option<Certificate>), String> {
     let (bytes, password, place) = content(&settings.identity)?;
     let key_password = settings.key_password.as_ref().map(|it| it.reveal());
     let identity = read_identity(&bytes, password.as_deref(), key_password)
@@ -140,8 +155,9 @@ fn read(listener: Option<&str>, settings: &Tls) -> Result<ServerConfig, String> 
             trusted.map_err(|error| format!("{place}: {error}"))?
         }
     };
-    if let Some(certificate) = identity.chain.first().and_then(describe) {
-        tell(listener, &certificate.subject, certificate.until)?;
+    let certificate = identity.chain.first().and_then(describe);
+    if let Some(expired) = certificate.as_ref().filter(|it| it.until <= unix_seconds()) {
+        return Err(format!("the certificate of {} has expired; renew it", expired.subject));
     }
     let options = ServerOptions {
         identity,
@@ -154,28 +170,13 @@ fn read(listener: Option<&str>, settings: &Tls) -> Result<ServerConfig, String> 
         protocols: &settings.protocols,
         cipher_suites: &settings.cipher_suites,
     };
-    options.build().map_err(|error| format!("{place}: {error}"))
+    Ok((options.build().map_err(|error| format!("{place}: {error}"))?, certificate))
 }
 
-/// Says which certificate is used, and how long it can be. One that has ended is refused: no client
-/// would take it.
-fn tell(listener: Option<&str>, subject: &str, until: i64) -> Result<(), String> {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let seconds = until.saturating_sub(i64::try_from(now.as_secs()).unwrap_or(i64::MAX));
-    let left = Duration::from_secs(u64::try_from(seconds).unwrap_or_default());
-    let days = left.as_secs() / (24 * 3600);
-    match left {
-        Duration::ZERO => Err(format!("the certificate of {subject} has expired; renew it")),
-        _ if listener.is_none() => Ok(()),
-        _ if left < SOON => {
-            tracing::warn!(listener, subject, days, "the certificate expires soon; renew it");
-            Ok(())
-        }
-        _ => {
-            tracing::info!(listener, subject, days, "certificate in use");
-            Ok(())
-        }
-    }
+/// The certificate that this node shows to others. Blocks.
+fn client_certificate(settings: &ClientSecurity) -> Option<Certificate> {
+    let identity = ClientOptions::load(settings.tls.as_ref()?).ok()?.identity?;
+    describe(identity.chain.first()?)
 }
 
 fn stores(settings: &Tls) -> impl Iterator<Item = &StoreAt> {

@@ -4,6 +4,7 @@ pub(crate) mod authorizer;
 pub(crate) mod certificates;
 pub(crate) mod deadlines;
 pub(crate) mod departed;
+pub(crate) mod expiry;
 pub(crate) mod log_limit;
 pub(crate) mod metrics;
 pub(crate) mod moves;

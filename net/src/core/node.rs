@@ -65,10 +65,23 @@ impl Node {
             if let (Some(certificates), Some(tls)) = (&listener.tls, config.tls(&listener.name)) {
                 certificates.refresh(tls);
             }
-            listener.token_keys.iter().for_each(|it| it.refresh(now));
+            listener.token_keys.iter().for_each(|it| it.refresh_in_background(now));
         }
         self.to_brokers.refresh(config.to_brokers());
         self.to_controllers.refresh(config.to_controllers());
+        // Otherwise it is the certificate of a listener.
+        if self.controller_listeners.is_empty() {
+            self.to_controllers.expiry.log(config.controller_listener_name());
+        }
+    }
+
+    /// When the certificates in use expire, in Unix seconds by listener.
+    pub(crate) fn certificate_expiries(&self) -> Vec<(String, i64)> {
+        let listeners = self.listeners.iter().chain(&self.controller_listeners);
+        let served = listeners.filter_map(|it| Some((&*it.name, &it.tls.as_ref()?.expiry)));
+        let shown = (self.config.controller_listener_name(), &self.to_controllers.expiry);
+        let all = served.chain(self.controller_listeners.is_empty().then_some(shown));
+        all.filter_map(|(name, expiry)| Some((name.to_owned(), expiry.until()?))).collect()
     }
 
     /// Whether anything about it has a certificate, or keys of tokens.

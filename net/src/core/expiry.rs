@@ -1,0 +1,94 @@
+//! When a certificate in use expires, and the warnings before that.
+
+use std::sync::{Mutex, PoisonError};
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use security::tls::Certificate;
+
+/// The end of the certificate that new connections get; all cores share it.
+#[derive(Debug, Default)]
+pub(crate) struct Expiry(Mutex<Option<Watched>>);
+
+#[derive(Debug)]
+struct Watched {
+    certificate: Certificate,
+    /// [`Notice::days`] of the last log line.
+    logged_days: Option<i64>,
+}
+
+/// What the log has to say about a certificate.
+#[derive(Debug, PartialEq, Eq)]
+struct Notice {
+    subject: String,
+    /// Whole days that are left; negative once it has expired.
+    days: i64,
+}
+
+impl Expiry {
+    /// Takes the certificate that is in use from now on.
+    pub(crate) fn set(&self, certificate: Option<Certificate>) {
+        let watched = certificate.map(|certificate| Watched { certificate, logged_days: None });
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = watched;
+    }
+
+    /// In Unix seconds; none without a certificate.
+    pub(crate) fn until(&self) -> Option<i64> {
+        let watched = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        watched.as_ref().map(|it| it.certificate.until)
+    }
+
+    /// Logs a new certificate once, and one that expires soon or has expired once a day.
+    pub(crate) fn log(&self, listener: &str) {
+        let Some(Notice { subject, days }) = self.notice(unix_seconds()) else { return };
+        match days {
+            ..0 => tracing::error!(
+                listener,
+                subject,
+                "the certificate has expired, so new connections fail; renew it"
+            ),
+            0..WARNING_DAYS => {
+                tracing::warn!(listener, subject, days, "the certificate expires soon; renew it");
+            }
+            _ => tracing::info!(listener, subject, days, "certificate in use"),
+        }
+    }
+
+    fn notice(&self, now_s: i64) -> Option<Notice> {
+        let mut watched = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let Watched { certificate, logged_days } = watched.as_mut()?;
+        let days = certificate.until.saturating_sub(now_s).div_euclid(DAY_S);
+        let logged = logged_days.replace(days);
+        let is_due = logged.is_none_or(|logged| logged != days && days < WARNING_DAYS);
+        is_due.then(|| Notice { subject: certificate.subject.clone(), days })
+    }
+}
+
+/// The system's clock, by which peers judge certificates too.
+pub(super) fn unix_seconds() -> i64 {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    i64::try_from(now.as_secs()).unwrap_or(i64::MAX)
+}
+
+const DAY_S: i64 = 24 * 3600;
+/// Long enough for a renewal that needs a ticket and outlasts a holiday.
+const WARNING_DAYS: i64 = 14;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unchanged_certificate_is_reported_daily_from_two_weeks_before_its_end() {
+        let ending = |until| Some(Certificate { subject: "CN=a".to_owned(), from: 0, until });
+        let expiry = Expiry::default();
+        expiry.set(ending(20 * DAY_S + 1));
+        let hours = (0..22 * 24).filter_map(|hour| expiry.notice(hour * 3600));
+        let days: Vec<_> = hours.map(|notice| notice.days).collect();
+        let expected: Vec<_> = [20].into_iter().chain((-2..14).rev()).collect();
+        assert_eq!(days, expected);
+
+        expiry.set(ending(400 * DAY_S));
+        assert_eq!(expiry.notice(22 * DAY_S).map(|notice| notice.days), Some(378));
+        assert_eq!((expiry.notice(23 * DAY_S), expiry.until()), (None, Some(400 * DAY_S)));
+    }
+}
