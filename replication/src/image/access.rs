@@ -12,6 +12,7 @@ use rpds::{HashTrieMapSync, RedBlackTreeMapSync};
 use wire::primitives::Uuid;
 
 use super::security::{Acl, Acls};
+use crate::controller::names;
 
 /// Who wants to do what to what; the numbers are Kafka's.
 #[derive(Clone, Copy, Debug)]
@@ -145,7 +146,12 @@ impl AccessIndex {
         let mut entries = users.get(&*user).map_or_else(Vec::new, |entries| Vec::clone(entries));
         entries.push(Entry {
             id: acl.id,
-            host: Hosts::read(&acl.host),
+            // The entry still makes its resource one that has ACLs, as in Kafka.
+            host: if acl.principal.starts_with(USER) {
+                Hosts::read(&acl.host)
+            } else {
+                Hosts::None
+            },
             operation: acl.operation,
             allows: acl.permission_type == ALLOW,
         });
@@ -231,9 +237,19 @@ fn entries<'a>(users: &'a Users, user: &'a str) -> impl Iterator<Item = &'a Entr
     of(user).chain(of(ANY))
 }
 
-/// Only users are known here: what is for another type of principal is kept, and is for nobody.
+/// Only users are known here. Entries for other types of principal are kept under the empty name and match no
+/// host, because a certificate without a subject has that name.
 fn user_of(principal: &str) -> &str {
-    principal.strip_prefix("User:").unwrap_or("")
+    principal.strip_prefix(USER).unwrap_or("")
+}
+
+/// Whether no topic can have this name of an ACL's resource, or begin with it.
+#[must_use]
+pub fn matches_no_topic(pattern_type: i8, name: &str) -> bool {
+    match (pattern_type, name) {
+        (LITERAL, ANY) | (PREFIXED, "." | "..") => false,
+        _ => names::refusal(name).is_some(),
+    }
 }
 
 fn matches_operation(entry: i8, asked: i8) -> bool {
@@ -253,6 +269,7 @@ fn implies(entry: i8, asked: i8) -> bool {
 
 /// Name of a literal pattern, or of a user, that stands for all.
 const ANY: &str = "*";
+const USER: &str = "User:";
 const LITERAL: i8 = 3;
 const PREFIXED: i8 = 4;
 const ALL: i8 = 2;
@@ -321,6 +338,19 @@ mod tests {
         ] {
             assert_eq!(acls.decide(&ask(user, READ, name)), verdict, "{user} {name}");
         }
+    }
+
+    #[test]
+    fn entries_of_other_principal_types_match_nobody() {
+        let mut acls = acls(&[(ALLOW, READ, "t", "a", "*")]);
+        let entry = Acl::clone(acls.iter().next().expect("one"));
+        acls.add(Acl { principal: "Group:ops".into(), ..entry });
+        for user in ["", "ops", "Group:ops"] {
+            assert_eq!(acls.decide(&ask(user, READ, "t")), Verdict::Silent, "{user}");
+            assert!(!acls.allow_any(&ask(user, READ, "")), "{user}");
+        }
+        acls.remove(&id(0));
+        assert_eq!(acls.decide(&ask("", READ, "t")), Verdict::Unruled);
     }
 
     #[test]
