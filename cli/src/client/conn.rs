@@ -3,7 +3,7 @@
 use std::fmt;
 use std::io::{self, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Error, Result, bail};
 use config::client::ClientLogin;
@@ -30,6 +30,8 @@ pub(crate) struct Conn {
     client: Client,
     /// The last response, which decoded answers borrow from.
     response: Vec<u8>,
+    /// When to log in again and as whom, where the broker ends logins (KIP-368).
+    renewal: Option<(Instant, ClientLogin)>,
 }
 
 impl Conn {
@@ -62,7 +64,7 @@ impl Conn {
         let stream = ClientStream::open(stream, host, tls.as_ref())
             .with_context(|| format!("no TLS with {host_port}"))?;
         let client = Client::new(&*access.client_id);
-        let mut conn = Self { stream, client, response: Vec::new() };
+        let mut conn = Self { stream, client, response: Vec::new(), renewal: None };
         let (greeting, sent) = conn.client.greet("odradek-cli", env!("CARGO_PKG_VERSION"))?;
         let strange = || match tls {
             Some(_) => format!("{host_port} does not answer as a Kafka broker does"),
@@ -90,11 +92,28 @@ impl Conn {
         let mut next = Some(message);
         while let Some(message) = next {
             let request = SaslAuthenticateRequest { auth_bytes: &message };
+            let sent_at = Instant::now();
             let told: SaslAuthenticateResponse<'_> = self.call(&request)?;
             refused(told.error_code, told.error_message)?;
             next = exchange.answer(told.auth_bytes)?;
+            if let (None, Ok(lifetime_ms @ 1..)) = (&next, u64::try_from(told.session_lifetime_ms))
+            {
+                // Kafka's clients renew at 85 to 95 percent too.
+                let due = sent_at.checked_add(Duration::from_millis(lifetime_ms).mul_f64(0.85));
+                let earliest = Instant::now() + LOGIN_INTERVAL_MIN;
+                self.renewal = due.map(|due| (due.max(earliest), login.clone()));
+            }
         }
         Ok(())
+    }
+
+    /// Logs in again if the login ends soon. A broker ends it only when another request arrives, so an idle
+    /// connection needs no timer.
+    fn renew_login(&mut self) -> Result<()> {
+        match self.renewal.take_if(|(due, _)| *due <= Instant::now()) {
+            Some((_, login)) => self.log_in(&login).context("cannot log in again"),
+            None => Ok(()),
+        }
     }
 
     /// Sends a request in the newest version both sides know and waits for the answer.
@@ -112,6 +131,7 @@ impl Conn {
         version: i16,
         request: &Q,
     ) -> Result<R> {
+        self.renew_login()?;
         let version = self.version::<Q>()?.min(version);
         let (frame, sent) = self.client.request_in(version, request)?;
         self.exchange(&frame).with_context(|| format!("no answer to {}", Q::NAME))?;
@@ -124,6 +144,7 @@ impl Conn {
         limit: Duration,
         request: &Q,
     ) -> Result<R> {
+        self.renew_login()?;
         let (frame, sent) = self.client.request(request)?;
         self.stream.socket().set_read_timeout(Some(limit + ANSWER_TIMEOUT))?;
         self.exchange(&frame).with_context(|| format!("no answer to {}", Q::NAME))?;
@@ -138,6 +159,7 @@ impl Conn {
 
     /// Sends a request that has no answer (Produce with acks=0).
     pub(crate) fn cast<'q, Q: Message<'q>>(&mut self, request: &Q) -> Result<()> {
+        self.renew_login()?;
         let (frame, _) = self.client.request(request)?;
         self.stream.write_all(&frame)?;
         Ok(self.stream.flush()?)
@@ -223,6 +245,9 @@ pub(crate) fn refused(code: i16, message: Option<&str>) -> Result<(), Refusal> {
         _ => Err(Refusal::new(code, message)),
     }
 }
+
+/// Brokers reject a second login on a connection within one second.
+const LOGIN_INTERVAL_MIN: Duration = Duration::from_millis(1100);
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 

@@ -2,6 +2,7 @@
 //! OAUTHBEARER, which somebody else has signed.
 
 use std::fs;
+use std::io::Write as _;
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -9,6 +10,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use rcgen::{KeyPair, PKCS_ED25519, PublicKeyData, SigningKey};
+use security::oauth::Bearer;
 
 use crate::encryption::{secured, store};
 use crate::logins::{as_admin, guarded};
@@ -16,6 +18,7 @@ use crate::support::broker::{self, Broker, binary};
 use crate::support::eventually;
 use crate::support::java::Java;
 use crate::support::process::{self, Finished};
+use crate::support::raw::{self, Bytes, Met};
 
 const TOKENS: &str = "org.apache.kafka.tools.DelegationTokenCommand";
 const SCRAM: &str = "org.apache.kafka.common.security.scram.ScramLoginModule";
@@ -179,8 +182,23 @@ fn who_has_a_signed_token_gets_in() {
     command.args(["consume", "empty", "-n", "1", "--bootstrap-server", broker.address()]);
     command.arg("--command-config").arg(&properties);
     process::run(command, b"", Duration::from_secs(60)).expect_failure();
+    // The command tried to log in again. A client that does not is cut off when its token ends.
+    let mut idle = raw::connect(broker.socket_address());
+    let mut request = |frame: Vec<u8>| {
+        idle.write_all(&frame).expect("an open socket");
+        raw::read_frame(&mut idle, raw::LIMIT)
+    };
+    let bearer = Bearer::message(&issuer.token("alice", 3));
+    let len = i32::try_from(bearer.len()).expect("short");
+    request(Bytes::new().string("OAUTHBEARER").request(17, 1, false));
+    request(Bytes::new().i32(len).raw(&bearer).request(36, 1, false));
+    let mut is_served =
+        || matches!(request(Bytes::new().i32(0).request(3, 1, false)), Met::Answered(_));
+    assert!(is_served());
+    eventually("the token ends", raw::LIMIT, || (!is_served()).then_some(()));
     let ended = "did not log in again before its login ended";
     eventually(ended, Duration::from_secs(10), || broker.log().contains(ended).then_some(()));
+    assert!(broker.log().contains("set sasl.oauthbearer.expected.issuer"), "{}", broker.log());
     let none = unsigned(r#"{"alg":"none"}"#, "admin", 60) + ".";
     for (token, why) in [
         (none, "is not signed (alg: none)"),
