@@ -84,7 +84,7 @@ odradek acl deny '*' delete 'topic:*'")]
 pub(crate) struct Rule {
     #[command(flatten)]
     pub(crate) bootstrap: Bootstrap,
-    /// Name of the user; * is everybody.
+    /// Name of the user, with or without User: before it; * is everybody.
     pub(crate) name: String,
     /// What, with commas between several: produce, consume, or one of Kafka's operations, as read, write,
     /// create, delete, alter, describe and all.

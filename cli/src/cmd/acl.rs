@@ -1,8 +1,12 @@
 //! `odradek acl …`: permissions in plain words.
 
-use anyhow::{Result, bail};
+use std::collections::BTreeSet;
 
-use super::table;
+use anyhow::{Result, bail};
+use replication::image::matches_no_topic;
+use security::tls::principal_mistake;
+
+use super::{principal, table};
 use crate::args::{AclCommand, Deed, Rule};
 use crate::client::acls::{self, Acl};
 
@@ -10,28 +14,40 @@ use crate::client::acls::{self, Acl};
 pub(crate) fn run(command: AclCommand) -> Result<()> {
     match command {
         AclCommand::List { bootstrap, name } => {
-            let principal = name.map(|name| format!("User:{name}"));
-            let acls = acls::list(&mut bootstrap.connect()?, principal.as_deref())?;
+            let mut cluster = bootstrap.connect()?;
+            let mut acls = Vec::new();
+            match name {
+                None => acls = acls::list(&mut cluster, None)?,
+                Some(name) => {
+                    for principal in principal::stored_forms(&name) {
+                        acls.extend(acls::list(&mut cluster, Some(&principal))?);
+                    }
+                }
+            }
             let rows = acls.iter().map(|acl| {
-                let user = acl.principal.strip_prefix("User:").unwrap_or(&acl.principal);
+                let user = principal::shown(&acl.principal);
                 let permission = if acl.permission == DENY { "denied" } else { "allowed" };
                 let operation = operation_name(acl.operation).to_owned();
                 let host = if acl.host == "*" { "" } else { &*acl.host };
                 vec![user.to_owned(), permission.to_owned(), operation, place(acl), host.to_owned()]
             });
             table::print(&["USER", "IS", "TO", "WHAT", "FROM"], rows.collect());
+            for mistake in acls.iter().filter_map(mistake).collect::<BTreeSet<_>>() {
+                eprintln!("odradek: warning: {mistake}");
+            }
         }
         AclCommand::Allow(rule) => {
-            acls::add(&mut rule.bootstrap.connect()?, &entries(&rule, ALLOW)?)?;
+            let entries = to_add(&rule, ALLOW)?;
+            acls::add(&mut rule.bootstrap.connect()?, &entries)?;
             println!("{} may do that now.", rule.name);
         }
         AclCommand::Deny(rule) => {
-            acls::add(&mut rule.bootstrap.connect()?, &entries(&rule, DENY)?)?;
+            let entries = to_add(&rule, DENY)?;
+            acls::add(&mut rule.bootstrap.connect()?, &entries)?;
             println!("{} may not do that any more.", rule.name);
         }
         AclCommand::Remove(rule) => {
-            let mut all = entries(&rule, ALLOW)?;
-            all.extend(entries(&rule, DENY)?);
+            let all = to_remove(&rule)?;
             match acls::remove(&mut rule.bootstrap.connect()?, &all)? {
                 0 => bail!("nothing of that was allowed or denied; see odradek acl list"),
                 count => println!("Removed {count} entries."),
@@ -41,8 +57,52 @@ pub(crate) fn run(command: AclCommand) -> Result<()> {
     Ok(())
 }
 
+/// The entries of a new rule. One that could never match is rejected: a denial would deny nothing.
+fn to_add(rule: &Rule, permission: i8) -> Result<Vec<Acl>> {
+    let user = principal::checked_user(&rule.name)?;
+    let acls = entries(rule, &format!("User:{user}"), permission)?;
+    match acls.iter().find_map(mistake) {
+        Some(mistake) => bail!("{mistake}"),
+        None => Ok(acls),
+    }
+}
+
+/// Every entry that `acl list` shows in these words, or that an earlier release stored for them.
+fn to_remove(rule: &Rule) -> Result<Vec<Acl>> {
+    let mut acls = Vec::new();
+    for principal in principal::stored_forms(&rule.name) {
+        acls.extend(entries(rule, &principal, ALLOW)?);
+        acls.extend(entries(rule, &principal, DENY)?);
+    }
+    let literal = acls.iter().filter(|acl| acl.pattern_type == PREFIXED).map(|acl| Acl {
+        resource_name: format!("{}*", acl.resource_name),
+        pattern_type: LITERAL,
+        ..acl.clone()
+    });
+    Ok(literal.chain(acls.iter().cloned()).collect())
+}
+
+/// Why an entry does not match what it seems to.
+fn mistake(acl: &Acl) -> Option<String> {
+    if let Some(why) = principal_mistake(&acl.principal) {
+        return Some(format!("{} may match nobody: {why}", acl.principal));
+    }
+    let name = &*acl.resource_name;
+    let why = match acl.resource_type {
+        _ if name == "*" && acl.pattern_type == LITERAL => return None,
+        _ if name.contains('*') => {
+            "its name has a * that is no wildcard; a prefix is written NAME*"
+        }
+        TOPIC if matches_no_topic(acl.pattern_type, name) => {
+            "names of topics have 1 to 249 letters, digits, dots, underscores and dashes"
+        }
+        _ => return None,
+    };
+    Some(format!("{} would not match what is meant: {why}", place(acl)))
+}
+
 /// What the rule comes to.
-fn entries(rule: &Rule, permission: i8) -> Result<Vec<Acl>> {
+fn entries(rule: &Rule, principal: &str, permission: i8) -> Result<Vec<Acl>> {
     let mut acls = Vec::new();
     for resource in &rule.resources {
         let (resource_type, name) = match resource.split_once(':') {
@@ -63,7 +123,7 @@ fn entries(rule: &Rule, permission: i8) -> Result<Vec<Acl>> {
                 bail!("{action:?} means nothing for {resource}");
             }
             acls.extend(operations.iter().map(|&operation| Acl {
-                principal: format!("User:{}", rule.name),
+                principal: principal.to_owned(),
                 resource_type,
                 resource_name: resource_name.to_owned(),
                 pattern_type,
@@ -144,12 +204,16 @@ mod tests {
     use super::*;
     use crate::args::{Cli, Command};
 
-    fn typed(line: &str) -> Result<Vec<(i8, String, i8)>> {
+    fn rule(line: &str) -> Result<Rule> {
         let line = ["odradek", "acl", "allow"].into_iter().chain(line.split(' '));
         let Command::Acl(AclCommand::Allow(rule)) = Cli::try_parse_from(line)?.command else {
             panic!("it allows")
         };
-        let entries = entries(&rule, ALLOW)?.into_iter();
+        Ok(rule)
+    }
+
+    fn typed(line: &str) -> Result<Vec<(i8, String, i8)>> {
+        let entries = to_add(&rule(line)?, ALLOW)?.into_iter();
         Ok(entries.map(|acl| (acl.operation, place(&acl), acl.pattern_type)).collect())
     }
 
@@ -171,6 +235,24 @@ mod tests {
         );
         for wrong in ["a produce orders", "a consume cluster", "a fly topic:t", "a read"] {
             assert!(typed(wrong).is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn what_could_never_match_is_rejected_and_can_be_removed() {
+        let denial = to_add(&rule("User:anna read topic:t").expect("a rule"), DENY);
+        assert_eq!(denial.expect("valid")[0].principal, "User:anna");
+        for (line, principal, name) in [
+            ("User:User:anna read topic:t", "User:User:anna", "t"),
+            ("Group:ops read topic:t", "Group:ops", "t"),
+            ("anna read topic:a,b", "User:anna", "a,b"),
+            ("anna read group:*-prod", "User:anna", "*-prod"),
+            ("anna read topic:a/*", "User:anna", "a/*"),
+        ] {
+            let rule = rule(line).expect(line);
+            assert!(to_add(&rule, DENY).is_err(), "{line}");
+            let is_it = |acl: &Acl| acl.principal == principal && acl.resource_name == name;
+            assert!(to_remove(&rule).expect(line).iter().any(is_it), "{line}");
         }
     }
 }

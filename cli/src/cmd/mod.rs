@@ -7,6 +7,7 @@ pub(crate) mod group;
 pub(crate) mod log;
 pub(crate) mod metrics;
 pub(crate) mod password;
+mod principal;
 pub(crate) mod produce;
 pub(crate) mod quorum;
 pub(crate) mod quota;

@@ -3,8 +3,9 @@
 use anyhow::{Context, Result, bail, ensure};
 use perf::units::Bytes;
 
-use super::table;
+use super::{principal, table};
 use crate::args::QuotaCommand;
+use crate::client::cluster::Cluster;
 use crate::client::quotas::{self, Holder, Who};
 
 /// What is typed, and Kafka's key for it.
@@ -27,7 +28,7 @@ pub(crate) fn run(command: QuotaCommand) -> Result<()> {
             table::print(&["WHO", "LIMIT"], rows.collect());
         }
         QuotaCommand::Set { bootstrap, whom, limits } => {
-            let holder = holder(&whom)?;
+            let holder = with_user(holder(&whom)?, principal::checked_user)?;
             let limits = limits.iter().map(|limit| {
                 let (name, value) = limit.split_once('=').context("write LIMIT=VALUE")?;
                 Ok((key(name)?.to_owned(), Some(amount(name, value)?)))
@@ -37,19 +38,18 @@ pub(crate) fn run(command: QuotaCommand) -> Result<()> {
             println!("Limited {}.", told(&holder));
         }
         QuotaCommand::Remove { bootstrap, whom, limits } => {
-            let holder = holder(&whom)?;
+            let mut holder = holder(&whom)?;
             let mut cluster = bootstrap.connect()?;
+            let unprefixed = with_user(holder.clone(), |typed| Ok(principal::user(typed)))?;
+            // Earlier releases stored the prefix as a part of the name.
+            if unprefixed != holder && keys_of(&mut cluster, &holder)?.is_empty() {
+                holder = unprefixed;
+            }
             let keys: Vec<String> = match limits.is_empty() {
                 false => {
                     limits.iter().map(|name| Ok(key(name)?.to_owned())).collect::<Result<_>>()?
                 }
-                true => {
-                    let parts = holder.iter().map(|(kind, name)| {
-                        (kind.as_str(), name.clone().map_or(Who::Others, Who::One))
-                    });
-                    let found = quotas::describe(&mut cluster, &parts.collect::<Vec<_>>())?;
-                    found.into_iter().flat_map(|(_, limits)| limits).map(|(key, _)| key).collect()
-                }
+                true => keys_of(&mut cluster, &holder)?,
             };
             ensure!(!keys.is_empty(), "{} has no quota of its own", told(&holder));
             let limits: Vec<_> = keys.into_iter().map(|key| (key, None)).collect();
@@ -60,11 +60,37 @@ pub(crate) fn run(command: QuotaCommand) -> Result<()> {
     Ok(())
 }
 
+/// The limits that are set for exactly this holder.
+fn keys_of(cluster: &mut Cluster, holder: &Holder) -> Result<Vec<String>> {
+    let parts = holder.iter();
+    let parts = parts.map(|(kind, name)| (&**kind, name.clone().map_or(Who::Others, Who::One)));
+    let found = quotas::describe(cluster, &parts.collect::<Vec<_>>())?;
+    Ok(found.into_iter().flat_map(|(_, limits)| limits).map(|(key, _)| key).collect())
+}
+
+/// The holder with the name that `read` makes of its user.
+fn with_user(mut holder: Holder, read: fn(&str) -> Result<&str>) -> Result<Holder> {
+    if let Some(user) = holder.get_mut("user") {
+        let name = user.as_deref().map(read).transpose()?;
+        *user = name.filter(|name| *name != "*").map(str::to_owned);
+    }
+    Ok(holder)
+}
+
 /// `user:alice,client:shop`.
 fn holder(text: &str) -> Result<Holder> {
-    let parts = text.split(',').map(|part| {
+    let mut parts: Vec<String> = Vec::new();
+    for part in text.split(',') {
+        let head = part.split(':').next().unwrap_or_default();
+        match parts.last_mut() {
+            // The subject of a certificate has commas of its own.
+            Some(last) if head.contains('=') => *last = format!("{last},{part}"),
+            _ => parts.push(part.to_owned()),
+        }
+    }
+    let parts = parts.iter().map(|part| {
         let (kind, name) = match part.split_once(':') {
-            Some(("user", name)) => ("user", name),
+            Some(("user" | "User", name)) => ("user", name),
             Some(("client", name)) => ("client-id", name),
             Some(("ip", name)) => ("ip", name),
             _ => bail!("{part} is not of the form user:NAME, client:ID or ip:ADDRESS"),
@@ -118,5 +144,18 @@ mod tests {
         assert_eq!(amount("produce", "1MiB").expect("bytes").to_bits(), 1_048_576_f64.to_bits());
         assert_eq!(amount("time", "50%").expect("percent").to_bits(), 50_f64.to_bits());
         assert_eq!(shown("producer_byte_rate", 1_048_576.0), "produce=1048576");
+    }
+
+    #[test]
+    fn users_are_taken_as_kafka_writes_them() {
+        let read = |text| with_user(holder(text)?, principal::checked_user).map(|it| told(&it));
+        for (text, expected) in [
+            ("User:anna", "user:anna"),
+            ("user:User:anna", "user:anna"),
+            ("user:CN=anna,OU=Dev,client:shop", "user:CN=anna,OU=Dev,client:shop"),
+        ] {
+            assert_eq!(read(text).expect(text), expected);
+        }
+        assert!(read("user:CN=anna, OU=Dev").is_err());
     }
 }

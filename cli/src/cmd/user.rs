@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result};
 
-use super::{password, table};
+use super::{password, principal, table};
 use crate::args::UserCommand;
 use crate::client::users::{self, ITERATIONS, MECHANISMS, NewCredential};
 
@@ -18,24 +18,29 @@ pub(crate) fn run(command: UserCommand) -> Result<()> {
             table::print(&["USER", "LOGS IN BY"], rows.collect());
         }
         UserCommand::Set { bootstrap, name } => {
+            let name = principal::checked_user(&name)?;
             // Before the password is typed it shows whether there is a broker.
             let mut cluster = bootstrap.connect()?;
-            let password = password::new(&name)?;
+            let password = password::new(name)?;
             let credentials = MECHANISMS.map(|(_, mechanism, _)| NewCredential {
                 mechanism,
                 iterations: ITERATIONS,
                 password: &password,
             });
-            users::alter(&mut cluster, &name, &credentials, &[])?;
+            users::alter(&mut cluster, name, &credentials, &[])?;
             println!("{name} can log in with this password, by SCRAM-SHA-256 and SCRAM-SHA-512.");
         }
         UserCommand::Remove { bootstrap, names } => {
             let mut cluster = bootstrap.connect()?;
-            for name in names {
-                let user = users::describe(&mut cluster, &[&name])?.into_iter().next();
+            for typed in &names {
+                // Earlier releases stored the prefix as a part of the name.
+                let stored = users::describe(&mut cluster, &[typed])?;
+                let is_stored = stored.iter().any(|user| user.logins.is_ok());
+                let name = if is_stored { typed } else { principal::user(typed) };
+                let user = users::describe(&mut cluster, &[name])?.into_iter().next();
                 let logins = user.context("the broker said nothing of the user")?.logins?;
                 let mechanisms: Vec<&str> = logins.into_iter().map(|(name, _)| name).collect();
-                users::alter(&mut cluster, &name, &[], &mechanisms)?;
+                users::alter(&mut cluster, name, &[], &mechanisms)?;
                 println!("Removed user {name}.");
             }
         }

@@ -14,6 +14,7 @@ mod cluster_tools;
 mod commands;
 mod compaction;
 mod controller;
+mod credentials;
 mod cut_off;
 mod encryption;
 mod exactly_once;

@@ -4,6 +4,7 @@ pub mod adopt;
 pub mod boot;
 pub mod limits;
 mod placement;
+mod principals;
 mod report;
 pub mod serve;
 mod side;

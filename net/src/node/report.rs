@@ -74,6 +74,7 @@ pub(crate) fn unapplied(config: &Config, image: &Image) {
              everything; set authorizer.class.name to apply them"
         );
     }
+    super::principals::warn_of_mistakes(config, image);
 }
 
 fn kernel() -> String {
