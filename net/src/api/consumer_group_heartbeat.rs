@@ -91,6 +91,7 @@ fn read(cx: &Cx, request: &ConsumerGroupHeartbeatRequest<'_>) -> ConsumerHeartbe
         }),
         client_id: cx.client_id.to_string(),
         client_host: cx.conn.host.to_string(),
+        user: cx.conn.identity.borrow().principal.name.clone(),
     }
 }
 

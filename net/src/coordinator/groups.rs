@@ -9,6 +9,8 @@ use coordinator::host::Now;
 use super::host::{Host, Hosted};
 use super::load;
 use super::topics::Topics;
+use crate::calls::connections::Principal;
+use crate::core::authorizer::{Asker, Operation, ResourceKind};
 
 impl Hosted for Shard {
     const WHAT: &'static str = "groups";
@@ -24,9 +26,25 @@ impl Hosted for Shard {
 
     /// Finds out which topics the expressions of a group stand for, without holding others up.
     ///
-    /// Whether members may know of these topics is to be asked here, once anything is denied.
-    async fn find_out(host: Rc<Host<Self>>, Resolve { group, patterns }: Resolve) {
+    /// Topics that the member may not describe are left out, as in Kafka: a client that is assigned one
+    /// cannot look up its name, and then consumes nothing at all.
+    async fn find_out(host: Rc<Host<Self>>, question: Resolve) {
+        let Resolve { group, patterns, user, client_host } = question;
         let image = host.outside.image();
+        let (authorizer, principal) = (host.outside.authorizer(), Principal::user(&user));
+        let ip = client_host.trim_start_matches('/').parse();
+        let may_describe = |topic: &str| {
+            ip.as_ref().is_ok_and(|ip| {
+                let asker = Asker { principal: &principal, host: *ip };
+                authorizer.allows(
+                    image.acls(),
+                    asker,
+                    Operation::Describe,
+                    ResourceKind::Topic,
+                    topic,
+                )
+            })
+        };
         let version = Topics::version_of(&image);
         let mut found = Vec::with_capacity(patterns.len());
         for pattern in patterns {
@@ -34,7 +52,7 @@ impl Hosted for Shard {
             // A loaded expression may be valid for Kafka alone; then it matches nothing.
             if let Ok(matcher) = Pattern::new(&pattern) {
                 for (at, topic) in image.topics().iter().enumerate() {
-                    if matcher.matches(&topic.name) {
+                    if matcher.matches(&topic.name) && may_describe(&topic.name) {
                         topics.insert(topic.name.to_string());
                     }
                     if at % TOPICS_A_TURN == TOPICS_A_TURN - 1 {

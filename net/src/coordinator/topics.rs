@@ -11,6 +11,7 @@ use replication::image::{ConfigResource, Image, ResourceKind};
 use wire::primitives::Uuid;
 
 use crate::calls::broker::Published;
+use crate::core::authorizer::Authorizer;
 
 /// The metadata of this core, which changes.
 #[derive(Debug, Default)]
@@ -30,6 +31,10 @@ impl Topics {
 
     pub(super) fn image(&self) -> Arc<Image> {
         Arc::clone(&self.image.borrow())
+    }
+
+    pub(super) fn authorizer(&self) -> Authorizer {
+        Authorizer::new(&self.config.borrow())
     }
 
     pub(super) fn version_of(image: &Image) -> i64 {

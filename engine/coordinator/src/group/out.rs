@@ -19,6 +19,10 @@ pub struct Resolve {
     pub group: Rc<str>,
     /// Valid expressions: [`Pattern`](super::Pattern)s.
     pub patterns: Vec<Rc<str>>,
+    /// Only topics count that this user may describe.
+    pub user: String,
+    /// Where the user is, as the member's heartbeat said it.
+    pub client_host: String,
 }
 
 /// What a request is told.

@@ -44,6 +44,8 @@ pub struct ConsumerHeartbeat {
     pub client_id: String,
     /// Where it is.
     pub client_host: String,
+    /// The name of its principal.
+    pub user: String,
 }
 
 /// What a member is told.
@@ -205,7 +207,7 @@ impl Consumer {
         heartbeat: ConsumerHeartbeat,
     ) -> Result<Answer, GroupError> {
         if self.has_nothing_new(cx, &heartbeat) {
-            self.resolve_if_due(cx);
+            self.resolve_if_due(cx, &heartbeat);
             self.heard_of(cx, &heartbeat.member);
             return Ok(Answer::Heartbeat(Ok(HeartbeatOutcome {
                 member: heartbeat.member,
@@ -222,6 +224,7 @@ impl Consumer {
         let profile = profile(&heartbeat, &former);
         let update = MemberUpdate { identity, id: Rc::clone(&id), former, profile, owned };
         let advanced = self.advance(cx, update)?;
+        self.resolve_if_due(cx, &heartbeat);
         if let Err(error) = advanced.aimed {
             return Ok(Answer::Heartbeat(Err(error)));
         }
@@ -319,7 +322,6 @@ impl Consumer {
             self.bump(cx);
         }
         self.seen_version = Some(version);
-        self.resolve_if_due(cx);
         let aimed = self.aim(cx);
         let had = self.members[&id].current.assigned.clone();
         self.step(cx, &id, owned.as_ref(), anew);

@@ -7,7 +7,7 @@ use wire::primitives::Uuid;
 
 use super::member::{NAME_BYTES, Profile};
 use super::target::RECORD_BYTES;
-use super::{Consumer, GroupCx, Key, TopicSource};
+use super::{Consumer, ConsumerHeartbeat, GroupCx, Key, TopicSource};
 use crate::group::out::Resolve;
 use crate::group::pattern::Pattern;
 use crate::group::{GroupError, Memory, Now, Shard};
@@ -94,9 +94,14 @@ impl Consumer {
         self.flush(cx, None);
     }
 
-    /// Asks for the expressions to be looked through again, if that may tell something new.
-    pub(super) fn resolve_if_due(&mut self, cx: &mut GroupCx<'_>) {
+    /// Asks for the expressions to be looked through again, if that may tell something new. They match only
+    /// topics that the sender of this heartbeat may describe.
+    pub(super) fn resolve_if_due(&mut self, cx: &mut GroupCx<'_>, heartbeat: &ConsumerHeartbeat) {
         if self.resolving || self.patterns.is_empty() {
+            return;
+        }
+        // The permissions of a member that subscribes by names must not narrow the others' expressions.
+        if self.members.get(&*heartbeat.member).is_none_or(|it| it.profile.pattern.is_empty()) {
             return;
         }
         let last = self.resolved.values().map(|resolved| resolved.at_ms).max().unwrap_or(0);
@@ -112,7 +117,8 @@ impl Consumer {
             self.resolving = true;
             let patterns = self.patterns.keys().cloned().collect();
             let group = Rc::clone(cx.name);
-            cx.out.ask(Resolve { group, patterns });
+            let (user, client_host) = (heartbeat.user.clone(), heartbeat.client_host.clone());
+            cx.out.ask(Resolve { group, patterns, user, client_host });
         }
     }
 

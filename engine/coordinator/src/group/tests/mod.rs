@@ -160,7 +160,7 @@ impl World {
                     assert!(self.answers.insert(ticket, answer).is_none(), "answered twice");
                 }
                 Some(Effect::Append(append)) => self.under_way.push_back(append),
-                Some(Effect::Ask(Resolve { group, patterns })) => {
+                Some(Effect::Ask(Resolve { group, patterns, .. })) => {
                     self.to_resolve.push_back((group, patterns));
                 }
                 None if self.writes && !self.under_way.is_empty() => self.write(Ok(())),
