@@ -137,6 +137,8 @@ impl Member {
              listener.security.protocol.map=SASL_SSL:SASL_SSL,CONTROLLER:SASL_SSL\n\
              inter.broker.listener.name=SASL_SSL\n\
              sasl.mechanism.controller.protocol=PLAIN\n\
+             # Only nodes and the admin log in at controllers.\n\
+             listener.name.controller.sasl.enabled.mechanisms=PLAIN\n\
              listener.name.controller.plain.sasl.jaas.config={login}\n"
         )
     }
@@ -191,6 +193,10 @@ mod tests {
             assert_eq!(config.voters().len(), 3);
             assert_eq!(config.roles().controller, place < 3);
             assert!(config.roles().broker);
+            if place < 3 {
+                let offered = &config.logins("CONTROLLER").expect("it has logins").mechanisms;
+                assert_eq!(offered.iter().map(|it| it.kind.name()).collect::<Vec<_>>(), ["PLAIN"]);
+            }
         }
         let fifth = next_member(home.path()).expect("read").expect("of the cluster");
         assert_eq!(fifth.cluster_id, members[0].cluster_id);
