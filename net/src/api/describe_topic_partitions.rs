@@ -96,11 +96,7 @@ struct Page<'a> {
 impl<'a> Page<'a> {
     /// Adds a topic from partition `first` on; whether there is room for more.
     fn add(&mut self, name: &'a str, first: i32, missing: Missing) -> bool {
-        if self.left == 0 {
-            self.next = Some((name, 0));
-            return false;
-        }
-        // Who may not see a topic does not learn whether it exists.
+        // Who may not see a topic does not learn whether it exists, not from the cursor either.
         if !self.cx.may(Operation::Describe, ResourceKind::Topic, name) {
             if let Missing::Say = missing {
                 self.topics.push(DescribeTopicPartitionsResponseTopic {
@@ -110,6 +106,10 @@ impl<'a> Page<'a> {
                 });
             }
             return true;
+        }
+        if self.left == 0 {
+            self.next = Some((name, 0));
+            return false;
         }
         let topic_authorized_operations = self.cx.allowed_operations(ResourceKind::Topic, name);
         let blank = DescribeTopicPartitionsResponseTopic {
