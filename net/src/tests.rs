@@ -11,6 +11,7 @@ mod lost;
 mod metadata;
 mod moved;
 mod overtaking;
+mod permissions;
 mod quorums;
 mod quotas;
 mod refusals;

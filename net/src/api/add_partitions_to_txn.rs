@@ -8,6 +8,7 @@ use std::rc::Rc;
 
 use coordinator::txn::{AddPartitions, Partitions, Producer};
 use engine::ids::PartitionId;
+use replication::controller::names;
 use replication::image::Image;
 use wire::error_code::ErrorCode;
 use wire::list::List;
@@ -16,7 +17,7 @@ use wire::msg::add_partitions_to_txn::{
     AddPartitionsToTxnResult, AddPartitionsToTxnTopic, AddPartitionsToTxnTopicResult,
 };
 
-use super::authz::{CLUSTER, Operation, ResourceKind};
+use super::authz::{Operation, ResourceKind};
 use super::errors::Coded;
 use super::{Cx, txns};
 use crate::calls::transactions::{AddToTxn, AddedToTxn};
@@ -37,7 +38,7 @@ pub(super) async fn handle(cx: &Cx, request: AddPartitionsToTxnRequest<'_>) -> R
         ..
     } = request;
     let producer = Producer { id: v3_and_below_producer_id, epoch: v3_and_below_producer_epoch };
-    let codes = match check(cx, &topics) {
+    let codes = match check(cx, id, &topics) {
         Ok(()) => {
             let told = add(cx, id, producer, &topics, false).await;
             codes(&topics, told, |code| txns::fenced(code, cx.version >= 2))
@@ -53,13 +54,6 @@ pub(super) async fn handle(cx: &Cx, request: AddPartitionsToTxnRequest<'_>) -> R
 
 async fn handle_brokers(cx: &Cx, request: AddPartitionsToTxnRequest<'_>) -> Reply {
     let throttle_time_ms = cx.throttle_ms();
-    if !cx.allows(Operation::ClusterAction, ResourceKind::Cluster, CLUSTER) {
-        return cx.reply(&AddPartitionsToTxnResponse {
-            throttle_time_ms,
-            error_code: ErrorCode::CLUSTER_AUTHORIZATION_FAILED.into(),
-            ..AddPartitionsToTxnResponse::default()
-        });
-    }
     let mut told = Vec::new();
     for transaction in &request.transactions {
         let producer = Producer { id: transaction.producer_id, epoch: transaction.producer_epoch };
@@ -79,11 +73,14 @@ async fn handle_brokers(cx: &Cx, request: AddPartitionsToTxnRequest<'_>) -> Repl
 }
 
 /// Whether all partitions can be added. If not, a code for each: the others were not attempted.
-fn check(cx: &Cx, topics: &Topics<'_>) -> Result<(), Vec<ErrorCode>> {
+fn check(cx: &Cx, id: &str, topics: &Topics<'_>) -> Result<(), Vec<ErrorCode>> {
+    txns::permits(cx, id).map_err(|code| codes(topics, Err(code), |code| code))?;
     let image = cx.image();
     let mut codes = Vec::new();
     for topic in topics {
-        let permitted = cx.allows(Operation::Write, ResourceKind::Topic, topic.name);
+        // Offsets join a transaction by AddOffsetsToTxn, which checks the group.
+        let permitted = !names::is_internal(topic.name)
+            && cx.allows(Operation::Write, ResourceKind::Topic, topic.name);
         codes.extend(topic.partitions.iter().map(|partition| match permitted {
             false => ErrorCode::TOPIC_AUTHORIZATION_FAILED,
             true if exists(&image, topic.name, partition) => ErrorCode::OPERATION_NOT_ATTEMPTED,
@@ -108,7 +105,7 @@ async fn add(
     topics: &Topics<'_>,
     verify_only: bool,
 ) -> AddedToTxn {
-    let (shard, core) = txns::home(cx, id)?;
+    let (shard, core) = txns::locate(cx, id)?;
     let partitions = topics.iter().flat_map(|topic| {
         let name = topic.name;
         let all: Vec<_> =

@@ -15,10 +15,7 @@ pub(super) async fn handle(cx: &Cx, request: AlterClientQuotasRequest<'_>) -> Re
     let changes: Vec<_> = request.entries.iter().map(|entry| change(&entry)).collect();
     let count = changes.len();
     let asked = AlterQuotas { changes, validate_only: request.validate_only };
-    let outcomes = match cx.permits_cluster() {
-        Err(code) => Err(Failure::bare(code)),
-        Ok(()) => cx.change(asked).await,
-    };
+    let outcomes = cx.change(asked).await;
     let failures: Vec<Option<Failure>> = match outcomes {
         Err(failure) => vec![Some(failure); count],
         Ok(outcomes) => {

@@ -4,18 +4,20 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use config::alter::Op;
 use config::tls::ADMIN_LISTENER;
-use replication::controller::configs::{AlterConfigs, AlterResource, ConfigsChange};
+use replication::controller::configs::{self, AlterConfigs, AlterResource, ConfigsChange};
 use replication::image::{ConfigResource, ResourceKind};
 use wire::error_code::ErrorCode;
 use wire::msg::alter_configs::{
     AlterConfigsRequest, AlterConfigsResource, AlterConfigsResourceResponse, AlterConfigsResponse,
 };
 
-use super::Cx;
-use super::authz::Operation;
+use super::authz::{self, CLUSTER, Operation};
 use super::errors::Failure;
-use crate::conn::reply::Reply;
+use super::{Cx, forward};
+use crate::conn::reply::{Refusal, Reply};
 use crate::core::certificates;
+
+mod remainder;
 
 /// What became of one resource.
 pub(super) struct Altered {
@@ -28,7 +30,10 @@ pub(super) async fn handle(cx: &Cx, request: AlterConfigsRequest<'_>) -> Reply {
         .resources
         .iter()
         .map(|asked| resource(asked.resource_type, asked.resource_name, change(&asked)));
-    let altered = alter(cx, resources.collect(), request.validate_only).await;
+    let altered = match alter(cx, resources.collect(), request.validate_only).await {
+        Ok(altered) => altered,
+        Err(refusal) => return Reply::Close(refusal),
+    };
     let responses = altered.iter().map(|altered| AlterConfigsResourceResponse {
         error_code: altered.code().into(),
         error_message: altered.message(),
@@ -50,19 +55,39 @@ pub(super) fn resource(kind: i8, name: &str, change: ConfigsChange) -> AlterReso
     AlterResource { resource: ConfigResource::new(ResourceKind::from_code(kind), name), change }
 }
 
-/// Alters what the principal may alter; also for IncrementalAlterConfigs.
+/// Checks what only this broker can, and has the controller decide the rest; also for IncrementalAlterConfigs.
 pub(super) async fn alter(
     cx: &Cx,
     resources: Vec<AlterResource>,
     validate_only: bool,
-) -> Vec<Altered> {
+) -> Result<Vec<Altered>, Refusal> {
+    let (mut altered, mut rest) = (Vec::new(), Vec::new());
+    for asked in resources {
+        match check_stores(cx, &asked).await {
+            Ok(()) => rest.push(asked),
+            Err(failure) => altered.push(Altered::not(asked.resource, failure)),
+        }
+    }
+    if rest.is_empty() {
+        return Ok(altered);
+    }
+    let forwarded = match forward::is_elsewhere(cx).await {
+        true => remainder::forward(cx, &rest, validate_only).await?,
+        false => None,
+    };
+    altered.extend(match forwarded {
+        Some(outcomes) => outcomes,
+        None => alter_here(cx, rest, validate_only).await,
+    });
+    Ok(altered)
+}
+
+/// Has this node's controller alter what the principal may alter.
+async fn alter_here(cx: &Cx, resources: Vec<AlterResource>, validate_only: bool) -> Vec<Altered> {
     let (mut altered, mut allowed) = (Vec::new(), Vec::new());
     for asked in resources {
         match cx.permits_config(Operation::AlterConfigs, &asked.resource) {
-            Ok(()) => match check_stores(cx, &asked).await {
-                Ok(()) => allowed.push(asked),
-                Err(failure) => altered.push(Altered::not(asked.resource, failure)),
-            },
+            Ok(()) => allowed.push(asked),
             Err(code) => altered.push(Altered::not(asked.resource, Failure::bare(code))),
         }
     }
@@ -80,12 +105,9 @@ pub(super) async fn alter(
 
 /// Refuses new key and trust stores that this broker cannot use. The controller does not see its files.
 async fn check_stores(cx: &Cx, asked: &AlterResource) -> Result<(), Failure> {
-    if asked.resource != ConfigResource::broker(cx.core.node.id) {
+    if asked.resource.kind != ResourceKind::Broker || asked.resource.name.is_empty() {
         return Ok(());
     }
-    let image = cx.core.image();
-    let mut after =
-        image.configs().get(&asked.resource).map(|it| (**it).clone()).unwrap_or_default();
     let named: Vec<_> = match &asked.change {
         ConfigsChange::Replace(all) => all.iter().map(|(key, value)| (key, value)).collect(),
         ConfigsChange::Incremental(all) => {
@@ -93,9 +115,27 @@ async fn check_stores(cx: &Cx, asked: &AlterResource) -> Result<(), Failure> {
             set.map(|(key, _, value)| (key, value)).collect()
         }
     };
-    after.extend(named.iter().filter_map(|(key, value)| Some(((*key).clone(), (*value).clone()?))));
     let listeners: BTreeSet<_> =
         named.iter().filter_map(|(key, _)| config::listener_of_store(key)).collect();
+    if listeners.is_empty() {
+        return Ok(());
+    }
+    // The error would tell anybody which files exist.
+    let (operation, kind) = (Operation::AlterConfigs, authz::ResourceKind::Cluster);
+    if !cx.may(operation, kind, CLUSTER) {
+        cx.log_denial(operation, kind, CLUSTER);
+        return Err(Failure::bare(ErrorCode::CLUSTER_AUTHORIZATION_FAILED));
+    }
+    match configs::check_broker_name(cx.core.node.id, &asked.resource.name) {
+        Ok(()) => {}
+        // That broker has checked them and forwards the request, or an operator goes around it on purpose.
+        Err(_) if cx.conn.for_controllers => return Ok(()),
+        Err(refusal) => return Err(refusal.into()),
+    }
+    let image = cx.core.image();
+    let mut after =
+        image.configs().get(&asked.resource).map(|it| (**it).clone()).unwrap_or_default();
+    after.extend(named.iter().filter_map(|(key, value)| Some(((*key).clone(), (*value).clone()?))));
     for listener in listeners {
         let invalid =
             |why| Failure::new(ErrorCode::INVALID_REQUEST, format!("Listener {listener}: {why}"));

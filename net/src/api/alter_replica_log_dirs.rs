@@ -41,10 +41,9 @@ pub(super) async fn handle(cx: &Cx, request: AlterReplicaLogDirsRequest<'_>) -> 
     let mut results = Vec::with_capacity(wanted.len());
     let mut scatter = Scatter::new();
     let mut absent = Vec::new();
-    let permitted = cx.permits_cluster();
     let image = cx.image();
     for (slot, (&(topic, index), path)) in wanted.iter().enumerate() {
-        let dir = permitted.and_then(|()| find_dir(cx, topic, index, path));
+        let dir = find_dir(cx, topic, index, path);
         let key = image
             .topics()
             .named(topic)

@@ -30,10 +30,7 @@ pub(super) async fn handle(cx: &Cx, request: AlterUserScramCredentialsRequest<'_
     });
     let change = AlterCredentials(removed.chain(set).collect());
     let users = change.users();
-    let outcomes = match cx.permits_cluster() {
-        Err(code) => Err(Failure::bare(code)),
-        Ok(()) => cx.change(change).await,
-    };
+    let outcomes = cx.change(change).await;
     let results: Vec<(String, Option<Failure>)> = match outcomes {
         Ok(outcomes) => {
             let told = |result: Result<(), _>| result.err().map(Failure::from);

@@ -1,13 +1,15 @@
 //! Who may do what: the place where the authorizer is asked.
 //!
-//! A handler checks each resource by itself. A denied one gets an error code of its own, and the
-//! rest of the request is served.
+//! The dispatcher checks permissions on the cluster ([`gate`](super::gate)). Those on topics, groups and
+//! transactional ids are checked for each resource: a denied one gets an error code of its own, and the rest of
+//! the request is served.
 
 use replication::image::{Acls, ConfigResource, ResourceKind as ConfigKind};
 use wire::error_code::ErrorCode;
 
 use super::Cx;
 use super::errors::Failure;
+use super::permission::Rule;
 use crate::core::authorizer::Asker;
 pub(crate) use crate::core::authorizer::{CLUSTER, Operation, ResourceKind};
 
@@ -19,7 +21,15 @@ impl Cx {
         if allowed && operation.changes() {
             self.note(operation, kind, name);
         }
-        if !allowed && let Some(unsaid) = self.core.log_limits.denials.pass(self.core.rt.now()) {
+        if !allowed {
+            self.log_denial(operation, kind, name);
+        }
+        allowed
+    }
+
+    /// Logs who was denied what, from where.
+    pub(super) fn log_denial(&self, operation: Operation, kind: ResourceKind, name: &str) {
+        if let Some(unsaid) = self.core.log_limits.denials.pass(self.core.rt.now()) {
             let identity = self.conn.identity.borrow();
             let (principal, peer, api) = (&identity.principal, identity.peer, self.row.key.name());
             let name = &name[..name.floor_char_boundary(NAME_LEN_SHOWN)];
@@ -31,7 +41,6 @@ impl Cx {
                 );
             }
         }
-        allowed
     }
 
     /// Logs who changes what, from where.
@@ -57,6 +66,22 @@ impl Cx {
         self.ask(|acls, asker| self.core.authorizer.allows_any(acls, asker, operation, kind))
     }
 
+    /// Whether the principal may do what nodes do: it has CLUSTER_ACTION. A denial is not logged.
+    pub(super) fn is_node(&self) -> bool {
+        self.may(Operation::ClusterAction, ResourceKind::Cluster, CLUSTER)
+    }
+
+    /// The same by other ACLs than the published ones.
+    pub(super) fn is_node_by(&self, acls: &Acls) -> bool {
+        let (operation, kind) = (Operation::ClusterAction, ResourceKind::Cluster);
+        self.ask(|_, asker| self.core.authorizer.allows(acls, asker, operation, kind, CLUSTER))
+    }
+
+    /// What the API's row demands of this request.
+    pub(super) fn rule(&self) -> Rule {
+        self.row.permission.rule(self.conn.for_controllers, self.version)
+    }
+
     fn ask(&self, decide: impl FnOnce(&Acls, Asker<'_>) -> bool) -> bool {
         let identity = self.conn.identity.borrow();
         let asker =
@@ -64,22 +89,13 @@ impl Cx {
         self.core.with_image(|image| decide(image.acls(), asker))
     }
 
-    /// Whether the principal may look at ACLs or change them, as the API's row says; without an
-    /// authorizer nobody may, as they would count for nothing.
-    pub(crate) fn permits_acls(&self) -> Result<(), Failure> {
+    /// Without an authorizer nobody may look at ACLs or change them, as they would count for nothing.
+    pub(crate) fn has_authorizer(&self) -> Result<(), Failure> {
         if !self.core.authorizer.is_on() {
             let text = "No Authorizer is configured; set authorizer.class.name on the broker";
             return Err(Failure::new(ErrorCode::SECURITY_DISABLED, text));
         }
-        self.permits_cluster().map_err(Failure::bare)
-    }
-
-    /// Whether the principal may do to the cluster what the API's row asks for, as a code.
-    pub(crate) fn permits_cluster(&self) -> Result<(), ErrorCode> {
-        match self.permits(CLUSTER) {
-            true => Ok(()),
-            false => Err(ErrorCode::CLUSTER_AUTHORIZATION_FAILED),
-        }
+        Ok(())
     }
 
     /// Whether the principal may do to the topic what the API's row asks for, as a code.
@@ -115,7 +131,8 @@ impl Cx {
 
     /// Whether the principal may do to the resource what the API's row asks for.
     pub(crate) fn permits(&self, name: &str) -> bool {
-        self.row.permission.is_none_or(|(operation, kind)| self.allows(operation, kind, name))
+        let needed = self.row.permission.per_resource;
+        needed.is_some_and(|(operation, kind)| self.allows(operation, kind, name))
     }
 
     /// The operations that the principal may do to a resource, as the bit set of Metadata and
@@ -160,7 +177,5 @@ impl Cx {
 /// Of a name that somebody made up, in the log.
 const NAME_LEN_SHOWN: usize = 200;
 
-#[cfg(test)]
-mod denied;
 #[cfg(test)]
 mod tests;

@@ -19,7 +19,7 @@ pub(super) async fn handle(cx: &Cx, request: CreateAclsRequest<'_>) -> Reply {
         permission_type: asked.permission_type,
     });
     let acls: Vec<_> = acls.collect();
-    let outcomes: Vec<Option<Failure>> = match cx.permits_acls() {
+    let outcomes: Vec<Option<Failure>> = match cx.has_authorizer() {
         Err(failure) => vec![Some(failure); acls.len()],
         Ok(()) => {
             let count = acls.len();

@@ -65,7 +65,6 @@ fn check(
     requester: &str,
     owner: &str,
 ) -> Result<(), ErrorCode> {
-    tokens::admitted(cx)?;
     if owner != requester && !cx.allows(Operation::CreateTokens, ResourceKind::User, owner) {
         return Err(ErrorCode::DELEGATION_TOKEN_AUTHORIZATION_FAILED);
     }

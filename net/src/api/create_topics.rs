@@ -15,10 +15,11 @@ use wire::msg::create_topics::{
 use super::Cx;
 use super::authz::{CLUSTER, Operation, ResourceKind};
 use super::errors::Coded;
+use crate::calls::connections::Origin;
 use crate::conn::reply::Reply;
 
 pub(super) async fn handle(cx: &Cx, request: CreateTopicsRequest<'_>) -> Reply {
-    let may_all = cx.may(Operation::Create, ResourceKind::Cluster, CLUSTER);
+    let may_all = cx.may(Operation::Create, ResourceKind::Cluster, CLUSTER) || is_from_broker(cx);
     let allowed = |topic: &CreatableTopic<'_>| {
         if may_all {
             cx.note(Operation::Create, ResourceKind::Topic, topic.name);
@@ -63,6 +64,13 @@ pub(super) async fn handle(cx: &Cx, request: CreateTopicsRequest<'_>) -> Reply {
     let refused = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
     results.extend(denied.iter().map(|topic| failure(topic.name, refused, None)));
     cx.reply(&CreateTopicsResponse { throttle_time_ms: cx.throttle_ms(), topics: results.into() })
+}
+
+/// Brokers create internal topics, and others on first use, in their own name. CLUSTER_ACTION gains nothing
+/// by this: at a controller's listener it can send an Envelope in anybody's name.
+fn is_from_broker(cx: &Cx) -> bool {
+    let is_direct = cx.conn.identity.borrow().origin == Origin::Direct;
+    cx.conn.for_controllers && is_direct && cx.is_node()
 }
 
 /// Charges the topic's partitions to the client's `controller_mutation_rate`, unless it is there already.

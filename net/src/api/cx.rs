@@ -70,6 +70,12 @@ impl Cx {
         known.map(|topic| topic.id).ok_or(unknown)
     }
 
+    /// The id of a topic that another node names. Nodes need no permission on topics.
+    pub(super) fn topic_id_for_node(&self, name: &str) -> Result<TopicId, ErrorCode> {
+        let id = self.core.with_image(|image| image.topics().named(name).map(|topic| topic.id));
+        id.ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
+    }
+
     /// The core that owns a partition. If another broker leads it the client's metadata is old:
     /// NOT_LEADER_OR_FOLLOWER.
     pub(crate) fn home(
@@ -169,12 +175,11 @@ impl Cx {
         self.call(link::CONTROLLER, WhoLeads).await == Ok(Some(self.core.node.id))
     }
 
-    /// Asks the controller for a decision that it may refuse as a whole, if the client may ask so.
+    /// Asks the controller for a decision that it may refuse as a whole.
     pub(crate) async fn decide<C, T>(&self, request: C) -> Result<T, Failure>
     where
         C: Serve<Answer = Decided<Result<T, replication::controller::Refusal>>>,
     {
-        self.permits_cluster().map_err(Failure::bare)?;
         self.change(request).await?.map_err(Failure::from)
     }
 

@@ -14,7 +14,7 @@ use crate::conn::reply::Reply;
 pub(super) async fn handle(cx: &Cx, request: DeleteAclsRequest<'_>) -> Reply {
     let filters: Vec<_> = request.filters.iter().map(|asked| filter(&asked)).collect();
     let count = filters.len();
-    let outcomes = match cx.permits_acls() {
+    let outcomes = match cx.has_authorizer() {
         Err(failure) => Err(failure),
         Ok(()) => cx.change(DeleteAcls(filters)).await,
     };

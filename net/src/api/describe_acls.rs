@@ -23,7 +23,7 @@ pub(super) async fn handle(cx: &Cx, request: DescribeAclsRequest<'_>) -> Reply {
         operation: request.operation,
         permission_type: request.permission_type,
     };
-    let permitted = cx.permits_acls().and_then(|()| filter.check().map_err(Failure::from));
+    let permitted = cx.has_authorizer().and_then(|()| filter.check().map_err(Failure::from));
     if let Err(failure) = permitted {
         return cx.reply(&DescribeAclsResponse {
             throttle_time_ms,

@@ -22,11 +22,7 @@ enum Wanted<'a> {
 
 pub(super) async fn handle(cx: &Cx, request: DescribeClientQuotasRequest<'_>) -> Reply {
     let throttle_time_ms = cx.throttle_ms();
-    let filter = match cx.permits_cluster() {
-        Err(code) => Err(Failure::bare(code)),
-        Ok(()) => read(&request),
-    };
-    let filter = match filter {
+    let filter = match read(&request) {
         Ok(filter) => filter,
         Err(failure) => {
             return cx.reply(&DescribeClientQuotasResponse {

@@ -43,7 +43,8 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
     };
     cx.reply(&DescribeClusterResponse {
         throttle_time_ms,
-        endpoint_type,
+        // Version 0 can encode only the default.
+        endpoint_type: if cx.version == 0 { BROKERS } else { endpoint_type },
         cluster_id: &cx.core.node.cluster_id,
         controller_id: controller.map_or(-1, |controller| controller.0),
         brokers: match for_controllers {

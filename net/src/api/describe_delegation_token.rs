@@ -14,7 +14,7 @@ use crate::conn::reply::Reply;
 
 pub(super) async fn handle(cx: &Cx, request: DescribeDelegationTokenRequest<'_>) -> Reply {
     let throttle_time_ms = cx.throttle_ms();
-    let secret = match tokens::admitted(cx).and_then(|()| tokens::secret(cx)) {
+    let secret = match tokens::secret(cx) {
         Ok(secret) => secret.reveal(),
         Err(code) => {
             return cx.reply(&DescribeDelegationTokenResponse {

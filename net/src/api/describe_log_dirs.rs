@@ -22,13 +22,6 @@ use crate::conn::reply::Reply;
 use crate::core::{Core, Serve};
 
 pub(super) async fn handle(cx: &Cx, request: DescribeLogDirsRequest<'_>) -> Reply {
-    if let Err(code) = cx.permits_cluster() {
-        return cx.reply(&DescribeLogDirsResponse {
-            throttle_time_ms: cx.throttle_ms(),
-            error_code: code.into(),
-            ..DescribeLogDirsResponse::default()
-        });
-    }
     let image = cx.image();
     let only = request.topics.as_ref().map(|topics| {
         let mut only = BTreeSet::new();

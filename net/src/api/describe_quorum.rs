@@ -15,11 +15,6 @@ use crate::calls::metadata::DescribeQuorum;
 use crate::conn::reply::Reply;
 
 pub(super) async fn handle(cx: &Cx, request: DescribeQuorumRequest<'_>) -> Reply {
-    if let Err(code) = cx.permits_cluster() {
-        let error_code = code.into();
-        return cx
-            .reply(&DescribeQuorumResponse { error_code, ..DescribeQuorumResponse::default() });
-    }
     if !asks_for_the_quorum(&request) {
         return refuse(cx, &request, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
     }

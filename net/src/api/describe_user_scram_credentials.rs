@@ -13,13 +13,6 @@ use crate::conn::reply::Reply;
 
 pub(super) async fn handle(cx: &Cx, request: DescribeUserScramCredentialsRequest<'_>) -> Reply {
     let throttle_time_ms = cx.throttle_ms();
-    if let Err(code) = cx.permits_cluster() {
-        return cx.reply(&DescribeUserScramCredentialsResponse {
-            throttle_time_ms,
-            error_code: code.into(),
-            ..DescribeUserScramCredentialsResponse::default()
-        });
-    }
     let image = cx.image();
     let mut known: BTreeMap<&str, Vec<CredentialInfo>> = BTreeMap::new();
     for (mechanism, user, credential) in image.scram().iter() {

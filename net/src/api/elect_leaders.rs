@@ -23,11 +23,7 @@ pub(super) async fn handle(cx: &Cx, request: ElectLeadersRequest<'_>) -> Reply {
         }
         asked
     });
-    // Who leads is the cluster's business, whatever the topic, as in Kafka.
-    let kind = cx
-        .permits_cluster()
-        .map_err(Failure::bare)
-        .and_then(|()| ElectionKind::from_code(request.election_type).map_err(Failure::from));
+    let kind = ElectionKind::from_code(request.election_type).map_err(Failure::from);
     let (failed, results) = match kind {
         Err(failure) => (failure.code, all(asked, &failure)),
         Ok(kind) => match cx.change(ElectLeaders { kind, partitions: asked.clone() }).await {
@@ -59,7 +55,8 @@ pub(super) async fn handle(cx: &Cx, request: ElectLeadersRequest<'_>) -> Reply {
     });
     cx.reply(&ElectLeadersResponse {
         throttle_time_ms: cx.throttle_ms(),
-        error_code: failed.into(),
+        // Version 0 has only the codes of the partitions.
+        error_code: if cx.version >= 1 { failed.into() } else { 0 },
         replica_election_results: topics.collect(),
     })
 }

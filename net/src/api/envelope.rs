@@ -7,14 +7,14 @@ use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::rc::Rc;
 
-use wire::api_key::ApiKey;
 use wire::cursor::Cursor;
 use wire::error_code::ErrorCode;
 use wire::header::RequestHeader;
 use wire::msg::envelope::{EnvelopeRequest, EnvelopeResponse};
 
-use super::{Cx, On, Row};
-use crate::calls::connections::{Identity, Principal};
+use super::{Cx, Forwarding, gate};
+use crate::calls::acls::AclState;
+use crate::calls::connections::{Identity, Origin, Principal};
 use crate::conn::Conn;
 use crate::conn::read::Frame;
 use crate::conn::reply::{Refusal, Reply};
@@ -32,6 +32,10 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
         Ok(opened) => opened,
         Err(code) => return refuse(cx, code),
     };
+    if !matches!(gate::acl_state(&inner).await, AclState::Loaded) {
+        // The broker retries this, whereas the client would give up on a rejection.
+        return refuse(cx, ErrorCode::NOT_CONTROLLER);
+    }
     // Not as it is: an envelope is one of the requests that this may lead to.
     let serving: Pin<Box<dyn Future<Output = Reply>>> = Box::pin(super::dispatch(inner, body));
     let answer = match serving.await {
@@ -59,20 +63,19 @@ fn refuse(cx: &Cx, code: ErrorCode) -> Reply {
 
 /// The client's request, and its body.
 fn open(cx: &Cx, frame: &Frame, request: &EnvelopeRequest<'_>) -> Result<(Cx, Frame), ErrorCode> {
-    cx.permits_cluster()?;
     let principal = request.request_principal.and_then(read_principal);
-    let principal = principal.ok_or(ErrorCode::PRINCIPAL_DESERIALIZATION_FAILURE)?;
+    let (principal, by_token) = principal.ok_or(ErrorCode::PRINCIPAL_DESERIALIZATION_FAILURE)?;
     let ip = read_address(request.client_host_address).ok_or(ErrorCode::INVALID_REQUEST)?;
     let mut cur = Cursor::new(request.request_data);
     let header = RequestHeader::decode(&mut cur).map_err(|_| ErrorCode::INVALID_REQUEST)?;
-    let row = super::row(header.api, true).filter(|row| is_forwarded(row));
+    let row = super::row(header.api, true).filter(|row| row.forwarding != Forwarding::Never);
     let row = row.ok_or(ErrorCode::INVALID_REQUEST)?;
     if !row.accepts(header.api_version) {
         return Err(ErrorCode::UNSUPPORTED_VERSION);
     }
     let broker = cx.conn.identity.borrow().clone();
-    let identity =
-        Identity { peer: SocketAddr::new(ip, 0), principal, software: None, login: None, ..broker };
+    let (peer, origin) = (SocketAddr::new(ip, 0), Origin::Envelope { by_token });
+    let identity = Identity { peer, origin, principal, software: None, login: None, ..broker };
     let conn = Conn::new(&cx.core, identity);
     let client_id = conn.intern_client_id(header.client_id.unwrap_or_default());
     let inner = Cx {
@@ -88,22 +91,17 @@ fn open(cx: &Cx, frame: &Frame, request: &EnvelopeRequest<'_>) -> Result<(Cx, Fr
     Ok((inner, Frame { bytes: frame.bytes.subslice_of(cur.rest()), ticket: None }))
 }
 
-/// Whether brokers pass such requests on. What a client asks of every node for itself they answer.
-fn is_forwarded(row: &Row) -> bool {
-    let own = [ApiKey::Fetch, ApiKey::ApiVersions, ApiKey::DescribeCluster];
-    row.on == On::Both && !own.contains(&row.key)
-}
-
 /// As Kafka's brokers write it: version, type, name, and whether a token proved it.
-fn read_principal(bytes: &[u8]) -> Option<Principal> {
+fn read_principal(bytes: &[u8]) -> Option<(Principal, bool)> {
     let (version, rest) = bytes.split_first_chunk::<2>()?;
     if i16::from_be_bytes(*version) != 0 {
         return None;
     }
     let (kind, rest) = compact_string(rest)?;
-    let (name, _) = compact_string(rest)?;
+    let (name, rest) = compact_string(rest)?;
+    let by_token = *rest.first()? != 0;
     // Kafka's authorizer knows no other type, and neither does this one.
-    (kind == "User").then(|| Principal { kind: "User", name: name.to_owned() })
+    (kind == "User").then(|| (Principal::user(name), by_token))
 }
 
 fn compact_string(bytes: &[u8]) -> Option<(&str, &[u8])> {
@@ -144,8 +142,9 @@ mod tests {
     fn principals_are_read_as_kafka_writes_them() {
         let written = b"\0\0\x05User\x06alice\0\0";
         let alice = Principal { kind: "User", name: "alice".to_owned() };
-        assert_eq!(read_principal(written), Some(alice));
-        for cut in 0..written.len() - 2 {
+        assert_eq!(read_principal(written), Some((alice.clone(), false)));
+        assert_eq!(read_principal(b"\0\0\x05User\x06alice\x01\0"), Some((alice, true)));
+        for cut in 0..written.len() - 1 {
             assert_eq!(read_principal(&written[..cut]), None, "{cut}");
         }
         assert_eq!(read_principal(b"\0\x01\x05User\x06alice\0\0"), None, "a later version");

@@ -3,61 +3,37 @@
 
 use std::net::IpAddr;
 
-use wire::api_key::ApiKey;
 use wire::header::RequestHeader;
-use wire::msg::incremental_alter_configs::IncrementalAlterConfigsRequest;
 use wire::writer::Writer;
 
-use super::Cx;
-use super::resources::BROKER_LOGGER;
+use super::{Cx, Forwarding};
 use crate::calls::connections::Principal;
 use crate::calls::metadata::Forward;
 use crate::conn::read::Frame;
 use crate::conn::reply::{Refusal, Reply};
 
-/// What the controller decides. Everything else brokers answer from what they know.
-const FORWARDED: &[ApiKey] = &[
-    ApiKey::CreateTopics,
-    ApiKey::DeleteTopics,
-    ApiKey::CreateAcls,
-    ApiKey::DeleteAcls,
-    ApiKey::AlterConfigs,
-    ApiKey::CreatePartitions,
-    ApiKey::ElectLeaders,
-    ApiKey::IncrementalAlterConfigs,
-    ApiKey::AlterPartitionReassignments,
-    ApiKey::ListPartitionReassignments,
-    ApiKey::AlterUserScramCredentials,
-    ApiKey::AlterClientQuotas,
-    ApiKey::DescribeQuorum,
-    ApiKey::UpdateFeatures,
-    ApiKey::UnregisterBroker,
-    ApiKey::UnregisterController,
-    ApiKey::AddRaftVoter,
-    ApiKey::RemoveRaftVoter,
-];
-
-/// Whether the request may be for a controller on another node.
-pub(super) fn is_elsewhere(cx: &Cx) -> bool {
-    !cx.conn.for_controllers && !cx.core.node.decides_alone() && FORWARDED.contains(&cx.row.key)
+/// Whether the request is for a controller on another node.
+pub(super) async fn is_elsewhere(cx: &Cx) -> bool {
+    assert!(cx.row.forwarding != Forwarding::Never, "only the row has a request forwarded");
+    let node = &cx.core.node;
+    if cx.conn.for_controllers || node.decides_alone() {
+        return false;
+    }
+    !(node.config.roles().controller && cx.leads().await)
 }
 
-/// As [`is_elsewhere`] and [`forward`], for who had to look at the client first.
+/// The controller's response; none if the request is for this node.
 pub(super) async fn to_controller(cx: &Cx, frame: &Frame) -> Option<Reply> {
-    match cx.conn.for_controllers || cx.core.node.decides_alone() {
-        true => None,
-        false => forward(cx, frame).await,
+    if !is_elsewhere(cx).await {
+        return None;
     }
+    let response = send(cx, &frame.bytes).await.transpose()?;
+    Some(response.map_or_else(Reply::Close, |response| cx.pass_on(&response)))
 }
 
-/// Has the controller answer; none if the request is for this node after all.
-pub(super) async fn forward(cx: &Cx, frame: &Frame) -> Option<Reply> {
-    if cx.core.node.config.roles().controller && cx.leads().await {
-        return None;
-    }
-    if cx.row.key == ApiKey::IncrementalAlterConfigs && is_for_loggers(cx, frame).await {
-        return None;
-    }
+/// Forwards a body of the request's API and version. Returns the response with its header, or none if this
+/// node has become the active controller meanwhile.
+pub(super) async fn send(cx: &Cx, body: &[u8]) -> Result<Option<Vec<u8>>, Refusal> {
     let header = RequestHeader {
         api: cx.row.key,
         api_version: cx.version,
@@ -65,33 +41,20 @@ pub(super) async fn forward(cx: &Cx, frame: &Frame) -> Option<Reply> {
         client_id: Some(&cx.client_id),
     };
     let mut writer = Writer::new();
-    if let Err(error) = header.encode(&mut writer) {
-        return Some(Reply::Close(Refusal::Unanswerable(error)));
-    }
-    writer.bytes(&frame.bytes);
+    header.encode(&mut writer).map_err(Refusal::Unanswerable)?;
+    writer.bytes(body);
     let (principal, host) = {
         let identity = cx.conn.identity.borrow();
         let principal = serialized(&identity.principal, identity.is_by_token());
         (principal, address(identity.peer.ip()))
     };
     let call = Forward { request: writer.into_bytes(), principal, host };
-    Some(match cx.forward(call).await {
-        Ok(answer) => cx.pass_on(&answer),
-        // This node's controller came into office meanwhile.
-        Err(_) if cx.leads().await => return None,
-        Err(failure) => {
-            // As in Kafka: the client tries again, maybe at another broker.
-            Reply::Close(Refusal::NotForwarded(failure.to_string()))
-        }
-    })
-}
-
-/// Loggers are this process's own.
-async fn is_for_loggers(cx: &Cx, frame: &Frame) -> bool {
-    let decoded = cx.decode::<IncrementalAlterConfigsRequest<'_>>(frame).await;
-    decoded.is_ok_and(|request| {
-        request.resources.iter().any(|resource| resource.resource_type == BROKER_LOGGER)
-    })
+    match cx.forward(call).await {
+        Ok(response) => Ok(Some(response)),
+        Err(_) if cx.leads().await => Ok(None),
+        // As in Kafka: the client tries again, maybe at another broker.
+        Err(failure) => Err(Refusal::NotForwarded(failure.to_string())),
+    }
 }
 
 /// As Kafka's `DefaultKafkaPrincipalBuilder` writes it, version 0.

@@ -17,7 +17,7 @@ use super::{Row, TABLE};
 use crate::testing::{Client, Lines, Whole, frame};
 
 #[path = "../../wire/tests/support/mod.rs"]
-pub(super) mod well_formed;
+mod well_formed;
 
 /// Well-formed bodies, all their beginnings, and themselves with one or two bits the other way.
 fn damaged(row: &Row, version: i16) -> Vec<Vec<u8>> {

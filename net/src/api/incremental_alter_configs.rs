@@ -25,7 +25,10 @@ pub(super) async fn handle(cx: &Cx, request: IncrementalAlterConfigsRequest<'_>)
         .map(|asked| resource(asked.resource_type, asked.resource_name, change(&asked)));
     let (loggers, resources): (Vec<_>, Vec<_>) =
         resources.partition(|asked| asked.resource.kind.code() == BROKER_LOGGER);
-    let mut altered = alter(cx, resources, request.validate_only).await;
+    let mut altered = match alter(cx, resources, request.validate_only).await {
+        Ok(altered) => altered,
+        Err(refusal) => return Reply::Close(refusal),
+    };
     altered.extend(alter_loggers(cx, loggers, request.validate_only));
     let told = |altered| AlterConfigsResourceResponse {
         error_code: Altered::code(altered).into(),

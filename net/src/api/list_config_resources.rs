@@ -20,9 +20,6 @@ pub(super) async fn handle(cx: &Cx, request: ListConfigResourcesRequest<'_>) -> 
             ..ListConfigResourcesResponse::default()
         })
     };
-    if let Err(code) = cx.permits_cluster() {
-        return refused(code);
-    }
     let asked: Vec<i8> = request.resource_types.iter().collect();
     if asked.iter().any(|kind| !KINDS.contains(kind)) {
         return refused(ErrorCode::UNSUPPORTED_VERSION);

@@ -33,8 +33,13 @@ pub(super) async fn handle(cx: &Cx, request: ListOffsetsRequest<'_>) -> Reply {
     let named_twice = named_twice(&request);
     let mut found = Vec::new();
     let mut scatter = Scatter::new();
+    // Kafka demands DESCRIBE even of a follower, which may fetch the whole log without it.
+    let is_node = request.replica_id != -1 && cx.is_node();
     for topic in &request.topics {
-        let id = cx.topic_id(topic.name, Uuid::ZERO, i16::MAX);
+        let id = match is_node {
+            true => cx.topic_id_for_node(topic.name),
+            false => cx.topic_id(topic.name, Uuid::ZERO, i16::MAX),
+        };
         for asked in &topic.partitions {
             let id = match named_twice.contains(&(topic.name, asked.partition_index)) {
                 true => Err(ErrorCode::INVALID_REQUEST),

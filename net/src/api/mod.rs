@@ -13,9 +13,12 @@
 //!    The response may borrow from the request, from an image held in a local, or from any local:
 //!    [`Cx::reply`] encodes before the handler returns. A field that the version lacks is dropped
 //!    or refused by the schema, not by the handler.
-//! 3. The row below: `Xxx: xxx(XxxRequest) ordered, needs(Alter, Cluster), budget(64 KiB);`.
-//!    From it come ApiVersions, the check of the version, the order, the memory charge and the
-//!    hostile-input tests. Clients' listeners serve it; `on(Controllers)` or `on(Both)` says otherwise.
+//! 3. The row below: `Xxx: xxx(XxxRequest) ordered, needs(cluster(Alter)), budget(64 KiB);`.
+//!    From it come ApiVersions, the checks of version and [`permission`], the order, the memory charge and the
+//!    hostile-input tests. Clients' listeners serve it; `on(Controllers)` or `on(Both)` says otherwise, and
+//!    `forwarded(ByDispatcher)` has brokers forward it. The dispatcher checks a permission on the cluster
+//!    before the handler runs, and responds from [`reject`]: add a line there. `tests/permissions/kafka.rs`
+//!    lists what Kafka demands, and a test compares every row with it.
 //! 4. Errors of the engine and of the controller become Kafka's codes in [`errors`], only there.
 //!
 //! **Order.** `ordered` handlers run alone on their connection: everything before is answered.
@@ -46,9 +49,12 @@ mod coordinators;
 mod cx;
 pub(crate) mod errors;
 mod forward;
+mod gate;
 #[cfg(test)]
 mod hostile;
 mod leaders;
+mod permission;
+mod reject;
 pub(crate) mod resources;
 mod scatter;
 pub(crate) mod throttle;
@@ -135,8 +141,14 @@ pub(crate) mod write_txn_markers;
 
 use wire::api_key::ApiKey;
 
+use self::authz::Operation::{
+    Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs, IdempotentWrite,
+    Read, Write,
+};
+use self::authz::ResourceKind::{Cluster, Group, Topic, TransactionalId};
 use self::authz::{Operation, ResourceKind};
 pub(crate) use self::cx::Cx;
+use self::permission::{NOTHING, OWN_LOGIN, Permission, cluster, each, either};
 use crate::conn::read::Frame;
 use crate::conn::reply::Reply;
 
@@ -149,9 +161,12 @@ pub(crate) struct Row {
     pub(crate) on: On,
     /// How requests may pass each other on one connection.
     pub(crate) order: Order,
-    /// What a principal must be allowed; checked here for the cluster, by the handler for the
-    /// resources that the request names.
-    pub(crate) permission: Option<(Operation, ResourceKind)>,
+    /// Whether a broker forwards it. An Envelope may hold only such requests.
+    forwarding: Forwarding,
+    /// What a principal must be allowed.
+    permission: Permission,
+    /// Whether [`gate`] has work at a broker's listener. Derived once, as Produce and Fetch pass here.
+    is_gated: bool,
     /// Bytes that a handler may take beside the frame, charged while it runs.
     pub(crate) budget_bytes: usize,
 }
@@ -165,6 +180,16 @@ pub(crate) enum On {
     Controllers,
     /// All. A broker passes such a request on where the controller has to decide.
     Both,
+}
+
+/// Whether a broker forwards a request to the active controller.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Forwarding {
+    Never,
+    /// As it came, before any check.
+    ByDispatcher,
+    /// After checks that only the client's broker can make.
+    ByHandler,
 }
 
 /// How requests of one connection may pass each other.
@@ -212,23 +237,26 @@ pub(crate) fn place(row: &'static Row) -> usize {
 /// Declares [`TABLE`] and [`dispatch`].
 macro_rules! apis {
     ($($key:ident: $module:ident($input:ident) $order:ident
-        $(, on($on:ident))? $(, needs($operation:ident, $kind:ident))?, budget($budget:literal KiB);)*) => {
+        $(, on($on:ident))? $(, forwarded($by:ident))?, needs($permission:expr), budget($budget:literal KiB);)*) => {
         /// Every API that is served, by key.
         pub(crate) static TABLE: &[Row] = &[$(Row {
             key: ApiKey::$key,
             on: apis!(@on $($on)?),
             order: apis!(@order $order),
-            permission: apis!(@permission $($operation, $kind)?),
+            forwarding: apis!(@forwarding $($by)?),
+            permission: $permission,
+            is_gated: $permission.can_reject_at_brokers()
+                || matches!(apis!(@forwarding $($by)?), Forwarding::ByDispatcher),
             budget_bytes: $budget << 10,
         },)*];
 
         /// Their keys, in the same order.
         pub(crate) static KEYS: &[ApiKey] = &[$(ApiKey::$key),*];
 
-        /// Runs the handler of a request.
+        /// Runs the handler of a request, unless its row has it forwarded or rejected.
         pub(crate) async fn dispatch(cx: Cx, frame: Frame) -> Reply {
-            if forward::is_elsewhere(&cx)
-                && let Some(reply) = Box::pin(forward::forward(&cx, &frame)).await
+            if (cx.row.is_gated || cx.conn.for_controllers)
+                && let Some(reply) = Box::pin(gate::intercept(&cx, &frame)).await
             {
                 return reply;
             }
@@ -243,10 +271,8 @@ macro_rules! apis {
     (@order pipelined) => { Order::Pipelined };
     (@order serial) => { Order::Serial };
     (@order ordered) => { Order::Ordered };
-    (@permission) => { None };
-    (@permission $operation:ident, $kind:ident) => {
-        Some((Operation::$operation, ResourceKind::$kind))
-    };
+    (@forwarding) => { Forwarding::Never };
+    (@forwarding $by:ident) => { Forwarding::$by };
     // Produce lives in the connection's own boxes; the others are boxed here, so that the largest of
     // them does not size every request.
     (@run pipelined $module:ident whole $cx:ident $frame:ident) => {
@@ -267,80 +293,80 @@ macro_rules! apis {
 }
 
 apis! {
-    Produce: produce(whole) pipelined, needs(Write, Topic), budget(4 KiB);
-    Fetch: fetch(whole) serial, on(Both), needs(Read, Topic), budget(4 KiB);
-    ListOffsets: list_offsets(ListOffsetsRequest) ordered, needs(Describe, Topic), budget(4 KiB);
-    Metadata: metadata(MetadataRequest) ordered, needs(Describe, Topic), budget(64 KiB);
-    OffsetCommit: offset_commit(OffsetCommitRequest) pipelined, needs(Read, Group), budget(8 KiB);
-    OffsetFetch: offset_fetch(OffsetFetchRequest) ordered, needs(Describe, Group), budget(16 KiB);
-    FindCoordinator: find_coordinator(FindCoordinatorRequest) ordered, needs(Describe, Group), budget(8 KiB);
-    JoinGroup: join_group(whole) ordered, needs(Read, Group), budget(4 KiB);
-    Heartbeat: heartbeat(HeartbeatRequest) ordered, needs(Read, Group), budget(1 KiB);
-    LeaveGroup: leave_group(LeaveGroupRequest) ordered, needs(Read, Group), budget(4 KiB);
-    SyncGroup: sync_group(whole) ordered, needs(Read, Group), budget(4 KiB);
-    DescribeGroups: describe_groups(DescribeGroupsRequest) ordered, needs(Describe, Group), budget(64 KiB);
-    ListGroups: list_groups(ListGroupsRequest) ordered, needs(Describe, Group), budget(64 KiB);
-    SaslHandshake: sasl_handshake(SaslHandshakeRequest) ordered, on(Both), budget(4 KiB);
-    ApiVersions: api_versions(whole) ordered, on(Both), budget(8 KiB);
-    CreateTopics: create_topics(CreateTopicsRequest) ordered, on(Both), needs(Create, Cluster), budget(64 KiB);
-    DeleteTopics: delete_topics(DeleteTopicsRequest) ordered, on(Both), needs(Delete, Topic), budget(64 KiB);
-    DeleteRecords: delete_records(DeleteRecordsRequest) ordered, needs(Delete, Topic), budget(16 KiB);
-    InitProducerId: init_producer_id(InitProducerIdRequest) ordered, needs(IdempotentWrite, Cluster), budget(4 KiB);
-    OffsetForLeaderEpoch: offset_for_leader_epoch(OffsetForLeaderEpochRequest) ordered, needs(Describe, Topic), budget(16 KiB);
-    AddPartitionsToTxn: add_partitions_to_txn(AddPartitionsToTxnRequest) ordered, needs(Write, TransactionalId), budget(16 KiB);
-    AddOffsetsToTxn: add_offsets_to_txn(AddOffsetsToTxnRequest) ordered, needs(Write, TransactionalId), budget(4 KiB);
-    EndTxn: end_txn(EndTxnRequest) ordered, needs(Write, TransactionalId), budget(4 KiB);
-    WriteTxnMarkers: write_txn_markers(WriteTxnMarkersRequest) ordered, needs(ClusterAction, Cluster), budget(64 KiB);
-    TxnOffsetCommit: txn_offset_commit(TxnOffsetCommitRequest) ordered, needs(Write, TransactionalId), budget(8 KiB);
-    DescribeAcls: describe_acls(DescribeAclsRequest) ordered, on(Both), needs(Describe, Cluster), budget(64 KiB);
-    CreateAcls: create_acls(CreateAclsRequest) ordered, on(Both), needs(Alter, Cluster), budget(64 KiB);
-    DeleteAcls: delete_acls(DeleteAclsRequest) ordered, on(Both), needs(Alter, Cluster), budget(64 KiB);
-    DescribeConfigs: describe_configs(DescribeConfigsRequest) ordered, on(Both), needs(DescribeConfigs, Cluster), budget(256 KiB);
-    AlterConfigs: alter_configs(AlterConfigsRequest) ordered, on(Both), needs(AlterConfigs, Cluster), budget(64 KiB);
-    AlterReplicaLogDirs: alter_replica_log_dirs(AlterReplicaLogDirsRequest) ordered, needs(Alter, Cluster), budget(64 KiB);
-    DescribeLogDirs: describe_log_dirs(DescribeLogDirsRequest) ordered, needs(Describe, Cluster), budget(256 KiB);
-    SaslAuthenticate: sasl_authenticate(whole) ordered, on(Both), budget(4 KiB);
-    CreatePartitions: create_partitions(CreatePartitionsRequest) ordered, on(Both), needs(Alter, Topic), budget(64 KiB);
-    CreateDelegationToken: create_delegation_token(whole) ordered, on(Both), budget(8 KiB);
-    RenewDelegationToken: renew_delegation_token(whole) ordered, on(Both), budget(4 KiB);
-    ExpireDelegationToken: expire_delegation_token(whole) ordered, on(Both), budget(4 KiB);
-    DescribeDelegationToken: describe_delegation_token(DescribeDelegationTokenRequest) ordered, budget(64 KiB);
-    DeleteGroups: delete_groups(DeleteGroupsRequest) ordered, needs(Delete, Group), budget(16 KiB);
-    ElectLeaders: elect_leaders(ElectLeadersRequest) ordered, on(Both), needs(Alter, Cluster), budget(64 KiB);
-    IncrementalAlterConfigs: incremental_alter_configs(IncrementalAlterConfigsRequest) ordered, on(Both), needs(AlterConfigs, Cluster), budget(64 KiB);
-    AlterPartitionReassignments: alter_partition_reassignments(AlterPartitionReassignmentsRequest) ordered, on(Both), needs(Alter, Cluster), budget(64 KiB);
-    ListPartitionReassignments: list_partition_reassignments(ListPartitionReassignmentsRequest) ordered, on(Both), needs(Describe, Cluster), budget(64 KiB);
-    OffsetDelete: offset_delete(OffsetDeleteRequest) ordered, needs(Delete, Group), budget(8 KiB);
-    DescribeClientQuotas: describe_client_quotas(DescribeClientQuotasRequest) ordered, on(Both), needs(DescribeConfigs, Cluster), budget(64 KiB);
-    AlterClientQuotas: alter_client_quotas(AlterClientQuotasRequest) ordered, on(Both), needs(AlterConfigs, Cluster), budget(64 KiB);
-    DescribeUserScramCredentials: describe_user_scram_credentials(DescribeUserScramCredentialsRequest) ordered, on(Both), needs(Describe, Cluster), budget(64 KiB);
-    AlterUserScramCredentials: alter_user_scram_credentials(AlterUserScramCredentialsRequest) ordered, on(Both), needs(Alter, Cluster), budget(64 KiB);
-    Vote: vote(VoteRequest) ordered, on(Controllers), needs(ClusterAction, Cluster), budget(8 KiB);
-    BeginQuorumEpoch: begin_quorum_epoch(BeginQuorumEpochRequest) ordered, on(Controllers), needs(ClusterAction, Cluster), budget(8 KiB);
-    EndQuorumEpoch: end_quorum_epoch(EndQuorumEpochRequest) ordered, on(Controllers), needs(ClusterAction, Cluster), budget(8 KiB);
-    DescribeQuorum: describe_quorum(DescribeQuorumRequest) ordered, on(Both), needs(Describe, Cluster), budget(8 KiB);
-    AlterPartition: alter_partition(AlterPartitionRequest) ordered, on(Controllers), needs(ClusterAction, Cluster), budget(64 KiB);
-    UpdateFeatures: update_features(UpdateFeaturesRequest) ordered, on(Both), needs(Alter, Cluster), budget(8 KiB);
-    Envelope: envelope(whole) ordered, on(Controllers), needs(ClusterAction, Cluster), budget(64 KiB);
-    FetchSnapshot: fetch_snapshot(FetchSnapshotRequest) ordered, on(Controllers), needs(ClusterAction, Cluster), budget(1024 KiB);
-    DescribeCluster: describe_cluster(whole) ordered, on(Both), needs(Describe, Cluster), budget(8 KiB);
-    DescribeProducers: describe_producers(DescribeProducersRequest) ordered, needs(Read, Topic), budget(64 KiB);
-    BrokerRegistration: broker_registration(BrokerRegistrationRequest) ordered, on(Controllers), needs(ClusterAction, Cluster), budget(8 KiB);
-    BrokerHeartbeat: broker_heartbeat(BrokerHeartbeatRequest) ordered, on(Controllers), needs(ClusterAction, Cluster), budget(4 KiB);
-    UnregisterBroker: unregister_broker(whole) ordered, on(Both), needs(Alter, Cluster), budget(4 KiB);
-    DescribeTransactions: describe_transactions(DescribeTransactionsRequest) ordered, needs(Describe, TransactionalId), budget(64 KiB);
-    ListTransactions: list_transactions(ListTransactionsRequest) ordered, needs(Describe, TransactionalId), budget(64 KiB);
-    AllocateProducerIds: allocate_producer_ids(whole) ordered, on(Controllers), needs(ClusterAction, Cluster), budget(4 KiB);
-    ConsumerGroupHeartbeat: consumer_group_heartbeat(ConsumerGroupHeartbeatRequest) ordered, needs(Read, Group), budget(4 KiB);
-    ConsumerGroupDescribe: consumer_group_describe(ConsumerGroupDescribeRequest) ordered, needs(Describe, Group), budget(64 KiB);
-    ControllerRegistration: controller_registration(ControllerRegistrationRequest) ordered, on(Controllers), needs(ClusterAction, Cluster), budget(8 KiB);
-    AssignReplicasToDirs: assign_replicas_to_dirs(AssignReplicasToDirsRequest) ordered, on(Controllers), needs(ClusterAction, Cluster), budget(64 KiB);
-    ListConfigResources: list_config_resources(ListConfigResourcesRequest) ordered, needs(DescribeConfigs, Cluster), budget(64 KiB);
-    DescribeTopicPartitions: describe_topic_partitions(DescribeTopicPartitionsRequest) ordered, needs(Describe, Topic), budget(256 KiB);
-    AddRaftVoter: add_raft_voter(AddRaftVoterRequest) ordered, on(Both), needs(Alter, Cluster), budget(8 KiB);
-    RemoveRaftVoter: remove_raft_voter(RemoveRaftVoterRequest) ordered, on(Both), needs(Alter, Cluster), budget(4 KiB);
-    UpdateRaftVoter: update_raft_voter(UpdateRaftVoterRequest) ordered, on(Controllers), needs(ClusterAction, Cluster), budget(8 KiB);
-    UnregisterController: unregister_controller(whole) ordered, on(Both), needs(Alter, Cluster), budget(4 KiB);
+    Produce: produce(whole) pipelined, needs(each(Write, Topic)), budget(4 KiB);
+    Fetch: fetch(whole) serial, on(Both), needs(each(Read, Topic).at_controllers(cluster(ClusterAction))), budget(4 KiB);
+    ListOffsets: list_offsets(ListOffsetsRequest) ordered, needs(each(Describe, Topic)), budget(4 KiB);
+    Metadata: metadata(MetadataRequest) ordered, needs(each(Describe, Topic)), budget(64 KiB);
+    OffsetCommit: offset_commit(OffsetCommitRequest) pipelined, needs(each(Read, Group)), budget(8 KiB);
+    OffsetFetch: offset_fetch(OffsetFetchRequest) ordered, needs(each(Describe, Group)), budget(16 KiB);
+    FindCoordinator: find_coordinator(FindCoordinatorRequest) ordered, needs(each(Describe, Group)), budget(8 KiB);
+    JoinGroup: join_group(whole) ordered, needs(each(Read, Group)), budget(4 KiB);
+    Heartbeat: heartbeat(HeartbeatRequest) ordered, needs(each(Read, Group)), budget(1 KiB);
+    LeaveGroup: leave_group(LeaveGroupRequest) ordered, needs(each(Read, Group)), budget(4 KiB);
+    SyncGroup: sync_group(whole) ordered, needs(each(Read, Group)), budget(4 KiB);
+    DescribeGroups: describe_groups(DescribeGroupsRequest) ordered, needs(each(Describe, Group)), budget(64 KiB);
+    ListGroups: list_groups(ListGroupsRequest) ordered, needs(each(Describe, Group)), budget(64 KiB);
+    SaslHandshake: sasl_handshake(SaslHandshakeRequest) ordered, on(Both), needs(NOTHING), budget(4 KiB);
+    ApiVersions: api_versions(whole) ordered, on(Both), needs(NOTHING), budget(8 KiB);
+    CreateTopics: create_topics(CreateTopicsRequest) ordered, on(Both), forwarded(ByDispatcher), needs(each(Create, Topic)), budget(64 KiB);
+    DeleteTopics: delete_topics(DeleteTopicsRequest) ordered, on(Both), forwarded(ByDispatcher), needs(each(Delete, Topic)), budget(64 KiB);
+    DeleteRecords: delete_records(DeleteRecordsRequest) ordered, needs(each(Delete, Topic)), budget(16 KiB);
+    InitProducerId: init_producer_id(InitProducerIdRequest) ordered, needs(each(IdempotentWrite, Cluster)), budget(4 KiB);
+    OffsetForLeaderEpoch: offset_for_leader_epoch(OffsetForLeaderEpochRequest) ordered, needs(each(Describe, Topic)), budget(16 KiB);
+    AddPartitionsToTxn: add_partitions_to_txn(AddPartitionsToTxnRequest) ordered, needs(each(Write, TransactionalId).since(4, cluster(ClusterAction))), budget(16 KiB);
+    AddOffsetsToTxn: add_offsets_to_txn(AddOffsetsToTxnRequest) ordered, needs(each(Write, TransactionalId)), budget(4 KiB);
+    EndTxn: end_txn(EndTxnRequest) ordered, needs(each(Write, TransactionalId)), budget(4 KiB);
+    WriteTxnMarkers: write_txn_markers(WriteTxnMarkersRequest) ordered, needs(either(ClusterAction, Alter)), budget(64 KiB);
+    TxnOffsetCommit: txn_offset_commit(TxnOffsetCommitRequest) ordered, needs(each(Write, TransactionalId)), budget(8 KiB);
+    DescribeAcls: describe_acls(DescribeAclsRequest) ordered, on(Both), needs(cluster(Describe)), budget(64 KiB);
+    CreateAcls: create_acls(CreateAclsRequest) ordered, on(Both), forwarded(ByDispatcher), needs(cluster(Alter)), budget(64 KiB);
+    DeleteAcls: delete_acls(DeleteAclsRequest) ordered, on(Both), forwarded(ByDispatcher), needs(cluster(Alter)), budget(64 KiB);
+    DescribeConfigs: describe_configs(DescribeConfigsRequest) ordered, on(Both), needs(each(DescribeConfigs, Topic)), budget(256 KiB);
+    AlterConfigs: alter_configs(AlterConfigsRequest) ordered, on(Both), forwarded(ByHandler), needs(each(AlterConfigs, Topic)), budget(64 KiB);
+    AlterReplicaLogDirs: alter_replica_log_dirs(AlterReplicaLogDirsRequest) ordered, needs(cluster(Alter)), budget(64 KiB);
+    DescribeLogDirs: describe_log_dirs(DescribeLogDirsRequest) ordered, needs(cluster(Describe)), budget(256 KiB);
+    SaslAuthenticate: sasl_authenticate(whole) ordered, on(Both), needs(NOTHING), budget(4 KiB);
+    CreatePartitions: create_partitions(CreatePartitionsRequest) ordered, on(Both), forwarded(ByDispatcher), needs(each(Alter, Topic)), budget(64 KiB);
+    CreateDelegationToken: create_delegation_token(whole) ordered, on(Both), forwarded(ByHandler), needs(OWN_LOGIN), budget(8 KiB);
+    RenewDelegationToken: renew_delegation_token(whole) ordered, on(Both), forwarded(ByHandler), needs(OWN_LOGIN), budget(4 KiB);
+    ExpireDelegationToken: expire_delegation_token(whole) ordered, on(Both), forwarded(ByHandler), needs(OWN_LOGIN), budget(4 KiB);
+    DescribeDelegationToken: describe_delegation_token(DescribeDelegationTokenRequest) ordered, needs(OWN_LOGIN), budget(64 KiB);
+    DeleteGroups: delete_groups(DeleteGroupsRequest) ordered, needs(each(Delete, Group)), budget(16 KiB);
+    ElectLeaders: elect_leaders(ElectLeadersRequest) ordered, on(Both), forwarded(ByDispatcher), needs(cluster(Alter)), budget(64 KiB);
+    IncrementalAlterConfigs: incremental_alter_configs(IncrementalAlterConfigsRequest) ordered, on(Both), forwarded(ByHandler), needs(each(AlterConfigs, Topic)), budget(64 KiB);
+    AlterPartitionReassignments: alter_partition_reassignments(AlterPartitionReassignmentsRequest) ordered, on(Both), forwarded(ByDispatcher), needs(cluster(Alter)), budget(64 KiB);
+    ListPartitionReassignments: list_partition_reassignments(ListPartitionReassignmentsRequest) ordered, on(Both), forwarded(ByDispatcher), needs(cluster(Describe)), budget(64 KiB);
+    OffsetDelete: offset_delete(OffsetDeleteRequest) ordered, needs(each(Delete, Group)), budget(8 KiB);
+    DescribeClientQuotas: describe_client_quotas(DescribeClientQuotasRequest) ordered, on(Both), needs(cluster(DescribeConfigs)), budget(64 KiB);
+    AlterClientQuotas: alter_client_quotas(AlterClientQuotasRequest) ordered, on(Both), forwarded(ByDispatcher), needs(cluster(AlterConfigs)), budget(64 KiB);
+    DescribeUserScramCredentials: describe_user_scram_credentials(DescribeUserScramCredentialsRequest) ordered, on(Both), needs(cluster(Describe)), budget(64 KiB);
+    AlterUserScramCredentials: alter_user_scram_credentials(AlterUserScramCredentialsRequest) ordered, on(Both), forwarded(ByDispatcher), needs(cluster(Alter)), budget(64 KiB);
+    Vote: vote(VoteRequest) ordered, on(Controllers), needs(cluster(ClusterAction)), budget(8 KiB);
+    BeginQuorumEpoch: begin_quorum_epoch(BeginQuorumEpochRequest) ordered, on(Controllers), needs(cluster(ClusterAction)), budget(8 KiB);
+    EndQuorumEpoch: end_quorum_epoch(EndQuorumEpochRequest) ordered, on(Controllers), needs(cluster(ClusterAction)), budget(8 KiB);
+    DescribeQuorum: describe_quorum(DescribeQuorumRequest) ordered, on(Both), forwarded(ByDispatcher), needs(cluster(Describe)), budget(8 KiB);
+    AlterPartition: alter_partition(AlterPartitionRequest) ordered, on(Controllers), needs(cluster(ClusterAction)), budget(64 KiB);
+    UpdateFeatures: update_features(UpdateFeaturesRequest) ordered, on(Both), forwarded(ByDispatcher), needs(cluster(Alter)), budget(8 KiB);
+    Envelope: envelope(whole) ordered, on(Controllers), needs(cluster(ClusterAction)), budget(64 KiB);
+    FetchSnapshot: fetch_snapshot(FetchSnapshotRequest) ordered, on(Controllers), needs(cluster(ClusterAction)), budget(1024 KiB);
+    DescribeCluster: describe_cluster(whole) ordered, on(Both), needs(NOTHING.at_controllers(either(Alter, ClusterAction))), budget(8 KiB);
+    DescribeProducers: describe_producers(DescribeProducersRequest) ordered, needs(each(Read, Topic)), budget(64 KiB);
+    BrokerRegistration: broker_registration(BrokerRegistrationRequest) ordered, on(Controllers), needs(cluster(ClusterAction)), budget(8 KiB);
+    BrokerHeartbeat: broker_heartbeat(BrokerHeartbeatRequest) ordered, on(Controllers), needs(cluster(ClusterAction)), budget(4 KiB);
+    UnregisterBroker: unregister_broker(whole) ordered, on(Both), forwarded(ByDispatcher), needs(cluster(Alter)), budget(4 KiB);
+    DescribeTransactions: describe_transactions(DescribeTransactionsRequest) ordered, needs(each(Describe, TransactionalId)), budget(64 KiB);
+    ListTransactions: list_transactions(ListTransactionsRequest) ordered, needs(each(Describe, TransactionalId)), budget(64 KiB);
+    AllocateProducerIds: allocate_producer_ids(whole) ordered, on(Controllers), needs(cluster(ClusterAction)), budget(4 KiB);
+    ConsumerGroupHeartbeat: consumer_group_heartbeat(ConsumerGroupHeartbeatRequest) ordered, needs(each(Read, Group)), budget(4 KiB);
+    ConsumerGroupDescribe: consumer_group_describe(ConsumerGroupDescribeRequest) ordered, needs(each(Describe, Group)), budget(64 KiB);
+    ControllerRegistration: controller_registration(ControllerRegistrationRequest) ordered, on(Controllers), needs(cluster(ClusterAction)), budget(8 KiB);
+    AssignReplicasToDirs: assign_replicas_to_dirs(AssignReplicasToDirsRequest) ordered, on(Controllers), needs(cluster(ClusterAction)), budget(64 KiB);
+    ListConfigResources: list_config_resources(ListConfigResourcesRequest) ordered, needs(cluster(DescribeConfigs)), budget(64 KiB);
+    DescribeTopicPartitions: describe_topic_partitions(DescribeTopicPartitionsRequest) ordered, needs(each(Describe, Topic)), budget(256 KiB);
+    AddRaftVoter: add_raft_voter(AddRaftVoterRequest) ordered, on(Both), forwarded(ByDispatcher), needs(cluster(Alter)), budget(8 KiB);
+    RemoveRaftVoter: remove_raft_voter(RemoveRaftVoterRequest) ordered, on(Both), forwarded(ByDispatcher), needs(cluster(Alter)), budget(4 KiB);
+    UpdateRaftVoter: update_raft_voter(UpdateRaftVoterRequest) ordered, on(Controllers), needs(cluster(ClusterAction)), budget(8 KiB);
+    UnregisterController: unregister_controller(whole) ordered, on(Both), forwarded(ByDispatcher), needs(cluster(Alter)), budget(4 KiB);
 }
 
 #[cfg(test)]

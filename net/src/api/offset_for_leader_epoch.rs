@@ -22,8 +22,12 @@ use crate::core::{Core, Serve};
 pub(super) async fn handle(cx: &Cx, request: OffsetForLeaderEpochRequest<'_>) -> Reply {
     let mut found = Vec::new();
     let mut scatter = Scatter::new();
+    let is_node = cx.is_node();
     for topic in &request.topics {
-        let id = cx.topic_id(topic.topic, Uuid::ZERO, i16::MAX);
+        let id = match is_node {
+            true => cx.topic_id_for_node(topic.topic),
+            false => cx.topic_id(topic.topic, Uuid::ZERO, i16::MAX),
+        };
         for asked in &topic.partitions {
             let slot = found.len();
             found.push(match id.and_then(|id| cx.home(id, asked.partition)) {

@@ -16,7 +16,6 @@ pub(super) fn check<P>(
     cluster_id: Option<&str>,
     partition: Option<P>,
 ) -> Result<P, ErrorCode> {
-    cx.permits_cluster()?;
     if cluster_id.is_some_and(|id| id != cx.core.node.cluster_id) {
         return Err(ErrorCode::INCONSISTENT_CLUSTER_ID);
     }
@@ -47,14 +46,13 @@ impl Said {
     }
 }
 
-/// Has the voters changed, if this node leads and the client may ask so.
+/// Has the voters changed, if this node leads.
 pub(super) async fn change_voters(
     cx: &Cx,
     cluster_id: Option<&str>,
     change: VoterChange,
     patience: Option<Duration>,
 ) -> Result<(), Failure> {
-    cx.permits_cluster().map_err(Failure::bare)?;
     if cluster_id.is_some_and(|id| id != cx.core.node.cluster_id) {
         return Err(Failure::bare(ErrorCode::INCONSISTENT_CLUSTER_ID));
     }

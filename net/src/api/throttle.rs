@@ -9,6 +9,7 @@ use wire::error_code::ErrorCode;
 
 use super::Cx;
 use super::authz::Operation;
+use super::permission::Rule;
 use crate::conn::read::Frame;
 use crate::core::quotas::{Limit, Limits, Quota, Turn};
 
@@ -164,9 +165,8 @@ impl Cx {
     fn is_exempt(&self) -> bool {
         let identity = self.conn.identity.borrow();
         let is_stranger = identity.login.as_ref().is_some_and(|login| login.session.is_none());
-        let is_clusters = matches!(self.row.permission, Some((Operation::ClusterAction, _)));
-        let of_quorum = self.conn.for_controllers && self.row.key == ApiKey::Fetch;
-        is_stranger || is_clusters || of_quorum || self.conn.of_replica.get()
+        let is_clusters = matches!(self.rule(), Rule::Cluster(Operation::ClusterAction, _));
+        is_stranger || is_clusters || self.conn.of_replica.get()
     }
 
     fn limits(&self) -> Rc<Limits> {

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use config::listener::ListenerSecurity;
 use config::logins::Secret;
 use replication::controller::tokens::ChangeToken;
 use replication::image::DelegationToken;
@@ -10,7 +9,6 @@ use wire::error_code::ErrorCode;
 
 use super::{Cx, forward};
 use crate::calls::Failure;
-use crate::calls::connections::Principal;
 use crate::conn::read::Frame;
 use crate::conn::reply::Reply;
 
@@ -20,19 +18,6 @@ pub(super) enum Changed {
     Until(i64, ErrorCode),
     /// The controller on another node has answered.
     Elsewhere(Box<Reply>),
-}
-
-/// Whether the client may have to do with tokens at all: it has to be known by more than a token, or who
-/// has one could have others without end. What another broker passes on it has looked at.
-pub(super) fn admitted(cx: &Cx) -> Result<(), ErrorCode> {
-    let identity = cx.conn.identity.borrow();
-    let is_known = match cx.listener().security {
-        _ if cx.conn.for_controllers => true,
-        ListenerSecurity::Plaintext => false,
-        ListenerSecurity::Ssl => identity.principal != Principal::anonymous(),
-        _ => !identity.is_by_token(),
-    };
-    if is_known { Ok(()) } else { Err(ErrorCode::DELEGATION_TOKEN_REQUEST_NOT_ALLOWED) }
 }
 
 /// From which the passwords of tokens follow, where there are tokens.
@@ -53,9 +38,6 @@ pub(super) fn principal(text: &str) -> (&str, &str) {
 /// Prolongs the token with this HMAC, or ends it.
 pub(super) async fn change(cx: &Cx, frame: &Frame, hmac: &[u8], hold_ms: Option<i64>) -> Changed {
     let failed = |code| Changed::Until(-1, code);
-    if let Err(code) = admitted(cx) {
-        return failed(code);
-    }
     if let Some(reply) = forward::to_controller(cx, frame).await {
         return Changed::Elsewhere(Box::new(reply));
     }

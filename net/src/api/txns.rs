@@ -29,6 +29,11 @@ pub(super) fn permits(cx: &Cx, id: &str) -> Result<(), ErrorCode> {
 /// and the core that owns that.
 pub(super) fn home(cx: &Cx, id: &str) -> Result<(i32, CoreId), ErrorCode> {
     permits(cx, id)?;
+    locate(cx, id)
+}
+
+/// As [`home`], without the permission: brokers need none on the id.
+pub(super) fn locate(cx: &Cx, id: &str) -> Result<(i32, CoreId), ErrorCode> {
     match id.is_empty() {
         true => Err(ErrorCode::INVALID_REQUEST),
         false => home_of(&cx.core, TRANSACTION_STATE, id).ok_or(ErrorCode::NOT_COORDINATOR),

@@ -5,7 +5,6 @@ use wire::error_code::ErrorCode;
 use wire::msg::unregister_broker::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 
 use super::Cx;
-use super::errors::Failure;
 use crate::calls::metadata::UnregisterBroker;
 use crate::conn::read::Frame;
 use crate::conn::reply::Reply;
@@ -15,13 +14,7 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
         Ok(request) => request,
         Err(refusal) => return Reply::Close(refusal),
     };
-    let outcome = match cx.permits_cluster() {
-        Err(code) => Err(Failure::bare(code)),
-        Ok(()) => match cx.change(UnregisterBroker(BrokerId(request.broker_id))).await {
-            Ok(outcome) => outcome.map_err(Failure::from),
-            Err(failure) => Err(failure),
-        },
-    };
+    let outcome = cx.decide(UnregisterBroker(BrokerId(request.broker_id))).await;
     let failure = outcome.err();
     cx.reply(&UnregisterBrokerResponse {
         throttle_time_ms: cx.throttle_ms(),

@@ -5,7 +5,6 @@ use wire::error_code::ErrorCode;
 use wire::msg::unregister_controller::{UnregisterControllerRequest, UnregisterControllerResponse};
 
 use super::Cx;
-use super::errors::Failure;
 use crate::calls::metadata::UnregisterController;
 use crate::conn::read::Frame;
 use crate::conn::reply::Reply;
@@ -15,13 +14,7 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
         Ok(request) => request,
         Err(refusal) => return Reply::Close(refusal),
     };
-    let outcome = match cx.permits_cluster() {
-        Err(code) => Err(Failure::bare(code)),
-        Ok(()) => match cx.change(UnregisterController(BrokerId(request.controller_id))).await {
-            Ok(outcome) => outcome.map_err(Failure::from),
-            Err(failure) => Err(failure),
-        },
-    };
+    let outcome = cx.decide(UnregisterController(BrokerId(request.controller_id))).await;
     let failure = outcome.err();
     cx.reply(&UnregisterControllerResponse {
         throttle_time_ms: cx.throttle_ms(),

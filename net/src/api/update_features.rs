@@ -29,11 +29,7 @@ pub(super) async fn handle(cx: &Cx, request: UpdateFeaturesRequest<'_>) -> Reply
         updates: request.feature_updates.iter().map(update).collect(),
         validate_only: request.validate_only,
     };
-    let outcome = match cx.permits_cluster() {
-        Err(code) => Err(Failure::bare(code)),
-        Ok(()) => set_levels(cx, change).await,
-    };
-    let failure = outcome.err();
+    let failure = set_levels(cx, change).await.err();
     // Who is told of each feature by itself is so only when all went well, as in Kafka.
     let each = request.feature_updates.iter().filter(|_| failure.is_none() && cx.version < 2);
     let each = each.map(|asked| UpdatableFeatureResult {

@@ -20,10 +20,8 @@ use wire::msg::write_txn_markers::{
     WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
     WriteTxnMarkersRequest, WriteTxnMarkersResponse,
 };
-use wire::primitives::Uuid;
 
 use super::Cx;
-use super::authz::{CLUSTER, Operation, ResourceKind};
 use super::errors::{Coded, check_epoch};
 use super::scatter::Scatter;
 use crate::calls::transactions::{MarkPartitions, MarkerPart, PartitionsMarked};
@@ -32,9 +30,6 @@ use crate::coordinator::CONSUMER_OFFSETS;
 use crate::core::{Core, Serve};
 
 pub(super) async fn handle(cx: &Cx, request: WriteTxnMarkersRequest<'_>) -> Reply {
-    let permitted = [Operation::ClusterAction, Operation::Alter]
-        .iter()
-        .any(|operation| cx.allows(*operation, ResourceKind::Cluster, CLUSTER));
     let (mut codes, mut scatter) = (Vec::new(), Scatter::new());
     for marker in &request.markers {
         let end = TxnEnd {
@@ -44,10 +39,7 @@ pub(super) async fn handle(cx: &Cx, request: WriteTxnMarkersRequest<'_>) -> Repl
             transaction_version: marker.transaction_version.into(),
         };
         for topic in &marker.topics {
-            let id = match permitted {
-                true => cx.topic_id(topic.name, Uuid::ZERO, i16::MAX),
-                false => Err(ErrorCode::CLUSTER_AUTHORIZATION_FAILED),
-            };
+            let id = cx.topic_id_for_node(topic.name);
             for partition in &topic.partition_indexes {
                 let slot = codes.len();
                 codes.push(match id.and_then(|id| cx.home(id, partition)) {
@@ -64,7 +56,15 @@ pub(super) async fn handle(cx: &Cx, request: WriteTxnMarkersRequest<'_>) -> Repl
         let outcome = outcome.unwrap_or_else(|error| Err(error.code()));
         codes[slot] = outcome.err().unwrap_or(ErrorCode::NONE);
     }
-    let mut codes = codes.into_iter();
+    respond(cx, &request, codes.into_iter())
+}
+
+/// Responds with a code for each partition, in the order of the request.
+pub(super) fn respond(
+    cx: &Cx,
+    request: &WriteTxnMarkersRequest<'_>,
+    mut codes: impl Iterator<Item = ErrorCode>,
+) -> Reply {
     let mut partition = |partition_index| WritableTxnMarkerPartitionResult {
         partition_index,
         error_code: codes.next().expect("one for each").into(),

@@ -36,6 +36,7 @@ pub(crate) struct Identity {
     pub(crate) listener: usize,
     /// Who the peer is to the authorizer.
     pub(crate) principal: Principal,
+    pub(crate) origin: Origin,
     /// On a listener where clients log in.
     pub(crate) login: Option<Box<Login>>,
     /// Library and version, from ApiVersions 3 and later.
@@ -53,7 +54,17 @@ impl Identity {
     pub(crate) fn is_by_token(&self) -> bool {
         let session = self.login.as_ref().and_then(|login| login.session);
         session.is_some_and(|session| session.by_token)
+            || self.origin == Origin::Envelope { by_token: true }
     }
+}
+
+/// How a principal's requests reach this node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Origin {
+    /// By its own connection.
+    Direct,
+    /// A broker forwards them, and says whether the client logged in by a delegation token.
+    Envelope { by_token: bool },
 }
 
 /// A broker in one registration.

@@ -4,6 +4,7 @@
 //! [`Serve`](crate::core::Serve), which the file that does the work implements, so that neither this
 //! folder nor the transport knows any of them.
 
+pub(crate) mod acls;
 pub(crate) mod broker;
 pub(crate) mod connections;
 pub(crate) mod counts;
@@ -35,6 +36,7 @@ use replication::controller::reassign::AlterReassignments;
 use replication::controller::tokens::{ChangeToken, CreateToken};
 use smallvec::SmallVec;
 
+use self::acls::GetAclState;
 use self::broker::{
     ApplyChange, DeletePartitions, FailDirectory, GatherPositions, MeasureLoads, MovePartitions,
     OpenPartitions, PartitionMoved, PreferDirectories,
@@ -130,6 +132,7 @@ macro_rules! every_call {
             AllocateProducerIds -> metadata::ProducerIds;
             Forward -> metadata::Forwarded;
             RegisterController -> metadata::Accepted;
+            GetAclState -> acls::AclState;
             WhoLeads -> quorum::Leader;
             ReadMetadataLog -> Option<quorum::MetadataLogRead>;
             AwaitMetadataLog -> (), cancellable;

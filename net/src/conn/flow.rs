@@ -446,6 +446,7 @@ mod tests {
             peer,
             listener: 0,
             principal: Principal::anonymous(),
+            origin: crate::calls::connections::Origin::Direct,
             login: None,
             software: None,
             slot: ConnectionSlot { listener: 0, ip: peer.ip() },

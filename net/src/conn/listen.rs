@@ -14,7 +14,9 @@ use engine::ids::CoreId;
 use engine::rt::{Listener, StreamHandoff};
 
 use super::slots::{Limits, Pace};
-use crate::calls::connections::{ConnectionClosed, ConnectionMoved, Handover, Identity, Principal};
+use crate::calls::connections::{
+    ConnectionClosed, ConnectionMoved, Handover, Identity, Origin, Principal,
+};
 use crate::core::{Core, Notice, Take};
 
 impl Take for ConnectionClosed {
@@ -107,6 +109,7 @@ fn admit(core: &Rc<Core>, listener: usize, stream: StreamHandoff, peer: SocketAd
         peer,
         listener,
         principal: Principal::anonymous(),
+        origin: Origin::Direct,
         login: core.node.listening(listener).logins.as_ref().map(|_| Box::default()),
         software: None,
         slot,

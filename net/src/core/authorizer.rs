@@ -1,7 +1,7 @@
 //! Who may do what, as Kafka's StandardAuthorizer decides it: super users everything, others what the
 //! cluster's access control entries allow. Without `authorizer.class.name` everybody may do everything.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::net::IpAddr;
 
 use config::Settings;
@@ -60,6 +60,10 @@ pub(crate) struct Authorizer {
     rules: Option<Rules>,
     /// Changes with the ACLs.
     generation: Cell<u64>,
+    /// Whether this core knows that the node has loaded the ACLs. Core 0 knows it first.
+    is_loaded: Cell<bool>,
+    /// On core 0 until then: the metadata in the node's log at its start, committed or not.
+    replayed: RefCell<Option<Image>>,
 }
 
 /// The last permission that a connection was given. A producer or consumer asks for the same one with every
@@ -96,7 +100,33 @@ impl Authorizer {
                 .collect(),
             open: settings.allow_everyone_if_no_acl_found,
         });
-        Self { rules, generation: Cell::default() }
+        Self { rules, ..Self::default() }
+    }
+
+    /// The node has read its own metadata log.
+    pub(crate) fn set_replayed(&self, image: &Image) {
+        self.replayed.replace(Some(image.clone()));
+    }
+
+    /// The published metadata has the cluster's current ACLs from now on.
+    pub(crate) fn set_loaded(&self) {
+        self.is_loaded.set(true);
+        self.replayed.take();
+    }
+
+    /// See [`Self::set_loaded`].
+    pub(crate) fn is_loaded(&self) -> bool {
+        self.is_loaded.get()
+    }
+
+    /// See [`Self::set_replayed`].
+    pub(crate) fn replayed(&self) -> Option<Image> {
+        self.replayed.borrow().clone()
+    }
+
+    /// Whether the ACLs do not matter for this principal.
+    pub(crate) fn allows_everything(&self, principal: &Principal) -> bool {
+        self.rules.as_ref().is_none_or(|rules| rules.super_users.contains(principal))
     }
 
     /// The metadata has changed.

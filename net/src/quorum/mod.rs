@@ -111,6 +111,7 @@ impl Replica {
             &core.node.controller_listeners,
         );
         let (log, mut replayed) = MetaLog::open(core, dirs, &config, checked).await?;
+        core.authorizer.set_replayed(replayed.loader.image());
         let voters = core.node.config.voters();
         if replayed.quorum.election.is_none() && !voters.is_empty() {
             // Until the log names voters, the configuration does.

@@ -35,6 +35,8 @@ pub(super) struct Request {
     asked: Parts<Asked>,
     forgotten: Vec<(TopicRef, i32)>,
     terms: Terms,
+    /// Whether it has a follower's or the debugging replica id, and its principal CLUSTER_ACTION.
+    is_node: bool,
 }
 
 /// How to fetch, apart from what.
@@ -90,7 +92,13 @@ impl Request {
         };
         let replica =
             (id >= 0).then_some(FetchingReplica { id: BrokerId(id), epoch, is_news: true });
-        cx.conn.of_replica.set(replica.is_some());
+        let is_node = match id {
+            0.. => cx.allows(Operation::ClusterAction, ResourceKind::Cluster, CLUSTER),
+            DEBUGGING_REPLICA => cx.is_node(),
+            _ => false,
+        };
+        // This exempts the connection from quotas, so a replica id alone must not do it.
+        cx.conn.of_replica.set(is_node && replica.is_some());
         let limits = [
             size(request.max_bytes),
             usize::try_from(cx.core.node.config.fetch_max_bytes).unwrap_or(usize::MAX),
@@ -121,6 +129,7 @@ impl Request {
             asked: asked(&request.topics, by_id),
             forgotten: forgotten(&request.forgotten_topics_data, by_id),
             terms,
+            is_node,
         })
     }
 }
@@ -168,7 +177,8 @@ fn topic_ref(name: &str, id: Uuid, by_id: bool) -> TopicRef {
 impl Plan {
     /// Works out the partitions, from the session where the request goes on with one.
     pub(super) async fn make(cx: &Cx, request: Request) -> Result<Self, ErrorCode> {
-        let Request { session_id, session_epoch, by_id, asked, forgotten, terms } = request;
+        let Request { session_id, session_epoch, by_id, asked, forgotten, terms, is_node } =
+            request;
         let (asked, session) = match session_epoch {
             OPENS | ENDS => {
                 // Whatever session a full request names is over.
@@ -190,7 +200,7 @@ impl Plan {
                 }
             }
         };
-        let slots = slots(cx, asked, terms.replica.is_some());
+        let slots = slots(cx, asked, terms.replica.is_some(), is_node);
         let Terms { bound, replica, rack, from_followers, min_bytes, max_bytes, max_wait } = terms;
         Ok(Self {
             slots,
@@ -324,18 +334,16 @@ fn pinned(cx: &Cx, replica: Option<FetchingReplica>) -> &Pinned {
 }
 
 /// Finds the partitions. A consumer has to be allowed to read each topic; a replica, which sees more than
-/// consumers do and moves the high watermark, to act for the cluster.
-fn slots(cx: &Cx, asked: Parts<Asked>, is_replica: bool) -> Parts<Slot> {
-    let is_stranger =
-        is_replica && !cx.allows(Operation::ClusterAction, ResourceKind::Cluster, CLUSTER);
+/// consumers do and moves the high watermark, to act for the cluster. Either will do for the debugging id.
+fn slots(cx: &Cx, asked: Parts<Asked>, is_replica: bool, is_node: bool) -> Parts<Slot> {
     let mut last: Option<(TopicRef, Result<_, ErrorCode>)> = None;
     let slots = asked.into_iter().map(|asked| {
         let id = match &last {
             Some((topic, id)) if *topic == asked.topic => *id,
             _ => {
                 let id = match &asked.topic {
-                    _ if is_stranger => Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED),
-                    topic if is_replica => replicated_topic(cx, topic),
+                    topic if is_node => replicated_topic(cx, topic),
+                    _ if is_replica => Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED),
                     TopicRef::Name(name) => cx.topic_id(name, Uuid::ZERO, i16::MAX),
                     TopicRef::Id(id) => cx.topic_id("", *id, i16::MIN),
                 };

@@ -10,6 +10,7 @@
 //! only the threads differ ([`crate::node::serve`]). Whatever stands in the way is found before anything
 //! on disk is changed, and named with its remedy.
 
+mod acls;
 pub(crate) mod dirs;
 mod enter;
 pub(crate) mod error;
@@ -340,6 +341,7 @@ async fn lead(
     accept_controllers(&core, &listeners);
     let (begun, is_to_stop) = begin_unless_stopped(&core, &dirs, checked, &errand).await;
     let Some(roles) = unless_stopped(begun)? else { return Ok(()) };
+    acls::mark_when_loaded(&roles.replica);
     open(&core.node.config, &listeners)?;
     crate::node::report::unapplied(&core.config(), &core.image());
     let done = match errand {

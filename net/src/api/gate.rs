@@ -1,0 +1,126 @@
+//! What the dispatcher does before a handler runs: it forwards the request or checks its permission, as
+//! the API's row says.
+//!
+//! A controller's listener opens before the ACLs are loaded, because loading them takes a quorum. Until then
+//! it serves only super users, as Kafka does. Unlike Kafka it also serves requests between nodes if the ACLs in
+//! this node's own log allow them, so that a cluster can start although its nodes are no super users.
+
+use std::rc::Rc;
+
+use config::listener::ListenerSecurity;
+use wire::api_key::ApiKey;
+use wire::error_code::ErrorCode;
+
+use super::authz::{CLUSTER, Operation, ResourceKind};
+use super::permission::Rule;
+use super::{Cx, Forwarding, forward, reject};
+use crate::calls::acls::{AclState, GetAclState};
+use crate::calls::connections::{Origin, Principal};
+use crate::conn::read::Frame;
+use crate::conn::reply::Reply;
+use crate::controller::link::CONTROLLER;
+use crate::core::{Core, Serve};
+
+/// The controller's response or a rejection; none if the handler is to run.
+pub(super) async fn intercept(cx: &Cx, frame: &Frame) -> Option<Reply> {
+    // The controller checks what is forwarded, as in Kafka: this broker's ACLs may be older.
+    if cx.row.forwarding == Forwarding::ByDispatcher
+        && let Some(reply) = forward::to_controller(cx, frame).await
+    {
+        return Some(reply);
+    }
+    let code = check(cx).await.err()?;
+    Some(reject::reject(cx, frame, code).await.unwrap_or_else(Reply::Close))
+}
+
+async fn check(cx: &Cx) -> Result<(), ErrorCode> {
+    let rule = cx.rule();
+    if rule == Rule::Open {
+        return Ok(());
+    }
+    match acl_state(cx).await {
+        AclState::Loaded => {}
+        state => return check_while_loading(cx, rule, &state),
+    }
+    match rule {
+        Rule::Open | Rule::PerResource => Ok(()),
+        Rule::Cluster(first, second) => check_cluster(cx, first, second),
+        Rule::OwnLogin => check_own_login(cx),
+    }
+}
+
+/// How far the ACLs are that decide this request. Super users need none.
+pub(super) async fn acl_state(cx: &Cx) -> AclState {
+    let authorizer = &cx.core.authorizer;
+    // Other listeners open when the ACLs are loaded.
+    if !cx.conn.for_controllers
+        || authorizer.is_loaded()
+        || authorizer.allows_everything(&cx.conn.identity.borrow().principal)
+    {
+        return AclState::Loaded;
+    }
+    let state = cx.call(CONTROLLER, GetAclState).await.unwrap_or(AclState::Unread);
+    if let AclState::Loaded = state {
+        authorizer.set_loaded();
+    }
+    state
+}
+
+fn check_while_loading(cx: &Cx, rule: Rule, state: &AclState) -> Result<(), ErrorCode> {
+    let (AclState::InLog(image), Rule::Cluster(first, second)) = (state, rule) else {
+        return Err(NOT_LOADED);
+    };
+    if first == Operation::ClusterAction {
+        if cx.is_node_by(image.acls()) {
+            return Ok(());
+        }
+        cx.log_denial(first, ResourceKind::Cluster, CLUSTER);
+        return Err(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
+    }
+    match second == Some(Operation::ClusterAction) && cx.is_node_by(image.acls()) {
+        true => Ok(()),
+        false => Err(NOT_LOADED),
+    }
+}
+
+fn check_cluster(cx: &Cx, first: Operation, second: Option<Operation>) -> Result<(), ErrorCode> {
+    let may = |operation: &Operation| cx.may(*operation, ResourceKind::Cluster, CLUSTER);
+    let Some(granted) = Some(first).filter(may).or_else(|| second.filter(may)) else {
+        cx.log_denial(first, ResourceKind::Cluster, CLUSTER);
+        return Err(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
+    };
+    // DescribeCluster needs ALTER at a controller, and changes nothing.
+    if granted.changes() && cx.row.key != ApiKey::DescribeCluster {
+        cx.note(granted, ResourceKind::Cluster, CLUSTER);
+    }
+    Ok(())
+}
+
+fn check_own_login(cx: &Cx) -> Result<(), ErrorCode> {
+    let identity = cx.conn.identity.borrow();
+    let has_own_login = match (identity.origin, cx.listener().security) {
+        _ if identity.is_by_token() => false,
+        // The broker has checked the client's listener. This one is the broker's.
+        (Origin::Envelope { .. }, _) => true,
+        (Origin::Direct, ListenerSecurity::Plaintext) => false,
+        (Origin::Direct, ListenerSecurity::Ssl) => identity.principal != Principal::anonymous(),
+        (Origin::Direct, _) => true,
+    };
+    if has_own_login { Ok(()) } else { Err(ErrorCode::DELEGATION_TOKEN_REQUEST_NOT_ALLOWED) }
+}
+
+impl Serve for GetAclState {
+    async fn serve(core: Rc<Core>, _: Self) -> AclState {
+        if core.authorizer.is_loaded() {
+            return AclState::Loaded;
+        }
+        let Some(replayed) = core.authorizer.replayed() else { return AclState::Unread };
+        // A node that starts on an old or empty disk learns newer ACLs before it has loaded all metadata.
+        let committed = core.replica.get().map(|replica| replica.image());
+        let newer = committed.filter(|image| image.provenance().end >= replayed.provenance().end);
+        AclState::InLog(Box::new(newer.unwrap_or(replayed)))
+    }
+}
+
+/// Kafka has no code of its own for an authorizer that is not ready.
+const NOT_LOADED: ErrorCode = ErrorCode::UNKNOWN_SERVER_ERROR;

@@ -1,0 +1,16 @@
+//! How far a starting node is with its ACLs.
+
+use replication::image::Image;
+
+/// To core 0, which reads the metadata log.
+pub(crate) struct GetAclState;
+
+/// What there is to decide by.
+pub(crate) enum AclState {
+    /// The metadata log has not been read yet.
+    Unread,
+    /// The metadata in this node's own log. The quorum may have newer ACLs.
+    InLog(Box<Image>),
+    /// Every core has the ACLs that were committed when the node reached the quorum.
+    Loaded,
+}

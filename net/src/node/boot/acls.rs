@@ -1,0 +1,39 @@
+//! When a node's ACLs count as loaded: every core has all that was committed when it reached the quorum.
+
+use std::pin::pin;
+use std::rc::Rc;
+use std::time::Duration;
+
+use futures_util::future::{Either, select};
+
+use crate::quorum::Replica;
+
+/// Tells the authorizer, now or later. The node has taken up its roles.
+pub(super) fn mark_when_loaded(replica: &Rc<Replica>) {
+    let core = &replica.core;
+    // A broker has published its own registration, and a lone voter its whole log.
+    if core.node.config.roles().broker || core.node.decides_alone() || !core.authorizer.is_on() {
+        return core.authorizer.set_loaded();
+    }
+    let replica = Rc::clone(replica);
+    let loading = async move {
+        while !has_caught_up(&replica).await {
+            replica.core.rt.sleep(RETRY).await;
+        }
+        replica.waiting.settled().await;
+        replica.core.authorizer.set_loaded();
+    };
+    core.rt.spawn("acls", loading).detach();
+}
+
+async fn has_caught_up(replica: &Rc<Replica>) -> bool {
+    if replica.catch_up().await.is_err() {
+        return false;
+    }
+    // A new leader knows what is committed only when a majority has its first record.
+    !replica.is_leading()
+        || matches!(select(pin!(replica.elected()), pin!(replica.deposed())).await, Either::Left(_))
+}
+
+/// A controller waits for its quorum without a time limit.
+const RETRY: Duration = Duration::from_millis(100);

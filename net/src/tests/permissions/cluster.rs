@@ -1,0 +1,225 @@
+//! A simulated cluster with PLAIN logins on all listeners. Its nodes log in as `node`.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use config::Config;
+use engine::ids::CoreId;
+use engine::rt::Rt;
+use engine::rt::sim::{Crash, NodeId, SimOptions, World};
+use wire::api_key::ApiKey;
+use wire::error_code::ErrorCode;
+use wire::msg::create_acls::{AclCreation, CreateAclsRequest, CreateAclsResponse};
+use wire::msg::find_coordinator::{FindCoordinatorRequest, FindCoordinatorResponse};
+use wire::msg::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
+use wire::msg::sasl_handshake::SaslHandshakeRequest;
+
+use crate::core::authorizer::{CLUSTER, Operation, ResourceKind};
+use crate::node::boot::{self, Handle};
+use crate::testing::Client;
+
+pub(super) const BOTH: &str = "broker,controller";
+pub(super) const BROKER: &str = "broker";
+pub(super) const CONTROLLER: &str = "controller";
+/// The setting by which the nodes are no super users.
+pub(super) const ONLY_ADMIN: &str = "super.users=User:admin";
+const CORES: usize = 2;
+
+pub(super) struct Cluster {
+    world: World,
+    nodes: Vec<Node>,
+    users: Vec<String>,
+    /// For the next start of each node.
+    pub(super) settings: Vec<String>,
+}
+
+struct Node {
+    machine: NodeId,
+    roles: &'static str,
+    handle: Option<Handle>,
+    is_ready: Arc<AtomicBool>,
+}
+
+impl Cluster {
+    /// Nodes of these roles that have not started. `admin` and `node` are super users.
+    pub(super) fn new(roles: &[&'static str], users: &[impl AsRef<str>]) -> Self {
+        let world = World::new(50, SimOptions::default());
+        let node = |roles: &&'static str| Node {
+            machine: world.add_node(CORES),
+            roles,
+            handle: None,
+            is_ready: Arc::default(),
+        };
+        let nodes = roles.iter().map(node).collect();
+        let users = users.iter().map(AsRef::as_ref).chain(["admin", "node"]).map(str::to_owned);
+        Self { world, nodes, users: users.collect(), settings: Vec::new() }
+    }
+
+    pub(super) fn broker(&self, node: usize) -> SocketAddr {
+        SocketAddr::new(self.world.ip(self.nodes[node].machine), 9092)
+    }
+
+    pub(super) fn controller(&self, node: usize) -> SocketAddr {
+        SocketAddr::new(self.world.ip(self.nodes[node].machine), 9093)
+    }
+
+    /// Starts all nodes, and waits until they serve.
+    pub(super) fn start_all(&mut self) {
+        (0..self.nodes.len()).for_each(|node| self.start(node));
+        let are_ready = || self.nodes.iter().all(|node| node.is_ready.load(Ordering::Relaxed));
+        assert!(self.world.run_until(Duration::from_secs(50), are_ready), "all nodes start");
+        self.pass(Duration::from_secs(2));
+    }
+
+    pub(super) fn start(&mut self, node: usize) {
+        let is_ready = Arc::<AtomicBool>::default();
+        self.nodes[node].is_ready = Arc::clone(&is_ready);
+        let ready = move |_| is_ready.store(true, Ordering::Relaxed);
+        let (starts, handle) = boot::core_starts(self.config(node), CORES, ready);
+        self.nodes[node].handle = Some(handle);
+        for (core, start) in (0..).map(CoreId).zip(starts) {
+            self.world.start_core(self.nodes[node].machine, core, move |rt| async move {
+                boot::run(rt, start).await.expect("the node runs");
+            });
+        }
+    }
+
+    pub(super) fn kill_all(&mut self) {
+        for node in &mut self.nodes {
+            self.world.crash(node.machine, Crash::Kill);
+            self.world.restart(node.machine);
+            node.handle = None;
+        }
+    }
+
+    pub(super) fn pass(&self, time: Duration) {
+        self.run(async move |rt| rt.sleep(time).await);
+    }
+
+    pub(super) fn run<T: 'static>(&self, client: impl AsyncFnOnce(Rt) -> T + 'static) -> T {
+        let rt = self.world.client_rt();
+        let task = async move { client(rt).await };
+        self.world.block_on(Duration::from_secs(600), task).expect("the client ends in time")
+    }
+
+    /// Has the admin create ACLs at a broker, and waits until all nodes have them.
+    pub(super) fn create_acls(&self, node: usize, acls: Vec<Acl>) {
+        let addr = self.broker(node);
+        self.run(async move |rt| {
+            let creations = acls.iter().map(|acl| AclCreation {
+                resource_type: acl.kind as i8,
+                resource_name: acl.name,
+                resource_pattern_type: 3,
+                principal: &acl.principal,
+                host: "*",
+                operation: acl.operation.map_or(2, |operation| operation as i8),
+                permission_type: if acl.allows { 3 } else { 2 },
+            });
+            let request = CreateAclsRequest { creations: creations.collect() };
+            let mut admin = log_in(&rt, addr, "admin").await;
+            let created = admin.ask(ApiKey::CreateAcls, 3, &request, |cur| {
+                let response = CreateAclsResponse::decode(cur, 3).expect("a response");
+                response.results.iter().filter(|result| result.error_code == 0).count()
+            });
+            assert_eq!(created.await, Some(acls.len()));
+            rt.sleep(Duration::from_secs(1)).await;
+        });
+    }
+
+    fn config(&self, node: usize) -> Config {
+        let roles = self.nodes[node].roles;
+        let voters = (0..self.nodes.len()).filter(|node| self.nodes[*node].roles != BROKER);
+        let voters: Vec<_> =
+            voters.map(|at| format!("{}@{}", at + 1, self.controller(at))).collect();
+        let listeners = [
+            (roles != CONTROLLER).then(|| format!("CLIENT://{}", self.broker(node))),
+            (roles != BROKER).then(|| format!("CONTROLLER://{}", self.controller(node))),
+        ];
+        let listeners: Vec<_> = listeners.into_iter().flatten().collect();
+        let users: Vec<_> =
+            self.users.iter().map(|user| format!("user_{user}=\"secret\"")).collect();
+        let login = format!(
+            "plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required \
+             username=\"node\" password=\"secret\" {};",
+            users.join(" ")
+        );
+        let mut builder = Config::builder()
+            .set("log.dirs=/data")
+            .set("cluster.id=AAAAAAAAAAAAAAAAAAAAAg")
+            .set(&format!("node.id={}", node + 1))
+            .set(&format!("process.roles={roles}"))
+            .set(&format!("listeners={}", listeners.join(",")))
+            .set(&format!("controller.quorum.voters={}", voters.join(",")))
+            .set("controller.listener.names=CONTROLLER")
+            .set("listener.security.protocol.map=CLIENT:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT")
+            .set("sasl.enabled.mechanisms=PLAIN")
+            .set("sasl.mechanism.inter.broker.protocol=PLAIN")
+            .set("sasl.mechanism.controller.protocol=PLAIN")
+            .set(&format!("listener.name.controller.{login}"))
+            .set("authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer")
+            .set("super.users=User:admin;User:node")
+            .set("offsets.topic.num.partitions=1")
+            .set("transaction.state.log.num.partitions=1");
+        if roles != CONTROLLER {
+            builder = builder
+                .set("inter.broker.listener.name=CLIENT")
+                .set(&format!("listener.name.client.{login}"));
+        }
+        let builder = self.settings.iter().fold(builder, |builder, set| builder.set(set));
+        builder.build().expect("a test sets what is valid")
+    }
+}
+
+/// An ACL for all hosts.
+pub(super) struct Acl {
+    principal: String,
+    pub(super) allows: bool,
+    /// None for all.
+    operation: Option<Operation>,
+    kind: ResourceKind,
+    pub(super) name: &'static str,
+}
+
+/// Allows an operation, or all, on every resource of a kind.
+pub(super) fn allow(
+    user: &str,
+    operation: impl Into<Option<Operation>>,
+    kind: ResourceKind,
+) -> Acl {
+    let name = if kind == ResourceKind::Cluster { CLUSTER } else { "*" };
+    Acl { principal: format!("User:{user}"), allows: true, operation: operation.into(), kind, name }
+}
+
+pub(super) async fn log_in(rt: &Rt, addr: SocketAddr, user: &str) -> Client {
+    let mut client = Client::connect(rt, addr).await;
+    let handshake = SaslHandshakeRequest { mechanism: "PLAIN" };
+    client.ask(ApiKey::SaslHandshake, 1, &handshake, |_| ()).await.expect("a response");
+    let message = format!("\0{user}\0secret");
+    let request = SaslAuthenticateRequest { auth_bytes: message.as_bytes() };
+    let code = client.ask(ApiKey::SaslAuthenticate, 1, &request, |cur| {
+        SaslAuthenticateResponse::decode(cur, 1).expect("a response").error_code
+    });
+    assert_eq!(code.await, Some(0), "{user} logs in");
+    client
+}
+
+/// The node id of the coordinator of group (0) or transactional id (1) `t`. The broker creates its topic.
+pub(super) async fn find_coordinator(rt: &Rt, client: &mut Client, key_type: i8) -> i32 {
+    let request = FindCoordinatorRequest { key: "t", key_type, ..Default::default() };
+    let mut last = ErrorCode::NONE;
+    for _ in 0..100 {
+        let found = client.ask(ApiKey::FindCoordinator, 2, &request, |cur| {
+            let response = FindCoordinatorResponse::decode(cur, 2).expect("a response");
+            (ErrorCode(response.error_code), response.node_id)
+        });
+        let node;
+        (last, node) = found.await.expect("a response");
+        rt.sleep(Duration::from_millis(500)).await;
+        if last.is_ok() {
+            return node;
+        }
+    }
+    panic!("no coordinator: {}", last.name());
+}

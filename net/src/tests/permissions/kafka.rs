@@ -1,0 +1,217 @@
+//! The permissions that Kafka demands, written down apart from the API table. Where Odradek accepts
+//! CLUSTER_ACTION as well, a comment says so.
+
+use wire::api_key::ApiKey as Api;
+use wire::error_code::ErrorCode;
+
+use super::requests::Fields;
+use super::requests::Value::{Null, Number, Present, Text};
+use crate::core::authorizer::Operation::{
+    self, Alter, AlterConfigs, ClusterAction, Create, CreateTokens, Delete, Describe,
+    DescribeConfigs, IdempotentWrite, Read, Write,
+};
+use crate::core::authorizer::ResourceKind::{self, Cluster, Group, Topic, TransactionalId, User};
+
+pub(super) type Right = (Operation, ResourceKind);
+
+/// One of these rights, or the response has the code.
+#[derive(Clone, Debug)]
+pub(super) struct Need {
+    pub(super) any_of: Vec<Right>,
+    pub(super) code: ErrorCode,
+}
+
+/// A form of a request, and all that it needs in the order of Kafka's checks.
+pub(super) type Case = (Fields, Vec<Need>);
+
+/// How a request arrives.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Route {
+    Broker,
+    Controller,
+    Envelope,
+}
+
+pub(super) const NODE: Right = (ClusterAction, Cluster);
+
+/// What an Envelope may hold.
+pub(super) const FORWARDED: &[Api] = &[
+    Api::CreateTopics,
+    Api::DeleteTopics,
+    Api::CreateAcls,
+    Api::DeleteAcls,
+    Api::AlterConfigs,
+    Api::CreatePartitions,
+    Api::CreateDelegationToken,
+    Api::RenewDelegationToken,
+    Api::ExpireDelegationToken,
+    Api::ElectLeaders,
+    Api::IncrementalAlterConfigs,
+    Api::AlterPartitionReassignments,
+    Api::ListPartitionReassignments,
+    Api::AlterClientQuotas,
+    Api::AlterUserScramCredentials,
+    Api::DescribeQuorum,
+    Api::UpdateFeatures,
+    Api::UnregisterBroker,
+    Api::AddRaftVoter,
+    Api::RemoveRaftVoter,
+    Api::UnregisterController,
+];
+
+/// The forms of a request that differ in what they need.
+pub(super) fn cases(api: Api, version: i16, route: Route) -> Vec<Case> {
+    let one = |fields: Fields, need: Need| (fields, vec![need]);
+    let follower = Need { any_of: vec![NODE], code: ErrorCode::TOPIC_AUTHORIZATION_FAILED };
+    match api {
+        Api::Produce => {
+            vec![one(&[("acks", Number(1)), ("transactional_id", Null)], need(Write, Topic))]
+        }
+        Api::Fetch if route == Route::Broker => vec![
+            one(&[("replica_id", Number(-1))], need(Read, Topic)),
+            one(&[("replica_id", Number(7)), ("replica_state", Present)], follower),
+            // Kafka demands READ.
+            one(
+                &[("replica_id", Number(-2)), ("replica_state", Present)],
+                need(Read, Topic).or(NODE),
+            ),
+        ],
+        Api::ListOffsets => vec![
+            one(&[("replica_id", Number(-1))], need(Describe, Topic)),
+            // Kafka demands DESCRIBE for both.
+            one(&[("replica_id", Number(7))], need(Describe, Topic).or(NODE)),
+            one(&[("replica_id", Number(-2))], need(Describe, Topic).or(NODE)),
+        ],
+        Api::FindCoordinator if version >= 1 => vec![
+            one(&[], need(Describe, Group)),
+            one(&[("key_type", Number(1))], need(Describe, TransactionalId)),
+        ],
+        Api::Metadata => {
+            let by_id = (version >= 12).then(|| one(&[("name", Null)], need(Describe, Topic)));
+            by_id.into_iter().chain([one(&[("topic_id", Null)], need(Describe, Topic))]).collect()
+        }
+        // The group must exist, and go on existing.
+        Api::OffsetDelete => vec![(
+            &[("group_id", Text("kept")), ("partition_index", Number(1))],
+            vec![need(Delete, Group), need(Read, Topic)],
+        )],
+        Api::DeleteTopics => vec![one(
+            &[("name", Text("gone")), ("topic_names", Text("gone")), ("topic_id", Null)],
+            need(Delete, Topic).or((Delete, Cluster)),
+        )],
+        Api::InitProducerId => vec![
+            one(&[], need(Write, TransactionalId)),
+            one(
+                &[
+                    ("transactional_id", Null),
+                    ("producer_id", Number(-1)),
+                    ("producer_epoch", Number(-1)),
+                ],
+                need(IdempotentWrite, Cluster).or((Write, Topic)),
+            ),
+        ],
+        Api::DescribeConfigs | Api::AlterConfigs | Api::IncrementalAlterConfigs => {
+            let operation =
+                if api == Api::DescribeConfigs { DescribeConfigs } else { AlterConfigs };
+            vec![
+                one(&[("resource_type", Number(2))], need(operation, Topic)),
+                one(
+                    &[("resource_type", Number(4)), ("resource_name", Text(""))],
+                    need(operation, Cluster),
+                ),
+                one(&[("resource_type", Number(32))], need(operation, Group)),
+            ]
+        }
+        Api::CreateDelegationToken if version >= 3 => vec![
+            (&[("owner_principal_name", Null)], Vec::new()),
+            one(&[("owner_principal_type", Text("User"))], need(CreateTokens, User)),
+        ],
+        _ => vec![(&[], needs(api, version, route))],
+    }
+}
+
+fn needs(api: Api, version: i16, route: Route) -> Vec<Need> {
+    let transaction = need(Write, TransactionalId);
+    match api {
+        Api::DescribeTopicPartitions => vec![need(Describe, Topic)],
+        Api::OffsetCommit => vec![need(Read, Group), need(Read, Topic)],
+        Api::OffsetFetch => vec![need(Describe, Group), need(Describe, Topic)],
+        Api::JoinGroup | Api::Heartbeat | Api::LeaveGroup | Api::SyncGroup => {
+            vec![need(Read, Group)]
+        }
+        Api::ConsumerGroupHeartbeat => vec![need(Read, Group), need(Describe, Topic)],
+        Api::FindCoordinator | Api::DescribeGroups | Api::ConsumerGroupDescribe => {
+            vec![need(Describe, Group)]
+        }
+        Api::DeleteGroups => vec![need(Delete, Group)],
+        // Kafka demands CREATE of brokers too.
+        Api::CreateTopics if route == Route::Controller => {
+            vec![need(Create, Topic).or((Create, Cluster)).or(NODE)]
+        }
+        Api::CreateTopics => vec![need(Create, Topic).or((Create, Cluster))],
+        Api::DeleteRecords => vec![need(Delete, Topic)],
+        Api::CreatePartitions => vec![need(Alter, Topic)],
+        Api::DescribeProducers => vec![need(Read, Topic)],
+        Api::OffsetForLeaderEpoch => vec![need(Describe, Topic).or(NODE)],
+        Api::AddPartitionsToTxn if version <= 3 => vec![transaction, need(Write, Topic)],
+        Api::AddOffsetsToTxn => vec![transaction, need(Read, Group)],
+        Api::TxnOffsetCommit => vec![transaction, need(Read, Group), need(Read, Topic)],
+        Api::EndTxn => vec![transaction],
+        Api::DescribeTransactions => vec![need(Describe, TransactionalId)],
+        Api::WriteTxnMarkers => vec![need(ClusterAction, Cluster).or((Alter, Cluster))],
+        // Kafka demands ALTER.
+        Api::DescribeCluster if route != Route::Broker => vec![need(Alter, Cluster).or(NODE)],
+        _ => on_cluster(api).map(|operation| need(operation, Cluster)).into_iter().collect(),
+    }
+}
+
+fn on_cluster(api: Api) -> Option<Operation> {
+    Some(match api {
+        // What a user may not see is left out of their responses.
+        Api::ListGroups | Api::ListTransactions | Api::DescribeDelegationToken => return None,
+        Api::SaslHandshake | Api::SaslAuthenticate | Api::ApiVersions | Api::DescribeCluster => {
+            return None;
+        }
+        Api::CreateDelegationToken | Api::RenewDelegationToken | Api::ExpireDelegationToken => {
+            return None;
+        }
+        Api::DescribeAcls
+        | Api::DescribeLogDirs
+        | Api::ListPartitionReassignments
+        | Api::DescribeUserScramCredentials
+        | Api::DescribeQuorum => Describe,
+        Api::CreateAcls
+        | Api::DeleteAcls
+        | Api::AlterReplicaLogDirs
+        | Api::ElectLeaders
+        | Api::AlterPartitionReassignments
+        | Api::AlterUserScramCredentials
+        | Api::UpdateFeatures
+        | Api::UnregisterBroker
+        | Api::UnregisterController
+        | Api::AddRaftVoter
+        | Api::RemoveRaftVoter => Alter,
+        Api::DescribeClientQuotas | Api::ListConfigResources => DescribeConfigs,
+        Api::AlterClientQuotas => AlterConfigs,
+        // All others are between nodes. So a new API fails the test until it is listed or as strict.
+        _ => ClusterAction,
+    })
+}
+
+fn need(operation: Operation, kind: ResourceKind) -> Need {
+    let code = match kind {
+        Topic => ErrorCode::TOPIC_AUTHORIZATION_FAILED,
+        Group => ErrorCode::GROUP_AUTHORIZATION_FAILED,
+        Cluster => ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
+        TransactionalId => ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
+        User | ResourceKind::DelegationToken => ErrorCode::DELEGATION_TOKEN_AUTHORIZATION_FAILED,
+    };
+    Need { any_of: vec![(operation, kind)], code }
+}
+
+impl Need {
+    fn or(mut self, right: Right) -> Self {
+        self.any_of.push(right);
+        self
+    }
+}
