@@ -352,8 +352,9 @@ fn advertise_controllers(
     let addresses = parse_addresses(&settings.advertised_listeners)?;
     let advertise = |listener: &Listener| {
         let named = addresses.iter().find(|address| address.name == listener.name);
-        let (host, port) = named
-            .map_or((&*listener.host, listener.port), |address| (&*address.host, address.port));
+        let as_voter = host_as_voter(settings, listener);
+        let own = (as_voter.as_deref().unwrap_or(&listener.host), listener.port);
+        let (host, port) = named.map_or(own, |address| (&*address.host, address.port));
         let host = match is_wildcard(host) {
             true => machine.get().unwrap_or("localhost"),
             false => host,
@@ -362,6 +363,15 @@ fn advertise_controllers(
         Advertised { name, host, port, security: listener.security }
     };
     Ok(controllers.iter().map(advertise).collect())
+}
+
+/// The host that `controller.quorum.voters` has for a listener with TLS. Other nodes check the
+/// certificate against the host that they are told, and it need not name the address that is bound.
+fn host_as_voter(settings: &Settings, listener: &Listener) -> Option<String> {
+    let own = format!("{}@", settings.node_id);
+    let address = settings.controller_quorum_voters.iter().find_map(|it| it.strip_prefix(&own))?;
+    let (host, port) = parse_host_port(address).ok()?;
+    (listener.security.is_tls() && port == listener.port).then_some(host)
 }
 
 /// The listener by which controllers are reached: this node's own, or as a broker has it in its map.

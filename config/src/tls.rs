@@ -316,4 +316,23 @@ mod tests {
         let both = load(&[&files[..], &["ssl.truststore.certificates=T"]].concat()).expect("valid");
         assert_eq!(both.inert()[OVERRIDDEN], ["ssl.truststore.certificates"]);
     }
+
+    #[test]
+    fn a_controller_with_tls_advertises_its_name_among_the_voters() {
+        let host = |more: &[&str]| {
+            let sets = [
+                "process.roles=controller",
+                "listeners=CONTROLLER://10.0.0.1:9093",
+                "controller.listener.names=CONTROLLER",
+                "listener.security.protocol.map=CONTROLLER:SSL",
+                "controller.quorum.voters=1@c1.example:9093",
+                "ssl.keystore.location=/a",
+            ];
+            load(&[&sets[..], more].concat()).expect("valid").controller_advertised()[0]
+                .host
+                .clone()
+        };
+        assert_eq!(host(&[]), "c1.example");
+        assert_eq!(host(&["advertised.listeners=CONTROLLER://other:9093"]), "other");
+    }
 }
