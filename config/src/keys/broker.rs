@@ -258,7 +258,7 @@ keys! {
             "How long a follower leaves a partition in peace whose leader answered with an error, or a leader that it does not reach.";
         "leader.replication.throttled.rate" leader_replication_throttled_rate: Bytes = 9_223_372_036_854_775_807,
             min(0), dynamic,
-            "Most bytes per second that this broker sends to replicas that `leader.replication.throttled.replicas` names and that are not in sync.";
+            "Most bytes per second that this broker sends to followers that are not in sync, from its own replicas that `leader.replication.throttled.replicas` names.";
         "follower.replication.throttled.rate" follower_replication_throttled_rate: Bytes = 9_223_372_036_854_775_807,
             min(0), dynamic,
             "Most bytes per second that this broker asks for of replicas that `follower.replication.throttled.replicas` names and that are not in sync.";

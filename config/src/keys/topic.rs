@@ -133,7 +133,7 @@ keys! {
     "Replication throttles" {
         "leader.replication.throttled.replicas" leader_replication_throttled_replicas: List = "",
             checked(throttled_leader, REPLICA_LIST),
-            "Replicas (`partition:broker`, or `*`) that get no more from their leaders than `leader.replication.throttled.rate` while they are not in sync.";
+            "Replicas (`partition:broker`, or `*`) that, as leaders, send no more than `leader.replication.throttled.rate` to followers that are not in sync.";
         "follower.replication.throttled.replicas" follower_replication_throttled_replicas: List = "",
             checked(throttled_follower, REPLICA_LIST),
             "Replicas (`partition:broker`, or `*`) that ask for no more than `follower.replication.throttled.rate` while they are not in sync.";

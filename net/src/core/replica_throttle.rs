@@ -2,8 +2,8 @@
 //! copied to another broker leave room for clients.
 //!
 //! Leader and follower have a rate each, per broker and over all cores, and topics name the replicas that
-//! it holds for. As in Kafka only a replica that is not in sync waits, but what others of that list copy
-//! counts as well.
+//! it holds for. Each broker looks for its own id in both lists. As in Kafka only a follower that is not in
+//! sync waits, but what the others copy counts as well.
 
 use std::time::Duration;
 

@@ -334,7 +334,7 @@ fn a_replica_that_lags_leaves_and_comes_back() {
 fn a_replica_that_is_throttled_gets_no_more_than_its_rate_until_it_is_in_sync() {
     let settings = ["replica.lag.time.max.ms=2000", "leader.replication.throttled.rate=20"];
     let (node, epoch, topic) =
-        led_here(7, &settings, &[("leader.replication.throttled.replicas", "0:2")]);
+        led_here(7, &settings, &[("leader.replication.throttled.replicas", "0:1")]);
     node.run(|rt, addr| async move {
         let mut client = Client::connect(&rt, addr).await;
         let mut replica = replica(&rt, addr, epoch, topic).await;
@@ -353,6 +353,22 @@ fn a_replica_that_is_throttled_gets_no_more_than_its_rate_until_it_is_in_sync() 
         rt.sleep(Duration::from_millis(100)).await;
         assert_eq!(in_sync(&mut client).await, (vec![1, 2], 1), "it says what it has all the same");
         assert_eq!(replica.fetch(0, -1).await.2, bytes, "in sync it does not wait");
+    });
+}
+
+#[test]
+fn a_leader_is_not_throttled_by_a_list_that_names_its_follower() {
+    let settings = ["replica.lag.time.max.ms=2000", "leader.replication.throttled.rate=20"];
+    let (node, epoch, topic) =
+        led_here(7, &settings, &[("leader.replication.throttled.replicas", "0:2")]);
+    node.run(|rt, addr| async move {
+        let mut client = Client::connect(&rt, addr).await;
+        assert_eq!(produce(&mut client, "t", 0, &["a"]).await.0, ErrorCode::NONE);
+        assert_eq!(in_sync(&mut client).await, (vec![1], 1));
+        let mut replica = replica(&rt, addr, epoch, topic).await;
+        for _ in 0..3 {
+            assert!(replica.fetch(0, -1).await.2 > 60);
+        }
     });
 }
 

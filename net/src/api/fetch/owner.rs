@@ -25,7 +25,8 @@ impl Serve for FetchCall {
         let now = core.rt.now();
         let is_named = |part: &FetchPart| {
             let partition = core.partitions.open(part.key);
-            partition.is_ok_and(|it| throttle.names(&it.config(), part.key.partition, replica.id))
+            // The list names the brokers that send, as `kafka-reassign-partitions --throttle` writes it.
+            partition.is_ok_and(|it| throttle.names(&it.config(), part.key.partition, core.node.id))
         };
         let has_to_wait = !throttle.wait(now).is_zero();
         let waits = |part: &FetchPart| {
