@@ -20,18 +20,20 @@
 //! Whether a follower joins, lags or leaves goes by what it has on disk, not by what it reads. One machine
 //! lives as long as a leadership: a new epoch begins a new one, and what it had proposed is void.
 
+mod check;
 mod follower;
 pub mod outbox;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use engine::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, TopicId};
 use engine::partition::{AckLimit, Offsets, Shortage};
 use engine::rt::sim::Plant;
 
+use self::check::Before;
 pub use self::follower::{Follower, FollowerFetch};
 use crate::controller::isr::AlterIsr;
 use crate::image::{LeaderRecovery, Partition};
@@ -113,6 +115,8 @@ pub struct Effects {
     pub acks: Option<AckLimit>,
     /// A change to send to the controller.
     pub propose: Option<Proposal>,
+    /// An invariant that no longer holds, which is a bug. The partition must stop serving.
+    pub violation: Option<&'static str>,
 }
 
 /// An in-sync set that the leader wants. Until it was answered there is no other.
@@ -229,8 +233,21 @@ impl Isr {
         self.followers.iter().map(|(id, follower)| (*id, follower))
     }
 
-    /// Takes in what happened.
+    /// Takes in what happened, and checks the invariants.
+    ///
+    /// # Panics
+    /// In a debug build, instead of reporting an [`Effects::violation`].
     pub fn handle(&mut self, at: &Moment<'_>, event: Event<'_>) -> Effects {
+        let before = Before::of(self);
+        let effects = self.apply(at, event);
+        match self.check(at, before, effects.propose.as_ref()) {
+            // A planted bug is for the simulator's invariants to find.
+            Err(violation) if self.settings.plant.is_none() => self.violated(violation),
+            _ => effects,
+        }
+    }
+
+    fn apply(&mut self, at: &Moment<'_>, event: Event<'_>) -> Effects {
         self.doubtful.take_if(|(_, until)| at.now >= *until);
         let propose = match event {
             Event::Fetched(fetch) => self.fetched(at, &fetch),
@@ -246,7 +263,7 @@ impl Isr {
         let high_watermark = self.limit(|(id, follower)| self.is_joining(at, id, follower));
         let acks = AckLimit { high_watermark, shortage: self.shortage() };
         let changed = std::mem::replace(&mut self.acks, acks) != acks;
-        Effects { acks: changed.then_some(acks), propose }
+        Effects { acks: changed.then_some(acks), propose, violation: None }
     }
 
     fn fetched(&mut self, at: &Moment<'_>, fetch: &FollowerFetch) -> Option<Proposal> {
@@ -401,21 +418,30 @@ impl Isr {
     /// The offset below which all who count have everything on disk.
     fn limit(&self, joins: impl Fn((BrokerId, &Follower)) -> bool) -> Offset {
         let me = self.settings.me;
-        let proposed = self.pending.iter().flat_map(|pending| &pending.isr);
-        let doubtful = self.doubtful.iter().flat_map(|(ids, _)| ids);
-        let members: BTreeSet<BrokerId> = match self.settings.plant {
-            Some(Plant::EarlyIsr) => self.isr.iter().copied().collect(),
-            _ => self.isr.iter().chain(proposed).chain(doubtful).copied().collect(),
+        let (proposed, doubtful) = match self.settings.plant {
+            Some(Plant::EarlyIsr) => (&[][..], &[][..]),
+            _ => self.possible_members(),
         };
-        let heard = |id: &BrokerId| self.followers.get(id).and_then(|follower| follower.synced);
-        let of_members =
-            members.iter().filter(|id| **id != me).map(|id| heard(id).unwrap_or_default());
+        let members = || self.isr.iter().chain(proposed).chain(doubtful);
+        let of_members = members().filter(|id| **id != me).map(|id| self.synced(*id));
         let joining = self
             .followers
             .iter()
-            .filter(|(id, follower)| !members.contains(id) && joins((**id, *follower)))
+            .filter(|(id, follower)| !members().any(|it| it == *id) && joins((**id, *follower)))
             .filter_map(|(_, follower)| follower.synced);
         of_members.chain(joining).min().unwrap_or(AckLimit::ALONE.high_watermark)
+    }
+
+    /// The sets that the controller may have committed without this leader's knowledge: the pending proposal,
+    /// and the doubtful one.
+    fn possible_members(&self) -> (&[BrokerId], &[BrokerId]) {
+        let proposed = self.pending.as_ref().map_or(&[][..], |pending| &pending.isr);
+        (proposed, self.doubtful.as_ref().map_or(&[][..], |(ids, _)| ids))
+    }
+
+    /// What a follower has on disk; nothing until it has fetched.
+    fn synced(&self, id: BrokerId) -> Offset {
+        self.followers.get(&id).and_then(|follower| follower.synced).unwrap_or_default()
     }
 
     fn shortage(&self) -> Option<Shortage> {

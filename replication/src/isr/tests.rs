@@ -318,3 +318,55 @@ fn only_members_count_as_silent() {
     assert!(!leader.isr.has_silent_member(second(5)), "2 lags but fetches, and 3 is no member");
     assert!(leader.isr.has_silent_member(second(6)));
 }
+
+/// The violation in the state that `bug` makes of a leader which has just proposed to add broker 3.
+fn violation(bug: fn(&mut Isr, &mut Proposal)) -> &'static str {
+    let mut leader = Leader::new(&[ME, TWO], 2);
+    leader.fetch(TWO, 100, 100);
+    let before = Before::of(&leader.isr);
+    let mut proposal = leader.fetch(THREE, 100, 100).propose.expect("it has caught up");
+    bug(&mut leader.isr, &mut proposal);
+    let end = Offset(100);
+    let log = Offsets {
+        log_start: Offset(0),
+        log_end: end,
+        synced: end,
+        high_watermark: end,
+        last_stable: end,
+    };
+    let at = Moment { now: Duration::ZERO, log, epoch_start: end, active: &|_| None };
+    leader.isr.check(&at, before, Some(&proposal)).err().unwrap_or_default()
+}
+
+#[test]
+fn each_invariant_finds_its_bug() {
+    fn lag(isr: &mut Isr, id: BrokerId) {
+        isr.followers.get_mut(&id).expect("a follower").synced = Some(Offset(99));
+    }
+    assert_eq!(violation(|_, _| ()), "");
+    assert!(violation(|isr, _| isr.partition_epoch -= 1).contains("has fallen"));
+    assert!(violation(|isr, _| lag(isr, TWO)).contains("may pass a replica"));
+    assert!(violation(|isr, _| lag(isr, THREE)).contains("may pass a replica"));
+    assert!(violation(|isr, _| isr.min_insync = 3).contains("min.insync.replicas"));
+    assert!(violation(|isr, _| isr.pending = None).contains("not the pending one"));
+    assert!(violation(|_, sent| sent.change.partition_epoch += 1).contains("other epochs"));
+    let drops_leader = violation(|isr, sent| {
+        isr.pending.as_mut().expect("proposed").isr.remove(0);
+        sent.change.isr.remove(0);
+    });
+    assert!(drops_leader.contains("drops the leader"));
+    let adds_early = violation(|isr, _| {
+        lag(isr, THREE);
+        isr.acks.high_watermark = Offset(99);
+    });
+    assert!(adds_early.contains("lacks committed records"));
+}
+
+#[test]
+#[cfg(debug_assertions)]
+#[should_panic(expected = "a proposal drops the leader")]
+fn invariants_are_checked_after_an_event() {
+    let mut leader = Leader::new(&[ME], 1);
+    leader.isr.pending = Some(Pending { isr: vec![TWO], is_doubtful: false });
+    leader.answer(Answer::Lost);
+}

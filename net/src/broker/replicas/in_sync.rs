@@ -185,6 +185,10 @@ impl InSyncSets {
             core.replication.in_sync_left.add(before.saturating_sub(now) as u64);
             (isr.leader_epoch(), effects)
         };
+        if let Some(violation) = effects.violation {
+            partition
+                .fail(&format!("{violation}; this is a bug: report it, and restart the broker"));
+        }
         if let Some(acks) = effects.acks {
             partition.set_ack_limit(epoch, acks);
         }
