@@ -87,6 +87,7 @@ metrics! {
         cleaner_written_bytes: Counter "Bytes that compaction wrote",
         recovered_bytes: Counter "Bytes read to recover logs",
         set_aside_bytes: Counter "Bytes that belonged to no whole batch and were set aside",
+        committed_truncations: Counter "Truncations of committed records that the leader lacks; the bytes are kept in `*.truncated.aside.odradek` files",
         damage_found: Counter "Blocks and batches on disk that were not what was written",
         disk_full: Counter "Appends refused because the disk was full",
         logs_failed: Counter "Logs that stopped after a failed write or sync",

@@ -1,6 +1,7 @@
 //! Moves what cannot be part of a log out of its way, without losing a byte of it.
 
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
@@ -110,6 +111,41 @@ pub(super) async fn keep_segment(
     Ok(())
 }
 
+/// Copies the batches of a segment from byte `position` on, the first of which has offset `base`. Without its
+/// suffix the copy is a valid segment.
+///
+/// # Errors
+/// If the copy cannot be made. The segment is unchanged in any case.
+pub(super) async fn copy_truncated(
+    site: &Site,
+    segment: &Segment,
+    position: u64,
+    base: i64,
+) -> Result<(), LogError> {
+    let (file, size) = (segment.file(&site.cx).await?, segment.size());
+    let copied: io::Result<()> = async {
+        // The caller retries, and must not fill the disk with half a copy each time.
+        if site.cx.rt.space(&site.path()).await?.free_bytes < size - position {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+        let into = free_name(site, &FileKind::Log.name(base), TRUNCATED).await?;
+        copy_whole(site, &file, position, position..size, &into).await
+    }
+    .await;
+    copied.map_err(|error| LogError::io("set aside", &segment.path(FileKind::Log), &error))
+}
+
+/// Renames the log file of a segment that is truncated as a whole. The caller syncs the directory.
+pub(super) async fn rename_truncated(site: &Site, segment: &Segment) -> Result<(), LogError> {
+    let path = segment.path(FileKind::Log);
+    let renamed: io::Result<()> = async {
+        let into = free_name(site, &FileKind::Log.name(segment.base), TRUNCATED).await?;
+        site.cx.rt.rename(&path, &into).await
+    }
+    .await;
+    renamed.map_err(|error| LogError::io("set aside", &path, &error))
+}
+
 /// End of the last byte in `from..len` that is not zero; `from` when all are.
 async fn last_nonzero(file: &File, from: u64, len: u64) -> io::Result<u64> {
     let floor = from - from % BLOCK as u64;
@@ -159,35 +195,59 @@ async fn free_name(site: &Site, name: &str, label: &str) -> io::Result<PathBuf> 
 /// Copies `from..to` of `file`, which is called `name`, into a new file, durably.
 async fn copy(site: &Site, file: &File, from: u64, to: u64, name: &str) -> io::Result<PathBuf> {
     let into = free_name(site, name, &format!("from-{from}")).await?;
-    let copied = copy_into(site, file, from, to, &into).await;
-    if copied.is_err() {
-        // Half a copy is worth nothing, and takes room.
-        let _ = site.cx.rt.remove_file(&into).await;
-    }
-    copied.map(|()| into)
+    // Each byte keeps its place within its block.
+    let origin = from - from % BLOCK as u64;
+    copy_whole(site, file, origin, from..to, &into).await.map(|()| into)
 }
 
-async fn copy_into(site: &Site, file: &File, from: u64, to: u64, into: &Path) -> io::Result<()> {
+/// As [`copy_into`], but leaves no file after an error.
+async fn copy_whole(
+    site: &Site,
+    file: &File,
+    origin: u64,
+    bytes: Range<u64>,
+    into: &Path,
+) -> io::Result<()> {
+    let copied = copy_into(site, file, origin, bytes, into).await;
+    if copied.is_err() {
+        // Half a copy is worth nothing, and takes room.
+        let _ = site.cx.rt.remove_file(into).await;
+    }
+    copied
+}
+
+/// Copies `bytes` of `file` durably. The copy begins at byte `origin` of the original, with zeros up to `bytes`.
+async fn copy_into(
+    site: &Site,
+    file: &File,
+    origin: u64,
+    bytes: Range<u64>,
+    into: &Path,
+) -> io::Result<()> {
     let rt = &site.cx.rt;
     let out = rt.open(into, OpenMode::CreateNew).await?;
-    let base = from - from % BLOCK as u64;
-    let mut at = base;
-    while at < to {
-        let len = usize::try_from((to - at).min(PIECE)).unwrap_or(BLOCK).next_multiple_of(BLOCK);
-        let read = file.read_at(at, len).await?;
-        // Written block by block where the original has it, then cut at both ends.
+    // Direct I/O reads whole blocks.
+    let shift = (origin % BLOCK as u64) as usize;
+    let mut at = origin;
+    while at < bytes.end {
+        let len = usize::try_from((bytes.end - at).min(PIECE)).unwrap_or(BLOCK);
+        let len = len.next_multiple_of(BLOCK);
+        let read = file.read_at(at - shift as u64, (shift + len).next_multiple_of(BLOCK)).await?;
+        let read = read.get(shift..read.len().min(shift + len)).unwrap_or_default();
         let mut block = rt.alloc(len);
         block.fill(0);
-        block[..read.len()].copy_from_slice(&read);
-        let skip = usize::try_from(from.saturating_sub(at)).unwrap_or(0);
+        block[..read.len()].copy_from_slice(read);
+        let skip = usize::try_from(bytes.start.saturating_sub(at)).unwrap_or(0);
         block[..skip].fill(0);
-        out.write_at(Rc::new(block), len, at - base).await?;
+        out.write_at(Rc::new(block), len, at - origin).await?;
         at += len as u64;
     }
-    out.truncate(to - base).await?;
+    out.truncate(bytes.end - origin).await?;
     out.sync().await?;
     rt.sync_dir(&site.path()).await
 }
 
+/// Label of the files that hold committed records which a follower had to truncate.
+const TRUNCATED: &str = "truncated";
 /// Bytes read at a time.
 const PIECE: u64 = 1 << 20;

@@ -2,14 +2,21 @@
 
 use std::rc::Rc;
 
-use super::Log;
 use super::appender::Appender;
 use super::reader::{BatchPosition, Windows};
 use super::segment::Segment;
+use super::{FileKind, Log, aside};
 use crate::batch::BatchHeader;
 use crate::compress::Codec;
 use crate::error::LogError;
 use crate::ids::LeaderEpoch;
+
+/// What becomes of the segments behind a cut.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Later {
+    Removed,
+    SetAside,
+}
 
 impl Log {
     /// Cuts the log at `end`, or at the start of the batch that `end` lies in. The caller holds
@@ -21,6 +28,16 @@ impl Log {
     /// The epochs that begin at `end` or later go also where there is no record to cut: a leader that
     /// never heard of one would send its follower back to the same place for ever.
     pub(crate) async fn truncate_to(self: &Rc<Self>, end: i64) -> Result<(), LogError> {
+        self.truncate_keeping(end, i64::MIN).await
+    }
+
+    /// As [`Log::truncate_to`], but a cut below `committed` sets all that it removes aside, and logs an error.
+    /// If the disk has no room for that, the log stays as it is.
+    pub(crate) async fn truncate_keeping(
+        self: &Rc<Self>,
+        end: i64,
+        committed: i64,
+    ) -> Result<(), LogError> {
         if end >= self.log_end() {
             self.forget_epochs_from(end);
             self.save_epochs().await;
@@ -40,10 +57,34 @@ impl Log {
         };
         // Records below the log's start are gone for good: their offsets are not given again.
         let new_end = new_end.max(self.log_start());
-        match self.cut_files(&floor, position, new_end).await {
-            Ok(()) => Ok(()),
-            Err(error) => Err(self.fail(&format!("cannot truncate: {error}"))),
+        let failed = |error| self.fail(&format!("cannot truncate: {error}"));
+        let committed = committed.min(self.log_end());
+        if new_end >= committed {
+            return self.cut_files(&floor, position, new_end).await.map_err(failed);
         }
+        if position < floor.size() {
+            match aside::copy_truncated(&self.site, &floor, position, new_end).await {
+                Err(error) if error.lacks_room() => return Err(error),
+                copied => copied.map_err(failed)?,
+            }
+        }
+        // Before the cut, so that a crash cannot leave it unreported.
+        self.report_lost_commits(new_end, committed);
+        self.cut(&floor, position, new_end, Later::SetAside).await.map_err(failed)
+    }
+
+    fn report_lost_commits(&self, end: i64, committed: i64) {
+        self.site.cx.metrics.committed_truncations.inc();
+        tracing::error!(
+            partition = &*self.site.name,
+            "the leader lacks the committed offsets {end} to {}, so this replica truncates from {} to {end}. \
+             The cause is an unclean election or data loss on the leader; check the leader's disk and log. The \
+             records are kept in {}/*.truncated*.aside.odradek: copy a file to <its offset>.log, read it \
+             with `odradek log dump`, and produce again what you need",
+            committed - 1,
+            self.log_end(),
+            self.site.path().display()
+        );
     }
 
     /// The first offset of a batch. Of a compressed message in an old record format the header names the
@@ -65,6 +106,16 @@ impl Log {
         position: u64,
         end: i64,
     ) -> Result<(), LogError> {
+        self.cut(segment, position, end, Later::Removed).await
+    }
+
+    async fn cut(
+        self: &Rc<Self>,
+        segment: &Rc<Segment>,
+        position: u64,
+        end: i64,
+        fate: Later,
+    ) -> Result<(), LogError> {
         let rt = self.site.cx.rt.clone();
         let later: Vec<_> = self.segments_from(segment.base).into_iter().skip(1).collect();
         self.appender().leave_journal().await?;
@@ -73,8 +124,12 @@ impl Log {
         self.appender().rest_and_settle().await;
         for gone in later.iter().rev() {
             self.forget(gone);
+            let keeps = fate == Later::SetAside && gone.size() > 0;
             for path in gone.paths() {
-                remove_if_there(&rt, &path).await?;
+                match keeps && path == gone.path(FileKind::Log) {
+                    true => aside::rename_truncated(&self.site, gone).await?,
+                    false => remove_if_there(&rt, &path).await?,
+                }
             }
         }
         let place = self.site.path();
@@ -83,7 +138,7 @@ impl Log {
         }
         segment.cut_sidecar_file(&self.site.cx, position).await?;
         let file = segment.file(&self.site.cx).await?;
-        let path = segment.path(super::FileKind::Log);
+        let path = segment.path(FileKind::Log);
         let failed = |error| LogError::io("truncate", &path, &error);
         file.truncate(position).await.map_err(failed)?;
         file.sync().await.map_err(failed)?;

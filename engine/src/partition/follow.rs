@@ -190,9 +190,12 @@ impl Partition {
     /// other records there or none; also the epochs that began there. Durable when done, and done also
     /// when the caller goes away. Answers the log's end.
     ///
+    /// If that removes records which this replica knows to be committed, they are set aside and an error is
+    /// logged: it may have the last copy.
+    ///
     /// # Errors
-    /// When this broker does not follow that leader any more. When the log could not be cut, after
-    /// which it serves no more.
+    /// When this broker does not follow that leader any more, or the disk has no room for what is to be set
+    /// aside. When the log could not be cut, after which it serves no more.
     pub async fn truncate_to(
         self: &Rc<Self>,
         epoch: LeaderEpoch,
@@ -242,7 +245,7 @@ impl Partition {
             return Ok(Offset(self.log.log_end()));
         }
         let unfinished = Unfinished::begin(&self.log, "a truncation");
-        let truncated = self.log.truncate_to(end(self).0).await;
+        let truncated = self.log.truncate_keeping(end(self).0, self.known_committed()).await;
         unfinished.done();
         truncated?;
         // What producers did was learnt again; transactions that end below are replicated.
@@ -251,6 +254,16 @@ impl Partition {
         self.changed();
         self.check_order();
         Ok(Offset(self.log.log_end()))
+    }
+
+    /// The offset below which everything is known to be committed. After a start it comes from the checkpoint.
+    fn known_committed(&self) -> i64 {
+        let own = self.log.high_watermark.get();
+        match *self.role.borrow() {
+            // This replica's own stops at what it has synced.
+            Role::Follower(following) => own.max(following.high_watermark),
+            _ => own,
+        }
     }
 
     /// Begins the log anew at `offset`, without a record: the leader of `epoch` has nothing any more
@@ -280,6 +293,10 @@ impl Partition {
         leader: Range<Offset>,
     ) -> Result<Offset, FollowError> {
         let Offsets { log_start, log_end, .. } = self.offsets();
+        if leader.end < log_start {
+            // The leader has not deleted these records but lacks them, so committed ones are set aside.
+            self.truncate_to(epoch, log_start).await?;
+        }
         if leader.end < log_start || log_end < leader.start {
             self.restart_at(epoch, leader.start).await?;
             return Ok(leader.start);

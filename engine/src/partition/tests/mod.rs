@@ -16,6 +16,7 @@ mod journal;
 mod kafka_logs;
 mod killed;
 mod kit;
+mod lost_commits;
 mod lost_logs;
 mod many;
 mod model;
