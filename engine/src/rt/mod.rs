@@ -25,6 +25,7 @@ mod instant;
 mod lent;
 mod many;
 mod mesh;
+mod names;
 pub mod real;
 mod rng;
 pub mod sim;
@@ -480,6 +481,29 @@ impl Rt {
             RtForm::Sim(core) => stream::ListenerForm::Sim(Rc::new(core.bind(addr, backlog)?)),
         };
         Ok(Listener(form))
+    }
+
+    /// The addresses of a host, at least one. Lookups do not use the threads of [`Rt::blocking`]. While the name
+    /// service hangs or fails, the node's last good result is returned. Cancel-safe.
+    ///
+    /// # Errors
+    /// When no lookup of this name has succeeded yet.
+    pub async fn resolve(&self, host: &str, port: u16) -> Result<Vec<SocketAddr>, String> {
+        if let Ok(ip) = host.parse() {
+            return Ok(vec![SocketAddr::new(ip, port)]);
+        }
+        let found = match &self.0 {
+            RtForm::Real(core) => {
+                let resolver = core.resolver();
+                resolver.names.resolve(self, host, |lookup| resolver.start(lookup)).await
+            }
+            RtForm::Sim(core) => {
+                core.names().resolve(self, host, |lookup| core.look_up(lookup)).await
+            }
+        };
+        let mut addresses = found.map_err(|error| format!("cannot resolve {host}: {error}"))?;
+        addresses.iter_mut().for_each(|address| address.set_port(port));
+        Ok(addresses)
     }
 
     /// Connects to `addr`.

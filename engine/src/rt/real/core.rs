@@ -18,7 +18,7 @@ use glommio::{
 };
 use rustix::time::{ClockId, clock_gettime};
 
-use super::{lend::Lender, net::Accepting, op::InFlight};
+use super::{lend::Lender, net::Accepting, op::InFlight, resolver::Resolver};
 use crate::{
     ids::CoreId,
     rt::{BlockingPanicked, DmaBuf, HashState, Instant, dma::DmaPool, task::fenced_call},
@@ -32,6 +32,7 @@ pub(in crate::rt) struct Core {
     /// The same moment on the kernel's monotonic clock.
     kernel_epoch: Duration,
     hash_seed: u64,
+    resolver: Arc<Resolver>,
     pool: DmaPool,
     lender: Rc<Lender>,
     in_flight: InFlight,
@@ -53,6 +54,7 @@ pub(in crate::rt) struct Core {
 pub(super) struct Common {
     pub(super) epoch: std::time::Instant,
     pub(super) hash_seed: u64,
+    pub(super) resolver: Arc<Resolver>,
 }
 
 struct Entropy {
@@ -69,6 +71,7 @@ impl Core {
             epoch: common.epoch,
             kernel_epoch: clock(ClockId::Monotonic).saturating_sub(common.epoch.elapsed()),
             hash_seed: common.hash_seed,
+            resolver: Arc::clone(&common.resolver),
             lender: Rc::new(Lender::new(pool.clone())),
             pool,
             in_flight: InFlight::default(),
@@ -143,6 +146,10 @@ impl Core {
 
     pub(in crate::rt) fn hash_state(&self) -> HashState {
         HashState::with_seed(self.hash_seed)
+    }
+
+    pub(in crate::rt) fn resolver(&self) -> &Arc<Resolver> {
+        &self.resolver
     }
 
     pub(in crate::rt) fn timer(&self, deadline: Instant) -> timer::Timer {

@@ -29,6 +29,7 @@ mod lend;
 mod many;
 pub(super) mod net;
 mod op;
+mod resolver;
 mod start;
 #[cfg(test)]
 mod tests;

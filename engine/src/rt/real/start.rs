@@ -6,6 +6,7 @@ use std::{
     panic::{AssertUnwindSafe, catch_unwind},
     pin::Pin,
     rc::Rc,
+    sync::Arc,
     thread,
     time::Duration,
 };
@@ -77,7 +78,11 @@ fn start_boxed(cores: Vec<(CoreSpec, Main)>) -> Result<RunningCores, StartError>
     check::environment()?;
     let mut seed = [0; 8];
     fill_from_kernel(&mut seed);
-    let common = Common { epoch: std::time::Instant::now(), hash_seed: u64::from_le_bytes(seed) };
+    let common = Common {
+        epoch: std::time::Instant::now(),
+        hash_seed: u64::from_le_bytes(seed),
+        resolver: Arc::default(),
+    };
     let count = cores.len();
     let (exit, exits) = flume::bounded(count.max(1));
     let (up, ups) = flume::bounded(count.max(1));

@@ -20,6 +20,7 @@ use crate::{
     rt::{
         BlockingPanicked, DmaBuf, HashState, Instant,
         dma::DmaPool,
+        names::Names,
         rng::Rng,
         task::{Witness, fenced_call},
     },
@@ -86,6 +87,10 @@ impl Core {
 
     pub(in crate::rt) fn hash_state(&self) -> HashState {
         HashState::with_seed(self.shared.hash_seed(self.node))
+    }
+
+    pub(in crate::rt) fn names(&self) -> Names {
+        self.shared.names(self.node)
     }
 
     pub(in crate::rt) fn timer(self: &Rc<Self>, at: Instant) -> Timer {

@@ -22,13 +22,14 @@ use std::{
     time::Duration,
 };
 
-use super::{Instant, Rt, RtForm, TaskPanicked, rng::Rng};
+use super::{Instant, Rt, RtForm, TaskPanicked, names::Names, rng::Rng};
 use crate::ids::CoreId;
 
 mod core;
 pub(super) mod disk;
 pub(super) mod net;
 mod plant;
+mod resolver;
 mod sched;
 #[cfg(test)]
 mod tests;
@@ -37,6 +38,7 @@ pub(super) use self::core::{Core, Timer};
 pub use disk::{Crash, DiskOp, DiskOptions};
 pub use net::LinkOptions;
 pub use plant::Plant;
+pub use resolver::ResolverOptions;
 pub use sched::present;
 use sched::{Later, Sched};
 
@@ -73,6 +75,7 @@ pub struct World {
 pub(super) struct Shared {
     sched: Sched,
     net: RefCell<net::Net>,
+    name_service: RefCell<resolver::NameService>,
     nodes: RefCell<Vec<Node>>,
     panics: RefCell<Vec<(NodeId, TaskPanicked)>>,
     observer: RefCell<Option<Observer>>,
@@ -92,6 +95,8 @@ struct Node {
     disks: disk::Disks,
     wall_start_ms: i64,
     hash_seed: u64,
+    /// Lost in a crash.
+    names: Names,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -111,7 +116,8 @@ impl World {
         let sched = Sched::new(rng.fork(), options.poll_time_max);
         let net = RefCell::new(net::Net::new(options.link.clone()));
         let (nodes, panics) = (RefCell::default(), RefCell::default());
-        let shared = Shared { sched, net, nodes, panics, observer: RefCell::default(), options };
+        let (name_service, observer) = Default::default();
+        let shared = Shared { sched, net, name_service, nodes, panics, observer, options };
         Self { shared: Rc::new(shared), client: RefCell::default() }
     }
 
@@ -126,6 +132,7 @@ impl World {
             disks: disk::Disks::new(self.shared.options.disk.clone()),
             wall_start_ms: self.shared.options.wall_start_ms,
             hash_seed: self.shared.sched.random(Rng::next),
+            names: Names::default(),
         });
         id
     }
@@ -289,6 +296,7 @@ impl World {
             };
             of.incarnation += 1;
             of.cores.fill(None);
+            of.names = Names::default();
             of.disks.clone()
         };
         self.shared.sched.note(u64::from(node.0) << 8 | 1);
@@ -494,6 +502,10 @@ impl Shared {
 
     fn wall_start_ms(&self, node: NodeId) -> i64 {
         self.nodes.borrow()[usize::from(node.0)].wall_start_ms
+    }
+
+    fn names(&self, node: NodeId) -> Names {
+        self.nodes.borrow()[usize::from(node.0)].names.clone()
     }
 
     fn hash_seed(&self, node: NodeId) -> u64 {
