@@ -24,7 +24,6 @@ use replication::image::Image;
 use super::ActiveController;
 use crate::calls::connections::{BrokerHungUp, BrokerOf};
 use crate::core::{Core, Take};
-use crate::peer::name;
 use crate::quorum::{Replica, monotonic};
 
 /// What this node knows of brokers that may be gone, whether its controller is in office or not: a broker
@@ -219,7 +218,7 @@ async fn reached(replica: &Replica, id: BrokerId) -> Option<SocketAddr> {
     });
     let rt = &replica.core.rt;
     for (host, port) in endpoints? {
-        for address in name::resolve(rt, &host, port).await.unwrap_or_default() {
+        for address in rt.resolve(&host, port).await.unwrap_or_default() {
             if connect(rt, address).await.is_ok() {
                 return Some(address);
             }

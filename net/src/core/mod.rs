@@ -48,7 +48,6 @@ use self::moves::Moves;
 use self::node::Node;
 use self::partitions::Partitions;
 use self::producer_ids::ProducerIds;
-use self::pulse::Pulses;
 use self::quotas::Quotas;
 use self::role::Role;
 pub(crate) use self::serve::{Notice, Serve, Take};
@@ -103,8 +102,6 @@ pub(crate) struct Core {
     pub(crate) peers: Peers,
     /// Connections to other brokers.
     pub(crate) brokers: Peers,
-    /// Signs of life of other brokers.
-    pulses: Pulses,
     /// Connections for what must not wait behind other requests: this broker's signs of life.
     pub(crate) lifeline: Peers,
     /// The storage side of this core.
@@ -200,7 +197,6 @@ impl Core {
             peers: Peers::new(&rt, node.id.0.to_string(), &node.to_controllers),
             lifeline: Peers::new(&rt, node.id.0.to_string(), &node.to_controllers),
             brokers: Peers::new(&rt, node.id.0.to_string(), &node.to_brokers),
-            pulses: Pulses::default(),
             departed: Departed::default(),
             published: RefCell::new(published),
             stopping: Stopping::default(),

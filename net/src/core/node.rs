@@ -14,6 +14,7 @@ use replication::image::{Endpoint, LevelRange};
 use wire::api_key::ApiKey;
 
 use crate::core::certificates::{Certificates, Outgoing};
+use crate::core::pulse::Pulses;
 use crate::core::quotas::Accounts;
 use crate::core::token_keys::TokenKeys;
 use crate::loggers::Loggers;
@@ -51,6 +52,8 @@ pub(crate) struct Node {
     pub(crate) to_controllers: Arc<Outgoing>,
     /// What clients have used of their quotas.
     pub(crate) accounts: Accounts,
+    /// Which other brokers are known to be alive.
+    pub(crate) pulses: Pulses,
 }
 
 impl Node {

@@ -8,22 +8,18 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use config::client::ClientLogin;
 use engine::buf::{FrameBuf, FramePool, Slice};
 use engine::rt::Rt;
 use futures_util::future::{Either, select};
 use futures_util::lock::Mutex;
-use security::client::{Exchange, Security};
-use security::tls::rustls::ClientConfig;
 use wire::client::{Client, ClientError, Sent, Versions, answer_length};
-use wire::error_code::ErrorCode;
 use wire::msg::api_versions::ApiVersionsResponse;
-use wire::msg::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
-use wire::msg::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
 use wire::schema::Message;
 
-use super::{Endpoint, name};
-use crate::conn::socket::{Secured, Socket};
+use super::Endpoint;
+use super::connect::connect;
+use super::login::Login;
+use crate::conn::socket::Socket;
 use crate::core::certificates::Outgoing;
 
 /// How a connection is made.
@@ -39,18 +35,21 @@ pub(crate) struct ChannelOptions {
     pub(crate) way: Arc<Outgoing>,
 }
 
-/// A connection that knows which versions the other side serves. It may be shared by a task that sends
-/// and one that receives. After an error it is of no use any more.
+/// A connection that knows which versions the other side serves. It logs in again when that is due, as part
+/// of sending, so one task must both send and receive. After an error it is of no use any more.
 pub(crate) struct Channel {
-    rt: Rt,
+    pub(super) rt: Rt,
     endpoint: Endpoint,
-    options: ChannelOptions,
+    pub(super) options: ChannelOptions,
     stream: Socket,
     client: RefCell<Client>,
     in_flight: RefCell<VecDeque<Sent>>,
     /// Whose turn it is to send.
     sending: Mutex<()>,
     inbound: Mutex<Inbound>,
+    /// Responses that arrived during a login, to requests from before it.
+    early: RefCell<VecDeque<Answer>>,
+    pub(super) login: Cell<Login>,
     broken: Cell<bool>,
 }
 
@@ -146,7 +145,7 @@ impl Channel {
     ) -> Result<Self, PeerError> {
         let deadline = rt.now() + patience;
         let silent = || PeerError::Silent { endpoint: endpoint.clone() };
-        let Security { tls, login } = options.way.current();
+        let tls = options.way.current().tls;
         let connected = within(rt, patience, connect(rt, endpoint, tls)).await;
         let stream = connected.ok_or_else(silent)??;
         let channel = Self {
@@ -158,6 +157,8 @@ impl Channel {
             in_flight: RefCell::default(),
             sending: Mutex::default(),
             inbound: Mutex::default(),
+            early: RefCell::default(),
+            login: Cell::new(Login::Unlimited),
             broken: Cell::new(false),
         };
         let greeting = channel.client.borrow_mut().greet(SOFTWARE, env!("CARGO_PKG_VERSION"));
@@ -170,35 +171,8 @@ impl Channel {
         let versions = answer.read::<ApiVersionsResponse<'_>>()?;
         let learnt = channel.client.borrow_mut().learn(&versions);
         learnt.map_err(|error| channel.failed(error))?;
-        if let Some(login) = login {
-            let patience = super::until(rt, deadline);
-            within(rt, patience, channel.log_in(&login)).await.ok_or_else(silent)??;
-        }
+        within(rt, super::until(rt, deadline), channel.log_in()).await.ok_or_else(silent)??;
         Ok(channel)
-    }
-
-    async fn log_in(&self, login: &ClientLogin) -> Result<(), PeerError> {
-        let refused = |reason: String| {
-            self.broken.set(true);
-            PeerError::Stranger { endpoint: self.endpoint.clone(), reason }
-        };
-        let mechanism = login.mechanism.name();
-        let answer = self.ask(&SaslHandshakeRequest { mechanism }, LOGIN_STEP).await?;
-        if answer.read::<SaslHandshakeResponse<'_>>()?.error_code != ErrorCode::NONE.0 {
-            return Err(refused(format!("it does not offer {mechanism}")));
-        }
-        let (mut exchange, message) = Exchange::begin(login);
-        let mut next = Some(message);
-        while let Some(message) = next {
-            let request = SaslAuthenticateRequest { auth_bytes: &message };
-            let answer = self.ask(&request, LOGIN_STEP).await?;
-            let told = answer.read::<SaslAuthenticateResponse<'_>>()?;
-            if told.error_code != ErrorCode::NONE.0 {
-                return Err(refused(told.error_message.unwrap_or("no reason given").to_owned()));
-            }
-            next = exchange.answer(told.auth_bytes).map_err(|error| refused(error.to_string()))?;
-        }
-        Ok(())
     }
 
     /// The other side.
@@ -213,13 +187,13 @@ impl Channel {
 
     /// Whether an error has ended it.
     pub(crate) fn is_broken(&self) -> bool {
-        self.broken.get()
+        self.broken.get() || self.login.get() == Login::Unfinished
     }
 
     /// Requests that were sent and not answered.
     #[cfg_attr(not(test), expect(dead_code, reason = "for who has several requests on their way"))]
     pub(crate) fn in_flight(&self) -> usize {
-        self.in_flight.borrow().len()
+        self.in_flight.borrow().len() + self.early.borrow().len()
     }
 
     /// Sends a request and waits for its answer. Nothing else may be in flight.
@@ -235,7 +209,34 @@ impl Channel {
             self.send(request).await?;
             self.receive().await
         };
-        match within(&self.rt, patience, exchange).await {
+        self.in_time(patience, exchange).await
+    }
+
+    /// One step of a login. Responses to earlier requests are kept for [`Self::receive`].
+    pub(super) async fn exchange<'q, Q: Message<'q>>(
+        &self,
+        request: &Q,
+        timeout: Duration,
+    ) -> Result<Answer, PeerError> {
+        let exchange = async {
+            self.send_newest(request).await?;
+            loop {
+                let response = self.read_response().await?;
+                if self.in_flight.borrow().is_empty() {
+                    return Ok(response);
+                }
+                self.early.borrow_mut().push_back(response);
+            }
+        };
+        self.in_time(timeout, exchange).await
+    }
+
+    async fn in_time(
+        &self,
+        timeout: Duration,
+        exchange: impl Future<Output = Result<Answer, PeerError>>,
+    ) -> Result<Answer, PeerError> {
+        match within(&self.rt, timeout, exchange).await {
             Some(outcome) => outcome,
             None => {
                 self.broken.set(true);
@@ -250,6 +251,11 @@ impl Channel {
     /// # Errors
     /// When the connection is broken, or the request cannot be said to the other side.
     pub(crate) async fn send<'q, Q: Message<'q>>(&self, request: &Q) -> Result<(), PeerError> {
+        self.prepare().await?;
+        self.send_newest(request).await
+    }
+
+    async fn send_newest<'q, Q: Message<'q>>(&self, request: &Q) -> Result<(), PeerError> {
         let encoded = self.client.borrow_mut().request(request);
         let (bytes, sent) = encoded.map_err(|error| self.protocol(error))?;
         self.send_bytes(&bytes, sent).await
@@ -262,9 +268,18 @@ impl Channel {
         version: i16,
         request: &Q,
     ) -> Result<(), PeerError> {
+        self.prepare().await?;
         let encoded = self.client.borrow_mut().request_in(version, request);
         let (bytes, sent) = encoded.map_err(|error| self.protocol(error))?;
         self.send_bytes(&bytes, sent).await
+    }
+
+    /// Makes sure that the other side will accept a request now.
+    async fn prepare(&self) -> Result<(), PeerError> {
+        if self.is_broken() {
+            return Err(self.closed("after an error"));
+        }
+        self.renew_login().await
     }
 
     async fn send_bytes(&self, bytes: &[u8], sent: Sent) -> Result<(), PeerError> {
@@ -283,6 +298,14 @@ impl Channel {
     /// # Errors
     /// When the connection is broken, or what comes is no answer.
     pub(crate) async fn receive(&self) -> Result<Answer, PeerError> {
+        let early = self.early.borrow_mut().pop_front();
+        match early {
+            Some(response) => Ok(response),
+            None => self.read_response().await,
+        }
+    }
+
+    async fn read_response(&self) -> Result<Answer, PeerError> {
         let mut inbound = self.inbound.lock().await;
         let received = self.fill(&mut inbound).await;
         self.broken.set(self.broken.get() || received.is_err());
@@ -329,7 +352,7 @@ impl Channel {
     }
 
     fn check(&self) -> Result<(), PeerError> {
-        if self.is_broken() { Err(self.closed("after an error")) } else { Ok(()) }
+        if self.broken.get() { Err(self.closed("after an error")) } else { Ok(()) }
     }
 
     fn closed(&self, reason: &str) -> PeerError {
@@ -347,33 +370,6 @@ impl Channel {
     }
 }
 
-async fn connect(
-    rt: &Rt,
-    endpoint: &Endpoint,
-    tls: Option<Arc<ClientConfig>>,
-) -> Result<Socket, PeerError> {
-    let unreachable = |reason: String, refused| PeerError::Unreachable {
-        endpoint: endpoint.clone(),
-        reason,
-        refused,
-    };
-    let addresses = name::resolve(rt, &endpoint.host, endpoint.port).await;
-    let mut last = None;
-    for address in addresses.map_err(|reason| unreachable(reason, false))? {
-        match rt.connect(address).await {
-            Ok(stream) => {
-                let Some(config) = tls else { return Ok(Socket::Plain(stream)) };
-                let secured = Secured::connect(stream, config, &endpoint.host).await;
-                let secured = secured.map_err(|why| unreachable(why, false))?;
-                return Ok(Socket::Tls(Rc::new(secured)));
-            }
-            Err(error) => last = Some(error),
-        }
-    }
-    let error = last.unwrap_or_else(|| io::Error::other("it has no address"));
-    Err(unreachable(error.to_string(), error.kind() == io::ErrorKind::ConnectionRefused))
-}
-
 /// What comes of `task`, if it ends in time.
 async fn within<T>(rt: &Rt, patience: Duration, task: impl Future<Output = T>) -> Option<T> {
     match select(pin!(task), pin!(rt.sleep(patience))).await {
@@ -382,8 +378,6 @@ async fn within<T>(rt: &Rt, patience: Duration, task: impl Future<Output = T>) -
     }
 }
 
-/// A login takes a few round trips; the whole of it has the patience of its connection.
-const LOGIN_STEP: Duration = Duration::from_secs(10);
 const SOFTWARE: &str = "odradek";
 /// A reader of a large answer is woken at least so often, for sockets have only so much room.
 const EXPECT_MAX: usize = 64 << 10;

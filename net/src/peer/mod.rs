@@ -4,13 +4,13 @@
 //! |---|---|
 //! | [`Channel`] | one connection with one owner: requests in a row, large answers without another copy |
 //! | [`Peers`] | small requests to any node, over a few connections that are kept |
-//! | [`resolve`](name::resolve) | names of hosts, asked for off the core |
 //!
 //! Versions are agreed on by ApiVersions. Every wait has an end, every length from the wire a limit, and
 //! a node that cannot be reached is not tried again at once.
 
 mod channel;
-pub(crate) mod name;
+mod connect;
+mod login;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

@@ -4,12 +4,14 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::rt::sim::{SimOptions, World};
+use config::Config;
+use engine::rt::sim::{Crash, SimOptions, World};
 use engine::rt::{Rt, Stream};
 use wire::msg::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
 use wire::msg::vote::VoteRequest;
 
 use super::{Endpoint, PeerError, Peers};
+use crate::core::certificates::Outgoing;
 use crate::testing::Shell;
 
 const GREETING: ApiVersionsRequest<'_> =
@@ -127,4 +129,61 @@ fn a_port_that_refuses_is_told_from_one_that_is_silent() {
         assert!(rt.now().since(began) >= Duration::from_millis(140));
     };
     world.block_on(Duration::from_secs(60), asked).expect("it ends");
+}
+
+#[test]
+fn a_silent_address_does_not_hide_the_others() {
+    let shell = Shell::start(5, 1, &[]);
+    let (silent, refusing) = (shell.world.add_node(1), shell.world.add_node(1));
+    shell.world.crash(silent, Crash::PowerLoss);
+    let [silent, refusing] = [silent, refusing].map(|node| shell.world.ip(node));
+    shell.world.set_host("broker", &[silent, refusing, shell.addr.ip()]);
+    shell.world.set_host("cut-off", &[silent, refusing]);
+    shell.run(Duration::from_secs(600), |rt, addr| async move {
+        let peers = Peers::new(&rt, "1", &Arc::default());
+        let to = |host: &str| Endpoint { host: host.to_owned(), port: addr.port() };
+        for _ in 0..10 {
+            peers.open(&to("broker"), PATIENCE).await.expect("one address accepts");
+            let error = peers.open(&to("cut-off"), 10 * PATIENCE).await.err();
+            let may_be_alive = matches!(error, Some(PeerError::Unreachable { refused: false, .. }));
+            assert!(may_be_alive, "{error:?}");
+        }
+    });
+}
+
+#[test]
+fn a_channel_logs_in_again_before_its_session_ends() {
+    // The short session ends before a broker accepts the next login.
+    for (session_ms, logins) in [(3_000, 5), (500, 11)] {
+        let session = format!("connections.max.reauth.ms={session_ms}");
+        let settings = [
+            "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
+            "sasl.enabled.mechanisms=PLAIN",
+            "sasl.mechanism.inter.broker.protocol=PLAIN",
+            "listener.name.plaintext.plain.sasl.jaas.config=\
+             org.apache.kafka.common.security.plain.PlainLoginModule required username=\"node\" \
+             password=\"theirs\" user_node=\"theirs\";",
+            &session,
+        ];
+        let shell = Shell::start(6, 1, &settings);
+        let config = settings.iter().fold(Config::builder(), |builder, set| builder.set(set));
+        let way = Outgoing::load(config.build().expect("valid").to_brokers()).expect("no files");
+        shell.run(Duration::from_secs(60), |rt, addr| async move {
+            let peers = Peers::new(&rt, "1", &Arc::new(way));
+            let channel = peers.open(&endpoint(addr), PATIENCE).await.expect("it logs in");
+            let end = rt.now() + Duration::from_secs(10);
+            // One request is in flight at each login, and its response comes first.
+            channel.send_in(0, &GREETING).await.expect("sent");
+            for (before, version) in [(0, 3), (3, 0)].into_iter().cycle() {
+                rt.sleep(Duration::from_millis(50)).await;
+                channel.send_in(version, &GREETING).await.expect("sent");
+                assert_eq!(channel.receive().await.expect("a response").version(), before);
+                if rt.now() >= end {
+                    break;
+                }
+            }
+        });
+        let metrics = &shell.cores[0].metrics;
+        assert_eq!((metrics.logins.get(), metrics.connections_refused.get()), (logins, 0));
+    }
 }

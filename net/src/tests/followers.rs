@@ -1,6 +1,6 @@
 //! A node that follows: another broker leads, which the test plays.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::net::SocketAddr;
 use std::path::Path;
 use std::rc::Rc;
@@ -9,7 +9,7 @@ use std::time::Duration;
 use engine::batch::{BatchBuilder, BatchOptions, NewRecord};
 use engine::compress::Codecs;
 use engine::ids::{CoreId, LeaderEpoch, Offset};
-use engine::rt::sim::{DiskOptions, SimOptions, World};
+use engine::rt::sim::{Crash, DiskOptions, NodeId, SimOptions, World};
 use engine::rt::{Rt, Stream};
 use wire::api_key::ApiKey;
 use wire::cursor::Cursor;
@@ -26,7 +26,7 @@ use wire::primitives::Records;
 use wire::schema::{self, Message};
 use wire::writer::Writer;
 
-use super::replicas::{create, join_other};
+use super::replicas::{create, in_sync, join_other};
 use super::secured::replicating_pair;
 use crate::testing::{Client, Lines, Whole};
 
@@ -38,6 +38,10 @@ struct Log {
     epochs: Vec<i32>,
     /// From where the follower has asked, and its first offset.
     asked: Vec<(i64, i64)>,
+    /// The last batch is sent with a flipped bit.
+    is_damaged: bool,
+    /// ApiVersions requests so far: one for each connection, and the probes.
+    greetings: usize,
 }
 
 impl Log {
@@ -59,6 +63,9 @@ impl Log {
             let (timestamp, value) = (1_700_000_000_000, Some(&b"value"[..]));
             builder.push(&NewRecord { timestamp, value, ..NewRecord::default() });
             bytes.extend(builder.build(&mut Codecs::default()));
+        }
+        if let Some(last) = bytes.last_mut() {
+            *last ^= u8::from(self.is_damaged);
         }
         bytes
     }
@@ -100,6 +107,7 @@ async fn serve(rt: Rt, stream: Stream, log: Rc<RefCell<Log>>) {
         let header = RequestHeader::decode(&mut cur).expect("a header");
         let answer = match header.api {
             ApiKey::ApiVersions => {
+                log.borrow_mut().greetings += 1;
                 let key = |api: ApiKey, max_version| ApiVersion {
                     api_key: api.key(),
                     min_version: 0,
@@ -177,8 +185,8 @@ async fn fill(stream: &Stream, bytes: &mut [u8]) -> bool {
     true
 }
 
-#[test]
-fn a_follower_goes_where_its_leader_is() {
+/// A node that follows `t-0` from the test's leader, which has three records; and the leader's machine.
+fn following() -> (Whole, Rc<RefCell<Log>>, NodeId) {
     let mut node = Whole::new(1, 2, &[]);
     let leader = node.world.add_node(1);
     let addr = SocketAddr::new(node.world.ip(leader), 9092);
@@ -197,11 +205,20 @@ fn a_follower_goes_where_its_leader_is() {
     node.run(|rt, addr| async move {
         create(&mut Client::connect(&rt, addr).await, &[2, 1], &[]).await;
     });
-    let comes_to = |place: (i64, i64)| {
-        let is_there = || log.borrow().asked.last() == Some(&place);
-        let came = node.world.run_until(Duration::from_secs(5), is_there);
-        assert!(came, "{place:?}: {:?}", log.borrow().asked.last());
-    };
+    (node, log, leader)
+}
+
+/// Waits for a fetch from this offset, with this log start.
+fn reaches(node: &Whole, log: &RefCell<Log>, place: (i64, i64)) {
+    let is_there = || log.borrow().asked.last() == Some(&place);
+    let came = node.world.run_until(Duration::from_secs(5), is_there);
+    assert!(came, "{place:?}: {:?}", log.borrow().asked.last());
+}
+
+#[test]
+fn a_follower_goes_where_its_leader_is() {
+    let (node, log, _) = following();
+    let comes_to = |place| reaches(&node, &log, place);
     comes_to((3, 0));
     let first = log.borrow().asked[0];
     assert_eq!(first, (0, 0));
@@ -213,8 +230,69 @@ fn a_follower_goes_where_its_leader_is() {
     log.borrow_mut().epochs = vec![0];
     comes_to((3, 2));
     // Nothing here has a place in the leader's log any more.
-    *log.borrow_mut() = Log { start: 100, epochs: vec![0; 2], asked: Vec::new() };
+    *log.borrow_mut() = Log { start: 100, epochs: vec![0; 2], ..Log::default() };
     comes_to((102, 100));
+}
+
+#[test]
+fn a_follower_reports_committed_records_that_its_leader_has_lost() {
+    let errors = Lines::of_errors();
+    tracing::subscriber::with_default(errors.clone(), || {
+        let (node, log, _) = following();
+        reaches(&node, &log, (3, 0));
+        log.borrow_mut().epochs.truncate(1);
+        reaches(&node, &log, (1, 0));
+        node.world.run_for(Duration::from_secs(1));
+        let file = Path::new("/data/t-0/00000000000000000001.log.truncated.aside.odradek");
+        let kept = node.on_node(async move |rt| rt.read_file(file, 1 << 20).await);
+        log.borrow_mut().epochs = vec![0; 3];
+        assert_eq!(kept.expect("it is there"), log.borrow().batches(1));
+    });
+    let errors = errors.take();
+    let is_reported = matches!(&errors[..], [only] if only.contains("committed offsets 1 to 2"));
+    assert!(is_reported, "{errors:?}");
+}
+
+#[test]
+fn a_follower_does_not_copy_a_damaged_batch() {
+    let warnings = Lines::of("Record is corrupt");
+    tracing::subscriber::with_default(warnings.clone(), || {
+        let (node, log, _) = following();
+        reaches(&node, &log, (3, 0));
+        *log.borrow_mut() = Log { epochs: vec![0; 4], is_damaged: true, ..Log::default() };
+        node.world.run_for(Duration::from_secs(3));
+        assert!(log.borrow().asked.iter().all(|place| *place == (3, 0)));
+        assert!(!warnings.take().is_empty());
+        log.borrow_mut().is_damaged = false;
+        reaches(&node, &log, (4, 0));
+    });
+}
+
+#[test]
+fn a_storm_of_metadata_requests_causes_few_probes_and_still_waits_for_a_dead_leader() {
+    let (node, log, leader) = following();
+    reaches(&node, &log, (3, 0));
+    let (rt, addr, responses) = (node.world.client_rt(), node.addr, Rc::new(Cell::new(0)));
+    for _ in 0..20 {
+        let (own, responses) = (rt.clone(), Rc::clone(&responses));
+        let client = async move {
+            let mut client = Client::connect(&own, addr).await;
+            loop {
+                in_sync(&mut client).await;
+                responses.set(responses.get() + 1);
+            }
+        };
+        rt.spawn::<()>("client", client).detach();
+    }
+    log.borrow_mut().greetings = 0;
+    node.world.run_for(Duration::from_secs(1));
+    let probes = log.borrow().greetings;
+    assert!(probes <= 65 && responses.get() >= 1_000, "{probes} for {}", responses.get());
+    node.world.crash(leader, Crash::Kill);
+    node.world.run_for(Duration::from_millis(5));
+    responses.set(0);
+    node.world.run_for(Duration::from_millis(150));
+    assert_eq!(responses.get(), 0, "no client is sent to the dead leader");
 }
 
 #[test]

@@ -50,7 +50,6 @@ use crate::loggers::Loggers;
 use crate::mesh::Msg;
 use crate::node::adopt;
 use crate::node::adopt::Adoption;
-use crate::peer::name::resolve;
 use crate::quorum::Replica;
 use crate::quorum::replay::Checked;
 
@@ -435,6 +434,7 @@ async fn prepare(
         to_brokers,
         to_controllers,
         accounts: Default::default(),
+        pulses: Default::default(),
         config,
     });
     Ok((node, dirs, checked))
@@ -574,7 +574,7 @@ async fn bind(rt: &Rt, config: &Config) -> Result<Vec<Listener>, BootError> {
     let mut bound = Vec::new();
     for listener in config.listeners().iter().chain(config.controller_listeners()) {
         let failed = |reason: String| BootError::Bind { listener: listener.to_string(), reason };
-        let addresses = resolve(rt, listener.bind_host(), listener.port).await.map_err(failed)?;
+        let addresses = rt.resolve(listener.bind_host(), listener.port).await.map_err(failed)?;
         let addr = addresses[0];
         let backlog = config.socket_listen_backlog_size;
         let socket = listen_on(rt, addr, backlog).await;

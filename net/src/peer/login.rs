@@ -1,0 +1,80 @@
+//! SASL logins of a [`Channel`]: the first, and another before each session ends (KIP-368).
+
+use std::time::Duration;
+
+use engine::rt::Instant;
+use security::client::Exchange;
+use wire::error_code::ErrorCode;
+use wire::msg::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
+use wire::msg::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
+
+use super::{Channel, PeerError};
+
+/// Where a connection's login is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Login {
+    /// None is needed, or it holds for ever.
+    Unlimited,
+    /// It must be renewed before the first request from `due` on, and cannot be before `earliest`.
+    Limited { due: Instant, earliest: Instant },
+    /// One has begun. If it fails or is cancelled, this stays, and the connection is useless.
+    Unfinished,
+}
+
+impl Channel {
+    /// Logs in again if the session is about to end. An idle connection needs no timer for that: a broker
+    /// accepts a login after the end too.
+    pub(super) async fn renew_login(&self) -> Result<(), PeerError> {
+        match self.login.get() {
+            Login::Limited { due, earliest } if self.rt.now() >= due => {
+                self.rt.sleep_until(earliest).await;
+                // Boxed, so that the future of every request does not carry a login's state.
+                Box::pin(self.log_in()).await
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Logs in with the present credentials, if the listener needs any.
+    pub(super) async fn log_in(&self) -> Result<(), PeerError> {
+        let Some(login) = self.options.way.current().login else { return Ok(()) };
+        let rejected = |reason| PeerError::Stranger { endpoint: self.endpoint().clone(), reason };
+        self.login.set(Login::Unfinished);
+        let mechanism = login.mechanism.name();
+        let response = self.exchange(&SaslHandshakeRequest { mechanism }, LOGIN_STEP).await?;
+        if response.read::<SaslHandshakeResponse<'_>>()?.error_code != ErrorCode::NONE.0 {
+            return Err(rejected(format!("it does not offer {mechanism}")));
+        }
+        // The session begins later than this, so it also ends later than computed here.
+        let began = self.rt.now();
+        let (mut exchange, message) = Exchange::begin(&login);
+        let (mut next, mut lifetime_ms) = (Some(message), 0);
+        while let Some(message) = next {
+            let request = SaslAuthenticateRequest { auth_bytes: &message };
+            let response = self.exchange(&request, LOGIN_STEP).await?;
+            let step = response.read::<SaslAuthenticateResponse<'_>>()?;
+            if step.error_code != ErrorCode::NONE.0 {
+                return Err(rejected(step.error_message.unwrap_or("no reason given").to_owned()));
+            }
+            lifetime_ms = step.session_lifetime_ms;
+            next = exchange.answer(step.auth_bytes).map_err(|error| rejected(error.to_string()))?;
+        }
+        self.login.set(match u64::try_from(lifetime_ms) {
+            Ok(ms @ 1..) => Login::Limited {
+                due: began + Duration::from_millis(ms).min(LIFETIME_MAX) * RENEWAL_PERCENT / 100,
+                earliest: self.rt.now() + BETWEEN_LOGINS,
+            },
+            _ => Login::Unlimited,
+        });
+        Ok(())
+    }
+}
+
+/// Timeout of each round trip of a login.
+const LOGIN_STEP: Duration = Duration::from_secs(10);
+/// The part of a session that is used. The rest is for the last request to arrive.
+const RENEWAL_PERCENT: u32 = 80;
+/// Brokers reject more frequent logins on one connection.
+const BETWEEN_LOGINS: Duration = Duration::from_secs(1);
+/// Keeps a lifetime from the wire within the range of the clock.
+const LIFETIME_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
