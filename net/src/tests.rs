@@ -4,6 +4,7 @@ mod acls;
 mod answers;
 mod configs;
 mod controllers;
+mod fetchers;
 mod followers;
 mod groups;
 mod loads;

@@ -28,9 +28,12 @@ pub(super) struct Talk {
     pub(super) asked: VecDeque<Asked>,
     /// Resolve when something is synced, or a role is in force.
     awaited: FuturesUnordered<LocalBoxFuture<'static, ()>>,
-    /// The leader has said, on this connection, that it tells what is read from what is synced: then this
-    /// broker reads on while it syncs.
+    /// The leader has said, on this connection, that it tells what is read from what is synced: see
+    /// [`Talk::reads_ahead`].
     pub(super) takes_synced: bool,
+    /// No fetch has had a response yet. The first one does not wait for records, so that the session's id is
+    /// known at once.
+    pub(super) is_new: bool,
     /// There is more to ask or to say than the last request did.
     has_news: bool,
 }
@@ -46,7 +49,7 @@ pub(super) struct Asked {
 impl Fetcher {
     /// Fetches for as long as the core lives; waits while there is nothing to follow.
     pub(super) async fn live(&self, core: Rc<Core>) {
-        let mut pause = PAUSE_MIN;
+        let (mut pause, mut abandoned_session) = (PAUSE_MIN, 0);
         loop {
             if self.parts.borrow().is_empty() {
                 if self.to_look.recv_async().await.is_err() {
@@ -60,7 +63,7 @@ impl Fetcher {
                 continue;
             }
             let began = core.rt.now();
-            if let Err(trouble) = self.talk(&core).await {
+            if let Err(trouble) = self.talk(&core, &mut abandoned_session).await {
                 let leader = self.leader.0;
                 // A broker that has ended is replaced within a moment.
                 if pause >= TOLD_FROM
@@ -79,21 +82,32 @@ impl Fetcher {
     }
 
     /// Fetches by one connection until there is nothing to follow, or another connection is needed.
-    async fn talk(&self, core: &Rc<Core>) -> Result<(), Trouble> {
+    /// `abandoned_session` carries the id of a session from a connection that failed to the next, which closes it.
+    async fn talk(&self, core: &Rc<Core>, abandoned_session: &mut i32) -> Result<(), Trouble> {
         let mut talk = Talk {
             channel: self.connect(core).await?,
-            session: Session::default(),
+            session: Session::replacing(std::mem::take(abandoned_session)),
             asked: VecDeque::new(),
             awaited: FuturesUnordered::new(),
             takes_synced: false,
+            is_new: true,
             has_news: true,
         };
+        let outcome = self.fetch(core, &mut talk).await;
+        match outcome {
+            Ok(()) => talk.leave(core),
+            Err(_) => *abandoned_session = talk.session.id(),
+        }
+        outcome
+    }
+
+    async fn fetch(&self, core: &Rc<Core>, talk: &mut Talk) -> Result<(), Trouble> {
         // The waits of the previous connection ended with it.
         self.parts.borrow().values().for_each(|part| part.is_awaited.set(false));
         while !self.parts.borrow().is_empty() {
             if talk.asked.is_empty() {
-                self.find_places(core, &talk).await?;
-            } else if self.has_gained.get() && !talk.takes_synced {
+                self.find_places(core, talk).await?;
+            } else if self.has_gained.get() && !talk.reads_ahead() && !talk.is_new {
                 // Only a new connection ends this leader's long poll, for which `acks=all` would wait.
                 return Ok(());
             }
@@ -106,11 +120,11 @@ impl Fetcher {
             }
             let may_ask_at = talk.may_ask_at(now);
             if may_ask_at.is_some_and(|at| at <= now) {
-                let wanted = self.wanted(core, &talk);
+                let wanted = self.wanted(core, talk);
                 talk.has_news = false;
                 self.has_gained.set(false);
-                if !wanted.is_empty() && (talk.takes_synced || talk.awaited.is_empty()) {
-                    self.ask(core, &mut talk, wanted).await?;
+                if !wanted.is_empty() && (talk.reads_ahead() || talk.awaited.is_empty()) {
+                    self.ask(core, talk, wanted).await?;
                     continue;
                 }
             }
@@ -120,7 +134,7 @@ impl Fetcher {
             match talk.next(core, &self.to_look, look_at).await? {
                 Next::Answer(answer) => {
                     let asked = talk.asked.pop_front().expect("an answer has its request");
-                    self.take(core, &mut talk, &asked, &answer).await?;
+                    self.take(core, talk, &asked, &answer).await?;
                 }
                 Next::News => talk.has_news = true,
                 Next::Late if !talk.asked.is_empty() && core.rt.now() >= silent_at => {
@@ -186,7 +200,7 @@ impl Fetcher {
                 };
                 talk.awaited.push(waiting.boxed_local());
             }
-            if !is_settled || lags && (part.is_behind || !talk.takes_synced) {
+            if !is_settled || lags && (part.is_behind || !talk.reads_ahead()) {
                 continue;
             }
             let (turn_at, max_bytes) =
@@ -216,8 +230,9 @@ impl Fetcher {
         // A leader that takes one request at a time is not to hold up who was left out of this one.
         let resumes = self.resumes_at.get().map(|at| at.since(now).as_millis());
         let resumes = resumes.and_then(|ms| i32::try_from(ms).ok()).unwrap_or(wait);
+        let wait = if talk.reads_ahead() { wait } else { wait.min(resumes) };
         let request = FetchRequest {
-            max_wait_ms: if talk.takes_synced { wait } else { wait.min(resumes) },
+            max_wait_ms: if talk.is_new { 0 } else { wait },
             min_bytes: size(config.replica_fetch_min_bytes),
             max_bytes: size(config.replica_fetch_response_max_bytes),
             session_id: named.id,
@@ -237,7 +252,7 @@ fn size(bytes: u64) -> i32 {
 }
 
 /// Who asks, as versions have it.
-fn asking(core: &Core, channel: &Channel) -> Result<FetchRequest<'static>, Trouble> {
+pub(super) fn asking(core: &Core, channel: &Channel) -> Result<FetchRequest<'static>, Trouble> {
     let me = core.node.id;
     if channel.versions().of::<FetchRequest<'_>>()? < REPLICA_STATE {
         return Ok(FetchRequest { replica_id: me.0, ..FetchRequest::default() });
@@ -255,15 +270,26 @@ enum Next {
 }
 
 impl Talk {
+    /// Whether this broker reads on while it syncs. It then reports the sync by a second request, which ends the
+    /// first one's long poll. Without a session both would ask for one.
+    fn reads_ahead(&self) -> bool {
+        self.takes_synced && self.session.is_open()
+    }
+
+    /// What it takes to close the session. The waits for syncs end here.
+    pub(super) fn into_connection(self) -> (Channel, Session, VecDeque<Asked>) {
+        (self.channel, self.session, self.asked)
+    }
+
     /// From when on another request makes sense; none while only an answer can bring that about.
     fn may_ask_at(&self, now: Instant) -> Option<Instant> {
-        match (self.asked.front(), self.takes_synced) {
+        match (self.asked.front(), self.reads_ahead()) {
             (None, true) => Some(now),
             (None, false) => self.awaited.is_empty().then_some(now),
             // The leader holds the first one back for want of records, and answers it when the second
             // comes. Were it about to send some, they would come twice.
             (Some(first), true) if self.asked.len() == 1 && self.has_news => {
-                self.session.is_open().then_some(first.at + HELD_AFTER)
+                Some(first.at + HELD_AFTER)
             }
             (Some(_), _) => None,
         }

@@ -11,9 +11,11 @@
 //! A leader takes the offset that is asked for as synced, so a follower asks on when it has synced what it
 //! has. A leader of our kind says in its answers that it knows a field for what is synced (`synced_offset`):
 //! then a follower reads on meanwhile. When a sync ends while the leader holds a request back for want of
-//! records, the follower sends the next one at once, and so `acks=all` waits for no long poll.
+//! records, the follower sends the next one at once, and so `acks=all` waits for no long poll. That takes a fetch
+//! session; without one the follower fetches only after its sync, as from Kafka.
 
 mod fetcher;
+mod leave;
 mod pace;
 mod session;
 mod take;

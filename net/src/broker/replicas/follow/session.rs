@@ -30,9 +30,9 @@ pub(super) type Positions = BTreeMap<PartitionKey, Position>;
 /// What the leader remembers.
 #[derive(Debug, Default)]
 pub(super) struct Session {
-    /// 0 without one.
+    /// 0 without one. While the epoch is 0, an earlier session that the next request closes.
     id: i32,
-    /// Of the next request.
+    /// Of the next request; 0 asks for a new session.
     epoch: i32,
     known: Positions,
 }
@@ -50,7 +50,17 @@ pub(super) struct Named {
 impl Session {
     /// Whether the leader remembers anything: only then may a request follow before another is answered.
     pub(super) fn is_open(&self) -> bool {
-        self.id != 0
+        self.epoch != 0
+    }
+
+    /// The session that the leader may hold; 0 if none.
+    pub(super) fn id(&self) -> i32 {
+        self.id
+    }
+
+    /// The first request closes session `id`, whose state is unknown after a broken connection.
+    pub(super) fn replacing(id: i32) -> Self {
+        Self { id, ..Self::default() }
     }
 
     /// What the next request names so that the leader knows `wanted`.
@@ -69,14 +79,17 @@ impl Session {
 
     /// The leader has answered the request that opened the session with `named`.
     pub(super) fn opened(&mut self, id: i32, named: &Named) {
-        if named.epoch == 0 && id != 0 {
-            *self = Self { id, epoch: 1, known: named.changed.clone() };
+        match (named.epoch, id) {
+            // The leader has no free slot.
+            (0, 0) => *self = Self::default(),
+            (0, id) => *self = Self { id, epoch: 1, known: named.changed.clone() },
+            _ => {}
         }
     }
 
-    /// The leader has forgotten the session: the next request opens another.
+    /// The leader rejects the session: the next request closes it and opens another.
     pub(super) fn lost(&mut self) {
-        *self = Self::default();
+        *self = Self::replacing(self.id);
     }
 }
 
@@ -117,6 +130,9 @@ pub(super) fn forgotten_topics(keys: &[PartitionKey]) -> Vec<ForgottenTopic<'sta
     keys.iter().map(topic).collect()
 }
 
+/// The epoch of a request that closes its session.
+pub(super) const CLOSES: i32 = -1;
+
 #[cfg(test)]
 mod tests {
     use engine::ids::{PartitionId, TopicId};
@@ -151,6 +167,7 @@ mod tests {
         assert_eq!((named.epoch, named.changed.len()), (2, 0));
         assert_eq!(named.forgotten, [key(0)]);
         session.lost();
-        assert_eq!(session.ask(&one).epoch, 0);
+        let named = session.ask(&one);
+        assert_eq!((named.id, named.epoch, named.changed.len()), (9, 0, 1));
     }
 }

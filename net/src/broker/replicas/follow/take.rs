@@ -48,6 +48,7 @@ impl Fetcher {
     ) -> Result<(), Trouble> {
         let response: FetchResponse<'_> = answer.read()?;
         talk.takes_synced |= response.takes_synced;
+        talk.is_new = false;
         match ErrorCode(response.error_code) {
             ErrorCode::NONE => talk.session.opened(response.session_id, &asked.named),
             ErrorCode::FETCH_SESSION_ID_NOT_FOUND

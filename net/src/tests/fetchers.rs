@@ -1,0 +1,174 @@
+//! A follower and its leader, both whole nodes: fetch sessions, logins and host names.
+
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use config::Config;
+use engine::ids::CoreId;
+use engine::rt::sim::{NodeId, ResolverOptions, SimOptions, World};
+use wire::api_key::ApiKey;
+use wire::error_code::ErrorCode;
+use wire::msg::delete_topics::{DeleteTopicState, DeleteTopicsRequest};
+
+use super::replicas::create;
+use crate::core::Core;
+use crate::node::boot::{self, Handle, Probe};
+use crate::testing::{Client, Lines};
+
+/// Two brokers of one core that know each other by name, with `t-0` on both. The leader is also the controller.
+struct Pair {
+    world: World,
+    leader: NodeId,
+    follower: NodeId,
+    observed: Arc<Mutex<Observed>>,
+    _handles: [Handle; 2],
+}
+
+/// The leader's state, as of a moment ago.
+#[derive(Clone, Copy, Default)]
+struct Observed {
+    fetch_sessions: usize,
+    logins: u64,
+}
+
+impl Pair {
+    fn start(settings: &[&str]) -> Self {
+        let world = World::new(1, SimOptions::default());
+        let (leader, follower) = (world.add_node(1), world.add_node(1));
+        let observed = Arc::<Mutex<_>>::default();
+        let sink = Arc::clone(&observed);
+        let watch = async move |core: Rc<Core>| {
+            loop {
+                *sink.lock().expect("one thread") = Observed {
+                    fetch_sessions: core.sessions.borrow().len(),
+                    logins: core.metrics.logins.get(),
+                };
+                core.rt.sleep(Duration::from_millis(100)).await;
+            }
+        };
+        let probe: Probe = Box::new(move |core| {
+            let rt = core.rt.clone();
+            rt.spawn::<()>("watch", async move { watch(core).await }).detach();
+        });
+        let handles =
+            [start(&world, leader, settings, Some(probe)), start(&world, follower, settings, None)];
+        let pair = Self { world, leader, follower, observed, _handles: handles };
+        let created = pair.client(Duration::from_secs(5), async |mut client| {
+            create(&mut client, &[1, 2], &[("min.insync.replicas", "2")]).await
+        });
+        created.expect("in time");
+        pair.world.run_for(Duration::from_secs(1));
+        pair
+    }
+
+    fn client<T: 'static>(
+        &self,
+        limit: Duration,
+        task: impl AsyncFnOnce(Client) -> T + 'static,
+    ) -> Option<T> {
+        let (rt, addr) =
+            (self.world.client_rt(), SocketAddr::new(self.world.ip(self.leader), 9092));
+        self.world.block_on(limit, async move { task(Client::connect(&rt, addr).await).await })
+    }
+
+    /// How many of 20 records, a quarter of a second apart, are acknowledged long before a long poll would end.
+    fn prompt_acks(&self) -> usize {
+        let write = async |mut client: Client| super::produce(&mut client, "t", 0, &["x"]).await.0;
+        let is_prompt = |_: &i32| {
+            self.world.run_for(Duration::from_millis(250));
+            self.client(Duration::from_millis(100), write) == Some(ErrorCode::NONE)
+        };
+        (0..20).filter(is_prompt).count()
+    }
+
+    fn observed(&self) -> Observed {
+        self.world.run_for(Duration::from_secs(2));
+        *self.observed.lock().expect("one thread")
+    }
+}
+
+fn start(world: &World, node: NodeId, settings: &[&str], probe: Option<Probe>) -> Handle {
+    let (id, ip) = (node.0 + 1, world.ip(node));
+    world.set_host(&format!("node-{id}"), &[ip]);
+    let (roles, controller) = match id {
+        1 => ("broker,controller", format!(",CONTROLLER://{ip}:9093")),
+        _ => ("broker", String::new()),
+    };
+    let builder = Config::builder()
+        .set("log.dirs=/data")
+        .set(&format!("node.id={id}"))
+        .set(&format!("process.roles={roles}"))
+        .set(&format!("listeners=OUTSIDE://{ip}:9092,INSIDE://{ip}:9094{controller}"))
+        .set(&format!("advertised.listeners=OUTSIDE://{ip}:9092,INSIDE://node-{id}:9094"))
+        .set("listener.security.protocol.map=OUTSIDE:PLAINTEXT,INSIDE:PLAINTEXT,CONTROLLER:PLAINTEXT")
+        .set("inter.broker.listener.name=INSIDE")
+        .set("controller.listener.names=CONTROLLER")
+        .set("controller.quorum.voters=1@node-1:9093");
+    let config = settings.iter().fold(builder, |builder, set| builder.set(set)).build();
+    let (ready, is_ready) = flume::bounded(1);
+    let ready = move |_| ready.send(()).expect("the test waits");
+    let (starts, handle) = boot::core_starts_probed(config.expect("valid"), 1, None, ready, probe);
+    for start in starts {
+        world
+            .start_core(node, CoreId(0), async move |rt| boot::run(rt, start).await.expect("runs"));
+    }
+    let has_started = world.run_until(Duration::from_secs(60), || !is_ready.is_empty());
+    assert!(has_started, "node {id}: {:?}", world.panics());
+    handle
+}
+
+#[test]
+fn acks_wait_for_no_long_poll_without_a_fetch_session() {
+    let pair = Pair::start(&["max.incremental.fetch.session.cache.slots=0"]);
+    assert_eq!((pair.prompt_acks(), pair.observed().fetch_sessions), (20, 0));
+}
+
+#[test]
+fn a_follower_closes_the_sessions_that_it_leaves() {
+    let pair = Pair::start(&[]);
+    for _ in 0..3 {
+        pair.world.reset_connections(pair.leader, pair.follower);
+        assert_eq!(pair.observed().fetch_sessions, 1);
+    }
+    let deleted = pair.client(Duration::from_secs(5), async |mut client| {
+        let topic = DeleteTopicState { name: Some("t"), ..DeleteTopicState::default() };
+        let request = DeleteTopicsRequest { topics: vec![topic].into(), ..Default::default() };
+        client.ask(ApiKey::DeleteTopics, 6, &request, |_| ()).await
+    });
+    assert_eq!((deleted, pair.observed().fetch_sessions), (Some(Some(())), 0));
+}
+
+#[test]
+fn replication_goes_on_while_the_name_service_is_down() {
+    let pair = Pair::start(&[]);
+    let outage = ResolverOptions { delay: Duration::from_secs(10), fails: true };
+    pair.world.set_resolver(pair.follower, outage);
+    let before = pair.world.lookups(pair.follower);
+    pair.world.reset_connections(pair.leader, pair.follower);
+    assert_eq!((pair.prompt_acks(), pair.world.lookups(pair.follower) - before), (20, 1));
+}
+
+#[test]
+fn nodes_log_in_again_without_losing_a_connection() {
+    const LOGIN: &str = "plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule \
+         required username=\"node\" password=\"theirs\" user_node=\"theirs\";";
+    let expired = Lines::of("did not log in again");
+    tracing::subscriber::with_default(expired.clone(), || {
+        let pair = Pair::start(&[
+            "listener.security.protocol.map=OUTSIDE:PLAINTEXT,INSIDE:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT",
+            "sasl.enabled.mechanisms=PLAIN",
+            "sasl.mechanism.inter.broker.protocol=PLAIN",
+            "sasl.mechanism.controller.protocol=PLAIN",
+            &format!("listener.name.inside.{LOGIN}"),
+            &format!("listener.name.controller.{LOGIN}"),
+            "connections.max.reauth.ms=2000",
+        ]);
+        let before = pair.observed().logins;
+        assert_eq!(pair.prompt_acks(), 20);
+        // Those of the replica fetcher, the metadata fetcher and the heartbeats.
+        assert!(pair.observed().logins >= before + 9);
+    });
+    assert_eq!(expired.take(), [""; 0]);
+}
