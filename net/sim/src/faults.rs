@@ -64,6 +64,8 @@ pub enum Fault {
     VoterChange,
     /// Partitions are assigned to other brokers.
     Reassignment,
+    /// Lookups of host names take seconds, and may then fail.
+    SlowResolver,
 }
 
 impl Fault {
@@ -88,7 +90,7 @@ impl Fault {
     ];
 
     /// Every kind that happens to several nodes.
-    pub const OF_CLUSTERS: [Self; 22] = [
+    pub const OF_CLUSTERS: [Self; 23] = [
         Self::Kill,
         Self::PowerLoss,
         Self::CrashInRecovery,
@@ -111,6 +113,7 @@ impl Fault {
         Self::SplitVote,
         Self::VoterChange,
         Self::Reassignment,
+        Self::SlowResolver,
     ];
 
     /// Those before it are of a time before clients are there.
@@ -157,6 +160,7 @@ impl fmt::Display for Fault {
             Self::SplitVote => "split vote",
             Self::VoterChange => "voter change",
             Self::Reassignment => "reassignment",
+            Self::SlowResolver => "slow resolver",
         })
     }
 }

@@ -37,6 +37,7 @@ impl Run {
             Fault::SlowLink => self.slow_links(place),
             Fault::Pause => self.hang(place),
             Fault::SlowDisk => self.slow_disk(place),
+            Fault::SlowResolver => self.slow_resolver(place),
             Fault::NoRoom => self.fill_disk(place),
             Fault::FailedWrite | Fault::FailedSync | Fault::FailedRead => {
                 self.fail_disk(place, fault);

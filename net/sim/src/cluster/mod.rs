@@ -7,6 +7,7 @@
 
 mod harm;
 mod members;
+mod resolver;
 mod settings;
 
 use std::cell::Cell;
@@ -68,6 +69,9 @@ impl Run {
         let nodes = layout.nodes().map(|_| Node::new(Rc::clone(&world), common.clone()));
         let mut nodes: Vec<Node> = nodes.collect();
         settings::introduce(&mut nodes, &layout);
+        if !seed.is_multiple_of(4) {
+            resolver::use_names(&mut nodes, &layout);
+        }
         let history = History { trace: options.trace, several: true, ..History::default() };
         let addrs = nodes[layout.brokers.clone()].iter().map(|node| node.addr).collect();
         let scene = Scene::new(rt, addrs, options.operations, history);

@@ -92,4 +92,4 @@ pub(super) fn introduce(nodes: &mut [Node], layout: &Layout) {
 }
 
 /// Port of the listener for controllers.
-const CONTROLLERS: u16 = 9093;
+pub(super) const CONTROLLERS: u16 = 9093;
