@@ -1,9 +1,22 @@
 //! A running cluster of three Apache Kafka nodes moves over to ours, node by node and under load, and back:
 //! the way that `config/MIGRATION.md` describes.
+//!
+//! The ordinary run goes there and back once. The long form does so as often as wanted, beside more producers,
+//! topics that come and go, and a load on every processor:
+//!
+//! ```sh
+//! ODRADEK_KILL_ROUNDS=10 cargo test -p odradek --test e2e migration -- --nocapture
+//! ```
+//!
+//! A failed run keeps the nodes' data and logs, and prints producer id, epoch and sequence of every duplicate.
+
+mod evidence;
+mod stress;
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
+use std::net::TcpStream;
 use std::process::{Command, Stdio};
 use std::thread;
 use std::time::Duration;
@@ -12,6 +25,7 @@ use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 use tempfile::TempDir;
 
+use self::evidence::Evidence;
 use crate::kill_nine::{Load, verify};
 use crate::quorum::{CLUSTER, Voters, longest_silence};
 use crate::replicas::{create, in_sync};
@@ -54,64 +68,112 @@ fn migrate(all: &str, load: &mut Load, mut replace: impl FnMut(usize, &mut Load)
     in_sync(all, TOPIC, 3);
 }
 
-#[test]
-fn three_kafka_nodes_are_replaced_one_by_one_and_come_back() {
-    let Some(java) = Java::get() else { return skip("java is missing") };
-    let voters = Voters::new();
-    let homes: [TempDir; 3] = [(); 3].map(|()| home());
-    let kafka = |place: usize, home: &TempDir, brokers| {
-        let settings = voters.settings(place);
-        Kafka::vote(java, home.path(), voters.ports[place].0, &settings, CLUSTER, brokers)
-    };
-    let kafkas: Vec<Kafka> = thread::scope(|scope| {
-        let nodes = homes.iter().enumerate();
-        let nodes: Vec<_> =
-            nodes.map(|(place, home)| scope.spawn(move || kafka(place, home, 3))).collect();
-        nodes.into_iter().map(|node| node.join().expect("it starts")).collect()
-    });
-    let all = voters.bootstrap();
-    create(&all, TOPIC, 3);
-    eventually("the group's coordinator knows the topic", LIMIT, || {
-        member(&all).commit(&position(Offset::Offset(7)), CommitMode::Sync).ok()
-    });
-    let features = || {
-        let server = ["--bootstrap-server", &all, "describe"];
-        java.run("org.apache.kafka.tools.FeatureCommand", &server)
-    };
-    let finalized = |told: String| -> Vec<String> {
+/// Three nodes, by their places. Each is Kafka's or ours.
+struct Nodes {
+    java: &'static Java,
+    voters: Voters,
+    kafkas: BTreeMap<usize, (Kafka, TempDir)>,
+    ours: BTreeMap<usize, Broker>,
+}
+
+impl Nodes {
+    /// Starts three of Kafka's.
+    fn start(java: &'static Java, homes: [TempDir; 3]) -> Self {
+        let (kafkas, ours) = Default::default();
+        let mut nodes = Self { java, voters: Voters::new(), kafkas, ours };
+        let kafkas: Vec<Kafka> = thread::scope(|scope| {
+            let (voters, homes) = (&nodes.voters, homes.iter().enumerate());
+            let starting =
+                homes.map(|(at, home)| scope.spawn(move || kafka(java, voters, at, home)));
+            let starting: Vec<_> = starting.collect();
+            starting.into_iter().map(|node| node.join().expect("it starts")).collect()
+        });
+        nodes.kafkas = kafkas.into_iter().zip(homes).enumerate().collect();
+        nodes
+    }
+
+    fn migrate_to_ours(&mut self, load: &mut Load, round: usize) {
+        migrate(&self.voters.bootstrap(), load, |place, load| {
+            let (kafka, home) = self.kafkas.remove(&place).expect("it runs");
+            assert_runs(&kafka);
+            kafka.stop();
+            // The next start would overwrite it.
+            let (log, kept) = ("kafka.log", format!("kafka-before-round-{round}.log"));
+            fs::rename(home.path().join(log), home.path().join(kept)).expect("its log");
+            longest_silence(load, 100);
+            if place == 1 && round % 2 == 1 {
+                // This one gets an empty disk, and everything from the others.
+                fs::remove_dir_all(data_of(&home)).expect("a directory");
+            }
+            let cluster = format!("cluster.id={CLUSTER}");
+            let settings = self.voters.settings(place);
+            let settings: Vec<&str> =
+                settings.iter().map(String::as_str).chain([&*cluster]).collect();
+            self.ours.insert(place, Broker::on(home, &settings));
+        });
+    }
+
+    fn migrate_to_kafka(&mut self, load: &mut Load) {
+        migrate(&self.voters.bootstrap(), load, |place, load| {
+            let mut broker = self.ours.remove(&place).expect("it runs");
+            assert!(broker.is_running(), "node {} has stopped by itself", place + 1);
+            let home = broker.stop_for_home();
+            longest_silence(load, 100);
+            self.kafkas.insert(place, (kafka(self.java, &self.voters, place, &home), home));
+        });
+        self.kafkas.values().for_each(|(kafka, _)| assert_runs(kafka));
+    }
+
+    /// The finalized level of each feature.
+    fn feature_levels(&self) -> Vec<String> {
+        let server = ["--bootstrap-server", &self.voters.bootstrap(), "describe"];
         let level = |line: &str| {
             let (_, rest) = line.split_once("FinalizedVersionLevel: ")?;
             rest.split_whitespace().next().map(str::to_owned)
         };
-        told.lines().filter_map(level).collect()
-    };
-    let levels = finalized(features());
+        let features = self.java.run("org.apache.kafka.tools.FeatureCommand", &server);
+        features.lines().filter_map(level).collect()
+    }
+}
+
+fn kafka(java: &Java, voters: &Voters, place: usize, home: &TempDir) -> Kafka {
+    Kafka::vote(java, home.path(), voters.ports[place].0, &voters.settings(place), CLUSTER, 3)
+}
+
+fn assert_runs(kafka: &Kafka) {
+    let listens = TcpStream::connect(kafka.address()).is_ok();
+    assert!(listens, "a Kafka node has stopped by itself:\n{}", kafka.output());
+}
+
+#[test]
+fn three_kafka_nodes_are_replaced_one_by_one_and_come_back() {
+    let Some(java) = Java::get() else { return skip("java is missing") };
+    let mut homes: [TempDir; 3] = [(); 3].map(|()| home());
+    let evidence = Evidence::of(&mut homes);
+    let mut nodes = Nodes::start(java, homes);
+    let all = nodes.voters.bootstrap();
+    create(&all, TOPIC, 3);
+    eventually("the group's coordinator knows the topic", LIMIT, || {
+        member(&all).commit(&position(Offset::Offset(7)), CommitMode::Sync).ok()
+    });
+    let levels = nodes.feature_levels();
+    assert!(levels.len() > 5, "{levels:?}");
     let mut load = Load::new(&all, TOPIC, "16384");
     load.run_for(Duration::from_millis(100));
 
-    let mut kafkas: BTreeMap<_, _> = kafkas.into_iter().zip(homes).enumerate().collect();
-    let mut ours = BTreeMap::new();
-    migrate(&all, &mut load, |place, load| {
-        let (kafka, home) = kafkas.remove(&place).expect("it runs");
-        kafka.stop();
-        longest_silence(load, 100);
-        if place == 1 {
-            // This one gets an empty disk, and everything from the others.
-            fs::remove_dir_all(data_of(&home)).expect("a directory");
-        }
-        let cluster = format!("cluster.id={CLUSTER}");
-        let settings = voters.settings(place);
-        let settings: Vec<&str> = settings.iter().map(String::as_str).chain([&*cluster]).collect();
-        ours.insert(place, Broker::on(home, &settings));
-    });
-    assert!(levels.len() > 5, "{levels:?}");
-    assert_eq!(finalized(features()), levels, "nobody has raised a feature");
-
-    migrate(&all, &mut load, |place, load| {
-        let home = ours.remove(&place).expect("it runs").stop_for_home();
-        longest_silence(load, 100);
-        kafkas.insert(place, (kafka(place, &home, 3), home));
-    });
+    let mut there_and_back = |round| {
+        nodes.migrate_to_ours(&mut load, round);
+        assert_eq!(nodes.feature_levels(), levels, "nobody has raised a feature");
+        nodes.migrate_to_kafka(&mut load);
+        let (duplicates, records) = evidence.duplicates();
+        assert!(duplicates.is_empty(), "round {round}: {} duplicates", duplicates.len());
+        assert!(records >= load.acked(), "only {records} records were found in the files");
+        println!("round {round}: {records} records in all replicas, none twice");
+    };
+    match std::env::var("ODRADEK_KILL_ROUNDS").ok().map(|text| text.parse().expect("a number")) {
+        Some(rounds) => stress::beside(&all, || (1..=rounds).for_each(there_and_back)),
+        None => there_and_back(1),
+    }
     load.finish();
     verify(&all, TOPIC, &load);
     let committed = member(&all).committed_offsets(position(Offset::Invalid), LIMIT);
