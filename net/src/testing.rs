@@ -75,7 +75,7 @@ impl Shell {
             to_brokers: Arc::default(),
             to_controllers: Arc::default(),
             accounts: Default::default(),
-            pulses: Default::default(),
+            probes: Default::default(),
         });
         let cores: Vec<_> = mesh(cores, 64)
             .into_iter()

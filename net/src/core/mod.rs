@@ -10,6 +10,7 @@ pub(crate) mod metrics;
 pub(crate) mod moves;
 pub(crate) mod node;
 pub(crate) mod partitions;
+mod probes;
 mod producer_ids;
 mod pulse;
 pub(crate) mod quotas;

@@ -14,7 +14,7 @@ use replication::image::{Endpoint, LevelRange};
 use wire::api_key::ApiKey;
 
 use crate::core::certificates::{Certificates, Outgoing};
-use crate::core::pulse::Pulses;
+use crate::core::probes::Probes;
 use crate::core::quotas::Accounts;
 use crate::core::token_keys::TokenKeys;
 use crate::loggers::Loggers;
@@ -53,7 +53,7 @@ pub(crate) struct Node {
     /// What clients have used of their quotas.
     pub(crate) accounts: Accounts,
     /// Which other brokers are known to be alive.
-    pub(crate) pulses: Pulses,
+    pub(crate) probes: Probes,
 }
 
 impl Node {

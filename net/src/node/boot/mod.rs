@@ -434,7 +434,7 @@ async fn prepare(
         to_brokers,
         to_controllers,
         accounts: Default::default(),
-        pulses: Default::default(),
+        probes: Default::default(),
         config,
     });
     Ok((node, dirs, checked))

@@ -5,7 +5,6 @@ use std::pin::pin;
 use std::rc::Rc;
 
 use futures_util::future::select;
-use wire::error_code::ErrorCode;
 use wire::msg::fetch::{FetchRequest, FetchResponse};
 
 use super::Trouble;
@@ -30,9 +29,7 @@ impl Talk {
         for request in in_flight {
             let frame = channel.receive().await?;
             let response: FetchResponse<'_> = frame.read()?;
-            if ErrorCode(response.error_code) == ErrorCode::NONE {
-                session.opened(response.session_id, &request.named);
-            }
+            session.opened(response.session_id, &request.named);
         }
         if session.is_open() {
             let (session_id, session_epoch) = (session.id(), CLOSES);

@@ -1,0 +1,83 @@
+//! When to probe whether another broker is alive. This module does no I/O.
+//!
+//! All cores share one probe of a broker at a time, and probes are paced, so their number does not grow with the
+//! number of Metadata requests. In a storm a request waits for the next probe instead of skipping it: a storm is
+//! what a broker's death causes.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use engine::ids::BrokerId;
+use engine::rt::Instant;
+
+/// This node's probes of other brokers.
+#[derive(Debug, Default)]
+pub(crate) struct Probes(Mutex<BTreeMap<BrokerId, Probed>>);
+
+#[derive(Debug)]
+struct Probed {
+    /// The last probe's result holds until then.
+    valid_until: Instant,
+    /// When the probes so far would have ended at one in each [`SPACING`].
+    paced_until: Instant,
+    /// Disconnects when the last probe ends; and the time by which it must have.
+    running: Option<(flume::Receiver<()>, Instant)>,
+    /// The epoch of a registration that some core has seen end. The others' metadata may lag.
+    ended_epoch: Option<i64>,
+}
+
+/// What a request has to do about one broker.
+pub(super) enum Step {
+    Nothing,
+    /// Wait for another request's probe, at most until then.
+    Join(flume::Receiver<()>, Instant),
+    /// Probe at that time. Dropping the sender wakes those that have joined.
+    Probe(flume::Sender<()>, Instant),
+}
+
+impl Probes {
+    /// A probe that this begins takes `timeout` at most.
+    pub(super) fn step(&self, id: BrokerId, now: Instant, timeout: Duration) -> Step {
+        let mut all = self.all();
+        let probed = all.entry(id).or_insert(Probed {
+            valid_until: now,
+            paced_until: now,
+            running: None,
+            ended_epoch: None,
+        });
+        match &probed.running {
+            _ if now < probed.valid_until => Step::Nothing,
+            Some((ended, limit)) if !ended.is_disconnected() && now < *limit => {
+                Step::Join(ended.clone(), *limit)
+            }
+            _ => {
+                probed.paced_until = probed.paced_until.max(now) + SPACING;
+                let at = now + probed.paced_until.since(now).saturating_sub(SPACING * BURST);
+                let (running, ended) = flume::bounded(0);
+                probed.running = Some((ended, at + timeout));
+                Step::Probe(running, at)
+            }
+        }
+    }
+
+    /// Stores the result of a probe.
+    pub(super) fn note(&self, id: BrokerId, valid_until: Instant, ended_epoch: Option<i64>) {
+        if let Some(probed) = self.all().get_mut(&id) {
+            (probed.valid_until, probed.ended_epoch) = (valid_until, ended_epoch);
+        }
+    }
+
+    pub(super) fn has_ended(&self, id: BrokerId, epoch: i64) -> bool {
+        self.all().get(&id).is_some_and(|probed| probed.ended_epoch == Some(epoch))
+    }
+
+    fn all(&self) -> MutexGuard<'_, BTreeMap<BrokerId, Probed>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Between two probes of a broker in a storm, and so the longest that a request waits for one to begin.
+const SPACING: Duration = Duration::from_millis(20);
+/// Probes that may follow each other at once, so that a tool's few requests in a row do not wait.
+const BURST: u32 = 10;
