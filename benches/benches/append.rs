@@ -46,7 +46,7 @@ fn bench(
             for _ in 0..together {
                 let options = AppendOptions::default();
                 let appended = partition.append_as_leader(batch.clone(), options).await;
-                last = Some(appended.expect("a good batch").last);
+                last = Some(appended.expect("a good batch").end());
             }
             if let (true, Some(last)) = (acked, last) {
                 partition.acked(last).await.expect("a good disk");

@@ -51,10 +51,10 @@ async fn filled(rt: &Rt, root: &Path) -> Rc<Partition> {
         EngineLimits { tail_bytes: 8 << 20, cold_bytes: 8 << 20, ..EngineLimits::default() };
     let partition = partition::lead(rt, root, TopicConfig::default(), limits).await;
     let batch = Slice::from_vec(input::batch(1, 16_000));
-    let mut last = Offset::ZERO;
+    let mut last = partition.log_end_in(partition.leader_epoch());
     for _ in 0..BATCHES {
         let appended = partition.append_as_leader(batch.clone(), AppendOptions::default()).await;
-        last = appended.expect("a good batch").last;
+        last = appended.expect("a good batch").end();
     }
     partition.acked(last).await.expect("a good disk");
     partition

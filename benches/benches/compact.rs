@@ -36,7 +36,7 @@ fn compact(c: &mut Criterion) {
                     appended += RECORDS as u64 * VALUE_BYTES as u64;
                     let options = AppendOptions::default();
                     let appended = partition.append_as_leader(Slice::from_vec(batch), options);
-                    let last = appended.await.expect("a good batch").last;
+                    let last = appended.await.expect("a good batch").end();
                     partition.acked(last).await.expect("a good disk");
                 }
                 let began = Instant::now();

@@ -90,10 +90,10 @@ impl Simulated {
         let filled = async move {
             let (root, config) = (Path::new("/data"), TopicConfig::default());
             let partition = partition::lead(&rt, root, config, EngineLimits::default()).await;
-            let mut last = Offset::ZERO;
+            let mut last = partition.log_end_in(partition.leader_epoch());
             for _ in 0..batches {
                 let appending = partition.append_as_leader(batch.clone(), AppendOptions::default());
-                last = appending.await.expect("a good batch").last;
+                last = appending.await.expect("a good batch").end();
             }
             partition.acked(last).await.expect("a good disk");
             partition

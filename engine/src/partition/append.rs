@@ -11,7 +11,7 @@ use super::refused_batches::{self, Sent};
 use super::role::Shortage;
 use super::state::Leadership;
 use super::unfinished::Unfinished;
-use super::{Origin, Partition, TxnCheckId};
+use super::{AppendEnd, Origin, Partition, TxnCheckId};
 use crate::batch::control::EndTxnMarker;
 use crate::batch::header::{BatchHeader, BatchView, TimestampType};
 use crate::batch::validate::{
@@ -79,6 +79,16 @@ pub struct Appended {
     pub log_start: Offset,
     /// The log had the batch already; this is where.
     pub duplicate: bool,
+    /// The leader epoch in which the records were appended, or found in the log.
+    epoch: LeaderEpoch,
+}
+
+impl Appended {
+    /// What [`Partition::acked`] waits for.
+    #[must_use]
+    pub fn end(&self) -> AppendEnd {
+        AppendEnd { epoch: self.epoch, last: self.last }
+    }
 }
 
 /// Batches that may be appended, and where they go.
@@ -193,13 +203,13 @@ impl Partition {
             ControlFlow::Continue(plan) => {
                 ControlFlow::Continue(Admitted { epoch, validated, placed, plan })
             }
-            ControlFlow::Break(known) => ControlFlow::Break(self.answer_duplicate(&known)),
+            ControlFlow::Break(known) => ControlFlow::Break(self.answer_duplicate(&known, epoch)),
         })
     }
 
     /// Appends admitted batches to a log that is prepared for them.
     fn put(&self, records: &Slice, admitted: Admitted, origin: Origin) -> Appended {
-        let Admitted { validated, placed, plan, .. } = admitted;
+        let Admitted { epoch, validated, placed, plan } = admitted;
         self.write(records, &validated, &placed, origin, plan);
         if !self.refused_batches.borrow().is_empty() {
             self.refused_batches.borrow_mut().forget(placed[0].producer_id);
@@ -219,6 +229,7 @@ impl Partition {
             log_append_time_ms: if append_time { last.max_timestamp } else { -1 },
             log_start: Offset(self.log.log_start()),
             duplicate: false,
+            epoch,
         }
     }
 
@@ -366,7 +377,7 @@ impl Partition {
         unfinished.done();
     }
 
-    fn answer_duplicate(&self, known: &AppendedBatch) -> Appended {
+    fn answer_duplicate(&self, known: &AppendedBatch, epoch: LeaderEpoch) -> Appended {
         let dated =
             self.log.config().message_timestamp_type == config::TimestampType::LogAppendTime;
         Appended {
@@ -375,6 +386,7 @@ impl Partition {
             log_append_time_ms: if dated { known.timestamp } else { -1 },
             log_start: Offset(self.log.log_start()),
             duplicate: true,
+            epoch,
         }
     }
 }

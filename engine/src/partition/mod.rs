@@ -58,7 +58,7 @@ pub use role::{AckLimit, FollowerSpec, LeaderSpec, Shortage};
 pub use state::{Leadership, Offsets};
 pub use traffic::Traffic;
 pub use txn_check::{TxnCheck, TxnCheckId};
-pub use wait::{AckFuture, ReadableFuture};
+pub use wait::{AckFuture, AppendEnd, ReadableFuture};
 
 use crate::cx::EngineCx;
 use crate::error::{LogError, OpenError};

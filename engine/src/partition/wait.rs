@@ -16,8 +16,15 @@ use crate::error::AckError;
 use crate::ids::{LeaderEpoch, Offset};
 use crate::waiters::Ticket;
 
-/// Resolves when everything through an offset is acknowledged under the leadership that was in
-/// force when the future was made, or cannot be any more.
+/// The end of what a leader has appended, with the leader epoch in which it did. Only this can be waited
+/// for: after a change of leader the same offsets may hold other records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct AppendEnd {
+    pub(super) epoch: LeaderEpoch,
+    pub(super) last: Offset,
+}
+
+/// Resolves when an [`AppendEnd`] is committed in its own epoch, or when that epoch is over here.
 ///
 /// Many appends of one partition are best awaited by one future for the last of them.
 #[must_use]
@@ -40,10 +47,21 @@ pub struct ReadableFuture {
 }
 
 impl Partition {
-    /// Waits for the acknowledgement of `acks=all`: the high watermark passes `through`.
-    pub fn acked(self: &Rc<Self>, through: Offset) -> AckFuture {
-        let epoch = self.leader_epoch();
-        AckFuture { partition: Rc::clone(self), through: through.0, epoch, ticket: None }
+    /// Waits for the acknowledgement of `acks=all`: the high watermark passes `end`.
+    pub fn acked(self: &Rc<Self>, end: AppendEnd) -> AckFuture {
+        AckFuture {
+            partition: Rc::clone(self),
+            through: end.last.0,
+            epoch: end.epoch,
+            ticket: None,
+        }
+    }
+
+    /// All that the log holds now, for a caller that acts as the leader of `epoch`. To wait for it fails
+    /// if this broker is not that leader.
+    #[must_use]
+    pub fn log_end_in(&self, epoch: LeaderEpoch) -> AppendEnd {
+        AppendEnd { epoch, last: Offset(self.log.log_end() - 1) }
     }
 
     /// Waits until consumers may see what was appended until now, if only this broker's disk is missing.
@@ -53,7 +71,7 @@ impl Partition {
         let log_end = self.log.log_end();
         let is_alone = self.leader().is_ok_and(|leadership| leadership.acks == AckLimit::ALONE);
         if is_alone && self.log.high_watermark.get() < log_end {
-            let acked = self.acked(Offset(log_end - 1));
+            let acked = self.acked(self.log_end_in(self.leader_epoch()));
             drop(select(acked, self.cx.rt.sleep(SETTLE_MAX)).await);
         }
     }

@@ -92,45 +92,36 @@ pub(crate) async fn delete_before(
 impl Serve for DeleteRecords {
     async fn serve(core: Rc<Core>, Self { parts, patience }: Self) -> NewStarts {
         let give_up = core.rt.now() + patience;
-        let deletions = parts.into_iter().map(|(key, before)| {
-            let core = Rc::clone(&core);
-            async move {
-                let start = delete(&core, key, before).await?;
-                followed(&core, key, start, give_up).await.map(|()| start)
-            }
-        });
-        join_all(deletions).await
+        join_all(parts.into_iter().map(|(key, before)| delete(&core, key, before, give_up))).await
     }
 }
 
-/// Waits until the other replicas have deleted the same.
-async fn followed(
+/// Deletes here, and waits until the other replicas have deleted the same. Only the leadership that deleted
+/// can tell: the set of followers ends with it.
+async fn delete(
     core: &Core,
     key: PartitionKey,
-    start: Offset,
+    before: Offset,
     give_up: Instant,
-) -> Result<(), ErrorCode> {
-    let epoch = core.in_sync.leader_epoch(key);
-    while !core.in_sync.all_start_at(core, key, start) {
-        if core.rt.now() >= give_up {
-            return Err(ErrorCode::REQUEST_TIMED_OUT);
-        }
-        core.rt.sleep(LOOK_AGAIN).await;
-        if core.in_sync.leader_epoch(key) != epoch {
-            return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
-        }
-    }
-    Ok(())
-}
-
-async fn delete(core: &Core, key: PartitionKey, before: Offset) -> Result<Offset, ErrorCode> {
+) -> Result<Offset, ErrorCode> {
     let partition = core.partitions.open(key).map_err(|error| error.code())?;
     check_epoch(&partition, LeaderEpoch::NONE)?;
     let policy = partition.config().cleanup_policy;
     if policy.compact && !policy.delete {
         return Err(ErrorCode::POLICY_VIOLATION);
     }
-    partition.delete_records(before).await.map_err(|error| error.code())
+    let epoch = partition.leader_epoch();
+    let start = partition.delete_records(before).await.map_err(|error| error.code())?;
+    while partition.leadership().is_some_and(|leadership| leadership.epoch == epoch) {
+        if core.in_sync.all_start_at(core, key, start) {
+            return Ok(start);
+        }
+        if core.rt.now() >= give_up {
+            return Err(ErrorCode::REQUEST_TIMED_OUT);
+        }
+        core.rt.sleep(LOOK_AGAIN).await;
+    }
+    Err(ErrorCode::NOT_LEADER_OR_FOLLOWER)
 }
 
 /// Longest wait for the other replicas, whatever a client asks for.

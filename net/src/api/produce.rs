@@ -9,6 +9,7 @@
 //! v7 zstd: a batch in it is refused before · v10 the leader is named to who asks another broker (KIP-951) ·
 //! v12 partitions join their transaction by themselves (KIP-890), see `in_txn`
 
+mod commit;
 mod in_txn;
 pub(crate) mod refusals;
 
@@ -20,7 +21,7 @@ use engine::buf::Slice;
 use engine::error::AppendError;
 use engine::ids::{PartitionId, TopicId};
 use engine::partition::{Acks, AppendOptions, Appended, Partition, TxnCheckId};
-use futures_util::future::{Either, join_all, select};
+use futures_util::future::join_all;
 use replication::controller::names::is_internal;
 use replication::cores::PartitionKey;
 use replication::image::Image;
@@ -288,38 +289,7 @@ impl Serve for ProduceCall {
                 .map(|append| append.map(|(appended, _)| appended))
                 .collect();
         }
-        let now = core.rt.now();
-        core.followed.pace.note_clients(now);
-        let deadline = now + timeout;
-        let mut timer = core.deadlines.at(deadline.min(now + LOOK_AGAIN));
-        let mut outcomes = Parts::with_capacity(appends.len());
-        for append in appends {
-            let (appended, partition) = match append {
-                Ok(append) => append,
-                Err(refused) => {
-                    outcomes.push(Err(refused));
-                    continue;
-                }
-            };
-            let mut acked = partition.acked(appended.last);
-            let acked = loop {
-                if let Either::Left((acked, _)) = select(&mut acked, &mut timer).await {
-                    break acked.map_err(|error| Failure::told(&error));
-                }
-                let now = core.rt.now();
-                if now >= deadline {
-                    break Err(Failure::bare(ErrorCode::REQUEST_TIMED_OUT));
-                }
-                let key =
-                    PartitionKey { topic: partition.topic_id(), partition: partition.partition() };
-                if core.in_sync.is_cut_off(&core, key) {
-                    break Err(Failure::bare(ErrorCode::NOT_LEADER_OR_FOLLOWER));
-                }
-                timer = core.deadlines.at(deadline.min(now + LOOK_AGAIN));
-            };
-            outcomes.push(acked.map(|()| appended).map_err(ProduceRefusal::from));
-        }
-        outcomes
+        commit::wait(&core, appends, timeout).await
     }
 }
 
@@ -446,8 +416,6 @@ fn refused(core: &Core, partition: &Partition, error: &AppendError) -> ProduceRe
     ProduceRefusal { failure, records }
 }
 
-/// How often an `acks=all` that waits checks whether its leader is cut off.
-const LOOK_AGAIN: Duration = Duration::from_millis(100);
 /// Client id of Kafka's administration tools.
 const ADMIN_CLIENT: &str = "__admin_client";
 /// Version from which on clients understand `current_leader`.

@@ -120,7 +120,7 @@ async fn append(core: &Core, partition: &Rc<Partition>, end: TxnEnd) -> Result<(
     let options = AppendOptions { origin, transaction_version, ..AppendOptions::default() };
     let appended = partition.append_as_leader(Slice::from_vec(batch), options).await;
     let appended = appended.map_err(|error| error.code())?;
-    partition.acked(appended.last).await.map_err(|error| error.code())
+    partition.acked(appended.end()).await.map_err(|error| error.code())
 }
 
 async fn mark_offsets(core: &Core, partition: &Partition, end: TxnEnd) -> Result<(), ErrorCode> {

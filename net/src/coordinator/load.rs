@@ -19,11 +19,10 @@ pub(super) async fn load(host: &Host<Shard>) -> Result<(), String> {
         false => replay(host, batch, codecs),
     };
     let piece_bytes = host.settings.load_bytes;
-    let end = records::each_batch(&host.rt, &host.partition, piece_bytes, take).await?;
-    if end > host.partition.offsets().log_start {
-        // Its end may be on this broker alone. Were it told and lost, offsets would go back.
-        committed(&host.partition, end.plus(-1)).await?;
-    }
+    let end = host.partition.log_end_in(host.epoch);
+    records::each_batch(&host.rt, &host.partition, piece_bytes, take).await?;
+    // Its end may be on this broker alone. Were it told and lost, offsets would go back.
+    committed(&host.partition, end).await?;
     let partition = &*host.partition.name();
     let (groups, unserved) = host.with(|shard, _| (shard.len(), shard.unserved()));
     if groups > 0 {

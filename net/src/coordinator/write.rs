@@ -19,8 +19,8 @@ use engine::batch::{BatchBuilder, BatchOptions, NewRecord};
 use engine::buf::Slice;
 use engine::compress::Codecs;
 use engine::error::{AckError, AppendError};
-use engine::ids::{Offset, ProducerEpoch, ProducerId};
-use engine::partition::{Acks, AppendOptions, Origin, Partition, TxnCheckId};
+use engine::ids::{ProducerEpoch, ProducerId};
+use engine::partition::{Acks, AppendEnd, AppendOptions, Origin, Partition, TxnCheckId};
 use engine::producer::ProducerError;
 
 use super::host::{Host, Hosted};
@@ -30,8 +30,8 @@ const BATCHES_MAX: usize = 8;
 
 /// The result of a batch.
 enum Done {
-    /// It is in the log's memory, up to this offset.
-    Appended(Offset),
+    /// It is in the log's memory, up to here.
+    Appended(AppendEnd),
     /// The batch is not in the log; later state may build on it.
     Refused(AppendFailure),
 }
@@ -84,7 +84,7 @@ impl<S: Hosted> Host<S> {
     async fn settle(self: Rc<Self>, batches: flume::Receiver<Batch>, go_on: flume::Sender<()>) {
         while let Ok(Batch { mut ids, done, alone }) = batches.recv_async().await {
             let outcome = match done {
-                Done::Appended(last) => match committed(&self.partition, last).await {
+                Done::Appended(end) => match committed(&self.partition, end).await {
                     Ok(()) => Ok(()),
                     Err(reason) => return self.give_up(&reason),
                 },
@@ -197,7 +197,7 @@ impl<S: Hosted> Host<S> {
             None => Box::pin(partition.append_as_leader(batch, options)).await,
         };
         match appended {
-            Ok(appended) => Ok(Done::Appended(appended.last)),
+            Ok(appended) => Ok(Done::Appended(appended.end())),
             Err(error) if partition.failure().is_some() => Err(error.to_string()),
             Err(error @ (AppendError::NotLeader | AppendError::OtherEpoch { .. })) => {
                 Err(error.to_string())
@@ -207,13 +207,13 @@ impl<S: Hosted> Host<S> {
     }
 }
 
-/// Waits until all records up to `last` are below the high watermark: they are never lost then. That
+/// Waits until all records up to `end` are below the high watermark: they are never lost then. That
 /// the in-sync replicas have become too few since is told to producers, and changes nothing here.
 ///
 /// # Errors
 /// This node leads the partition no longer, or its log has failed.
-pub(super) async fn committed(partition: &Rc<Partition>, last: Offset) -> Result<(), String> {
-    match partition.acked(last).await {
+pub(super) async fn committed(partition: &Rc<Partition>, end: AppendEnd) -> Result<(), String> {
+    match partition.acked(end).await {
         Ok(()) | Err(AckError::NotEnoughReplicas { .. }) => Ok(()),
         Err(error) => Err(error.to_string()),
     }

@@ -139,9 +139,10 @@ impl MetaLog {
         appended.map_err(|error| error.to_string())
     }
 
-    /// Waits until everything up to and including `last` is on disk.
-    pub(crate) async fn durable(&self, last: Offset) -> Result<(), String> {
-        self.partition.acked(last).await.map_err(|error| error.to_string())
+    /// Waits until everything that this leader has appended is on disk.
+    pub(crate) async fn durable(&self) -> Result<(), String> {
+        let end = self.partition.log_end_in(self.partition.leader_epoch());
+        self.partition.acked(end).await.map_err(|error| error.to_string())
     }
 
     /// Waits until all of the log is on disk, and tells where it ends then; `None` if it has failed.

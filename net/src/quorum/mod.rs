@@ -390,7 +390,7 @@ impl Replica {
         if !self.is_alone() {
             self.moved.note();
         }
-        self.log.durable(appended.last).await?;
+        self.log.durable().await?;
         let end = appended.last.plus(1);
         let info = BatchInfo { base: at, epoch: epoch.0, timestamp_ms };
         self.uncommitted.push(Batch { info, end, bytes, records: None });
@@ -444,7 +444,7 @@ impl Replica {
     /// Waits until everything that was appended is committed, and in the image.
     pub(crate) async fn commit(self: &Rc<Self>) -> Result<(), String> {
         let Some(end) = self.uncommitted.end() else { return Ok(()) };
-        self.log.durable(Offset(end.0 - 1)).await?;
+        self.log.durable().await?;
         self.tell(Event::Durable { end }).await?;
         loop {
             let turn = self.moved.turn();

@@ -402,7 +402,10 @@ fn the_latest_offset_is_told_once_it_cannot_go_back() {
         lead(2);
         let of_another = latest().await;
         partition.set_ack_limit(partition.leader_epoch(), others_have(1));
-        partition.acked(Offset::ZERO).await.expect("everybody has it");
+        partition
+            .acked(partition.log_end_in(partition.leader_epoch()))
+            .await
+            .expect("everybody has it");
         [of_its_own, of_another, latest().await]
     });
     node.boot();

@@ -100,7 +100,7 @@ async fn produce(cluster: Rc<Cluster>, rt: Rt) {
             if acks == Acks::Leader {
                 return None;
             }
-            broker.partition.acked(appended.last).await.ok()?;
+            broker.partition.acked(appended.end()).await.ok()?;
             Some(appended.first)
         };
         if let Some(Some(offset)) = cluster.ask(&rt, broker, serve).await {

@@ -99,7 +99,10 @@ fn what_is_appended_at_once_is_what_would_not_have_waited() {
         drop(held);
         let refused = partition.append_now(&batch(60, 1, 10_000_000), AppendOptions::default());
         assert!(matches!(refused, Some(Err(AppendError::Batch(_)))), "{refused:?}");
-        partition.acked(Offset(end - 1)).await.expect("acknowledged");
+        partition
+            .acked(partition.log_end_in(partition.leader_epoch()))
+            .await
+            .expect("acknowledged");
         let expected: Vec<_> = (0..60).map(|tag| (2 * tag, 2 * tag + 1, tag as u64)).collect();
         assert_eq!(read_all(&partition, 0).await, expected);
     });
@@ -253,5 +256,25 @@ fn a_new_producer_begins_with_what_was_turned_away() {
         // have been deleted.
         let other = batch_at(1, 1, 1, 1_000, Some((8, 0, 5)));
         produce(&partition, other).await;
+    });
+}
+
+#[test]
+fn a_wait_that_begins_after_a_reelection_does_not_acknowledge_another_record() {
+    sim::run(12, async |rt| {
+        let partition = Kit::start(&rt).await.open(TopicConfig::default()).await.expect("opens");
+        let acks = AckLimit { high_watermark: Offset(0), shortage: None };
+        partition.become_leader(LeaderSpec { epoch: LeaderEpoch(0), acks }).expect("a new epoch");
+        let records = batch_at(1, 1, 1, 1_000, Some((7, 0, 0)));
+        let append = || partition.append_as_leader(records.clone(), AppendOptions::default());
+        let (first, retry) = (append().await.expect("appends"), append().await.expect("known"));
+        assert!(retry.duplicate);
+        partition.become_follower(FollowerSpec { epoch: LeaderEpoch(1) });
+        partition.truncate_to(LeaderEpoch(1), Offset(0)).await.expect("truncated");
+        partition.become_leader(alone(2)).expect("a new epoch");
+        assert_eq!(produce(&partition, batch(2, 1, 1)).await.first, first.first);
+        for end in [first.end(), retry.end(), partition.log_end_in(LeaderEpoch(0))] {
+            assert_eq!(partition.acked(end).await, Err(crate::error::AckError::NotLeader));
+        }
     });
 }

@@ -47,7 +47,7 @@ async fn in_transaction(partition: &Rc<Partition>, sequence: i32) {
     let txn_check = check.as_ref().map(TxnCheck::id);
     let options = AppendOptions { txn_check, ..AppendOptions::default() };
     let appended = partition.append_as_leader(records, options).await.expect("taken");
-    partition.acked(appended.last).await.expect("acknowledged");
+    partition.acked(appended.end()).await.expect("acknowledged");
 }
 
 async fn end_transaction(partition: &Rc<Partition>) {
@@ -55,7 +55,7 @@ async fn end_transaction(partition: &Rc<Partition>) {
     let records = Slice::from_vec(marker.to_batch(options(-1)));
     let options = AppendOptions { origin: Origin::Coordinator, ..AppendOptions::default() };
     let appended = partition.append_as_leader(records, options).await.expect("taken");
-    partition.acked(appended.last).await.expect("acknowledged");
+    partition.acked(appended.end()).await.expect("acknowledged");
 }
 
 #[test]
@@ -88,7 +88,10 @@ fn offsets_by_time_end_where_the_reader_may_see() {
         assert_eq!(found(&partition, OffsetQuery::AtTime(1_191), all).await, Some(42));
         assert_eq!(found(&partition, OffsetQuery::MaxTimestamp, all).await, Some(44));
         partition.become_leader(alone(0)).expect("a new epoch");
-        partition.acked(Offset(45)).await.expect("acknowledged");
+        partition
+            .acked(partition.log_end_in(partition.leader_epoch()))
+            .await
+            .expect("acknowledged");
         let newest = found(&partition, OffsetQuery::MaxTimestamp, ReadBound::HighWatermark).await;
         assert_eq!(newest, Some(44));
     });

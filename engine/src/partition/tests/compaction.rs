@@ -218,7 +218,7 @@ async fn append(partition: &Rc<Partition>, model: &Shared, random: &mut Choices)
         }
     }
     if random.below(5) > 0 {
-        partition.acked(appended.last).await.expect("acknowledged");
+        partition.acked(appended.end()).await.expect("acknowledged");
         let mut model = model.borrow_mut();
         model.safe = model.safe.max(appended.last.0 + 1);
     }

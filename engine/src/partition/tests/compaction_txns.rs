@@ -92,7 +92,7 @@ pub(super) async fn append(
     let txn_check = check.as_ref().map(TxnCheck::id);
     let options = AppendOptions { txn_check, origin, ..AppendOptions::default() };
     let appended = partition.append_as_leader(records, options).await?;
-    partition.acked(appended.last).await.expect("acknowledged");
+    partition.acked(appended.end()).await.expect("acknowledged");
     Ok(appended)
 }
 

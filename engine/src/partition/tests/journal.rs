@@ -612,7 +612,7 @@ fn what_could_not_be_synced_in_its_log_stays_in_the_journal() {
                 });
                 for appended in futures_util::future::join_all(batches).await {
                     let Ok(appended) = appended else { continue };
-                    let _ = first.acked(appended.last).await;
+                    let _ = first.acked(appended.end()).await;
                 }
             }
         });
@@ -718,9 +718,10 @@ fn frames_that_are_written_at_a_time_are_acknowledged_in_order() {
                     let options = AppendOptions::default();
                     let appended = partition.append_as_leader(batch(tag, 1, 700), options).await;
                     let (partition, told) = (Rc::clone(&partition), Rc::clone(&told));
-                    let last = appended.expect("appended").last;
+                    let appended = appended.expect("appended");
+                    let last = appended.last;
                     rt.spawn("waits", async move {
-                        partition.acked(last).await.expect("acknowledged");
+                        partition.acked(appended.end()).await.expect("acknowledged");
                         assert!(told.get() < last.0, "acknowledged in order");
                         told.set(last.0);
                     })

@@ -49,8 +49,7 @@ fn what_a_failed_sync_left_behind_is_durable_before_it_is_served() {
             disk.fail_next(node, &partition_dir(), DiskOp::Sync, libc::EIO);
             let lost = batch(1, 1, 20_000);
             let lost = partition.append_as_leader(lost, AppendOptions::default()).await;
-            let last = lost.expect("taken").last;
-            partition.acked(last).await.expect_err("its sync fails");
+            partition.acked(lost.expect("taken").end()).await.expect_err("its sync fails");
         });
         world.crash(node, Crash::Kill);
         world.restart(node);

@@ -134,7 +134,7 @@ pub(super) async fn produce(partition: &Rc<Partition>, records: Slice) -> Append
         .append_as_leader(records, AppendOptions::default())
         .await
         .expect("the log takes it");
-    partition.acked(appended.last).await.expect("acknowledged");
+    partition.acked(appended.end()).await.expect("acknowledged");
     appended
 }
 

@@ -147,7 +147,7 @@ async fn append(partition: &Rc<Partition>, model: &Shared, random: &mut Choices,
         Ok(appended) => {
             model.borrow_mut().appended.push((appended.first.0, appended.last.0, tag));
             if wait {
-                partition.acked(appended.last).await.expect("acknowledged");
+                partition.acked(appended.end()).await.expect("acknowledged");
                 note_acked(partition, model, appended.last.0 + 1);
             }
         }
@@ -175,7 +175,7 @@ async fn burst(rt: &Rt, partition: &Rc<Partition>, model: &Shared, random: &mut 
             let result = partition.append_as_leader(records, AppendOptions::default()).await;
             let Ok(appended) = result else { return };
             model.borrow_mut().appended.push((appended.first.0, appended.last.0, tag));
-            partition.acked(appended.last).await.expect("acknowledged");
+            partition.acked(appended.end()).await.expect("acknowledged");
             note_acked(&partition, &model, appended.last.0 + 1);
         });
     }

@@ -140,7 +140,7 @@ async fn append(partition: &Rc<Partition>, model: &Shared, random: &mut Choices)
     assert!(!appended.duplicate);
     model.borrow_mut().written.push((appended.first.0, appended.last.0, tag));
     if !random.one_in(4) {
-        partition.acked(appended.last).await.expect("acknowledged");
+        partition.acked(appended.end()).await.expect("acknowledged");
         let mut model = model.borrow_mut();
         model.safe = model.safe.max(appended.last.0 + 1);
     }
@@ -396,7 +396,10 @@ fn stays(fault: impl Fn(&World, NodeId) + 'static) {
             append(&partition, &shared, &mut random).await;
         }
         let last = partition.offsets().log_end.0 - 1;
-        partition.acked(Offset(last)).await.expect("acknowledged");
+        partition
+            .acked(partition.log_end_in(partition.leader_epoch()))
+            .await
+            .expect("acknowledged");
         shared.borrow_mut().safe = last + 1;
     });
     world.crash(node, Crash::PowerLoss);
@@ -460,7 +463,10 @@ fn fails_at(seed: u64, op: DiskOp, micros: u64) -> bool {
             append(&partition, &shared, &mut random).await;
         }
         let last = partition.offsets().log_end.0 - 1;
-        partition.acked(Offset(last)).await.expect("acknowledged");
+        partition
+            .acked(partition.log_end_in(partition.leader_epoch()))
+            .await
+            .expect("acknowledged");
         shared.borrow_mut().safe = last + 1;
         moved
     });

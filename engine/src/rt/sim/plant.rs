@@ -62,6 +62,8 @@ pub enum Plant {
     EarlyStrays,
     /// The controller does not fence a silent broker.
     EndlessSessions,
+    /// Produce waits for its partitions in turn, each in the leader epoch that it has by then.
+    LateEpoch,
 }
 
 impl Plant {
@@ -131,6 +133,7 @@ impl fmt::Display for Plant {
             Self::LateVoters => "late-voters",
             Self::EarlyStrays => "early-strays",
             Self::EndlessSessions => "endless-sessions",
+            Self::LateEpoch => "late-epoch",
         })
     }
 }

@@ -173,7 +173,7 @@ async fn append(core: &Rc<Core>, batches: Vec<(PartitionKey, Vec<u8>)>) -> bool 
         };
         let options = AppendOptions { origin: Origin::Coordinator, ..AppendOptions::default() };
         match partition.append_as_leader(Slice::from_vec(batch), options).await {
-            Ok(appended) => drop(touched.insert(key, (partition, appended.last))),
+            Ok(appended) => drop(touched.insert(key, (partition, appended.end()))),
             Err(error) => {
                 let partition = &*partition.name();
                 tracing::error!(partition, "a transaction cannot be ended: {error}");
@@ -181,7 +181,7 @@ async fn append(core: &Rc<Core>, batches: Vec<(PartitionKey, Vec<u8>)>) -> bool 
             }
         }
     }
-    let acked = touched.values().map(|(partition, last)| partition.acked(*last));
+    let acked = touched.values().map(|(partition, end)| partition.acked(*end));
     written &= join_all(acked).await.iter().all(Result::is_ok);
     for (partition, _) in touched.values() {
         // Offsets that were committed take effect when the groups are read again.

@@ -17,11 +17,10 @@ pub(super) async fn load(host: &Host<Shard>) -> Result<(), String> {
         false => replay(host, batch, codecs),
     };
     let piece_bytes = host.settings.load_bytes;
-    let end = records::each_batch(&host.rt, &host.partition, piece_bytes, take).await?;
-    if end > host.partition.offsets().log_start {
-        // A decision that may yet be lost must not send markers.
-        committed(&host.partition, end.plus(-1)).await?;
-    }
+    let end = host.partition.log_end_in(host.epoch);
+    records::each_batch(&host.rt, &host.partition, piece_bytes, take).await?;
+    // A decision that may yet be lost must not send markers.
+    committed(&host.partition, end).await?;
     let ids = host.with(|shard, _| shard.len());
     if ids > 0 {
         let partition = &*host.partition.name();
