@@ -48,8 +48,7 @@ impl Serve for EndTxn {
     async fn serve(core: Rc<Core>, call: Self) -> TxnProducer {
         let Self { shard, id, producer, commit, protocol } = call;
         // One that has used up its epochs goes on with another id.
-        init_producer_id::provide_ids(&core).await?;
-        let ended = txns::ask(&core, shard, |shard, now, ticket| {
+        let ended = init_producer_id::call_with_ids(&core, shard, |shard, now, ticket| {
             shard.end_txn(now, ticket, txn::EndTxn { id: &id, producer, commit, protocol });
         });
         ended.await

@@ -7,15 +7,16 @@
 
 use std::rc::Rc;
 
-use coordinator::txn::{self, Producer};
+use coordinator::host::{Now, Ticket};
+use coordinator::txn::{self, Producer, Shard, TxnError};
 use wire::error_code::ErrorCode;
 use wire::msg::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
 
 use super::authz::{CLUSTER, Operation, ResourceKind};
+use super::errors::Coded;
 use super::{Cx, txns};
 use crate::calls::transactions::{InitTxnProducer, TxnProducer};
 use crate::conn::reply::Reply;
-use crate::controller::link::ControllerLink;
 use crate::core::{Core, Serve};
 
 pub(super) async fn handle(cx: &Cx, request: InitProducerIdRequest<'_>) -> Reply {
@@ -62,25 +63,31 @@ async fn next_id(cx: &Cx) -> Result<i64, ErrorCode> {
         if let Some(id) = cx.core.producer_ids.take() {
             return Ok(id);
         }
-        provide_ids(&cx.core).await?;
+        cx.core.wait_for_producer_ids().await?;
     }
 }
 
-/// Sees to it that the core has producer ids.
-pub(super) async fn provide_ids(core: &Rc<Core>) -> Result<(), ErrorCode> {
-    if core.producer_ids.is_empty() {
-        let block = ControllerLink::of(core).allocate_producer_ids().await;
-        core.producer_ids.refill(block.map_err(|failure| failure.code)?);
+/// Calls a coordinator that may need a new producer id. Only if it does, and the core has none, does the
+/// request depend on the controller.
+pub(super) async fn call_with_ids(
+    core: &Rc<Core>,
+    shard: i32,
+    call: impl Fn(&mut Shard, Now, Ticket),
+) -> TxnProducer {
+    let outcome = txns::ask(core, shard, &call).await;
+    // A coordinator that is still loading gives the same code.
+    if outcome != Err(TxnError::NoProducerId.code()) || core.transactions.host(shard).is_err() {
+        return outcome;
     }
-    Ok(())
+    core.wait_for_producer_ids().await?;
+    txns::ask(core, shard, &call).await
 }
 
 /// The owner's side.
 impl Serve for InitTxnProducer {
     async fn serve(core: Rc<Core>, call: Self) -> TxnProducer {
         let Self { shard, id, timeout_ms, current } = call;
-        provide_ids(&core).await?;
-        let known = txns::ask(&core, shard, |shard, now, ticket| {
+        let known = call_with_ids(&core, shard, |shard, now, ticket| {
             let request = txn::InitProducerId { id: &id, timeout_ms, current };
             shard.init_producer_id(now, ticket, request);
         });

@@ -1,14 +1,52 @@
 //! Ids for producers: a core hands them out from blocks that the controller gives.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
 
+use futures_channel::oneshot;
+use futures_util::future::{FutureExt, Shared};
 use replication::controller::producer_ids::ProducerIdBlock;
+use wire::error_code::ErrorCode;
+
+use super::Core;
+use crate::controller::link::ControllerLink;
 
 /// The rest of a core's block of ids.
 #[derive(Debug, Default)]
 pub(crate) struct ProducerIds {
     next: Cell<i64>,
     end: Cell<i64>,
+    /// The request for the next block. There is one at a time.
+    request: RefCell<Option<Request>>,
+}
+
+type Request = Shared<oneshot::Receiver<Result<(), ErrorCode>>>;
+
+impl Core {
+    /// Requests a block of producer ids if this core has none left, and does not wait for it.
+    pub(crate) fn request_producer_ids(self: &Rc<Self>) {
+        let ids = &self.producer_ids;
+        if !ids.is_empty() || ids.request.borrow().is_some() {
+            return;
+        }
+        let (done, request) = oneshot::channel();
+        ids.request.replace(Some(request.shared()));
+        let core = Rc::clone(self);
+        let allocate = async move {
+            let block = ControllerLink::of(&core).allocate_producer_ids().await;
+            let refilled = block.map(|block| core.producer_ids.refill(block));
+            core.producer_ids.request.take();
+            let _ = done.send(refilled.map_err(|failure| failure.code));
+        };
+        self.rt.spawn("producer ids", allocate).detach();
+    }
+
+    /// Waits for a block of producer ids if this core has none left.
+    pub(crate) async fn wait_for_producer_ids(self: &Rc<Self>) -> Result<(), ErrorCode> {
+        self.request_producer_ids();
+        let Some(request) = self.producer_ids.request.borrow().clone() else { return Ok(()) };
+        request.await.unwrap_or(Err(ErrorCode::COORDINATOR_NOT_AVAILABLE))
+    }
 }
 
 impl ProducerIds {
@@ -20,12 +58,11 @@ impl ProducerIds {
         })
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
+    fn is_empty(&self) -> bool {
         self.next.get() >= self.end.get()
     }
 
-    /// Takes over a new block. The rest of a block that came meanwhile is never used.
-    pub(crate) fn refill(&self, block: ProducerIdBlock) {
+    fn refill(&self, block: ProducerIdBlock) {
         self.next.set(block.first.0);
         self.end.set(block.first.0 + i64::from(block.len));
     }

@@ -30,6 +30,7 @@ impl Shard {
             let waits = Request::Add { producer, partitions: partitions.clone(), protocol };
             self.refuse(now, vec![ticket], error, self.patient_until(now), (id, waits));
         }
+        self.check_invariants(request.id);
     }
 
     pub(super) fn try_add(
@@ -88,7 +89,9 @@ impl Shard {
 
 impl Metadata {
     fn check_producer(&self, producer: Producer) -> Result<(), TxnError> {
-        if self.producer.id != producer.id {
+        if self.is_next(producer) {
+            Err(TxnError::ConcurrentTransactions)
+        } else if self.producer.id != producer.id {
             Err(TxnError::InvalidProducerIdMapping)
         } else if self.producer.epoch != producer.epoch {
             Err(TxnError::ProducerFenced)

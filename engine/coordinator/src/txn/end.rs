@@ -36,6 +36,7 @@ impl Shard {
             let waits = Request::End { producer, commit, protocol };
             self.refuse(now, vec![ticket], error, self.patient_until(now), (id, waits));
         }
+        self.check_invariants(request.id);
     }
 
     pub(super) fn try_end(
@@ -49,6 +50,7 @@ impl Shard {
             self.ids.get_key_value(request.id).ok_or(TxnError::InvalidProducerIdMapping)?;
         let (id, metadata) = (Rc::clone(id), &known.metadata);
         let step = match request.protocol {
+            _ if metadata.is_next(request.producer) => Err(TxnError::ConcurrentTransactions),
             Protocol::V1 => metadata.end_v1(known.changing, request),
             Protocol::V2 => metadata.end_v2(known.changing, request),
         };
@@ -123,10 +125,10 @@ impl Metadata {
     fn end_v2(&self, changing: bool, request: EndTxn<'_>) -> Result<Step, TxnError> {
         let (has, asked) = (self.producer, request.producer);
         let got_new_id = self.previous_id == asked.id && asked.epoch == EPOCH_MAX && has.epoch == 0;
-        // The very last epoch is nobody's: it only fences. After an end by protocol 1 the epoch is that of
-        // the producer which ended it, and the one before was fenced.
+        // The very last epoch is nobody's: it fences, or leads to a new id. After an end by protocol 1 the
+        // epoch is that of the producer which ended it, and the one before was fenced.
         let got_next_epoch = self.client_version == Protocol::V2.level()
-            && has.epoch <= EPOCH_MAX
+            && (has.epoch <= EPOCH_MAX || self.next_id.is_some())
             && has.epoch == asked.epoch.saturating_add(1);
         let is_current = has.epoch == asked.epoch;
         let is_known = match self.state {

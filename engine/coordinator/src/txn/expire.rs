@@ -43,6 +43,8 @@ impl Shard {
                 true => self.forget(&id),
                 false => self.not_changed(now, &id),
             }
+            self.try_waiting(now, &id);
+            self.check_invariants(&id);
         }
     }
 }

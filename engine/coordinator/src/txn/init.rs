@@ -31,6 +31,7 @@ impl Shard {
                 (id, Request::Init { timeout_ms, current }),
             );
         }
+        self.check_invariants(request.id);
     }
 
     pub(super) fn try_init(
@@ -101,7 +102,10 @@ impl Metadata {
     /// looked at later.
     fn may_go_on(&self, current: Producer) -> bool {
         let repeats_last_epoch = current.id == self.previous_id && current.epoch >= EPOCH_MAX;
-        self.is_none() || current.id == self.producer.id || repeats_last_epoch
+        self.is_none()
+            || current.id == self.producer.id
+            || repeats_last_epoch
+            || self.is_next(current)
     }
 
     /// What a producer gets, and the epoch that it may still name when it repeats its request; none if it

@@ -46,6 +46,7 @@ impl Shard {
                 let at = known.timeout_at;
                 self.set_due(&id, at);
             }
+            self.check_invariants(&id);
         }
     }
 }

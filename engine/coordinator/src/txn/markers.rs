@@ -209,6 +209,7 @@ impl Shard {
                 }
             }
             self.go_on(now, &job.id);
+            self.check_invariants(&job.id);
         }
         self.send_next(broker);
     }

@@ -178,6 +178,12 @@ impl Metadata {
         self.next_id.map_or(self.producer, |id| Producer { id, epoch: 0 })
     }
 
+    /// Whether `producer` is the new id that EndTxn has handed out, which counts once the markers are
+    /// written. Its requests have to wait: any other error would be fatal for the client.
+    pub(super) fn is_next(&self, producer: Producer) -> bool {
+        self.state.is_ending() && self.next_id.is_some() && self.producer_after() == producer
+    }
+
     fn changed(&self, now: Now) -> Self {
         let update_ms = now.wall_ms.max(self.update_ms);
         Self { previous_id: self.producer.id, update_ms, ..self.clone() }

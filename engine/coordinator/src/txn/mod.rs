@@ -25,6 +25,8 @@
 //! leaves the transaction unfinished until the coordinator moves; a repeated InitProducerId at the last epoch
 //! gets its answer again, where Kafka reports an unknown error.
 //!
+//! **Checked**: after every event, the id that it concerned must satisfy the rules in `invariants`.
+//!
 //! **Bounded**: by the [`Memory`] that all shards of a core share, by the size of a record, and by
 //! `transactional.id.expiration.ms`.
 
@@ -34,6 +36,7 @@ mod end;
 mod error;
 mod expire;
 mod init;
+mod invariants;
 mod load;
 mod markers;
 mod metadata;
@@ -158,6 +161,8 @@ pub struct Shard {
     wakes: BTreeSet<(Duration, Rc<str>)>,
     sender: Sender,
     out: Outbox<Answer, WriteMarkers, Then>,
+    /// The first invariant that was found broken.
+    violation: Option<String>,
 }
 
 /// A transactional id.
@@ -209,6 +214,7 @@ impl Shard {
             wakes: BTreeSet::new(),
             sender: Sender::default(),
             out: Outbox::default(),
+            violation: None,
         }
     }
 
@@ -232,6 +238,7 @@ impl Shard {
         next: Metadata,
         told: Option<(Vec<Ticket>, Answer)>,
     ) -> Result<(), TxnError> {
+        self.check_change(id, &next)?;
         let max = self.settings.append_bytes_max;
         let record = next.record(id, self.cluster.transaction_version());
         let bytes = record.as_ref().map_or(usize::MAX, Entry::bytes);
@@ -366,6 +373,7 @@ impl Coordinator for Shard {
                 self.act(now, &id);
             }
             self.rearm(&id);
+            self.check_invariants(&id);
         }
     }
 
@@ -392,6 +400,7 @@ impl Coordinator for Shard {
                     Err(_) => self.not_changed(now, &id),
                 }
                 self.try_waiting(now, &id);
+                self.check_invariants(&id);
             }
         }
     }

@@ -21,7 +21,13 @@ impl Surroundings {
 
 impl Cluster for Surroundings {
     fn next_producer_id(&self) -> Option<i64> {
-        self.0.upgrade()?.producer_ids.take()
+        let core = self.0.upgrade()?;
+        let id = core.producer_ids.take();
+        if id.is_none() {
+            // An abort after a timeout may need one too, and has no request that would fetch them.
+            core.request_producer_ids();
+        }
+        id
     }
 
     fn leader(&self, topic: &str, partition: i32) -> Leader {

@@ -220,3 +220,53 @@ fn transactions_are_listed_by_what_is_asked() {
     let pattern = crate::group::Pattern::new("open.*").ok();
     assert_eq!(listed(Filter { pattern, ..Filter::default() }), ["open-1"]);
 }
+
+/// A transaction of the last epoch is committed, and its markers are not written yet. Returns the producer
+/// before and after.
+fn commit_in_last_epoch(world: &mut World) -> (Producer, Producer) {
+    let first = world.init("a");
+    let last = Producer { epoch: metadata::EPOCH_MAX, ..first };
+    world.shard.ids.get_mut("a").expect("known").metadata.producer = last;
+    world.add("a", last, &[0]).expect("it is open");
+    world.marks = false;
+    let next = world.end("a", last, true).expect("it ends");
+    assert!(next.id != last.id && next.epoch == 0, "{next:?}");
+    (last, next)
+}
+
+#[test]
+fn the_new_producer_id_is_told_to_retry_until_the_markers_are_written() {
+    let mut world = World::new();
+    let (last, next) = commit_in_last_epoch(&mut world);
+    let busy = Err(TxnError::ConcurrentTransactions);
+    for _ in 0..2 {
+        assert_eq!(world.add("a", next, &[0]), busy);
+        let verified = world.shard.verify_partitions("a", next, &of_t(&[0]));
+        assert_eq!(verified, Err(TxnError::ConcurrentTransactions));
+        assert_eq!(world.end("a", next, false), busy);
+        assert_eq!(world.end("a", last, true), busy);
+        let ticket = world.send_init("a", 60_000, next);
+        assert_eq!(world.answer(ticket), busy);
+        let stranger = Producer { id: next.id + 1, ..next };
+        assert_eq!(world.add("a", stranger, &[0]), Err(TxnError::InvalidProducerIdMapping));
+        world.move_on();
+    }
+    world.marks = true;
+    world.pump();
+    assert_eq!(world.end("a", last, true), Ok(next));
+    assert_eq!(world.add("a", next, &[0]), Ok(Producer::NONE));
+}
+
+#[test]
+fn a_transaction_of_the_new_producer_id_waits_for_the_markers() {
+    let patience = Duration::from_secs(1);
+    let mut world = World::with(TxnSettings { patience, ..settings() }, 64 << 20);
+    let (_, next) = commit_in_last_epoch(&mut world);
+    let ticket = world.send_add("a", next, &of_t(&[1]), V2);
+    assert!(!world.answers.contains_key(&ticket));
+    world.marks = true;
+    world.pump();
+    assert_eq!(world.answer(ticket), Ok(Producer::NONE));
+    world.move_on();
+    assert_eq!(world.end("a", next, true), Ok(Producer { epoch: 1, ..next }));
+}

@@ -1,6 +1,7 @@
 //! A shard with a log and partitions that the test answers for, or does not.
 
 mod cases;
+mod invariants;
 mod kafka;
 mod limits;
 mod markers;
