@@ -4,6 +4,7 @@ mod acls;
 mod answers;
 mod configs;
 mod controllers;
+mod deposed;
 mod fetchers;
 mod followers;
 mod groups;
@@ -15,9 +16,9 @@ mod overtaking;
 mod permissions;
 mod quorums;
 mod quotas;
-mod refusals;
 mod replicas;
 mod secured;
+mod sequences;
 mod transactions;
 
 use std::net::SocketAddr;

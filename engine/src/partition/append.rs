@@ -7,7 +7,6 @@ use config::TopicConfig;
 use smallvec::SmallVec;
 
 use super::read::ReadBound;
-use super::refused_batches::{self, Sent};
 use super::role::Shortage;
 use super::state::Leadership;
 use super::unfinished::Unfinished;
@@ -127,11 +126,11 @@ impl Partition {
         let appends = self.log.append_lock.lock().await;
         self.begin_pending_role();
         let appended = self.append_admitted(&records, options).await;
-        self.end_append(appends, &records, options.origin, appended)
+        self.end_append(appends, appended)
     }
 
     /// As above but without waiting, if nothing has to be waited for: a new segment, file growth, a
-    /// full device queue, or another append. Returns `None` in these cases; then nothing has
+    /// full device queue, another append, or a search of the log. Returns `None` in these cases; then nothing has
     /// happened.
     pub fn append_now(
         self: &Rc<Self>,
@@ -141,6 +140,7 @@ impl Partition {
         let appends = self.log.append_lock.try_lock()?;
         self.begin_pending_role();
         let appended = match self.admit(records, options) {
+            Err(_) if self.retry_to_search(records, options.origin).is_some() => return None,
             Err(error) => Err(error),
             Ok(ControlFlow::Break(known)) => Ok(known),
             Ok(ControlFlow::Continue(admitted)) => {
@@ -150,17 +150,21 @@ impl Partition {
                 Ok(self.put(records, admitted, options.origin))
             }
         };
-        Some(self.end_append(appends, records, options.origin, appended))
+        Some(self.end_append(appends, appended))
     }
 
     async fn append_admitted(
-        &self,
+        self: &Rc<Self>,
         records: &Slice,
         options: AppendOptions,
     ) -> Result<Appended, AppendError> {
-        let admitted = match self.admit(records, options)? {
-            ControlFlow::Continue(admitted) => Box::new(admitted),
-            ControlFlow::Break(known) => return Ok(known),
+        let admitted = loop {
+            let (retry, below) = match self.admit(records, options) {
+                Ok(ControlFlow::Continue(admitted)) => break Box::new(admitted),
+                Ok(ControlFlow::Break(known)) => return Ok(known),
+                Err(error) => self.retry_to_search(records, options.origin).ok_or(error)?,
+            };
+            Box::pin(self.remember_older_batches(&retry, below)).await?;
         };
         self.log.prepare(admitted.load()).await?;
         if self.leader()?.epoch != admitted.epoch {
@@ -172,16 +176,10 @@ impl Partition {
     fn end_append(
         &self,
         appends: FifoGuard<'_>,
-        records: &Slice,
-        origin: Origin,
         appended: Result<Appended, AppendError>,
     ) -> Result<Appended, AppendError> {
-        if let Err(error) = &appended
-            && origin == Origin::Client
-            && refused_batches::is_for_now(error)
-            && let Some(sent) = BatchHeader::decode(records).ok().and_then(|head| sent(&head))
-        {
-            self.refused_batches.borrow_mut().note(self.cx.rt.now(), sent);
+        if let Err(error) = &appended {
+            self.note_rejection(error);
         }
         drop(appends);
         self.readers[ReadBound::LogEnd as usize].wake_below(self.log.log_end());
@@ -198,7 +196,6 @@ impl Partition {
         let epoch = self.leader_for(&options)?.epoch;
         let validated = self.validate(records, epoch, options.origin)?;
         let placed = self.place(&validated, epoch, options.origin)?;
-        self.check_refused_before(&placed[0], options.origin)?;
         Ok(match self.plan(records, &validated, &placed, options)? {
             ControlFlow::Continue(plan) => {
                 ControlFlow::Continue(Admitted { epoch, validated, placed, plan })
@@ -211,9 +208,6 @@ impl Partition {
     fn put(&self, records: &Slice, admitted: Admitted, origin: Origin) -> Appended {
         let Admitted { epoch, validated, placed, plan } = admitted;
         self.write(records, &validated, &placed, origin, plan);
-        if !self.refused_batches.borrow().is_empty() {
-            self.refused_batches.borrow_mut().forget(placed[0].producer_id);
-        }
         if placed[0].attributes.is_control() && placed[0].has_producer() {
             self.txn_checks.end(&placed[0]);
         }
@@ -304,30 +298,6 @@ impl Partition {
         Ok(placed)
     }
 
-    /// If the log does not know the producer, it must start with a batch that was refused before,
-    /// if there was one.
-    fn check_refused_before(
-        &self,
-        batch: &BatchHeader,
-        origin: Origin,
-    ) -> Result<(), ProducerError> {
-        let away = self.refused_batches.borrow();
-        if away.is_empty() || origin != Origin::Client {
-            return Ok(());
-        }
-        let first = sent(batch).and_then(|sent| away.before(self.cx.rt.now(), sent));
-        let Some(first) = first else { return Ok(()) };
-        if self.knows_producer(batch.producer_id) {
-            return Ok(());
-        }
-        Err(ProducerError::OutOfOrderSequence {
-            producer_id: batch.producer_id,
-            offset: batch.base_offset,
-            sequence: batch.base_sequence,
-            last: first - 1,
-        })
-    }
-
     fn plan(
         &self,
         records: &Slice,
@@ -335,19 +305,38 @@ impl Partition {
         placed: &[BatchHeader],
         options: AppendOptions,
     ) -> Result<ControlFlow<AppendedBatch, AppendPlan>, AppendError> {
-        let rules = PlanRules {
-            origin: options.origin,
-            verified: options.txn_check.is_some_and(|check| self.txn_check_holds(check, placed)),
-            transaction_version: options.transaction_version,
+        let verified = match options.txn_check {
+            Some(check) => self.txn_check_holds(check, placed)?,
+            None => false,
         };
+        let (origin, transaction_version) = (options.origin, options.transaction_version);
+        let rules = PlanRules { origin, verified, transaction_version, may_resume: false };
         let mut plan = AppendPlan::new(rules);
         for (batch, header) in validated.batches.iter().zip(placed) {
             let marker = marker(records, batch);
-            let step = self.log.producers(|producers| plan.add(producers, header, marker))?;
+            let step = match self.log.producers(|producers| plan.add(producers, header, marker)) {
+                Ok(step) => step,
+                Err(error) => return self.plan_after_gap(header, rules, options.txn_check, error),
+            };
             if let Step::Duplicate(known) = step {
                 return Ok(ControlFlow::Break(known));
             }
         }
+        Ok(ControlFlow::Continue(plan))
+    }
+
+    /// Only a client's sequences are checked, and it appends one batch at a time.
+    #[cold]
+    fn plan_after_gap(
+        &self,
+        batch: &BatchHeader,
+        rules: PlanRules,
+        txn_check: Option<TxnCheckId>,
+        error: ProducerError,
+    ) -> Result<ControlFlow<AppendedBatch, AppendPlan>, AppendError> {
+        self.judge_gap(batch, txn_check, error)?;
+        let mut plan = AppendPlan::new(PlanRules { may_resume: true, ..rules });
+        self.log.producers(|producers| plan.add(producers, batch, None))?;
         Ok(ControlFlow::Continue(plan))
     }
 
@@ -389,12 +378,6 @@ impl Partition {
             epoch,
         }
     }
-}
-
-fn sent(batch: &BatchHeader) -> Option<Sent> {
-    let BatchHeader { producer_id: id, producer_epoch: epoch, base_sequence: sequence, .. } =
-        *batch;
-    batch.has_producer().then_some(Sent { id, epoch, sequence })
 }
 
 /// What `compression.type` asks batches to be stored as; `None` for "as they came".

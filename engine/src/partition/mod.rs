@@ -26,8 +26,8 @@ mod follow;
 mod moving;
 mod query;
 mod read;
-mod refused_batches;
 mod role;
+mod sequences;
 mod state;
 mod traffic;
 mod txn_check;
@@ -62,14 +62,13 @@ pub use wait::{AckFuture, AppendEnd, ReadableFuture};
 
 use crate::cx::EngineCx;
 use crate::error::{LogError, OpenError};
-use crate::ids::{LeaderEpoch, Offset, PartitionId, ProducerId, TopicId};
+use crate::ids::{LeaderEpoch, Offset, PartitionId, TopicId};
 use crate::log::checkpoint::Entry;
 use crate::log::dir::{LogDir, TopicPartition};
 use crate::log::relocate::{Note, Relocation};
 use crate::log::{Log, LogSpec};
 use crate::rt::Rt;
 use crate::waiters::Waiters;
-use refused_batches::RefusedBatches;
 use role::Role;
 use txn_check::TxnChecks;
 
@@ -101,7 +100,6 @@ pub struct Partition {
     /// Waiting for this replica to make something durable.
     durable: Waiters,
     cx: Rc<EngineCx>,
-    refused_batches: RefCell<RefusedBatches>,
     txn_checks: TxnChecks,
     traffic: Traffic,
     /// Counts changes that waiters have to know of although no offset moved.
@@ -240,7 +238,6 @@ impl Partition {
             log: Rc::clone(log),
             recovery,
             role: RefCell::new(Role::None),
-            refused_batches: RefCell::default(),
             txn_checks: TxnChecks::default(),
             moving: RefCell::default(),
             noted_start: Cell::new(log.log_start()),
@@ -336,12 +333,6 @@ impl Partition {
     #[must_use]
     pub fn producers(&self) -> Vec<ActiveProducer> {
         self.log.producers(|producers| producers.active().collect())
-    }
-
-    /// Whether the log remembers a batch of this producer.
-    #[must_use]
-    pub fn knows_producer(&self, id: ProducerId) -> bool {
-        self.log.producers(|producers| producers.get(id).is_some())
     }
 
     /// Whether a transaction has records here and no end yet.

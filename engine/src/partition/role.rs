@@ -219,9 +219,11 @@ impl Partition {
                 // An epoch without a record says nothing about the log, and the leader may never have
                 // heard of it.
                 self.log.forget_epochs_from(self.log.log_end());
+                self.txn_checks.outdate();
                 Role::Follower(Following { epoch: spec.epoch, high_watermark: 0, log_start: 0 })
             }
         };
+        self.log.producers_mut(|producers| producers.restart_gaps());
         *self.role.borrow_mut() = role;
         self.changed();
         self.on_progress();

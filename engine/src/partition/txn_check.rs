@@ -2,18 +2,20 @@
 //!
 //! ```text
 //! check_txn ──▶ the coordinator confirms ──▶ append with the check
-//!      └──────── a marker, or a new role, in between: the append is refused ────────┘
+//!      └──────── a marker in between: the append is rejected ────────┘
 //! ```
 //!
 //! Without the check, records that were on their way while their transaction ended would begin one that
-//! nobody ends (KIP-890).
+//! nobody ends (KIP-890). A new leader epoch changes nothing. But a follower's markers do not pass here, so
+//! after a time as follower the producer has to retry.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use super::Partition;
 use crate::batch::header::BatchHeader;
-use crate::ids::{LeaderEpoch, ProducerEpoch, ProducerId};
+use crate::error::AppendError;
+use crate::ids::{ProducerEpoch, ProducerId};
 
 /// Names a check that is under way in one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,7 +41,8 @@ struct Open {
     epoch: ProducerEpoch,
     /// Each transaction has an epoch of its own.
     epoch_per_txn: bool,
-    led_in: LeaderEpoch,
+    /// This broker has not led all the time since the check began.
+    is_outdated: bool,
 }
 
 impl TxnCheck {
@@ -76,22 +79,40 @@ impl Partition {
         let checks = &self.txn_checks;
         let id = TxnCheckId(checks.next.get());
         checks.next.set(id.0 + 1);
-        let led_in = self.leader_epoch();
-        checks.open.borrow_mut().push(Open { id, producer, epoch, epoch_per_txn, led_in });
+        let is_outdated = !self.is_leader();
+        checks.open.borrow_mut().push(Open { id, producer, epoch, epoch_per_txn, is_outdated });
         Some(TxnCheck { partition: Rc::clone(self), id })
     }
 
     /// Whether nothing has happened since the check began that could have ended the transaction.
-    pub(super) fn txn_check_holds(&self, id: TxnCheckId, batches: &[BatchHeader]) -> bool {
-        let open = self.txn_checks.open.borrow().iter().find(|open| open.id == id).copied();
-        open.is_some_and(|open| {
-            let is_its = |batch: &BatchHeader| batch.producer_id == open.producer;
-            open.led_in == self.leader_epoch() && batches.iter().all(is_its)
-        })
+    pub(super) fn txn_check_holds(
+        &self,
+        id: TxnCheckId,
+        batches: &[BatchHeader],
+    ) -> Result<bool, AppendError> {
+        match self.txn_checks.find(id) {
+            None => Ok(false),
+            Some(open) if open.is_outdated => Err(AppendError::NotLeader),
+            Some(open) => Ok(batches.iter().all(|batch| batch.producer_id == open.producer)),
+        }
     }
 }
 
 impl TxnChecks {
+    fn find(&self, id: TxnCheckId) -> Option<Open> {
+        self.open.borrow().iter().find(|open| open.id == id).copied()
+    }
+
+    /// Whether the producer of a check follows protocol 2.
+    pub(super) fn has_epoch_per_txn(&self, id: TxnCheckId) -> bool {
+        self.find(id).is_some_and(|open| open.epoch_per_txn)
+    }
+
+    /// This broker follows another leader, whose markers may end what is being checked.
+    pub(super) fn outdate(&self) {
+        self.open.borrow_mut().iter_mut().for_each(|open| open.is_outdated = true);
+    }
+
     /// A marker is in the log: it ends what is being checked, unless that is the transaction after it.
     pub(super) fn end(&self, marker: &BatchHeader) {
         let mut open = self.open.borrow_mut();

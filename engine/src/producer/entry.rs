@@ -2,7 +2,8 @@
 
 use smallvec::SmallVec;
 
-use crate::batch::header::{NO_SEQUENCE, NO_TIMESTAMP, sequence_before};
+use super::gaps::is_before;
+use crate::batch::header::{BatchHeader, NO_SEQUENCE, NO_TIMESTAMP, sequence_before};
 use crate::ids::{Offset, ProducerEpoch};
 
 /// One producer's state on one partition.
@@ -19,6 +20,8 @@ pub struct ProducerEntry {
     /// When this broker last took a batch of the producer or read this entry. Unix ms; not kept
     /// on disk.
     pub(super) last_seen: i64,
+    /// The entry was loaded from a file, so the log may hold older batches than `marks`.
+    pub(super) is_partial: bool,
     /// The newest batches of this epoch, oldest first.
     pub(super) marks: SmallVec<[BatchMark; MARKS]>,
 }
@@ -32,6 +35,7 @@ impl ProducerEntry {
             last_timestamp: NO_TIMESTAMP,
             current_txn_first: None,
             last_seen: NO_TIMESTAMP,
+            is_partial: false,
             marks: SmallVec::new(),
         }
     }
@@ -80,6 +84,23 @@ impl ProducerEntry {
         self.marks.insert_from_slice(0, &other.marks[older.saturating_sub(room)..older]);
     }
 
+    /// See [`super::ProducerStates::unremembered_below`].
+    pub(super) fn unremembered_below(&self, batch: &BatchHeader) -> Option<Offset> {
+        let oldest = self.marks.first()?;
+        let has_room = self.is_partial && self.marks.len() < MARKS;
+        let is_older = self.epoch == batch.producer_epoch
+            && is_before(batch.base_sequence, oldest.first_sequence());
+        (has_room && is_older).then(|| oldest.appended().first)
+    }
+
+    /// See [`super::ProducerStates::remember_older`].
+    pub(super) fn remember_older(&mut self, older: &[BatchHeader]) {
+        for batch in older.iter().take(MARKS - self.marks.len()) {
+            self.marks.insert(0, BatchMark::of(batch));
+        }
+        self.is_partial = false;
+    }
+
     pub(super) fn is_expired(&self, now: i64, expiration_ms: i64) -> bool {
         let last = self.last_timestamp.max(self.last_seen);
         self.current_txn_first.is_none() && now.saturating_sub(last) >= expiration_ms
@@ -108,6 +129,16 @@ pub(super) struct BatchMark {
 }
 
 impl BatchMark {
+    #[inline]
+    pub(super) fn of(batch: &BatchHeader) -> Self {
+        Self {
+            last_sequence: batch.last_sequence(),
+            last_offset: batch.last_offset(),
+            offset_delta: batch.last_offset_delta,
+            timestamp: batch.max_timestamp,
+        }
+    }
+
     fn first_sequence(&self) -> i32 {
         sequence_before(self.last_sequence, self.offset_delta)
     }
@@ -122,4 +153,4 @@ impl BatchMark {
 pub(super) const NO_EPOCH: ProducerEpoch = ProducerEpoch(-1);
 
 /// Batches remembered: as many as a producer may have in flight with idempotence.
-pub(super) const MARKS: usize = 5;
+pub(crate) const MARKS: usize = 5;

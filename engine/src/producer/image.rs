@@ -82,6 +82,8 @@ fn entry_of(image: &ProducerImage, now: i64) -> (ProducerId, ProducerEntry) {
     entry.current_txn_first =
         (image.current_txn_first >= 0).then_some(Offset(image.current_txn_first));
     entry.last_seen = now;
+    // The image may have been made of what a snapshot held.
+    entry.is_partial = true;
     entry.marks = image.marks.iter().take(MARKS).map(mark_of).collect();
     (ProducerId(image.id), entry)
 }

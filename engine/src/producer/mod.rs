@@ -10,15 +10,16 @@
 //! the log appends between [`AppendPlan::add`] and [`ProducerStates::apply`], keeps snapshot files
 //! and transaction indexes, and replays batches after a load ([`ProducerStates::replay`]).
 //!
-//! Rules are those of Kafka 4.3 (`ProducerAppendInfo`, `ProducerStateManager`), but for two that
-//! concern memory:
+//! Rules are those of Kafka 4.3 (`ProducerAppendInfo`, `ProducerStateManager`), but for three:
+//! - a gap in a sequence first gets a retriable error, and a new producer must begin at 0 (see `gaps`);
 //! - a producer expires when neither its batches' timestamps nor the time it was last heard of (or
 //!   read from disk) is recent. Kafka looks at timestamps only, and so forgets a producer of old
 //!   records, and with it the protection against duplicates, within minutes;
 //! - at most [`ProducerLimits::entries_max`] producers are remembered; the ones heard of longest
-//!   ago go first. Whoever was forgotten may go on with any sequence.
+//!   ago go first.
 
 mod entry;
+mod gaps;
 mod image;
 mod plan;
 pub mod snapshot;
@@ -31,16 +32,19 @@ use std::collections::BTreeMap;
 
 use smallvec::SmallVec;
 
+pub(crate) use entry::MARKS;
 pub use entry::{AppendedBatch, ProducerEntry};
+pub use gaps::GapVerdict;
 pub use image::{MarkImage, ProducerImage};
 pub use plan::{AppendPlan, PlanRules, ProducerError, Step};
 pub use txns::CompletedTxn;
 
+use self::gaps::Gaps;
 use self::snapshot::SnapshotError;
 use self::txn_index::AbortedTxn;
 use self::txns::Transactions;
 use crate::batch::control::{ControlError, EndTxnMarker};
-use crate::batch::header::BatchView;
+use crate::batch::header::{BatchHeader, BatchView};
 use crate::batch::validate::Origin;
 use crate::ids::{Offset, ProducerEpoch, ProducerId};
 
@@ -71,13 +75,15 @@ pub struct ProducerStates {
     /// A tree, not a hash: clients choose the ids, and order makes snapshots comparable.
     entries: BTreeMap<ProducerId, ProducerEntry>,
     limits: ProducerLimits,
+    gaps: Gaps,
 }
 
 impl ProducerStates {
     /// No producers, for a log that starts (or was emptied) at `start`.
     #[must_use]
     pub fn new(limits: ProducerLimits, start: Offset) -> Self {
-        Self { limits, entries: BTreeMap::new(), txns: Transactions::default(), end: start }
+        let (txns, gaps) = (Transactions::default(), Gaps::default());
+        Self { limits, entries: BTreeMap::new(), txns, end: start, gaps }
     }
 
     /// The producers that the `.snapshot` file of offset `end` holds. Replay the log from there.
@@ -118,6 +124,7 @@ impl ProducerStates {
             entry.last_seen = now;
             if !self.entries.contains_key(&id) {
                 self.make_room(now);
+                self.gaps.close(id);
             }
             self.entries.insert(id, entry);
         }
@@ -175,13 +182,31 @@ impl ProducerStates {
         self.end = self.end.max(log_start);
     }
 
-    /// Takes over the batches that were remembered `before` a truncation and are still in the log. A
-    /// snapshot holds one batch of a producer, which may yet retry five.
+    /// Takes over the batches that were remembered `before` a truncation and are still in the log, and
+    /// who was forgotten. A snapshot holds one batch of a producer, which may yet retry five.
     pub fn keep_batches_of(&mut self, before: &Self) {
-        for (id, entry) in &mut self.entries {
-            if let Some(before) = before.get(*id) {
-                entry.keep_batches_of(before);
+        self.gaps = before.gaps.clone();
+        for (id, before) in &before.entries {
+            match self.entries.get_mut(id) {
+                Some(entry) => entry.keep_batches_of(before),
+                // Its batches were truncated, or lie before the log's start.
+                None => self.gaps.note_removed(*id),
             }
+        }
+    }
+
+    /// The offset below which the log may hold `batch` although it is not remembered: its producer was
+    /// loaded from a snapshot, with fewer batches than it may retry.
+    #[must_use]
+    pub fn unremembered_below(&self, batch: &BatchHeader) -> Option<Offset> {
+        self.get(batch.producer_id)?.unremembered_below(batch)
+    }
+
+    /// Remembers `older` batches of a producer, found in the log and given newest first. From now on the
+    /// producer counts as complete.
+    pub fn remember_older(&mut self, id: ProducerId, older: &[BatchHeader]) {
+        if let Some(entry) = self.entries.get_mut(&id) {
+            entry.remember_older(older);
         }
     }
 
@@ -189,7 +214,13 @@ impl ProducerStates {
     pub fn expire(&mut self, now: i64) -> usize {
         let before = self.entries.len();
         let expiration_ms = self.limits.expiration_ms;
-        self.entries.retain(|_, entry| !entry.is_expired(now, expiration_ms));
+        self.entries.retain(|id, entry| {
+            let is_expired = entry.is_expired(now, expiration_ms);
+            if is_expired {
+                self.gaps.note_removed(*id);
+            }
+            !is_expired
+        });
         before - self.entries.len()
     }
 
@@ -277,6 +308,7 @@ impl ProducerStates {
             idle.select_nth_unstable(victims - 1);
             for (_, id) in &idle[..victims] {
                 self.entries.remove(id);
+                self.gaps.note_removed(*id);
             }
         }
     }

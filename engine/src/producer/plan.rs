@@ -6,7 +6,7 @@ use super::entry::{AppendedBatch, BatchMark, NO_EPOCH, ProducerEntry};
 use super::txns::CompletedTxn;
 use super::{ProducerStates, entry};
 use crate::batch::control::EndTxnMarker;
-use crate::batch::header::BatchHeader;
+use crate::batch::header::{BatchHeader, NO_SEQUENCE};
 use crate::batch::validate::Origin;
 use crate::ids::{Offset, ProducerEpoch, ProducerId};
 
@@ -21,13 +21,15 @@ pub struct PlanRules {
     /// `transaction.version` under which a marker is written: from 2 on its epoch must be newer
     /// than that of the records (KIP-890, KIP-1228).
     pub transaction_version: i16,
+    /// Whether an unknown producer may begin after sequence 0: see [`ProducerStates::judge_gap`].
+    pub may_resume: bool,
 }
 
 impl PlanRules {
     /// For batches that somebody else has judged, or that belong to no transaction.
     #[must_use]
     pub fn trusting(origin: Origin) -> Self {
-        Self { origin, verified: false, transaction_version: 0 }
+        Self { origin, verified: false, transaction_version: 0, may_resume: true }
     }
 }
 
@@ -160,7 +162,7 @@ impl Change {
     ) -> Result<Option<TxnEvent>, ProducerError> {
         self.check_epoch(rules, batch, false)?;
         if rules.origin == Origin::Client {
-            self.check_sequence(batch)?;
+            self.check_sequence(rules, batch)?;
         }
         let transactional = batch.attributes.is_transactional();
         if self.entry.current_txn_first.is_some()
@@ -171,12 +173,7 @@ impl Change {
             return Err(ProducerError::OutsideTransaction { producer_id, offset });
         }
         self.entry.enter(batch.producer_epoch);
-        self.entry.push(BatchMark {
-            last_sequence: batch.last_sequence(),
-            last_offset: batch.last_offset(),
-            offset_delta: batch.last_offset_delta,
-            timestamp: batch.max_timestamp,
-        });
+        self.entry.push(BatchMark::of(batch));
         if transactional && self.entry.current_txn_first.is_none() {
             self.entry.current_txn_first = Some(batch.base_offset);
             return Ok(Some(TxnEvent::Started { id: self.id, first: batch.base_offset }));
@@ -235,12 +232,20 @@ impl Change {
         Ok(())
     }
 
-    fn check_sequence(&self, batch: &BatchHeader) -> Result<(), ProducerError> {
+    fn check_sequence(&self, rules: PlanRules, batch: &BatchHeader) -> Result<(), ProducerError> {
         let (producer_id, offset) = (self.id, batch.base_offset);
         let (epoch, sequence) = (batch.producer_epoch, batch.base_sequence);
         let current = self.entry.epoch;
         if epoch != current {
-            // An unknown producer may start with any sequence: its records may have been deleted.
+            if sequence != 0 && current == NO_EPOCH && !rules.may_resume {
+                let last = NO_SEQUENCE;
+                return Err(ProducerError::OutOfOrderSequence {
+                    producer_id,
+                    offset,
+                    sequence,
+                    last,
+                });
+            }
             if sequence != 0 && current != NO_EPOCH {
                 return Err(ProducerError::NotFirstOfEpoch {
                     producer_id,
@@ -298,6 +303,19 @@ pub enum ProducerError {
         sequence: i32,
         /// Of the last record in the log.
         last: i32,
+    },
+    /// NOT_ENOUGH_REPLICAS, which every client retries without looking for another leader: batches are
+    /// missing before this one, and may still arrive.
+    #[error(
+        "Producer {producer_id} sent sequence {sequence}, but this partition expects {expected}; the replicas are healthy, retry the batches in order"
+    )]
+    SequenceGap {
+        /// The producer.
+        producer_id: ProducerId,
+        /// Of the batch's first record.
+        sequence: i32,
+        /// The next sequence that the log accepts.
+        expected: i32,
     },
     /// OUT_OF_ORDER_SEQUENCE_NUMBER: a new epoch counts from 0.
     #[error(

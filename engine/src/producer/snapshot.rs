@@ -7,7 +7,9 @@
 //! ```
 //!
 //! Written by the partition's owner core when it rolls a segment and on a clean stop; the file's
-//! name is the offset it holds for. Of a producer's batches only the newest is kept.
+//! name is the offset it holds for. Of a producer's batches only the newest is kept: Kafka's
+//! loader lets a second entry of an id replace the first. Older ones are looked up in the log when a
+//! producer retries them.
 
 use crate::batch::header::NO_SEQUENCE;
 use crate::checksum::crc32c;
@@ -109,6 +111,7 @@ fn entry(bytes: &[u8; ENTRY_BYTES]) -> (ProducerId, ProducerEntry) {
     let txn = i64::from_be_bytes(take(&mut rest));
     let mut entry = ProducerEntry::unknown();
     entry.epoch = epoch;
+    entry.is_partial = true;
     entry.coordinator_epoch = coordinator_epoch;
     entry.last_timestamp = timestamp;
     entry.current_txn_first = (txn >= 0).then_some(Offset(txn));

@@ -45,7 +45,7 @@ impl Log {
     }
 
     fn rules(origin: Origin) -> PlanRules {
-        PlanRules { origin, verified: true, transaction_version: 1 }
+        PlanRules { origin, verified: true, transaction_version: 1, may_resume: true }
     }
 
     fn bytes(&self, send: Send) -> Vec<u8> {
@@ -191,7 +191,7 @@ fn a_newer_epoch_fences_and_starts_from_zero() {
 }
 
 #[test]
-fn an_unknown_producer_may_start_anywhere() {
+fn a_producer_that_may_resume_starts_anywhere() {
     let mut log = Log::new();
     assert_eq!(log.client(send(1, 5, 77, 1)), Ok(Step::Append));
     assert_eq!(log.client(send(1, 5, 78, 1)), Ok(Step::Append));
@@ -201,6 +201,27 @@ fn an_unknown_producer_may_start_anywhere() {
     assert_eq!(log.states.expire(log.now - 1), 0);
     assert_eq!(log.states.expire(log.now), 1);
     assert_eq!(log.client(send(1, 5, 80, 1)), Ok(Step::Append));
+}
+
+#[test]
+fn open_gaps_are_bounded_and_idle_ones_make_room() {
+    use super::gaps::{GAP_IDLE_MAX, GAP_TIMEOUT, GAPS_MAX};
+    let mut log = Log::new();
+    log.states.set_first_new_id(ProducerId(0));
+    let header = BatchHeader::decode(&log.bytes(send(0, 0, 3, 1))).expect("a header");
+    let mut judge = |id: usize, after| {
+        let batch = BatchHeader { producer_id: ProducerId(id as i64), ..header };
+        log.states.judge_gap(&batch, crate::rt::Instant::ZERO + after)
+    };
+    let retry = GapVerdict::Retry { expected: 0 };
+    for id in 0..=GAPS_MAX {
+        assert_eq!(judge(id, std::time::Duration::ZERO), retry);
+    }
+    assert_eq!(judge(0, GAP_TIMEOUT), GapVerdict::Reject);
+    assert_eq!(judge(GAPS_MAX, GAP_TIMEOUT), retry, "there was no room for its gap");
+    assert_eq!(judge(1, GAP_IDLE_MAX), retry, "it was idle, so this is a new gap");
+    assert_eq!(judge(GAPS_MAX, GAP_IDLE_MAX), retry);
+    assert_eq!(judge(GAPS_MAX, GAP_IDLE_MAX + GAP_TIMEOUT), GapVerdict::Reject);
 }
 
 #[test]

@@ -144,7 +144,7 @@ async fn count_groups(core: &Core, lags_max: usize, counts: &mut Counts) {
         match host.check_serving() {
             Err(NoHost::Loading) => counts.groups_loading += 1,
             Err(NoHost::Elsewhere) => counts.groups_unreadable += usize::from(!host.is_gone()),
-            Ok(()) => host.with(|shard, _| {
+            Ok(()) | Err(NoHost::CutOff) => host.with(|shard, _| {
                 for (group, kind, state) in shard.states() {
                     *counts.groups.entry((kind, state)).or_default() += 1;
                     add_committed(group, shard.committed(group), lags_max, counts);
@@ -224,7 +224,7 @@ fn transactions(core: &Core) -> TransactionMetrics {
             Err(NoHost::Elsewhere) => {
                 metrics.partitions_unreadable.add(i64::from(!host.is_gone()));
             }
-            Ok(()) => host.with(|shard, _| {
+            Ok(()) | Err(NoHost::CutOff) => host.with(|shard, _| {
                 for state in shard.states() {
                     metrics.ids.inc();
                     match state {

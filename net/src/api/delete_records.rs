@@ -7,7 +7,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use engine::ids::{LeaderEpoch, Offset};
+use engine::ids::Offset;
 use engine::rt::Instant;
 use futures_util::future::join_all;
 use replication::controller::names::is_internal;
@@ -20,7 +20,8 @@ use wire::msg::delete_records::{
 use wire::primitives::Uuid;
 
 use super::Cx;
-use super::errors::{Coded, check_epoch};
+use super::errors::Coded;
+use super::leadership::{self, Access};
 use super::scatter::Scatter;
 use crate::calls::Parts;
 use crate::calls::logs::{DeleteRecords, NewStarts};
@@ -104,8 +105,7 @@ async fn delete(
     before: Offset,
     give_up: Instant,
 ) -> Result<Offset, ErrorCode> {
-    let partition = core.partitions.open(key).map_err(|error| error.code())?;
-    check_epoch(&partition, LeaderEpoch::NONE)?;
+    let partition = leadership::open(core, key, Access::LEADER)?;
     let policy = partition.config().cleanup_policy;
     if policy.compact && !policy.delete {
         return Err(ErrorCode::POLICY_VIOLATION);

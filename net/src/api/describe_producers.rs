@@ -4,7 +4,6 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use engine::ids::LeaderEpoch;
 use engine::partition::ActiveProducer;
 use replication::cores::PartitionKey;
 use wire::error_code::ErrorCode;
@@ -15,7 +14,8 @@ use wire::msg::describe_producers::{
 use wire::primitives::Uuid;
 
 use super::Cx;
-use super::errors::{Coded, check_epoch};
+use super::errors::Coded;
+use super::leadership::{self, Access};
 use super::scatter::Scatter;
 use crate::calls::logs::{ListProducers, Producers};
 use crate::conn::reply::Reply;
@@ -90,8 +90,7 @@ fn producer_state(producer: ActiveProducer) -> ProducerState {
 impl Serve for ListProducers {
     async fn serve(core: Rc<Core>, Self(parts): Self) -> Producers {
         let find = |key: PartitionKey| {
-            let partition = core.partitions.open(key).map_err(|error| error.code())?;
-            check_epoch(&partition, LeaderEpoch::NONE)?;
+            let partition = leadership::open(&core, key, Access::LEADER)?;
             Ok(partition.producers())
         };
         parts.into_iter().map(find).collect()

@@ -1,16 +1,12 @@
 //! Kafka's error codes for everything that can go wrong behind an API: the only place that knows
 //! both sides.
 
-use std::cmp::Ordering;
-
 use coordinator::group::GroupError;
 use coordinator::txn::TxnError;
 use engine::batch::BatchHeader;
 use engine::batch::validate::ValidateError;
 use engine::compress::Codec;
 use engine::error::{AckError, AppendError, LogError, ReadError};
-use engine::ids::LeaderEpoch;
-use engine::partition::Partition;
 use engine::producer::ProducerError;
 use replication::controller::{ErrorKind, Refusal};
 use wire::error_code::ErrorCode;
@@ -106,6 +102,7 @@ impl Coded for ProducerError {
             Self::OutOfOrderSequence { .. } | Self::NotFirstOfEpoch { .. } => {
                 ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER
             }
+            Self::SequenceGap { .. } => ErrorCode::NOT_ENOUGH_REPLICAS,
             Self::OutsideTransaction { .. } | Self::NotInTransaction { .. } => {
                 ErrorCode::INVALID_TXN_STATE
             }
@@ -119,7 +116,7 @@ impl Coded for NoHost {
     fn code(&self) -> ErrorCode {
         match self {
             Self::Loading => ErrorCode::COORDINATOR_LOAD_IN_PROGRESS,
-            Self::Elsewhere => ErrorCode::NOT_COORDINATOR,
+            Self::Elsewhere | Self::CutOff => ErrorCode::NOT_COORDINATOR,
         }
     }
 }
@@ -315,30 +312,8 @@ impl Coded for SessionError {
     }
 }
 
-/// Whether this node leads the partition, in the epoch that the client knows (−1 for any).
-pub(crate) fn check_epoch(partition: &Partition, known: LeaderEpoch) -> Result<(), ErrorCode> {
-    check_reader(partition, known, false)
-}
-
 /// The `replica_id` of a tool that reads every replica, as `kafka-replica-verification` does.
 pub(crate) const DEBUGGING_REPLICA: i32 = -2;
-
-/// As [`check_epoch`] for a reader, who may read `from_followers`, too.
-pub(crate) fn check_reader(
-    partition: &Partition,
-    known: LeaderEpoch,
-    from_followers: bool,
-) -> Result<(), ErrorCode> {
-    if !partition.is_leader() && !from_followers {
-        return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
-    }
-    match known.cmp(&partition.leader_epoch()) {
-        _ if known == LeaderEpoch::NONE => Ok(()),
-        Ordering::Less => Err(ErrorCode::FENCED_LEADER_EPOCH),
-        Ordering::Equal => Ok(()),
-        Ordering::Greater => Err(ErrorCode::UNKNOWN_LEADER_EPOCH),
-    }
-}
 
 /// What a Fetch of this version is told: clients of versions up to 5 do not know
 /// KAFKA_STORAGE_ERROR and would give up, where looking for another leader helps.

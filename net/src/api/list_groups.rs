@@ -54,7 +54,7 @@ impl Serve for ListGroups {
         let mut reads = Vec::new();
         for host in core.groups.all() {
             match host.check_serving() {
-                Err(NoHost::Loading) => return Err(NoHost::Loading.into()),
+                Err(error @ (NoHost::Loading | NoHost::CutOff)) => return Err(error.into()),
                 // Its groups are nowhere.
                 Err(NoHost::Elsewhere) => {}
                 Ok(()) => {

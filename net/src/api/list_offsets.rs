@@ -17,7 +17,8 @@ use wire::msg::list_offsets::{
 use wire::primitives::Uuid;
 
 use super::Cx;
-use super::errors::{Coded, DEBUGGING_REPLICA, check_reader};
+use super::errors::{Coded, DEBUGGING_REPLICA};
+use super::leadership::{self, Access};
 use super::scatter::Scatter;
 use crate::calls::logs::{FoundOffsets, ListOffset, ListOffsets};
 use crate::conn::reply::Reply;
@@ -146,8 +147,9 @@ impl Serve for ListOffsets {
 }
 
 async fn find(core: &Core, part: ListOffset) -> Result<Option<FoundOffset>, ErrorCode> {
-    let partition = core.partitions.open(part.key).map_err(|error| error.code())?;
-    check_reader(&partition, part.epoch, part.from_followers)?;
+    let (current_epoch, from_followers) = (part.epoch, part.from_followers);
+    let access = Access { current_epoch, from_followers, ..Access::LEADER };
+    let partition = leadership::open(core, part.key, access)?;
     let found = partition.list_offset(part.query, part.up_to).await;
     let found = found.map_err(|error| error.code())?;
     // Of a former leader's records the new one may not know yet which were acknowledged. An offset

@@ -84,7 +84,7 @@ impl Serve for ListTxns {
             match host.check_serving() {
                 Ok(()) => host.with(|shard, now| listed.extend(shard.list(now, &filter))),
                 // Nobody can say which ones there are.
-                Err(loading @ NoHost::Loading) => return Err(loading.code()),
+                Err(error @ (NoHost::Loading | NoHost::CutOff)) => return Err(error.code()),
                 Err(NoHost::Elsewhere) => {}
             }
             core.rt.yield_now().await;

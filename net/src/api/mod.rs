@@ -53,6 +53,7 @@ mod gate;
 #[cfg(test)]
 mod hostile;
 mod leaders;
+mod leadership;
 mod permission;
 mod reject;
 pub(crate) mod resources;

@@ -13,7 +13,8 @@ use wire::msg::offset_for_leader_epoch::{
 use wire::primitives::Uuid;
 
 use super::Cx;
-use super::errors::{Coded, check_epoch};
+use super::errors::Coded;
+use super::leadership::{self, Access};
 use super::scatter::Scatter;
 use crate::calls::logs::{EpochEnds, FindEpochEnd, FindEpochEnds};
 use crate::conn::reply::Reply;
@@ -72,9 +73,9 @@ fn epoch_end(partition: i32, found: Result<Option<EpochEnd>, ErrorCode>) -> Epoc
 impl Serve for FindEpochEnds {
     async fn serve(core: Rc<Core>, Self(parts): Self) -> EpochEnds {
         let find = |part: FindEpochEnd| {
-            let partition = core.partitions.open(part.key).map_err(|error| error.code())?;
-            check_epoch(&partition, part.known)?;
-            Ok(partition.epoch_end(part.asked))
+            let access =
+                Access { current_epoch: part.known, read_epoch: part.asked, ..Access::LEADER };
+            Ok(leadership::open(&core, part.key, access)?.epoch_end(part.asked))
         };
         parts.into_iter().map(find).collect()
     }

@@ -11,11 +11,11 @@
 
 mod commit;
 mod in_txn;
-pub(crate) mod refusals;
 
 use std::rc::Rc;
 use std::time::Duration;
 
+use engine::batch::BatchHeader;
 use engine::batch::validate::Origin;
 use engine::buf::Slice;
 use engine::error::AppendError;
@@ -30,14 +30,13 @@ use wire::msg::produce::{
     BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse,
     ProduceRequest, ProduceResponse, TopicProduceData, TopicProduceResponse,
 };
-use wire::primitives::{Records, Uuid};
+use wire::primitives::Records;
 
-use self::refusals::Place;
 use super::Cx;
 use super::errors::{Coded, check_codec};
 use super::leaders::Leaders;
 use super::scatter::Scatter;
-use super::txns;
+use super::{leadership, txns};
 use crate::calls::produce::{ProduceCall, ProducePart, ProduceRefusal, Produced};
 use crate::calls::transactions::ProducingTxn;
 use crate::calls::{Failure, Parts};
@@ -49,24 +48,10 @@ use crate::core::{Core, Serve};
 struct Slot<'a> {
     index: i32,
     topic: &'a str,
-    topic_id: Uuid,
-    records: &'a [u8],
     outcome: Option<Result<Appended, ProduceRefusal>>,
 }
 
 impl Slot<'_> {
-    fn place(&self) -> Place {
-        Place::requested(self.topic, self.topic_id, self.index)
-    }
-
-    /// Notes a refusal for the producer's next batch on this connection.
-    fn remember(&self, cx: &Cx, code: ErrorCode) {
-        if let Some(until) = cx.core.refusals.note(self.place(), self.records, code) {
-            // Only this core knows of the refusal, so the next batch has to arrive here.
-            cx.conn.stays_until.set(until);
-        }
-    }
-
     /// Whether another broker leads the partition.
     fn has_moved(&self) -> bool {
         let code = ErrorCode::NOT_LEADER_OR_FOLLOWER;
@@ -79,26 +64,32 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
         Ok(request) => request,
         Err(refusal) => return Reply::Close(refusal),
     };
-    let acks = match (request.acks, request.transactional_id) {
-        (_, Some(id)) if txns::permits(cx, id).is_err() => {
-            Err(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED)
-        }
-        (0, _) => Ok(Acks::None),
-        (1, _) => Ok(Acks::Leader),
-        (-1, _) => Ok(Acks::All),
+    let acks = match request.acks {
+        0 => Ok(Acks::None),
+        1 => Ok(Acks::Leader),
+        -1 => Ok(Acks::All),
         _ => Err(ErrorCode::INVALID_REQUIRED_ACKS),
     };
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
-    let mut plan = Plan { cx, frame: &frame, slots: Parts::new(), scatter: Scatter::new() };
+    let (slots, scatter) = (Parts::new(), Scatter::new());
+    let mut plan = Plan { cx, frame: &frame, slots, scatter, is_transactional: false };
     for topic in &request.topic_data {
         plan.add(&topic, acks.err());
     }
-    let Plan { mut slots, scatter, .. } = plan;
+    let Plan { mut slots, scatter, is_transactional, .. } = plan;
+    // As in Kafka, the batches decide whether the id counts. Without this check, a user who names no id
+    // could append to another user's open transaction.
+    let txn_id = request.transactional_id.filter(|_| is_transactional);
+    if is_transactional && txn_id.is_none_or(|id| txns::permits(cx, id).is_err()) {
+        let denied = || Failure::bare(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED).into();
+        slots.iter_mut().for_each(|slot| slot.outcome = Some(Err(denied())));
+        return answer(cx, &request, &slots);
+    }
     for (core, parts) in scatter.cores() {
         cx.conn.traffic.note(core, parts.iter().map(|part| part.records.len()).sum());
     }
     let acks = acks.unwrap_or(Acks::None);
-    let txn = request.transactional_id.map(|id| {
+    let txn = txn_id.map(|id| {
         Box::new(ProducingTxn {
             id: id.to_owned(),
             protocol: txns::protocol(cx.version, 12),
@@ -108,13 +99,7 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
     let call = |parts| ProduceCall { acks, timeout, parts, txn: txn.clone() };
     for (slot, outcome) in scatter.ask(cx, call).await {
         let outcome = outcome.unwrap_or_else(|error| Err(Failure::told(&error).into()));
-        let slot = &mut slots[slot];
-        slot.outcome = Some(outcome);
-        // A batch that was appended and then refused counts too: this broker may truncate it and be
-        // elected again.
-        if slot.has_moved() && !cx.core.refusals.knows_later(slot.place(), slot.records) {
-            slot.remember(cx, ErrorCode::NOT_LEADER_OR_FOLLOWER);
-        }
+        slots[slot].outcome = Some(outcome);
     }
     answer(cx, &request, &slots)
 }
@@ -125,6 +110,8 @@ struct Plan<'a> {
     frame: &'a Frame,
     slots: Parts<Slot<'a>>,
     scatter: Scatter<ProducePart>,
+    /// Whether any batch belongs to a transaction.
+    is_transactional: bool,
 }
 
 impl<'a> Plan<'a> {
@@ -153,14 +140,11 @@ impl<'a> Plan<'a> {
                 true => home.and(Err(ErrorCode::INVALID_TOPIC_EXCEPTION)),
                 false => home,
             };
-            let (topic, topic_id) = (topic.name, topic.topic_id);
-            let mut slot = Slot { index, topic, topic_id, records: bytes, outcome: None };
-            let refusals = &self.cx.core.refusals;
-            match home.and_then(|home| refusals.check(|| slot.place(), bytes).map(|()| home)) {
-                Err(code) => {
-                    slot.remember(self.cx, code);
-                    slot.outcome = Some(Err(Failure::bare(code).into()));
-                }
+            self.is_transactional |=
+                BatchHeader::decode(bytes).is_ok_and(|batch| batch.attributes.is_transactional());
+            let mut slot = Slot { index, topic: topic.name, outcome: None };
+            match home {
+                Err(code) => slot.outcome = Some(Err(Failure::bare(code).into())),
                 Ok((key, home)) => {
                     let records = match bytes {
                         [] => Slice::empty(),
@@ -310,76 +294,24 @@ async fn append_all(core: &Core, mut parts: Parts<ProducePart>, acks: Acks) -> P
 
 /// Appends without waiting; `None` where that is not possible.
 fn append_now(core: &Core, part: &ProducePart, options: AppendOptions) -> Option<Begun> {
-    let outcome = match writable(core, part, options.acks) {
-        Ok(partition) => {
-            let appended = partition.append_now(&part.records, options)?;
-            begun(core, partition, appended)
-        }
-        Err(refused) => Err(refused),
+    let partition = match writable(core, part.key) {
+        Ok(partition) => partition,
+        Err(failure) => return Some(Err(failure.into())),
     };
-    Some(outcome.map_err(|refused| remember(core, part, refused)))
+    let appended = partition.append_now(&part.records, options)?;
+    Some(begun(core, partition, appended))
 }
 
 async fn append(core: &Core, part: ProducePart, options: AppendOptions) -> Begun {
-    let outcome = match writable(core, &part, options.acks) {
-        Ok(partition) => {
-            let appended = partition.append_as_leader(part.records.clone(), options).await;
-            begun(core, partition, appended)
-        }
-        Err(refused) => Err(refused),
-    };
-    outcome.map_err(|refused| remember(core, &part, refused))
+    let partition = writable(core, part.key)?;
+    let appended = partition.append_as_leader(part.records, options).await;
+    begun(core, partition, appended)
 }
 
-/// Refuses `acks=all` before the append where it cannot be acknowledged, so that retries leave no duplicates.
-fn writable(core: &Core, part: &ProducePart, acks: Acks) -> Result<Rc<Partition>, ProduceRefusal> {
-    if acks == Acks::All && core.in_sync.is_cut_off(core, part.key) {
-        return Err(Failure::bare(ErrorCode::NOT_LEADER_OR_FOLLOWER).into());
-    }
-    let partition = partition(core, part.key)?;
-    core.refusals.check(|| Place::Owned(part.key), &part.records).map_err(Failure::bare)?;
-    // A log takes any sequence from a producer that it does not know, and would so skip the first batch.
-    let begins_late = refusals::idempotent(&part.records).is_some_and(|batch| {
-        batch.base_sequence > 0 && !partition.knows_producer(batch.producer_id)
-    });
-    if begins_late
-        && partition.is_leader()
-        && let Some(code) = first_gap(core, part)
-    {
-        return Err(Failure::bare(code).into());
-    }
+fn writable(core: &Core, key: PartitionKey) -> Result<Rc<Partition>, Failure> {
+    let partition = core.partitions.open(key).map_err(|error| Failure::told(&error))?;
+    leadership::check_not_cut_off(core, key).map_err(Failure::bare)?;
     Ok(partition)
-}
-
-/// Notes a refusal for the producer's next batch, and returns what the producer is told.
-fn remember(core: &Core, part: &ProducePart, mut refused: ProduceRefusal) -> ProduceRefusal {
-    let place = Place::Owned(part.key);
-    if refused.failure.code == ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER {
-        // An earlier batch may have been refused while this one waited behind it.
-        let before = core.refusals.before(|| place, &part.records).map(|(code, _)| code);
-        if let Some(code) = before.or_else(|| first_gap(core, part)) {
-            refused = Failure::bare(code).into();
-        }
-    }
-    core.refusals.note(place, &part.records, refused.failure.code);
-    refused
-}
-
-/// Returns a retriable error the first time that a batch skips a sequence, if the leader may have changed.
-/// librdkafka can send batch N+1 to the new leader before it retries batch N, which the old leader refused.
-fn first_gap(core: &Core, part: &ProducePart) -> Option<ErrorCode> {
-    let (image, place) = (core.image(), Place::Gap(part.key));
-    let partition = image.topics().partition(part.key.topic, part.key.partition)?;
-    let may_have_moved = partition.leader_epoch.0 > 0 && image.brokers().iter().nth(1).is_some();
-    if !may_have_moved || core.refusals.knows_later(place, &part.records) {
-        return None;
-    }
-    let code = ErrorCode::NOT_ENOUGH_REPLICAS;
-    core.refusals.note(place, &part.records, code).map(|_| code)
-}
-
-fn partition(core: &Core, key: PartitionKey) -> Result<Rc<Partition>, ProduceRefusal> {
-    core.partitions.open(key).map_err(|error| Failure::told(&error).into())
 }
 
 fn options(acks: Acks, txn_check: Option<TxnCheckId>) -> AppendOptions {

@@ -12,7 +12,7 @@ use coordinator::txn::Producer;
 use engine::batch::BatchOptions;
 use engine::batch::control::EndTxnMarker;
 use engine::buf::Slice;
-use engine::ids::{LeaderEpoch, ProducerEpoch, ProducerId};
+use engine::ids::{ProducerEpoch, ProducerId};
 use engine::partition::{AppendOptions, Origin, Partition};
 use futures_util::future::{Either, join_all, select};
 use wire::error_code::ErrorCode;
@@ -22,7 +22,8 @@ use wire::msg::write_txn_markers::{
 };
 
 use super::Cx;
-use super::errors::{Coded, check_epoch};
+use super::errors::Coded;
+use super::leadership::{self, Access};
 use super::scatter::Scatter;
 use crate::calls::transactions::{MarkPartitions, MarkerPart, PartitionsMarked};
 use crate::conn::reply::Reply;
@@ -92,8 +93,7 @@ impl Serve for MarkPartitions {
 }
 
 async fn mark(core: &Core, MarkerPart { key, end }: MarkerPart) -> Result<(), ErrorCode> {
-    let partition = core.partitions.open(key).map_err(|error| error.code())?;
-    check_epoch(&partition, LeaderEpoch::NONE)?;
+    let partition = leadership::open(core, key, Access::LEADER)?;
     let late = core.deadlines.at(core.rt.now() + WAIT_MAX);
     let marked = async {
         match partition.topic() == CONSUMER_OFFSETS {

@@ -380,8 +380,7 @@ impl<F: Future<Output = Reply>> Flow<'_, F> {
             return;
         }
         let moves = self.conn.identity.borrow().moves;
-        let better = self.conn.traffic.better_home(self.core.id(), moves);
-        self.destination = better.filter(|_| self.core.rt.now() >= self.conn.stays_until.get());
+        self.destination = self.conn.traffic.better_home(self.core.id(), moves);
         if self.destination.is_some() {
             watch.interrupt();
         }

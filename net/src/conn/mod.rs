@@ -60,8 +60,6 @@ pub(crate) struct Conn {
     pub(crate) of_replica: Cell<bool>,
     /// Until when a quota has its client wait: no further request is served before.
     muted: Cell<Option<Instant>>,
-    /// The connection does not move to another core before this time.
-    pub(crate) stays_until: Cell<Instant>,
     pub(crate) last_grant: RefCell<LastGrant>,
     /// What its client may use.
     pub(crate) limits: RefCell<Option<Rc<Limits>>>,
@@ -89,7 +87,6 @@ impl Conn {
             watch: Rc::new(Watch::new()),
             traffic: Traffic::new(core.cores()),
             muted: Cell::new(None),
-            stays_until: Cell::new(Instant::ZERO),
             last_grant: RefCell::default(),
             limits: RefCell::default(),
             client_id: RefCell::new(Rc::from("")),

@@ -13,9 +13,11 @@ use engine::partition::Partition;
 use engine::rt::{Instant, Rt};
 use futures_channel::oneshot;
 use futures_util::future::{Either, select};
+use replication::cores::PartitionKey;
 use wire::primitives::Uuid;
 
 use super::no_host::NoHost;
+use crate::core::Core;
 
 /// A coordinator, and what it needs beyond its log.
 pub(crate) trait Hosted: Coordinator + Sized + 'static {
@@ -34,6 +36,11 @@ pub(crate) trait Hosted: Coordinator + Sized + 'static {
     /// Forgets what nobody has used for long.
     fn expire_old(&mut self, now: Now);
 
+    /// The invariant that its state has broken, if it has.
+    fn broken_invariant(&self) -> Option<&str> {
+        None
+    }
+
     /// Finds the answer to a question, and tells it to the coordinator.
     fn find_out(host: Rc<Host<Self>>, question: Self::Ask) -> impl Future<Output = ()> + 'static;
 }
@@ -51,6 +58,7 @@ pub(super) struct HostSettings {
 /// See the module.
 pub(crate) struct Host<S: Hosted = group::Shard> {
     me: Weak<Self>,
+    pub(super) core: Weak<Core>,
     pub(super) rt: Rt,
     pub(super) outside: S::Outside,
     pub(super) partition: Rc<Partition>,
@@ -91,16 +99,18 @@ enum AppendsOutcome {
 impl<S: Hosted> Host<S> {
     /// Begins to load the log of a partition that this node leads, and serves then.
     pub(super) fn start(
-        rt: &Rt,
+        core: &Rc<Core>,
         partition: &Rc<Partition>,
         settings: HostSettings,
         shard: S,
         outside: S::Outside,
     ) -> Rc<Self> {
+        let rt = &core.rt;
         let (to_write, write) = flume::bounded(1);
         let (to_look, look) = flume::bounded(1);
         let host = Rc::new_cyclic(|me| Self {
             me: Weak::clone(me),
+            core: Rc::downgrade(core),
             rt: rt.clone(),
             outside,
             partition: Rc::clone(partition),
@@ -197,12 +207,21 @@ impl<S: Hosted> Host<S> {
         self.state.get() == State::Gone
     }
 
+    /// Every request to a coordinator passes here.
     pub(crate) fn check_serving(&self) -> Result<(), NoHost> {
         match self.state.get() {
+            State::Loading | State::Serving if self.is_cut_off() => Err(NoHost::CutOff),
             State::Loading => Err(NoHost::Loading),
             State::Serving => Ok(()),
             State::Unreadable | State::Gone => Err(NoHost::Elsewhere),
         }
+    }
+
+    /// Whether another broker has probably taken over, so that this one's offsets and transactions are old.
+    fn is_cut_off(&self) -> bool {
+        let (topic, partition) = (self.partition.topic_id(), self.partition.partition());
+        let key = PartitionKey { topic, partition };
+        self.core.upgrade().is_some_and(|core| core.in_sync.is_cut_off(&core, key))
     }
 
     /// Whether it serves this partition under its present leadership.
@@ -236,6 +255,7 @@ impl<S: Hosted> Host<S> {
             let mut shard = self.shard.borrow_mut();
             (call(&mut shard, now), next_deadline(&*shard))
         };
+        self.stop_if_broken();
         self.take_effects();
         if let Some(next) = next
             && self.looks_at.get().is_some_and(|looks_at| next < looks_at)
@@ -294,6 +314,23 @@ impl<S: Hosted> Host<S> {
     pub(super) fn taken_back(&self) {
         for (_, reader) in self.readers.borrow_mut().drain(..) {
             let _ = reader.send(AppendsOutcome::TakenBack);
+        }
+    }
+
+    /// Whatever a broken coordinator wrote could tear a transaction. Its log is intact, so the next host
+    /// of the partition loads it again.
+    fn stop_if_broken(&self) {
+        let Some(reason) = self.shard.borrow().broken_invariant().map(str::to_owned) else {
+            return;
+        };
+        if !self.is_gone() {
+            let (partition, what) = (&*self.partition.name(), S::WHAT);
+            tracing::error!(
+                partition,
+                "the coordinator of {what} stops, because of a bug: {reason}; restart this broker or \
+                 move the partition's leader, and report it"
+            );
+            self.end();
         }
     }
 

@@ -93,7 +93,7 @@ impl Groups {
     }
 
     /// A partition has taken a role, perhaps the same one.
-    pub(crate) fn follow(&self, core: &Core, partition: &Rc<Partition>) {
+    pub(crate) fn follow(&self, core: &Rc<Core>, partition: &Rc<Partition>) {
         if partition.topic() != CONSUMER_OFFSETS {
             return;
         }
@@ -105,13 +105,13 @@ impl Groups {
                 Rc::clone(&self.topics) as Rc<_>,
             );
             let settings = host_settings(&core.node.config);
-            Host::start(&core.rt, partition, settings, shard, Rc::clone(&self.topics))
+            Host::start(core, partition, settings, shard, Rc::clone(&self.topics))
         });
         self.count_ended(ended);
     }
 
     /// Reads the groups of a partition again, in which somebody else than they has written.
-    pub(crate) fn reload(&self, core: &Core, partition: &Rc<Partition>) {
+    pub(crate) fn reload(&self, core: &Rc<Core>, partition: &Rc<Partition>) {
         if partition.topic() == CONSUMER_OFFSETS {
             self.count_ended(self.hosts.end(partition.partition().0));
             self.follow(core, partition);

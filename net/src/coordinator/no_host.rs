@@ -10,4 +10,7 @@ pub(crate) enum NoHost {
     /// Another core or node has it, or nobody.
     #[error("the coordinator is not here")]
     Elsewhere,
+    /// This broker has lost its session and a follower, so it has probably been replaced.
+    #[error("the coordinator is cut off from the cluster")]
+    CutOff,
 }

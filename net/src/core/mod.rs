@@ -53,7 +53,6 @@ use self::quotas::Quotas;
 use self::role::Role;
 pub(crate) use self::serve::{Notice, Serve, Take};
 use crate::api::fetch::session::cache::Sessions;
-use crate::api::produce::refusals::Refusals;
 use crate::broker::Broker;
 use crate::broker::replicas::follow::Followed;
 use crate::broker::replicas::in_sync::InSyncSets;
@@ -110,7 +109,6 @@ pub(crate) struct Core {
     /// This core's hold on each of `log.dirs`, in their order.
     pub(crate) dirs: Vec<Rc<LogDir>>,
     pub(crate) partitions: Partitions,
-    pub(crate) refusals: Refusals,
     /// When the broker first published metadata, right after it registered.
     pub(crate) joined: OnceCell<Instant>,
     /// Who follows the partitions that this core leads.
@@ -166,7 +164,6 @@ impl Core {
             engine,
             dirs: node.dirs.iter().map(|dir| attach(&rt, &node, dir)).collect(),
             partitions: Partitions::new(&rt),
-            refusals: Refusals::new(&rt),
             joined: OnceCell::new(),
             in_sync: InSyncSets::new(&rt),
             followed: Followed::default(),
@@ -240,6 +237,7 @@ impl Core {
     pub(crate) fn set_published(&self, published: Published) {
         self.engine.set_producer_limits(producer_limits(&published.config));
         self.groups.set_published(&published);
+        self.partitions.published(&published.image);
         let before = self.image();
         self.authorizer.published(&before, &published.image);
         self.quotas.published(&before, &published.image);

@@ -2,13 +2,16 @@
 //! owns.
 
 use std::cell::{Cell, RefCell};
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::sync::Arc;
+use std::time::Duration;
 
+use engine::ids::ProducerId;
 use engine::partition::Partition;
-use engine::rt::{Map, Rt};
+use engine::rt::{Instant, Map, Rt};
 use futures_util::lock::Mutex;
 use replication::cores::PartitionKey;
+use replication::image::Image;
 
 use crate::calls::broker::Home;
 
@@ -41,6 +44,10 @@ pub(crate) enum Unserved {
 pub(crate) struct Partitions {
     homes: RefCell<Map<PartitionKey, Home>>,
     owned: RefCell<Map<PartitionKey, Owned>>,
+    /// When a client first and last named a leader epoch that the partition has not reached.
+    doubts: RefCell<Map<PartitionKey, (Instant, Instant)>>,
+    /// Opened since the metadata was last published.
+    opened: RefCell<Vec<Weak<Partition>>>,
     /// Held while partitions are opened, deleted or closed.
     pub(crate) change_lock: Mutex<()>,
     /// The node stops, and has closed them.
@@ -53,6 +60,8 @@ impl Partitions {
         Self {
             homes: RefCell::new(Map::with_hasher(rt.hash_state())),
             owned: RefCell::new(Map::with_hasher(rt.hash_state())),
+            doubts: RefCell::new(Map::with_hasher(rt.hash_state())),
+            opened: RefCell::default(),
             change_lock: Mutex::new(()),
             are_closed: Cell::new(false),
         }
@@ -107,6 +116,31 @@ impl Partitions {
         lacking
     }
 
+    /// Tells the partitions that were opened for `image` which producer ids are newer than they are.
+    pub(crate) fn published(&self, image: &Image) {
+        let first_new = image.next_producer_id().unwrap_or(ProducerId(0));
+        for partition in self.opened.take().iter().filter_map(Weak::upgrade) {
+            partition.set_first_new_producer_id(first_new);
+        }
+    }
+
+    /// Notes that a client knows a later leader epoch than the partition. Returns for how long clients have
+    /// said so without a pause longer than `pause_max`.
+    pub(crate) fn note_doubt(
+        &self,
+        key: PartitionKey,
+        now: Instant,
+        pause_max: Duration,
+    ) -> Duration {
+        let mut doubts = self.doubts.borrow_mut();
+        let (first, last) = doubts.entry(key).or_insert((now, now));
+        if now.since(*last) > pause_max {
+            *first = now;
+        }
+        *last = now;
+        now.since(*first)
+    }
+
     pub(crate) fn settle(&self, key: PartitionKey, home: Home) {
         self.homes.borrow_mut().insert(key, home);
     }
@@ -117,10 +151,14 @@ impl Partitions {
 
     /// Answers what it was before.
     pub(crate) fn insert(&self, key: PartitionKey, owned: Owned) -> Option<Owned> {
+        if let Owned::Open(partition) = &owned {
+            self.opened.borrow_mut().push(Rc::downgrade(partition));
+        }
         self.owned.borrow_mut().insert(key, owned)
     }
 
     pub(crate) fn remove(&self, key: PartitionKey) -> Option<Owned> {
+        self.doubts.borrow_mut().remove(&key);
         self.owned.borrow_mut().remove(&key)
     }
 }

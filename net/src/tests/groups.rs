@@ -92,7 +92,7 @@ async fn commit_all(client: &Client, commits: &[(&str, i64)]) {
 }
 
 /// The offset of partition 0 of `t`, or −1.
-async fn committed(client: &mut Client, group: &str) -> Result<i64, ErrorCode> {
+pub(super) async fn committed(client: &mut Client, group: &str) -> Result<i64, ErrorCode> {
     // Null topics are all.
     let group = OffsetFetchRequestGroup { group_id: group, topics: None, ..Default::default() };
     let request = OffsetFetchRequest { groups: vec![group].into(), ..Default::default() };

@@ -85,12 +85,22 @@ pub(super) async fn join_other(core: Rc<Core>, addr: SocketAddr) -> i64 {
 
 /// Makes topic `t` with one partition on these brokers.
 pub(super) async fn create(client: &mut Client, brokers: &[i32], configs: &[(&str, &str)]) -> Uuid {
+    create_named(client, "t", brokers, configs).await
+}
+
+/// The same under another name.
+pub(super) async fn create_named(
+    client: &mut Client,
+    name: &str,
+    brokers: &[i32],
+    configs: &[(&str, &str)],
+) -> Uuid {
     let assignment =
         CreatableReplicaAssignment { partition_index: 0, broker_ids: brokers.to_vec().into() };
     let configs =
         configs.iter().map(|(name, value)| CreatableTopicConfig { name, value: Some(value) });
     let topic = CreatableTopic {
-        name: "t",
+        name,
         num_partitions: -1,
         replication_factor: -1,
         assignments: vec![assignment].into(),

@@ -12,6 +12,7 @@ use wire::error_code::ErrorCode;
 use wire::msg::add_partitions_to_txn::{
     AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, AddPartitionsToTxnTopic,
 };
+use wire::msg::create_acls::{AclCreation, CreateAclsRequest, CreateAclsResponse};
 use wire::msg::end_txn::{EndTxnRequest, EndTxnResponse};
 use wire::msg::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic};
 use wire::msg::find_coordinator::{FindCoordinatorRequest, FindCoordinatorResponse};
@@ -19,6 +20,7 @@ use wire::msg::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse}
 use wire::msg::produce::{PartitionProduceData, ProduceRequest, ProduceResponse, TopicProduceData};
 use wire::primitives::Records;
 
+use super::deposed::broker_and_controller;
 use crate::testing::{Client, Whole, frame};
 
 /// Takes the transactional id over.
@@ -64,6 +66,10 @@ async fn write(
     sequence: i32,
     partitions: &[i32],
 ) -> Vec<ErrorCode> {
+    produce(client, version, Some(id), &record_of(producer, sequence), partitions).await
+}
+
+fn record_of(producer: Producer, sequence: i32) -> Vec<u8> {
     let mut builder = BatchBuilder::new(BatchOptions {
         producer_id: ProducerId(producer.id),
         producer_epoch: ProducerEpoch(producer.epoch),
@@ -72,15 +78,23 @@ async fn write(
         ..BatchOptions::default()
     });
     builder.push(&NewRecord { timestamp: 1, value: Some(b"v"), ..NewRecord::default() });
-    let batch = builder.build(&mut Codecs::default());
-    let data = partitions.iter().map(|index| PartitionProduceData {
-        index: *index,
-        records: Some(Records::Inline(&batch)),
-    });
+    builder.build(&mut Codecs::default())
+}
+
+async fn produce(
+    client: &mut Client,
+    version: i16,
+    transactional_id: Option<&str>,
+    batch: &[u8],
+    partitions: &[i32],
+) -> Vec<ErrorCode> {
+    let data = partitions
+        .iter()
+        .map(|index| PartitionProduceData { index: *index, records: Some(Records::Inline(batch)) });
     let partition_data = data.collect::<Vec<_>>().into();
     let topic = TopicProduceData { name: "t", partition_data, ..TopicProduceData::default() };
     let (acks, timeout_ms, topic_data) = (-1, 30_000, vec![topic].into());
-    let request = ProduceRequest { acks, timeout_ms, topic_data, transactional_id: Some(id) };
+    let request = ProduceRequest { acks, timeout_ms, topic_data, transactional_id };
     let told = client.ask(ApiKey::Produce, version, &request, |cur| {
         let response = ProduceResponse::decode(cur, version).expect("a response");
         let topic = response.responses.first().expect("one topic");
@@ -239,4 +253,74 @@ fn a_crash_at_any_moment_leaves_a_transaction_whole() {
         if count == 0 { committed += 1 } else { aborted += 1 }
     }
     assert!(committed > 0 && aborted > 0, "{committed} committed, {aborted} aborted");
+}
+
+#[test]
+fn a_known_producer_commits_and_goes_on_without_a_controller() {
+    let (mut broker, controller) = broker_and_controller(3);
+    let producer = broker.run(|rt, addr| async move {
+        let mut client = Client::connect(&rt, addr).await;
+        assert_eq!(client.create("t", 1, &[]).await, ErrorCode::NONE);
+        let producer = init(&mut client, "id").await;
+        assert_eq!(write(&mut client, 12, "id", producer, 0, &[0]).await, [ErrorCode::NONE]);
+        producer
+    });
+    // After a restart the core has no producer ids.
+    broker.stop();
+    broker.boot();
+    broker.world.run_for(Duration::from_secs(1));
+    broker.world.cut(broker.node, controller.machine);
+    broker.run(move |rt, addr| async move {
+        let mut client = Client::connect(&rt, addr).await;
+        assert_eq!(end(&mut client, 5, "id", producer, true).await.0, ErrorCode::NONE);
+        assert_eq!(init(&mut client, "id").await.id, producer.id);
+        assert_eq!(stable(&mut client, 0).await, (2, 2, 0));
+    });
+}
+
+#[test]
+fn a_transaction_of_protocol_2_begins_at_sequence_zero() {
+    Whole::start(4, 1, &[]).run(|rt, addr| async move {
+        let mut client = Client::connect(&rt, addr).await;
+        let producer = init(&mut client, "id").await;
+        assert_eq!(client.create("t", 1, &[]).await, ErrorCode::NONE);
+        let out_of_order = [ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER];
+        assert_eq!(write(&mut client, 12, "id", producer, 5, &[0]).await, out_of_order);
+        assert_eq!(write(&mut client, 12, "id", producer, 0, &[0]).await, [ErrorCode::NONE]);
+    });
+}
+
+#[test]
+fn the_batches_decide_whether_the_transactional_id_is_authorized() {
+    let authorizer =
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    let node = Whole::start(5, 1, &[authorizer, "allow.everyone.if.no.acl.found=true"]);
+    node.run(|rt, addr| async move {
+        let mut client = Client::connect(&rt, addr).await;
+        assert_eq!(client.create("t", 1, &[]).await, ErrorCode::NONE);
+        let producer = init(&mut client, "id").await;
+        assert_eq!(write(&mut client, 12, "id", producer, 0, &[0]).await, [ErrorCode::NONE]);
+        let only_alice_writes = AclCreation {
+            resource_type: 5,
+            resource_name: "id",
+            resource_pattern_type: 3,
+            principal: "User:alice",
+            host: "*",
+            operation: 4,
+            permission_type: 3,
+        };
+        let request = CreateAclsRequest { creations: vec![only_alice_writes].into() };
+        let code = client.ask(ApiKey::CreateAcls, 3, &request, |cur| {
+            let response = CreateAclsResponse::decode(cur, 3).expect("a response");
+            ErrorCode(response.results.first().expect("one entry").error_code)
+        });
+        assert_eq!(code.await, Some(ErrorCode::NONE));
+        for id in [None, Some("id")] {
+            let codes = produce(&mut client, 12, id, &record_of(producer, 1), &[0]).await;
+            assert_eq!(codes, [ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED], "{id:?}");
+        }
+        let codes = produce(&mut client, 12, Some("id"), &super::batch(&["plain"]), &[0]).await;
+        assert_eq!(codes, [ErrorCode::NONE]);
+        assert_eq!(stable(&mut client, 0).await, (0, 2, 0));
+    });
 }

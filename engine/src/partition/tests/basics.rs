@@ -6,9 +6,8 @@ use futures_util::future::join_all;
 use super::kit::*;
 use crate::cx::EngineLimits;
 use crate::error::AppendError;
-use crate::ids::{LeaderEpoch, Offset, ProducerId};
+use crate::ids::{LeaderEpoch, Offset};
 use crate::partition::*;
-use crate::producer::ProducerError;
 use crate::rt::sim;
 
 #[test]
@@ -225,37 +224,6 @@ fn too_few_in_sync_replicas_are_refused() {
         partition.set_ack_limit(LeaderEpoch(0), AckLimit::ALONE);
         assert_eq!(partition.offsets().high_watermark, Offset(1));
         produce(&partition, batch(2, 1, 1)).await;
-    });
-}
-
-#[test]
-fn a_new_producer_begins_with_what_was_turned_away() {
-    sim::run(11, async |rt| {
-        let kit = Kit::start(&rt).await;
-        let partition = kit.open(TopicConfig::default()).await.expect("opens");
-        let of = |sequence| batch_at(1, 1, 1, 1_000, Some((7, 0, sequence)));
-        let append = async |sequence| {
-            partition.append_as_leader(of(sequence), AppendOptions::default()).await
-        };
-        // Two are under way; the partition has no leader when the first comes.
-        let refused = append(0).await;
-        assert!(matches!(refused, Err(AppendError::NotLeader)), "{refused:?}");
-        partition.become_leader(alone(0)).expect("a new epoch");
-        let late = append(1).await;
-        let out_of_order = ProducerError::OutOfOrderSequence {
-            producer_id: ProducerId(7),
-            offset: Offset(0),
-            sequence: 1,
-            last: -1,
-        };
-        assert!(matches!(&late, Err(AppendError::Producer(e)) if *e == out_of_order), "{late:?}");
-        // Both come again, in order.
-        assert_eq!(append(0).await.expect("the first").first, Offset(0));
-        assert_eq!(append(1).await.expect("the second").first, Offset(1));
-        // A producer without refused batches may start with any sequence: its earlier records may
-        // have been deleted.
-        let other = batch_at(1, 1, 1, 1_000, Some((8, 0, 5)));
-        produce(&partition, other).await;
     });
 }
 

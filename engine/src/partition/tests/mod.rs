@@ -24,6 +24,7 @@ mod moving;
 mod older_reads;
 mod restart;
 mod rolls;
+mod sequences;
 mod side_faults;
 mod trim;
 mod txn_check;

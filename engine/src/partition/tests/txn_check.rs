@@ -76,15 +76,31 @@ fn the_marker_of_the_transaction_before_does_not_end_the_next() {
 }
 
 #[test]
-fn a_check_ends_with_the_leadership_and_with_its_owner() {
+fn a_check_survives_a_new_epoch_of_the_same_leader() {
     sim::run(1, async |rt| {
         let partition = Kit::start(&rt).await.lead(TopicConfig::default(), 0).await;
         let check = partition.check_txn(PRODUCER, ProducerEpoch(0), false).expect("none is open");
-        let id = check.id();
-        partition.become_leader(LeaderSpec::alone(LeaderEpoch(1))).expect("a new epoch");
-        partition.settled().await;
-        assert!(is_outside(&write(&partition, 0, Some(&check)).await));
-        drop(check);
-        assert!(!partition.txn_check_holds(id, &[]));
+        partition.become_leader(alone(1)).expect("a new epoch");
+        write(&partition, 0, Some(&check)).await.expect("no marker has passed");
+    });
+}
+
+#[test]
+fn a_check_is_retried_after_another_leader_and_ends_with_its_owner() {
+    sim::run(1, async |rt| {
+        let partition = Kit::start(&rt).await.lead(TopicConfig::default(), 0).await;
+        let check =
+            || partition.check_txn(PRODUCER, ProducerEpoch(0), false).expect("none is open");
+        let as_leader = check();
+        partition.become_follower(FollowerSpec { epoch: LeaderEpoch(1) });
+        let as_follower = check();
+        partition.become_leader(alone(2)).expect("a new epoch");
+        for check in [as_leader, as_follower] {
+            let rejected = write(&partition, 0, Some(&check)).await;
+            assert!(matches!(rejected, Err(AppendError::NotLeader)), "{rejected:?}");
+            let id = check.id();
+            drop(check);
+            assert!(matches!(partition.txn_check_holds(id, &[]), Ok(false)));
+        }
     });
 }

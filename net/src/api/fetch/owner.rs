@@ -9,7 +9,8 @@ use engine::rt::sim::Plant;
 use futures_util::future::join_all;
 use wire::error_code::ErrorCode;
 
-use crate::api::errors::{Coded, check_reader};
+use crate::api::errors::Coded;
+use crate::api::leadership::{self, Access};
 use crate::calls::Parts;
 use crate::calls::fetch::{FetchCall, FetchPart, FetchStep, Fetched, Found, Grant};
 use crate::core::replica_throttle::Side;
@@ -89,8 +90,13 @@ async fn serve(core: &Rc<Core>, call: FetchCall, waits: impl Fn(&FetchPart) -> b
 
 /// Looks up the available records without any I/O.
 fn look(core: &Core, part: &FetchPart, call: &FetchCall) -> Result<Found, ErrorCode> {
-    let partition = core.partitions.open(part.key).map_err(|error| error.code())?;
-    check_reader(&partition, compared(core, part.want.epoch), call.from_followers)?;
+    let access = Access {
+        current_epoch: compared(core, part.want.epoch),
+        read_epoch: part.want.last_epoch,
+        from_followers: call.from_followers,
+        is_replica: call.replica.is_some(),
+    };
+    let partition = leadership::open(core, part.key, access)?;
     let replica = call.replica.map(|replica| (replica, core.image()));
     if let Some((replica, image)) = &replica
         && !core.in_sync.knows(part, *replica, image)
@@ -126,10 +132,6 @@ fn look(core: &Core, part: &FetchPart, call: &FetchCall) -> Result<Found, ErrorC
     }
     let available = partition.available(part.want.from, call.bound);
     found.available = available.map_err(|error| error.code())?;
-    // A consumer would wait here for records that go to another leader.
-    if found.available == 0 && call.replica.is_none() && core.in_sync.is_cut_off(core, part.key) {
-        return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
-    }
     Ok(found)
 }
 

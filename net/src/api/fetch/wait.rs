@@ -16,7 +16,7 @@ use wire::error_code::ErrorCode;
 use super::owner::compared;
 use super::plan::Plan;
 use crate::api::Cx;
-use crate::api::errors::check_reader;
+use crate::api::leadership::{self, Access};
 use crate::calls::fetch::{FetchWait, Found, WaitPart};
 use crate::core::{Core, Serve};
 
@@ -72,16 +72,18 @@ impl Plan {
 impl Serve for FetchWait {
     async fn serve(core: Rc<Core>, call: Self) {
         let Self { parts, bound, from_followers, need } = call;
+        let is_replica = bound == ReadBound::LogEnd;
+        let access = Access { from_followers, is_replica, ..Access::LEADER };
         let mut waiting = FuturesUnordered::new();
         let mut grown = vec![0; parts.len()];
         for (slot, part) in parts.iter().enumerate() {
-            let Some(partition) = served(&core, part, from_followers) else { return };
+            let Some(partition) = served(&core, part, access) else { return };
             waiting.push(readable(slot, partition, part.end, bound));
         }
         let mut left = need;
         while let Some((slot, role)) = waiting.next().await {
             let part = &parts[slot];
-            let Some(partition) = served(&core, part, from_followers) else { return };
+            let Some(partition) = served(&core, part, access) else { return };
             let available = partition.available(part.end, bound);
             let Ok(bytes) = available else { return };
             // Woken without data: its state has changed.
@@ -107,10 +109,9 @@ impl Serve for FetchWait {
 }
 
 /// The partition, if its state is still what the client knows.
-fn served(core: &Core, part: &WaitPart, from_followers: bool) -> Option<Rc<Partition>> {
-    let partition = core.partitions.open(part.key).ok()?;
-    check_reader(&partition, compared(core, part.epoch), from_followers).ok()?;
-    Some(partition)
+fn served(core: &Core, part: &WaitPart, access: Access) -> Option<Rc<Partition>> {
+    let current_epoch = compared(core, part.epoch);
+    leadership::open(core, part.key, Access { current_epoch, ..access }).ok()
 }
 
 /// Waits for one partition; answers with its slot and the leader epoch from before.

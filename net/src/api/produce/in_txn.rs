@@ -12,7 +12,7 @@ use engine::rt::sim::Plant;
 use futures_util::future::join_all;
 use wire::error_code::ErrorCode;
 
-use super::{Begun, append, append_now, options, partition, remember};
+use super::{Begun, append, append_now, options, writable};
 use crate::api::txns;
 use crate::calls::produce::ProducePart;
 use crate::calls::transactions::ProducingTxn;
@@ -20,7 +20,7 @@ use crate::calls::{Failure, Parts};
 use crate::core::Core;
 
 /// What a partition's records may begin with.
-type Checked = Result<Option<TxnCheck>, ErrorCode>;
+type Checked = Result<Option<TxnCheck>, Failure>;
 
 /// Appends the parts of one request, in the order in which the producer has sent its requests.
 pub(super) async fn append_all(
@@ -36,7 +36,7 @@ pub(super) async fn append_all(
     }
     let checks = check(core, txn, &parts, &producers).await;
     let appends = parts.into_iter().zip(checks).map(|(part, checked)| async move {
-        let check = checked.map_err(|code| remember(core, &part, Failure::bare(code).into()))?;
+        let check = checked?;
         let options = options(acks, check.as_ref().map(TxnCheck::id));
         match append_now(core, &part, options) {
             Some(begun) => begun,
@@ -67,20 +67,20 @@ async fn check(
     };
     let (mut asked, mut slots) = (Vec::new(), Vec::new());
     let mut checks = Vec::with_capacity(parts.len());
-    for (part, producer) in parts.iter().zip(producers) {
-        // A partition that is not here is told so by the append.
-        let open = producer.and_then(|_| partition(core, part.key).ok());
-        let check = open.as_ref().and_then(|open| {
-            let (id, epoch) = (first.id.into(), first.epoch.into());
-            open.check_txn(id, epoch, txn.protocol == Protocol::V2)
-        });
-        if let (Some(open), Some(_)) = (open, &check) {
-            asked.push((open.topic().to_owned(), open.partition().0));
-            slots.push(checks.len());
-        }
+    for (slot, (part, producer)) in parts.iter().zip(producers).enumerate() {
         checks.push(match producer {
-            Some(other) if *other != first => Err(ErrorCode::INVALID_PRODUCER_ID_MAPPING),
-            _ => Ok(check),
+            None => Ok(None),
+            Some(other) if *other != first => {
+                Err(Failure::bare(ErrorCode::INVALID_PRODUCER_ID_MAPPING))
+            }
+            // A partition that is opened while the coordinator is asked would have no check.
+            Some(_) => writable(core, part.key).map(|partition| {
+                let (id, epoch) = (first.id.into(), first.epoch.into());
+                let check = partition.check_txn(id, epoch, txn.protocol == Protocol::V2)?;
+                asked.push((partition.topic().to_owned(), partition.partition().0));
+                slots.push(slot);
+                Some(check)
+            }),
         });
     }
     let verifies = core.node.config.transaction_partition_verification_enable;
@@ -92,7 +92,7 @@ async fn check(
     for (at, slot) in slots.into_iter().enumerate() {
         let told = told.as_ref().map_err(|code| *code).and_then(|told| told[at]);
         if let Err(code) = told {
-            checks[slot] = Err(as_told(code, txn.protocol));
+            checks[slot] = Err(Failure::bare(as_told(code, txn.protocol)));
         }
     }
     checks

@@ -15,7 +15,7 @@ mod markers;
 mod surroundings;
 mod turns;
 
-use std::rc::{Rc, Weak};
+use std::rc::Rc;
 use std::time::Duration;
 
 use config::Config;
@@ -89,7 +89,7 @@ impl Transactions {
                     config.transaction_remove_expired_transaction_cleanup_interval_ms,
                 ),
             };
-            Host::start(&core.rt, partition, settings, shard, Rc::downgrade(core))
+            Host::start(core, partition, settings, shard, ())
         });
     }
 
@@ -110,7 +110,7 @@ impl Transactions {
 
 impl Hosted for Shard {
     const WHAT: &'static str = "transactions";
-    type Outside = Weak<Core>;
+    type Outside = ();
 
     async fn load(host: &Host<Self>) -> Result<(), String> {
         load::load(host).await
@@ -120,9 +120,13 @@ impl Hosted for Shard {
         self.expire_ids(now);
     }
 
+    fn broken_invariant(&self) -> Option<&str> {
+        self.violation()
+    }
+
     async fn find_out(host: Rc<Host<Self>>, request: WriteMarkers) {
         let id = request.id;
-        let answer = match host.outside.upgrade() {
+        let answer = match host.core.upgrade() {
             Some(core) => markers::send(&core, request).await,
             None => None,
         };

@@ -1,4 +1,4 @@
-//! An idempotent producer's batch that arrives when the reason for refusing the one before is gone.
+//! An idempotent producer's batch that arrives when the reason for rejecting the one before is gone.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -6,7 +6,9 @@ use std::time::Duration;
 use engine::batch::{BatchBuilder, BatchOptions, NewRecord};
 use engine::compress::Codecs;
 use engine::ids::{ProducerEpoch, ProducerId};
+use wire::api_key::ApiKey;
 use wire::error_code::ErrorCode;
+use wire::msg::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
 
 use super::controllers::Remote;
 use super::produce_batch;
@@ -14,7 +16,11 @@ use super::replicas::{create, in_sync, led_here, replica};
 use crate::testing::{Client, Whole};
 
 /// Sends a batch of two records to `t-0`.
-async fn send(client: &mut Client, producer: i64, base_sequence: i32) -> (ErrorCode, i64) {
+pub(super) async fn send(
+    client: &mut Client,
+    producer: i64,
+    base_sequence: i32,
+) -> (ErrorCode, i64) {
     let (producer_id, producer_epoch) = (ProducerId(producer), ProducerEpoch(0));
     let options = BatchOptions { producer_id, producer_epoch, base_sequence, ..Default::default() };
     let mut builder = BatchBuilder::new(options);
@@ -24,27 +30,45 @@ async fn send(client: &mut Client, producer: i64, base_sequence: i32) -> (ErrorC
     produce_batch(client, "t", 0, &builder.build(&mut Codecs::default())).await
 }
 
+async fn new_producer(client: &mut Client) -> i64 {
+    let request = InitProducerIdRequest { transactional_id: None, ..Default::default() };
+    let id = client.ask(ApiKey::InitProducerId, 4, &request, |cur| {
+        InitProducerIdResponse::decode(cur, 4).expect("a response").producer_id
+    });
+    id.await.expect("a response")
+}
+
+const RETRY: ErrorCode = ErrorCode::NOT_ENOUGH_REPLICAS;
+const OUT_OF_ORDER: ErrorCode = ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER;
+
 #[test]
 fn a_topic_that_appears_does_not_begin_with_the_second_batch() {
     for first in [0, i32::MAX - 1] {
         Whole::start(1, 2, &[]).run(move |rt, addr| async move {
             let mut client = Client::connect(&rt, addr).await;
+            let producer = new_producer(&mut client).await;
             let [second, third] = [2, 4].map(|step| first.wrapping_add(step) & i32::MAX);
             let unknown = (ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, -1);
-            assert_eq!(send(&mut client, 7, first).await, unknown);
+            assert_eq!(send(&mut client, producer, first).await, unknown);
             assert_eq!(client.create("t", 1, &[]).await, ErrorCode::NONE);
-            assert_eq!(send(&mut client, 7, second).await, unknown);
-            assert_eq!(send(&mut client, 7, third).await, unknown);
+            // Sequence 0 looks like a beginning, also where the sequence has only wrapped.
+            for sequence in [second, third].into_iter().filter(|sequence| *sequence != 0) {
+                assert_eq!(send(&mut client, producer, sequence).await.0, RETRY);
+            }
             assert_eq!(send(&mut client, 8, 0).await, (ErrorCode::NONE, 0), "another producer");
+            // It may have written to a deleted topic of this name.
+            for _ in 0..if first == 0 { 0 } else { 3 } {
+                assert_eq!(send(&mut client, producer, first).await.0, RETRY);
+            }
             for (sequence, offset) in [(first, 2), (second, 4), (third, 6)] {
-                assert_eq!(send(&mut client, 7, sequence).await, (ErrorCode::NONE, offset));
+                assert_eq!(send(&mut client, producer, sequence).await, (ErrorCode::NONE, offset));
             }
         });
     }
 }
 
 #[test]
-fn a_batch_behind_a_refused_one_is_not_out_of_order() {
+fn a_batch_behind_a_rejected_one_is_not_out_of_order() {
     let settings = ["replica.lag.time.max.ms=2000"];
     let (node, epoch, topic) = led_here(3, &settings, &[("min.insync.replicas", "2")]);
     node.run(|rt, addr| async move {
@@ -59,13 +83,17 @@ fn a_batch_behind_a_refused_one_is_not_out_of_order() {
         assert_eq!(first.await.expect("answered"), (ErrorCode::NONE, 0));
         assert_eq!(in_sync(&mut client).await, (vec![1, 2], 1));
         assert_eq!(send(&mut client, 7, 4).await, few);
-        let gap = (ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER, -1);
-        assert_eq!(send(&mut client, 7, 4).await, gap, "this producer does skip a batch");
+        rt.sleep(Duration::from_secs(5)).await;
+        assert_eq!(
+            send(&mut client, 7, 4).await.0,
+            OUT_OF_ORDER,
+            "this producer does skip a batch"
+        );
     });
 }
 
 #[test]
-fn a_new_leader_asks_once_for_a_retry_of_a_batch_that_skips_one() {
+fn a_new_leader_waits_for_the_batch_that_was_skipped() {
     let mut node = Whole::new(6, 2, &[]);
     let controller = SocketAddr::new(node.addr.ip(), 9093);
     node.set(&[
@@ -83,35 +111,42 @@ fn a_new_leader_asks_once_for_a_retry_of_a_batch_that_skips_one() {
         let mut client = Client::connect(&rt, addr).await;
         create(&mut client, &[2, 1], &[]).await;
         rt.sleep(Duration::from_secs(5)).await;
-        let (retry, gap) =
-            (ErrorCode::NOT_ENOUGH_REPLICAS, ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER);
         let ok = ErrorCode::NONE;
         for (sequence, code) in
-            [(0, ok), (4, retry), (6, retry), (2, ok), (4, ok), (6, ok), (10, retry), (10, gap)]
+            [(0, ok), (4, RETRY), (6, RETRY), (2, ok), (4, ok), (6, ok), (10, RETRY)]
         {
             assert_eq!(send(&mut client, 7, sequence).await.0, code, "sequence {sequence}");
         }
-        for (sequence, code) in [(2, retry), (4, retry), (0, ok), (2, ok), (4, ok)] {
+        for (sequence, code) in [(2, RETRY), (4, RETRY), (2, RETRY), (0, ok), (2, ok), (4, ok)] {
             assert_eq!(send(&mut client, 8, sequence).await.0, code, "new producer, {sequence}");
         }
-        for (sequence, code) in [(20, retry), (22, retry), (20, ok), (22, ok)] {
-            assert_eq!(send(&mut client, 9, sequence).await.0, code, "expired one, {sequence}");
-        }
+        rt.sleep(Duration::from_secs(5)).await;
+        assert_eq!(send(&mut client, 7, 10).await.0, OUT_OF_ORDER);
     });
 }
 
 #[test]
-fn old_refusals_are_forgotten() {
-    Whole::start(2, 1, &[]).run(|rt, addr| async move {
+fn only_a_producer_from_before_the_log_was_opened_begins_after_zero() {
+    let mut node = Whole::start(2, 1, &[]);
+    let producer = node.run(|rt, addr| async move {
         let mut client = Client::connect(&rt, addr).await;
-        let unknown = (ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, -1);
-        for producer in 0..17_000 {
-            assert_eq!(send(&mut client, producer, 0).await, unknown);
-        }
         assert_eq!(client.create("t", 1, &[]).await, ErrorCode::NONE);
-        assert_eq!(send(&mut client, 16_999, 2).await, unknown);
-        assert_eq!(send(&mut client, 0, 2).await, (ErrorCode::NONE, 0), "there were too many");
-        rt.sleep(Duration::from_secs(30)).await;
-        assert_eq!(send(&mut client, 16_998, 2).await, (ErrorCode::NONE, 2), "it is long ago");
+        let producer = new_producer(&mut client).await;
+        for _ in 0..10 {
+            assert_eq!(send(&mut client, producer, 20).await.0, RETRY);
+        }
+        rt.sleep(Duration::from_secs(5)).await;
+        assert_eq!(send(&mut client, producer, 20).await.0, OUT_OF_ORDER);
+        producer
+    });
+    node.stop();
+    node.boot();
+    node.run(move |rt, addr| async move {
+        let mut client = Client::connect(&rt, addr).await;
+        let ok = ErrorCode::NONE;
+        for (sequence, code) in [(20, RETRY), (22, RETRY), (20, RETRY), (20, RETRY), (20, ok)] {
+            assert_eq!(send(&mut client, producer, sequence).await.0, code, "it may have expired");
+        }
+        assert_eq!(send(&mut client, producer, 22).await, (ok, 2));
     });
 }

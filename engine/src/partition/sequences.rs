@@ -1,0 +1,138 @@
+//! Batches that do not continue their producer's sequence: the slow path of an append.
+
+use std::rc::Rc;
+
+use super::{Origin, Partition, ReadBound, ReadSpec, TxnCheckId};
+use crate::batch::header::{BatchHeader, Batches};
+use crate::error::{AppendError, ReadError};
+use crate::ids::{Offset, ProducerId};
+use crate::producer::{GapVerdict, MARKS, ProducerError};
+
+impl Partition {
+    /// Tells the first producer id that the cluster had not allocated when the log was opened. Producers
+    /// from there on must begin at sequence 0.
+    pub fn set_first_new_producer_id(&self, id: ProducerId) {
+        self.log.producers_mut(|producers| producers.set_first_new_id(id));
+    }
+
+    /// Applies the rule for gaps to a batch that was rejected with `error`. `Ok` means that its producer
+    /// was forgotten, and may go on with it.
+    #[cold]
+    pub(super) fn judge_gap(
+        &self,
+        batch: &BatchHeader,
+        txn_check: Option<TxnCheckId>,
+        error: ProducerError,
+    ) -> Result<(), ProducerError> {
+        let (producer_id, sequence) = (batch.producer_id, batch.base_sequence);
+        let is_gap = matches!(
+            error,
+            ProducerError::OutOfOrderSequence { .. } | ProducerError::NotFirstOfEpoch { .. }
+        );
+        // Under protocol 2 each transaction begins at 0, and one that is open is never forgotten. Its
+        // clients retry this error when a batch before it has failed.
+        let must_begin = txn_check.is_some_and(|check| self.txn_checks.has_epoch_per_txn(check))
+            && self.log.producers(|producers| producers.get(producer_id).is_none());
+        if !is_gap || must_begin {
+            return Err(error);
+        }
+        let now = self.cx.rt.now();
+        match self.log.producers_mut(|producers| producers.judge_gap(batch, now)) {
+            GapVerdict::Resume => Ok(()),
+            GapVerdict::Reject => Err(error),
+            GapVerdict::Retry { expected } => {
+                Err(ProducerError::SequenceGap { producer_id, sequence, expected })
+            }
+        }
+    }
+
+    /// An append has failed. If the cause passes, the batches behind it must not run out of time.
+    #[cold]
+    pub(super) fn note_rejection(&self, error: &AppendError) {
+        if matches!(
+            error,
+            AppendError::NotLeader | AppendError::NotEnoughReplicas { .. } | AppendError::Log(_)
+        ) {
+            self.log.producers_mut(|producers| producers.restart_gaps());
+        }
+    }
+
+    /// If `records` may be a client's retry that is not remembered: their header, and the offset below
+    /// which to search.
+    #[cold]
+    pub(super) fn retry_to_search(
+        &self,
+        records: &[u8],
+        origin: Origin,
+    ) -> Option<(BatchHeader, Offset)> {
+        let batch = BatchHeader::decode(records).ok();
+        let batch = batch.filter(|_| origin == Origin::Client && self.is_leader())?;
+        Some((batch, self.log.producers(|producers| producers.unremembered_below(&batch))?))
+    }
+
+    /// Reads the log backwards from `below`, and remembers the last batches of the producer of `retry`.
+    /// The caller holds the append lock, so that nothing is truncated meanwhile.
+    pub(super) async fn remember_older_batches(
+        self: &Rc<Self>,
+        retry: &BatchHeader,
+        mut below: Offset,
+    ) -> Result<(), AppendError> {
+        let (mut older, mut span, mut budget) =
+            (Vec::<BatchHeader>::new(), 1_i64, SEARCH_BYTES_MAX);
+        while budget > 0
+            && below.0 > self.log.log_start()
+            && older.len() < MARKS - 1
+            && older.last().is_none_or(|oldest| oldest.base_sequence != 0)
+        {
+            let from = Offset(below.0.saturating_sub(span).max(self.log.log_start()));
+            let (first, found) = match self.batches_of(retry, from, below, &mut budget).await {
+                Ok(found) => found,
+                Err(ReadError::Log(error)) => return Err(error.into()),
+                // Retention has removed them.
+                Err(_) => break,
+            };
+            older.extend(found.into_iter().rev());
+            (below, span) = (first, span.saturating_mul(2));
+        }
+        self.log.producers_mut(|producers| producers.remember_older(retry.producer_id, &older));
+        Ok(())
+    }
+
+    /// The batches of the producer of `retry` with records in `from..below`, and where the search began:
+    /// at the start of the batch that holds `from`.
+    async fn batches_of(
+        self: &Rc<Self>,
+        retry: &BatchHeader,
+        mut from: Offset,
+        below: Offset,
+        budget: &mut usize,
+    ) -> Result<(Offset, Vec<BatchHeader>), ReadError> {
+        let (mut first, mut found) = (from, Vec::new());
+        while from < below && *budget > 0 {
+            let (max_bytes, up_to) = (READ_BYTES, ReadBound::LogEnd);
+            let read = self.read(ReadSpec { from, max_bytes, at_least_one: true, up_to }).await?;
+            *budget = budget.saturating_sub(read.bytes.max(READ_BYTES));
+            let mut bytes = Vec::with_capacity(read.bytes);
+            read.slices.iter().for_each(|slice| bytes.extend_from_slice(slice));
+            let before = from;
+            for batch in Batches::new(&bytes).map_while(Result::ok) {
+                (first, from) = (first.min(batch.base_offset), batch.next_offset());
+                let is_its = batch.producer_id == retry.producer_id
+                    && batch.producer_epoch == retry.producer_epoch;
+                if is_its && batch.base_offset < below && !batch.attributes.is_control() {
+                    found.push(*batch.header());
+                }
+            }
+            if from == before {
+                // Records of an old format, which has no producers.
+                break;
+            }
+        }
+        Ok((first, found))
+    }
+}
+
+/// Appends wait during the search, which happens once for a producer. Batches that were in flight together
+/// lie close to each other.
+const SEARCH_BYTES_MAX: usize = 32 << 20;
+const READ_BYTES: usize = 256 << 10;
