@@ -66,6 +66,10 @@ pub enum Fault {
     Reassignment,
     /// Lookups of host names take seconds, and may then fail.
     SlowResolver,
+    /// While one Produce request waits for a partition, its other partitions go to another leader and return.
+    LeaderReturns,
+    /// A leader is isolated and replaced. Then the other nodes die, and clients reach only the old leader.
+    DeposedLeaderAlone,
 }
 
 impl Fault {
@@ -90,7 +94,7 @@ impl Fault {
     ];
 
     /// Every kind that happens to several nodes.
-    pub const OF_CLUSTERS: [Self; 23] = [
+    pub const OF_CLUSTERS: [Self; 25] = [
         Self::Kill,
         Self::PowerLoss,
         Self::CrashInRecovery,
@@ -114,6 +118,8 @@ impl Fault {
         Self::VoterChange,
         Self::Reassignment,
         Self::SlowResolver,
+        Self::LeaderReturns,
+        Self::DeposedLeaderAlone,
     ];
 
     /// Those before it are of a time before clients are there.
@@ -161,6 +167,8 @@ impl fmt::Display for Fault {
             Self::VoterChange => "voter change",
             Self::Reassignment => "reassignment",
             Self::SlowResolver => "slow resolver",
+            Self::LeaderReturns => "leader returns",
+            Self::DeposedLeaderAlone => "deposed leader alone",
         })
     }
 }

@@ -53,6 +53,7 @@ fn hunt(plant: Plant, options: Options) -> Option<Outcome> {
 fn watcher(plant: Plant) -> Option<&'static str> {
     match plant {
         Plant::EarlyStrays => Some("removals"),
+        Plant::LateEpoch => Some("acked"),
         Plant::EndlessSessions => Some("bounded"),
         Plant::EarlyIsr | Plant::UnsyncedFetch => Some("in_sync"),
         Plant::ForgottenVotes | Plant::MinorityMetadata | Plant::LateVoters => Some("quorum"),

@@ -68,7 +68,7 @@ pub enum Plant {
 
 impl Plant {
     /// Bugs that only show in a cluster of several nodes.
-    pub const OF_CLUSTERS: [Self; 8] = [
+    pub const OF_CLUSTERS: [Self; 9] = [
         Self::SkippedTruncation,
         Self::EarlyIsr,
         Self::UnsyncedFetch,
@@ -77,6 +77,7 @@ impl Plant {
         Self::LateVoters,
         Self::EarlyStrays,
         Self::EndlessSessions,
+        Self::LateEpoch,
     ];
 
     /// Every one that shows on a single node.

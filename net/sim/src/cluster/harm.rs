@@ -48,6 +48,8 @@ impl Run {
             Fault::SplitVote => self.split_vote(),
             Fault::VoterChange => self.change_voters(),
             Fault::Reassignment => self.reassign(),
+            Fault::LeaderReturns => self.move_leader_and_back(),
+            Fault::DeposedLeaderAlone => self.leave_deposed_leader_alone(),
             Fault::CrashInFormat | Fault::FailedMeta | Fault::FullDisk | Fault::FlippedBit => {
                 unreachable!("a fault of single nodes")
             }

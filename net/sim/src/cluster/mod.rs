@@ -6,6 +6,7 @@
 //! ```
 
 mod harm;
+mod leaders;
 mod members;
 mod resolver;
 mod settings;
@@ -16,7 +17,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use engine::ids::BrokerId;
-use engine::rt::sim::{Crash, NodeId, SimOptions, World};
+use engine::rt::sim::{Crash, NodeId, Plant, SimOptions, World};
 
 use self::members::Loss;
 use self::settings::Layout;
@@ -49,6 +50,8 @@ struct Run {
     bad_disks: BTreeSet<usize>,
     /// Faults that go on now.
     under_way: u32,
+    /// A fault that happens whatever the seed draws.
+    forced: Option<Fault>,
 }
 
 impl Run {
@@ -94,11 +97,14 @@ impl Run {
             loss: Loss::default(),
             bad_disks: BTreeSet::new(),
             under_way: 0,
+            forced: (options.plant == Some(Plant::LateEpoch)).then_some(Fault::LeaderReturns),
         }
     }
 
     fn finish(mut self) -> Outcome {
-        let plan = faults::plan_for_cluster(&mut self.rng, self.scene.operations_max);
+        let mut plan = faults::plan_for_cluster(&mut self.rng, self.scene.operations_max);
+        plan.extend(self.forced.map(|fault| (self.scene.operations_max / 3, fault)));
+        plan.sort_unstable();
         self.start_all();
         self.come_up();
         if self.rng.one_in(3) {

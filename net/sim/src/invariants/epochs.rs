@@ -1,12 +1,12 @@
 //! Who is told that it knows the leader epoch of a partition makes it known: from then on no earlier
 //! one is taken for right, and nothing is appended under one. Kafka: KIP-101, KIP-320. Of several nodes a
 //! former leader may not know for a while that it is one; what it appends then is never read, unless
-//! it is elected again and so keeps its log.
+//! it is elected again before another leader has written, and so keeps its log.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use engine::ids::{PartitionId, TopicId};
+use engine::ids::{BrokerId, PartitionId, TopicId};
 use replication::fact::Fact;
 
 use super::Report;
@@ -50,19 +50,50 @@ fn appended(history: &History, read: &Read, known: &[(Duration, i32)], report: &
     }
 }
 
-/// Whether the leader of epoch `stale` in a cluster also leads in epoch `floor` or a later one.
+/// Whether the leader of epoch `stale` in a cluster was elected again, and could keep its records.
 fn leads_again(history: &History, place: Place, stale: i32, floor: i32) -> bool {
     let leads = history.steps.iter().filter_map(|step| {
         let Step::Reported(_, Fact::Applied(image)) = step else { return None };
         let found = image.topics().partition(TopicId(place.topic), PartitionId(place.partition))?;
         Some((found.leader_epoch.0, found.leader?))
     });
-    let leaders: BTreeMap<_, _> = leads.collect();
-    history.several && leaders.range(floor..).any(|(_, leader)| leaders.get(&stale) == Some(leader))
+    let reads = history.reads.iter().filter(|read| read.place == place);
+    let written = reads.flat_map(|read| &read.batches).map(|batch| batch.epoch);
+    let next_written = written.filter(|epoch| *epoch > stale).min();
+    history.several && keeps_records(&leads.collect(), stale, floor, next_written)
+}
+
+/// The stale leader must lead again no later than in `next_written`, the next epoch that has records in the
+/// log. If another broker had written first, it would have followed and truncated. An epoch without records
+/// counts too: in it the followers copy the stale records.
+fn keeps_records(
+    leaders: &BTreeMap<i32, BrokerId>,
+    stale: i32,
+    floor: i32,
+    next_written: Option<i32>,
+) -> bool {
+    let leads_in =
+        |from, to| leaders.range(from..=to).any(|(_, leader)| leaders.get(&stale) == Some(leader));
+    leads_in(floor, i32::MAX) && leads_in(stale + 1, next_written.unwrap_or(i32::MAX))
 }
 
 /// The highest epoch that somebody knew at a time.
 fn floor(known: &[(Duration, i32)], at: Duration) -> i32 {
     let before = known.partition_point(|(since, _)| *since <= at);
     before.checked_sub(1).map_or(-1, |last| known[last].1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stale_append_is_excused_only_if_no_other_leader_wrote_first() {
+        let leaders = (0..).zip([1, 2, 1, 3].map(BrokerId)).collect();
+        assert!(!keeps_records(&leaders, 0, 1, Some(1)), "broker 1 has followed and truncated");
+        for next_written in [Some(2), Some(3), None] {
+            assert!(keeps_records(&leaders, 0, 1, next_written), "{next_written:?}");
+        }
+        assert!(!keeps_records(&leaders, 1, 2, None), "broker 2 never leads again");
+    }
 }

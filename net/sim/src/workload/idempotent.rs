@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 use wire::error_code::ErrorCode;
 use wire::msg::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
 
+use super::Client;
 use super::produce::{
     PRODUCE_VERSION, Prepared, Size, Told, answers, note_sent, note_told, prepare, request,
 };
-use super::{Client, Scene};
 use crate::client::Lost;
 use crate::history::Place;
 
@@ -25,12 +25,6 @@ impl Identity {
     /// What the next batch of a partition says of its producer.
     pub(super) fn next(&self, place: Place) -> (i64, i16, i32) {
         (self.id, self.epoch, self.next.get(&place).copied().unwrap_or(0))
-    }
-
-    /// How many batches of a partition may be under way. A leader that does not know a new topic yet refuses
-    /// some of the first ones, and then takes a later one for the beginning, as Kafka's do.
-    pub(super) fn in_flight_max(&self, scene: &Scene, place: Place) -> u64 {
-        if scene.is_alone() || self.next.contains_key(&place) { IN_FLIGHT_MAX } else { 1 }
     }
 
     /// The batch has its sequences.
@@ -52,7 +46,7 @@ pub(super) async fn run(mut client: Client) {
             continue;
         };
         let mut batches = Vec::new();
-        for _ in 0..client.rng.between(1, me.in_flight_max(&client.scene, place)) {
+        for _ in 0..client.rng.between(1, IN_FLIGHT_MAX) {
             let producer = Some(me.next(place));
             let batch = prepare(&client.scene, &mut client.rng, place, -1, producer, Size::Any);
             me.passed(&batch);

@@ -10,6 +10,7 @@ mod committer;
 pub(crate) mod consumer;
 mod copies;
 pub(crate) mod idempotent;
+mod leaders;
 pub(crate) mod member;
 mod pipelined;
 pub(crate) mod plain;

@@ -22,7 +22,6 @@ struct Burst {
     place: Place,
     left: VecDeque<Prepared>,
     unsent: u64,
-    in_flight_max: usize,
 }
 
 pub(super) async fn run(mut client: Client) {
@@ -38,8 +37,7 @@ pub(super) async fn run(mut client: Client) {
         let Some(place) = client.scene.some_place(&mut client.rng) else { continue };
         let unsent = client.rng.between(UNDER_WAY_MAX, BURST_MAX);
         batches += unsent;
-        let in_flight_max = me.in_flight_max(&client.scene, place) as usize;
-        let burst = Burst { place, left: VecDeque::new(), unsent, in_flight_max };
+        let burst = Burst { place, left: VecDeque::new(), unsent };
         if !burst.deliver(&mut client, me).await {
             identity = None;
         }
@@ -94,7 +92,7 @@ impl Burst {
         let mut sent = 0;
         let mut refused = None;
         loop {
-            while refused.is_none() && under_way.len() < self.in_flight_max {
+            while refused.is_none() && under_way.len() < UNDER_WAY_MAX as usize {
                 let Some(batch) = self.next(client, me, sent) else { break };
                 let one = [&batch];
                 note_sent(&client.scene, &one);
@@ -111,7 +109,6 @@ impl Burst {
             };
             note_told(&client.scene, &batch, *told);
             if told.code.is_ok() {
-                self.in_flight_max = UNDER_WAY_MAX as usize;
                 // Behind a refused batch it keeps its place: a broker remembers only the last five sequences.
                 if refused.is_none() {
                     self.left.retain(|other| other.number != batch.number);
