@@ -63,8 +63,15 @@ async fn next_id(cx: &Cx) -> Result<i64, ErrorCode> {
         if let Some(id) = cx.core.producer_ids.take() {
             return Ok(id);
         }
-        cx.core.wait_for_producer_ids().await?;
+        wait_for_ids(&cx.core).await?;
     }
+}
+
+/// Waits for a block of producer ids if the core has none left.
+async fn wait_for_ids(core: &Rc<Core>) -> Result<(), ErrorCode> {
+    let Some(request) = core.request_producer_ids() else { return Ok(()) };
+    let outcome = request.await.map_err(|_| ErrorCode::COORDINATOR_NOT_AVAILABLE)?;
+    outcome.map_err(|failure| failure.code)
 }
 
 /// Calls a coordinator that may need a new producer id. Only if it does, and the core has none, does the
@@ -79,7 +86,7 @@ pub(super) async fn call_with_ids(
     if outcome != Err(TxnError::NoProducerId.code()) || core.transactions.host(shard).is_err() {
         return outcome;
     }
-    core.wait_for_producer_ids().await?;
+    wait_for_ids(core).await?;
     txns::ask(core, shard, &call).await
 }
 

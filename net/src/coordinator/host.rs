@@ -13,11 +13,9 @@ use engine::partition::Partition;
 use engine::rt::{Instant, Rt};
 use futures_channel::oneshot;
 use futures_util::future::{Either, select};
-use replication::cores::PartitionKey;
 use wire::primitives::Uuid;
 
 use super::no_host::NoHost;
-use crate::core::Core;
 
 /// A coordinator, and what it needs beyond its log.
 pub(crate) trait Hosted: Coordinator + Sized + 'static {
@@ -53,12 +51,13 @@ pub(super) struct HostSettings {
     /// How long a client may wait for a record.
     pub(super) commit_timeout: Duration,
     pub(super) expire_every: Duration,
+    /// Whether another broker has probably taken over, so that this one's state is old.
+    pub(super) is_cut_off: Box<dyn Fn() -> bool>,
 }
 
 /// See the module.
 pub(crate) struct Host<S: Hosted = group::Shard> {
     me: Weak<Self>,
-    pub(super) core: Weak<Core>,
     pub(super) rt: Rt,
     pub(super) outside: S::Outside,
     pub(super) partition: Rc<Partition>,
@@ -99,18 +98,16 @@ enum AppendsOutcome {
 impl<S: Hosted> Host<S> {
     /// Begins to load the log of a partition that this node leads, and serves then.
     pub(super) fn start(
-        core: &Rc<Core>,
+        rt: &Rt,
         partition: &Rc<Partition>,
         settings: HostSettings,
         shard: S,
         outside: S::Outside,
     ) -> Rc<Self> {
-        let rt = &core.rt;
         let (to_write, write) = flume::bounded(1);
         let (to_look, look) = flume::bounded(1);
         let host = Rc::new_cyclic(|me| Self {
             me: Weak::clone(me),
-            core: Rc::downgrade(core),
             rt: rt.clone(),
             outside,
             partition: Rc::clone(partition),
@@ -210,18 +207,11 @@ impl<S: Hosted> Host<S> {
     /// Every request to a coordinator passes here.
     pub(crate) fn check_serving(&self) -> Result<(), NoHost> {
         match self.state.get() {
-            State::Loading | State::Serving if self.is_cut_off() => Err(NoHost::CutOff),
+            State::Loading | State::Serving if (self.settings.is_cut_off)() => Err(NoHost::CutOff),
             State::Loading => Err(NoHost::Loading),
             State::Serving => Ok(()),
             State::Unreadable | State::Gone => Err(NoHost::Elsewhere),
         }
-    }
-
-    /// Whether another broker has probably taken over, so that this one's offsets and transactions are old.
-    fn is_cut_off(&self) -> bool {
-        let (topic, partition) = (self.partition.topic_id(), self.partition.partition());
-        let key = PartitionKey { topic, partition };
-        self.core.upgrade().is_some_and(|core| core.in_sync.is_cut_off(&core, key))
     }
 
     /// Whether it serves this partition under its present leadership.

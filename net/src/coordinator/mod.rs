@@ -35,6 +35,7 @@ use engine::compress::{Codec, Compression};
 use engine::partition::Partition;
 use engine::rt::Rt;
 use engine::rt::sim::Plant;
+use replication::cores::PartitionKey;
 use wire::primitives::Uuid;
 
 pub(crate) use self::host::Host;
@@ -104,8 +105,8 @@ impl Groups {
                 &self.memory,
                 Rc::clone(&self.topics) as Rc<_>,
             );
-            let settings = host_settings(&core.node.config);
-            Host::start(core, partition, settings, shard, Rc::clone(&self.topics))
+            let settings = host_settings(core, partition);
+            Host::start(&core.rt, partition, settings, shard, Rc::clone(&self.topics))
         });
         self.count_ended(ended);
     }
@@ -141,7 +142,8 @@ impl Groups {
     }
 }
 
-fn host_settings(config: &Config) -> HostSettings {
+fn host_settings(core: &Rc<Core>, partition: &Partition) -> HostSettings {
+    let config = &core.node.config;
     let millis = |ms: i64| std::time::Duration::from_millis(u64::try_from(ms).unwrap_or(0));
     let codec = u8::try_from(config.offsets_topic_compression_codec).ok();
     HostSettings {
@@ -149,7 +151,15 @@ fn host_settings(config: &Config) -> HostSettings {
         load_bytes: config.offsets_load_buffer_size as usize,
         commit_timeout: millis(config.offsets_commit_timeout_ms),
         expire_every: millis(config.offsets_retention_check_interval_ms),
+        is_cut_off: cut_off_check(core, partition),
     }
+}
+
+/// A coordinator is cut off when the leader of its partition is.
+fn cut_off_check(core: &Rc<Core>, partition: &Partition) -> Box<dyn Fn() -> bool> {
+    let key = PartitionKey { topic: partition.topic_id(), partition: partition.partition() };
+    let core = Rc::downgrade(core);
+    Box::new(move || core.upgrade().is_some_and(|core| core.in_sync.is_cut_off(&core, key)))
 }
 
 /// The bug that a simulation has planted in groups.

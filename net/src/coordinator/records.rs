@@ -5,18 +5,16 @@ use std::rc::Rc;
 use engine::batch::header::{BatchView, Batches};
 use engine::batch::legacy::to_format_2;
 use engine::compress::{Codec, Codecs};
-use engine::ids::Offset;
 use engine::partition::{Partition, ReadBound, ReadSpec};
 use engine::rt::Rt;
 
-/// Hands over every batch that the partition has now, in order, and answers where it ends. Stops with the
-/// first error.
+/// Hands over every batch that the partition has now, in order. Stops with the first error.
 pub(crate) async fn each_batch(
     rt: &Rt,
     partition: &Rc<Partition>,
     piece_bytes: usize,
     mut visit: impl FnMut(&BatchView<'_>, &mut Codecs) -> Result<(), String>,
-) -> Result<Offset, String> {
+) -> Result<(), String> {
     let (mut at, end) = {
         let offsets = partition.offsets();
         (offsets.log_start, offsets.log_end)
@@ -46,7 +44,7 @@ pub(crate) async fn each_batch(
             return Err(format!("nothing can be read at offset {}", at.0));
         }
     }
-    Ok(end)
+    Ok(())
 }
 
 /// The records of a batch, decompressed into `opened` where they are compressed.

@@ -12,6 +12,7 @@ pub(crate) mod node;
 pub(crate) mod partitions;
 mod probes;
 mod producer_ids;
+mod producer_ids_request;
 mod pulse;
 pub(crate) mod quotas;
 pub(crate) mod replica_throttle;

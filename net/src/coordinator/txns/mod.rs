@@ -15,7 +15,7 @@ mod markers;
 mod surroundings;
 mod turns;
 
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use config::Config;
@@ -34,7 +34,7 @@ use super::host::{Host, HostSettings, Hosted};
 use super::hosts::Hosts;
 use super::no_host::NoHost;
 use super::topic::TRANSACTION_STATE;
-use super::write;
+use super::{cut_off_check, write};
 use crate::core::Core;
 use crate::core::deadlines::millis;
 
@@ -88,8 +88,9 @@ impl Transactions {
                 expire_every: millis(
                     config.transaction_remove_expired_transaction_cleanup_interval_ms,
                 ),
+                is_cut_off: cut_off_check(core, partition),
             };
-            Host::start(core, partition, settings, shard, ())
+            Host::start(&core.rt, partition, settings, shard, Rc::downgrade(core))
         });
     }
 
@@ -110,7 +111,7 @@ impl Transactions {
 
 impl Hosted for Shard {
     const WHAT: &'static str = "transactions";
-    type Outside = ();
+    type Outside = Weak<Core>;
 
     async fn load(host: &Host<Self>) -> Result<(), String> {
         load::load(host).await
@@ -126,7 +127,7 @@ impl Hosted for Shard {
 
     async fn find_out(host: Rc<Host<Self>>, request: WriteMarkers) {
         let id = request.id;
-        let answer = match host.core.upgrade() {
+        let answer = match host.outside.upgrade() {
             Some(core) => markers::send(&core, request).await,
             None => None,
         };

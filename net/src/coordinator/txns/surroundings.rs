@@ -25,7 +25,7 @@ impl Cluster for Surroundings {
         let id = core.producer_ids.take();
         if id.is_none() {
             // An abort after a timeout may need one too, and has no request that would fetch them.
-            core.request_producer_ids();
+            drop(core.request_producer_ids());
         }
         id
     }
