@@ -65,6 +65,10 @@ async fn ask(peers: &Peers, server: &Endpoint) -> Result<String, String> {
         ErrorCode::MISMATCHED_ENDPOINT_TYPE => {
             Err(format!("{server} is a listener for clients, not for controllers"))
         }
+        ErrorCode::CLUSTER_AUTHORIZATION_FAILED => Err(format!(
+            "{server} denies the request; add the user that this node logs in as to super.users on every \
+             node. The controller's log names that user"
+        )),
         code => Err(format!("{server} answers {}", code.name())),
     }
 }
