@@ -64,6 +64,7 @@ pub struct EngineCx {
     pub(crate) scratch: RefCell<Scratch>,
     producer_limits: Cell<ProducerLimits>,
     next_uid: Cell<u64>,
+    rejected_appends: Cell<u64>,
 }
 
 metrics! {
@@ -132,8 +133,19 @@ impl EngineCx {
             scratch: RefCell::default(),
             producer_limits: Cell::default(),
             next_uid: Cell::new(0),
+            rejected_appends: Cell::new(0),
             rt,
         })
+    }
+
+    /// How many appends the disks have rejected so far, for lack of room or by an error.
+    #[must_use]
+    pub fn rejected_appends(&self) -> u64 {
+        self.rejected_appends.get()
+    }
+
+    pub(crate) fn note_rejected_append(&self) {
+        self.rejected_appends.update(|count| count + 1);
     }
 
     /// Memory in use.

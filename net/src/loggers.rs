@@ -83,6 +83,8 @@ const LOGGERS: &[&str] = &[
     "net.mesh",
     "net.node",
     "net.quorum",
+    "replication",
+    "replication.controller",
     "root",
 ];
 

@@ -9,6 +9,7 @@ mod fetchers;
 mod followers;
 mod groups;
 mod loads;
+mod losses;
 mod lost;
 mod metadata;
 mod moved;

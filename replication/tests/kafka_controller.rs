@@ -188,6 +188,7 @@ fn beat(controller: &Controller, epoch: i64) -> Heartbeat {
         want_shutdown: false,
         offline_directories: vec![],
         cordoned_directories: None,
+        log_ends: None,
     }
 }
 

@@ -256,6 +256,7 @@ impl World {
                     want_shutdown,
                     offline_directories: vec![],
                     cordoned_directories: None,
+                    log_ends: None,
                 };
                 self.run(|desk, turn| desk.heartbeat(turn, &beat)).expect("its own epoch");
             }
@@ -389,7 +390,13 @@ fn check_partition(image: &Image, partition: &replication::image::Partition) {
         // As in Kafka, a broker that cancelled its shutdown may lead again.
         let serves = image.brokers().get(leader).is_some_and(|broker| !broker.fenced);
         assert!(serves, "{leader} leads and does not serve");
-        assert!(partition.last_known_elr.is_empty(), "{partition:?}");
+        // Apache Kafka's controller would elect the member of a list of one.
+        match partition.last_known_elr.as_slice() {
+            [] => {}
+            [first, crashed @ ..] => {
+                assert!(*first == leader && !crashed.is_empty(), "{partition:?}")
+            }
+        }
     }
 }
 

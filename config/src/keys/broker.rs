@@ -135,6 +135,13 @@ keys! {
             "How often a broker tells the controller that it is alive.";
         "broker.session.timeout.ms" broker_session_timeout_ms: IntMillis = 9_000, min(1), fixed,
             "How long a broker may be silent before the controller gives its leaderships to others.";
+        "auto.leader.rebalance.enable" auto_leader_rebalance_enable: Bool = true, fixed,
+            "Whether the controller gives partitions back to their preferred leaders.";
+        "leader.imbalance.check.interval.seconds" leader_imbalance_check_interval_seconds: Long = 300,
+            min(1), fixed,
+            "How often the controller looks for partitions that their preferred leader does not lead.";
+        "log.dir.failure.timeout.ms" log_dir_failure_timeout_ms: Millis = 30_000, min(1), fixed,
+            "How long a broker may stay the leader of a replicated partition in a failed log directory, because no controller takes its report. Then it stops.";
         "initial.broker.registration.timeout.ms" initial_broker_registration_timeout_ms: IntMillis = 60_000,
             min(1), fixed,
             "How long a starting broker tries to register at the controller before it stops.";
@@ -201,7 +208,7 @@ keys! {
             min(1), fixed,
             "How long a client may take nothing of a response before its connection is closed.";
         "odradek.drain.timeout.ms" odradek_drain_timeout_ms: Millis = 10_000, min(0), fixed,
-            "How long a stopping node waits for the requests it has begun.";
+            "How long a stopping node tries to hand over its leaderships, and how long it then waits for the requests it has begun.";
     }
 
     "Fetching and producing" {

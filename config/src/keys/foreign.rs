@@ -118,14 +118,12 @@ pub(crate) const RULES: &[Rule] = &[
     idle(
         "nodes of a cluster talk to each other by fixed values here",
         &[
-            "auto.leader.rebalance.enable",
             "controlled.shutdown.enable",
             "controller.performance.",
             "controller.quorum.append.linger.ms",
             "controller.socket.timeout.ms",
             "early.start.listeners",
-            "leader.imbalance.",
-            "log.dir.failure.timeout.ms",
+            "leader.imbalance.per.broker.percentage",
             "num.replica.",
             "replica.high.watermark.checkpoint.interval.ms",
             "replica.socket.",

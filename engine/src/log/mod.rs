@@ -138,6 +138,8 @@ pub(crate) struct Log {
     pub(crate) moving: Cell<bool>,
     /// The file that is appended to may be longer than its records, and is cut when no more come.
     is_long: Cell<bool>,
+    /// Why the disk last rejected an append, until the broker has taken note.
+    pub(crate) append_error: Cell<Option<Box<LogError>>>,
 }
 
 /// Its fields are in order of use, as those of [`Log`].

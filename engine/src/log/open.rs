@@ -228,6 +228,7 @@ async fn assemble(site: Site, spec: &LogSpec, mut found: Recovered) -> Result<Rc
             uncleanable: Cell::new(false),
             moving: Cell::new(false),
             is_long: Cell::new(false),
+            append_error: Cell::new(None),
         }
     }))
 }

@@ -23,6 +23,7 @@
 
 mod append;
 mod follow;
+mod health;
 mod moving;
 mod query;
 mod read;

@@ -1,5 +1,7 @@
 //! Whether a node is alive, and whether clients may come.
 
+use replication::image::{ConfigResource, Topic, directory};
+
 use super::{Phase, Report};
 
 /// Reasons why the process should be restarted: cores that do not answer. Nothing else counts,
@@ -10,7 +12,7 @@ pub(super) fn missing_for_life(report: &Report) -> Vec<String> {
 }
 
 /// Reasons why the node is not ready, a line each.
-pub(super) fn missing(report: &Report) -> Vec<String> {
+pub(crate) fn missing(report: &Report) -> Vec<String> {
     let mut missing = missing_for_life(report);
     match report.phase {
         Phase::Starting => missing.push("it is starting: its logs are being recovered".to_owned()),
@@ -31,5 +33,25 @@ pub(super) fn missing(report: &Report) -> Vec<String> {
     missing.extend(
         failed.iter().map(|(path, reason)| format!("log directory {path} is offline: {reason}")),
     );
+    missing.extend(lost_replicas(report));
     missing
+}
+
+/// Replicas that have given up leadership and the ISR. Those of tiered topics never serve, and must not keep the
+/// node from being ready for good.
+fn lost_replicas(report: &Report) -> Option<String> {
+    let is_tiered = |topic: &Topic| {
+        let configs = report.image.configs().get(&ConfigResource::topic(&topic.name));
+        let value = configs.and_then(|configs| configs.get("remote.storage.enable"));
+        value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+    };
+    let mut lost = report.image.topics().partitions().filter(|(topic, _, partition)| {
+        partition.directory_of(report.node) == Some(directory::LOST) && !is_tiered(topic)
+    });
+    let (topic, partition, _) = lost.next()?;
+    Some(format!(
+        "replicas that cannot serve: {}, such as {}-{partition}; the node's log says why",
+        lost.count() + 1,
+        topic.name
+    ))
 }

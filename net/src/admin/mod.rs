@@ -20,7 +20,7 @@ mod digest;
 mod families;
 mod gather;
 mod guard;
-mod health;
+pub(crate) mod health;
 mod http;
 mod reporter;
 mod text;

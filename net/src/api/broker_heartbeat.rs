@@ -3,10 +3,12 @@
 //! The connection is remembered as this broker's: if it ends without the broker having left, the
 //! controller looks whether the broker's process is gone.
 
-use engine::ids::BrokerId;
+use engine::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, TopicId};
 use replication::controller::heartbeat::Heartbeat;
+use replication::controller::recovery::{Integrity, LogEnd};
+use replication::cores::PartitionKey;
 use wire::error_code::ErrorCode;
-use wire::msg::broker_heartbeat::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
+use wire::msg::broker_heartbeat::{self, BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 
 use super::Cx;
 use crate::calls::connections::BrokerOf;
@@ -22,6 +24,7 @@ pub(super) async fn handle(cx: &Cx, request: BrokerHeartbeatRequest<'_>) -> Repl
         want_shutdown: request.want_shut_down,
         offline_directories: request.offline_log_dirs.iter().collect(),
         cordoned_directories: request.cordoned_log_dirs.as_ref().map(|dirs| dirs.iter().collect()),
+        log_ends: request.log_ends.as_ref().map(|logs| logs.iter().map(from_wire).collect()),
     };
     let throttle_time_ms = cx.throttle_ms();
     match cx.decide(beat).await {
@@ -40,5 +43,16 @@ pub(super) async fn handle(cx: &Cx, request: BrokerHeartbeatRequest<'_>) -> Repl
             error_code: failure.code.into(),
             ..BrokerHeartbeatResponse::default()
         }),
+    }
+}
+
+fn from_wire(log: broker_heartbeat::LogEnd) -> LogEnd {
+    let (topic, partition) = (TopicId(log.topic_id), PartitionId(log.partition_index));
+    LogEnd {
+        key: PartitionKey { topic, partition },
+        leader_epoch: LeaderEpoch(log.leader_epoch),
+        last_epoch: (log.last_epoch >= 0).then_some(LeaderEpoch(log.last_epoch)),
+        end: (log.end_offset >= 0).then_some(Offset(log.end_offset)),
+        integrity: Integrity::from_code(log.integrity),
     }
 }

@@ -9,7 +9,7 @@ use engine::log::{Cleaned, Cleaner, CleanerLimits, DirtyLog};
 use engine::partition::Partition;
 use replication::cores::PartitionKey;
 
-use crate::broker::{dir_failure, publish};
+use crate::broker::{dir_failure, reopen};
 use crate::conn::watch::{Kinds, Patience, TICK};
 use crate::core::Core;
 use crate::core::deadlines::millis;
@@ -62,7 +62,7 @@ pub(crate) async fn housekeep(core: Rc<Core>) {
         }
         if core.rt.now() >= open_at {
             open_at = core.rt.now() + OPEN_AGAIN;
-            publish::open_lacking(&core).await;
+            reopen::retry(&core).await;
         }
         if core.rt.now() >= forget_at {
             forget_at = core.rt.now() + forget_every;

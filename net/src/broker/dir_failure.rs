@@ -2,9 +2,9 @@
 //!
 //! A log that could not be written fails by itself. Whether the directory has, its core finds out by
 //! writing a file of ours there: a disk that is gone or has become read-only takes none. Then every
-//! core is told, and gives up what it has there; the next heartbeat tells the controller, which
-//! finds no leader for these partitions until the node is started with a directory that works. The
-//! directory of the metadata log is not given up: a node cannot go on without it.
+//! core is told, and gives up what it has there; the controller moves those leaderships to other
+//! replicas. The directory of the metadata log is not given up as a whole, because a node cannot go on without it:
+//! its logs [step back](super::availability) one by one.
 
 use std::io;
 use std::rc::Rc;
@@ -13,10 +13,14 @@ use std::sync::Arc;
 use engine::error::LogError;
 use engine::ids::CoreId;
 use futures_util::future::join_all;
+use replication::cores::PartitionKey;
 
+use super::Broker;
 use crate::calls::broker::FailDirectory;
-use crate::core::partitions::Owned;
+use crate::core::deadlines::millis;
+use crate::core::partitions::{Owned, Reopen};
 use crate::core::{Core, Serve};
+use crate::node::boot::error::BootError;
 
 /// Looks whether the directories of logs that failed since have failed too. `seen` is how many had
 /// failed the last time.
@@ -61,6 +65,27 @@ async fn probe(core: &Rc<Core>, dir: usize) -> io::Result<()> {
     }
 }
 
+/// Stops the node if it still leads a partition of the failed directory that another replica could lead, after
+/// `log.dir.failure.timeout.ms`. The controller notices a broker that is gone without being told.
+async fn stop_unless_replaced(broker: Rc<Broker>, dir: usize) {
+    let (core, me) = (&broker.core, broker.core.node.id);
+    let timeout_ms = core.node.config.log_dir_failure_timeout_ms;
+    core.rt.sleep(millis(timeout_ms)).await;
+    let image = core.image();
+    let stuck = image.topics().partitions_of(me).find(|(topic, partition, state)| {
+        let key = PartitionKey { topic: topic.id, partition: *partition };
+        state.leader == Some(me) && state.isr.len() > 1 && broker.homes.borrow().is_in(key, dir)
+    });
+    if let Some((topic, partition, _)) = stuck {
+        broker.replica.stop_node(BootError::Unclean(format!(
+            "log directory {} has failed, and no controller has moved the leadership of {}-{partition} within \
+             log.dir.failure.timeout.ms={timeout_ms}; check the disk and the connection to the controllers",
+            core.dirs[dir].path().display(),
+            topic.name
+        )));
+    }
+}
+
 /// Gives up what this core has in the directory.
 impl Serve for FailDirectory {
     async fn serve(core: Rc<Core>, Self { dir, reason }: Self) {
@@ -70,7 +95,9 @@ impl Serve for FailDirectory {
         }
         core.dirs[dir].fail(&reason);
         if let Some(broker) = core.broker.get() {
-            broker.directory_failed(dir);
+            broker.homes.borrow_mut().fail(dir);
+            broker.heartbeat_soon();
+            core.rt.spawn("directory timeout", stop_unless_replaced(broker, dir)).detach();
         }
         for (key, partition) in core.partitions.all_open() {
             if partition.future().is_some_and(|future| Rc::ptr_eq(&future.log_dir, &core.dirs[dir]))
@@ -83,7 +110,8 @@ impl Serve for FailDirectory {
             partition.fail(&reason);
             core.groups.follow(&core, &partition);
             let reason = Arc::clone(&reason);
-            core.partitions.insert(key, Owned::Offline { reason, lacks_room: false });
+            core.partitions.insert(key, Owned::Offline { reason, reopen: Reopen::Never });
         }
+        core.availability.note_change();
     }
 }

@@ -1,31 +1,161 @@
-//! Which log directory a partition goes to, or has gone to, as the cores ask and tell.
+//! Keeps the controller's assignment of this broker's replicas to log directories right; on core 0.
+//!
+//! A replica that cannot serve is assigned to Kafka's *lost* directory id. Every controller, Apache Kafka's too,
+//! then takes it out of leadership and the ISR, and elects it no more until it is assigned back.
+//!
+//! The queue holds partitions, not requests: what to send is worked out from the newest metadata each time. So it
+//! has one entry for each replica at most, and a request that arrives late is corrected like any other change.
 
+use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::time::Duration;
 
+use engine::ids::BrokerId;
+use engine::rt::sim::Plant;
 use replication::controller::directories::AssignDirectories;
+use replication::cores::PartitionKey;
+use replication::image::directory::LOST;
+use replication::image::{Image, Partition};
+use wire::primitives::Uuid;
 
-use crate::calls::broker::{PartitionMoved, PreferDirectories};
+use super::Broker;
+use crate::calls::Failure;
+use crate::calls::broker::{
+    Impairment, PartitionMoved, PlaceAnew, PreferDirectories, ReportImpaired,
+};
 use crate::controller::link::ControllerLink;
 use crate::core::{Core, Serve};
 
-/// On core 0: has the controller know; true once it does.
+/// Sends assignments until the node stops, each until the controller has taken it.
+pub(super) async fn run(broker: Rc<Broker>) {
+    let mut is_logged = false;
+    while !broker.core.is_draining() {
+        match broker.send_assignments().await {
+            Ok(()) => {
+                is_logged = false;
+                let _ = broker.assignments.grown.1.recv_async().await;
+            }
+            Err(failure) => {
+                if !std::mem::replace(&mut is_logged, true) {
+                    tracing::warn!(
+                        "cannot tell the controller where replicas are and which cannot serve; retrying: \
+                         {failure}"
+                    );
+                }
+                broker.core.rt.sleep(RETRY).await;
+            }
+        }
+    }
+}
+
+impl Broker {
+    /// Empties the queue. After an error it still holds everything that the controller may not have.
+    pub(super) async fn send_assignments(&self) -> Result<(), Failure> {
+        loop {
+            let assignments = self.next_assignments();
+            if assignments.is_empty() {
+                return Ok(());
+            }
+            let request = AssignDirectories {
+                broker: self.core.node.id,
+                epoch: self.epoch(),
+                assignments: assignments
+                    .iter()
+                    .map(|(k, id)| (k.topic, k.partition, *id))
+                    .collect(),
+            };
+            // An error for one partition means that it is gone from this broker, as the metadata will show.
+            if let Err(failure) = ControllerLink::of(&self.core).assign_directories(request).await {
+                self.assignments.queue.borrow_mut().extend(assignments.iter().map(|(key, _)| key));
+                return Err(failure);
+            }
+        }
+    }
+
+    fn next_assignments(&self) -> Vec<(PartitionKey, Uuid)> {
+        let (image, mut queue) = (self.core.image(), self.assignments.queue.borrow_mut());
+        if !image.features().metadata_version().is_some_and(|it| it.has_directories()) {
+            queue.clear();
+        }
+        let keys = std::iter::from_fn(|| queue.pop_first());
+        let due = keys.filter_map(|key| Some((key, self.assignment(&image, key)?)));
+        due.take(ASSIGNMENTS_MAX).collect()
+    }
+
+    /// The directory id to send for a partition, if the controller needs to hear it.
+    fn assignment(&self, image: &Image, key: PartitionKey) -> Option<Uuid> {
+        let me = self.core.node.id;
+        let partition = image.topics().partition(key.topic, key.partition)?;
+        let (assigned, real) =
+            (partition.directory_of(me)?, self.homes.borrow().directory_id(key)?);
+        let impairment = self.assignments.impaired.borrow().get(&key).map(|(_, it)| *it);
+        let impairment = impairment.filter(|_| !self.core.rt.planted(Plant::UnreportedFailure));
+        if impairment.is_some_and(|it| steps_back(it, partition, me)) {
+            // Apache Kafka's controller lets a leader add a lost replica to the ISR again.
+            let is_back = partition.isr.contains(&me) && partition.leader.is_some();
+            return (assigned != LOST || is_back).then_some(LOST);
+        }
+        // Older controllers elect by the directory that a replica had before the request, so they need a second one.
+        let is_electable = partition.leader.is_none()
+            && image.brokers().is_active(me)
+            && (partition.isr.contains(&me) || partition.elr.contains(&me));
+        (assigned != real || is_electable).then_some(real)
+    }
+}
+
+/// Whether a replica in this state is to be assigned to the lost directory.
+fn steps_back(impairment: Impairment, partition: &Partition, me: BrokerId) -> bool {
+    let is_other = |id: &BrokerId| *id != me;
+    match impairment {
+        Impairment::Offline => partition.replicas.iter().any(is_other),
+        // The last in-sync replica serves what it can.
+        Impairment::Degraded => partition.isr.iter().any(is_other),
+        // Other controllers compare no logs, and would elect it for having been the last leader.
+        Impairment::Short => {
+            let stays = |id: &BrokerId| is_other(id) && !partition.removing.contains(id);
+            partition.leader.is_none() && partition.replicas.iter().any(stays)
+        }
+    }
+}
+
+/// On core 0: replaces that core's last report.
+impl Serve for ReportImpaired {
+    async fn serve(core: Rc<Core>, Self { core: from, impaired }: Self) {
+        let Some(broker) = core.broker.get() else { return };
+        let assignments = &broker.assignments;
+        let mut known = assignments.impaired.borrow_mut();
+        let mut before: BTreeMap<_, _> = known.extract_if(.., |_, (of, _)| *of == from).collect();
+        for (key, impairment) in impaired {
+            known.insert(key, (from, impairment));
+            if before.remove(&key) != Some((from, impairment)) {
+                assignments.push(key);
+            }
+        }
+        before.into_keys().for_each(|key| assignments.push(key));
+    }
+}
+
+/// On core 0: has the controller know; true if it does soon.
 impl Serve for PartitionMoved {
     async fn serve(core: Rc<Core>, Self { key, dir }: Self) -> bool {
         let Some(broker) = core.broker.get() else { return false };
         let Some(id) = broker.homes.borrow_mut().moved(key, dir) else { return false };
-        let assignments = vec![(key.topic, key.partition, id)];
-        let request =
-            AssignDirectories { broker: core.node.id, epoch: broker.epoch(), assignments };
-        let refusal = match ControllerLink::of(&core).assign_directories(request).await {
-            Ok(outcomes) => match outcomes.into_iter().find_map(|outcome| outcome.result.err()) {
-                None => return true,
-                Some(refusal) => refusal.to_string(),
-            },
-            Err(failure) => failure.to_string(),
+        broker.assignments.push(key);
+        let is_known = |image: &Image| {
+            let partition = image.topics().partition(key.topic, key.partition);
+            partition.is_some_and(|it| it.directory_of(core.node.id) == Some(id))
         };
-        // The next start tells it.
-        tracing::warn!("the controller does not know where a partition has moved: {refusal}");
-        false
+        broker.replica.until(is_known, MOVE_TIMEOUT).await
+    }
+}
+
+/// On core 0: chooses a directory for each partition whose own is gone.
+impl Serve for PlaceAnew {
+    async fn serve(core: Rc<Core>, Self(keys): Self) -> Vec<(PartitionKey, usize)> {
+        let Some(broker) = core.broker.get() else { return Vec::new() };
+        let mut homes = broker.homes.borrow_mut();
+        let placed = keys.into_iter().filter_map(|key| Some((key, homes.replace(key)?)));
+        placed.inspect(|(key, _)| broker.assignments.push(*key)).collect()
     }
 }
 
@@ -37,3 +167,9 @@ impl Serve for PreferDirectories {
         wishes.into_iter().for_each(|(topic, partition, dir)| homes.prefer(topic, partition, dir));
     }
 }
+
+/// Partitions in one request, as in Kafka.
+const ASSIGNMENTS_MAX: usize = 2048;
+const RETRY: Duration = Duration::from_millis(100);
+/// How long the next move waits for the controller to take note of the one before.
+const MOVE_TIMEOUT: Duration = Duration::from_secs(4);

@@ -1,9 +1,8 @@
-//! The epoch of this broker's registration, in each of its log directories. With it the next start shows that
-//! the directories hold everything that was acknowledged in that epoch, also after a crash. A copy made
-//! before the broker's last start has an older epoch, and shows nothing.
+//! The epoch of this broker's registration, in each of its log directories. With it the next start tells
+//! its own directories from a copy made before the broker's last start, which has an older epoch.
 //!
 //! The controller commits a registration before the broker can write its epoch. A broker that crashes in between
-//! would look like an older copy, and lose its place among the eligible leaders. So a starting broker first adds
+//! would look like an older copy. So a starting broker first adds
 //! its incarnation id to the file; writing the epoch removes the ids.
 //!
 //! ```text
@@ -44,7 +43,7 @@ pub(super) async fn announce(rt: &Rt, dirs: &Dirs, registered: Option<&Broker>, 
 }
 
 /// Notes the epoch, before anything is acknowledged in it. A directory that is full gets it when it has room:
-/// without it, the start after a crash gives up the broker's places among the eligible leaders.
+/// without it, the start after a crash takes the directory for an older copy.
 pub(super) async fn write(rt: &Rt, dirs: &Dirs, epoch: i64) {
     for dir in &dirs.contents {
         let (file, text) = (dir.path.join(FILE), format!("{epoch}\n"));
@@ -61,8 +60,8 @@ pub(super) async fn write(rt: &Rt, dirs: &Dirs, epoch: i64) {
     }
 }
 
-/// Empty without the file. A read that fails is repeated, because a start without the epoch gives up the broker's
-/// places among the eligible leaders for good.
+/// Empty without the file. A read that fails is repeated, because a start without the epoch cannot recognize an
+/// older copy.
 async fn text(rt: &Rt, dir: &Path) -> String {
     let file = dir.join(FILE);
     for _ in 0..READS_MAX {

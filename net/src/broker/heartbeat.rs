@@ -19,8 +19,12 @@ use crate::core::deadlines::millis;
 
 impl Broker {
     /// Tells the controller; it says what this broker is to do.
-    pub(super) fn heartbeat(&self, want_shutdown: bool) -> Heartbeat {
-        Heartbeat {
+    pub(super) async fn send_heartbeat(
+        &self,
+        want_shutdown: bool,
+    ) -> Result<HeartbeatReply, Failure> {
+        let log_ends = Some(self.log_ends().await);
+        let beat = Heartbeat {
             broker: self.core.node.id,
             epoch: self.epoch.get(),
             metadata_offset: self.core.image().provenance().end.0 - 1,
@@ -28,7 +32,14 @@ impl Broker {
             want_shutdown,
             offline_directories: self.failed_directories(),
             cordoned_directories: Some(Vec::new()),
-        }
+            log_ends,
+        };
+        ControllerLink::of(&self.core).heartbeat(beat).await
+    }
+
+    /// Has the next heartbeat sent without waiting for its time, because an election may depend on it.
+    pub(super) fn heartbeat_soon(&self) {
+        let _ = self.heartbeat_due.0.try_send(());
     }
 
     fn failed_directories(&self) -> Vec<Uuid> {
@@ -46,8 +57,7 @@ impl Broker {
     /// Sends one heartbeat, and tells the cores if the session expires at `session_end` before it is accepted.
     async fn renew_session(&self, session_end: &mut Instant) -> Result<(), Failure> {
         let (core, sent) = (&self.core, self.core.rt.now());
-        let link = ControllerLink::of(core);
-        let reply = pin!(link.heartbeat(self.heartbeat(false)));
+        let reply = pin!(self.send_heartbeat(false));
         let reply = match select(core.rt.sleep_until(*session_end), reply).await {
             Either::Left(((), reply)) => {
                 if !core.node.session_has_expired.swap(true, Ordering::Relaxed) {
@@ -66,15 +76,22 @@ impl Broker {
         Ok(())
     }
 
-    /// Leaves in order: gives up what it leads.
+    /// Whether it leads a partition that another replica could take over.
+    fn leads_for_others(&self) -> bool {
+        let (image, me) = (self.core.image(), self.core.node.id);
+        image.topics().partitions().any(|(.., it)| it.leader == Some(me) && it.isr.len() > 1)
+    }
+
+    /// A controlled shutdown: gives up what it leads, and keeps trying for `odradek.drain.timeout.ms`.
     pub(crate) async fn leave(&self) {
         if self.epoch.get() < 0 {
             return;
         }
+        self.is_leaving.set(true);
         let config = &self.core.node.config;
         let deadline = self.core.rt.now() + millis(config.odradek_drain_timeout_ms);
         for tries in 1.. {
-            let reply = ControllerLink::of(&self.core).heartbeat(self.heartbeat(true)).await;
+            let reply = self.send_heartbeat(true).await;
             // What it gave up has to be in effect before the next heartbeat says so.
             self.replica.waiting.settled().await;
             match reply {
@@ -85,6 +102,14 @@ impl Broker {
                 }
                 // One heartbeat starts the shutdown; other brokers may take their time.
                 Ok(_) => self.core.rt.sleep(LEAVE_PAUSE).await,
+                // The controllers may be electing another.
+                Err(failure)
+                    if self.displaced().is_none()
+                        && self.core.rt.now() < deadline
+                        && self.leads_for_others() =>
+                {
+                    self.core.rt.sleep(AGAIN).await;
+                }
                 Err(failure) => {
                     tracing::warn!(
                         "the broker stops without having given up what it leads: {failure}"
@@ -104,8 +129,8 @@ pub(super) async fn run(broker: Rc<Broker>) {
         let interval = broker.core.node.config.broker_heartbeat_interval_ms;
         // A session ends soon after a lost heartbeat.
         let pause = if told.is_some() { AGAIN } else { millis(interval) };
-        broker.core.rt.sleep(pause).await;
-        if broker.core.is_draining() {
+        select(broker.core.rt.sleep(pause), pin!(broker.heartbeat_due.1.recv_async())).await;
+        if broker.core.is_draining() || broker.is_leaving.get() {
             return;
         }
         let failed = broker.renew_session(&mut session_end).await.err();

@@ -12,7 +12,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use engine::ids::{BrokerId, PartitionId, TopicId};
+use engine::ids::{BrokerId, PartitionId};
 use engine::log::dir::DirContents;
 use engine::rt::Rt;
 use replication::cores::{CoreMap, PartitionKey};
@@ -38,8 +38,6 @@ pub(crate) struct Homes {
     settled: BTreeMap<PartitionKey, Holder>,
     /// Directories for partitions that this node does not have yet, as somebody asked for.
     preferred: BTreeMap<(String, i32), usize>,
-    /// Partitions whose directory the controller does not know.
-    unassigned: Vec<(TopicId, PartitionId, Uuid)>,
 }
 
 /// What a change of the metadata means for the partitions of this node.
@@ -87,9 +85,9 @@ impl Homes {
         let contents = dirs.contents.clone();
         let ids = dirs.contents.iter().map(|dir| dir.meta.directory_id.unwrap_or(Uuid::ZERO));
         let dirs = ids.map(|id| (id, 0)).collect();
-        let (settled, unassigned) = (BTreeMap::new(), Vec::new());
+        let settled = BTreeMap::new();
         let (failed, preferred) = (BTreeSet::new(), BTreeMap::new());
-        Self { broker, map, file, dirs, failed, contents, found, settled, preferred, unassigned }
+        Self { broker, map, file, dirs, failed, contents, found, settled, preferred }
     }
 
     /// Homes for every partition of this node that `delta` brings; frees those it takes away.
@@ -197,14 +195,25 @@ impl Homes {
         (self.file.clone(), self.map.encode())
     }
 
-    /// Partitions whose directory the controller does not know yet, and the ids of those.
-    pub(crate) fn take_unassigned(&mut self) -> Vec<(TopicId, PartitionId, Uuid)> {
-        std::mem::take(&mut self.unassigned)
+    /// The id of the directory that holds a partition, if it is here and has one.
+    pub(crate) fn directory_id(&self, key: PartitionKey) -> Option<Uuid> {
+        let Holder::Dir(dir) = self.settled.get(&key)? else { return None };
+        Some(self.dirs[*dir].0).filter(|id| !directory::is_reserved(*id))
+    }
+
+    pub(crate) fn is_in(&self, key: PartitionKey, dir: usize) -> bool {
+        self.settled.get(&key) == Some(&Holder::Dir(dir))
+    }
+
+    /// A new directory for a partition whose own is gone, and whose records another broker has.
+    pub(crate) fn replace(&mut self, key: PartitionKey) -> Option<usize> {
+        let dir = Some(self.emptiest()).filter(|_| self.failed.is_empty())?;
+        self.moved(key, dir).map(|_| dir)
     }
 
     fn holder(&mut self, topic: &Topic, partition: PartitionId) -> Holder {
         let assigned = topic.partition(partition).and_then(|p| p.directory_of(self.broker));
-        let assigned = assigned.filter(|id| !directory::is_reserved(*id));
+        let assigned = assigned.filter(|id| *id == directory::LOST || !directory::is_reserved(*id));
         let preferred = self.preferred.remove(&(topic.name.to_string(), partition.0));
         let preferred = preferred.filter(|dir| !self.failed.contains(dir));
         let dir = match (self.known(topic, partition), assigned) {
@@ -216,11 +225,7 @@ impl Homes {
             },
             (None, None) => preferred.unwrap_or_else(|| self.emptiest()),
         };
-        let (id, count) = &mut self.dirs[dir];
-        *count += 1;
-        if assigned != Some(*id) && !directory::is_reserved(*id) {
-            self.unassigned.push((topic.id, partition, *id));
-        }
+        self.dirs[dir].1 += 1;
         Holder::Dir(dir)
     }
 

@@ -1,5 +1,11 @@
 //! This broker joins the cluster: registered, its partitions opened, unfenced.
+//!
+//! A registration claims a clean shutdown only after one. Logs are opened after it, because only metadata that
+//! includes it may delete anything, and because it takes a crashed leader's partitions away at once. If recovery
+//! then finds a log incomplete, the broker registers again without the claim. It is fenced until all that is done,
+//! so the controller knows what it has lost before it can elect it.
 
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,24 +15,56 @@ use replication::controller::brokers::RegisterBroker;
 use replication::fact::Fact;
 use replication::image::{self, Image};
 
-use super::{Broker, epoch_file, publish, unserved};
+use super::{Broker, directories, epoch_file, publish, unserved};
 use crate::calls::broker::Published;
-use crate::controller::link::ControllerLink;
 use crate::core::node::{endpoints, supported_features};
-use crate::node::boot::dirs::Dirs;
+use crate::node::boot::dirs::{Dirs, random_id};
 use crate::node::boot::error::BootError;
 use crate::quorum::replay::Removed;
 
 impl Broker {
     /// Registers, publishes the metadata to every core, and has the controller unfence the broker.
-    pub(super) async fn join(&self, dirs: &Dirs, removed: &Removed) -> Result<(), BootError> {
+    pub(super) async fn join(
+        self: &Rc<Self>,
+        dirs: &Dirs,
+        removed: &Removed,
+    ) -> Result<(), BootError> {
         let (core, id) = (&self.core, self.core.node.id);
         self.check_cluster(dirs).await.map_err(BootError::Cluster)?;
+        self.enter(dirs, self.previous_epoch(dirs).await).await?;
+        let since = self.replica.take_removed();
+        self.clear_deleted(removed).await;
+        self.clear_deleted(&since).await;
+        if core.rt.planted(Plant::EarlyStrays) {
+            self.park_strays().await;
+        }
+        self.publish(|| ()).await;
+        self.park_strays().await;
+        if self.has_incomplete_log.get() && !core.rt.planted(Plant::CleanAfterLoss) {
+            tracing::warn!(
+                "a log is incomplete or cannot be opened, so this broker withdraws its claim of a clean shutdown"
+            );
+            // A controller takes a registration of the same incarnation for a repetition.
+            self.incarnation.set(random_id(&core.rt));
+            self.enter(dirs, -1).await?;
+            self.publish(|| ()).await;
+        }
+        self.unfence().await?;
+        let serves = |image: &Image| image.brokers().get(id).is_some_and(|broker| !broker.fenced);
+        self.wait_for("that it serves", |image| serves(image) || core.gives_up()).await?;
+        self.publish(|| ()).await;
+        core.rt.spawn("directories", directories::run(Rc::clone(self))).detach();
+        Ok(())
+    }
+
+    /// Registers, and waits until the metadata shows it.
+    async fn enter(&self, dirs: &Dirs, previous_epoch: i64) -> Result<(), BootError> {
+        let (core, id) = (&self.core, self.core.node.id);
         if !core.node.decides_alone() {
             let image = self.replica.image();
-            epoch_file::announce(&core.rt, dirs, self.own(&image), self.incarnation).await;
+            epoch_file::announce(&core.rt, dirs, self.own(&image), self.incarnation.get()).await;
         }
-        let epoch = self.register(dirs).await?;
+        let epoch = self.register(&self.registration(dirs, previous_epoch)).await?;
         self.epoch.set(epoch);
         // What the metadata said before is of an earlier time: by it, data might seem to belong to nobody.
         let is_registered =
@@ -36,18 +74,6 @@ impl Broker {
             return Err(BootError::Stopped);
         }
         epoch_file::write(&core.rt, dirs, epoch).await;
-        let since = self.replica.take_removed();
-        self.clear_deleted(removed).await;
-        self.clear_deleted(&since).await;
-        if core.rt.planted(Plant::EarlyStrays) {
-            self.park_strays().await;
-        }
-        self.publish(|| ()).await;
-        self.park_strays().await;
-        self.unfence().await?;
-        let serves = |image: &Image| image.brokers().get(id).is_some_and(|broker| !broker.fenced);
-        self.wait_for("that it serves", |image| serves(image) || core.gives_up()).await?;
-        self.publish(|| ()).await;
         Ok(())
     }
 
@@ -63,6 +89,7 @@ impl Broker {
         if noted.is_none() || noted != registered {
             unserved::check_groups(&self.core, &image).await?;
             if registered.is_some_and(|epoch| epoch != whole_epoch(stops(dirs), noted)) {
+                self.is_old_copy.set(noted.is_some());
                 tracing::warn!(
                     registered,
                     on_disk = noted,
@@ -93,7 +120,11 @@ impl Broker {
     async fn unfence(&self) -> Result<(), BootError> {
         let deadline = self.core.rt.now() + NEWS_PATIENCE;
         loop {
-            let reply = ControllerLink::of(&self.core).heartbeat(self.heartbeat(false)).await;
+            // Replicas that cannot serve must not be elected.
+            let reply = match self.send_assignments().await {
+                Ok(()) => self.send_heartbeat(false).await,
+                Err(failure) => Err(failure),
+            };
             let why = match reply {
                 Ok(reply) if !reply.is_fenced => return Ok(()),
                 // Its logs are open by now, so the node goes on to stop in order.
@@ -114,22 +145,17 @@ impl Broker {
         }
     }
 
-    /// A directory of this node has failed, as every core knows.
-    pub(super) fn directory_failed(&self, dir: usize) {
-        self.homes.borrow_mut().fail(dir);
-    }
-
-    pub(super) async fn registration(&self, dirs: &Dirs) -> RegisterBroker {
+    fn registration(&self, dirs: &Dirs, previous_epoch: i64) -> RegisterBroker {
         let node = &self.core.node;
         RegisterBroker {
             id: node.id,
             cluster_id: node.cluster_id.clone(),
-            incarnation: self.incarnation,
+            incarnation: self.incarnation.get(),
             endpoints: endpoints(&self.core.node.listeners),
             features: supported_features(),
             rack: node.config.broker_rack.clone(),
             directories: dirs.contents.iter().filter_map(|dir| dir.meta.directory_id).collect(),
-            previous_epoch: self.previous_epoch(dirs).await,
+            previous_epoch,
         }
     }
 
@@ -146,7 +172,12 @@ impl Broker {
             // The metadata came from others: it says nothing about what these directories hold.
             false => epoch_file::read(&self.core.rt, dirs, self.own(&published.image)).await,
         };
-        whole_epoch(stops(dirs), known.filter(|_| !cached))
+        // After a crash a log may lack its end without a trace. That matters only where another replica could be
+        // made to drop what this one lacks.
+        let mut own = published.image.topics().partitions_of(self.core.node.id);
+        let is_replicated = own.any(|(.., partition)| partition.replicas.len() > 1)
+            && !self.core.rt.planted(Plant::CleanAfterLoss);
+        whole_epoch(stops(dirs), known.filter(|_| !cached && !is_replicated))
     }
 
     /// Finishes deletions of the previous process: directories of topics that the replayed log

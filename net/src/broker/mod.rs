@@ -4,6 +4,7 @@
 //! What it needs of the controller it asks by the [link](crate::controller::link), and what the
 //! controller has decided it learns from the committed image alone.
 
+pub(crate) mod availability;
 pub(crate) mod background;
 pub(crate) mod checkpoint_files;
 mod clock;
@@ -12,12 +13,15 @@ mod directories;
 mod epoch_file;
 mod heartbeat;
 mod home;
+mod integrity;
 mod join;
 mod loads;
 pub(crate) mod moves;
 pub(crate) mod publish;
 mod publisher;
+mod queues;
 mod register;
+mod reopen;
 pub(crate) mod replicas;
 mod unserved;
 
@@ -28,6 +32,7 @@ use futures_util::lock::Mutex;
 use wire::primitives::Uuid;
 
 use self::home::Homes;
+use self::queues::{Assignments, Leaderless};
 use crate::core::Core;
 use crate::node::boot::dirs::Dirs;
 use crate::node::boot::error::BootError;
@@ -41,12 +46,22 @@ pub(crate) struct Broker {
     homes: RefCell<Homes>,
     /// Held while the file of the cores is written.
     saving: Mutex<()>,
-    /// Random, new with every start.
-    incarnation: Uuid,
+    /// Random, new with every registration.
+    incarnation: Cell<Uuid>,
     /// Epoch of the registration.
     epoch: Cell<i64>,
     /// Partitions that could not be opened.
     offline: Cell<usize>,
+    /// Whether recovery has contradicted the clean shutdown that the registration claimed.
+    has_incomplete_log: Cell<bool>,
+    /// Whether the log directories have missed a registration of this broker.
+    is_old_copy: Cell<bool>,
+    /// Whether the controlled shutdown has begun. An ordinary heartbeat would unfence the broker again.
+    is_leaving: Cell<bool>,
+    assignments: Assignments,
+    leaderless: RefCell<Leaderless>,
+    /// Holds one signal at most: the next heartbeat should not wait for its time.
+    heartbeat_due: (flume::Sender<()>, flume::Receiver<()>),
 }
 
 impl Broker {
@@ -60,9 +75,9 @@ impl Broker {
         incarnation: Uuid,
     ) -> Result<Rc<Self>, BootError> {
         let broker = Self::new(replica, dirs, incarnation).await;
-        broker.join(dirs, removed).await?;
         let core = &broker.core;
         core.broker.begin(&broker);
+        broker.join(dirs, removed).await?;
         core.rt.spawn("publisher", publisher::run(Rc::clone(&broker), wanted)).detach();
         core.rt.spawn("heartbeat", heartbeat::run(Rc::clone(&broker))).detach();
         Ok(broker)
@@ -91,9 +106,15 @@ impl Broker {
             replica: Rc::clone(replica),
             homes: RefCell::new(homes),
             saving: Mutex::default(),
-            incarnation,
+            incarnation: Cell::new(incarnation),
             epoch: Cell::new(-1),
             offline: Cell::new(0),
+            has_incomplete_log: Cell::new(false),
+            is_old_copy: Cell::new(false),
+            is_leaving: Cell::new(false),
+            assignments: Assignments::new(),
+            leaderless: RefCell::default(),
+            heartbeat_due: flume::bounded(1),
         })
     }
 

@@ -21,12 +21,13 @@ use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use replication::cores::PartitionKey;
 use replication::fact::Fact;
-use replication::image::{self, ConfigResource, Delta, Image, ResourceKind, Topic};
+use replication::image::{self, ConfigResource, Delta, Image, ResourceKind, Topic, directory};
 
+use super::{availability, integrity, reopen};
 use crate::calls::broker::{
-    ApplyChange, Change, DeletePartitions, Holder, Home, OpenPartitions, Opened, Published,
+    ApplyChange, DeletePartitions, Holder, Home, OpenPartitions, Opened, Published,
 };
-use crate::core::partitions::Owned;
+use crate::core::partitions::{Owned, Reopen};
 use crate::core::{Core, Serve};
 
 impl Serve for OpenPartitions {
@@ -40,23 +41,36 @@ impl Serve for OpenPartitions {
         for &(key, home) in &change.placed {
             core.partitions.settle(key, home);
         }
-        open_new(&core, &change).await
+        let opened = open_all(&core, &change.published, &change.placed).await;
+        if opened.has_incomplete_log || !opened.offline.is_empty() || core.joined.get().is_none() {
+            availability::report(&core).await;
+        }
+        opened
     }
 }
 
 impl Serve for ApplyChange {
     async fn serve(core: Rc<Core>, Self(change): Self) {
         let image = &change.published.image;
-        for moved in &change.delta.partitions_changed {
+        let mut can_refill = false;
+        for moved in change.delta.partitions_changed.iter().filter(|it| it.old.is_some()) {
             let key = PartitionKey { topic: moved.topic.id, partition: moved.partition };
-            if moved.old.is_some()
-                && let Some(Owned::Open(partition)) = core.partitions.owned(key)
-            {
-                take_role(&core, key, &partition, &moved.new);
-                coordinators_follow(&core, &partition);
+            match core.partitions.owned(key) {
+                Some(Owned::Open(partition)) => {
+                    take_role(&core, key, &partition, &moved.new);
+                    coordinators_follow(&core, &partition);
+                }
+                Some(Owned::Offline { reopen: Reopen::Empty, .. }) => {
+                    can_refill |= moved.new.can_refill(core.node.id);
+                }
+                Some(Owned::Offline { .. }) | None => {}
             }
         }
         core.set_published(change.published.clone());
+        if can_refill {
+            let own = Rc::clone(&core);
+            core.rt.spawn("refill", async move { reopen::retry(&own).await }).detach();
+        }
         core.joined.get_or_init(|| core.rt.now());
         if !change.delta.brokers_changed.is_empty() {
             // Nobody waits for a follower that is fenced.
@@ -82,15 +96,19 @@ impl Serve for DeletePartitions {
     }
 }
 
-/// Opens what is new and this core's, several at a time. What was not there before is made durable for
+/// Opens those of `placed` that are this core's, several at a time. What was not there before is made durable for
 /// all at once, and served then.
-async fn open_new(core: &Rc<Core>, change: &Change) -> Opened {
-    let image = &change.published.image;
+pub(super) async fn open_all(
+    core: &Rc<Core>,
+    published: &Published,
+    placed: &[(PartitionKey, Home)],
+) -> Opened {
+    let image = &published.image;
     let mut outcome = Opened::default();
-    let mut found = Vec::with_capacity(change.placed.len());
+    let mut found = Vec::with_capacity(placed.len());
     let mut opening = FuturesUnordered::new();
-    let mut configs = TopicConfigs { change, last: None };
-    for &(key, home) in change.placed.iter().filter(|(_, home)| home.core == core.id()) {
+    let mut configs = TopicConfigs { published, last: None };
+    for &(key, home) in placed.iter().filter(|(_, home)| home.core == core.id()) {
         let Some(topic) = image.topics().get(key.topic) else { continue };
         let config = configs.of(topic);
         let topic = Arc::clone(topic);
@@ -107,6 +125,11 @@ async fn open_new(core: &Rc<Core>, change: &Change) -> Opened {
     for (key, opened) in found {
         let served = opened.and_then(|opened| serve_log(core, key, opened, &kept));
         outcome.offline.extend(served.is_err().then_some(key));
+        let is_trusted = image
+            .topics()
+            .partition(key.topic, key.partition)
+            .is_some_and(|it| it.replicas.len() > 1 && integrity::is_eligible(it, core.node.id));
+        outcome.has_incomplete_log |= is_trusted && served.unwrap_or_else(|it| !it.is_untouched);
         core.rt.yield_now().await;
     }
     outcome
@@ -114,7 +137,7 @@ async fn open_new(core: &Rc<Core>, change: &Change) -> Opened {
 
 /// Computes a topic's configuration once for all its partitions.
 struct TopicConfigs<'a> {
-    change: &'a Change,
+    published: &'a Published,
     last: Option<(TopicId, Rc<TopicConfig>)>,
 }
 
@@ -123,7 +146,7 @@ impl TopicConfigs<'_> {
         match &self.last {
             Some((id, config)) if *id == topic.id => Rc::clone(config),
             _ => {
-                let config = Rc::new(effective(&self.change.published, topic));
+                let config = Rc::new(effective(self.published, topic));
                 self.last = Some((topic.id, Rc::clone(&config)));
                 config
             }
@@ -140,30 +163,8 @@ pub(crate) fn effective(published: &Published, topic: &Topic) -> TopicConfig {
     }
 }
 
-/// Tries again to open partitions that are offline because the disk was full.
-pub(crate) async fn open_lacking(core: &Rc<Core>) {
-    for key in core.partitions.lacking_room() {
-        let _turn = core.partitions.change_lock.lock().await;
-        let is_offline = matches!(core.partitions.owned(key), Some(Owned::Offline { .. }));
-        let published = core.published();
-        let (Some(home), Some(topic)) =
-            (core.partitions.home(key), published.image.topics().get(key.topic))
-        else {
-            continue;
-        };
-        if !is_offline || core.is_draining() {
-            continue;
-        }
-        let config = Rc::new(effective(&published, topic));
-        if open(core, key, home, topic, config).await.is_ok() {
-            tracing::info!(topic = &*topic.name, partition = key.partition.0, "online");
-            catch_up(core, key);
-        }
-    }
-}
-
 /// Gives a partition what the metadata says now, which may have changed while it was opened.
-fn catch_up(core: &Rc<Core>, key: PartitionKey) {
+pub(super) fn catch_up(core: &Rc<Core>, key: PartitionKey) {
     let published = core.published();
     if let Some(Owned::Open(partition)) = core.partitions.owned(key)
         && let Some(topic) = published.image.topics().get(key.topic)
@@ -175,19 +176,6 @@ fn catch_up(core: &Rc<Core>, key: PartitionKey) {
     }
 }
 
-/// Opens one partition, and serves it.
-async fn open(
-    core: &Rc<Core>,
-    key: PartitionKey,
-    home: Home,
-    topic: &Arc<Topic>,
-    config: Rc<TopicConfig>,
-) -> Result<(), Offline> {
-    let opened = open_log(core, key, home, Arc::clone(topic), config).await?;
-    let kept = join_all(core.dirs.iter().map(LogDir::keep_new)).await;
-    serve_log(core, key, opened, &kept)
-}
-
 /// A partition that was opened and is not served yet.
 struct OpenedLog {
     topic: Arc<Topic>,
@@ -197,20 +185,26 @@ struct OpenedLog {
 }
 
 /// A partition could not be opened; why was told.
-struct Offline;
+struct Offline {
+    /// It is of a kind that is not served, and nothing is wrong with it.
+    is_untouched: bool,
+}
 
-fn refuse(
-    core: &Core,
-    key: PartitionKey,
-    topic: &Topic,
-    reason: &str,
-    lacks_room: bool,
-) -> Offline {
-    let offline = Owned::Offline { reason: reason.into(), lacks_room };
+fn refuse(core: &Core, key: PartitionKey, topic: &Topic, reason: &str, reopen: Reopen) -> Offline {
+    let offline = Owned::Offline { reason: reason.into(), reopen };
     if core.partitions.insert(key, offline).is_none() {
         tracing::error!(topic = &*topic.name, partition = key.partition.0, "offline: {reason}");
     }
-    Offline
+    Offline { is_untouched: reason == TIERED }
+}
+
+fn reopen_after(error: &OpenError) -> Reopen {
+    match error {
+        OpenError::Missing { .. } => Reopen::Empty,
+        OpenError::DirOffline { .. } => Reopen::Never,
+        _ if error.lacks_room() => Reopen::WithRoom,
+        _ => Reopen::Later,
+    }
 }
 
 async fn open_log(
@@ -221,21 +215,21 @@ async fn open_log(
     config: Rc<TopicConfig>,
 ) -> Result<OpenedLog, Offline> {
     if let Some(reason) = twice_here(core, &topic, key) {
-        return Err(refuse(core, key, &topic, &reason, false));
+        return Err(refuse(core, key, &topic, &reason, Reopen::Never));
     }
     let dir = match home.holder {
         Holder::Dir(dir) => dir,
         Holder::Missing(id) => {
             let reason = format!(
-                "its log directory, of directory.id {id}, is none of log.dirs: put it back; only \
-                 deleting the topic gives its records up"
+                "its log directory, of directory.id {id}, is none of log.dirs: put it back; the log is \
+                 created anew only when another replica has its records"
             );
-            return Err(refuse(core, key, &topic, &reason, false));
+            return Err(refuse(core, key, &topic, &reason, Reopen::Empty));
         }
     };
     if config.remote_storage_enable {
         core.dirs[dir].leave_untouched(&topic.name, key.topic, key.partition);
-        return Err(refuse(core, key, &topic, TIERED, false));
+        return Err(refuse(core, key, &topic, TIERED, Reopen::Never));
     }
     let spec = || PartitionSpec {
         topic: topic.name.to_string(),
@@ -249,7 +243,7 @@ async fn open_log(
         // An earlier topic of this name, whose deletion never reached this directory.
         match core.dirs[dir].set_aside(&topic.name, key.partition.0).await {
             Ok(_) => opened = Partition::open_one_of_many(&core.engine, spec()).await,
-            Err(error) => return Err(refuse(core, key, &topic, &error.to_string(), false)),
+            Err(error) => return Err(refuse(core, key, &topic, &error.to_string(), Reopen::Later)),
         }
     }
     // A reassignment took the log away and brings it back, or somebody removed it.
@@ -264,28 +258,36 @@ async fn open_log(
         Ok((partition, is_new)) => {
             Ok(OpenedLog { topic, partition, new_in: is_new.then_some(dir) })
         }
-        Err(error) => Err(refuse(core, key, &topic, &error.to_string(), error.lacks_room())),
+        Err(error) => Err(refuse(core, key, &topic, &error.to_string(), reopen_after(&error))),
     }
 }
 
-/// Serves a partition, unless it is new and its log directory, of those in `kept`, could not keep it.
+/// Serves a partition, unless it is new and its log directory, of those in `kept`, could not keep it. Returns
+/// whether its log may be incomplete.
 fn serve_log(
     core: &Rc<Core>,
     key: PartitionKey,
     opened: OpenedLog,
     kept: &[Result<(), LogError>],
-) -> Result<(), Offline> {
+) -> Result<bool, Offline> {
     let OpenedLog { topic, partition, new_in } = opened;
     if let Some(Err(error)) = new_in.map(|dir| &kept[dir]) {
         partition.give_up();
-        return Err(refuse(core, key, &topic, &error.to_string(), error.lacks_room()));
+        let reopen = reopen_after(&error.clone().into());
+        return Err(refuse(core, key, &topic, &error.to_string(), reopen));
     }
-    if let Some(registered) = topic.partition(key.partition) {
+    let image = core.image();
+    // The metadata may have moved on while a log was reopened.
+    let states =
+        [topic.partition(key.partition), image.topics().partition(key.topic, key.partition)];
+    let mut is_incomplete = false;
+    if let Some(registered) = states.into_iter().flatten().max_by_key(|it| it.partition_epoch) {
+        is_incomplete = integrity::judge(core, key, &partition, registered);
         take_role(core, key, &partition, registered);
     }
     core.partitions.insert(key, Owned::Open(Rc::clone(&partition)));
     coordinators_follow(core, &partition);
-    Ok(())
+    Ok(is_incomplete)
 }
 
 /// Which directories a partition is in, if there are several: nobody can tell which one is right.
@@ -308,12 +310,17 @@ fn take_role(
     partition: &Rc<Partition>,
     registered: &image::Partition,
 ) {
+    integrity::forget_if_in_sync(core, key, registered);
     if registered.leader == Some(core.node.id) {
         core.followed.forget(key);
         return core.in_sync.lead(core, key, partition, registered);
     }
     core.in_sync.forget(key);
     core.followed.follow(core, key, partition, registered);
+    if registered.directory_of(core.node.id) == Some(directory::LOST) {
+        // Its leader would add it to the ISR again.
+        core.followed.forget(key);
+    }
 }
 
 /// Lets coordinators follow a partition's role, once that is in force.
@@ -368,6 +375,7 @@ async fn delete(core: &Rc<Core>, topic: &Topic, partition: PartitionId) {
     core.followed.forget(key);
     let owned = core.partitions.remove(key);
     if owned.is_some() {
+        availability::forget(core, key);
         core.rt.report(|| Fact::Removed { topic: topic.name.to_string(), partition: partition.0 });
     }
     let deleted = match (owned, home) {

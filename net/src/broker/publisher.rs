@@ -12,26 +12,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use config::Config;
-use engine::ids::{PartitionId, TopicId};
 use futures_util::future::{Either, join_all, select};
-use replication::controller::directories::AssignDirectories;
 use replication::cores::PartitionKey;
 use replication::fact::Fact;
-use replication::image::{self, ConfigResource, Image};
-use wire::primitives::Uuid;
+use replication::image::{self, ConfigResource, Delta, Image, Topic};
 use wire::record::metadata::RemoveTopicRecord;
 
 use super::home::Settled;
 use super::{Broker, checkpoint_files};
 use crate::calls::broker::{ApplyChange, Change, DeletePartitions, OpenPartitions, Published};
-use crate::controller::link::ControllerLink;
 use crate::node::boot::error::BootError;
 use crate::quorum::Replica;
 
 /// Publishes for ever.
 pub(super) async fn run(broker: Rc<Broker>, wanted: flume::Receiver<()>) {
     let ending = Ending(Rc::clone(&broker.replica));
-    broker.tell_directories();
     while let Ok(()) = wanted.recv_async().await {
         if let Some(why) = broker.displaced() {
             broker.replica.stop_node(BootError::Cluster(why));
@@ -39,7 +34,6 @@ pub(super) async fn run(broker: Rc<Broker>, wanted: flume::Receiver<()>) {
         }
         let answers = broker.replica.waiting.take();
         broker.publish(|| answers.into_iter().for_each(|finish| finish(Ok(())))).await;
-        broker.tell_directories();
         broker.replica.snapshot_if_due().await;
     }
     drop(ending);
@@ -63,6 +57,10 @@ impl Broker {
         let image = self.replica.image();
         if before.provenance() == image.provenance() {
             return answer();
+        }
+        if before.provenance().epoch != image.provenance().epoch {
+            // A new controller elects no eligible replica before it has heard from its broker.
+            self.heartbeat_soon();
         }
         let mut pending = Pending::new(self, image.clone());
         if let Some(without) = without_replaced(&before, &image) {
@@ -111,6 +109,7 @@ impl Broker {
                 tracing::error!(core, "does not have the newest metadata: {error}");
             }
         }
+        self.follow_up(&change.delta);
         self.core.rt.report(|| Fact::Published(Image::clone(&change.published.image)));
     }
 
@@ -122,29 +121,26 @@ impl Broker {
         checkpoint_files::forget_deleted(&self.core).await;
     }
 
-    /// Tells the controller which directories hold partitions, where it does not know. What fails
-    /// is tried again at the next start.
-    fn tell_directories(self: &Rc<Self>) {
-        let unassigned = self.homes.borrow_mut().take_unassigned();
-        if unassigned.is_empty() {
-            return;
-        }
-        let broker = Rc::clone(self);
-        let telling = async move {
-            for assignments in unassigned.chunks(ASSIGNMENTS_MAX) {
-                broker.assign_directories(assignments.to_vec()).await;
+    /// Queues what the controller may have to hear because of a change that every core has.
+    fn follow_up(&self, delta: &Delta) {
+        let note = |topic: &Topic, partition, now: Option<&image::Partition>| {
+            let key = PartitionKey { topic: topic.id, partition };
+            let own = now.filter(|it| it.replicas.contains(&self.core.node.id));
+            if own.is_some() {
+                self.assignments.push(key);
+            }
+            if self.leaderless.borrow_mut().update(key, own) {
+                self.heartbeat_soon();
             }
         };
-        self.core.rt.spawn("directories", telling).detach();
-    }
-
-    async fn assign_directories(&self, assignments: Vec<(TopicId, PartitionId, Uuid)>) {
-        let (broker, epoch) = (self.core.node.id, self.epoch());
-        let request = AssignDirectories { broker, epoch, assignments };
-        if let Err(failure) = ControllerLink::of(&self.core).assign_directories(request).await {
-            tracing::warn!(
-                "the controller does not know which directories partitions are in: {failure}"
-            );
+        for topic in &delta.topics_deleted {
+            topic.partitions().for_each(|(id, _)| note(topic, id, None));
+        }
+        for topic in &delta.topics_created {
+            topic.partitions().for_each(|(id, now)| note(topic, id, Some(now)));
+        }
+        for change in &delta.partitions_changed {
+            note(&change.topic, change.partition, Some(&change.new));
         }
     }
 
@@ -154,7 +150,10 @@ impl Broker {
         let calls: Vec<_> = self.core.mesh.cores().map(open).collect();
         for (core, opened) in join_all(calls).await.into_iter().enumerate() {
             match opened {
-                Ok(opened) => self.offline.set(self.offline.get() + opened.offline.len()),
+                Ok(opened) => {
+                    self.offline.set(self.offline.get() + opened.offline.len());
+                    self.has_incomplete_log.update(|any| any || opened.has_incomplete_log);
+                }
                 Err(error) => tracing::error!(core, "opens no new partitions: {error}"),
             }
         }
@@ -254,5 +253,3 @@ impl<'a> Pending<'a> {
 
 /// Longer than a healthy disk takes for a few partitions, and small beside a failover.
 const PATIENCE: Duration = Duration::from_millis(20);
-/// Partitions in one request, as in Kafka.
-const ASSIGNMENTS_MAX: usize = 2048;

@@ -2,20 +2,19 @@
 
 use std::time::Duration;
 
+use replication::controller::brokers::RegisterBroker;
 use wire::error_code::ErrorCode;
 
 use super::Broker;
 use crate::calls::Failure;
 use crate::controller::link::ControllerLink;
-use crate::node::boot::dirs::Dirs;
 use crate::node::boot::error::BootError;
 
 impl Broker {
     /// Registers; returns the epoch. A controller on another node is asked until it agrees, for
     /// `initial.broker.registration.timeout.ms` at most.
-    pub(super) async fn register(&self, dirs: &Dirs) -> Result<i64, BootError> {
+    pub(super) async fn register(&self, request: &RegisterBroker) -> Result<i64, BootError> {
         let (core, link) = (&self.core, ControllerLink::of(&self.core));
-        let request = self.registration(dirs).await;
         let config = &core.node.config;
         let timeout = config.initial_broker_registration_timeout_ms;
         let deadline = core.rt.now() + Duration::from_millis(u64::try_from(timeout).unwrap_or(0));
@@ -54,7 +53,7 @@ impl Broker {
         let (id, own) = (self.core.node.id, self.epoch());
         self.replica.committed(|loader| {
             let other = loader.image().brokers().get(id)?;
-            if own < 0 || other.incarnation == self.incarnation {
+            if own < 0 || other.incarnation == self.incarnation.get() {
                 return None;
             }
             let addresses = other.endpoints.iter().map(|it| format!("{}:{}", it.host, it.port));

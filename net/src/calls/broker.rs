@@ -56,7 +56,35 @@ pub(crate) struct OpenPartitions(pub(crate) Arc<Change>);
 pub(crate) struct Opened {
     /// Partitions that could not be opened.
     pub(crate) offline: Vec<PartitionKey>,
+    /// Whether the controller takes a log for complete that may not be, while other replicas exist.
+    pub(crate) has_incomplete_log: bool,
 }
+
+/// Why a replica cannot do its whole job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Impairment {
+    /// Its log has failed, or could not be opened.
+    Offline,
+    /// It is damaged or cannot append, and is better than no leader at all.
+    Degraded,
+    /// It has lost committed records from its end.
+    Short,
+}
+
+/// To core 0: all impaired replicas of one core.
+pub(crate) struct ReportImpaired {
+    pub(crate) core: CoreId,
+    pub(crate) impaired: Vec<(PartitionKey, Impairment)>,
+}
+
+/// Requests the ends of these logs, of partitions without a leader.
+pub(crate) struct GatherLogEnds(pub(crate) Vec<PartitionKey>);
+
+/// To core 0: partitions whose log directory is gone. The response has the index of a new one for each.
+pub(crate) struct PlaceAnew(pub(crate) Vec<PartitionKey>);
+
+/// See [`PlaceAnew`].
+pub(crate) type Placed = Vec<(PartitionKey, usize)>;
 
 /// Puts a change into effect.
 pub(crate) struct ApplyChange(pub(crate) Arc<Change>);

@@ -38,8 +38,8 @@ use smallvec::SmallVec;
 
 use self::acls::GetAclState;
 use self::broker::{
-    ApplyChange, DeletePartitions, FailDirectory, GatherPositions, MeasureLoads, MovePartitions,
-    OpenPartitions, PartitionMoved, PreferDirectories,
+    ApplyChange, DeletePartitions, FailDirectory, GatherLogEnds, GatherPositions, MeasureLoads,
+    MovePartitions, OpenPartitions, PartitionMoved, PlaceAnew, PreferDirectories, ReportImpaired,
 };
 use self::counts::GatherCounts;
 pub(crate) use self::failure::Failure;
@@ -91,6 +91,9 @@ macro_rules! every_call {
             FailDirectory -> ();
             MovePartitions -> broker::MovesBegun;
             PartitionMoved -> bool;
+            ReportImpaired -> ();
+            GatherLogEnds -> Vec<replication::controller::recovery::LogEnd>;
+            PlaceAnew -> broker::Placed;
             PreferDirectories -> ();
             GatherPositions -> broker::PositionsByDir;
             MeasureLoads -> broker::Loads;

@@ -22,6 +22,7 @@ use replication::controller::levels::UpdateFeatures;
 use replication::controller::producer_ids::ProducerIdBlock;
 use replication::controller::quotas::AlterQuotas;
 use replication::controller::reassign::AlterReassignments;
+use replication::controller::recovery::LogEnd;
 use replication::controller::tokens::{ChangeToken, CreateToken};
 use replication::image::{LeaderRecovery, Partition};
 use wire::error_code::ErrorCode;
@@ -31,7 +32,7 @@ use wire::msg::assign_replicas_to_dirs::{
     AssignReplicasToDirsRequest, AssignReplicasToDirsResponse, DirectoryData, PartitionData,
     TopicData,
 };
-use wire::msg::broker_heartbeat::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
+use wire::msg::broker_heartbeat::{self, BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 use wire::msg::broker_registration::{
     BrokerRegistrationRequest, BrokerRegistrationResponse, Feature, Listener,
 };
@@ -156,6 +157,7 @@ impl Elsewhere for Heartbeat {
             want_shut_down: call.want_shutdown,
             offline_log_dirs: (&call.offline_directories).into(),
             cordoned_log_dirs: call.cordoned_directories.as_ref().map(Into::into),
+            log_ends: call.log_ends.as_ref().map(|logs| logs.iter().map(log_end).collect()),
         };
         let read = |answer: &Answer| {
             let said = answer.read::<BrokerHeartbeatResponse>()?;
@@ -167,6 +169,17 @@ impl Elsewhere for Heartbeat {
             Ok((said.error_code, reply))
         };
         exchange(core, &core.lifeline, SHORT, &request, read).await.map(Ok)
+    }
+}
+
+fn log_end(log: &LogEnd) -> broker_heartbeat::LogEnd {
+    broker_heartbeat::LogEnd {
+        topic_id: log.key.topic.0,
+        partition_index: log.key.partition.0,
+        leader_epoch: log.leader_epoch.0,
+        last_epoch: log.last_epoch.map_or(-1, |epoch| epoch.0),
+        end_offset: log.end.map_or(-1, |end| end.0),
+        integrity: log.integrity as i8,
     }
 }
 

@@ -117,6 +117,9 @@ async fn seek(office: Rc<ActiveController>, broker: BrokerOf, address: SocketAdd
             together,
             "a broker's port refuses connections, but several brokers went at once: its session decides"
         );
+        if let Some(controller) = &mut *office.state.borrow_mut() {
+            controller.doubt_broker(broker.id, broker.epoch);
+        }
         return;
     }
     let BrokerOf { id, epoch } = broker;

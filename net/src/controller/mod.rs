@@ -94,7 +94,8 @@ impl ActiveController {
     /// silent while it recovers its logs.
     pub(crate) fn keep_watch(self: &Rc<Self>) {
         let rt = &self.core.rt;
-        rt.spawn("elections", upkeep::elect(Rc::clone(self))).detach();
+        rt.spawn("preferred-elections", upkeep::balance(Rc::clone(self))).detach();
+        rt.spawn("unclean-elections", upkeep::elect_leaderless(Rc::clone(self))).detach();
         rt.spawn("metadata-watch", upkeep::watch(Rc::clone(self))).detach();
         rt.spawn("metadata-idle", upkeep::move_on(Rc::clone(self))).detach();
         rt.spawn("delegation-tokens", upkeep::remove_tokens(Rc::clone(self))).detach();

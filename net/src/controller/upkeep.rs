@@ -4,23 +4,40 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use engine::rt::sim::Plant;
-use replication::controller::Controller;
+use replication::controller::{Controller, Decision, Turn};
 
 use super::ActiveController;
 use crate::quorum::monotonic;
 
-/// Gives partitions their preferred leaders back, and leaders to those that have none, for ever.
-pub(crate) async fn elect(office: Rc<ActiveController>) {
+/// Gives partitions their preferred leaders back, for ever, unless `auto.leader.rebalance.enable` is off.
+pub(crate) async fn balance(office: Rc<ActiveController>) {
+    let config = &office.core.node.config;
+    if config.auto_leader_rebalance_enable {
+        let seconds = config.leader_imbalance_check_interval_seconds.unsigned_abs();
+        let interval = Duration::from_secs(seconds).min(INTERVAL_MAX);
+        elect_every(&office, interval, Controller::balance_leaders).await;
+    }
+}
+
+/// Holds unclean elections for the topics that allow them, for ever.
+pub(crate) async fn elect_leaderless(office: Rc<ActiveController>) {
+    elect_every(&office, UNCLEAN_INTERVAL, Controller::elect_leaderless).await;
+}
+
+/// Elects in batches, so that other requests get their turn in between, until `elect` has no more to do.
+async fn elect_every(
+    office: &ActiveController,
+    interval: Duration,
+    elect: fn(&mut Controller, usize) -> Decision<bool>,
+) {
     loop {
-        office.core.rt.sleep(BALANCE).await;
+        office.core.rt.sleep(interval).await;
         if office.is_over() {
             return;
         }
-        // Both say whether there is more; the rest has its turn next time.
-        let _ =
-            office.propose_only(|controller, _| controller.balance_leaders(ELECTIONS_MAX)).await;
-        let _ =
-            office.propose_only(|controller, _| controller.elect_leaderless(ELECTIONS_MAX)).await;
+        let batch =
+            move |controller: &mut Controller, _: &mut Turn<'_>| elect(controller, ELECTIONS_MAX);
+        while !office.is_over() && office.propose_only(batch).await == Ok(true) {}
     }
 }
 
@@ -91,8 +108,10 @@ pub(crate) async fn remove_tokens(office: Rc<ActiveController>) {
 const HEARTBEAT: Duration = Duration::from_secs(2);
 /// At its deadline to the nanosecond a session is still alive.
 const PAST_DEADLINE: Duration = Duration::from_millis(1);
-/// `leader.imbalance.check.interval.seconds` by default.
-const BALANCE: Duration = Duration::from_secs(300);
+/// Kafka's default of `unclean.leader.election.interval.ms`.
+const UNCLEAN_INTERVAL: Duration = Duration::from_secs(300);
+/// Ten years: as good as never, and the clock does not overflow.
+const INTERVAL_MAX: Duration = Duration::from_secs(10 * 365 * 86_400);
 /// Tokens removed in one batch, as in Kafka.
 const TOKENS_MAX: usize = 1000;
 /// Elections in one batch, as in Kafka.

@@ -1,6 +1,7 @@
 //! One core of the node: everything its tasks share, passed to them explicitly.
 
 pub(crate) mod authorizer;
+pub(crate) mod availability;
 pub(crate) mod certificates;
 pub(crate) mod deadlines;
 pub(crate) mod departed;
@@ -42,6 +43,7 @@ use slab::Slab;
 use wire::writer::{Encoded, Writer};
 
 use self::authorizer::Authorizer;
+use self::availability::Availability;
 use self::deadlines::Deadlines;
 use self::departed::Departed;
 use self::log_limit::LogLimits;
@@ -112,6 +114,8 @@ pub(crate) struct Core {
     pub(crate) partitions: Partitions,
     /// When the broker first published metadata, right after it registered.
     pub(crate) joined: OnceCell<Instant>,
+    /// Which of its replicas cannot serve.
+    pub(crate) availability: Availability,
     /// Who follows the partitions that this core leads.
     pub(crate) in_sync: InSyncSets,
     /// The partitions that this core fetches from their leaders.
@@ -166,6 +170,7 @@ impl Core {
             dirs: node.dirs.iter().map(|dir| attach(&rt, &node, dir)).collect(),
             partitions: Partitions::new(&rt),
             joined: OnceCell::new(),
+            availability: Availability::default(),
             in_sync: InSyncSets::new(&rt),
             followed: Followed::default(),
             uncompacted: RefCell::default(),

@@ -24,9 +24,21 @@ pub(crate) enum Owned {
     Offline {
         /// Why.
         reason: Arc<str>,
-        /// Only room was missing on the disk, so it is tried again.
-        lacks_room: bool,
+        reopen: Reopen,
     },
+}
+
+/// When an offline partition is opened again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Reopen {
+    /// Not before the next start.
+    Never,
+    /// Only room was missing on the disk: every few seconds.
+    WithRoom,
+    /// After a backoff: the error may pass, or the operator may correct it.
+    Later,
+    /// The log is gone. It is created empty once another replica can give it its records.
+    Empty,
 }
 
 /// Why a partition is not served here.
@@ -104,16 +116,16 @@ impl Partitions {
         owned.values().filter(|owned| matches!(owned, Owned::Offline { .. })).count()
     }
 
-    /// Partitions of this core that are offline for want of room alone, in order of key.
-    pub(crate) fn lacking_room(&self) -> Vec<PartitionKey> {
+    /// What `pick` finds in the partitions of this core, in order of key.
+    pub(crate) fn select<T>(
+        &self,
+        pick: impl Fn(PartitionKey, &Owned) -> Option<T>,
+    ) -> Vec<(PartitionKey, T)> {
         let owned = self.owned.borrow();
-        let lacking = owned.iter().filter_map(|(key, owned)| match owned {
-            Owned::Offline { lacks_room: true, .. } => Some(*key),
-            Owned::Offline { .. } | Owned::Open(_) => None,
-        });
-        let mut lacking: Vec<_> = lacking.collect();
-        lacking.sort_unstable();
-        lacking
+        let picked = owned.iter().filter_map(|(key, owned)| Some((*key, pick(*key, owned)?)));
+        let mut picked: Vec<_> = picked.collect();
+        picked.sort_unstable_by_key(|(key, _)| *key);
+        picked
     }
 
     /// Tells the partitions that were opened for `image` which producer ids are newer than they are.

@@ -337,6 +337,8 @@ fn a_follower_with_a_full_disk_says_so_and_catches_up_later() {
         let said = lines.take();
         assert!(said.iter().any(|line| line.contains("for t-0; free space")), "{said:?}");
         world.set_disk(follower, data, |disk| *disk = DiskOptions::default());
+        // It has left the ISR, and returns after a backoff.
+        world.run_for(Duration::from_secs(5));
         assert_eq!(write(), Some(ErrorCode::NONE));
     });
 }

@@ -71,6 +71,7 @@ pub(super) async fn join_other(core: Rc<Core>, addr: SocketAddr) -> i64 {
                 want_shutdown: false,
                 offline_directories: Vec::new(),
                 cordoned_directories: Some(Vec::new()),
+                log_ends: None,
             };
             ControllerLink::of(&living).heartbeat(beat).await.expect("it is registered");
             living.rt.sleep(Duration::from_secs(1)).await;

@@ -10,6 +10,7 @@ use wire::record::metadata::{
     UnregisterControllerRecord,
 };
 
+use super::recovery::Reports;
 use super::sessions::Sessions;
 use super::{Controller, ControllerOptions, Decision, ErrorKind, Refusal};
 use crate::features::{self, ELR_VERSION, FeatureError, MetadataVersion};
@@ -55,7 +56,8 @@ impl Controller {
         let sessions = Sessions::activate(now, image.brokers(), options.node);
         let config = options.config.clone();
         let unborn = image.is_unborn();
-        let mut controller = Self { options, config, image, next, sessions };
+        let mut controller =
+            Self { options, config, image, next, sessions, reports: Reports::default() };
         controller.reconfigure();
         let mut records = Vec::new();
         if committed.open_transaction().is_some() {

@@ -37,7 +37,8 @@ pub struct RegisterBroker {
 
 impl Controller {
     /// Registers a broker, fenced; the answer is its epoch, the offset of the record. If the
-    /// incarnation before may have lost records, it leaves ISR and ELR everywhere first.
+    /// incarnation before may have lost records, it leaves ISR and ELR everywhere first, and
+    /// can only be elected by [comparison](super::recovery).
     pub fn register_broker(
         &mut self,
         turn: &mut Turn<'_>,
@@ -54,6 +55,7 @@ impl Controller {
             let clean =
                 existing.as_ref().is_some_and(|known| known.epoch == request.previous_epoch);
             let departure = if self.elr_enabled() && !clean {
+                self.sessions.doubt_silent(turn.now, self.options.session_timeout);
                 Departure::Unclean(id)
             } else {
                 Departure::Clean(id)

@@ -11,6 +11,7 @@ use engine::ids::{BrokerId, PartitionId, TopicId};
 use wire::primitives::Uuid;
 use wire::record::metadata::PartitionChangeRecord;
 
+use super::sessions::Sessions;
 use crate::features::MetadataVersion;
 use crate::image::{LeaderRecovery, Partition};
 use crate::image::{NO_LEADER_CHANGE, ids};
@@ -30,6 +31,8 @@ pub enum Election {
 pub(super) struct Setting<'a> {
     /// Whether a broker may lead this partition.
     pub(super) acceptable: &'a dyn Fn(BrokerId) -> bool,
+    /// A broker that may be dead keeps what it has, but is not elected from outside the ISR.
+    pub(super) sessions: &'a Sessions,
     /// Directory of a replica that has none.
     pub(super) default_directory: &'a dyn Fn(BrokerId) -> Uuid,
     /// Decides which fields exist.
@@ -55,6 +58,8 @@ pub(super) struct Change<'a> {
     recovery: LeaderRecovery,
     directories: Vec<(BrokerId, Uuid)>,
     unclean_shutdown: Option<BrokerId>,
+    /// The caller's choice of a leader, and whether it may lack acknowledged records.
+    chosen: Option<(BrokerId, bool)>,
 }
 
 impl<'a> Change<'a> {
@@ -81,6 +86,7 @@ impl<'a> Change<'a> {
             recovery: partition.recovery,
             directories: partition.replicas.iter().filter_map(directory).collect(),
             unclean_shutdown: None,
+            chosen: None,
         }
     }
 
@@ -116,6 +122,12 @@ impl<'a> Change<'a> {
         self
     }
 
+    /// Elects this replica, unless one of the ISR or the ELR can lead.
+    pub(super) fn leader(mut self, leader: BrokerId, is_unclean: bool) -> Self {
+        self.chosen = Some((leader, is_unclean));
+        self
+    }
+
     /// A replica's directory.
     pub(super) fn directory(mut self, replica: BrokerId, directory: Uuid) -> Self {
         self.directories.retain(|(other, _)| *other != replica);
@@ -133,7 +145,7 @@ impl<'a> Change<'a> {
         let mut record = nothing.clone();
         self.complete_reassignment();
         self.keep_eligible();
-        self.elect(&mut record);
+        let (leader, is_unclean) = self.elect(&mut record);
         // A replica that is taken away must learn that it is no longer one of the leader's.
         let all_stay = self.partition.replicas.iter().all(|old| self.replicas.contains(old));
         if record.leader == NO_LEADER_CHANGE && !all_stay {
@@ -147,7 +159,7 @@ impl<'a> Change<'a> {
             record.isr = Some(ids(&self.isr));
         }
         self.bump_on_shrink(&mut record);
-        self.say_last_known_leader(&mut record);
+        self.say_last_known_elr(leader, is_unclean, &mut record);
         self.say_assignment(&mut record);
         if self.recovery != self.partition.recovery {
             record.leader_recovery_state = self.recovery as i8;
@@ -167,7 +179,12 @@ impl<'a> Change<'a> {
         if removes && (isr.is_empty() || replicas.is_empty()) {
             return;
         }
-        if replicas.iter().all(|replica| isr.contains(replica)) {
+        // A replica that stays and is down holds up only a move that would weaken the partition: one that lowers
+        // the replication factor, or that drops copies and leaves fewer than `min.insync.replicas` in sync.
+        let weakens =
+            self.adding.len() < self.removing.len() || removes && isr.len() < self.setting.min_isr;
+        let awaited = if weakens { &replicas } else { &self.adding };
+        if awaited.iter().all(|replica| isr.contains(replica)) {
             (self.isr, self.replicas) = (isr, replicas);
             self.removing.clear();
             self.adding.clear();
@@ -186,18 +203,23 @@ impl<'a> Change<'a> {
         let candidates: BTreeSet<_> = self.elr.iter().chain(&self.partition.isr).copied().collect();
         let eligible = candidates
             .into_iter()
+            .filter(|broker| self.replicas.contains(broker))
             .filter(|broker| !self.isr.contains(broker) && Some(*broker) != self.unclean_shutdown);
         self.elr = eligible.collect();
     }
 
-    fn elect(&mut self, record: &mut PartitionChangeRecord) {
+    /// Returns the leader after this change, and whether it is newly elected and may lack acknowledged records.
+    fn elect(&mut self, record: &mut PartitionChangeRecord) -> (Option<BrokerId>, bool) {
         let (leader, unclean) = self.find_leader();
         if leader == self.partition.leader {
-            return;
+            return (leader, false);
         }
-        if let Some(leader) = leader.filter(|leader| self.elr.contains(leader)) {
+        let is_from_outside =
+            |id: &BrokerId| self.elr.contains(id) || !unclean && self.isr.is_empty();
+        if let Some(leader) = leader.filter(is_from_outside) {
             self.isr = vec![leader];
-            self.elr.retain(|broker| *broker != leader);
+            // A leader that may commit alone leaves the others behind at once.
+            self.elr.retain(|broker| *broker != leader && self.setting.min_isr > 1);
         }
         record.leader = code(leader);
         if let Some(leader) = leader.filter(|_| unclean) {
@@ -207,14 +229,17 @@ impl<'a> Change<'a> {
                 self.recovery = LeaderRecovery::Recovering;
             }
         }
+        (leader, unclean)
     }
 
     /// The leader to be, and whether it may lack acknowledged records.
     fn find_leader(&self) -> (Option<BrokerId>, bool) {
+        let acceptable = |broker: &BrokerId| (self.setting.acceptable)(*broker);
+        let is_eligible = |broker: &BrokerId| self.isr.is_empty() && self.elr.contains(broker);
         let valid = |broker: &BrokerId| {
-            let candidate =
-                self.isr.contains(broker) || self.isr.is_empty() && self.elr.contains(broker);
-            candidate && (self.setting.acceptable)(*broker)
+            let candidate = self.isr.contains(broker)
+                || is_eligible(broker) && !self.setting.sessions.is_doubted(*broker);
+            candidate && acceptable(broker)
         };
         let present = self.partition.leader.filter(valid);
         let preferred = self.replicas.first().copied().filter(valid);
@@ -226,26 +251,21 @@ impl<'a> Change<'a> {
         if clean.is_some() {
             return (clean, false);
         }
-        if let Some(last) = self.last_known_leader() {
-            return (Some(last), true);
+        if let Some((chosen, unclean)) = self.chosen {
+            return (Some(chosen), unclean);
         }
-        if self.election == Election::Unclean {
-            let any =
-                self.replicas.iter().copied().find(|broker| (self.setting.acceptable)(*broker));
+        // An eligible replica that is merely in doubt is about to be heard from, or to be fenced.
+        let is_awaited = self.elr.iter().any(|broker| is_eligible(broker) && acceptable(broker));
+        // The only replica leads with whatever it has: there is nothing to compare it with.
+        let is_only = self.setting.elr_enabled
+            && self.isr.is_empty()
+            && self.replicas.len() == 1
+            && self.partition.last_known_elr == self.replicas;
+        if !is_awaited && (is_only || self.election == Election::Unclean) {
+            let any = self.replicas.iter().copied().find(acceptable);
             return (any, any.is_some());
         }
         (None, false)
-    }
-
-    /// Nobody is eligible, but the last leader is back: nobody can have more than it has.
-    fn last_known_leader(&self) -> Option<BrokerId> {
-        let nobody = self.isr.is_empty() && self.elr.is_empty();
-        match self.partition.last_known_elr.as_slice() {
-            [last] if self.setting.elr_enabled && nobody => {
-                Some(*last).filter(|last| (self.setting.acceptable)(*last))
-            }
-            _ => None,
-        }
     }
 
     fn say_elr(&mut self, record: &mut PartitionChangeRecord) {
@@ -269,24 +289,38 @@ impl<'a> Change<'a> {
         }
     }
 
-    /// The last leader is noted when the ISR empties, and forgotten once there is one again.
-    fn say_last_known_leader(&self, record: &mut PartitionChangeRecord) {
+    /// While nothing can be committed, `LastKnownElr` holds the last leader and then the replicas that left the ISR
+    /// or the ELR by a crash: with the ELR, the candidates of a [recovery](super::recovery).
+    ///
+    /// Apache Kafka takes a list of one for the last leader and elects it, and leaves a longer list alone. That is
+    /// why the leader comes first even while it still leads.
+    fn say_last_known_elr(
+        &self,
+        leader: Option<BrokerId>,
+        is_unclean: bool,
+        record: &mut PartitionChangeRecord,
+    ) {
         if !self.setting.elr_enabled {
             return;
         }
-        let known = &self.partition.last_known_elr;
-        let before = self.partition.leader;
-        let noted = known.len() == 1 && Some(known[0]) == before;
-        if record.isr.as_ref().is_some_and(Vec::is_empty) && !noted {
-            // With no leader before either, Kafka writes −1 here; nobody is better.
-            record.last_known_elr = Some(before.iter().map(|broker| broker.0).collect());
-            if record.last_known_elr.as_deref() == Some(&ids(known)) {
-                record.last_known_elr = None;
-            }
-        } else if (record.leader >= 0 || before.is_some() && record.leader != NO_LEADER)
-            && !known.is_empty()
-        {
-            record.last_known_elr = Some(Vec::new());
+        let (before, min_isr) = (self.partition, self.setting.min_isr);
+        let last_leader = leader.or(before.leader).or(before.last_known_elr.first().copied());
+        let is_outside = |id: &BrokerId| {
+            Some(*id) != last_leader && !self.isr.contains(id) && !self.elr.contains(id)
+        };
+        // Apache Kafka's controller does not clear the list when the ISR grows.
+        let earlier = before.last_known_elr.iter().copied().filter(|_| before.isr.len() < min_isr);
+        let crashed: BTreeSet<_> = earlier
+            .chain(self.unclean_shutdown)
+            .filter(|id| is_outside(id) && self.replicas.contains(id))
+            .filter(|_| !is_unclean && self.isr.len() < min_isr)
+            .collect();
+        let known: Vec<_> = match leader.is_some() && crashed.is_empty() {
+            true => Vec::new(),
+            false => last_leader.into_iter().chain(crashed).collect(),
+        };
+        if known != before.last_known_elr {
+            record.last_known_elr = Some(ids(&known));
         }
     }
 

@@ -1,8 +1,11 @@
-//! AssignReplicasToDirs: a broker with several log directories says which replica is where.
+//! AssignReplicasToDirs: a broker says which replica is in which log directory, and which ones cannot serve.
+
+use std::collections::BTreeSet;
 
 use engine::ids::{BrokerId, PartitionId, TopicId};
 use wire::primitives::Uuid;
 
+use super::change::Election;
 use super::heartbeat::without;
 use super::{Controller, Decision, ErrorKind, Refusal};
 use crate::record::MetadataRecord;
@@ -32,8 +35,8 @@ pub struct AssignOutcome {
 }
 
 impl Controller {
-    /// Notes the directories of replicas. A replica in a directory that is not online leaves the
-    /// ISR.
+    /// Notes the directories of replicas. A replica in a directory that is not online gives up leadership and
+    /// leaves the ISR; one that is online again can be elected.
     pub fn assign_directories(
         &mut self,
         request: &AssignDirectories,
@@ -48,24 +51,16 @@ impl Controller {
             return Decision::unchanged(Err(refusal));
         }
         let mut records = Vec::new();
-        let mut offline = Vec::new();
+        let mut seen = BTreeSet::new();
         let mut outcomes = Vec::new();
         for &(topic, partition, directory) in &request.assignments {
-            let result = self.assign(request.broker, topic, partition, directory);
+            // Each change is built on the image before this request.
+            let result = match seen.insert((topic, partition)) {
+                true => self.assign(request.broker, topic, partition, directory),
+                false => Err(Refusal::plain(ErrorKind::InvalidRequest)),
+            };
             let result = result.map(|record| records.extend(record));
-            let broker = self.image.brokers().get(request.broker).expect("its epoch was checked");
-            if result.is_ok() && !broker.has_online(directory) {
-                offline.push((topic, partition));
-            }
             outcomes.push(AssignOutcome { topic, partition, directory, result });
-        }
-        let id = request.broker;
-        let acceptable = |other| other != id && self.image.brokers().is_active(other);
-        if !offline.is_empty() {
-            self.update_partitions(&acceptable, None, &mut records, |topic, partition, state| {
-                let concerned = offline.contains(&(topic, partition)) && state.isr.contains(&id);
-                concerned.then(|| without(&state.isr, id))
-            });
         }
         self.decide(records, Ok(outcomes)).divisible()
     }
@@ -87,6 +82,16 @@ impl Controller {
         if !partition.replicas.contains(&broker) {
             return refuse(ErrorKind::NotLeaderOrFollower);
         }
-        Ok(self.change(topic, id, |change, _| change.directory(broker, directory)))
+        let has_online =
+            self.image.brokers().get(broker).is_some_and(|it| it.has_online(directory));
+        let is_online = |other| match other == broker {
+            true => has_online,
+            false => self.is_online(other, partition),
+        };
+        Ok(self.change_among(topic, id, &is_online, |change, unclean| {
+            let change = change.directory(broker, directory);
+            let change = if unclean { change.election(Election::Unclean) } else { change };
+            if has_online { change } else { change.isr(without(&partition.isr, broker)) }
+        }))
     }
 }

@@ -1,9 +1,10 @@
 //! ElectLeaders, and the elections that the controller holds by itself.
 
-use engine::ids::{PartitionId, TopicId};
+use engine::ids::{BrokerId, PartitionId, TopicId};
 
 use super::change::Election;
 use super::{Controller, Decision, ErrorKind, Refusal};
+use crate::cores::PartitionKey;
 use crate::image::Partition;
 use crate::record::MetadataRecord;
 
@@ -73,6 +74,7 @@ impl Controller {
                 outcomes.push(ElectionOutcome { topic, partition, result });
             }
         }
+        self.warn_of_unclean(&records);
         self.decide(records, outcomes).divisible()
     }
 
@@ -103,11 +105,43 @@ impl Controller {
             .topics()
             .partitions()
             .filter(|(topic, _, partition)| concerned(self, topic.id, partition))
-            .filter_map(|(topic, id, _)| self.change(topic.id, id, |c, _| c.election(election)))
+            .filter_map(|(topic, id, _)| self.elect(topic.id, id, election))
             .take(max)
             .collect();
         let more = records.len() == max;
+        self.warn_of_unclean(&records);
         self.decide(records, more).divisible()
+    }
+
+    /// An unclean election takes the most complete replica, where brokers have reported their logs.
+    fn elect(&self, topic: TopicId, id: PartitionId, election: Election) -> Option<MetadataRecord> {
+        let partition = self.topic(topic).partition(id)?;
+        let best = self.most_complete_replica(PartitionKey { topic, partition: id }, partition);
+        self.change(topic, id, |change, _| match best.filter(|_| election == Election::Unclean) {
+            Some(best) => change.leader(best, true),
+            None => change.election(election),
+        })
+    }
+
+    fn warn_of_unclean(&self, records: &[MetadataRecord]) {
+        let mut unclean = records.iter().filter_map(|record| {
+            let MetadataRecord::PartitionChange(change) = record else { return None };
+            let topic = self.topic(TopicId(change.topic_id));
+            let before = topic.partition(PartitionId(change.partition_id))?;
+            let leader = BrokerId(change.leader);
+            let was_eligible = before.isr.contains(&leader) || before.elr.contains(&leader);
+            (change.leader >= 0 && !was_eligible).then_some((topic, change))
+        });
+        if let Some((topic, change)) = unclean.next() {
+            tracing::warn!(
+                partitions = unclean.count() + 1,
+                "unclean election, such as of broker {} for {}-{}: acknowledged records that a new leader \
+                 lacks are lost, and other replicas drop them when they follow it",
+                change.leader,
+                topic.name,
+                change.partition_id
+            );
+        }
     }
 
     fn elect_leader(
@@ -139,7 +173,7 @@ impl Controller {
         if unneeded {
             return Err(Refusal::plain(ErrorKind::ElectionNotNeeded));
         }
-        let record = self.change(found.id, id, |change, _| change.election(election));
+        let record = self.elect(found.id, id, election);
         records.push(record.ok_or_else(|| Refusal::plain(none))?);
         Ok(())
     }

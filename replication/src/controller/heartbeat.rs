@@ -14,7 +14,9 @@ use wire::primitives::Uuid;
 use wire::record::metadata::BrokerRegistrationChangeRecord;
 
 use super::change::{Change, Election, Setting};
+use super::recovery::LogEnd;
 use super::{Controller, Decision, Refusal, Turn};
+use crate::cores::PartitionKey;
 use crate::image::{Broker, Partition};
 use crate::record::MetadataRecord;
 
@@ -35,6 +37,8 @@ pub struct Heartbeat {
     pub offline_directories: Vec<Uuid>,
     /// Directories that take no new partitions; `None` if it does not say.
     pub cordoned_directories: Option<Vec<Uuid>>,
+    /// Its logs of partitions without a leader; `None` from a broker that cannot report them.
+    pub log_ends: Option<Vec<LogEnd>>,
 }
 
 /// What the broker is told.
@@ -53,6 +57,8 @@ pub struct HeartbeatReply {
 pub(super) enum Departure {
     /// It keeps what it has.
     Clean(BrokerId),
+    /// It keeps what it has, and its session has expired.
+    Expired(BrokerId),
     /// It may have lost records: it is not eligible any more either.
     Unclean(BrokerId),
 }
@@ -78,10 +84,13 @@ impl Controller {
         }
         let broker = self.image.brokers().get(id).cloned().expect("its epoch was checked");
         let (now, next) = self.standings(&broker, beat);
+        let was_doubted = self.sessions.confirm(id, beat.log_ends.is_some());
         let mut records = Vec::new();
         if now != next {
             match next {
-                Standing::Fenced | Standing::ShutDownNow => self.fence(&broker, &mut records),
+                Standing::Fenced | Standing::ShutDownNow => {
+                    self.fence(&broker, Departure::Clean(id), &mut records);
+                }
                 Standing::Unfenced => self.unfence(&broker, &mut records),
                 Standing::ControlledShutdown => self.start_shutdown(&broker, &mut records),
             }
@@ -101,7 +110,42 @@ impl Controller {
         if next == Standing::ControlledShutdown {
             self.sessions.shutting_down(id, self.next.0 - 1);
         }
-        decision
+        match next {
+            Standing::Unfenced => decision.then(self.elect_after(beat, was_doubted || now != next)),
+            _ => decision,
+        }
+    }
+
+    /// Holds the elections that a heartbeat makes possible. `is_back`: the broker was fenced or doubted before.
+    fn elect_after(&mut self, beat: &Heartbeat, is_back: bool) -> Decision<()> {
+        let ends = beat.log_ends.as_deref().unwrap_or_default();
+        self.note_log_ends(beat.broker, beat.epoch, ends);
+        if !is_back && ends.is_empty() {
+            return Decision::unchanged(());
+        }
+        let mut keys: Vec<_> = ends.iter().map(|log| log.key).collect();
+        let mut records = Vec::new();
+        if is_back {
+            let own = self.image.topics().partitions_of(beat.broker);
+            for (topic, partition, _) in own.filter(|(.., state)| state.leader.is_none()) {
+                keys.push(PartitionKey { topic: topic.id, partition });
+                records.extend(self.change(topic.id, partition, |change, unclean| {
+                    change.election(if unclean { Election::Unclean } else { Election::Online })
+                }));
+            }
+        }
+        let eligible = self.decide(records, ());
+        keys.sort_unstable();
+        keys.dedup();
+        let records = self.elect_most_complete(&keys);
+        eligible.then(self.decide(records, ()))
+    }
+
+    /// Notes that a broker's port refuses connections, although it is not fenced for that.
+    pub fn doubt_broker(&mut self, id: BrokerId, epoch: i64) {
+        if self.check_broker_epoch(id, epoch).is_ok() {
+            self.sessions.doubt(id);
+        }
     }
 
     /// Fences the broker that has been silent for longest, if that is too long; call it until
@@ -111,8 +155,9 @@ impl Controller {
             return Decision::unchanged(None);
         };
         let mut records = Vec::new();
+        self.sessions.doubt_silent(now, self.options.session_timeout);
         if let Some(broker) = self.image.brokers().get(id).cloned() {
-            self.fence(&broker, &mut records);
+            self.fence(&broker, Departure::Expired(id), &mut records);
         }
         self.sessions.touch(now, id, true, -1);
         self.decide(records, Some(id)).divisible()
@@ -148,7 +193,7 @@ impl Controller {
             return Decision::unchanged(false);
         };
         let mut records = Vec::new();
-        self.fence(&broker, &mut records);
+        self.fence(&broker, Departure::Clean(id), &mut records);
         self.sessions.touch(now, id, true, -1);
         self.decide(records, true).divisible()
     }
@@ -160,13 +205,22 @@ impl Controller {
     }
 
     /// Takes a broker out of every ISR (and ELR) that it is in.
+    ///
+    /// If it crashed and the rest of an ISR may have crashed with it, they all leave together. Otherwise the rest
+    /// could commit records without it, so it would be no candidate, and the partition would wait for just those
+    /// brokers that happened to leave last. One that is alive after all is elected at its next heartbeat.
     pub(super) fn depart(&self, departure: Departure, records: &mut Vec<MetadataRecord>) {
-        let (Departure::Clean(id) | Departure::Unclean(id)) = departure;
+        let (Departure::Clean(id) | Departure::Expired(id) | Departure::Unclean(id)) = departure;
+        let may_take_others = self.elr_enabled() && !matches!(departure, Departure::Clean(_));
         let unclean = matches!(departure, Departure::Unclean(_));
         let acceptable = |broker| broker != id && self.image.brokers().is_active(broker);
         self.update_partitions(&acceptable, unclean.then_some(id), records, |_, _, partition| {
             let concerned = partition.isr.contains(&id) || unclean && partition.elr.contains(&id);
-            concerned.then(|| without(&partition.isr, id))
+            let rest = concerned.then(|| without(&partition.isr, id))?;
+            let takes_others = may_take_others
+                && partition.isr.contains(&id)
+                && rest.iter().all(|other| self.sessions.is_doubted(*other));
+            Some(if takes_others { Vec::new() } else { rest })
         });
     }
 
@@ -205,11 +259,22 @@ impl Controller {
         id: PartitionId,
         with: impl for<'a> FnOnce(Change<'a>, bool) -> Change<'a>,
     ) -> Option<MetadataRecord> {
+        let partition = self.topic(topic).partition(id)?;
+        self.change_among(topic, id, &|broker| self.is_online(broker, partition), with)
+    }
+
+    /// As [`Self::change`], for a change that itself decides which replicas are online.
+    pub(super) fn change_among(
+        &self,
+        topic: TopicId,
+        id: PartitionId,
+        is_online: &dyn Fn(BrokerId) -> bool,
+        with: impl for<'a> FnOnce(Change<'a>, bool) -> Change<'a>,
+    ) -> Option<MetadataRecord> {
         let of = self.topic(topic);
         let partition = of.partition(id)?;
         let rules = self.election_rules(of);
-        let may_lead =
-            |broker| self.image.brokers().is_active(broker) && self.is_online(broker, partition);
+        let may_lead = |broker| self.image.brokers().is_active(broker) && is_online(broker);
         let default_directory = |broker| self.default_directory(broker);
         let setting = self.setting(&may_lead, &default_directory, rules.min_isr);
         let change = with(Change::new(setting, topic, id, partition), rules.unclean);
@@ -218,13 +283,14 @@ impl Controller {
 
     /// What one change is built in.
     fn setting<'a>(
-        &self,
+        &'a self,
         acceptable: &'a dyn Fn(BrokerId) -> bool,
         default_directory: &'a dyn Fn(BrokerId) -> Uuid,
         min_isr: usize,
     ) -> Setting<'a> {
         let (version, elr_enabled) = (self.metadata_version(), self.elr_enabled());
-        Setting { acceptable, default_directory, version, elr_enabled, min_isr }
+        let sessions = &self.sessions;
+        Setting { acceptable, sessions, default_directory, version, elr_enabled, min_isr }
     }
 
     /// Whether the replica's directory is not known to have failed.
@@ -277,8 +343,8 @@ impl Controller {
         session.is_some_and(|session| beat.metadata_offset >= session.registered_at)
     }
 
-    fn fence(&self, broker: &Broker, records: &mut Vec<MetadataRecord>) {
-        self.depart(Departure::Clean(broker.id), records);
+    fn fence(&self, broker: &Broker, departure: Departure, records: &mut Vec<MetadataRecord>) {
+        self.depart(departure, records);
         let record = BrokerRegistrationChangeRecord { fenced: FENCE, ..change_of(broker) };
         if !broker.fenced {
             records.push(record.into());

@@ -5,7 +5,7 @@ use wire::record::metadata::PartitionChangeRecord;
 
 use super::change::Election;
 use super::{Controller, Decision, ErrorKind, Refusal};
-use crate::image::{LeaderRecovery, NO_LEADER_CHANGE, Partition};
+use crate::image::{LeaderRecovery, NO_LEADER_CHANGE, Partition, directory};
 use crate::record::MetadataRecord;
 
 /// Changes that one leader asks for.
@@ -105,10 +105,13 @@ impl Controller {
         check_epochs(leader, asked, partition)?;
         check_isr(leader, asked, partition)?;
         let ineligible = |&(id, epoch): &(BrokerId, i64)| {
-            self.image
-                .brokers()
-                .get(id)
-                .is_none_or(|broker| !broker.is_active() || epoch != -1 && epoch != broker.epoch)
+            let is_gone =
+                self.image.brokers().get(id).is_none_or(|broker| {
+                    !broker.is_active() || epoch != -1 && epoch != broker.epoch
+                });
+            // A fetch that was under way must not bring back a replica that has just given up.
+            let is_lost = partition.directory_of(id) == Some(directory::LOST);
+            is_gone || is_lost && !partition.isr.contains(&id)
         };
         if asked.isr.iter().any(ineligible) {
             return refuse(ErrorKind::IneligibleReplica);

@@ -38,6 +38,7 @@ pub mod producer_ids;
 pub mod quotas;
 mod random;
 pub mod reassign;
+pub mod recovery;
 mod refusal;
 mod sessions;
 pub mod tokens;
@@ -49,6 +50,7 @@ use engine::ids::{BrokerId, Offset, PartitionId, TopicId};
 use wire::primitives::Uuid;
 
 pub use self::random::Random;
+use self::recovery::Reports;
 pub use self::refusal::{ErrorKind, Refusal};
 use self::sessions::Sessions;
 use crate::features::{ELR_VERSION, MetadataVersion};
@@ -84,6 +86,7 @@ pub struct Controller {
     /// Offset of the next record.
     next: Offset,
     sessions: Sessions,
+    reports: Reports,
 }
 
 /// What an operation may use of its surroundings.
@@ -144,6 +147,13 @@ impl<T> Decision<T> {
     /// broker concerns every partition that it has, however many.
     fn divisible(self) -> Self {
         Self { divisible: true, ..self }
+    }
+
+    /// This decision followed by the records of the next.
+    fn then(mut self, next: Decision<()>) -> Self {
+        self.records.extend(next.records);
+        self.values.extend(next.values);
+        self
     }
 
     /// The same records with another answer.

@@ -26,6 +26,11 @@ pub(super) struct Session {
     pub(super) shutdown_offset: Option<i64>,
     /// Offset of the record that registered it; the broker must have applied it to be unfenced.
     pub(super) registered_at: i64,
+    /// Unfenced, but possibly dead: not heard from by this controller, long silent, or its port refuses
+    /// connections. Its next heartbeat ends the doubt.
+    is_doubted: bool,
+    /// Whether its heartbeats report the ends of logs; `None` before the first.
+    pub(super) reports_logs: Option<bool>,
 }
 
 impl Sessions {
@@ -36,6 +41,8 @@ impl Sessions {
             metadata_offset: -1,
             shutdown_offset: None,
             registered_at: broker.epoch,
+            is_doubted: !broker.fenced,
+            reports_logs: None,
         };
         Self { by_id: brokers.iter().map(|broker| (broker.id, session(broker))).collect() }
     }
@@ -47,6 +54,8 @@ impl Sessions {
             metadata_offset: -1,
             shutdown_offset: None,
             registered_at: offset,
+            is_doubted: false,
+            reports_logs: None,
         });
         session.registered_at = offset;
     }
@@ -68,6 +77,28 @@ impl Sessions {
                 session.shutdown_offset = None;
             }
         }
+    }
+
+    /// A heartbeat proves that the broker is alive. Returns whether that was in doubt.
+    pub(super) fn confirm(&mut self, id: BrokerId, reports_logs: bool) -> bool {
+        let Some(session) = self.by_id.get_mut(&id) else { return false };
+        session.reports_logs = Some(reports_logs);
+        std::mem::take(&mut session.is_doubted)
+    }
+
+    pub(super) fn doubt(&mut self, id: BrokerId) {
+        self.by_id.entry(id).and_modify(|session| session.is_doubted = true);
+    }
+
+    /// Doubts the brokers that have used up half of their session.
+    pub(super) fn doubt_silent(&mut self, now: Duration, timeout: Duration) {
+        for session in self.by_id.values_mut() {
+            session.is_doubted |= session.seen.is_some_and(|seen| now > seen + timeout / 2);
+        }
+    }
+
+    pub(super) fn is_doubted(&self, id: BrokerId) -> bool {
+        self.get(id).is_some_and(|session| session.is_doubted)
     }
 
     /// The broker has been silent since then, if nothing older is known.

@@ -1,3 +1,5 @@
+mod recovery;
+
 use super::adopt::{AdoptPartition, AdoptTopic, AdoptTopics};
 use super::brokers::RegisterBroker;
 use super::configs::{AlterConfigs, AlterResource, ConfigsChange};
@@ -105,6 +107,7 @@ impl World {
             want_shutdown: false,
             offline_directories: vec![],
             cordoned_directories: None,
+            log_ends: None,
         }
     }
 

@@ -183,7 +183,9 @@ impl Partition {
     #[must_use]
     pub fn can_refill(&self, broker: BrokerId) -> bool {
         let mut eligible = self.isr.iter().chain(&self.elr).peekable();
-        eligible.peek().is_some() && eligible.all(|id| *id != broker)
+        // A candidate of a recovery keeps the evidence of its loss until another replica leads.
+        let is_candidate = self.leader.is_none() && self.last_known_elr.contains(&broker);
+        !is_candidate && eligible.peek().is_some() && eligible.all(|id| *id != broker)
     }
 
     /// The directory of `broker`'s replica.

@@ -99,6 +99,7 @@ impl Desk {
             want_shutdown: false,
             offline_directories: vec![],
             cordoned_directories: None,
+            log_ends: None,
         };
         self.run(now, |desk, turn| desk.heartbeat(turn, &beat)).is_ok()
     }

@@ -378,6 +378,11 @@ impl World {
         self.disks(node).fail_next(path, op, errno);
     }
 
+    /// Lets every operation of kind `op` at or below `path` fail with EIO, until [`World::clear_faults`].
+    pub fn fail_always(&self, node: NodeId, path: &Path, op: DiskOp) {
+        self.disks(node).fail_always(path, op);
+    }
+
     /// Forgets the failures that [`World::fail_next`] asked for and that did not come about.
     pub fn clear_faults(&self, node: NodeId) {
         self.disks(node).clear_faults();

@@ -64,11 +64,15 @@ pub enum Plant {
     EndlessSessions,
     /// Produce waits for its partitions in turn, each in the leader epoch that it has by then.
     LateEpoch,
+    /// A broker claims a clean shutdown after a crash, and whatever recovery finds.
+    CleanAfterLoss,
+    /// A broker does not tell the controller of a replica that cannot serve.
+    UnreportedFailure,
 }
 
 impl Plant {
     /// Bugs that only show in a cluster of several nodes.
-    pub const OF_CLUSTERS: [Self; 9] = [
+    pub const OF_CLUSTERS: [Self; 10] = [
         Self::SkippedTruncation,
         Self::EarlyIsr,
         Self::UnsyncedFetch,
@@ -78,6 +82,7 @@ impl Plant {
         Self::EarlyStrays,
         Self::EndlessSessions,
         Self::LateEpoch,
+        Self::UnreportedFailure,
     ];
 
     /// Every one that shows on a single node.
@@ -135,6 +140,8 @@ impl fmt::Display for Plant {
             Self::EarlyStrays => "early-strays",
             Self::EndlessSessions => "endless-sessions",
             Self::LateEpoch => "late-epoch",
+            Self::CleanAfterLoss => "clean-after-loss",
+            Self::UnreportedFailure => "unreported-failure",
         })
     }
 }

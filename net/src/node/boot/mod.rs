@@ -38,7 +38,7 @@ pub use self::error::{AdoptError, BootError, ExitCode};
 use crate::admin::{self, Ask, Report};
 use crate::api;
 use crate::broker::Broker;
-use crate::broker::{background, checkpoint_files, moves, replicas};
+use crate::broker::{availability, background, checkpoint_files, moves, replicas};
 use crate::conn::listen;
 use crate::controller::term::Terms;
 use crate::controller::{ActiveController, check};
@@ -549,6 +549,7 @@ fn start_tasks(core: &Rc<Core>) {
     core.rt.spawn("deadlines", deadlines).detach();
     core.rt.spawn("housekeeping", background::housekeep(Rc::clone(core))).detach();
     core.rt.spawn("compaction", background::compact(Rc::clone(core))).detach();
+    core.rt.spawn("availability", availability::watch(Rc::clone(core))).detach();
     core.rt.spawn("in-sync sets", replicas::run(Rc::clone(core))).detach();
     for dir in &core.dirs {
         let scrub = Rc::clone(dir).scrub_forever(ScrubLimits::default());

@@ -22,6 +22,23 @@ wire! {
         offline_log_dirs: List<'a, Uuid> [1.., tag 0],
         /// Directories that take no new replicas; null for no news.
         cordoned_log_dirs: Option<List<'a, Uuid>> [2.., tag 1] = None,
+        /// Odradek's own, which Kafka skips: the broker's logs of partitions without a leader. Null from a
+        /// broker that never reports them.
+        log_ends: Option<List<'a, LogEnd>> [0.., tag 1000, ignorable] = None,
+    }
+
+    /// Where one log ends.
+    struct LogEnd {
+        topic_id: Uuid,
+        partition_index: i32,
+        /// The epoch in which the partition has no leader.
+        leader_epoch: i32,
+        /// Epoch of the last record; −1 if there is none.
+        last_epoch: i32,
+        /// −1 if the log is missing.
+        end_offset: i64,
+        /// 0 whole, 1 crashed, 2 cut by recovery, 3 an old copy, 4 lost records.
+        integrity: i8,
     }
 
     /// What the controller thinks of it.

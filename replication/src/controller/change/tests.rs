@@ -36,6 +36,7 @@ impl Case {
     ) -> Option<PartitionChangeRecord> {
         let setting = Setting {
             acceptable: &|broker| self.alive.contains(&broker.0),
+            sessions: &Sessions::default(),
             default_directory: &|_| Uuid([9; 16]),
             version: MetadataVersion(self.level),
             elr_enabled: self.elr,
@@ -77,7 +78,9 @@ fn below_the_minimum_who_leaves_stays_eligible() {
     };
     assert_eq!(record, Some(expected));
     let unclean = case.build(|c| c.isr(b(&[1])).unclean_shutdown(Some(BrokerId(2))));
-    assert_eq!(unclean, Some(PartitionChangeRecord { isr: Some(vec![1]), ..nothing() }));
+    let candidate =
+        PartitionChangeRecord { isr: Some(vec![1]), last_known_elr: Some(vec![1, 2]), ..nothing() };
+    assert_eq!(unclean, Some(candidate));
     case.partition.elr = b(&[3]);
     let recovered = case.build(|c| c.isr(b(&[1, 2])));
     let cleared = PartitionChangeRecord { eligible_leader_replicas: Some(vec![]), ..nothing() };
@@ -180,4 +183,16 @@ fn a_reassignment_starts_and_ends() {
     let swap = case(&[1, 2], &[1, 2], Some(1), &[1, 2]);
     let record = swap.build(|c| c.reassign(b(&[2, 1]), vec![], vec![])).expect("a new order");
     assert_eq!((record.replicas, record.leader), (Some(vec![2, 1]), -2));
+}
+
+#[test]
+fn a_dead_replica_holds_up_only_a_reassignment_that_would_weaken_the_partition() {
+    let ends = |replicas: &[i32], removing: &[i32], isr: &[i32]| {
+        let mut running = case(replicas, &isr[..isr.len() - 1], Some(isr[0]), isr);
+        (running.partition.removing, running.partition.adding) = (b(removing), b(&[4]));
+        running.build(|c| c.isr(b(isr))).expect("the ISR grows").replicas
+    };
+    assert_eq!(ends(&[1, 4, 3, 2], &[2], &[1, 2, 4]), Some(vec![1, 4, 3]));
+    assert_eq!(ends(&[1, 4, 3, 2], &[2], &[2, 4]), None, "one copy would be left");
+    assert_eq!(ends(&[1, 4, 3, 2, 5], &[2, 5], &[1, 2, 4]), None, "the factor falls");
 }

@@ -57,6 +57,7 @@ struct Mount {
 
 #[derive(Clone)]
 struct Fault {
+    is_permanent: bool,
     prefix: PathBuf,
     op: DiskOp,
     errno: i32,
@@ -92,7 +93,18 @@ impl Fs {
 
     pub(super) fn fail_next(&mut self, path: &Path, op: DiskOp, errno: i32) {
         let mount = self.mount_of(path);
-        self.mounts[mount].faults.push(Fault { prefix: normal(path), op, errno });
+        self.mounts[mount].faults.push(Fault {
+            prefix: normal(path),
+            op,
+            errno,
+            is_permanent: false,
+        });
+    }
+
+    pub(super) fn fail_always(&mut self, path: &Path, op: DiskOp) {
+        let mount = self.mount_of(path);
+        let fault = Fault { prefix: normal(path), op, errno: libc::EIO, is_permanent: true };
+        self.mounts[mount].faults.push(fault);
     }
 
     pub(super) fn clear_faults(&mut self) {
@@ -132,6 +144,9 @@ impl Fs {
             return Err(io::Error::from_raw_os_error(libc::EIO));
         }
         match mount.faults.iter().position(|f| f.op == op && normal(path).starts_with(&f.prefix)) {
+            Some(i) if mount.faults[i].is_permanent => {
+                Err(io::Error::from_raw_os_error(mount.faults[i].errno))
+            }
             Some(i) => Err(io::Error::from_raw_os_error(mount.faults.remove(i).errno)),
             None => Ok(()),
         }

@@ -113,6 +113,10 @@ impl Disks {
         self.0.borrow_mut().fail_next(path, op, errno);
     }
 
+    pub(super) fn fail_always(&self, path: &Path, op: DiskOp) {
+        self.0.borrow_mut().fail_always(path, op);
+    }
+
     pub(super) fn clear_faults(&self) {
         self.0.borrow_mut().clear_faults();
     }

@@ -1,0 +1,33 @@
+//! Whether this replica has lost its end, or cannot append: what its broker must tell the controller.
+
+use super::Partition;
+use crate::error::LogError;
+use crate::ids::Offset;
+
+impl Partition {
+    /// The offset that the log is known to have reached before this process started: its end at a clean shutdown,
+    /// or what a checkpoint saw both synced and committed. A log that is opened with less has lost records.
+    #[must_use]
+    pub fn expected_end(&self) -> Offset {
+        let (dir, spec) = (self.log_dir(), &self.spec);
+        let (contents, index) = (dir.contents(), spec.partition.0);
+        let entries = dir.entries(spec.topic_id, index);
+        // Records above the high watermark may have been truncated since.
+        let committed = entries.iter().map(|entry| entry.offset.min(entry.high_watermark)).max();
+        // Kafka's file knows a topic by its name only.
+        let is_namesake =
+            entries.is_empty() && self.log.log_end() == 0 && contents.holds(&spec.topic, index);
+        let counts = contents.clean.is_some()
+            && !is_namesake
+            && !contents.has_forgotten(spec.topic_id, index);
+        let closed_at = contents.recovery_points.get(&(spec.topic.clone(), index)).copied();
+        Offset(committed.max(closed_at.filter(|_| counts)).unwrap_or(0))
+    }
+
+    /// Takes the error of the last append that the disk rejected, on a log that stays open and readable.
+    /// [`EngineCx::rejected_appends`](crate::cx::EngineCx::rejected_appends) tells when to look.
+    #[must_use]
+    pub fn take_append_error(&self) -> Option<LogError> {
+        self.log.append_error.take().map(|error| *error)
+    }
+}

@@ -1,0 +1,137 @@
+//! Which replicas of one core cannot serve. Core 0 is told, and has the controller take them out of leadership and
+//! the ISR: see [`super::directories`].
+//!
+//! | cause | the replica returns |
+//! |---|---|
+//! | its log could not be opened | when a [retry](super::reopen) opens it |
+//! | the disk rejected an append | after a backoff, once the disk has room |
+//! | it is [damaged](set_damaged) | when it is repaired |
+//! | it lost committed records | when the partition has a leader to fetch them from |
+//! | a write or sync failed | at the next start: acknowledged records may be in the journal only |
+
+use std::pin::pin;
+use std::rc::Rc;
+use std::time::Duration;
+
+use engine::error::LogError;
+use engine::ids::CoreId;
+use futures_util::future::{Either, select};
+use replication::controller::recovery::Integrity;
+use replication::cores::PartitionKey;
+
+use crate::calls::broker::{Impairment, ReportImpaired};
+use crate::core::Core;
+use crate::core::availability::Availability;
+use crate::core::partitions::{Owned, Reopen};
+
+/// Makes a replica of this core give up leadership and the ISR while its log stays open, or lets it return. It does
+/// not fetch meanwhile. The last in-sync replica goes on leading, because no other could.
+pub(crate) fn set_damaged(core: &Rc<Core>, key: PartitionKey, damaged: bool) {
+    let mut all = core.availability.damaged.borrow_mut();
+    let has_changed = match damaged {
+        true => core.partitions.owned(key).is_some() && all.insert(key),
+        false => all.remove(&key),
+    };
+    if has_changed {
+        core.availability.note_change();
+    }
+}
+
+/// Forgets a replica that is deleted.
+pub(super) fn forget(core: &Rc<Core>, key: PartitionKey) {
+    set_damaged(core, key, false);
+    let state = &core.availability;
+    state.unwritable.borrow_mut().remove(&key);
+    state.forget_backoff(key);
+    state.integrity.borrow_mut().remove(&key);
+    state.note_change();
+}
+
+fn impairment(state: &Availability, key: PartitionKey, owned: &Owned) -> Option<Impairment> {
+    match owned {
+        // Its directory may not exist yet, and the assignment is what says where to create it.
+        Owned::Offline { reopen: Reopen::WithRoom, .. } => Some(Impairment::Degraded),
+        Owned::Offline { .. } => Some(Impairment::Offline),
+        Owned::Open(log) if matches!(log.failure(), Some(LogError::Failed { .. })) => {
+            Some(Impairment::Offline)
+        }
+        Owned::Open(_) => {
+            let is_short = state.integrity.borrow().get(&key) == Some(&Integrity::Lost);
+            let is_degraded =
+                state.damaged.borrow().contains(&key) || state.unwritable.borrow().contains(&key);
+            match (is_short, is_degraded) {
+                (true, _) => Some(Impairment::Short),
+                (false, true) => Some(Impairment::Degraded),
+                (false, false) => None,
+            }
+        }
+    }
+}
+
+/// Watches the replicas of this core until the node stops. It polls two counters, so that appends pay nothing.
+pub(crate) async fn watch(core: Rc<Core>) {
+    let mut failures = (0, 0);
+    while !core.is_draining() {
+        let changed = pin!(core.availability.changed.1.recv_async());
+        let is_signalled = matches!(select(changed, core.rt.sleep(POLL)).await, Either::Left(_));
+        let now = (core.engine.metrics.logs_failed.get(), core.engine.rejected_appends());
+        let has_failed = std::mem::replace(&mut failures, now) != now;
+        if has_failed {
+            note_rejected_appends(&core);
+        }
+        if retry_unwritable(&core).await || has_failed || is_signalled {
+            report(&core).await;
+        }
+    }
+}
+
+/// Tells core 0, unless all was and is well.
+pub(super) async fn report(core: &Rc<Core>) {
+    let state = &core.availability;
+    let impaired = core.partitions.select(|key, owned| impairment(state, key, owned));
+    if !state.has_impaired.replace(!impaired.is_empty()) && impaired.is_empty() {
+        return;
+    }
+    // Core 0 ends last.
+    let _ = core.call(CoreId(0), ReportImpaired { core: core.id(), impaired }).await;
+}
+
+fn note_rejected_appends(core: &Core) {
+    for (key, partition) in core.partitions.all_open() {
+        if partition.take_append_error().is_some()
+            && core.availability.unwritable.borrow_mut().insert(key)
+        {
+            core.availability.back_off(key, core.rt.now());
+        }
+    }
+}
+
+/// Lets logs return whose backoff is over and whose disk has room. Returns whether there were any.
+async fn retry_unwritable(core: &Core) -> bool {
+    let (state, now) = (&core.availability, core.rt.now());
+    let due: Vec<_> =
+        state.unwritable.borrow().iter().copied().filter(|key| state.is_due(*key, now)).collect();
+    if due.is_empty() {
+        return false;
+    }
+    let mut roomy = Vec::new();
+    for dir in &core.dirs {
+        let space = core.rt.space(dir.path()).await;
+        if space.is_ok_and(|space| space.free_bytes > ROOM_MIN.min(space.total_bytes / 10)) {
+            roomy.push(dir);
+        }
+    }
+    let mut has_returned = false;
+    for key in due {
+        let dir = core.partitions.open(key).map(|partition| partition.log_dir());
+        if dir.is_ok_and(|dir| roomy.iter().any(|other| Rc::ptr_eq(other, &dir))) {
+            has_returned |= state.unwritable.borrow_mut().remove(&key);
+        }
+    }
+    has_returned
+}
+
+/// A quarter of the second within which a replica gives up.
+const POLL: Duration = Duration::from_millis(250);
+/// With less room a replica would soon have to leave again.
+const ROOM_MIN: u64 = 64 << 20;

@@ -1,0 +1,138 @@
+//! What a start finds out about each log, and the reports from which the controller elects the most complete
+//! replica (`replication::controller::recovery`).
+
+use std::collections::BTreeMap;
+use std::pin::pin;
+use std::rc::Rc;
+use std::time::Duration;
+
+use engine::ids::{BrokerId, CoreId};
+use engine::partition::Partition;
+use engine::rt::sim::Plant;
+use futures_util::future::{Either, join_all, select};
+use replication::controller::recovery::{Integrity, LogEnd};
+use replication::cores::PartitionKey;
+use replication::image;
+
+use super::Broker;
+use crate::calls::broker::GatherLogEnds;
+use crate::core::partitions::{Owned, Reopen};
+use crate::core::{Core, Serve};
+
+impl Broker {
+    /// The reports for the next heartbeat. Has another one sent at once if they do not all fit.
+    pub(super) async fn log_ends(&self) -> Vec<LogEnd> {
+        let mut by_core: BTreeMap<CoreId, Vec<PartitionKey>> = BTreeMap::new();
+        for key in self.leaderless.borrow_mut().next_batch() {
+            if let Some(home) = self.core.partitions.home(key) {
+                by_core.entry(home.core).or_default().push(key);
+            }
+        }
+        if self.leaderless.borrow().resume_after.is_some() {
+            self.heartbeat_soon();
+        }
+        let calls = by_core.into_iter().map(|(id, keys)| self.core.call(id, GatherLogEnds(keys)));
+        // A busy core must not cost the broker its session; the next heartbeat has its reports.
+        let gathered = pin!(join_all(calls));
+        let mut ends: Vec<LogEnd> = match select(gathered, self.core.rt.sleep(GATHER_TIMEOUT)).await
+        {
+            Either::Left((ends, _)) => ends.into_iter().flatten().flatten().collect(),
+            Either::Right(_) => Vec::new(),
+        };
+        for log in
+            ends.iter_mut().filter(|it| self.is_old_copy.get() && it.integrity != Integrity::Lost)
+        {
+            log.integrity = Integrity::OldCopy;
+        }
+        ends
+    }
+}
+
+impl Serve for GatherLogEnds {
+    async fn serve(core: Rc<Core>, Self(keys): Self) -> Vec<LogEnd> {
+        keys.into_iter().filter_map(|key| log_end(&core, key)).collect()
+    }
+}
+
+/// `None` while nothing can be said: a log that cannot be read now may yet be the most complete.
+fn log_end(core: &Core, key: PartitionKey) -> Option<LogEnd> {
+    let leader_epoch = core.with_image(|image| {
+        let partition = image.topics().partition(key.topic, key.partition)?;
+        partition.leader.is_none().then_some(partition.leader_epoch)
+    })?;
+    match core.partitions.owned(key)? {
+        Owned::Offline { reopen: Reopen::Empty, .. } => Some(LogEnd {
+            key,
+            leader_epoch,
+            last_epoch: None,
+            end: None,
+            integrity: Integrity::Lost,
+        }),
+        Owned::Open(log) if log.failure().is_none() && log.is_settled() => {
+            let integrity = core.availability.integrity.borrow().get(&key).copied();
+            let (last_epoch, end) = (log.last_epoch(), Some(log.offsets().log_end));
+            let integrity = integrity.unwrap_or(Integrity::Crashed);
+            Some(LogEnd { key, leader_epoch, last_epoch, end, integrity })
+        }
+        Owned::Open(_) | Owned::Offline { .. } => None,
+    }
+}
+
+/// Judges a log that was just opened, and logs what it has lost. Returns whether it may be incomplete.
+pub(super) fn judge(
+    core: &Core,
+    key: PartitionKey,
+    log: &Partition,
+    registered: &image::Partition,
+) -> bool {
+    let me = core.node.id;
+    // A registration ends all memberships of a led ISR, so this replica is new.
+    if is_in_sync(registered, me) || core.rt.planted(Plant::CleanAfterLoss) {
+        return false;
+    }
+    let (end, expected) = (log.offsets().log_end, log.expected_end());
+    let integrity = if end < expected {
+        let remedy = match registered.replicas.len() {
+            1 => {
+                "there is no other replica, so it serves what it has; restore a backup to get them back"
+            }
+            _ => "it fetches them from another replica before it can lead",
+        };
+        tracing::error!(
+            partition = &*log.name(),
+            "records are lost: the log ends at offset {end} and had reached {expected}; {remedy}"
+        );
+        Integrity::Lost
+    } else if log.recovery().cut_bytes > 0 {
+        Integrity::Cut
+    } else if is_eligible(registered, me) {
+        // The controller took the shutdown for clean.
+        Integrity::Whole
+    } else {
+        return false;
+    };
+    if registered.replicas.len() > 1 {
+        core.availability.integrity.borrow_mut().insert(key, integrity);
+    }
+    integrity != Integrity::Whole
+}
+
+/// Forgets what the start found, once the replica is in sync again.
+pub(super) fn forget_if_in_sync(core: &Core, key: PartitionKey, registered: &image::Partition) {
+    if is_in_sync(registered, core.node.id)
+        && core.availability.integrity.borrow_mut().remove(&key) == Some(Integrity::Lost)
+    {
+        core.availability.note_change();
+    }
+}
+
+/// Whether the controller would elect this broker without a comparison.
+pub(super) fn is_eligible(registered: &image::Partition, me: BrokerId) -> bool {
+    registered.isr.contains(&me) || registered.elr.contains(&me)
+}
+
+fn is_in_sync(registered: &image::Partition, me: BrokerId) -> bool {
+    registered.leader.is_some() && registered.isr.contains(&me)
+}
+
+const GATHER_TIMEOUT: Duration = Duration::from_millis(100);

@@ -1,0 +1,63 @@
+//! The health of one core's replicas, as `broker::availability` keeps it.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use engine::rt::Instant;
+use replication::controller::recovery::Integrity;
+use replication::cores::PartitionKey;
+
+/// What one core knows about the health of its replicas. No map has more than an entry for each.
+pub(crate) struct Availability {
+    pub(crate) damaged: RefCell<BTreeSet<PartitionKey>>,
+    /// Logs whose disk rejected an append.
+    pub(crate) unwritable: RefCell<BTreeSet<PartitionKey>>,
+    /// Retries of those, and of logs that could not be opened.
+    backoffs: RefCell<BTreeMap<PartitionKey, Backoff>>,
+    /// What the start found, until the replica is in sync again. Without an entry: [`Integrity::Crashed`].
+    pub(crate) integrity: RefCell<BTreeMap<PartitionKey, Integrity>>,
+    /// Whether the last report named any replica.
+    pub(crate) has_impaired: Cell<bool>,
+    /// Holds one signal at most: core 0 needs a new report.
+    pub(crate) changed: (flume::Sender<()>, flume::Receiver<()>),
+}
+
+#[derive(Clone, Copy)]
+struct Backoff {
+    until: Instant,
+    pause: Duration,
+}
+
+impl Availability {
+    /// Has core 0 told soon.
+    pub(crate) fn note_change(&self) {
+        let _ = self.changed.0.try_send(());
+    }
+
+    /// Doubles the pause before the next retry, unless the last failure was long ago.
+    pub(crate) fn back_off(&self, key: PartitionKey, now: Instant) {
+        let mut backoffs = self.backoffs.borrow_mut();
+        let recent = backoffs.get(&key).filter(|last| now < last.until + PAUSE_MAX);
+        let pause = recent.map_or(PAUSE_MIN, |last| (last.pause * 2).min(PAUSE_MAX));
+        backoffs.insert(key, Backoff { until: now + pause, pause });
+    }
+
+    pub(crate) fn is_due(&self, key: PartitionKey, now: Instant) -> bool {
+        self.backoffs.borrow().get(&key).is_none_or(|backoff| backoff.until <= now)
+    }
+
+    pub(crate) fn forget_backoff(&self, key: PartitionKey) {
+        self.backoffs.borrow_mut().remove(&key);
+    }
+}
+
+impl Default for Availability {
+    fn default() -> Self {
+        let (damaged, unwritable, backoffs, integrity, has_impaired) = Default::default();
+        Self { damaged, unwritable, backoffs, integrity, has_impaired, changed: flume::bounded(1) }
+    }
+}
+
+const PAUSE_MIN: Duration = Duration::from_secs(1);
+const PAUSE_MAX: Duration = Duration::from_secs(30);

@@ -1,0 +1,432 @@
+//! Brokers that have lost records or cannot serve, in a cluster of one controller and three brokers.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::rc::{Rc, Weak};
+use std::time::Duration;
+
+use config::Config;
+use engine::ids::{BrokerId, CoreId, PartitionId};
+use engine::rt::sim::{Crash, DiskOp, DiskOptions, NodeId, SimOptions, World};
+use engine::rt::{OpenMode, Rt};
+use replication::controller::brokers::RegisterBroker;
+use replication::controller::create::{CreateTopics, NewTopic};
+use replication::controller::heartbeat::Heartbeat;
+use replication::controller::reassign::{AlterReassignments, Reassign};
+use replication::cores::PartitionKey;
+use replication::image::{Partition, directory};
+use wire::error_code::ErrorCode;
+use wire::primitives::Uuid;
+
+use super::replicas::create;
+use super::{fetch, produce};
+use crate::broker::availability::set_damaged;
+use crate::controller::link::ControllerLink;
+use crate::core::Core;
+use crate::core::node::supported_features;
+use crate::node::boot::{self, Handle};
+use crate::testing::{Client, Lines, Whole};
+
+thread_local! {
+    /// Core 0 of each node that has started. The simulated nodes run on the test's thread.
+    static CORES: RefCell<BTreeMap<usize, Weak<Core>>> = const { RefCell::new(BTreeMap::new()) };
+}
+
+/// Node 0 is the controller. Topic `t` has one partition on brokers 1 to 3, with `min.insync.replicas=2`.
+struct Cluster {
+    world: World,
+    machines: Vec<NodeId>,
+    handles: BTreeMap<usize, Handle>,
+    settings: Vec<String>,
+    /// Why nodes have ended.
+    errors: Rc<RefCell<Vec<String>>>,
+}
+
+impl Cluster {
+    fn start(settings: &[&str]) -> Self {
+        Self::with_min_isr("2", settings)
+    }
+
+    fn with_min_isr(min_isr: &'static str, settings: &[&str]) -> Self {
+        let world = World::new(1, SimOptions::default());
+        let machines: Vec<_> = (0..4).map(|_| world.add_node(1)).collect();
+        world.add_disk(machines[1], Path::new("/b"), DiskOptions::default());
+        let settings = settings.iter().map(|set| (*set).to_owned()).collect();
+        let mut cluster =
+            Self { world, machines, handles: BTreeMap::new(), settings, errors: Rc::default() };
+        (0..4).for_each(|node| cluster.boot(node));
+        cluster.client(1, async move |mut client| {
+            // One partition for each broker, so that `t` goes to a second log directory if there is one.
+            assert_eq!(client.create("u", 3, &[]).await, ErrorCode::NONE);
+            create(&mut client, &[1, 2, 3], &[("min.insync.replicas", min_isr)]).await;
+        });
+        cluster.world.run_for(SECOND);
+        cluster
+    }
+
+    fn boot(&mut self, node: usize) {
+        let (role, listener) = match node {
+            0 => ("controller", "CONTROLLER"),
+            _ => ("broker", "PLAINTEXT"),
+        };
+        let own = [
+            format!("node.id={node}"),
+            format!("process.roles={role}"),
+            format!("listeners={listener}://{}", self.addr(node)),
+            format!("controller.quorum.voters=0@{}", self.addr(0)),
+        ];
+        let builder = Config::builder()
+            .set("log.dirs=/data")
+            .set("cluster.id=AAAAAAAAAAAAAAAAAAAAAg")
+            .set("controller.listener.names=CONTROLLER")
+            .set("odradek.journal.bytes=0");
+        let builder = own.iter().chain(&self.settings).fold(builder, |all, set| all.set(set));
+        let probe = move |core: Rc<Core>| {
+            CORES.with_borrow_mut(|cores| cores.insert(node, Rc::downgrade(&core)));
+        };
+        CORES.with_borrow_mut(|cores| cores.remove(&node));
+        let config = builder.build().expect("valid settings");
+        let (starts, handle) =
+            boot::core_starts_probed(config, 1, None, |_| (), Some(Box::new(probe)));
+        self.handles.insert(node, handle);
+        for start in starts {
+            let errors = Rc::clone(&self.errors);
+            self.world.start_core(self.machines[node], CoreId(0), move |rt| async move {
+                let ended = boot::run(rt, start).await;
+                errors.borrow_mut().extend(ended.err().map(|error| error.to_string()));
+            });
+        }
+        let is_ready = || CORES.with_borrow(|cores| cores.contains_key(&node));
+        assert!(self.world.run_until(Duration::from_secs(60), is_ready), "{:?}", self.errors);
+    }
+
+    fn kill(&self, node: usize) {
+        self.world.crash(self.machines[node], Crash::Kill);
+        self.world.restart(self.machines[node]);
+    }
+
+    fn stop(&self, node: usize) {
+        self.handles[&node].stop();
+        self.world.run_for(Duration::from_secs(3));
+        self.kill(node);
+    }
+
+    fn addr(&self, node: usize) -> SocketAddr {
+        SocketAddr::new(self.world.ip(self.machines[node]), 9092)
+    }
+
+    fn client<T: 'static>(&self, node: usize, task: impl AsyncFnOnce(Client) -> T + 'static) -> T {
+        let (rt, addr) = (self.world.client_rt(), self.addr(node));
+        let task = async move { task(Client::connect(&rt, addr).await).await };
+        self.world.block_on(Duration::from_secs(60), task).expect("the client ends")
+    }
+
+    fn on_disk<T: 'static>(
+        &self,
+        node: usize,
+        task: impl AsyncFnOnce(Rt) -> std::io::Result<T> + 'static,
+    ) -> T {
+        let rt = self.world.rt(self.machines[node], CoreId(0));
+        let done = self.world.block_on(Duration::from_secs(60), async move { task(rt).await });
+        done.expect("in time").expect("the disk works")
+    }
+
+    fn produce(&self, node: usize, value: &'static str) -> ErrorCode {
+        self.client(node, async move |mut client| produce(&mut client, "t", 0, &[value]).await.0)
+    }
+
+    fn high_watermark(&self, node: usize) -> (ErrorCode, i64) {
+        let (code, end, _) = self.client(node, async |mut it| fetch(&mut it, "t", 0, 0, 0).await);
+        (code, end)
+    }
+
+    /// Writes four batches of one size.
+    fn filled(self) -> Self {
+        (0..4).for_each(|_| assert_eq!(self.produce(1, "record"), ErrorCode::NONE));
+        // The followers learn the high watermark.
+        self.world.run_for(SECOND);
+        self
+    }
+
+    /// Cuts a log behind its second batch, which recovery cannot tell from a log that ends there.
+    fn cut_log(&self, node: usize) {
+        let len = 2 * super::batch(&["record"]).len() as u64;
+        self.on_disk(node, async move |rt| {
+            let file = rt.open(Path::new(SEGMENT), OpenMode::ReadWrite).await?;
+            file.truncate(len).await?;
+            file.sync().await
+        });
+    }
+
+    fn expect(&self, within: Duration, so: impl Fn(&Partition) -> bool) {
+        assert!(self.world.run_until(within, || so(&state())), "{:?}", state());
+    }
+
+    fn expect_all_records(&self) {
+        self.expect(SOON, |it| it.isr.len() == 3);
+        self.world.run_for(Duration::from_secs(1));
+        for node in 1..=3 {
+            let log = core(node).partitions.open(key()).expect("it is open");
+            assert_eq!(log.offsets().high_watermark.0, 4, "broker {node}");
+        }
+    }
+
+    fn why_not_ready(&self, node: usize) -> Vec<String> {
+        let report = self.handles[&node].ask(false).expect("it runs");
+        self.world.run_until(SOON, || !report.is_empty());
+        crate::admin::health::missing(&report.try_recv().expect("a report"))
+    }
+
+    fn fill_disk(&self, node: usize) {
+        self.world.set_disk(self.machines[node], Path::new("/b"), |it| it.total_bytes = 0);
+        let large = &*"x".repeat(900_000).leak();
+        assert!((0..20).any(|_| self.produce(node, large) == ErrorCode::KAFKA_STORAGE_ERROR));
+    }
+}
+
+fn core(node: usize) -> Rc<Core> {
+    CORES.with_borrow(|cores| cores[&node].upgrade()).expect("the node runs")
+}
+
+fn key() -> PartitionKey {
+    let topic = core(0).image().topics().named("t").expect("created").id;
+    PartitionKey { topic, partition: PartitionId(0) }
+}
+
+/// The partition as the controller has it.
+fn state() -> Partition {
+    let (image, key) = (core(0).image(), key());
+    Partition::clone(image.topics().partition(key.topic, key.partition).expect("created"))
+}
+
+fn has_left(partition: &Partition, id: i32) -> bool {
+    partition.leader.is_some() && !partition.isr.contains(&BrokerId(id))
+}
+
+#[test]
+fn a_crashed_replica_that_lost_its_end_unnoticed_is_not_elected() {
+    let lines = Lines::of("the election waits");
+    let _logging = tracing::subscriber::set_default(lines.clone());
+    let mut cluster = Cluster::start(&[]).filled();
+    (0..4).for_each(|node| cluster.kill(node));
+    cluster.cut_log(1);
+    cluster.boot(0);
+    cluster.boot(1);
+    cluster.world.run_for(Duration::from_secs(20));
+    assert_eq!((state().leader, lines.take().len()), (None, 1));
+    cluster.kill(0);
+    cluster.boot(0);
+    cluster.boot(3);
+    cluster.expect(SOON, |it| it.leader == Some(BrokerId(3)));
+    cluster.boot(2);
+    cluster.expect_all_records();
+}
+
+#[test]
+fn a_clean_shutdown_counts_only_for_a_whole_log() {
+    for is_missing in [false, true] {
+        let mut cluster = Cluster::start(&[]).filled();
+        [3, 2, 1].into_iter().for_each(|node| cluster.stop(node));
+        match is_missing {
+            true => cluster.on_disk(1, async |rt| rt.remove_dir_all(Path::new("/data/t-0")).await),
+            false => cluster.cut_log(1),
+        }
+        cluster.boot(1);
+        cluster.world.run_for(SOON);
+        assert_eq!(state().leader, None);
+        // That is what keeps a controller of Apache Kafka from electing its last leader.
+        assert_eq!(state().directory_of(BrokerId(1)), Some(directory::LOST));
+        cluster.boot(2);
+        cluster.boot(3);
+        cluster.expect_all_records();
+    }
+}
+
+#[test]
+fn a_whole_replica_leads_alone_after_a_clean_shutdown() {
+    let mut cluster = Cluster::start(&[]).filled();
+    [3, 2, 1].into_iter().for_each(|node| cluster.stop(node));
+    cluster.boot(2);
+    cluster.expect(SECOND, |it| it.leader == Some(BrokerId(2)));
+}
+
+#[test]
+fn a_failed_log_gives_up_leadership_even_if_the_controller_is_away() {
+    let mut cluster = Cluster::start(&["broker.session.timeout.ms=60000"]).filled();
+    let fail = |cluster: &Cluster, node: usize| {
+        cluster.world.fail_next(cluster.machines[node], Path::new(SEGMENT), DiskOp::Write, 5);
+        assert_eq!(cluster.produce(node, "x"), ErrorCode::KAFKA_STORAGE_ERROR);
+    };
+    fail(&cluster, 1);
+    cluster.expect(SECOND, |it| has_left(it, 1));
+    cluster.world.run_for(SECOND);
+    assert_eq!(cluster.produce(2, "x"), ErrorCode::NONE);
+    assert!(cluster.why_not_ready(1).concat().contains("cannot serve: 1, such as t-0"));
+    cluster.kill(1);
+    cluster.boot(1);
+    cluster.expect(SOON, |it| it.isr.len() == 3);
+
+    cluster.kill(0);
+    fail(&cluster, 2);
+    cluster.world.run_for(Duration::from_secs(15));
+    cluster.boot(0);
+    cluster.expect(SOON, |it| has_left(it, 2));
+}
+
+#[test]
+fn a_full_leader_steps_back_until_it_has_room() {
+    let cluster = Cluster::start(&[TWO_DISKS]).filled();
+    cluster.fill_disk(1);
+    cluster.expect(SECOND, |it| has_left(it, 1));
+    cluster.world.run_for(SOON);
+    assert!(has_left(&state(), 1));
+    cluster.world.set_disk(cluster.machines[1], Path::new("/b"), |it| *it = DiskOptions::default());
+    cluster.expect(SOON, |it| it.isr.len() == 3);
+    cluster.world.run_for(SECOND);
+    assert_eq!(cluster.why_not_ready(1), [""; 0]);
+}
+
+#[test]
+fn the_last_replica_in_sync_serves_reads_from_a_full_disk() {
+    let cluster = Cluster::with_min_isr("1", &[TWO_DISKS]).filled();
+    [3, 2].into_iter().for_each(|node| cluster.stop(node));
+    cluster.fill_disk(1);
+    cluster.world.run_for(SOON);
+    assert_eq!(cluster.high_watermark(1).0, ErrorCode::NONE);
+}
+
+#[test]
+fn damaged_replicas_step_back_except_the_last_and_return() {
+    let cluster = Cluster::start(&[]).filled();
+    set_damaged(&core(1), key(), true);
+    cluster.expect(SECOND, |it| has_left(it, 1));
+    (2..=3).for_each(|node| set_damaged(&core(node), key(), true));
+    cluster.world.run_for(SOON);
+    let [last] = state().isr[..] else { panic!("{:?}", state()) };
+    assert_eq!(cluster.high_watermark(last.0 as usize), (ErrorCode::NONE, 4));
+    (1..=3).for_each(|node| set_damaged(&core(node), key(), false));
+    cluster.expect_all_records();
+}
+
+#[test]
+fn a_log_that_could_not_be_opened_is_retried() {
+    let mut cluster = Cluster::start(&[]).filled();
+    cluster.stop(1);
+    cluster.world.fail_next(cluster.machines[1], Path::new(SEGMENT), DiskOp::Read, 5);
+    cluster.boot(1);
+    assert_eq!(state().directory_of(BrokerId(1)), Some(directory::LOST));
+    cluster.expect_all_records();
+}
+
+#[test]
+fn preferred_elections_obey_their_keys() {
+    for (is_enabled, leader) in [(true, 1), (false, 2)] {
+        let enable = format!("auto.leader.rebalance.enable={is_enabled}");
+        let mut cluster = Cluster::start(&[&enable, "leader.imbalance.check.interval.seconds=2"]);
+        cluster.stop(1);
+        cluster.boot(1);
+        cluster.world.run_for(SOON);
+        assert_eq!(state().leader, Some(BrokerId(leader)));
+    }
+}
+
+#[test]
+fn a_controlled_shutdown_outlasts_a_controller_that_is_away() {
+    let mut cluster = Cluster::start(&[]).filled();
+    cluster.kill(0);
+    cluster.handles[&1].stop();
+    cluster.world.run_for(Duration::from_secs(6));
+    cluster.boot(0);
+    // The new controller has never reached the broker, so only its session would end otherwise.
+    cluster.expect(Duration::from_secs(4), |it| has_left(it, 1));
+}
+
+#[test]
+fn a_broker_that_cannot_report_a_failed_directory_stops() {
+    for is_controller_away in [false, true] {
+        let settings = [TWO_DISKS, "log.dir.failure.timeout.ms=3000"];
+        let cluster = Cluster::start(&settings).filled();
+        if is_controller_away {
+            cluster.kill(0);
+        }
+        cluster.world.kill_disk(cluster.machines[1], Path::new("/b"));
+        assert_eq!(cluster.produce(1, "x"), ErrorCode::KAFKA_STORAGE_ERROR);
+        cluster.world.run_for(3 * SOON);
+        let errors = cluster.errors.borrow().concat();
+        assert_eq!(
+            errors.contains("log.dir.failure.timeout.ms=3000"),
+            is_controller_away,
+            "{errors}"
+        );
+    }
+}
+
+#[test]
+fn preferred_elections_go_on_at_once_after_a_full_batch() {
+    let mut node = Whole::new(1, 1, &["leader.imbalance.check.interval.seconds=30"]);
+    let preferred = node.probe(async |core| {
+        // Two brokers that exist at the controller only, so that no log is opened.
+        let link = ControllerLink::of(&core);
+        let mut beats = Vec::new();
+        for id in [2, 3] {
+            let request = RegisterBroker {
+                id: BrokerId(id.into()),
+                cluster_id: core.node.cluster_id.clone(),
+                incarnation: Uuid([id; 16]),
+                endpoints: Vec::new(),
+                features: supported_features(),
+                rack: None,
+                directories: vec![Uuid([id; 16])],
+                previous_epoch: -1,
+            };
+            beats.push(Heartbeat {
+                broker: request.id,
+                epoch: link.register(request).await.expect("registered"),
+                metadata_offset: i64::MAX,
+                want_fence: false,
+                want_shutdown: false,
+                offline_directories: Vec::new(),
+                cordoned_directories: None,
+                log_ends: None,
+            });
+        }
+        let beat = async || {
+            for beat in &beats {
+                link.heartbeat(beat.clone()).await.expect("registered");
+            }
+        };
+        beat().await;
+        let (count, order) = (1_100, |first, second| vec![BrokerId(first), BrokerId(second)]);
+        let assignments = (0..count).map(|id| (PartitionId(id), order(2, 3))).collect();
+        let (name, partitions, replication_factor) = ("t".to_owned(), -1, -1);
+        let topic =
+            NewTopic { name, partitions, replication_factor, assignments, ..NewTopic::default() };
+        link.forward(CreateTopics { topics: vec![topic], validate_only: false })
+            .await
+            .expect("created");
+        let swap = |id| Reassign {
+            topic: "t".to_owned(),
+            partition: PartitionId(id),
+            replicas: Some(order(3, 2)),
+        };
+        let partitions = (0..count).map(swap).collect();
+        link.forward(AlterReassignments { partitions, allow_replication_factor_change: false })
+            .await
+            .expect("swapped");
+        for _ in 0..8 {
+            core.rt.sleep(5 * SECOND).await;
+            beat().await;
+        }
+        core.image().topics().partitions().filter(|(.., it)| it.leader == Some(BrokerId(3))).count()
+    });
+    node.boot();
+    assert_eq!(node.taken(&preferred), 1_100);
+}
+
+const SEGMENT: &str = "/data/t-0/00000000000000000000.log";
+/// A node stops if its metadata log cannot grow, so `t` gets the second disk.
+const TWO_DISKS: &str = "log.dirs=/data,/b";
+const SECOND: Duration = Duration::from_secs(1);
+const SOON: Duration = Duration::from_secs(10);

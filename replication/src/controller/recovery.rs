@@ -1,0 +1,288 @@
+//! Elects a leader after all in-sync replicas have crashed.
+//!
+//! A crashed replica may lack acknowledged records without knowing it, so it leaves the ISR and the ELR when it
+//! registers. It stays a *candidate*, in the partition's `LastKnownElr`. While a partition has no leader, brokers
+//! report the ends of their logs in heartbeats. If fewer than `min.insync.replicas` disks are bad, any
+//! `min.insync.replicas` candidates include a sound one, and the most complete of them has every acknowledged
+//! record.
+//!
+//! Only candidates count: another replica may have a higher last epoch and still lack committed records. The
+//! candidates are in the metadata and brokers repeat their reports, so the next controller goes on where this one
+//! stopped.
+
+use std::collections::BTreeMap;
+
+use engine::ids::{BrokerId, LeaderEpoch, Offset};
+
+use super::Controller;
+use crate::cores::PartitionKey;
+use crate::image::Partition;
+use crate::record::MetadataRecord;
+
+/// The end of one broker's log of a partition without a leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LogEnd {
+    /// The partition.
+    pub key: PartitionKey,
+    /// The epoch in which the partition has no leader. The log cannot change before the next.
+    pub leader_epoch: LeaderEpoch,
+    /// Epoch of the last record; `None` if the log has no record.
+    pub last_epoch: Option<LeaderEpoch>,
+    /// The log end offset; `None` if the log is missing.
+    pub end: Option<Offset>,
+    /// What the broker knows about losses.
+    pub integrity: Integrity,
+}
+
+/// What a broker knows about a log after its start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(i8)]
+pub enum Integrity {
+    /// The shutdown was clean, and the log ends where it did.
+    Whole = 0,
+    /// The broker crashed, and recovery found nothing wrong.
+    Crashed = 1,
+    /// Recovery cut bytes off the end: an unfinished write, or damage.
+    Cut = 2,
+    /// The log directories seem to be a copy from before the broker's last start.
+    OldCopy = 3,
+    /// The log is missing, or ends before records that were committed.
+    Lost = 4,
+}
+
+impl Integrity {
+    /// From its number on the wire. A number of a later release counts as the worst case.
+    #[must_use]
+    pub fn from_code(code: i8) -> Self {
+        let known = [Self::Whole, Self::Crashed, Self::Cut, Self::OldCopy];
+        known.into_iter().find(|it| *it as i8 == code).unwrap_or(Self::Lost)
+    }
+}
+
+/// Reports about partitions without a leader: at most one for each replica in the metadata.
+#[derive(Debug, Default)]
+pub(super) struct Reports(BTreeMap<PartitionKey, Reported>);
+
+#[derive(Debug)]
+struct Reported {
+    leader_epoch: LeaderEpoch,
+    /// With the epoch of the registration that sent each.
+    logs: BTreeMap<BrokerId, (i64, LogEnd)>,
+    is_wait_logged: bool,
+}
+
+type Log = (BrokerId, LogEnd);
+
+enum Verdict {
+    /// This replica has every acknowledged record.
+    Complete(BrokerId),
+    /// Every candidate is back, but some cannot report. Apache Kafka elects one in this state too.
+    Uncompared(BrokerId),
+    Wait,
+}
+
+impl Controller {
+    /// Keeps the reports of one heartbeat, and drops those that an election has outdated.
+    pub(super) fn note_log_ends(&mut self, broker: BrokerId, epoch: i64, ends: &[LogEnd]) {
+        let topics = self.image.topics();
+        let leaderless = |key: &PartitionKey, epoch| {
+            let partition = topics.partition(key.topic, key.partition);
+            partition.filter(|it| it.leader.is_none() && it.leader_epoch == epoch)
+        };
+        self.reports.0.retain(|key, reported| leaderless(key, reported.leader_epoch).is_some());
+        for log in ends {
+            let partition = leaderless(&log.key, log.leader_epoch);
+            if partition.is_some_and(|it| it.replicas.contains(&broker)) {
+                let reported = self.reports.0.entry(log.key).or_insert_with(|| Reported {
+                    leader_epoch: log.leader_epoch,
+                    logs: BTreeMap::new(),
+                    is_wait_logged: false,
+                });
+                reported.logs.insert(broker, (epoch, *log));
+            }
+        }
+    }
+
+    /// Elects leaders for those of `keys` whose candidates have reported enough. Logs one line for each outcome,
+    /// however many partitions share it.
+    pub(super) fn elect_most_complete(&mut self, keys: &[PartitionKey]) -> Vec<MetadataRecord> {
+        let (mut complete, mut uncompared, mut waiting) = (Vec::new(), Vec::new(), Vec::new());
+        let mut records = Vec::new();
+        for &key in keys {
+            let Some(partition) = self.image.topics().partition(key.topic, key.partition) else {
+                continue;
+            };
+            if partition.leader.is_some() || !partition.isr.is_empty() {
+                continue;
+            }
+            let (leader, is_unclean) = match self.verdict(key, partition) {
+                Verdict::Complete(leader) => (leader, false),
+                Verdict::Uncompared(leader) => (leader, true),
+                Verdict::Wait => {
+                    let has_report = !self.candidate_logs(key, partition).is_empty();
+                    if let Some(reported) = self.reports.0.get_mut(&key).filter(|_| has_report)
+                        && !std::mem::replace(&mut reported.is_wait_logged, true)
+                    {
+                        waiting.push(key);
+                    }
+                    continue;
+                }
+            };
+            if is_unclean { &mut uncompared } else { &mut complete }.push((key, leader));
+            records.extend(
+                self.change(key.topic, key.partition, |change, _| {
+                    change.leader(leader, is_unclean)
+                }),
+            );
+        }
+        self.log_outcomes(&complete, &uncompared, &waiting);
+        records
+    }
+
+    /// The best leader for an unclean election, as far as the reports of all replicas tell.
+    pub(super) fn most_complete_replica(
+        &self,
+        key: PartitionKey,
+        partition: &Partition,
+    ) -> Option<BrokerId> {
+        let (id, log) = self.most_complete(partition, &self.logs(key, partition))?;
+        let may_have_more = |id: &BrokerId| self.cannot_report(*id, partition);
+        (log.integrity != Integrity::Lost || !partition.replicas.iter().any(may_have_more))
+            .then_some(id)
+    }
+
+    fn verdict(&self, key: PartitionKey, partition: &Partition) -> Verdict {
+        let logs = self.candidate_logs(key, partition);
+        let is_online = |(id, _): &Log| self.is_online(*id, partition);
+        let is_whole = |log: &&Log| log.1.integrity == Integrity::Whole && is_online(log);
+        if let Some((id, _)) = logs.iter().find(is_whole) {
+            return Verdict::Complete(*id);
+        }
+        let usable: Vec<Log> =
+            logs.iter().copied().filter(|(_, log)| log.integrity != Integrity::Lost).collect();
+        let best = self.most_complete(partition, &usable).filter(is_online);
+        let is_suspect = |(_, log): &Log| log.integrity != Integrity::Crashed;
+        let candidates = candidates(partition);
+        let needed = match usable.as_slice() {
+            [(_, only)] if only.integrity == Integrity::OldCopy && logs.len() == 1 => 2,
+            // With `min.insync.replicas=1` no bad disk is promised for, but a sign of one is worth a second opinion.
+            _ if usable.iter().all(is_suspect) => self.min_isr(key).max(2).min(candidates.len()),
+            _ => self.min_isr(key).min(candidates.len()),
+        };
+        if let Some((id, _)) = best.filter(|_| logs.len() >= needed) {
+            return Verdict::Complete(id);
+        }
+        let silent: Vec<_> =
+            candidates.iter().filter(|id| self.cannot_report(**id, partition)).collect();
+        match silent.first() {
+            // A log that reports was synced before it was acknowledged; Apache Kafka's was not.
+            Some(first) if logs.len() + silent.len() == candidates.len() => {
+                Verdict::Uncompared(best.filter(|log| !is_suspect(log)).map_or(**first, |it| it.0))
+            }
+            _ => Verdict::Wait,
+        }
+    }
+
+    fn min_isr(&self, key: PartitionKey) -> usize {
+        self.election_rules(self.topic(key.topic)).min_isr
+    }
+
+    /// Whether a broker could lead, but is of Apache Kafka or of a release that reports no logs.
+    fn cannot_report(&self, id: BrokerId, partition: &Partition) -> bool {
+        self.image.brokers().is_active(id)
+            && self.is_online(id, partition)
+            && self.sessions.get(id).is_some_and(|session| session.reports_logs == Some(false))
+    }
+
+    /// Current reports of active brokers, in the order of the replicas.
+    fn logs(&self, key: PartitionKey, partition: &Partition) -> Vec<Log> {
+        let reported = self.reports.0.get(&key);
+        let reported = reported.filter(|it| it.leader_epoch == partition.leader_epoch);
+        let log_of = |id: &BrokerId| {
+            let (epoch, log) = reported?.logs.get(id)?;
+            let broker = self.image.brokers().get(*id)?;
+            (broker.is_active() && broker.epoch == *epoch).then_some((*id, *log))
+        };
+        partition.replicas.iter().filter_map(log_of).collect()
+    }
+
+    fn candidate_logs(&self, key: PartitionKey, partition: &Partition) -> Vec<Log> {
+        let (mut logs, candidates) = (self.logs(key, partition), candidates(partition));
+        logs.retain(|(id, _)| candidates.contains(id));
+        logs
+    }
+
+    /// The log with the highest last epoch and end offset; of equal ones the first that is online.
+    fn most_complete(&self, partition: &Partition, logs: &[Log]) -> Option<Log> {
+        let best = |has_records: bool| {
+            let logs = logs.iter().rev().filter(|(_, log)| log.end.is_some());
+            logs.filter(|(_, log)| log.last_epoch.is_some() == has_records)
+                .max_by_key(|(id, log)| (log.last_epoch, log.end, self.is_online(*id, partition)))
+        };
+        // Retention may have emptied a complete log, and then only its end offset can be compared.
+        match (best(true), best(false)) {
+            (Some(filled), Some(empty)) if empty.1.end > filled.1.end => Some(*empty),
+            (filled, empty) => filled.or(empty).copied(),
+        }
+    }
+
+    fn log_outcomes(
+        &self,
+        complete: &[(PartitionKey, BrokerId)],
+        uncompared: &[(PartitionKey, BrokerId)],
+        waiting: &[PartitionKey],
+    ) {
+        let name = |key: &PartitionKey| format!("{}-{}", self.topic(key.topic).name, key.partition);
+        if let Some((key, leader)) = complete.first() {
+            tracing::info!(
+                partitions = complete.len(),
+                "elected the most complete replica after a crash, such as broker {leader} for {}",
+                name(key)
+            );
+        }
+        if let Some((key, leader)) = uncompared.first() {
+            tracing::warn!(
+                partitions = uncompared.len(),
+                "all in-sync replicas crashed, and some brokers cannot report their logs; elected leaders \
+                 that may lack acknowledged records, such as broker {leader} for {}",
+                name(key)
+            );
+        }
+        let Some(key) = waiting.first() else { return };
+        let Some(partition) = self.image.topics().partition(key.topic, key.partition) else {
+            return;
+        };
+        let logs = self.candidate_logs(*key, partition);
+        let states = candidates(partition).into_iter().map(|id| {
+            let log = logs.iter().find(|(other, _)| *other == id).map(|(_, log)| log);
+            format!("broker {id} {}", describe(log))
+        });
+        tracing::warn!(
+            partitions = waiting.len(),
+            "all in-sync replicas crashed or lost records, so the election waits for more of them. For {}, with \
+             min.insync.replicas={}: {}. Start the missing brokers, or restore their logs. An unclean \
+             election (kafka-leader-election --election-type unclean) ends the wait, and may lose \
+             acknowledged records",
+            name(key),
+            self.min_isr(*key),
+            states.collect::<Vec<_>>().join(", ")
+        );
+    }
+}
+
+/// The replicas that had every committed record when the partition lost its leader; that leader first.
+fn candidates(partition: &Partition) -> Vec<BrokerId> {
+    let known = &partition.last_known_elr;
+    let all = known.iter().chain(partition.elr.iter().filter(|id| !known.contains(id)));
+    all.copied().filter(|id| partition.replicas.contains(id)).collect()
+}
+
+fn describe(log: Option<&LogEnd>) -> String {
+    match log.map(|log| (log.end, log.integrity)) {
+        None => "has not reported".to_owned(),
+        Some((None, _)) => "has no log".to_owned(),
+        Some((Some(end), Integrity::Lost)) => format!("lost records and ends at offset {end}"),
+        Some((Some(end), Integrity::OldCopy)) => format!("has an old copy up to offset {end}"),
+        Some((Some(end), _)) => format!("ends at offset {end}"),
+    }
+}

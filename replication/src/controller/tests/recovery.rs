@@ -1,0 +1,194 @@
+//! Elections after crashes, and replicas that step back. Topic `t` has one partition on brokers 1 to 3.
+
+use super::*;
+use crate::controller::recovery::Integrity::{Crashed, Cut, Lost, OldCopy, Whole};
+use crate::controller::recovery::{Integrity, LogEnd};
+use crate::cores::PartitionKey;
+
+impl World {
+    fn replicated(min_isr: &str) -> Self {
+        let mut world = Self::new(3);
+        let configs = vec![("min.insync.replicas".to_owned(), Some(min_isr.to_owned()))];
+        world.create(vec![NewTopic { configs, ..assigned("t", &[(0, &[1, 2, 3])]) }]);
+        world
+    }
+
+    fn fail_over(&mut self) {
+        let committed = Loader::new(self.controller.image().clone());
+        let (options, next) = (self.controller.options.clone(), self.controller.next_offset());
+        let activated = Controller::activate(self.now, options, &committed, next, &[]);
+        self.controller = activated.expect("known features").0;
+    }
+
+    fn send(&mut self, beat: &Heartbeat) {
+        self.turn(|c, turn| c.heartbeat(turn, beat)).outcome.expect("registered");
+    }
+
+    fn shut_down(&mut self, id: i32) {
+        self.send(&Heartbeat { want_fence: true, ..self.beat(id) });
+    }
+
+    fn register_crashed(&mut self, id: i32) {
+        let request = Self::registration(id, 2, -1);
+        self.turn(|c, turn| c.register_broker(turn, &request)).outcome.expect("may register");
+    }
+
+    /// A heartbeat with a log of this last epoch and end offset; returns the leader after it.
+    fn report(&mut self, id: i32, (epoch, end): (i32, i64), integrity: Integrity) -> Option<i32> {
+        let log = LogEnd {
+            key: PartitionKey { topic: self.topic_id("t"), partition: PartitionId(0) },
+            leader_epoch: self.partition("t", 0).leader_epoch,
+            last_epoch: (epoch >= 0).then_some(LeaderEpoch(epoch)),
+            end: Some(Offset(end)),
+            integrity,
+        };
+        self.send(&Heartbeat { log_ends: Some(vec![log]), ..self.beat(id) });
+        self.leader()
+    }
+
+    fn restart(&mut self, id: i32, log: (i32, i64), integrity: Integrity) -> Option<i32> {
+        self.register_crashed(id);
+        self.report(id, log, integrity)
+    }
+
+    fn leader(&self) -> Option<i32> {
+        self.partition("t", 0).leader.map(|id| id.0)
+    }
+
+    fn assign(&mut self, id: i32, to: Uuid) {
+        let assignments = vec![(self.topic_id("t"), PartitionId(0), to)];
+        let request =
+            AssignDirectories { broker: BrokerId(id), epoch: self.beat(id).epoch, assignments };
+        self.controller.assign_directories(&request).outcome.expect("registered");
+    }
+}
+
+fn after_blackout(min_isr: &str) -> World {
+    let mut world = World::replicated(min_isr);
+    world.fail_over();
+    world
+}
+
+#[test]
+fn after_a_blackout_any_two_replicas_elect_the_more_complete() {
+    for (first, second) in [(1, 2), (1, 3), (2, 1), (3, 1), (2, 3), (3, 2)] {
+        for (logs, winner) in [
+            ([(0, 10), (0, 20)], second),
+            ([(0, 20), (0, 10)], first),
+            ([(0, 20), (1, 15)], second),
+            // Retention has emptied the second log.
+            ([(0, 10), (-1, 20)], second),
+        ] {
+            let mut world = after_blackout("2");
+            assert_eq!(world.restart(first, logs[0], Crashed), None);
+            assert_eq!(world.restart(second, logs[1], Crashed), Some(winner), "{logs:?}");
+            assert_eq!(world.partition("t", 0).recovery, LeaderRecovery::Recovered);
+        }
+    }
+}
+
+#[test]
+fn brokers_whose_sessions_expire_together_are_all_candidates() {
+    let mut world = World::replicated("2");
+    world.now += SESSION_TIMEOUT * 2;
+    while world.controller.fence_stale_broker(world.now).outcome.is_some() {}
+    assert_eq!(world.restart(1, (0, 20), Crashed), None);
+    assert_eq!(world.restart(2, (0, 10), Crashed), Some(1));
+}
+
+#[test]
+fn the_next_controller_goes_on_with_the_comparison() {
+    let mut world = after_blackout("2");
+    assert_eq!(world.restart(1, (0, 10), Crashed), None);
+    world.fail_over();
+    assert_eq!(world.restart(2, (0, 20), Crashed), None, "broker 1 has to report again");
+    assert_eq!(world.report(1, (0, 10), Crashed), Some(2));
+}
+
+#[test]
+fn a_replica_that_had_left_the_isr_is_no_candidate() {
+    let mut world = World::replicated("2");
+    [3, 2, 1].into_iter().for_each(|id| world.shut_down(id));
+    assert_eq!(world.restart(1, (0, 10), Crashed), None);
+    assert_eq!(world.restart(3, (5, 99), Crashed), None);
+    assert_eq!(world.restart(2, (0, 20), Crashed), Some(2));
+}
+
+#[test]
+fn a_follower_that_crashed_under_a_lone_leader_stays_a_candidate() {
+    let mut world = World::replicated("2");
+    world.shut_down(3);
+    assert_eq!(world.restart(2, (0, 20), Crashed), Some(1));
+    // The controller never sees the leader die.
+    world.register_crashed(1);
+    assert_eq!(world.report(1, (0, 10), Crashed), None);
+    assert_eq!(world.report(2, (0, 20), Crashed), Some(2));
+}
+
+#[test]
+fn a_broker_that_was_only_doubted_leads_at_its_next_heartbeat() {
+    let mut world = after_blackout("1");
+    world.register_crashed(1);
+    assert_eq!(world.leader(), None);
+    world.send(&world.beat(3));
+    let partition = world.partition("t", 0);
+    assert_eq!((partition.isr, partition.elr), (ids(&[3]), vec![]), "it commits alone from here");
+}
+
+#[test]
+fn a_whole_log_needs_no_second_one_and_a_suspect_log_does() {
+    assert_eq!(after_blackout("2").restart(1, (0, 10), Whole), Some(1));
+    assert_eq!(after_blackout("1").restart(1, (0, 10), Crashed), Some(1));
+    for integrity in [Cut, OldCopy, Lost] {
+        let mut world = after_blackout("1");
+        assert_eq!(world.restart(1, (0, 10), integrity), None);
+        assert_eq!(world.restart(2, (0, 20), Crashed), Some(2));
+    }
+}
+
+#[test]
+fn the_operator_ends_the_wait_and_gets_the_most_complete_replica() {
+    let mut world = World::replicated("1");
+    [2, 3, 1].into_iter().for_each(|id| world.shut_down(id));
+    assert_eq!(world.restart(1, (0, 5), Lost), None);
+    assert_eq!(world.restart(2, (0, 10), Crashed), None);
+    assert_eq!(world.restart(3, (0, 20), Crashed), None);
+    let elected = world.controller.elect_leaders(ElectionKind::Unclean, None).outcome;
+    assert_eq!(elected[0].result, Ok(()));
+    assert_eq!(world.leader(), Some(3));
+}
+
+#[test]
+fn brokers_that_cannot_report_get_their_last_leader_when_all_are_back() {
+    let mut world = after_blackout("2");
+    for (id, leader) in [(3, None), (1, None), (2, Some(1))] {
+        world.start_broker(id, 2, -1);
+        assert_eq!(world.leader(), leader);
+    }
+    assert_eq!(world.partition("t", 0).recovery, LeaderRecovery::Recovering);
+}
+
+#[test]
+fn a_replica_in_the_lost_directory_stays_out_until_it_is_assigned_back() {
+    let mut world = World::replicated("2");
+    world.assign(1, directory::LOST);
+    let partition = world.partition("t", 0);
+    assert_eq!((world.leader(), &partition.isr), (Some(2), &ids(&[2, 3])));
+    let grow = AlterIsr {
+        topic: world.topic_id("t"),
+        partition: PartitionId(0),
+        leader_epoch: partition.leader_epoch,
+        partition_epoch: partition.partition_epoch,
+        isr: [2, 3, 1].map(|id| (BrokerId(id), -1)).into(),
+        recovery: LeaderRecovery::Recovered,
+    };
+    let request =
+        AlterPartition { broker: BrokerId(2), epoch: world.beat(2).epoch, partitions: vec![grow] };
+    let outcome = world.controller.alter_partition(&request).outcome.expect("registered").remove(0);
+    assert_eq!(outcome.result, Err(Refusal::plain(ErrorKind::IneligibleReplica)));
+    world.assign(2, directory::LOST);
+    world.assign(3, directory::LOST);
+    assert_eq!(world.leader(), None);
+    world.assign(2, World::directory(2));
+    assert_eq!(world.leader(), Some(2));
+}
