@@ -70,6 +70,10 @@ pub enum Fault {
     LeaderReturns,
     /// A leader is isolated and replaced. Then the other nodes die, and clients reach only the old leader.
     DeposedLeaderAlone,
+    /// A broker's disk fails for good.
+    BrokenDisk,
+    /// All nodes lose power, and one broker never returns.
+    LostBroker,
 }
 
 impl Fault {
@@ -169,6 +173,8 @@ impl fmt::Display for Fault {
             Self::SlowResolver => "slow resolver",
             Self::LeaderReturns => "leader returns",
             Self::DeposedLeaderAlone => "deposed leader alone",
+            Self::BrokenDisk => "broken disk",
+            Self::LostBroker => "lost broker",
         })
     }
 }

@@ -10,6 +10,7 @@ use replication::image::Image;
 use wire::error_code::ErrorCode;
 use wire::primitives::Uuid;
 
+use crate::faults::Fault;
 use crate::record::RecordId;
 
 /// A partition of one incarnation of a topic.
@@ -113,6 +114,14 @@ pub(crate) struct Copy {
     pub audit: Audit,
     /// The number of the audit to compare with, from 0.
     pub original: usize,
+}
+
+/// From an audit's first attempt to append until it succeeded or gave up.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct AppendWait {
+    pub place: Place,
+    pub began: Duration,
+    pub took: Duration,
 }
 
 /// A step of replication.
@@ -289,6 +298,10 @@ pub(crate) struct History {
     pub calm_since: Option<Duration>,
     /// The broker that was cut off at the end of the run, for longer than its session.
     pub cut_off: Option<BrokerId>,
+    /// The fault that never heals, with which the run ends, and when it began.
+    pub permanent_fault: Option<(Fault, Duration)>,
+    /// How long audits waited for partitions to take a record.
+    pub append_waits: Vec<AppendWait>,
     /// Who was told to lead, by partition and epoch.
     pub leaders: BTreeMap<(Place, i32), BTreeSet<i32>>,
     /// What nodes reported and what producers were told, in the order of time.

@@ -55,6 +55,7 @@ fn watcher(plant: Plant) -> Option<&'static str> {
         Plant::EarlyStrays => Some("removals"),
         Plant::LateEpoch => Some("acked"),
         Plant::EndlessSessions => Some("bounded"),
+        Plant::UnreportedFailure => Some("liveness"),
         Plant::EarlyIsr | Plant::UnsyncedFetch => Some("in_sync"),
         Plant::ForgottenVotes | Plant::MinorityMetadata | Plant::LateVoters => Some("quorum"),
         _ => None,

@@ -50,6 +50,7 @@ impl Run {
             Fault::Reassignment => self.reassign(),
             Fault::LeaderReturns => self.move_leader_and_back(),
             Fault::DeposedLeaderAlone => self.leave_deposed_leader_alone(),
+            Fault::BrokenDisk | Fault::LostBroker => unreachable!("a fault that ends a run"),
             Fault::CrashInFormat | Fault::FailedMeta | Fault::FullDisk | Fault::FlippedBit => {
                 unreachable!("a fault of single nodes")
             }

@@ -2,12 +2,13 @@
 //!
 //! ```text
 //! start ─ clients at work ─ faults, at times one within another ─ clients done ─ all healed and in sync ─ audit
-//!       ─ all lose power ─ start ─ in sync ─ groups settle ─ audit ─ at times a broker is cut off for good
+//!       ─ all lose power ─ start ─ in sync ─ groups settle ─ audit ─ at times a fault that never heals
 //! ```
 
 mod harm;
 mod leaders;
 mod members;
+mod permanent;
 mod resolver;
 mod settings;
 
@@ -37,6 +38,7 @@ pub(crate) fn run(seed: u64, options: Options) -> Outcome {
 
 struct Run {
     seed: u64,
+    plant: Option<Plant>,
     rng: Rng,
     world: Rc<World>,
     nodes: Vec<Node>,
@@ -86,6 +88,7 @@ impl Run {
         });
         Self {
             seed,
+            plant: options.plant,
             rng,
             world,
             nodes,
@@ -135,8 +138,13 @@ impl Run {
             settle(scene).await;
         });
         self.audit();
-        if self.rng.one_in(8) {
-            self.cut_off_for_good();
+        match self.rng.below(8) {
+            // Nothing else shows this bug, so a hunt for it need not wait for the draw.
+            _ if self.plant == Some(Plant::UnreportedFailure) => self.end_with(Fault::BrokenDisk),
+            0 => self.cut_off_for_good(),
+            1 | 2 => self.end_with(Fault::BrokenDisk),
+            3 => self.end_with(Fault::LostBroker),
+            _ => {}
         }
         self.outcome()
     }

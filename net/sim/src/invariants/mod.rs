@@ -11,6 +11,7 @@ mod fenced;
 mod images;
 mod in_sync;
 mod leaders;
+mod liveness;
 mod log_start;
 mod offsets;
 mod owned;
@@ -64,6 +65,7 @@ const TABLE: &[(&str, Check)] = &[
     ("images", images::check),
     ("in_sync", in_sync::check),
     ("leaders", leaders::check),
+    ("liveness", liveness::check),
     ("log_start", log_start::check),
     ("offsets", offsets::check),
     ("owned", owned::check),

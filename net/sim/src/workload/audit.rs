@@ -9,7 +9,7 @@ use super::Client;
 use super::consumer::EARLIEST;
 use super::produce::{PRODUCE_VERSION, Size, answers, note_sent, note_told, prepare, request};
 use super::reading::Wish;
-use crate::history::{Audit, Place};
+use crate::history::{AppendWait, Audit, Place};
 
 impl Client {
     /// Appends a record to every partition that exists, and reads all of them from start to end.
@@ -32,7 +32,11 @@ impl Client {
             }
         }
         for place in places {
-            if !self.append(place).await || !self.read_all(place).await {
+            let began = self.scene.now();
+            let is_appended = self.append(place).await;
+            let wait = AppendWait { place, began, took: self.scene.now() - began };
+            self.scene.history.borrow_mut().append_waits.push(wait);
+            if !is_appended || !self.read_all(place).await {
                 return;
             }
         }

@@ -1,0 +1,21 @@
+//! While a majority of voters and enough sound in-sync replicas can talk, every partition gets a leader that serves,
+//! within a bounded time. Faults that never heal count too: some runs end with one, and then append to every
+//! partition.
+
+use std::time::Duration;
+
+use super::Report;
+use crate::history::History;
+
+pub(super) fn check(history: &History, report: &mut Report) {
+    let Some((fault, since)) = history.permanent_fault else { return };
+    for wait in history.append_waits.iter().filter(|wait| wait.began >= since) {
+        if wait.took > WAIT_MAX {
+            let (place, took) = (wait.place, wait.took);
+            report.violated(format!("{place} took no records for {took:?} after a {fault}"));
+        }
+    }
+}
+
+/// The longest session, some rounds of electing a controller, and a client's timeout.
+const WAIT_MAX: Duration = Duration::from_secs(25);
