@@ -103,7 +103,7 @@ impl Broker {
                 // One heartbeat starts the shutdown; other brokers may take their time.
                 Ok(_) => self.core.rt.sleep(LEAVE_PAUSE).await,
                 // The controllers may be electing another.
-                Err(failure)
+                Err(_)
                     if self.displaced().is_none()
                         && self.core.rt.now() < deadline
                         && self.leads_for_others() =>
