@@ -13,6 +13,7 @@ mod losses;
 mod lost;
 mod metadata;
 mod moved;
+mod offline_dirs;
 mod overtaking;
 mod permissions;
 mod quorums;

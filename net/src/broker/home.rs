@@ -170,6 +170,11 @@ impl Homes {
         self.failed.insert(dir);
     }
 
+    /// A directory was offline at the start, so it is not in the list. It has the index behind the others.
+    pub(crate) fn fail_unlisted(&mut self) {
+        self.fail(self.dirs.len());
+    }
+
     /// A partition is not on disk any more.
     pub(crate) fn lose(&mut self, topic: &str, partition: i32) {
         self.found.remove(&(topic.to_owned(), partition));
@@ -223,6 +228,9 @@ impl Homes {
                 None if self.is_replaced(topic, partition) => self.emptiest(),
                 None => return Holder::Missing(id),
             },
+            (None, None) if self.may_be_offline(topic, partition) => {
+                return Holder::Missing(directory::LOST);
+            }
             (None, None) => preferred.unwrap_or_else(|| self.emptiest()),
         };
         self.dirs[dir].1 += 1;
@@ -234,6 +242,15 @@ impl Homes {
     fn is_replaced(&self, topic: &Topic, partition: PartitionId) -> bool {
         let can_refill = topic.partition(partition).is_some_and(|it| it.can_refill(self.broker));
         self.failed.is_empty() && can_refill
+    }
+
+    /// Whether records that only this broker may have could be in a directory that was offline at the start, although
+    /// the controller was never told so.
+    fn may_be_offline(&self, topic: &Topic, partition: PartitionId) -> bool {
+        // The metadata log is among those found until the start is over. Later partitions are new.
+        let is_starting = !self.found.is_empty();
+        let can_refill = topic.partition(partition).is_some_and(|it| it.can_refill(self.broker));
+        is_starting && self.failed.contains(&self.dirs.len()) && !can_refill
     }
 
     /// The directory that holds or held the partition: if it is lost, the partition must not be

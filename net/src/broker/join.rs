@@ -29,6 +29,9 @@ impl Broker {
         dirs: &Dirs,
         removed: &Removed,
     ) -> Result<(), BootError> {
+        if dirs.has_offline {
+            self.homes.borrow_mut().fail_unlisted();
+        }
         let (core, id) = (&self.core, self.core.node.id);
         self.check_cluster(dirs).await.map_err(BootError::Cluster)?;
         self.enter(dirs, self.previous_epoch(dirs).await).await?;
@@ -160,6 +163,10 @@ impl Broker {
     }
 
     async fn previous_epoch(&self, dirs: &Dirs) -> i64 {
+        // Nobody knows what an offline directory still holds.
+        if dirs.has_offline {
+            return -1;
+        }
         let image = self.replica.image();
         let config = self.dynamic_config(&image);
         let published = Published { image: Arc::new(image), config };

@@ -1,13 +1,14 @@
-//! A follower and its leader, both whole nodes: fetch sessions, logins and host names.
+//! A follower and its leader, both whole nodes: fetch sessions, logins, host names and an offline directory.
 
 use std::net::SocketAddr;
+use std::path::Path;
 use std::rc::Rc;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use config::Config;
-use engine::ids::CoreId;
-use engine::rt::sim::{NodeId, ResolverOptions, SimOptions, World};
+use engine::ids::{CoreId, PartitionId};
+use engine::rt::sim::{Crash, DiskOp, NodeId, ResolverOptions, SimOptions, World};
 use wire::api_key::ApiKey;
 use wire::error_code::ErrorCode;
 use wire::msg::delete_topics::{DeleteTopicState, DeleteTopicsRequest};
@@ -31,6 +32,8 @@ struct Pair {
 struct Observed {
     fetch_sessions: usize,
     logins: u64,
+    /// The size of the ELR of `t-0`.
+    eligible: usize,
 }
 
 impl Pair {
@@ -41,9 +44,12 @@ impl Pair {
         let sink = Arc::clone(&observed);
         let watch = async move |core: Rc<Core>| {
             loop {
+                let image = core.image();
+                let partition = image.topics().named("t").and_then(|t| t.partition(PartitionId(0)));
                 *sink.lock().expect("one thread") = Observed {
                     fetch_sessions: core.sessions.borrow().len(),
                     logins: core.metrics.logins.get(),
+                    eligible: partition.map_or(0, |partition| partition.elr.len()),
                 };
                 core.rt.sleep(Duration::from_millis(100)).await;
             }
@@ -56,6 +62,8 @@ impl Pair {
             [start(&world, leader, settings, Some(probe)), start(&world, follower, settings, None)];
         let pair = Self { world, leader, follower, observed, _handles: handles };
         let created = pair.client(Duration::from_secs(5), async |mut client| {
+            // A broker with two directories puts this in its first, and then `t-0` in its second.
+            assert_eq!(client.create("u", 2, &[]).await, ErrorCode::NONE);
             create(&mut client, &[1, 2], &[("min.insync.replicas", "2")]).await
         });
         created.expect("in time");
@@ -171,4 +179,24 @@ fn nodes_log_in_again_without_losing_a_connection() {
         assert!(pair.observed().logins >= before + 9);
     });
     assert_eq!(expired.take(), [""; 0]);
+}
+
+#[test]
+fn a_replica_in_an_offline_directory_is_neither_eligible_nor_created_elsewhere() {
+    const EIO: i32 = 5;
+    let settings = ["log.dirs=/a,/b"];
+    let pair = Pair::start(&settings);
+    let (world, follower) = (&pair.world, pair.follower);
+    let exists = |path: &'static str| {
+        let rt = world.rt(follower, CoreId(0));
+        let exists = async move { rt.exists(Path::new(path)).await.expect("readable") };
+        world.block_on(Duration::from_secs(1), exists).expect("in time")
+    };
+    assert!(exists("/b/t-0"));
+    world.crash(follower, Crash::Kill);
+    assert_eq!(pair.observed().eligible, 1);
+    world.restart(follower);
+    world.fail_next(follower, Path::new("/b"), DiskOp::Read, EIO);
+    let _handle = start(world, follower, &settings, None);
+    assert_eq!((pair.observed().eligible, exists("/a/t-0")), (0, false));
 }

@@ -182,7 +182,7 @@ async fn directories(client: &mut Client) -> Vec<(String, ErrorCode, usize)> {
 }
 
 /// Of which partitions of `t` the only replica is offline.
-async fn offline_partitions(client: &mut Client) -> Vec<bool> {
+pub(super) async fn offline_partitions(client: &mut Client) -> Vec<bool> {
     let topic = MetadataRequestTopic { name: Some("t"), ..MetadataRequestTopic::default() };
     let request = MetadataRequest { topics: Some(vec![topic].into()), ..Default::default() };
     let asked = client.ask(ApiKey::Metadata, 12, &request, |cur| {

@@ -5,7 +5,8 @@
 //! ```
 //!
 //! Nothing is changed before `take`, not even a lock file made; whatever is refused, is refused
-//! before. Formatting writes `meta.properties`, as Kafka's `kafka-storage format` does.
+//! before. Formatting writes `meta.properties`, as Kafka's `kafka-storage format` does. A directory with I/O errors
+//! is left out ([`Offline`]).
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -18,14 +19,17 @@ use engine::rt::{FileLock, Rt};
 use wire::primitives::Uuid;
 
 use super::error::BootError;
+use super::offline::Offline;
 
 /// The directories of a node, locked for as long as this lives.
 pub(crate) struct Dirs {
     pub(crate) cluster_id: String,
-    /// In the order of `log.dirs`.
+    /// In the order of `log.dirs`, without those that are offline.
     pub(crate) contents: Vec<Arc<DirContents>>,
     /// Index of the directory that holds the metadata log, or will.
     pub(crate) metadata: usize,
+    /// A directory of `log.dirs` is offline. Partitions that are in none of the others may be there.
+    pub(crate) has_offline: bool,
     _locks: Vec<FileLock>,
 }
 
@@ -42,6 +46,7 @@ pub(crate) struct Found {
     /// In the order of `log.dirs`.
     roots: Vec<Root>,
     metadata: usize,
+    offline: Offline,
 }
 
 struct Root {
@@ -57,25 +62,26 @@ impl Found {
     /// Inspects every configured directory, and locks those that can be locked without leaving a
     /// trace.
     pub(crate) async fn look(rt: &Rt, config: &Config) -> Result<Self, BootError> {
-        let mut roots = Vec::new();
+        let (mut inspected, mut offline) = (Vec::new(), Offline::default());
         for path in config.log_dirs() {
             let path = absolute(path);
-            let state = DirContents::inspect(rt, &path).await?;
-            roots.push(Root { path, state, contents: None, lock: None });
-        }
-        let cluster_id = agree(config, &roots)?;
-        for root in &mut roots {
-            root.lock = DirContents::lock_again(rt, &root.path).await?;
-        }
-        for root in &mut roots {
-            if let DirState::Formatted(_) = root.state {
-                let contents = DirContents::read(rt, &root.path).await?;
-                contents.check_journals(rt).await?;
-                root.contents = Some(contents);
+            let state = DirContents::inspect(rt, &path).await.map_err(BootError::from);
+            if let Some(state) = offline.unless_failed(&path, state)? {
+                inspected.push(Root { path, state, contents: None, lock: None });
             }
         }
+        let cluster_id = agree(config, &inspected)?;
+        let mut roots = Vec::new();
+        for mut root in inspected {
+            let read = root.read(rt).await;
+            roots.extend(offline.unless_failed(&root.path, read)?.map(|()| root));
+        }
         let metadata = metadata_root(&roots)?;
-        Ok(Self { cluster_id, roots, metadata })
+        // An offline directory may hold the metadata log, and a second one would forget votes or the whole cluster.
+        if metadata.is_none() {
+            offline.reject()?;
+        }
+        Ok(Self { cluster_id, roots, metadata: metadata.unwrap_or(0), offline })
     }
 
     /// Whether no directory belongs to a cluster yet.
@@ -152,35 +158,43 @@ impl Found {
         cores: usize,
     ) -> Result<Dirs, BootError> {
         let journals = if config.odradek_journal_bytes > 0 { cores } else { 0 };
-        for root in &mut self.roots {
-            root.lock(rt).await?;
+        let metadata_path = self.metadata_root().to_owned();
+        let is_first_start = metadata_root(&self.roots)?.is_none();
+        let mut offline = self.offline;
+        let mut is_usable = |path: &Path, outcome: Result<(), BootError>| {
+            if is_first_start || path == metadata_path {
+                return outcome.map(|()| true);
+            }
+            offline.unless_failed(path, outcome).map(|done| done.is_some())
+        };
+        let mut locked = Vec::new();
+        for mut root in std::mem::take(&mut self.roots) {
+            let outcome = root.lock(rt).await;
+            locked.extend(is_usable(&root.path, outcome)?.then_some(root));
         }
         let cluster_id = self.cluster_id.unwrap_or_else(|| random_id(rt).to_string());
-        for root in &mut self.roots {
-            root.format(rt, &cluster_id, config.node_id).await?;
+        let mut formatted = Vec::new();
+        for mut root in locked {
+            let outcome = root.format(rt, &cluster_id, config.node_id).await;
+            formatted.extend(is_usable(&root.path, outcome)?.then_some(root));
         }
         let (mut contents, mut locks) = (Vec::new(), Vec::new());
-        for root in self.roots {
-            contents.push(match root.contents {
-                Some(contents) => contents,
-                None => {
-                    let contents = DirContents::read(rt, &root.path).await?;
-                    contents.check_journals(rt).await?;
-                    contents
-                }
-            });
+        for mut root in formatted {
+            let outcome = root.begin(rt, journals).await;
+            if is_usable(&root.path, outcome)? {
+                contents.extend(root.contents);
+            }
             locks.extend(root.lock);
         }
-        for dir in &mut contents {
-            if dir.clean.is_none() {
-                sync_name(rt, &dir.path).await?;
-            }
-            dir.replay_journals(rt, journals).await?;
-            dir.begin(rt).await?;
-        }
         DirContents::finish_moves(rt, &mut contents).await?;
-        let contents = contents.into_iter().map(Arc::new).collect();
-        Ok(Dirs { cluster_id, contents, metadata: self.metadata, _locks: locks })
+        let metadata = contents.iter().position(|dir| dir.path == metadata_path);
+        Ok(Dirs {
+            cluster_id,
+            contents: contents.into_iter().map(Arc::new).collect(),
+            metadata: metadata.expect("its errors end the start"),
+            has_offline: offline.report(),
+            _locks: locks,
+        })
     }
 }
 
@@ -194,6 +208,30 @@ impl Root {
 
     fn partitions(&self) -> impl Iterator<Item = &(String, i32)> {
         self.contents.iter().flat_map(|contents| &contents.partitions)
+    }
+
+    /// Locks the directory if that leaves no trace, and reads it if it is formatted.
+    async fn read(&mut self, rt: &Rt) -> Result<(), BootError> {
+        self.lock = DirContents::lock_again(rt, &self.path).await?;
+        if let DirState::Formatted(_) = self.state {
+            self.contents = Some(read_contents(rt, &self.path).await?);
+        }
+        Ok(())
+    }
+
+    /// Begins a run on the directory, which is locked and formatted.
+    async fn begin(&mut self, rt: &Rt, journals: usize) -> Result<(), BootError> {
+        let mut dir = match self.contents.take() {
+            Some(contents) => contents,
+            None => read_contents(rt, &self.path).await?,
+        };
+        if dir.clean.is_none() {
+            sync_name(rt, &dir.path).await?;
+        }
+        dir.replay_journals(rt, journals).await?;
+        dir.begin(rt).await?;
+        self.contents = Some(dir);
+        Ok(())
     }
 
     /// Locks a directory that nobody ever had locked. Somebody may have come and gone since it was
@@ -235,6 +273,12 @@ impl Root {
         self.contents = None;
         Ok(())
     }
+}
+
+async fn read_contents(rt: &Rt, path: &Path) -> Result<DirContents, DirError> {
+    let contents = DirContents::read(rt, path).await?;
+    contents.check_journals(rt).await?;
+    Ok(contents)
 }
 
 /// The path from the root on and without a slash at its end, as Kafka's tools show it and ask for it.
@@ -290,8 +334,8 @@ fn agree(config: &Config, roots: &[Root]) -> Result<Option<String>, BootError> {
     Ok(agreed.map(|(id, _)| id))
 }
 
-/// The directory with the metadata log; the first where none has one yet.
-fn metadata_root(roots: &[Root]) -> Result<usize, BootError> {
+/// The directory with the metadata log, if any has one yet.
+fn metadata_root(roots: &[Root]) -> Result<Option<usize>, BootError> {
     let is_metadata = |(topic, partition): &(String, i32)| {
         topic == METADATA_TOPIC && *partition == METADATA_PARTITION
     };
@@ -302,8 +346,7 @@ fn metadata_root(roots: &[Root]) -> Result<usize, BootError> {
             one.path.display(),
             other.path.display()
         ))),
-        (Some((index, _)), None) => Ok(index),
-        (None, _) => Ok(0),
+        (holder, _) => Ok(holder.map(|(index, _)| index)),
     }
 }
 

@@ -14,6 +14,7 @@ mod acls;
 pub(crate) mod dirs;
 mod enter;
 pub(crate) mod error;
+mod offline;
 pub(crate) mod stop;
 
 use std::cell::Cell;

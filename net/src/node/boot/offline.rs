@@ -1,0 +1,49 @@
+//! Log directories that the system cannot read or write at start.
+//!
+//! The node starts without them, as Kafka does. It does not register their ids, so the controller counts their
+//! replicas as offline. Only I/O errors have this effect: a directory that is locked, foreign or from a newer
+//! release is the operator's mistake, and stops the start.
+
+use std::path::{Path, PathBuf};
+
+use engine::error::DirError;
+
+use super::error::BootError;
+
+/// The directories that have failed so far, each with its error.
+#[derive(Default)]
+pub(super) struct Offline(Vec<(PathBuf, DirError)>);
+
+impl Offline {
+    /// The outcome of a step on the directory at `path`; none if the directory is offline from now on.
+    pub(super) fn unless_failed<T>(
+        &mut self,
+        path: &Path,
+        outcome: Result<T, BootError>,
+    ) -> Result<Option<T>, BootError> {
+        match outcome {
+            Err(BootError::Dir(error @ DirError::Io { .. })) => {
+                self.0.push((path.to_owned(), error));
+                Ok(None)
+            }
+            outcome => outcome.map(Some),
+        }
+    }
+
+    /// The first error, for a start that needs every directory.
+    pub(super) fn reject(&mut self) -> Result<(), DirError> {
+        self.0.drain(..).next().map_or(Ok(()), |(_, error)| Err(error))
+    }
+
+    /// Logs each directory, and returns whether there is any.
+    pub(super) fn report(&self) -> bool {
+        for (path, error) in &self.0 {
+            tracing::error!(
+                "log directory {} is offline: {error}. The broker starts without it, and does not serve its \
+                 partitions. Repair or replace the disk, or remove it from log.dirs, and restart the broker",
+                path.display()
+            );
+        }
+        !self.0.is_empty()
+    }
+}

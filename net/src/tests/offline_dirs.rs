@@ -1,0 +1,91 @@
+//! A node that starts while one of its log directories cannot be used.
+
+use std::path::Path;
+
+use engine::rt::sim::{Crash, DiskOp, DiskOptions};
+use wire::error_code::ErrorCode;
+
+use super::produce;
+use crate::testing::{Client, Lines, Whole};
+
+/// A node on two disks that has a record in each of the four partitions of `t`, and the partitions on `/b`.
+fn filled() -> (Whole, Vec<bool>) {
+    let mut node = Whole::new(1, 2, &["log.dirs=/a,/b"]);
+    for disk in ["/a", "/b"] {
+        node.world.add_disk(node.node, Path::new(disk), DiskOptions::default());
+    }
+    node.boot();
+    node.run(|rt, addr| async move {
+        assert_eq!(Client::connect(&rt, addr).await.create("t", 4, &[]).await, ErrorCode::NONE);
+    });
+    assert_eq!(append(&node, "t"), [Some(0); 4]);
+    let on_b = partitions_in(&node, "/b");
+    assert!(on_b.contains(&true) && on_b.contains(&false), "{on_b:?}");
+    (node, on_b)
+}
+
+fn partitions_in(node: &Whole, root: &'static str) -> Vec<bool> {
+    node.on_node(async move |rt| {
+        let entries = rt.list_dir(Path::new(root)).await.expect("a directory");
+        (0..4).map(|it| entries.iter().any(|entry| entry.name == *format!("t-{it}"))).collect()
+    })
+}
+
+/// The offset of a new record in each partition, if it is accepted.
+fn append(node: &Whole, topic: &'static str) -> Vec<Option<i64>> {
+    node.run(move |rt, addr| async move {
+        let (mut client, mut offsets) = (Client::connect(&rt, addr).await, Vec::new());
+        for partition in 0..4 {
+            let (code, offset) = produce(&mut client, topic, partition, &["x"]).await;
+            offsets.push((code == ErrorCode::NONE).then_some(offset));
+        }
+        offsets
+    })
+}
+
+#[test]
+fn the_partitions_of_an_unusable_directory_are_offline_until_it_is_back() {
+    // A disk that cannot be read after a shutdown or a crash, and one that cannot be written.
+    for (crashes, is_readable) in [(false, false), (true, false), (false, true)] {
+        let (mut node, on_b) = filled();
+        match crashes {
+            true => node.crash(Crash::Kill),
+            false => drop(node.stop()),
+        }
+        match is_readable {
+            true => node.world.fail_next(node.node, Path::new("/b"), DiskOp::Write, EROFS),
+            false => node.world.kill_disk(node.node, Path::new("/b")),
+        }
+        let errors = Lines::of("log directory /b is offline");
+        tracing::subscriber::with_default(errors.clone(), || node.boot());
+        assert_eq!(errors.take().len(), 1);
+        let on_a: Vec<bool> = on_b.iter().map(|on_b| !on_b).collect();
+        let expected: Vec<_> = on_a.iter().map(|on_a| on_a.then_some(1)).collect();
+        assert_eq!(append(&node, "t"), expected);
+        assert_eq!(partitions_in(&node, "/a"), on_a, "none is created anew");
+        let offline = node.run(|rt, addr| async move {
+            let mut client = Client::connect(&rt, addr).await;
+            assert_eq!(client.create("u", 4, &[]).await, ErrorCode::NONE);
+            super::lost::offline_partitions(&mut client).await
+        });
+        assert_eq!(offline, on_b);
+        assert_eq!(append(&node, "u"), [Some(0); 4]);
+        assert!(node.stop().iter().all(Result::is_ok));
+
+        node.world.revive_disk(node.node, Path::new("/b"));
+        node.boot();
+        let expected: Vec<_> = on_b.iter().map(|on_b| Some(if *on_b { 1 } else { 2 })).collect();
+        assert_eq!(append(&node, "t"), expected);
+    }
+}
+
+#[test]
+fn a_node_does_not_start_without_the_directory_of_its_metadata_log() {
+    let (mut node, _) = filled();
+    node.stop();
+    node.world.kill_disk(node.node, Path::new("/a"));
+    assert!(!node.try_boot());
+    assert!(node.why().contains("/a/meta.properties"), "{}", node.why());
+}
+
+const EROFS: i32 = 30;
