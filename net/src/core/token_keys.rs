@@ -43,13 +43,18 @@ impl TokenKeys {
     /// Reads or fetches them. Who cannot be reached may be later: until then nobody logs in. Blocks.
     pub(crate) fn load(listener: &str, settings: &OAuth, now: Instant) -> Result<Self, String> {
         let security = match &settings.keys {
-            KeysAt::Url { url, trusted } if url.starts_with("https:") => {
+            KeysAt::Url { url, trusted } => {
                 let (trusted, identity, key_password) = (trusted.clone(), None, None);
                 let tls = ClientTls { trusted, identity, key_password, checks_names: true };
                 let settings = ClientSecurity { tls: Some(tls), login: None };
-                Security::load(&settings).map_err(|error| error.to_string())?
+                match Security::load(&settings) {
+                    Ok(security) => security,
+                    Err(error) if url.starts_with("https:") => return Err(error.to_string()),
+                    // Only a redirect would need TLS.
+                    Err(_) => Security::default(),
+                }
             }
-            _ => Security::default(),
+            KeysAt::File(_) => Security::default(),
         };
         let keys = Self {
             listener: listener.to_owned(),

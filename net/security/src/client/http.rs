@@ -1,150 +1,60 @@
-//! A small document behind an address of the configuration, by HTTP/1.1: for the keys of tokens. Blocks.
+//! Fetches a small document from an address in the configuration: the keys of tokens. Blocks.
 
-use std::io::{Read, Write};
-use std::net::{TcpStream, ToSocketAddrs};
 use std::time::Duration;
 
-use config::listener::{host_port, parse_host_port};
+use ureq::unversioned::resolver::DefaultResolver;
+use ureq::{Agent, Error};
 
-use super::{ClientStream, Security};
+use super::Security;
+use super::https::Connections;
 
-/// Fetches the document at `url`, which begins with `http://` or `https://`.
+/// Fetches the document at `url`, which begins with `http://` or `https://`. Follows redirects, but none
+/// from https to http.
 ///
 /// # Errors
 /// Why it cannot be had.
 pub fn fetch(url: &str, security: &Security) -> Result<Vec<u8>, String> {
-    let target = Target::read(url)?;
-    let mut stream = target.connect(security)?;
-    let request = format!(
-        "GET {} HTTP/1.1\r\nHost: {}\r\nAccept: application/json\r\nUser-Agent: odradek\r\n\
-         Connection: close\r\n\r\n",
-        target.path, target.named
-    );
-    let failed = |error: std::io::Error| format!("{}: {error}", target.named);
-    stream.write_all(request.as_bytes()).and_then(|()| stream.flush()).map_err(failed)?;
-    let mut answer = Vec::new();
-    let read = Read::by_ref(&mut stream).take(ANSWER_MAX as u64 + 1).read_to_end(&mut answer);
-    match read {
-        // Many servers close without a word; whether all is there is seen below.
-        Err(error) if error.kind() != std::io::ErrorKind::UnexpectedEof => {
-            return Err(failed(error));
-        }
-        _ => {}
-    }
-    body(&answer).map_err(|why| format!("{}: {why}", target.named))
+    fetch_within(TIMEOUT, url, security)
 }
 
-/// A URL taken apart.
-struct Target<'a> {
-    is_secure: bool,
-    /// As it was written.
-    named: &'a str,
-    host: String,
-    port: u16,
-    path: &'a str,
-}
-
-impl<'a> Target<'a> {
-    fn read(url: &'a str) -> Result<Self, String> {
-        let (is_secure, rest) = match url.split_once("://") {
-            Some(("https", rest)) => (true, rest),
-            Some(("http", rest)) => (false, rest),
-            _ => return Err(format!("{url} begins neither with http:// nor with https://")),
-        };
-        let (named, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
-        let port = if is_secure { 443 } else { 80 };
-        let is_whole = parse_host_port(named).is_ok();
-        let whole = if is_whole { named.to_owned() } else { format!("{named}:{port}") };
-        let (host, port) = parse_host_port(&whole).map_err(|why| format!("{url}: {why}"))?;
-        let is_sound =
-            !host.is_empty() && !url.contains(|c: char| c.is_whitespace() || c.is_control());
-        match is_sound {
-            true => Ok(Self {
-                is_secure,
-                named,
-                host,
-                port,
-                path: if path.is_empty() { "/" } else { path },
-            }),
-            false => Err(format!("{url} is no address")),
-        }
-    }
-
-    fn connect(&self, security: &Security) -> Result<ClientStream, String> {
-        let place = host_port(&self.host, self.port);
-        let addresses = (&*self.host, self.port).to_socket_addrs();
-        let addresses =
-            addresses.map_err(|error| format!("cannot resolve {}: {error}", self.host))?;
-        let mut last = format!("{} has no address", self.host);
-        for address in addresses {
-            match TcpStream::connect_timeout(&address, PATIENCE) {
-                Ok(socket) => {
-                    let limits = socket
-                        .set_read_timeout(Some(PATIENCE))
-                        .and_then(|()| socket.set_write_timeout(Some(PATIENCE)));
-                    limits.map_err(|error| error.to_string())?;
-                    let tls = security.tls.as_ref().filter(|_| self.is_secure);
-                    return ClientStream::open(socket, &self.host, tls)
-                        .map_err(|error| format!("no TLS with {place}: {error}"));
-                }
-                Err(error) => last = format!("cannot connect to {place}: {error}"),
-            }
-        }
-        Err(last)
-    }
-}
-
-/// The document in an answer.
-fn body(answer: &[u8]) -> Result<Vec<u8>, String> {
-    if answer.len() > ANSWER_MAX {
-        return Err(format!("the answer is longer than {ANSWER_MAX} bytes"));
-    }
-    let end = answer.windows(4).position(|four| four == b"\r\n\r\n").ok_or("no answer of HTTP")?;
-    let head = std::str::from_utf8(&answer[..end]).map_err(|_| "no answer of HTTP")?;
-    let mut lines = head.split("\r\n");
-    let status = lines.next().and_then(|line| line.split(' ').nth(1)).unwrap_or_default();
-    if status != "200" {
-        return Err(format!("the answer is {status}, and not 200"));
-    }
-    let header = |name: &str| {
-        let named = |(key, _): &(&str, &str)| key.eq_ignore_ascii_case(name);
-        let found = head.split("\r\n").skip(1).filter_map(|line| line.split_once(':')).find(named);
-        found.map(|(_, value)| value.trim())
-    };
-    let body = &answer[end + 4..];
-    if header("transfer-encoding").is_some_and(|how| how.eq_ignore_ascii_case("chunked")) {
-        return whole(body).ok_or_else(|| "the answer is cut off".to_owned());
-    }
-    match header("content-length").map(str::parse::<usize>) {
-        Some(Ok(length)) if length <= body.len() => Ok(body[..length].to_vec()),
-        Some(_) => Err("the answer is cut off".to_owned()),
-        None => Ok(body.to_vec()),
-    }
-}
-
-/// Puts chunks together.
-fn whole(mut chunks: &[u8]) -> Option<Vec<u8>> {
-    let mut body = Vec::new();
-    loop {
-        let line = chunks.windows(2).position(|two| two == b"\r\n")?;
-        let length = std::str::from_utf8(&chunks[..line]).ok()?;
-        let length = length.split(';').next().unwrap_or_default().trim();
-        let length = usize::from_str_radix(length, 16).ok()?;
-        if length == 0 {
-            return Some(body);
-        }
-        let rest = &chunks[line + 2..];
-        body.extend_from_slice(rest.get(..length)?);
-        chunks = rest.get(length + 2..)?;
-    }
+fn fetch_within(timeout: Duration, url: &str, security: &Security) -> Result<Vec<u8>, String> {
+    let config = Agent::config_builder()
+        .timeout_global(Some(timeout))
+        .max_redirects(REDIRECTS_MAX)
+        // A connection that is used again would bypass the check of the scheme.
+        .max_idle_connections(0)
+        // As in Kafka, variables such as HTTP_PROXY do not decide where keys come from.
+        .proxy(None)
+        .user_agent("odradek")
+        .accept("application/json")
+        .build();
+    let connections = Connections::new(security.tls.clone());
+    let agent = Agent::with_parts(config, connections, DefaultResolver::default());
+    let body = agent.get(url).call().and_then(|mut response| match response.status().as_u16() {
+        200 => response.body_mut().with_config().limit(BODY_BYTES_MAX).read_to_vec(),
+        status => Err(Error::StatusCode(status)),
+    });
+    body.map_err(|error| match error {
+        Error::StatusCode(status) => format!("the response has the status {status}, and not 200"),
+        Error::Timeout(_) => format!("no complete response within {timeout:?}"),
+        Error::BodyExceedsLimit(max) => format!("the response is longer than {max} bytes"),
+        Error::TooManyRedirects => format!("more than {REDIRECTS_MAX} redirects"),
+        Error::RequireHttpsOnly(to) => format!("a redirect from https to {to} is not followed"),
+        Error::Io(error) => error.to_string(),
+        error => error.to_string(),
+    })
 }
 
 /// Keys have a few kilobytes.
-const ANSWER_MAX: usize = 1 << 20;
-const PATIENCE: Duration = Duration::from_secs(10);
+const BODY_BYTES_MAX: u64 = 1 << 20;
+/// For everything from the name's lookup to the last byte. A node's start waits this long at most.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// Providers use one or two.
+const REDIRECTS_MAX: u32 = 5;
 
 #[cfg(test)]
 mod tests {
+    use std::io::{BufRead, BufReader, Read, Write};
     use std::net::TcpListener;
     use std::path::Path;
     use std::sync::Arc;
@@ -157,102 +67,133 @@ mod tests {
     use super::*;
     use crate::tls::{ClientAuth, ServerOptions, read_identity};
 
-    #[test]
-    fn a_document_is_fetched_however_it_comes() {
-        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
-        let address = listener.local_addr().expect("bound");
-        let answers = [
-            ("200 OK\r\nContent-Length: 5\r\n\r\nhello, and more", Ok("hello")),
-            (
-                "200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nhe\r\n3;x=y\r\nllo\r\n0\r\n\r\n",
-                Ok("hello"),
-            ),
-            ("200 OK\r\n\r\nhello", Ok("hello")),
-            ("404 Not Found\r\n\r\nhello", Err("404")),
-            ("200 OK\r\nContent-Length: 50\r\n\r\nhello", Err("cut off")),
-            ("200 OK\r\nTransfer-Encoding: chunked\r\n\r\nffffffff\r\nhe", Err("cut off")),
-        ];
-        thread::spawn(move || {
-            for (answer, _) in answers {
-                let (mut stream, _) = listener.accept().expect("a client");
-                let mut asked = Vec::new();
-                while !asked.ends_with(b"\r\n\r\n") {
-                    let mut byte = [0];
-                    stream.read_exact(&mut byte).expect("a request");
-                    asked.extend(byte);
-                }
-                assert!(asked.starts_with(b"GET /keys?x=1 HTTP/1.1\r\n"), "{asked:?}");
-                stream.write_all(format!("HTTP/1.1 {answer}").as_bytes()).expect("sent");
-            }
-        });
-        for (_, expected) in answers {
-            let found = fetch(&format!("http://{address}/keys?x=1"), &Security::default());
-            match expected {
-                Ok(text) => assert_eq!(found.as_deref(), Ok(text.as_bytes())),
-                Err(why) => {
-                    assert!(found.as_ref().is_err_and(|error| error.contains(why)), "{found:?}")
-                }
-            }
-        }
-    }
-
-    #[test]
-    fn a_server_is_checked_before_it_is_asked() {
-        let data = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata");
-        let store = std::fs::read(data.join("server.pem")).expect("a store");
+    /// Starts a server, and returns its port.
+    fn serve(has_tls: bool, respond: impl Fn(&str, &mut dyn Socket) + Send + 'static) -> u16 {
+        let store = include_bytes!("../../testdata/server.pem");
         let options = ServerOptions {
-            identity: read_identity(&store, None, None).expect("a store"),
+            identity: read_identity(store, None, None).expect("a store"),
             trusted: Vec::new(),
             client_auth: ClientAuth::None,
             protocols: &["TLSv1.3".to_owned()],
             cipher_suites: &[],
         };
-        let server = Arc::new(options.build().expect("key and certificate fit"));
+        let tls = Arc::new(options.build().expect("key and certificate fit"));
         let listener = TcpListener::bind("0.0.0.0:0").expect("a port");
         let port = listener.local_addr().expect("bound").port();
         thread::spawn(move || {
-            for stream in listener.incoming() {
-                let connection = ServerConnection::new(Arc::clone(&server)).expect("valid");
-                let mut stream = StreamOwned::new(connection, stream.expect("a client"));
-                let mut asked = [0; 4];
-                // Who does not trust the certificate asks nothing.
-                if stream.read_exact(&mut asked).is_ok() {
-                    stream.write_all(b"HTTP/1.1 200 OK\r\n\r\nhello").expect("sent");
-                    stream.conn.send_close_notify();
-                    stream.flush().expect("sent");
+            for stream in listener.incoming().flatten() {
+                let server = ServerConnection::new(Arc::clone(&tls)).expect("valid");
+                let mut socket: Box<dyn Socket> = match has_tls {
+                    true => Box::new(StreamOwned::new(server, stream)),
+                    false => Box::new(stream),
+                };
+                let lines = BufReader::new(&mut socket).lines().map_while(Result::ok);
+                let head: Vec<_> = lines.take_while(|line| !line.is_empty()).collect();
+                // A client that does not trust the certificate sends no request.
+                if let Some(path) = head.first().and_then(|line| line.split(' ').nth(1)) {
+                    respond(path, &mut *socket);
                 }
             }
         });
-        let ask = |host: &str, trusted: &str| {
-            let trusted = Some(StoreAt::File { path: data.join(trusted), password: None });
-            let tls = ClientTls { trusted, identity: None, key_password: None, checks_names: true };
-            let security = Security::load(&ClientSecurity { tls: Some(tls), login: None });
-            fetch(&format!("https://{host}:{port}/keys"), &security.expect("a store"))
-        };
-        assert_eq!(ask("localhost", "ca.pem").as_deref(), Ok(&b"hello"[..]));
-        for (host, trusted) in [("localhost", "alice.pem"), ("127.0.0.2", "ca.pem")] {
-            let why = ask(host, trusted).expect_err("a stranger");
-            assert!(why.contains("certificate"), "{host}, {trusted}: {why}");
+        port
+    }
+
+    trait Socket: Read + Write {
+        /// Whether the client was still there.
+        fn send(&mut self, text: &str) -> bool {
+            self.write_all(text.as_bytes()).and_then(|()| self.flush()).is_ok()
         }
     }
 
-    proptest::proptest! {
-        #[test]
-        fn fuzzed_answers_never_grow(damage in crate::fuzz::damage()) {
-            for rest in ["Content-Length: 2\r\n\r\n{}", "Transfer-Encoding: chunked\r\n\r\n2;a\r\n{}\r\n0\r\n\r\n"] {
-                let answer = damage.to(format!("HTTP/1.1 200 OK\r\n{rest}"));
-                assert!(body(&answer).unwrap_or_default().len() <= answer.len());
+    impl<S: Read + Write> Socket for S {}
+
+    /// Responds as the path says.
+    fn provider(path: &str, socket: &mut dyn Socket) {
+        let redirect = |to| format!("302 Found\r\nLocation: {to}\r\nContent-Length: 0\r\n\r\n");
+        let response = match path {
+            "/open" => "200 OK\r\nContent-Length: 5\r\n\r\nhello".to_owned(),
+            "/chunks" => "200 OK\r\nTransfer-Encoding: chunked\r\n\r\n\
+                          2\r\nhe\r\n3;x=y\r\nllo\r\n0\r\n\r\n"
+                .to_owned(),
+            "/keys?x=1" => "200 OK\r\n\r\nhello".to_owned(),
+            "/cut" => "200 OK\r\nContent-Length: 50\r\n\r\nhello".to_owned(),
+            "/endless" | "/slow" => "200 OK\r\n\r\n".to_owned(),
+            "/loop" => redirect("/loop"),
+            _ => path.strip_prefix("/to?").map_or("404 Not Found\r\n\r\n".to_owned(), redirect),
+        };
+        socket.send(&format!("HTTP/1.1 {response}"));
+        match path {
+            "/open" => drop(socket.read(&mut [0])),
+            "/endless" => while socket.send(&"x".repeat(4096)) {},
+            "/slow" => {
+                while socket.send("x") {
+                    thread::sleep(Duration::from_millis(20));
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn trusting(file: &str) -> Security {
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata").join(file);
+        let trusted = Some(StoreAt::File { path, password: None });
+        let tls = ClientTls { trusted, identity: None, key_password: None, checks_names: true };
+        Security::load(&ClientSecurity { tls: Some(tls), login: None }).expect("a store")
+    }
+
+    /// The addresses of a provider without TLS and of one with it.
+    fn providers() -> [String; 2] {
+        [("http", false), ("https", true)]
+            .map(|(scheme, has_tls)| format!("{scheme}://localhost:{}", serve(has_tls, provider)))
+    }
+
+    #[test]
+    fn a_document_is_fetched_however_it_comes() {
+        for base in providers() {
+            for path in ["/open", "/chunks", "/keys?x=1", "/to?/to?/open"] {
+                let found = fetch(&format!("{base}{path}"), &trusting("ca.pem"));
+                assert_eq!(found.as_deref(), Ok(&b"hello"[..]), "{base}{path}");
             }
         }
     }
 
     #[test]
-    fn addresses_are_taken_apart() {
-        let read = |url| Target::read(url).map(|it| (it.is_secure, it.host, it.port, it.path));
-        assert_eq!(read("https://a.example"), Ok((true, "a.example".to_owned(), 443, "/")));
-        assert_eq!(read("http://[::1]:8/x"), Ok((false, "::1".to_owned(), 8, "/x")));
-        for wrong in ["ftp://a", "https:///x", "http://a b/", "http://a/\r\nX: y", "a"] {
-            assert!(read(wrong).is_err(), "{wrong}");
+    fn status_size_redirects_and_time_have_limits() {
+        let security = trusting("ca.pem");
+        for base in providers() {
+            for (path, why) in [
+                ("/none", "status 404"),
+                ("/cut", "disconnected"),
+                ("/endless", "longer than 1048576 bytes"),
+                ("/loop", "more than 5 redirects"),
+            ] {
+                let error = fetch(&format!("{base}{path}"), &security).expect_err(path);
+                assert!(error.contains(why), "{base}{path}: {error}");
+            }
+            let slow = fetch_within(Duration::from_millis(200), &format!("{base}/slow"), &security);
+            assert_eq!(slow, Err("no complete response within 200ms".to_owned()));
+        }
+    }
+
+    #[test]
+    fn a_redirect_may_add_tls_and_never_drop_it() {
+        let ([http, https], security) = (providers(), trusting("ca.pem"));
+        let up = fetch(&format!("{http}/to?{https}/open"), &security);
+        assert_eq!(up.as_deref(), Ok(&b"hello"[..]));
+        let down = format!("{https}/to?{http}/open");
+        for url in [format!("{http}/to?{down}"), down] {
+            let error = fetch(&url, &security).expect_err(&url);
+            assert!(error.contains("redirect from https"), "{url}: {error}");
+        }
+    }
+
+    #[test]
+    fn a_server_is_checked_before_it_gets_a_request() {
+        let port = serve(true, provider);
+        for (host, trusted) in [("localhost", "alice.pem"), ("127.0.0.2", "ca.pem")] {
+            let found = fetch(&format!("https://{host}:{port}/open"), &trusting(trusted));
+            let why = found.expect_err("a stranger");
+            assert!(why.contains("certificate"), "{host}, {trusted}: {why}");
         }
     }
 }

@@ -2,6 +2,7 @@
 
 mod common_name;
 mod http;
+mod https;
 #[cfg(feature = "options")]
 mod options;
 mod stream;

@@ -65,6 +65,11 @@ impl<S: Read + Write> TlsStream<S> {
         Ok(Self { tls, below: BufReader::with_capacity(AHEAD_BYTES, below) })
     }
 
+    /// What moves the bytes, for its timeouts.
+    pub(super) fn below_mut(&mut self) -> &mut S {
+        self.below.get_mut()
+    }
+
     /// Sends what is sealed.
     fn drain(&mut self) -> io::Result<()> {
         while self.tls.wants_write() {

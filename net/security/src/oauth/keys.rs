@@ -1,5 +1,6 @@
 //! The public keys of an issuer (JWKS, RFC 7517), and the signatures that they make.
 
+use p521::ecdsa::signature::Verifier as _;
 use ring::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm};
 use serde_json::{Map, Value};
 
@@ -33,6 +34,8 @@ enum PublicKey {
     Rsa(RsaPublicKeyComponents<Vec<u8>>),
     P256(Vec<u8>),
     P384(Vec<u8>),
+    /// `ring` lacks this curve.
+    P521(Box<p521::ecdsa::VerifyingKey>),
     Ed25519(Vec<u8>),
 }
 
@@ -125,6 +128,7 @@ impl SigningKey {
                 PublicKey::Rsa(_) => rsa(algorithm).is_some(),
                 PublicKey::P256(_) => algorithm == "ES256",
                 PublicKey::P384(_) => algorithm == "ES384",
+                PublicKey::P521(_) => algorithm == "ES512",
                 PublicKey::Ed25519(_) => matches!(algorithm, "EdDSA" | "Ed25519"),
             }
     }
@@ -157,8 +161,12 @@ impl PublicKey {
             }
             (Some("EC"), Some("P-256")) => Self::P256(point(32)?),
             (Some("EC"), Some("P-384")) => Self::P384(point(48)?),
+            (Some("EC"), Some("P-521")) => {
+                let key = p521::ecdsa::VerifyingKey::from_sec1_bytes(&point(66)?);
+                Self::P521(Box::new(key.map_err(|_| BROKEN)?))
+            }
             (Some("OKP"), Some("Ed25519")) => Self::Ed25519(bytes("x")?),
-            _ => return Err("it is not of RSA, P-256, P-384 or Ed25519"),
+            _ => return Err("it is not of RSA, P-256, P-384, P-521 or Ed25519"),
         })
     }
 
@@ -173,6 +181,8 @@ impl PublicKey {
             }
             Self::P256(key) => by(&signature::ECDSA_P256_SHA256_FIXED, key),
             Self::P384(key) => by(&signature::ECDSA_P384_SHA384_FIXED, key),
+            Self::P521(key) => p521::ecdsa::Signature::from_slice(signature)
+                .is_ok_and(|signature| key.verify(signed, &signature).is_ok()),
             Self::Ed25519(key) => by(&signature::ED25519, key),
         }
     }

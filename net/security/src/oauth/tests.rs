@@ -139,6 +139,21 @@ fn keys_of_other_kinds_verify() {
     assert_eq!(check(&keys, &CLAIMS, token).map_err(|it| it.to_string()), Err(error));
 }
 
+/// Signed by OpenSSL. The key's `x` lacks its leading zero, as some issuers write it.
+#[test]
+fn tokens_of_es512_verify() {
+    let set = r#"{"keys":[{"kty":"EC","crv":"P-521","x":"oaWAr9qQ5ht_kjieN0wAlyvOfu95GVG3dR5PRTAca39cwc2JqFQH4dyyzaYRhjECJtjFyBsb_zn04GtoSeXmXfQ","y":"ATvKJL0GNelPzG1Rhw914uR9UaT2LOGw7C312zFHeAOjh9J9jrxQNoMOUdi130QXO6OCEmavRDCmeZPQQ3rJBZjX"}]}"#;
+    let keys = KeySet::read(set.as_bytes()).expect("a key");
+    let signature = "AGNAiEAnUqOVZd4qvzlV0Yry_mOQkFhhTprfhrdcgA9528YozBqAOKArzFAxTcDU9jcrOvOm4YaB195-ME8x124yAKQhTOe7L_hHFN1nywmFxFT_NXSPL20XBQAVAOsJPKvlgsbQ6WoGRUVg_CrPhqU5fkpskGPsEWaxXDKNlSJHaG5z";
+    let user = |name: &str| {
+        let claims = encoded(format!(r#"{{"sub":"{name}","iat":999000,"exp":1000001}}"#));
+        let token = format!("{}.{claims}.{signature}", encoded(r#"{"alg":"ES512"}"#));
+        check(&keys, &CLAIMS, &token).map(|proven| proven.user)
+    };
+    assert_eq!(user("alice").as_deref(), Ok("alice"));
+    assert_eq!(user("admin"), Err(OAuthError::Forged));
+}
+
 #[test]
 fn keys_that_cannot_be_used_are_named() {
     let set = r#"{"keys":[{"kty":"OKP","crv":"Ed25519","x":"AAAA","kid":"good"},
