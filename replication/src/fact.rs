@@ -5,6 +5,7 @@ use engine::ids::{BrokerId, LeaderEpoch, Offset};
 
 use crate::cores::PartitionKey;
 use crate::image::Image;
+use crate::quorum::{Known, SnapshotId};
 
 /// Something that the reporting node has just done.
 #[derive(Clone, Debug)]
@@ -27,6 +28,15 @@ pub enum Fact {
         /// The last set of voters in the node's log.
         voters: Vec<BrokerId>,
     },
+    /// The node's controller reported a change as done.
+    Acknowledged {
+        /// The epoch in which it was decided.
+        epoch: LeaderEpoch,
+        /// End of the records that it rests on.
+        end: Offset,
+    },
+    /// The node responded to a Fetch of the metadata log.
+    ServedMetadata(MetadataFetch),
     /// The node applied committed metadata, and has this image now.
     Applied(Image),
     /// All cores of the broker answer clients from this image now.
@@ -45,4 +55,23 @@ pub enum Fact {
         /// End of the records on the node's disk.
         end: Offset,
     },
+}
+
+/// A Fetch of the metadata log with its response, as far as Kafka's nodes check it.
+#[derive(Clone, Debug)]
+pub struct MetadataFetch {
+    /// The node that fetched, if it said so.
+    pub replica: Option<BrokerId>,
+    /// The epoch of its last record, and the end of its log.
+    pub position: (LeaderEpoch, Offset),
+    /// Whether the response has no error code.
+    pub is_success: bool,
+    /// The epoch and the leader that the response names.
+    pub known: Known,
+    /// Whether it has that leader's address.
+    pub has_address: bool,
+    /// None for -1.
+    pub high_watermark: Option<Offset>,
+    /// The snapshot that the replica is told to fetch.
+    pub snapshot: Option<SnapshotId>,
 }

@@ -9,8 +9,9 @@ use wire::msg::begin_quorum_epoch::{
 
 use super::Cx;
 use super::fetch::METADATA_TOPIC;
-use super::quorum::{ask, check};
+use super::quorum::{ask_as_leader, check};
 use crate::conn::reply::Reply;
+use crate::controller::voters::endpoint;
 
 pub(super) async fn handle(cx: &Cx, request: BeginQuorumEpochRequest<'_>) -> Reply {
     let topic = request.topics.first().filter(|topic| topic.topic_name == METADATA_TOPIC);
@@ -28,10 +29,13 @@ pub(super) async fn handle(cx: &Cx, request: BeginQuorumEpochRequest<'_>) -> Rep
         directory: asked.voter_directory_id,
     });
     let (leader, epoch) = (BrokerId(asked.leader_id), LeaderEpoch(asked.leader_epoch));
-    let said = match ask(cx, Request::BeginEpoch { leader, epoch, receiver }).await {
-        Ok(said) => said,
-        Err(code) => return refuse(code),
-    };
+    let endpoints = request.leader_endpoints.iter().take(LISTENERS_MAX);
+    let endpoints = endpoints.map(|it| endpoint(it.name, it.host, it.port)).collect();
+    let said =
+        match ask_as_leader(cx, Request::BeginEpoch { leader, epoch, receiver }, endpoints).await {
+            Ok(said) => said,
+            Err(code) => return refuse(code),
+        };
     let result = PartitionResult {
         partition_index: 0,
         error_code: said.code.into(),
@@ -52,3 +56,5 @@ pub(super) async fn handle(cx: &Cx, request: BeginQuorumEpochRequest<'_>) -> Rep
 
 /// Version from which on the sender learns where the leader is.
 const ENDPOINTS: i16 = 1;
+/// Far more listeners than a controller has.
+const LISTENERS_MAX: usize = 64;

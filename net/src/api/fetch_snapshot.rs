@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use engine::ids::{LeaderEpoch, Offset};
+use engine::ids::{BrokerId, LeaderEpoch, Offset};
 use replication::quorum;
 use wire::error_code::ErrorCode;
 use wire::msg::fetch_snapshot::{
@@ -27,7 +27,9 @@ pub(super) async fn handle(cx: &Cx, request: FetchSnapshotRequest<'_>) -> Reply 
     let Some(asked) = partitions.first().filter(|asked| asked.partition == 0) else {
         return refuse(cx, ErrorCode::INVALID_REQUEST);
     };
+    let (id, directory) = (BrokerId(request.replica_id), asked.replica_directory_id);
     let read = ReadSnapshot {
+        replica: (id.0 >= 0).then_some(quorum::ReplicaKey { id, directory }),
         epoch: LeaderEpoch(asked.current_leader_epoch),
         id: quorum::SnapshotId {
             end: Offset(asked.snapshot_id.end_offset),

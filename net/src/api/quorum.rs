@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use replication::quorum::{Answer, Request, VoterChange};
+use replication::quorum::{Answer, Request, VoterChange, VoterEndpoint};
 use wire::error_code::ErrorCode;
 
 use super::Cx;
@@ -68,8 +68,17 @@ pub(super) async fn known_leader(cx: &Cx) -> Option<KnownLeader> {
 
 /// Asks this node's replica of the metadata log.
 pub(super) async fn ask(cx: &Cx, request: Request) -> Result<Said, ErrorCode> {
+    ask_as_leader(cx, request, Vec::new()).await
+}
+
+/// The same for a leader that says where it listens.
+pub(super) async fn ask_as_leader(
+    cx: &Cx,
+    request: Request,
+    leader_endpoints: Vec<VoterEndpoint>,
+) -> Result<Said, ErrorCode> {
     let listener = cx.listener().name.as_str().into();
-    match cx.call(CONTROLLER, AskVoter { request, listener }).await {
+    match cx.call(CONTROLLER, AskVoter { request, leader_endpoints, listener }).await {
         Ok(Some((answer, code, leader))) => Ok(Said { answer, code, leader }),
         // The node starts or stops.
         Ok(None) | Err(_) => Err(ErrorCode::BROKER_NOT_AVAILABLE),

@@ -6,7 +6,9 @@ use std::time::Duration;
 use engine::buf::Slice;
 use engine::ids::{BrokerId, LeaderEpoch, Offset};
 use engine::partition::EpochEnd;
-use replication::quorum::{Answer, Known, ReplicaKey, Request, SnapshotId, VoterChange};
+use replication::quorum::{
+    Answer, Known, ReplicaKey, Request, SnapshotId, VoterChange, VoterEndpoint,
+};
 use smallvec::SmallVec;
 use wire::error_code::ErrorCode;
 
@@ -64,6 +66,8 @@ pub(crate) struct AwaitMetadataLog(pub(crate) u64);
 
 /// Reads a part of a snapshot of the metadata.
 pub(crate) struct ReadSnapshot {
+    /// None for who only reads.
+    pub(crate) replica: Option<ReplicaKey>,
     pub(crate) epoch: LeaderEpoch,
     pub(crate) id: SnapshotId,
     pub(crate) position: u64,
@@ -100,6 +104,8 @@ pub(crate) type VotersChanged = Result<(), Failure>;
 /// What another voter of the quorum asks of this one.
 pub(crate) struct AskVoter {
     pub(crate) request: Request,
+    /// Where the sender of a BeginQuorumEpoch listens; empty before version 1.
+    pub(crate) leader_endpoints: Vec<VoterEndpoint>,
     /// The listener by which it came.
     pub(crate) listener: Arc<str>,
 }

@@ -17,8 +17,8 @@ use super::session_timeout;
 use crate::core::node::{Listening, endpoints, supported_features};
 use crate::node::boot::dirs::{Found, METADATA_TOPIC, random_id};
 use crate::node::boot::error::BootError;
-use crate::quorum::replay::{Checked, Replayed};
-use crate::quorum::{MetaFiles, format, quorum_config};
+use crate::quorum::replay::{Checked, Replayed, Scan};
+use crate::quorum::{BlankMark, MetaFiles, SyncedEndFile, classify, damage, format, quorum_config};
 
 /// Refuses what this node cannot take up. Who is the quorum's only voter has all of it; everybody else takes
 /// up what there is, and fetches the rest.
@@ -29,27 +29,35 @@ pub(crate) async fn check(
     found: &Found,
 ) -> Result<Checked, BootError> {
     let files = MetaFiles::below(rt, found.metadata_root());
-    let follows = Checked { replayed: None, kraft_version: 0, is_alone: false };
-    if files.is_new().await? {
-        return match config.is_only_controller() {
-            true => {
-                found.refuse_orphans()?;
-                check_alone(rt, config, listeners, found, None).await
-            }
-            false => Ok(follows),
-        };
-    }
-    Partition::inspect(rt, &files.dir, TopicId(Uuid::ONE)).await?;
+    let synced_end = SyncedEndFile::read(&files).await?;
+    let synced = found.synced(METADATA_TOPIC, PartitionId(0));
+    let follows = Checked { replayed: None, kraft_version: 0, is_alone: false, synced };
     if !config.roles().controller {
         return Ok(follows);
     }
-    let synced = found.synced(METADATA_TOPIC, PartitionId(0));
-    let replayed = match Replayed::from_files(&files, synced).await {
-        Ok(replayed) => replayed,
-        // What is missing here others have.
-        Err(_) if !config.is_only_controller() => return Ok(follows),
-        Err(error) => return Err(error),
+    // A damaged log cannot tell whether there are other voters, and the settings need not name them.
+    let has_lost = matches!(files.blank_mark().await?, Some(BlankMark::Lost(_)));
+    let recorded = synced_end.newest().map(|recorded| recorded.has_other_voters);
+    let has_others = has_lost || recorded.unwrap_or(!config.is_only_controller());
+    let scan = if has_others { Scan::Everything } else { Scan::Needed };
+    let replayed = match replay(&files, synced, scan).await {
+        Ok(Some(replayed)) => replayed,
+        // Opening the log looks again, after the journal's replay, and sets aside what is damaged.
+        Ok(None) | Err(BootError::DamagedMetadata(_)) if has_others => return Ok(follows),
+        // It was the only voter once, and is told to join a cluster now.
+        Ok(None) if !config.is_only_controller() => return Ok(follows),
+        Ok(None) => {
+            found.refuse_orphans()?;
+            refuse_second_cluster(&files, &synced_end)?;
+            return check_alone(rt, config, listeners, found, None).await;
+        }
+        Err(error) => return Err(damage::with_remedy(error, &synced_end)),
     };
+    // A log that lacks its end may name this node alone, as it once was.
+    if has_others && (has_lost || damage::check_end(&replayed, &synced_end).is_err()) {
+        check_voters(config, &replayed)?;
+        return Ok(Checked { replayed: Some(replayed), ..follows });
+    }
     check_voters(config, &replayed)?;
     match replayed.quorum.voters()[..] {
         [only] if only.0 == config.node_id => {
@@ -66,9 +74,37 @@ pub(crate) async fn check(
                      controllers"
                 );
             }
-            Ok(Checked { replayed: Some(replayed), ..follows })
+            // Only what was checked in full may be reused.
+            Ok(Checked { replayed: has_others.then_some(replayed), ..follows })
         }
     }
+}
+
+/// None if there is no log yet.
+async fn replay(
+    files: &MetaFiles,
+    synced: Offset,
+    scan: Scan,
+) -> Result<Option<Replayed>, BootError> {
+    if files.is_new().await? {
+        return Ok(None);
+    }
+    let inspected = Partition::inspect(&files.rt, &files.dir, TopicId(Uuid::ONE)).await;
+    inspected
+        .map_err(|error| if scan == Scan::Everything { classify(error) } else { error.into() })?;
+    Replayed::from_files(files, synced, scan).await.map(Some)
+}
+
+/// A controller without partitions has only this file to show that it had a cluster.
+fn refuse_second_cluster(files: &MetaFiles, synced_end: &SyncedEndFile) -> Result<(), BootError> {
+    let Some(synced) = synced_end.newest() else { return Ok(()) };
+    Err(BootError::DamagedMetadata(format!(
+        "{} is gone, and held the metadata up to offset {}; restore it from a copy, or remove {} to begin with \
+         empty metadata",
+        files.dir.display(),
+        synced.end,
+        synced_end.path.display()
+    )))
 }
 
 /// Until the log names the voters, every controller must be told the same: two lists have two majorities.
@@ -141,7 +177,8 @@ async fn check_alone(
     let mut turn = Turn { now, random: Random::new(&mut bits) };
     let registered = controller.register_broker(&mut turn, &request).outcome;
     registered.map_err(|refusal| BootError::Metadata(refusal.to_string()))?;
-    Ok(Checked { replayed, kraft_version, is_alone: true })
+    let synced = found.synced(METADATA_TOPIC, PartitionId(0));
+    Ok(Checked { replayed, kraft_version, is_alone: true, synced })
 }
 
 /// The level of a newly formatted cluster.

@@ -33,6 +33,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use config::Config;
+use engine::ids::LeaderEpoch;
 use futures_util::lock::Mutex;
 use replication::controller::{Controller, ControllerOptions, Decision, Random, Turn};
 use replication::features::FeatureError;
@@ -50,6 +51,8 @@ use crate::quorum::{Replica, monotonic};
 pub(crate) struct ActiveController {
     core: Rc<Core>,
     replica: Rc<Replica>,
+    /// The epoch of the quorum in which it took office. It writes in no other.
+    epoch: LeaderEpoch,
     /// None while what it proposed last is not known to be in the log, or can't be.
     state: RefCell<Option<Controller>>,
     queue: Queue,
@@ -66,11 +69,14 @@ impl ActiveController {
     pub(crate) async fn take_office(terms: &Terms) -> Result<Rc<Self>, BootError> {
         let Terms { replica, bootstrap, lost, .. } = terms;
         let core = Rc::clone(&replica.core);
+        let epoch =
+            replica.leader_epoch().ok_or(ProposeError::NotController).map_err(not_written)?;
         let (queue, jobs) = Queue::new();
         let state = RefCell::default();
         let office = Rc::new(Self {
             core,
             replica: Rc::clone(replica),
+            epoch,
             state,
             queue,
             writing: Mutex::default(),
@@ -79,12 +85,15 @@ impl ActiveController {
         });
         let core = &office.core;
         let first = office.activate(bootstrap)?;
-        office.write(first).await?;
+        office.write(first).await.map_err(not_written)?;
         let request = terms.registration();
         // A cluster from before controllers registered themselves does without.
         let registered =
             office.decide(|controller, _| controller.register_controller(&request).map(drop));
-        office.write(registered.expect("the controller is in office")).await?;
+        office
+            .write(registered.expect("the controller is in office"))
+            .await
+            .map_err(not_written)?;
         core.controller.begin(&office);
         core.rt.spawn("proposer", proposal::run(Rc::clone(&office), jobs)).detach();
         Ok(office)
@@ -167,12 +176,15 @@ impl ActiveController {
         controller.as_mut().map(|controller| decide(controller, &mut turn))
     }
 
-    /// Commits a decision outside of the proposer's rounds, before there are any.
-    async fn write(&self, decision: Decision<()>) -> Result<(), BootError> {
-        let appended = self.replica.append(decision).await;
-        appended.map_err(|error| BootError::Metadata(error.to_string()))?;
-        self.replica.commit().await.map_err(BootError::Metadata)
+    /// Commits a decision outside of the proposer's rounds.
+    async fn write(&self, decision: Decision<()>) -> Result<(), ProposeError> {
+        let proposal = self.replica.append(self.epoch, decision).await?;
+        self.replica.commit(proposal).await
     }
+}
+
+fn not_written(error: ProposeError) -> BootError {
+    BootError::Metadata(error.to_string())
 }
 
 /// `broker.session.timeout.ms`.

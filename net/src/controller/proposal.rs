@@ -9,7 +9,7 @@ use replication::controller::{Controller, Decision, Turn};
 
 use super::ActiveController;
 use crate::calls::metadata::ProposeError;
-use crate::quorum::Finish;
+use crate::quorum::{Finish, Proposal};
 
 type Decide = Box<dyn FnOnce(&mut Controller, &mut Turn<'_>) -> Decision<()>>;
 
@@ -61,6 +61,19 @@ impl ActiveController {
         self.ask(Answer::Committed, decide).await
     }
 
+    /// Looks at what the controller knows, and returns that once all of it is committed.
+    pub(crate) async fn read_committed<T>(
+        &self,
+        look: impl FnOnce(&Controller) -> T,
+    ) -> Result<T, ProposeError> {
+        let (seen, proposal) = {
+            // Within a round the controller is ahead of the log.
+            let _turn = self.writing.lock().await;
+            (self.read(look)?, self.replica.appended(self.epoch)?)
+        };
+        self.replica.await_commit(proposal).await.map(|()| seen)
+    }
+
     async fn ask<T: 'static>(
         &self,
         answer: Answer,
@@ -108,8 +121,8 @@ impl ActiveController {
                     break;
                 }
             };
-            match self.replica.append(decided).await {
-                Ok(()) => waiting.push((answer, finish)),
+            match self.replica.append(self.epoch, decided).await {
+                Ok(proposal) => waiting.push((proposal, answer, finish)),
                 Err(error @ ProposeError::TooLarge(_)) => {
                     if let Some(controller) = &mut *self.state.borrow_mut() {
                         controller.return_to(before);
@@ -123,9 +136,13 @@ impl ActiveController {
                 }
             }
         }
-        let committed = self.replica.commit().await;
+        // All that was appended: a decision that failed half-way has left batches too.
+        let committed = match self.replica.appended(self.epoch) {
+            Ok(all) => self.replica.commit(all).await,
+            Err(error) => Err(error),
+        };
         self.answer(waiting, &committed);
-        match committed.err().or(failure) {
+        match committed.err().map(|error| error.to_string()).or(failure) {
             Some(reason) if self.replica.is_alone() => self.start_anew(&reason).await,
             Some(reason) => self.give_way(&reason).await,
             None => {}
@@ -135,7 +152,7 @@ impl ActiveController {
     /// Leaves the office to another voter, whose disk may have room.
     async fn give_way(&self, reason: &str) {
         *self.state.borrow_mut() = None;
-        if !self.is_over() && self.replica.is_leading() {
+        if !self.is_over() && self.replica.leads_in(self.epoch) {
             tracing::warn!(
                 "this controller resigns, because a change of the metadata failed: {reason}"
             );
@@ -143,15 +160,15 @@ impl ActiveController {
         }
     }
 
-    fn answer(&self, waiting: Vec<(Answer, Finish)>, committed: &Result<(), String>) {
+    fn answer(&self, waiting: Vec<(Proposal, Answer, Finish)>, round: &Result<(), ProposeError>) {
         let mut published = Vec::new();
-        for (answer, finish) in waiting {
-            match (answer, committed) {
+        for (proposal, answer, finish) in waiting {
+            match (self.replica.is_committed(proposal), answer, round) {
+                (true, Answer::Committed, _) => finish(Ok(())),
+                (true, Answer::Published, _) => published.push(finish),
+                (false, _, Err(error)) if self.replica.is_alone() => finish(Err(error.clone())),
                 // Brokers and clients then ask the next controller.
-                (_, Err(_)) if !self.replica.is_alone() => finish(Err(ProposeError::NotController)),
-                (_, Err(reason)) => finish(Err(ProposeError::Log(reason.clone()))),
-                (Answer::Committed, Ok(())) => finish(Ok(())),
-                (Answer::Published, Ok(())) => published.push(finish),
+                (false, ..) => finish(Err(ProposeError::NotController)),
             }
         }
         self.replica.waiting.want(published);
@@ -172,11 +189,7 @@ impl ActiveController {
                 return;
             }
         };
-        let mut committed = self.replica.append(first).await.map_err(|e| e.to_string());
-        if committed.is_ok() {
-            committed = self.replica.commit().await;
-        }
-        if let Err(reason) = committed {
+        if let Err(reason) = self.write(first).await {
             tracing::error!("the metadata can't be changed until a restart: {reason}");
             *self.state.borrow_mut() = None;
         }

@@ -104,7 +104,9 @@ decided! { propose_only:
 impl Serve for ListReassignments {
     async fn serve(core: Rc<Core>, Self(partitions): Self) -> Reassignments {
         let office = core.controller.get().ok_or(ProposeError::NotController)?;
-        office.read(|controller| controller.list_reassignments(partitions.as_deref()))
+        office
+            .read_committed(|controller| controller.list_reassignments(partitions.as_deref()))
+            .await
     }
 }
 

@@ -4,6 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use replication::controller::activate::RegisterController;
+use replication::quorum::format::bootstrap_levels;
 use replication::record::MetadataRecord;
 use wire::primitives::Uuid;
 
@@ -29,7 +30,13 @@ impl Terms {
         dirs: &Dirs,
         incarnation: Uuid,
     ) -> Result<Self, BootError> {
-        let bootstrap = format::bootstrap(&replica.core.rt, &dirs.metadata_dir().path).await?;
+        let bootstrap = match format::bootstrap(&replica.core.rt, &dirs.metadata_dir().path).await {
+            Err(error) if replica.has_history() => {
+                tracing::warn!("{error}; only a new cluster needs this file, so it may be removed");
+                bootstrap_levels()
+            }
+            read => read?,
+        };
         let lost = Rc::<Lost>::default();
         let reach = lost::reach(Rc::clone(replica), Rc::clone(&lost));
         replica.core.rt.spawn("broker-addresses", reach).detach();
@@ -59,7 +66,7 @@ impl Terms {
         let mut office = first;
         loop {
             if let Some(office) = office.take() {
-                self.replica.deposed().await;
+                self.replica.deposed(office.epoch).await;
                 office.leave_office();
                 // A lone voter had nobody to follow.
                 self.replica.follow_others();

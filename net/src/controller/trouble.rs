@@ -100,6 +100,26 @@ fn a_panic_of_the_controller_costs_its_request() {
     node.boot();
 }
 
+#[test]
+fn a_proposal_succeeds_only_if_it_is_committed_in_its_epoch() {
+    let mut node = Whole::new(12, 1, &["metadata.max.idle.interval.ms=0"]);
+    let found = node.probe(|core| async move {
+        let office = core.controller.get().expect("core 0");
+        let (replica, _turn) = (&office.replica, office.writing.lock().await);
+        let no_op = || office.decide(|controller, _| controller.no_op()).expect("in office");
+        let committed = replica.append(office.epoch, no_op()).await.expect("it leads");
+        replica.commit(committed).await.expect("it leads");
+        let waiting = replica.append(office.epoch, no_op()).await.expect("it leads");
+        let late = no_op();
+        replica.resign().await;
+        let late = replica.append(office.epoch, late).await.map(drop);
+        [replica.commit(committed).await, replica.commit(waiting).await, late]
+    });
+    node.boot();
+    let deposed = Err(ProposeError::NotController);
+    assert_eq!(node.taken(&found), [Ok(()), deposed.clone(), deposed]);
+}
+
 /// Panics where nothing is caught: when the proposer drops what nobody waits for.
 struct Bomb;
 

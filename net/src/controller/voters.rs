@@ -1,9 +1,11 @@
 //! Voters that are added, removed and updated while the quorum runs (KIP-853): asked of this node's
 //! controller while it is in office, for the quorum's records and the controller's share one log.
 
+use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
+use futures_util::future::{Either, select};
 use replication::image::LevelRange;
 use replication::quorum::{ReplicaKey, Voter, VoterChange, VoterEndpoint, VoterRefusal};
 use wire::error_code::ErrorCode;
@@ -15,6 +17,7 @@ use crate::calls::Failure;
 use crate::calls::quorum::{ChangeVoters, VotersChanged};
 use crate::core::{Core, Serve};
 use crate::peer::{Endpoint, PeerError};
+use crate::quorum::Proposal;
 
 impl Serve for ChangeVoters {
     async fn serve(core: Rc<Core>, Self { change, patience }: Self) -> VotersChanged {
@@ -31,26 +34,28 @@ impl Serve for ChangeVoters {
             VoterChange::Update(key, _) => format!("controller {} has moved", key.id.0),
             _ => "the log keeps the voters from now on".to_owned(),
         };
-        let Some(end) = office.change_voters(change).await? else { return Ok(()) };
+        let Some(proposal) = office.change_voters(change).await? else { return Ok(()) };
         tracing::info!("the metadata quorum changes: {what}");
-        match patience {
-            Some(patience) => office.replica.committed_through(end, patience).await,
-            None => Ok(()),
+        let Some(patience) = patience else { return Ok(()) };
+        match select(pin!(office.replica.await_commit(proposal)), core.rt.sleep(patience)).await {
+            Either::Left((Ok(()), _)) => Ok(()),
+            Either::Left((Err(_), _)) => Err(Failure::bare(ErrorCode::NOT_LEADER_OR_FOLLOWER)),
+            Either::Right(_) => Err(Failure::new(
+                ErrorCode::REQUEST_TIMED_OUT,
+                "the log has the change, and a majority of the new voters does not have it yet",
+            )),
         }
     }
 }
 
 impl ActiveController {
-    /// Writes the change into the log, between the controller's own records; tells where the log ends then,
-    /// if there was anything to write.
-    async fn change_voters(
-        &self,
-        change: VoterChange,
-    ) -> Result<Option<engine::ids::Offset>, Failure> {
+    /// Writes the change into the log, between the controller's own records. Returns none if there was nothing
+    /// to write.
+    async fn change_voters(&self, change: VoterChange) -> Result<Option<Proposal>, Failure> {
         let _turn = self.writing.lock().await;
-        let written = self.replica.change_voters(change).await.map_err(refused)?;
-        if let (Some(end), Some(controller)) = (written, &mut *self.state.borrow_mut()) {
-            controller.go_on_at(end, self.replica.kraft_version());
+        let written = self.replica.change_voters(self.epoch, change).await.map_err(refused)?;
+        if let (Some(_), Some(controller)) = (written, &mut *self.state.borrow_mut()) {
+            controller.go_on_at(self.replica.end(), self.replica.kraft_version());
         }
         Ok(written)
     }
@@ -59,13 +64,10 @@ impl ActiveController {
     /// either, and would only make majorities larger.
     async fn introduced(&self, key: ReplicaKey, voter: Voter) -> Result<VoterChange, Failure> {
         self.replica.may_add(key).map_err(refused)?;
-        let name = self.core.node.config.controller_listener_name();
-        let named = voter.endpoints.iter().find(|it| it.name.eq_ignore_ascii_case(name));
-        let Some(endpoint) = named.or(voter.endpoints.first()) else {
+        let Some(endpoint) = self.replica.listener_among(&voter.endpoints) else {
             let why = "a voter needs a listener by which the others reach it";
             return Err(Failure::new(ErrorCode::INVALID_REQUEST, why));
         };
-        let endpoint = Endpoint { host: endpoint.host.to_string(), port: endpoint.port };
         let levels = self.levels_of(&endpoint).await.map_err(|error| {
             let why = format!("the new voter does not answer, so it is not added: {error}");
             Failure::new(ErrorCode::REQUEST_TIMED_OUT, why)

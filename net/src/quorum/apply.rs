@@ -1,17 +1,16 @@
 //! From the log to the image: what is committed, and nothing beyond.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use engine::batch::header::{BatchView, Batches};
-use engine::ids::{Offset, TopicId};
+use engine::ids::Offset;
 use engine::partition::{ReadBound, ReadSpec};
 use replication::fact::Fact;
 use replication::features;
 use replication::image::Image;
-use replication::record::{self, Content, MetadataRecord};
+use replication::record::{self, Content};
 
-use super::replay::Removed;
+use super::replay::{Removed, note_removal};
 use super::uncommitted::Batch;
 use super::{Replica, monotonic};
 
@@ -118,20 +117,6 @@ impl Replica {
             self.moved.since(turn).await;
         }
     }
-}
-
-/// Notes a topic that a record deletes.
-pub(super) fn note_removal(removed: &mut Removed, image: &Image, record: &MetadataRecord) {
-    let MetadataRecord::RemoveTopic(removal) = record else { return };
-    let id = TopicId(removal.topic_id);
-    if let Some(topic) = image.topics().get(id) {
-        removed.entry(topic.name.to_string()).or_default().insert(id);
-    }
-}
-
-/// Nothing noted yet.
-pub(super) fn none_removed() -> Removed {
-    BTreeMap::new()
 }
 
 const READ_BYTES: usize = 1 << 20;

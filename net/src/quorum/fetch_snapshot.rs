@@ -29,12 +29,16 @@ impl Replica {
         epoch: LeaderEpoch,
         id: SnapshotId,
     ) -> Result<(), Trouble> {
-        let bytes = self.download(channel, epoch, id).await?;
+        let bytes = self.download(channel, leader, epoch, id).await?;
         let _turn = self.turn.lock().await;
         if !self.follows(leader, epoch) {
             return Ok(());
         }
-        let snapshot = snapshot::decode(id, &bytes).map_err(defect)?;
+        let snapshot = snapshot::decode(id, &bytes).map_err(|error| match error.is_damage() {
+            true => Trouble::Damaged(error.to_string()),
+            false => defect(error),
+        })?;
+        self.log.prepare_cut(id.end).await.map_err(Trouble::Defect)?;
         self.log.files.write_snapshot(id, &bytes).await.map_err(defect)?;
         self.log.restart_at(epoch, id).await.map_err(defect)?;
         {
@@ -44,6 +48,7 @@ impl Replica {
         }
         let last_epoch = LeaderEpoch(id.epoch);
         self.tell_in_turn(Event::Restarted { end: id.end, last_epoch }).await?;
+        self.record_synced().await;
         // A snapshot holds only what is committed.
         *self.loader.borrow_mut() = Loader::new(snapshot.image);
         self.applied.set(id.end);
@@ -54,8 +59,9 @@ impl Replica {
     }
 
     async fn download(
-        &self,
+        self: &Rc<Self>,
         channel: &Channel,
+        leader: BrokerId,
         epoch: LeaderEpoch,
         id: SnapshotId,
     ) -> Result<Vec<u8>, Trouble> {
@@ -73,7 +79,7 @@ impl Replica {
             let topic = TopicSnapshot { name: METADATA_TOPIC, partitions: vec![part].into() };
             let request = FetchSnapshotRequest {
                 cluster_id: Some(&self.core.node.cluster_id),
-                replica_id: self.core.node.id.0,
+                replica_id: self.fetches_as(),
                 max_bytes: config.controller_quorum_fetch_snapshot_max_bytes as i32,
                 topics: vec![topic].into(),
             };
@@ -92,6 +98,9 @@ impl Replica {
                 return Err(refused(ErrorCode(error)));
             }
             bytes.extend_from_slice(piece);
+            // The leader is alive, so a long download must not lead to an election.
+            let responded = Event::FetchAnswered { leader, epoch, high_watermark: Offset::ZERO };
+            self.tell(responded).await.map_err(Trouble::Defect)?;
             if bytes.len() >= size {
                 return Ok(bytes);
             }

@@ -5,10 +5,11 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use engine::checksum::crc32c;
 use engine::rt::Rt;
 use replication::quorum::retention::StoredSnapshot;
 use replication::quorum::snapshot::{self, Snapshot, SnapshotId};
-use replication::quorum::{DataVersion, ElectionState};
+use replication::quorum::{DataVersion, ElectionState, ElectionStateError, Loss};
 
 use crate::node::boot::dirs::METADATA_TOPIC;
 use crate::node::boot::error::BootError;
@@ -18,6 +19,14 @@ use crate::node::boot::error::BootError;
 pub(crate) struct MetaFiles {
     pub(crate) rt: Rt,
     pub(crate) dir: PathBuf,
+}
+
+/// Why a controller has no vote.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum BlankMark {
+    /// A static voter began with an empty log.
+    EmptyDisk,
+    Lost(Loss),
 }
 
 impl MetaFiles {
@@ -37,32 +46,51 @@ impl MetaFiles {
             return Ok(false);
         }
         if names.iter().any(|name| name == QUORUM_STATE) {
-            return Err(BootError::Metadata(format!(
-                "{}: the log and its snapshots are gone; restore the directory from a copy",
-                self.dir.display()
+            let dir = self.dir.display();
+            return Err(BootError::DamagedMetadata(format!(
+                "{dir}: the log and its snapshots are gone"
             )));
         }
         Ok(true)
     }
 
-    /// Whether this voter began with an empty log, and has not earned its vote yet.
-    pub(crate) async fn is_marked_blank(&self) -> Result<bool, BootError> {
-        let path = self.dir.with_file_name(BLANK);
-        match self.rt.read_file(&path, 1).await {
-            Ok(_) => Ok(true),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
-            Err(error) => Err(BootError::Metadata(format!("{}: {error}", path.display()))),
-        }
+    /// Why this controller has not earned its vote yet, if so.
+    pub(crate) async fn blank_mark(&self) -> Result<Option<BlankMark>, BootError> {
+        let mark = read_if_there(&self.rt, &self.blank_mark_path(), SMALL_FILE_MAX).await?;
+        Ok(mark.map(|bytes| match &bytes[..] {
+            b"" => BlankMark::EmptyDisk,
+            b"V" => BlankMark::Lost(Loss::Votes),
+            _ => BlankMark::Lost(Loss::Log),
+        }))
     }
 
     /// Sets or removes that mark, durably.
-    pub(crate) async fn mark_blank(&self, is_blank: bool) -> io::Result<()> {
-        let path = self.dir.with_file_name(BLANK);
-        if is_blank {
-            return self.rt.replace_file(&path, b"").await;
-        }
-        self.rt.remove_file(&path).await?;
-        self.rt.sync_dir(self.dir.parent().unwrap_or(&self.dir)).await
+    pub(crate) async fn set_blank_mark(&self, mark: Option<BlankMark>) -> io::Result<()> {
+        let path = self.blank_mark_path();
+        // Earlier releases read one byte at most.
+        let bytes: &[u8] = match mark {
+            Some(BlankMark::EmptyDisk) => b"",
+            Some(BlankMark::Lost(Loss::Votes)) => b"V",
+            Some(BlankMark::Lost(Loss::Log)) => b"L",
+            None => {
+                self.rt.remove_file(&path).await?;
+                return self.rt.sync_dir(self.root()).await;
+            }
+        };
+        self.rt.replace_file(&path, bytes).await
+    }
+
+    pub(crate) fn blank_mark_path(&self) -> PathBuf {
+        self.dir.with_file_name(BLANK)
+    }
+
+    /// The log directory.
+    pub(crate) fn root(&self) -> &Path {
+        self.dir.parent().unwrap_or(&self.dir)
+    }
+
+    pub(crate) fn election_path(&self) -> PathBuf {
+        self.dir.join(QUORUM_STATE)
     }
 
     /// The segments' first offsets, in order.
@@ -100,9 +128,11 @@ impl MetaFiles {
         let path = self.dir.join(id.to_string());
         let bytes = self.rt.read_file(&path, SNAPSHOT_MAX).await;
         let bytes = bytes.map_err(|error| failed(&path, &error))?;
-        let read = snapshot::decode(id, &bytes);
-        let read =
-            read.map_err(|error| BootError::Metadata(format!("{}: {error}", self.dir.display())))?;
+        let read = snapshot::decode(id, &bytes).map_err(|error| {
+            let kind =
+                if error.is_damage() { BootError::DamagedMetadata } else { BootError::Metadata };
+            kind(format!("{}: {error}", self.dir.display()))
+        })?;
         Ok((read, bytes.len() as u64))
     }
 
@@ -122,10 +152,15 @@ impl MetaFiles {
         let Some(bytes) = read_if_there(&self.rt, &path, SMALL_FILE_MAX).await? else {
             return Ok(None);
         };
-        let named = |what: String| BootError::Metadata(format!("{}: {what}", path.display()));
-        let text = std::str::from_utf8(&bytes).map_err(|_| named("not text".to_owned()))?;
-        let state = ElectionState::decode(text).map_err(|error| named(error.to_string()))?;
-        Ok(Some(state))
+        let damaged = |why: &str| BootError::DamagedMetadata(format!("{}: {why}", path.display()));
+        let text = std::str::from_utf8(&bytes).map_err(|_| damaged("not text"))?;
+        if !checksum_holds(text) {
+            return Err(damaged("its checksum does not match"));
+        }
+        ElectionState::decode(text).map(Some).map_err(|error| match error {
+            ElectionStateError::Damaged(_) => damaged(&error.to_string()),
+            _ => BootError::Metadata(format!("{}: {error}", path.display())),
+        })
     }
 
     /// Makes an election's state durable. Nothing that depends on it may leave the node before.
@@ -134,7 +169,7 @@ impl MetaFiles {
         state: &ElectionState,
         version: DataVersion,
     ) -> io::Result<()> {
-        let text = state.encode(version);
+        let text = with_checksum(&state.encode(version));
         self.rt.replace_file(&self.dir.join(QUORUM_STATE), text.as_bytes()).await
     }
 
@@ -148,6 +183,18 @@ impl MetaFiles {
             Err(error) => Err(failed(&self.dir, &error)),
         }
     }
+}
+
+/// Adds a last field to Kafka's JSON, which Kafka ignores. Without it a flipped bit would make another valid vote.
+fn with_checksum(json: &str) -> String {
+    let fields = json.strip_suffix('}').unwrap_or(json);
+    format!("{fields}{CHECKSUM_FIELD}{}}}", crc32c(fields.as_bytes()))
+}
+
+/// True also for a file without a checksum, as Kafka and earlier releases write it.
+fn checksum_holds(text: &str) -> bool {
+    let checked = text.split_once(CHECKSUM_FIELD);
+    checked.is_none_or(|(fields, _)| text.trim_end() == with_checksum(&format!("{fields}}}")))
 }
 
 /// A file's bytes; none where there is no file.
@@ -168,8 +215,32 @@ pub(crate) fn failed(path: &Path, error: &io::Error) -> BootError {
 }
 
 const QUORUM_STATE: &str = "quorum-state";
+const CHECKSUM_FIELD: &str = r#","odradekCrc":"#;
 const SMALL_FILE_MAX: usize = 64 << 10;
 /// Metadata of a few million partitions.
 pub(crate) const SNAPSHOT_MAX: usize = 2 << 30;
-/// An empty file in the log directory, which Kafka passes over.
+/// A file in the log directory, which Kafka ignores.
 const BLANK: &str = "odradek-no-vote";
+
+#[cfg(test)]
+mod tests {
+    use engine::ids::BrokerId;
+
+    use super::*;
+
+    #[test]
+    fn no_flipped_bit_makes_another_quorum_state() {
+        let voters = [1, 2, 3].map(BrokerId).to_vec();
+        let state = ElectionState { epoch: 12, leader: Some(BrokerId(2)), voted: None, voters };
+        let kafkas = state.encode(DataVersion::V0);
+        let read = |text: &str| ElectionState::decode(text).ok().filter(|_| checksum_holds(text));
+        let ours = with_checksum(&kafkas);
+        assert_eq!([read(&kafkas), read(&ours)], [Some(state.clone()), Some(state.clone())]);
+        for bit in 0..ours.len() * 8 {
+            let mut bytes = ours.clone().into_bytes();
+            bytes[bit / 8] ^= 1 << (bit % 8);
+            let found = String::from_utf8(bytes).ok().and_then(|text| read(&text));
+            assert!(found.is_none_or(|found| found == state), "bit {bit}");
+        }
+    }
+}

@@ -7,7 +7,6 @@
 //! ```
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
 use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
@@ -19,13 +18,14 @@ use engine::log::EpochEnd;
 use engine::partition::LeaderLog;
 use futures_util::future::{Either, select};
 use replication::quorum::{Event, Known, State};
-use replication::record::{self, Content, ControlRecord};
+use replication::record::{self, Content, ControlRecord, OpenError};
 use wire::error_code::ErrorCode;
 use wire::msg::fetch::{
     FetchPartition, FetchRequest, FetchResponse, FetchTopic, PartitionData, ReplicaState,
 };
 use wire::primitives::Uuid;
 
+use super::leader_address::{LeaderAddress, LeaderAddresses};
 use super::{Replica, monotonic};
 use crate::core::deadlines::millis;
 use crate::node::boot::dirs::METADATA_TOPIC;
@@ -35,8 +35,7 @@ use crate::peer::{Answer, Channel, Endpoint, PeerError, Peers};
 /// What a node knows of those that it follows.
 #[derive(Default)]
 pub(super) struct Others {
-    /// Controllers by id, as other controllers told.
-    addresses: RefCell<BTreeMap<BrokerId, Endpoint>>,
+    pub(super) addresses: LeaderAddresses,
     /// Why nothing could be fetched last, if so.
     pub(super) trouble: RefCell<Option<Trouble>>,
     /// The newest high watermark that a leader told; −1 for none.
@@ -70,6 +69,11 @@ pub(super) enum Trouble {
          {cluster_id}; correct the address, or use the log directories of that cluster"
     )]
     OtherCluster { endpoint: Endpoint, cluster_id: String },
+    /// Nothing of it was kept, so this node can go on with the next response or the next leader.
+    #[error(
+        "the leader sent damaged metadata: {0}; restart that controller, and it repairs its copy"
+    )]
+    Damaged(String),
     /// This node cannot go on.
     #[error("{0}")]
     Defect(String),
@@ -86,31 +90,6 @@ fn remedy(code: ErrorCode) -> &'static str {
 }
 
 impl Replica {
-    /// Where the leader of the quorum is, if it is another node and known.
-    pub(crate) fn active_controller(&self) -> Option<Endpoint> {
-        let leader = self.quorum.borrow().leader()?;
-        (leader != self.core.node.id).then(|| self.address_of(leader))?
-    }
-
-    /// Where a controller is.
-    pub(crate) fn address_of(&self, controller: BrokerId) -> Option<Endpoint> {
-        if let Some(told) = self.others.addresses.borrow().get(&controller) {
-            return Some(told.clone());
-        }
-        let config = &self.core.node.config;
-        let quorum = self.quorum.borrow();
-        let registered = quorum.voters().voters.get(&controller).and_then(|voter| {
-            let name = config.controller_listener_name();
-            let named = voter.endpoints.iter().find(|it| it.name.eq_ignore_ascii_case(name));
-            let endpoint = named.or(voter.endpoints.first())?;
-            Some(Endpoint { host: endpoint.host.to_string(), port: endpoint.port })
-        });
-        registered.or_else(|| {
-            let voter = config.voters().iter().find(|voter| voter.id == controller.0)?;
-            Some(voter.address.clone())
-        })
-    }
-
     /// Follows whoever leads, from now on.
     pub(crate) fn follow_others(self: &Rc<Self>) {
         if self.others.begun.replace(true) {
@@ -230,6 +209,11 @@ impl Replica {
         }
     }
 
+    /// The replica id in this node's fetches: -1 while the leader must not count them.
+    pub(super) fn fetches_as(&self) -> i32 {
+        if self.quorum.borrow().may_be_counted() { self.core.node.id.0 } else { -1 }
+    }
+
     /// Whether this node still follows that leader.
     pub(super) fn follows(&self, leader: BrokerId, epoch: LeaderEpoch) -> bool {
         self.quorum.borrow().known() == Known { epoch, leader: Some(leader) }
@@ -323,7 +307,7 @@ impl Follower {
         let topic =
             FetchTopic { topic: METADATA_TOPIC, topic_id: Uuid::ONE, partitions: (&parts).into() };
         let node = &replica.core.node;
-        let replica_id = if replica.quorum.borrow().may_be_counted() { node.id.0 } else { -1 };
+        let replica_id = replica.fetches_as();
         let request = FetchRequest {
             cluster_id: Some(&node.cluster_id),
             replica_state: ReplicaState { replica_id, replica_epoch: -1 },
@@ -434,12 +418,15 @@ impl Follower {
         }
         let part = response.responses.first().and_then(|topic| topic.partitions.first());
         let part = part.ok_or_else(|| refused(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION))?;
-        for node in response.node_endpoints.iter() {
-            let port = u16::try_from(node.port).unwrap_or_default();
-            let address = Endpoint { host: node.host.to_owned(), port };
-            replica.others.addresses.borrow_mut().insert(BrokerId(node.node_id), address);
-        }
         let known = &part.current_leader;
+        if let Some(node) = response.node_endpoints.iter().find(|it| it.node_id == known.leader_id)
+        {
+            let port = u16::try_from(node.port).unwrap_or_default();
+            let endpoint = Endpoint { host: node.host.to_owned(), port };
+            let epoch = LeaderEpoch(known.leader_epoch);
+            let address = LeaderAddress { epoch, endpoint, is_first_hand: false };
+            replica.note_leader_address(BrokerId(node.node_id), address);
+        }
         let leader = (known.leader_id >= 0).then_some(BrokerId(known.leader_id));
         if known.leader_epoch >= 0 {
             let epoch = LeaderEpoch(known.leader_epoch);
@@ -508,12 +495,15 @@ impl Follower {
                     self.replica.log.files.dir.display()
                 )));
             }
+            self.replica.log.prepare_cut(end).await.map_err(Trouble::Defect)?;
             let end = partition.truncate_by_epoch(epoch, leaves).await.map_err(defect)?;
             let restarted = Event::Restarted { end, last_epoch: self.replica.log.last_epoch() };
-            return self.replica.tell_in_turn(restarted).await;
+            self.replica.tell_in_turn(restarted).await?;
+            self.replica.record_synced().await;
+            return Ok(());
         }
         let records = part.records.and_then(|records| records.inline()).unwrap_or_default();
-        let (whole, control) = look_through(records).map_err(Trouble::Defect)?;
+        let (whole, control) = look_through(records, self.replica.log.end(), epoch)?;
         let high_watermark = Offset(part.high_watermark.max(0));
         let log_start = self.replica.log.wanted_start();
         let log = LeaderLog { epoch, high_watermark, log_start };
@@ -529,6 +519,8 @@ impl Follower {
             self.replica.note_voters();
             let replicated = Event::Replicated { end, last_epoch: self.replica.log.last_epoch() };
             self.replica.tell_in_turn(replicated).await?;
+            // The next Fetch tells the leader that these records are on disk.
+            self.replica.record_synced().await;
         }
         self.replica.tell_in_turn(Event::FetchAnswered { leader, epoch, high_watermark }).await?;
         self.replica.others.committed.set(part.high_watermark);
@@ -543,8 +535,12 @@ impl Follower {
 
 type ControlRecords = Vec<(Offset, ControlRecord)>;
 
-/// The whole batches in an answer, and the control records in them.
-fn look_through(records: &[u8]) -> Result<(&[u8], ControlRecords), String> {
+/// The whole batches that the leader of `epoch` sent for a log that ends at `next`, and their control records.
+fn look_through(
+    records: &[u8],
+    mut next: Offset,
+    epoch: LeaderEpoch,
+) -> Result<(&[u8], ControlRecords), Trouble> {
     let mut batches = Batches::new(records);
     let mut control = Vec::new();
     loop {
@@ -554,9 +550,20 @@ fn look_through(records: &[u8]) -> Result<(&[u8], ControlRecords), String> {
             None | Some(Err(BatchError::Truncated { .. })) => {
                 return Ok((&records[..end], control));
             }
-            Some(Err(error)) => return Err(format!("the leader sent a damaged batch: {error}")),
+            Some(Err(error)) => return Err(Trouble::Damaged(error.to_string())),
+            // No checksum covers these two fields.
+            Some(Ok(batch)) if batch.base_offset != next || batch.leader_epoch > epoch => {
+                return Err(Trouble::Damaged(format!(
+                    "a batch has offset {} and epoch {}, where offset {next} and at most epoch {epoch} must follow",
+                    batch.base_offset, batch.leader_epoch
+                )));
+            }
             Some(Ok(batch)) => {
-                let opened = record::open(&batch).map_err(|error| error.to_string())?;
+                next = batch.next_offset();
+                let opened = record::open(&batch).map_err(|error| match error {
+                    OpenError::Checksum(_) => Trouble::Damaged(error.to_string()),
+                    error => defect(error),
+                })?;
                 if let Content::Control(records) = opened.content {
                     control.extend(records);
                 }

@@ -1,4 +1,4 @@
-//! The metadata log on disk: formatted, opened, appended to.
+//! The metadata log on disk: appended to, synced, and trimmed.
 //!
 //! It is one partition like any other, on core 0, in the directory that `log.dirs` names first (or
 //! that holds it already). Beside its segments lie Kafka's files: see [`MetaFiles`].
@@ -10,25 +10,24 @@ use std::time::Duration;
 
 use config::{Config, TopicConfig};
 use engine::buf::Slice;
-use engine::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, TopicId};
+use engine::ids::{BrokerId, LeaderEpoch, Offset};
 use engine::partition::{
-    Acks, AppendOptions, Appended, FollowerSpec, LeaderSpec, Origin, Partition, PartitionSpec,
+    Acks, AppendOptions, Appended, FollowerSpec, LeaderSpec, Origin, Partition,
 };
+use futures_util::lock::Mutex;
 use replication::quorum::{QuorumConfig, SnapshotId, VoterEndpoint};
 use wire::primitives::Uuid;
 
 use super::files::MetaFiles;
-use super::format;
-use super::replay::{Checked, Replayed};
-use crate::core::Core;
+use super::synced_end::{SyncedEnd, SyncedEndFile};
 use crate::core::node::Listening;
-use crate::node::boot::dirs::{Dirs, METADATA_TOPIC};
 use crate::node::boot::error::BootError;
 
 /// The open log.
 pub(crate) struct MetaLog {
     pub(crate) files: MetaFiles,
     partition: Rc<Partition>,
+    synced_end: Option<Mutex<SyncedEndFile>>,
     /// Where a follower's log is to start.
     wanted_start: Cell<Offset>,
     /// Epoch of the snapshot that the log begins behind.
@@ -36,45 +35,46 @@ pub(crate) struct MetaLog {
 }
 
 impl MetaLog {
-    /// Opens the log, and formats it for a new cluster. The result of the replay during the check
-    /// is reused, unless recovery ends the log elsewhere.
-    pub(crate) async fn open(
-        core: &Core,
-        dirs: &Dirs,
-        quorum: &QuorumConfig,
-        Checked { replayed, is_alone, .. }: Checked,
-    ) -> Result<(Self, Replayed), BootError> {
-        let files = MetaFiles::below(&core.rt, &dirs.metadata_dir().path);
-        if replayed.is_none() && is_alone {
-            format::write(&files, dirs, quorum).await?;
-        }
-        let spec = PartitionSpec {
-            topic: METADATA_TOPIC.to_owned(),
-            topic_id: TopicId(Uuid::ONE),
-            partition: PartitionId(0),
-            log_dir: Rc::clone(&core.dirs[dirs.metadata]),
-            config: Rc::new(topic_config(&core.node.config)),
-        };
-        let partition = Partition::open(&core.engine, spec).await?;
+    /// A log without a role. Only a controller has `synced_end`: nobody counts on a broker's copy.
+    pub(super) fn new(
+        files: MetaFiles,
+        partition: Rc<Partition>,
+        synced_end: Option<SyncedEndFile>,
+    ) -> Self {
         partition.become_follower(FollowerSpec { epoch: LeaderEpoch::NONE });
         let wanted_start = Cell::new(partition.offsets().log_start);
-        let base_epoch = Cell::new(LeaderEpoch(0));
-        let log = Self { files, partition, wanted_start, base_epoch };
-        if !is_alone {
-            log.fit_snapshot().await?;
+        let (base_epoch, synced_end) = (Cell::new(LeaderEpoch(0)), synced_end.map(Mutex::new));
+        Self { files, partition, synced_end, wanted_start, base_epoch }
+    }
+
+    /// Must be called before the log is cut to `end`.
+    pub(super) async fn prepare_cut(&self, end: Offset) -> Result<(), String> {
+        let Some(file) = &self.synced_end else { return Ok(()) };
+        let mut file = file.lock().await;
+        file.retreat(end).await.map_err(|error| format!("{}: {error}", file.path.display()))
+    }
+
+    /// Records how far the log is synced, before another node may count on that. `synced` is called once no other
+    /// write is under way, and returns none if the log may have been cut meanwhile.
+    pub(super) async fn record_synced(&self, synced: impl FnOnce() -> Option<SyncedEnd>) {
+        let Some(file) = &self.synced_end else { return };
+        let mut file = file.lock().await;
+        if let Some(synced) = synced().filter(|synced| synced.end > Offset::ZERO) {
+            file.advance(synced).await;
         }
-        let Self { files, partition, .. } = &log;
-        let end = partition.offsets().log_end;
-        let replayed = match replayed.filter(|replayed| replayed.end() == end) {
-            Some(replayed) => replayed,
-            None => Replayed::from_log(files, partition).await?,
-        };
-        Ok((log, replayed))
+    }
+
+    /// Closes the log's files.
+    pub(super) async fn close(&self) -> Result<(), BootError> {
+        if let Some(file) = &self.synced_end {
+            file.lock().await.close().await;
+        }
+        Ok(self.partition.close().await?)
     }
 
     /// Begins the log of a follower anew where its newest snapshot ends, if it does not reach there: what
     /// lies between is the leader's to send again.
-    async fn fit_snapshot(&self) -> Result<(), BootError> {
+    pub(super) async fn fit_snapshot(&self) -> Result<(), BootError> {
         let newest = self.files.snapshots().await?.pop();
         let offsets = self.partition.offsets();
         let id = newest.unwrap_or(SnapshotId::EMPTY_LOG);
@@ -139,10 +139,12 @@ impl MetaLog {
         appended.map_err(|error| error.to_string())
     }
 
-    /// Waits until everything that this leader has appended is on disk.
-    pub(crate) async fn durable(&self) -> Result<(), String> {
-        let end = self.partition.log_end_in(self.partition.leader_epoch());
-        self.partition.acked(end).await.map_err(|error| error.to_string())
+    /// Waits until all that the leader of `epoch` has appended is on disk.
+    pub(crate) async fn durable(&self, epoch: LeaderEpoch) -> Result<(), String> {
+        self.partition
+            .acked(self.partition.log_end_in(epoch))
+            .await
+            .map_err(|error| error.to_string())
     }
 
     /// Waits until all of the log is on disk, and tells where it ends then; `None` if it has failed.
@@ -224,7 +226,7 @@ pub(crate) fn quorum_config(
 }
 
 /// The metadata log keeps everything that no snapshot stands for, and syncs every batch.
-fn topic_config(config: &Config) -> TopicConfig {
+pub(super) fn topic_config(config: &Config) -> TopicConfig {
     let set = [
         ("segment.bytes", config.metadata_log_segment_bytes.to_string()),
         ("segment.ms", config.metadata_log_segment_ms.to_string()),

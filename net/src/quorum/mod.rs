@@ -8,20 +8,27 @@
 //!                             who waits is answered ◀─ every core has it ◀─ broker: put into effect
 //! ```
 
+mod addresses;
 mod applied;
 mod apply;
 mod clock;
+mod commit;
+pub(crate) mod damage;
+mod failure;
 mod fetch_snapshot;
 mod files;
 mod follow;
 pub(crate) mod format;
+mod leader_address;
 mod log;
 mod members;
 mod moved;
+mod open;
 pub(crate) mod replay;
 pub(crate) mod serve;
 mod snapshots;
 mod speak;
+mod synced_end;
 mod uncommitted;
 
 use std::cell::{Cell, RefCell};
@@ -33,7 +40,6 @@ use std::time::Duration;
 use engine::ids::{BrokerId, LeaderEpoch, Offset};
 use engine::rt::sim::Plant;
 use futures_util::lock::Mutex;
-use replication::controller::{DecidedBatch, Decision};
 use replication::fact::Fact;
 use replication::image::{BatchInfo, Image, Loader};
 use replication::quorum::{
@@ -43,15 +49,18 @@ use replication::record::{self, BatchPlace, ControlRecord};
 
 pub(crate) use self::applied::Finish;
 use self::applied::Waiting;
-use self::apply::none_removed;
 use self::clock::Clock;
-pub(crate) use self::files::MetaFiles;
-use self::follow::{Others, Trouble};
+pub(crate) use self::files::{BlankMark, MetaFiles};
+use self::follow::Others;
 use self::log::MetaLog;
 pub(crate) use self::log::quorum_config;
 use self::moved::Moved;
-use self::replay::{Checked, Removed};
+pub(crate) use self::open::classify;
+use self::replay::{Checked, Removed, none_removed};
 use self::snapshots::Snapshots;
+use self::synced_end::SyncedEnd;
+pub(crate) use self::synced_end::SyncedEndFile;
+pub(crate) use self::uncommitted::Proposal;
 use self::uncommitted::{Batch, Uncommitted};
 use crate::calls::metadata::ProposeError;
 use crate::core::Core;
@@ -79,6 +88,8 @@ pub(crate) struct Replica {
     removed: RefCell<Option<Removed>>,
     /// Epoch in which this node's controller may be in office.
     leads: Cell<Option<LeaderEpoch>>,
+    /// The last epoch in which this node led, and the end of what it committed then.
+    committed_as_leader: Cell<Option<(LeaderEpoch, Offset)>>,
     clock: Clock,
     /// The controllers that this node follows.
     others: Others,
@@ -110,7 +121,7 @@ impl Replica {
             &core.node.listeners,
             &core.node.controller_listeners,
         );
-        let (log, mut replayed) = MetaLog::open(core, dirs, &config, checked).await?;
+        let (log, mut replayed) = open::open(core, dirs, &config, checked).await?;
         core.authorizer.set_replayed(replayed.loader.image());
         let voters = core.node.config.voters();
         if replayed.quorum.election.is_none() && !voters.is_empty() {
@@ -122,10 +133,9 @@ impl Replica {
                 voters: voters.iter().map(|voter| BrokerId(voter.id)).collect(),
             });
         }
-        replayed.quorum.was_blank = log.files.is_marked_blank().await?;
         let now = monotonic(core);
         let (quorum, effects) = Quorum::join(now, config, options(core), replayed.quorum.clone())?;
-        let is_alone = quorum.voters().is_only(core.node.id);
+        let is_alone = quorum.is_only_voter();
         // Who has to ask others what is committed knows nothing but its snapshot until then.
         let (newest, end) = (replayed.snapshot_end, replayed.end());
         let (loader, applied, bytes) = match is_alone {
@@ -147,16 +157,19 @@ impl Replica {
             applied: Cell::new(applied),
             removed: RefCell::new(Some(none_removed())),
             leads: Cell::default(),
+            committed_as_leader: Cell::default(),
             clock: Clock::default(),
             others: Others::default(),
             sending: Cell::default(),
-            is_marked_blank: Cell::new(replayed.quorum.was_blank),
+            is_marked_blank: Cell::new(replayed.quorum.was_blank || replayed.quorum.loss.is_some()),
             is_broken: Cell::default(),
             failed: flume::bounded(1),
         });
         core.rt.report(|| Fact::SyncedMetadata(end));
         replica.execute(effects).await.map_err(BootError::Metadata)?;
+        replica.record_synced().await;
         replica.note_voters();
+        core.rt.spawn("metadata-failure", Rc::clone(&replica).watch_for_failure()).detach();
         core.rt.spawn("metadata-log", housekeep(Rc::clone(&replica))).detach();
         core.rt.spawn("metadata-timers", clock::run(Rc::clone(&replica))).detach();
         let removed = if is_alone { replayed.removed } else { none_removed() };
@@ -176,6 +189,11 @@ impl Replica {
     /// Where the next record goes.
     pub(crate) fn end(&self) -> Offset {
         self.log.end()
+    }
+
+    /// Whether the cluster has begun, so that nobody needs its first records any more.
+    pub(crate) fn has_history(&self) -> bool {
+        self.log.end() > Offset::ZERO || self.quorum.borrow().loss().is_some()
     }
 
     /// Whether the log has stopped for good.
@@ -231,12 +249,12 @@ impl Replica {
 
     /// Whether this node is the quorum's only voter: it leads from its start on.
     pub(crate) fn is_alone(&self) -> bool {
-        self.quorum.borrow().voters().is_only(self.core.node.id)
+        self.quorum.borrow().is_only_voter()
     }
 
-    /// Whether this node leads the quorum.
-    pub(crate) fn is_leading(&self) -> bool {
-        self.leads.get().is_some()
+    /// The epoch in which this node leads the quorum, once it has committed in it.
+    pub(crate) fn leader_epoch(&self) -> Option<LeaderEpoch> {
+        self.leads.get()
     }
 
     /// Resolves when this node leads the quorum, and has everything before in its image.
@@ -250,12 +268,11 @@ impl Replica {
         }
     }
 
-    /// Resolves when this node does not lead any more, or in a later epoch.
-    pub(crate) async fn deposed(&self) {
-        let term = self.leads.get();
+    /// Resolves when this node does not lead in `epoch` any more.
+    pub(crate) async fn deposed(&self, epoch: LeaderEpoch) {
         loop {
             let turn = self.moved.turn();
-            if term.is_none() || self.leads.get() != term {
+            if !self.leads_in(epoch) {
                 return;
             }
             self.moved.since(turn).await;
@@ -266,8 +283,7 @@ impl Replica {
     pub(crate) async fn close(&self) -> Result<(), BootError> {
         self.others.ended.set(true);
         self.moved.note();
-        self.log.partition().close().await?;
-        Ok(())
+        self.log.close().await
     }
 
     /// The other controller that led the quorum last, and when it was heard last.
@@ -304,18 +320,21 @@ impl Replica {
     /// After an effect has failed, the quorum's state is ahead of the disk: it may hold a vote that was never
     /// synced, or a lead whose first record is missing. So a node among others stops, and they go on without it.
     async fn execute(self: &Rc<Self>, effects: Vec<Effect>) -> Result<Option<Answer>, String> {
-        if self.is_broken.get() {
-            return Err("this node stops, because it could not write the metadata".to_owned());
-        }
+        self.check_whole()?;
         let outcome = self.execute_in_order(effects).await;
         if let Err(reason) = &outcome
             && !self.is_alone()
         {
-            self.is_broken.set(true);
-            self.others.trouble.replace(Some(Trouble::Defect(reason.clone())));
-            self.fail();
+            self.break_down(reason);
         }
         outcome
+    }
+
+    fn check_whole(&self) -> Result<(), String> {
+        match self.is_broken.get() {
+            true => Err("this node stops, because it could not write the metadata".to_owned()),
+            false => Ok(()),
+        }
     }
 
     async fn execute_in_order(
@@ -325,6 +344,7 @@ impl Replica {
         let mut effects = VecDeque::from(effects);
         let mut answered = None;
         while let Some(effect) = effects.pop_front() {
+            self.check_whole()?;
             match effect {
                 Effect::Persist { .. } if self.core.rt.planted(Plant::ForgottenVotes) => {}
                 Effect::Persist { state, version } => {
@@ -335,10 +355,11 @@ impl Replica {
                     self.core.rt.report(|| Fact::LedQuorum(epoch));
                     self.log.lead(epoch);
                     let end = self.append_control(at, epoch, &records).await?;
-                    effects.extend(self.handle(Event::Durable { end }));
+                    effects.extend(self.handle(Event::Durable { epoch, end }));
                 }
                 Effect::CommitAdvanced { high_watermark } => {
                     self.apply_through(high_watermark).await?;
+                    self.note_committed();
                 }
                 Effect::BecameLeader { epoch, .. } => self.lead(Some(epoch)),
                 Effect::LostLeadership { .. } => {
@@ -369,9 +390,13 @@ impl Replica {
             quorum.is_blank() && (is_marked || quorum.leader().is_some())
         };
         if wanted != is_marked {
-            let marked = self.log.files.mark_blank(wanted).await;
+            let marked =
+                self.log.files.set_blank_mark(wanted.then_some(BlankMark::EmptyDisk)).await;
             marked.map_err(|error| format!("cannot note whether this node may vote: {error}"))?;
             self.is_marked_blank.set(wanted);
+            if !wanted {
+                tracing::info!("this controller has caught up, and may vote");
+            }
         }
         Ok(())
     }
@@ -390,42 +415,28 @@ impl Replica {
         if !self.is_alone() {
             self.moved.note();
         }
-        self.log.durable().await?;
         let end = appended.last.plus(1);
+        self.log.durable(epoch).await?;
+        self.log.record_synced(|| Some(self.synced_end(end, epoch))).await;
         let info = BatchInfo { base: at, epoch: epoch.0, timestamp_ms };
         self.uncommitted.push(Batch { info, end, bytes, records: None });
         Ok(end)
     }
 
-    /// Appends a decision's records, in memory only: see [`Self::commit`]. If one of several batches
-    /// cannot be appended, those before it stay.
-    pub(crate) async fn append(&self, decision: Decision<()>) -> Result<(), ProposeError> {
-        let (base, timestamp_ms) = (self.log.end(), self.core.rt.wall_ms());
-        let epoch = self.quorum.borrow().epoch();
-        let decided = decision.batches(BatchPlace { base, epoch, timestamp_ms })?;
-        let mut records = decision.records.into_iter();
-        for DecidedBatch { place, records: count, bytes } in decided {
-            let len = bytes.len();
-            let appended = self.log.append(bytes).await.map_err(ProposeError::Log)?;
-            let info = BatchInfo { base: place.base, epoch: epoch.0, timestamp_ms };
-            let records = Some(records.by_ref().take(count).collect());
-            let end = appended.last.plus(1);
-            self.uncommitted.push(Batch { info, end, bytes: len, records });
-        }
-        // The other voters write it while this node does.
-        if !self.is_alone() {
-            self.moved.note();
-        }
-        Ok(())
-    }
-
     fn lead(&self, epoch: Option<LeaderEpoch>) {
         self.leads.set(epoch);
+        self.note_committed();
         if epoch.is_none() {
             // What becomes of it is read from the log.
             self.uncommitted.clear();
         }
         self.moved.note();
+    }
+
+    fn note_committed(&self) {
+        if let Some(epoch) = self.leads.get() {
+            self.committed_as_leader.set(Some((epoch, self.applied.get())));
+        }
     }
 
     /// Lets the quorum know where the log of a former leader ends. The controller may have appended more than
@@ -439,23 +450,17 @@ impl Replica {
         // this node would vote for a candidate that lacks committed records.
         let (_, last_epoch) = self.quorum.borrow().log_end();
         self.handle(Event::Restarted { end, last_epoch });
+        self.record_synced().await;
     }
 
-    /// Waits until everything that was appended is committed, and in the image.
-    pub(crate) async fn commit(self: &Rc<Self>) -> Result<(), String> {
-        let Some(end) = self.uncommitted.end() else { return Ok(()) };
-        self.log.durable().await?;
-        self.tell(Event::Durable { end }).await?;
-        loop {
-            let turn = self.moved.turn();
-            if self.applied.get() >= end {
-                return Ok(());
-            }
-            if self.leads.get().is_none() {
-                return Err("another controller decides now".to_owned());
-            }
-            self.moved.since(turn).await;
-        }
+    /// Records that all of the log is synced, for who has the turn.
+    async fn record_synced(&self) {
+        let (end, epoch) = self.quorum.borrow().log_end();
+        self.log.record_synced(|| Some(self.synced_end(end, epoch))).await;
+    }
+
+    fn synced_end(&self, end: Offset, epoch: LeaderEpoch) -> SyncedEnd {
+        SyncedEnd { end, epoch: Some(epoch), has_other_voters: !self.is_alone() }
     }
 }
 

@@ -12,12 +12,11 @@ use engine::batch::header::{BatchError, BatchView, Batches, HEADER_BYTES, is_zer
 use engine::ids::{LeaderEpoch, Offset, TopicId};
 use engine::partition::{Partition, ReadBound, ReadSpec};
 use engine::rt::OpenMode;
-use replication::image::Loader;
+use replication::image::{Image, Loader};
 use replication::quorum::snapshot::SnapshotId;
 use replication::quorum::{Recovered, format};
-use replication::record::{self, Content, OpenError};
+use replication::record::{self, Content, MetadataRecord, OpenError};
 
-use super::apply::{none_removed, note_removal};
 use super::files::{MetaFiles, failed};
 use crate::node::boot::error::BootError;
 
@@ -29,6 +28,17 @@ pub(crate) struct Checked {
     pub(crate) kraft_version: i16,
     /// Whether this node is the quorum's only voter, or begins a cluster as one.
     pub(crate) is_alone: bool,
+    /// Offset below which a batch that is not whole is damage, and not the trace of a crash.
+    pub(crate) synced: Offset,
+}
+
+/// How much of the files is checked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Scan {
+    /// The newest snapshot and the log behind it: the only voter can repair nothing, and starts if it can.
+    Needed,
+    /// Also what only other nodes would read.
+    Everything,
 }
 
 /// Topics that the log deletes, by name.
@@ -48,39 +58,51 @@ pub(crate) struct Replayed {
     pub(crate) bytes_since: u64,
     /// Topics that the log deletes, by name.
     pub(crate) removed: Removed,
+    /// Where each epoch ends, of the batches that were read from the files.
+    pub(crate) epoch_ends: BTreeMap<i32, Offset>,
 }
 
 impl Replayed {
     /// Replays the files as they lie. The log ends at the first batch that is not whole or does not
     /// go on from the one before, as recovery will find; below the offset `synced` there must be
     /// none such.
-    pub(crate) async fn from_files(files: &MetaFiles, synced: Offset) -> Result<Self, BootError> {
+    pub(crate) async fn from_files(
+        files: &MetaFiles,
+        synced: Offset,
+        scan: Scan,
+    ) -> Result<Self, BootError> {
         let mut replayed = Self::begin(files).await?;
         let segments = files.segments().await?;
         let begin = replayed.end();
         let first = segments.first().map_or(Offset::ZERO, |(base, _)| Offset(*base));
-        let skip = segments.partition_point(|(base, _)| *base <= begin.0).saturating_sub(1);
         // Where such a log ends does not matter: it lacks the snapshot's end and must be repaired.
         replayed.check_range(files, first, begin.max(first))?;
-        let mut reader = Reader { next: first, epoch: LeaderEpoch(-1) };
+        let needed = segments.partition_point(|(base, _)| *base <= begin.0).saturating_sub(1);
+        let skip = if scan == Scan::Everything { 0 } else { needed };
+        let mut reader = Reader { next: first, epoch: None, scan };
         for (index, (base, path)) in segments.iter().enumerate().skip(skip) {
-            if index == skip {
-                reader.next = Offset(*base);
+            // A log that began anew behind a snapshot may still have segments from before.
+            if index <= needed {
+                (reader.next, reader.epoch) = (Offset(*base), None);
             }
             let ended = match reader.next == Offset(*base) {
                 true => reader.read(files, path, &mut replayed).await?,
                 false => Some(format!("the next segment begins at {base}")),
             };
             let Some(why) = ended else { continue };
-            if reader.next < synced || reader.next < Offset(*base) {
+            if reader.next < synced.max(begin) || reader.next < Offset(*base) {
                 let (at, path) = (reader.next, path.display());
-                return Err(BootError::Metadata(format!(
-                    "{path}: damaged at offset {at} ({why}); restore the directory from a copy"
+                return Err(BootError::DamagedMetadata(format!(
+                    "{path}: damaged at offset {at} ({why})"
                 )));
             }
             break;
         }
-        replayed.check_range(files, first, reader.next)?;
+        match scan {
+            Scan::Needed => replayed.check_range(files, first, reader.next)?,
+            // A follower's log may end before a snapshot that came from the leader.
+            Scan::Everything => drop(files.stored_snapshots().await?),
+        }
         Ok(replayed)
     }
 
@@ -139,18 +161,24 @@ impl Replayed {
         let snapshot_end = quorum.log_end;
         let removed = none_removed();
         let committed = loader.clone();
-        Ok(Self { loader, committed, quorum, snapshot_end, bytes_since: 0, removed })
+        let epoch_ends = BTreeMap::new();
+        Ok(Self { loader, committed, quorum, snapshot_end, bytes_since: 0, removed, epoch_ends })
     }
 
     /// A log must not begin behind the snapshot, nor end before it.
-    fn check_range(&self, files: &MetaFiles, start: Offset, end: Offset) -> Result<(), BootError> {
+    pub(super) fn check_range(
+        &self,
+        files: &MetaFiles,
+        start: Offset,
+        end: Offset,
+    ) -> Result<(), BootError> {
         let from = self.snapshot_end;
         if from >= start && from <= end {
             return Ok(());
         }
-        Err(BootError::Metadata(format!(
+        Err(BootError::DamagedMetadata(format!(
             "{}: the newest snapshot ends at {from}, but the log goes from {start} to {end}: a \
-             file was lost; restore the directory from a copy",
+             file was lost",
             files.dir.display(),
         )))
     }
@@ -185,7 +213,8 @@ struct Reader {
     /// End of the last batch.
     next: Offset,
     /// Its epoch.
-    epoch: LeaderEpoch,
+    epoch: Option<LeaderEpoch>,
+    scan: Scan,
 }
 
 impl Reader {
@@ -198,10 +227,11 @@ impl Reader {
     ) -> Result<Option<String>, BootError> {
         let failed = |error: io::Error| failed(path, &error);
         let file = files.rt.open(path, OpenMode::Read).await.map_err(failed)?;
-        let (mut at, mut bytes) = (0, Vec::new());
+        let (mut at, mut whole, mut bytes) = (0, 0, Vec::new());
         let ended = loop {
             let (taken, bad) = self.take(&bytes, replayed)?;
             bytes.drain(..taken);
+            whole += taken;
             if bad.is_some() {
                 break bad;
             }
@@ -223,7 +253,7 @@ impl Reader {
             files.rt.yield_now().await;
         };
         file.close().await.map_err(failed)?;
-        Ok(ended)
+        Ok(ended.map(|why| format!("at byte {whole}: {why}")))
     }
 
     /// Applies the whole batches of `bytes`; returns their length, and the fault of the next one.
@@ -241,9 +271,7 @@ impl Reader {
                 Some(Err(error)) => return Ok((position, Some(error.to_string()))),
                 Some(Ok(batch)) => batch,
             };
-            if batch.base_offset < self.next || batch.leader_epoch < self.epoch {
-                let (offset, epoch) = (batch.base_offset, batch.leader_epoch.0);
-                let why = format!("offset {offset} of epoch {epoch} follows");
+            if let Some(why) = self.fault_of(&batch, replayed) {
                 return Ok((position, Some(why)));
             }
             if batch.base_offset >= replayed.end()
@@ -252,9 +280,43 @@ impl Reader {
                 return Ok((position, Some(error.to_string())));
             }
             self.next = batch.next_offset();
-            self.epoch = batch.leader_epoch;
+            self.epoch = Some(batch.leader_epoch);
+            replayed.epoch_ends.insert(batch.leader_epoch.0, self.next);
         }
     }
+
+    /// Why a batch does not continue the log. Its checksum covers neither its offset nor its epoch.
+    fn fault_of(&self, batch: &BatchView<'_>, replayed: &Replayed) -> Option<String> {
+        let (offset, epoch) = (batch.base_offset, batch.leader_epoch);
+        let follows = || Some(format!("offset {offset} of epoch {epoch} follows"));
+        if offset != self.next || Some(epoch) < self.epoch {
+            return follows();
+        }
+        if self.scan == Scan::Needed {
+            return None;
+        }
+        if offset < replayed.snapshot_end && !batch.checksum_holds() {
+            return Some(OpenError::Checksum(offset).to_string());
+        }
+        // Every leader begins its epoch with a control batch.
+        let begins_epoch = self.epoch.is_some_and(|before| before != epoch);
+        let is_behind = offset >= replayed.snapshot_end && epoch.0 < replayed.quorum.last_epoch;
+        (begins_epoch && !batch.attributes.is_control() || is_behind).then(follows)?
+    }
+}
+
+/// Notes a topic that a record deletes.
+pub(super) fn note_removal(removed: &mut Removed, image: &Image, record: &MetadataRecord) {
+    let MetadataRecord::RemoveTopic(removal) = record else { return };
+    let id = TopicId(removal.topic_id);
+    if let Some(topic) = image.topics().get(id) {
+        removed.entry(topic.name.to_string()).or_default().insert(id);
+    }
+}
+
+/// Nothing noted yet.
+pub(super) fn none_removed() -> Removed {
+    BTreeMap::new()
 }
 
 const READ_BYTES: usize = 1 << 20;

@@ -3,19 +3,25 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
+use engine::batch::header::BatchHeader;
+use engine::error::ReadError;
 use engine::ids::{BrokerId, LeaderEpoch, Offset};
-use engine::partition::{ReadBound, ReadSpec};
+use engine::partition::{EpochEnd, ReadBound, ReadSpec};
 use engine::rt::OpenMode;
 use engine::rt::sim::Plant;
-use replication::quorum::{Answer, Event, Fault, Request, RequestId, SnapshotId};
+use replication::fact::{Fact, MetadataFetch};
+use replication::quorum::{Answer, Event, Fault, Known, Request, RequestId, SnapshotId};
 use wire::error_code::ErrorCode;
 
 use super::Replica;
+use super::leader_address::LeaderAddress;
 use crate::calls::quorum::{
     AskVoter, AwaitMetadataLog, KnownLeader, Leader, MetadataFound, MetadataLogRead, NameLeader,
     ReadMetadataLog, ReadSnapshot, SnapshotRead, VoterAnswer, WhoLeads,
 };
 use crate::core::{Core, Serve};
+use crate::node::boot::error::BootError;
+use crate::peer::Endpoint;
 
 impl Serve for WhoLeads {
     async fn serve(core: Rc<Core>, _: Self) -> Leader {
@@ -42,10 +48,24 @@ impl Serve for AwaitMetadataLog {
 }
 
 impl Serve for AskVoter {
-    async fn serve(core: Rc<Core>, Self { request, listener }: Self) -> VoterAnswer {
+    async fn serve(
+        core: Rc<Core>,
+        Self { request, listener, leader_endpoints }: Self,
+    ) -> VoterAnswer {
         let replica = core.replica.get()?;
-        if let Request::Vote(asked) = &request {
-            replica.warn_of_stranger(asked.candidate.id);
+        let mut candidate = None;
+        match &request {
+            Request::Vote(asked) => {
+                replica.warn_of_stranger(asked.candidate.id);
+                candidate = Some(asked.candidate.id);
+            }
+            &Request::BeginEpoch { leader, epoch, .. } => {
+                if let Some(endpoint) = replica.listener_among(&leader_endpoints) {
+                    let address = LeaderAddress { epoch, endpoint, is_first_hand: true };
+                    replica.note_leader_address(leader, address);
+                }
+            }
+            _ => {}
         }
         // Its answer comes back from the same call, whatever its number.
         let received = Event::Received { id: RequestId(0), request: request.clone() };
@@ -54,13 +74,14 @@ impl Serve for AskVoter {
             replica.report_vote(&request);
         }
         let code = answer.fault.map_or(ErrorCode::NONE, code_of);
-        Some((answer, code, replica.known_leader(&listener)))
+        let leader = replica.known_leader(&listener, candidate);
+        Some((Answer { known: leader.known, ..answer }, code, leader))
     }
 }
 
 impl Serve for NameLeader {
     async fn serve(core: Rc<Core>, Self { listener }: Self) -> Option<KnownLeader> {
-        Some(core.replica.get()?.known_leader(&listener))
+        Some(core.replica.get()?.known_leader(&listener, None))
     }
 }
 
@@ -68,54 +89,88 @@ impl Serve for ReadSnapshot {
     async fn serve(core: Rc<Core>, asked: Self) -> Option<SnapshotRead> {
         let replica = core.replica.get()?;
         let found = replica.read_snapshot(&asked).await;
-        Some(SnapshotRead { leader: replica.known_leader(&asked.listener), found })
+        if let Some(key) = asked.replica.filter(|_| found.is_ok()) {
+            replica.note(Event::FetchedSnapshot { replica: key, epoch: asked.epoch }).await;
+        }
+        let found = replica.check_fetch(asked.epoch).and(found);
+        let leader = replica.known_leader(&asked.listener, asked.replica.map(|key| key.id));
+        Some(SnapshotRead { leader, found })
     }
 }
 
 impl Replica {
-    /// Who leads, and its address for who comes by `listener`.
-    pub(crate) fn known_leader(&self, listener: &str) -> KnownLeader {
-        let quorum = self.quorum.borrow();
-        let known = quorum.known();
-        drop(quorum);
-        let endpoint = known.leader.and_then(|leader| self.listener_of(leader, listener));
-        KnownLeader { known, endpoint }
+    /// Who leads, and its address for who comes by `listener`. Kafka's nodes stop when a response names a leader
+    /// that they have no address for, or names the `follower` itself, which may have led before it lost its disk.
+    fn known_leader(&self, listener: &str, follower: Option<BrokerId>) -> KnownLeader {
+        let known = self.quorum.borrow().known();
+        let leader = known.leader.filter(|id| Some(*id) != follower || *id == self.core.node.id);
+        let endpoint = leader.and_then(|leader| self.listener_of(leader, listener));
+        let leader = leader.filter(|_| endpoint.is_some());
+        KnownLeader { known: Known { leader, ..known }, endpoint }
     }
 
     /// Where a controller's listener of this name is.
     fn listener_of(&self, id: BrokerId, listener: &str) -> Option<(Arc<str>, u16)> {
-        if let Some(voter) = self.quorum.borrow().voters().voters.get(&id) {
-            let named = voter.endpoints.iter().find(|endpoint| *endpoint.name == *listener);
-            if let Some(endpoint) = named {
-                return Some((Arc::clone(&endpoint.host), endpoint.port));
-            }
-        }
-        let address = self.address_of(id)?;
+        let quorum = self.quorum.borrow();
+        // A leader that removes itself is not among the voters any more.
+        let own = (id == self.core.node.id).then(|| quorum.own_voter());
+        let endpoints =
+            own.as_ref().or(quorum.voters().voters.get(&id)).map(|it| &it.endpoints[..]);
+        let endpoints = endpoints.unwrap_or_default();
+        let usual = self.core.node.config.controller_listener_name();
+        let named = endpoints.iter().find(|it| *it.name == *listener);
+        let named = named.map(|it| Endpoint { host: it.host.to_string(), port: it.port });
+        // The leader's own word may be newer than the set of voters.
+        let newer = self.address_as_leader(id).filter(|_| listener.eq_ignore_ascii_case(usual));
+        let address = newer.or(named).or_else(|| self.address_of(id));
+        let address = address.or_else(|| self.listener_among(endpoints))?;
         Some((address.host.as_str().into(), address.port))
+    }
+
+    /// Whether this node serves replicas in `epoch`.
+    fn check_fetch(&self, epoch: LeaderEpoch) -> Result<(), ErrorCode> {
+        if self.is_broken.get() {
+            return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
+        }
+        self.quorum.borrow().check_fetch(epoch).map_err(code_of)
     }
 
     async fn read_for(self: &Rc<Self>, asked: &ReadMetadataLog) -> MetadataLogRead {
         let turn = self.moved.turn();
         let found = self.find(asked).await;
-        MetadataLogRead {
-            turn,
-            leader: self.known_leader(&asked.listener),
-            high_watermark: self.quorum.borrow().high_watermark(),
-            log_start: self.log.partition().offsets().log_start,
-            found,
-        }
+        // The lead may have ended during the read. A Kafka node stops at a success that names no leader.
+        let found = self.check_fetch(asked.epoch).and(found);
+        let replica = asked.replica.map(|key| key.id);
+        let leader = self.known_leader(&asked.listener, replica);
+        let high_watermark = match self.core.rt.planted(Plant::InheritedWatermark) {
+            true => self.quorum.borrow().high_watermark(),
+            false => self.quorum.borrow().leader_high_watermark(),
+        };
+        self.core.rt.report(|| {
+            Fact::ServedMetadata(MetadataFetch {
+                replica,
+                position: (asked.last_epoch, asked.from),
+                is_success: found.is_ok(),
+                known: leader.known,
+                has_address: leader.endpoint.is_some(),
+                high_watermark,
+                snapshot: match found {
+                    Ok(MetadataFound::Snapshot(id)) => Some(id),
+                    _ => None,
+                },
+            })
+        });
+        let log_start = self.log.partition().offsets().log_start;
+        MetadataLogRead { turn, leader, high_watermark, log_start, found }
     }
 
     async fn find(self: &Rc<Self>, asked: &ReadMetadataLog) -> Result<MetadataFound, ErrorCode> {
-        if self.is_broken.get() {
-            return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
-        }
-        self.quorum.borrow().check_fetch(asked.epoch).map_err(code_of)?;
+        self.check_fetch(asked.epoch)?;
         if asked.from < Offset::ZERO || asked.last_epoch > asked.epoch {
             return Err(ErrorCode::INVALID_REQUEST);
         }
         if let Some(snapshot) = self.snapshot_for(asked.from, asked.last_epoch).await? {
-            return Ok(MetadataFound::Snapshot(snapshot));
+            return Ok(offer(snapshot, asked.last_epoch));
         }
         let log = self.log.partition();
         if asked.from > Offset::ZERO {
@@ -133,16 +188,31 @@ impl Replica {
             at_least_one: true,
             up_to: if is_alone { ReadBound::HighWatermark } else { ReadBound::LogEnd },
         };
-        let read = log.read(spec).await.map_err(|error| {
-            tracing::warn!(from = asked.from.0, "the metadata log cannot be read: {error}");
-            ErrorCode::BROKER_NOT_AVAILABLE
-        })?;
+        let read = match log.read(spec).await {
+            Ok(read) => read,
+            Err(ReadError::Log(error)) => {
+                let what =
+                    format!("the metadata log cannot be read at offset {}: {error}", asked.from);
+                self.resign_over(&what).await;
+                return Err(ErrorCode::BROKER_NOT_AVAILABLE);
+            }
+            // The log's start or this node's role has changed meanwhile.
+            Err(_) => return Err(ErrorCode::BROKER_NOT_AVAILABLE),
+        };
+        // A segment is missing that the newest snapshot has made needless here.
+        let first = read.slices.first().and_then(|slice| BatchHeader::decode(slice).ok());
+        if first.is_some_and(|first| first.base_offset > asked.from) {
+            let newest = self.stored_snapshots().await?.pop().filter(|id| id.end > asked.from);
+            return newest
+                .map(|id| offer(id, asked.last_epoch))
+                .ok_or(ErrorCode::BROKER_NOT_AVAILABLE);
+        }
         if let Some(replica) = asked.replica {
             let end = match self.core.rt.planted(Plant::MinorityMetadata) {
                 true => log.offsets().log_end,
                 false => asked.from,
             };
-            self.note(Event::Fetched { replica, end }).await;
+            self.note(Event::Fetched { replica, epoch: asked.epoch, end }).await;
         }
         Ok(MetadataFound::Records(read.slices.into_iter().collect()))
     }
@@ -157,18 +227,32 @@ impl Replica {
         if from > start {
             return Ok(None);
         }
-        let stored = self.log.files.snapshots().await.map_err(|error| {
-            tracing::warn!("the snapshots of the metadata cannot be listed: {error}");
-            ErrorCode::BROKER_NOT_AVAILABLE
-        })?;
+        let stored = self.stored_snapshots().await?;
         let has_it = from == start
             && stored.iter().any(|id| id.end == start && id.epoch == last_epoch.0 && from.0 > 0);
         let newest = stored.last().filter(|id| **id != SnapshotId::EMPTY_LOG && !has_it);
         Ok(newest.copied())
     }
 
-    async fn read_snapshot(&self, asked: &ReadSnapshot) -> Result<(u64, Vec<u8>), ErrorCode> {
-        self.quorum.borrow().check_fetch(asked.epoch).map_err(code_of)?;
+    async fn stored_snapshots(&self) -> Result<Vec<SnapshotId>, ErrorCode> {
+        self.log.files.snapshots().await.map_err(|error| {
+            tracing::warn!("the snapshots of the metadata cannot be listed: {error}");
+            ErrorCode::BROKER_NOT_AVAILABLE
+        })
+    }
+
+    async fn read_snapshot(
+        self: &Rc<Self>,
+        asked: &ReadSnapshot,
+    ) -> Result<(u64, Vec<u8>), ErrorCode> {
+        self.check_fetch(asked.epoch)?;
+        // A Kafka node stops at a damaged snapshot, and again at every start, because it has stored it by then.
+        if asked.position == 0
+            && let Err(BootError::DamagedMetadata(what)) = self.log.files.snapshot(asked.id).await
+        {
+            self.resign_over(&what).await;
+            return Err(ErrorCode::SNAPSHOT_NOT_FOUND);
+        }
         let path = self.log.files.dir.join(asked.id.to_string());
         let missing = |_| ErrorCode::SNAPSHOT_NOT_FOUND;
         let file = self.log.files.rt.open(&path, OpenMode::Read).await.map_err(missing)?;
@@ -201,6 +285,17 @@ impl Replica {
     }
 }
 
+/// What a replica gets whose last record is of `last_epoch`, and that needs this snapshot. Records of a later epoch
+/// than the snapshot's were never committed. They must go first: a Kafka node stops at a snapshot that is not ahead
+/// of its log.
+fn offer(snapshot: SnapshotId, last_epoch: LeaderEpoch) -> MetadataFound {
+    let epoch = LeaderEpoch(snapshot.epoch);
+    match last_epoch > epoch {
+        true => MetadataFound::Diverging(EpochEnd { epoch, end: snapshot.end }),
+        false => MetadataFound::Snapshot(snapshot),
+    }
+}
+
 /// Why a replica is not served, by Kafka's codes.
 pub(crate) fn code_of(fault: Fault) -> ErrorCode {
     match fault {
@@ -213,3 +308,18 @@ pub(crate) fn code_of(fault: Fault) -> ErrorCode {
 }
 
 const BLOCK: u64 = 4096;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_replica_with_a_later_epoch_than_the_snapshot_truncates_first() {
+        let snapshot = SnapshotId { end: Offset(15), epoch: 2 };
+        assert!(matches!(offer(snapshot, LeaderEpoch(2)), MetadataFound::Snapshot(_)));
+        let cut = EpochEnd { epoch: LeaderEpoch(2), end: Offset(15) };
+        assert!(
+            matches!(offer(snapshot, LeaderEpoch(3)), MetadataFound::Diverging(at) if at == cut)
+        );
+    }
+}

@@ -156,10 +156,16 @@ impl Voter<'_> {
             preferred_candidates: successors.iter().map(candidate).collect(),
         };
         let topic = end::TopicData { topic_name: TOPIC, partitions: vec![partition].into() };
+        // A Kafka voter stops if it learns of a leader whose address neither this request nor its voters have.
+        let endpoints = self.node.controller_listeners.iter().map(|own| end::LeaderEndpoint {
+            name: &own.name,
+            host: &own.advertised_host,
+            port: own.advertised_port,
+        });
         let request = EndQuorumEpochRequest {
             cluster_id: Some(&self.node.cluster_id),
             topics: vec![topic].into(),
-            ..EndQuorumEpochRequest::default()
+            leader_endpoints: endpoints.collect(),
         };
         let answer = self.peers.ask(self.endpoint, &request, PATIENCE).await?;
         let answer = answer.read::<end::EndQuorumEpochResponse<'_>>()?;

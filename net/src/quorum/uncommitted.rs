@@ -4,9 +4,17 @@
 use std::cell::RefCell;
 use std::collections::VecDeque;
 
-use engine::ids::Offset;
+use engine::ids::{LeaderEpoch, Offset};
 use replication::image::BatchInfo;
 use replication::record::MetadataRecord;
+
+/// The log up to `end`, as the leader of `epoch` wrote it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[must_use]
+pub(crate) struct Proposal {
+    pub(super) epoch: LeaderEpoch,
+    pub(super) end: Offset,
+}
 
 /// In order of the log.
 #[derive(Default)]
@@ -35,10 +43,5 @@ impl Uncommitted {
     /// Forgets them.
     pub(super) fn clear(&self) {
         self.0.borrow_mut().clear();
-    }
-
-    /// Where the last one ends; none if there are none.
-    pub(super) fn end(&self) -> Option<Offset> {
-        self.0.borrow().back().map(|batch| batch.end)
     }
 }

@@ -18,6 +18,8 @@ use crate::node::boot;
 use crate::node::boot::{BootError, Handle};
 use crate::testing::Client;
 
+mod faults;
+
 const CLUSTER: &str = "AAAAAAAAAAAAAAAAAAAAAg";
 
 /// How a node ended, once it has.
@@ -29,25 +31,34 @@ struct Controllers {
     nodes: Vec<NodeId>,
     handles: Vec<Option<Handle>>,
     outcomes: Vec<Outcome>,
+    /// Where each listens. `controller.quorum.voters` keeps the first port.
+    ports: Vec<u16>,
+    settings: &'static [&'static str],
 }
 
 impl Controllers {
     fn start(seed: u64, count: usize) -> Self {
+        Self::start_with(seed, count, &[])
+    }
+
+    fn start_with(seed: u64, count: usize, settings: &'static [&'static str]) -> Self {
         let world = World::new(seed, SimOptions::default());
         let nodes = (0..count).map(|_| world.add_node(1)).collect();
         let handles = (0..count).map(|_| None).collect();
         let outcomes = (0..count).map(|_| Rc::default()).collect();
-        let mut controllers = Self { world, nodes, handles, outcomes };
+        let mut controllers =
+            Self { world, nodes, handles, outcomes, ports: vec![9093; count], settings };
         (0..count).for_each(|node| controllers.boot(node));
         controllers
     }
 
     fn addr(&self, node: usize) -> SocketAddr {
-        SocketAddr::new(self.world.ip(self.nodes[node]), 9093)
+        SocketAddr::new(self.world.ip(self.nodes[node]), self.ports[node])
     }
 
     fn boot(&mut self, node: usize) {
-        let voters = (0..self.nodes.len()).map(|node| format!("{}@{}", node + 1, self.addr(node)));
+        let voters =
+            (0..self.nodes.len()).map(|node| format!("{}@{}:9093", node + 1, self.addr(node).ip()));
         let voters = voters.collect::<Vec<_>>().join(",");
         let config = Config::builder()
             .set("log.dirs=/data")
@@ -56,9 +67,9 @@ impl Controllers {
             .set(&format!("cluster.id={CLUSTER}"))
             .set(&format!("listeners=CONTROLLER://{}", self.addr(node)))
             .set("controller.listener.names=CONTROLLER")
-            .set(&format!("controller.quorum.voters={voters}"))
-            .build()
-            .expect("valid");
+            .set(&format!("controller.quorum.voters={voters}"));
+        let config =
+            self.settings.iter().fold(config, |it, set| it.set(set)).build().expect("valid");
         let (starts, handle) = boot::core_starts(config, 1, |_| ());
         self.handles[node] = Some(handle);
         let outcome = Rc::clone(&self.outcomes[node]);

@@ -74,7 +74,7 @@ impl Quorum {
         Some(QuorumDescription {
             leader: self.config.node,
             epoch: self.epoch(),
-            high_watermark: self.high_watermark,
+            high_watermark: self.leader_high_watermark(),
             voters: set.voters.iter().map(voter).collect(),
             observers: observers.map(|(&key, &progress)| other(key, Some(progress))).collect(),
             nodes: set.voters.iter().map(|(&id, voter)| (id, voter.endpoints.clone())).collect(),

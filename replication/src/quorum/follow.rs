@@ -98,7 +98,7 @@ impl Quorum {
         if !following.ended {
             self.wait_for_leader(out);
         }
-        self.note_heard(leader);
+        self.note_heard(leader, out);
         self.ask_for_epochs(out);
         self.commit_as_follower(out);
     }
@@ -112,7 +112,7 @@ impl Quorum {
         }
     }
 
-    /// The leader's port refuses connections. Its followers notice that together: they stand for election in
+    /// The leader's port refuses connections. Its followers notice that together: they ask for pre-votes in
     /// turn, so as not to split the vote.
     pub(super) fn leader_gone(
         &mut self,

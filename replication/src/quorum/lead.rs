@@ -138,6 +138,20 @@ impl Quorum {
         self.commit_as_leader(out);
     }
 
+    /// A download can take longer than the leader waits for a Fetch, and the replica sends none meanwhile.
+    pub(super) fn fetched_snapshot(&mut self, replica: ReplicaKey, out: &mut Vec<Effect>) {
+        // Its log does not continue this one, whatever it had before.
+        self.fetched(replica, Offset::ZERO, out);
+    }
+
+    /// The high watermark that other nodes are told: none until this node has committed in its own epoch. What it
+    /// knew as a follower may be less than they know, and Kafka's nodes stop when a high watermark falls.
+    #[must_use]
+    pub fn leader_high_watermark(&self) -> Option<Offset> {
+        let State::Leader(leadership) = &self.state else { return None };
+        self.high_watermark.filter(|_| leadership.announced)
+    }
+
     /// Commits what a majority has on disk.
     pub(super) fn commit_as_leader(&mut self, out: &mut Vec<Effect>) {
         let State::Leader(leadership) = &self.state else { return };

@@ -77,13 +77,10 @@ impl Quorum {
             return self.note_told(*key, voter.clone()).map(|()| Vec::new());
         }
         let State::Leader(leadership) = &self.state else { return Err(VoterRefusal::NotLeader) };
-        let (voters_at, set) = self.voters.last().ok_or(VoterRefusal::NotLeader)?;
-        let committed = self.high_watermark.is_some_and(|committed| voters_at < committed);
-        if !leadership.announced || !committed {
-            return Err(VoterRefusal::Busy);
-        }
+        self.check_voters_committed()?;
+        let before = self.promises();
         let mut records = Vec::new();
-        let mut set = set.clone();
+        let mut set = self.voters().clone();
         match change {
             VoterChange::Upgrade => {
                 if self.kraft_version() >= 1 {
@@ -126,7 +123,17 @@ impl Quorum {
         if was_alone && !self.others().is_empty() {
             self.watch_others(&mut effects);
         }
+        self.check_invariants(before, &effects);
         Ok(effects)
+    }
+
+    /// No change, and no response about the voters, may rest on a set that a later leader can take back.
+    fn check_voters_committed(&self) -> Result<(), VoterRefusal> {
+        let (voters_at, _) = self.voters.last().ok_or(VoterRefusal::NotLeader)?;
+        match self.leader_high_watermark() {
+            Some(committed) if voters_at < committed => Ok(()),
+            _ => Err(VoterRefusal::Busy),
+        }
     }
 
     /// Whether a replica could be given a vote now: nobody asks an address that is none of a replica's.
@@ -139,6 +146,7 @@ impl Quorum {
             return Err(VoterRefusal::StaticVoters);
         }
         if self.voters().voters.contains_key(&key.id) {
+            self.check_voters_committed()?;
             return Err(VoterRefusal::Duplicate);
         }
         let caught_up = leadership.replicas.get(&key).and_then(|found| found.caught_up);
@@ -191,7 +199,7 @@ impl Quorum {
         let State::Follower(following) = &self.state else { return Place::Fine };
         let known = self.voters().voters.get(&self.config.node);
         match known {
-            _ if !following.heard => Place::Fine,
+            _ if !following.heard || self.loss().is_some() => Place::Fine,
             Some(known) if self.is_voter() => {
                 match self.kraft_version() < 1 || *known != self.own_voter() {
                     true => Place::Differs,

@@ -23,7 +23,8 @@
 //! | `vote` | standing for election, and votes given to others |
 //! | `lead` | the leader: high watermark, check-quorum, resignation |
 //! | `follow` | the follower: who is followed, and what of the log is committed |
-//! | `blank` | a voter that may have lost its disk |
+//! | `blank` | a voter that may have lost its disk, its log or its votes |
+//! | `invariants` | what is checked after every event |
 //! | `membership` | voters that are added, removed and updated |
 //! | `messages` | what voters say to each other |
 
@@ -32,6 +33,7 @@ mod describe;
 pub mod election;
 mod follow;
 pub mod format;
+mod invariants;
 mod lead;
 mod membership;
 mod messages;
@@ -49,6 +51,7 @@ use engine::rt::sim::Plant;
 use wire::primitives::Uuid;
 
 use self::blank::Blank;
+pub use self::blank::Loss;
 pub use self::describe::{QuorumDescription, ReplicaDescription};
 pub use self::election::{DataVersion, ElectionState, ElectionStateError};
 pub use self::follow::Following;
@@ -153,8 +156,8 @@ pub enum State {
 #[non_exhaustive]
 pub enum Timer {
     /// Unattached, Prospective, Candidate, Resigned: time to try (again) for leadership. Random
-    /// in `[t, 2t)` with `controller.quorum.election.timeout.ms`. Follower: its leader's process is
-    /// gone, so it stands for election without waiting for the fetch timeout.
+    /// in `[t, 2t)` with `controller.quorum.election.timeout.ms`. Follower: its leader's process seems
+    /// gone, so it asks for pre-votes without waiting for the fetch timeout.
     Election,
     /// Follower: the leader has not answered for `controller.quorum.fetch.timeout.ms`. A voter stands
     /// for election then, an observer looks for another leader.
@@ -172,6 +175,8 @@ pub enum Event {
     /// Leader: the log ends at `end`, all of it durable. Reported after every sync, and after the
     /// [`Effect::Append`] of an epoch's start.
     Durable {
+        /// The epoch in which the records were appended. The event is ignored in any other.
+        epoch: LeaderEpoch,
         /// End offset, exclusive.
         end: Offset,
     },
@@ -198,12 +203,21 @@ pub enum Event {
         /// What it says is committed.
         high_watermark: Offset,
     },
-    /// Leader: a replica has fetched, in this epoch and from a place where the logs agree.
+    /// Leader: a replica has fetched from an offset where the logs agree.
     Fetched {
         /// Who.
         replica: ReplicaKey,
+        /// The epoch of its request. The event is ignored in any other.
+        epoch: LeaderEpoch,
         /// End of what the replica has on disk.
         end: Offset,
+    },
+    /// Leader: a replica has fetched a part of a snapshot, so it still follows.
+    FetchedSnapshot {
+        /// Who.
+        replica: ReplicaKey,
+        /// The epoch of its request. The event is ignored in any other.
+        epoch: LeaderEpoch,
     },
     /// The answer to a Fetch named another epoch or leader.
     Learned(Known),
@@ -310,18 +324,27 @@ pub enum Effect {
 
 impl Quorum {
     /// Takes in what happened.
+    ///
+    /// # Panics
+    /// If that breaks an invariant of elections, which is a bug in this state machine.
     pub fn handle(&mut self, now: Duration, event: Event) -> Vec<Effect> {
         self.now = self.now.max(now);
+        let before = self.promises();
         let mut effects = Vec::new();
         let out = &mut effects;
         match event {
-            Event::Durable { end } => self.durable(end, out),
+            Event::Durable { epoch, .. }
+            | Event::Fetched { epoch, .. }
+            | Event::FetchedSnapshot { epoch, .. }
+                if epoch != self.epoch() => {}
+            Event::Durable { end, .. } => self.durable(end, out),
             Event::Replicated { end, last_epoch } => self.replicated(end, last_epoch, out),
             Event::Restarted { end, last_epoch } => self.restarted(end, last_epoch),
             Event::FetchAnswered { leader, epoch, high_watermark } => {
                 self.fetch_answered(leader, epoch, high_watermark, out);
             }
-            Event::Fetched { replica, end } => self.fetched(replica, end, out),
+            Event::Fetched { replica, end, .. } => self.fetched(replica, end, out),
+            Event::FetchedSnapshot { replica, .. } => self.fetched_snapshot(replica, out),
             Event::Learned(known) => {
                 self.learn(known, out);
             }
@@ -334,6 +357,7 @@ impl Quorum {
             Event::Timer(timer) => self.rang(timer, out),
             Event::Shutdown => self.resign(out),
         }
+        self.check_invariants(before, &effects);
         effects
     }
 
@@ -395,7 +419,8 @@ impl Quorum {
         Known { epoch: self.epoch(), leader }
     }
 
-    /// End of what is committed, exclusive; unknown until this epoch's start is.
+    /// End of what this node knows to be committed, exclusive. A new leader may know less than its followers, so
+    /// other nodes are told [`Self::leader_high_watermark`].
     #[must_use]
     pub fn high_watermark(&self) -> Option<Offset> {
         self.high_watermark
@@ -412,6 +437,12 @@ impl Quorum {
     #[must_use]
     pub fn voters(&self) -> &VoterSet {
         self.voters.last().map_or(&self.nobody, |(_, set)| set)
+    }
+
+    /// Whether this node decides alone. A log that is being fetched again may name it alone, as it once was.
+    #[must_use]
+    pub fn is_only_voter(&self) -> bool {
+        self.loss().is_none() && self.is_voter() && self.voters().is_only(self.config.node)
     }
 
     /// What a snapshot that ends at `end` must say of the quorum: `None` below `kraft.version` 1.
@@ -451,7 +482,9 @@ impl Quorum {
             State::Unattached | State::Candidate(_) => true,
             State::Prospective(ballot) => ballot.leader.is_none(),
             // An observer takes back that a leader is gone when others still follow it.
-            State::Follower(following) => following.ended && !self.is_voter(),
+            State::Follower(following) => {
+                following.leader == leader && following.ended && !self.is_voter()
+            }
             State::Leader(_) | State::Resigned => false,
         };
         if is_news {

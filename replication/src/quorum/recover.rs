@@ -6,7 +6,7 @@ use std::time::Duration;
 use engine::ids::{BrokerId, LeaderEpoch, Offset};
 use wire::primitives::Uuid;
 
-use super::blank::Blank;
+use super::blank::{Blank, Loss};
 use super::election::ElectionState;
 use super::voters::{History, Voter, VoterSet};
 use super::{
@@ -26,6 +26,8 @@ pub struct Recovered {
     pub last_epoch: i32,
     /// Whether the node stopped while [`Quorum::is_blank`] held.
     pub was_blank: bool,
+    /// What this start or an earlier one found damaged, unless the node has recovered it since.
+    pub loss: Option<Loss>,
     pub(super) voters: History<VoterSet>,
     pub(super) kraft_version: History<i16>,
 }
@@ -124,7 +126,7 @@ impl Quorum {
         options: QuorumOptions,
         recovered: Recovered,
     ) -> Result<Self, StartError> {
-        let Recovered { election, log_end, last_epoch, was_blank, mut voters, kraft_version } =
+        let Recovered { election, log_end, last_epoch, was_blank, loss, mut voters, kraft_version } =
             recovered;
         let level = kraft_version.last().map_or(0, |(_, &level)| level);
         if !(0..=KRAFT_VERSION_MAX).contains(&level) {
@@ -151,7 +153,11 @@ impl Quorum {
         };
         let several = voters.last().is_some_and(|(_, set)| set.voters.len() > 1);
         let may_lack = was_blank || log_end == Offset::ZERO;
-        let blank = (level == 0 && several && may_lack).then(Blank::default);
+        let blank = match loss {
+            Some(Loss::Log) => Some(Blank::after(Loss::Log)),
+            Some(Loss::Votes) => several.then(|| Blank::after(Loss::Votes)),
+            None => (level == 0 && several && may_lack).then(Blank::default),
+        };
         Ok(Self {
             random: options.seed,
             elections_lost: 0,
@@ -176,11 +182,9 @@ impl Quorum {
     fn begin(mut self) -> (Self, Vec<Effect>) {
         let mut effects = Vec::new();
         let out = &mut effects;
-        if self.is_voter() && self.others().is_empty() {
-            self.campaign(out);
-            return (self, effects);
-        }
+        let before = self.promises();
         match &self.state {
+            _ if self.is_only_voter() => self.campaign(out),
             State::Follower(following) => {
                 let leader = following.leader;
                 self.follow(leader, LeaderEpoch(self.epoch), out);
@@ -191,6 +195,7 @@ impl Quorum {
                 out.push(Effect::FindLeader);
             }
         }
+        self.check_invariants(before, &effects);
         (self, effects)
     }
 }

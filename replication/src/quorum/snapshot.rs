@@ -100,6 +100,18 @@ pub enum SnapshotError {
     NoFooter(SnapshotId),
 }
 
+impl SnapshotError {
+    /// Whether the bytes are not those that were written. If not, they may be a newer release's.
+    #[must_use]
+    pub fn is_damage(&self) -> bool {
+        match self {
+            Self::Batch { .. } | Self::NoHeader(_) | Self::NoFooter(_) => true,
+            Self::Open { cause, .. } => matches!(cause, OpenError::Checksum(_)),
+            Self::Load { .. } => false,
+        }
+    }
+}
+
 /// The content of a snapshot file of `image`. `voters` as from `Quorum::snapshot_voters`.
 ///
 /// # Errors

@@ -1,4 +1,5 @@
 mod cluster;
+mod faults;
 
 use wire::record::control::KRaftVersionRecord;
 
@@ -47,7 +48,8 @@ fn the_first_start_writes_the_voters_into_the_log() {
     assert_eq!(names(records), [2, 5, 6]);
     assert_eq!(quorum.high_watermark(), None);
 
-    let effects = quorum.handle(Duration::ZERO, Event::Durable { end: Offset(3) });
+    let effects =
+        quorum.handle(Duration::ZERO, Event::Durable { epoch: LeaderEpoch(1), end: Offset(3) });
     assert_eq!(
         effects,
         [
@@ -55,9 +57,13 @@ fn the_first_start_writes_the_voters_into_the_log() {
             Effect::BecameLeader { epoch: LeaderEpoch(1), next: Offset(3) },
         ]
     );
-    let effects = quorum.handle(Duration::ZERO, Event::Durable { end: Offset(9) });
+    let effects =
+        quorum.handle(Duration::ZERO, Event::Durable { epoch: LeaderEpoch(1), end: Offset(9) });
     assert_eq!(effects, [Effect::CommitAdvanced { high_watermark: Offset(9) }]);
-    assert_eq!(quorum.handle(Duration::ZERO, Event::Durable { end: Offset(9) }), []);
+    assert_eq!(
+        quorum.handle(Duration::ZERO, Event::Durable { epoch: LeaderEpoch(1), end: Offset(9) }),
+        []
+    );
     let described = quorum.describe(77).expect("leads");
     assert_eq!(described.high_watermark, Some(Offset(9)));
     assert_eq!(described.voters[0].log_end, Some(Offset(9)));
@@ -166,7 +172,8 @@ fn a_removed_leader_leads_once_more_to_commit_its_removal() {
     }
     assert!(matches!(quorum.state(), State::Leader(_)));
     let replica = ReplicaKey { id: BrokerId(2), directory: Uuid([2; 16]) };
-    quorum.handle(Duration::ZERO, Event::Fetched { replica, end: Offset(52) });
+    quorum
+        .handle(Duration::ZERO, Event::Fetched { replica, epoch: quorum.epoch(), end: Offset(52) });
     assert_eq!((quorum.high_watermark(), quorum.state()), (Some(Offset(52)), &State::Resigned));
 }
 
@@ -192,6 +199,9 @@ fn who_splits_the_votes_with_another_stands_again_soon() {
     };
     let at = election_at(quorum.handle(Duration::ZERO, Event::LeaderGone { leader, epoch }));
     quorum.handle(at, Event::Timer(Timer::Election));
+    let vote = Some(Vote { pre_vote: true, granted: true });
+    let answer = Answer { known: quorum.known(), fault: None, vote };
+    quorum.handle(at, Event::Answered { from: BrokerId(2), answer });
     assert!(matches!(quorum.state(), State::Candidate(_)));
     let refused = Answer {
         known: Known { epoch: LeaderEpoch(6), leader: None },
@@ -322,10 +332,13 @@ fn who_may_not_lead_alone_is_told_why() {
 #[test]
 fn a_stopped_leader_commits_nothing_more() {
     let (mut quorum, _) = start(formatted());
-    quorum.handle(Duration::ZERO, Event::Durable { end: Offset(3) });
+    quorum.handle(Duration::ZERO, Event::Durable { epoch: LeaderEpoch(1), end: Offset(3) });
     let effects = quorum.handle(Duration::ZERO, Event::Shutdown);
     assert_eq!(effects, [Effect::LostLeadership { epoch: LeaderEpoch(1) }]);
-    assert_eq!(quorum.handle(Duration::ZERO, Event::Durable { end: Offset(5) }), []);
+    assert_eq!(
+        quorum.handle(Duration::ZERO, Event::Durable { epoch: LeaderEpoch(1), end: Offset(5) }),
+        []
+    );
     assert_eq!(quorum.leader(), None);
 }
 

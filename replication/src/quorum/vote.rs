@@ -16,6 +16,24 @@ pub struct Ballot {
     rejected: BTreeSet<BrokerId>,
     /// Of a pre-vote: the leader that this node has lost touch with.
     pub(super) leader: Option<BrokerId>,
+    /// Of a pre-vote: since when this node takes that leader for gone, and not just for silent.
+    gone_since: Option<Duration>,
+}
+
+impl Ballot {
+    pub(super) fn is_consistent(&self) -> bool {
+        self.granted.is_disjoint(&self.rejected)
+    }
+
+    /// A voter may change its mind between two pre-votes. Its last response counts.
+    fn record(&mut self, voter: BrokerId, granted: bool) {
+        let (side, other) = match granted {
+            true => (&mut self.granted, &mut self.rejected),
+            false => (&mut self.rejected, &mut self.granted),
+        };
+        side.insert(voter);
+        other.remove(&voter);
+    }
 }
 
 impl Quorum {
@@ -37,14 +55,15 @@ impl Quorum {
 
     pub(super) fn election_due(&mut self, out: &mut Vec<Effect>) {
         match &self.state {
-            State::Unattached | State::Candidate(_) => self.stand(out),
-            State::Prospective(ballot) => match ballot.leader {
-                Some(leader) => self.follow(leader, self.epoch(), out),
-                None => self.stand(out),
-            },
-            // The leader's process is gone. Others may not have noticed, so their pre-votes would be
-            // refused.
-            State::Follower(_) => self.campaign(out),
+            State::Unattached | State::Candidate(_) | State::Follower(_) => self.stand(out),
+            State::Prospective(ballot) => {
+                let timeout = self.options.election_timeout;
+                let repeats = ballot.gone_since.is_some_and(|since| self.now < since + timeout);
+                match ballot.leader {
+                    Some(leader) if !repeats => self.follow(leader, self.epoch(), out),
+                    _ => self.stand(out),
+                }
+            }
             State::Resigned if self.epoch < i32::MAX => {
                 self.detach(LeaderEpoch(self.epoch + 1), out);
             }
@@ -66,11 +85,25 @@ impl Quorum {
 
     fn ask_for_pre_votes(&mut self, out: &mut Vec<Effect>) {
         let leader = self.known().leader;
+        let (granted, gone_since) = match &self.state {
+            State::Prospective(ballot) if ballot.gone_since.is_some() => {
+                (ballot.granted.clone(), ballot.gone_since)
+            }
+            State::Follower(following) if following.ended => (self.own_vote(), Some(self.now)),
+            _ => (self.own_vote(), None),
+        };
         self.timers.clear();
-        let granted = self.own_vote();
-        self.state = State::Prospective(Ballot { granted, leader, ..Ballot::default() });
+        let rejected = BTreeSet::new();
+        self.state = State::Prospective(Ballot { granted, rejected, leader, gone_since });
         self.ask_for_votes(true, out);
-        self.rest(out);
+        match gone_since {
+            // If the leader is dead, the others notice within moments and grant the next pre-vote. If only this
+            // node cannot reach it, they never do, so the pauses grow.
+            Some(since) => {
+                self.set_timer(Timer::Election, PRE_VOTE_AGAIN + (self.now - since) / 4, out);
+            }
+            None => self.rest(out),
+        }
     }
 
     /// Stands for election in a new epoch, with its own vote. A lone voter has won with that; the two
@@ -85,13 +118,15 @@ impl Quorum {
         // The leader that is gone will not answer. Without counting it out, two of three voters that
         // stand at the same time would wait for it until the election times out.
         let rejected = match &self.state {
-            State::Follower(following) if following.ended => BTreeSet::from([following.leader]),
+            State::Prospective(Ballot { leader: Some(leader), gone_since: Some(_), .. }) => {
+                BTreeSet::from([*leader])
+            }
             _ => BTreeSet::new(),
         };
         self.enter(LeaderEpoch(self.epoch + 1));
         self.voted = Some(self.own_key());
         let granted = self.own_vote();
-        self.state = State::Candidate(Ballot { granted, rejected, leader: None });
+        self.state = State::Candidate(Ballot { granted, rejected, ..Ballot::default() });
         if self.others().is_empty() {
             return self.lead(out);
         }
@@ -119,7 +154,7 @@ impl Quorum {
         let Answer { known, fault, vote } = answer;
         let is_news = self.learn(known, out);
         if fault != Some(Fault::OtherReplica) {
-            self.note_heard(from);
+            self.note_heard(from, out);
         }
         if is_news || known.epoch != self.epoch() || fault.is_some() {
             return;
@@ -134,10 +169,13 @@ impl Quorum {
         else {
             return;
         };
-        let side = if vote.granted { &mut ballot.granted } else { &mut ballot.rejected };
-        side.insert(from);
+        ballot.record(from, vote.granted);
         let (won, lost) = (ballot.granted.len() > half, ballot.rejected.len() > half);
-        let leader = ballot.leader;
+        // Only the leader's own word shows that it is not gone: others may notice its end later.
+        if !vote.granted && known.leader == Some(from) {
+            ballot.gone_since = None;
+        }
+        let leader = ballot.leader.filter(|_| ballot.gone_since.is_none());
         match (won, vote.pre_vote) {
             (true, true) => self.campaign(out),
             (true, false) => self.lead(out),
@@ -204,14 +242,18 @@ impl Quorum {
         if self.is_stranger(candidate.id) {
             return Ok(false);
         }
-        self.note_log_of(candidate.id, log_end);
+        self.note_log_of(candidate.id, log_end, out);
         let up_to_date =
             self.blank.is_none() && (last_epoch.0, log_end) >= (self.last_epoch, self.log_end);
         if pre_vote {
             let granted = up_to_date && self.would_change_leader();
             // The candidate has lost the leader by now as well, and this log is longer than its own: asked again,
             // it grants what it may have refused just before.
-            if !up_to_date && self.blank.is_none() && matches!(self.state, State::Prospective(_)) {
+            let has_lost_leader = match &self.state {
+                State::Follower(following) => following.ended,
+                state => matches!(state, State::Prospective(_)),
+            };
+            if !up_to_date && self.blank.is_none() && has_lost_leader {
                 self.stand(out);
             }
             // The candidate has not read this node's removal, so it needs a vote that it cannot get. This node
@@ -291,7 +333,7 @@ impl Quorum {
         }
         let changed = self.learn(Known { epoch, leader: Some(leader) }, out);
         // The leader that this node had lost touch with speaks.
-        if !changed && matches!(self.state, State::Prospective(_)) {
+        if !changed && matches!(&self.state, State::Prospective(it) if it.leader == Some(leader)) {
             self.follow(leader, epoch, out);
         }
         Ok(())
@@ -328,6 +370,8 @@ impl Quorum {
     }
 }
 
+/// Shortest pause between two pre-votes after the leader's process seems gone.
+const PRE_VOTE_AGAIN: Duration = Duration::from_millis(5);
 /// Longest wait after the first of several elections that this node has lost.
 const ELECTION_BACKOFF_MIN: Duration = Duration::from_millis(100);
 /// Long enough for the candidate before to hear that it has not won.

@@ -444,6 +444,11 @@ impl World {
         self.cut_one_way(b, a);
     }
 
+    /// New connections from `from` to `to` are refused until healed, as by a firewall. The other way is open.
+    pub fn refuse(&self, from: NodeId, to: NodeId) {
+        self.shared.net.borrow_mut().refuse(from, to);
+    }
+
     /// Ends the cuts between two nodes.
     pub fn heal(&self, a: NodeId, b: NodeId) {
         self.shared.heal(Some((a, b)));

@@ -58,6 +58,12 @@ pub enum Plant {
     MinorityMetadata,
     /// A new set of voters counts only once it is committed.
     LateVoters,
+    /// A controller that loses the lead reports its waiting changes as done.
+    UncommittedChanges,
+    /// The address of a former leader of the quorum is preferred to the one in the set of voters.
+    StaleAddresses,
+    /// A new leader of the quorum reports the high watermark that it had as a follower.
+    InheritedWatermark,
     /// A broker sets partitions aside before it knows which ones the metadata gives it.
     EarlyStrays,
     /// The controller does not fence a silent broker.
@@ -72,13 +78,16 @@ pub enum Plant {
 
 impl Plant {
     /// Bugs that only show in a cluster of several nodes.
-    pub const OF_CLUSTERS: [Self; 10] = [
+    pub const OF_CLUSTERS: [Self; 13] = [
         Self::SkippedTruncation,
         Self::EarlyIsr,
         Self::UnsyncedFetch,
         Self::ForgottenVotes,
         Self::MinorityMetadata,
         Self::LateVoters,
+        Self::UncommittedChanges,
+        Self::StaleAddresses,
+        Self::InheritedWatermark,
         Self::EarlyStrays,
         Self::EndlessSessions,
         Self::LateEpoch,
@@ -137,6 +146,9 @@ impl fmt::Display for Plant {
             Self::ForgottenVotes => "forgotten-votes",
             Self::MinorityMetadata => "minority-metadata",
             Self::LateVoters => "late-voters",
+            Self::UncommittedChanges => "uncommitted-changes",
+            Self::StaleAddresses => "stale-addresses",
+            Self::InheritedWatermark => "inherited-watermark",
             Self::EarlyStrays => "early-strays",
             Self::EndlessSessions => "endless-sessions",
             Self::LateEpoch => "late-epoch",

@@ -31,8 +31,8 @@ async fn has_caught_up(replica: &Rc<Replica>) -> bool {
         return false;
     }
     // A new leader knows what is committed only when a majority has its first record.
-    !replica.is_leading()
-        || matches!(select(pin!(replica.elected()), pin!(replica.deposed())).await, Either::Left(_))
+    let Some(epoch) = replica.leader_epoch() else { return true };
+    matches!(select(pin!(replica.elected()), pin!(replica.deposed(epoch))).await, Either::Left(_))
 }
 
 /// A controller waits for its quorum without a time limit.

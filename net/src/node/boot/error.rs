@@ -61,6 +61,9 @@ pub enum BootError {
     /// The metadata log, or a file beside it.
     #[error("metadata: {0}")]
     Metadata(String),
+    /// A file of the metadata log is missing, or does not hold what was written.
+    #[error("metadata: {0}")]
+    DamagedMetadata(String),
     /// The log was written by something newer, or is not this node's to lead.
     #[error("metadata quorum: {0}")]
     Quorum(#[from] StartError),
@@ -89,6 +92,7 @@ impl BootError {
             Self::Dir(_)
             | Self::Mismatch(_)
             | Self::Metadata(_)
+            | Self::DamagedMetadata(_)
             | Self::Quorum(_)
             | Self::Feature(_) => ExitCode::Data,
             Self::Stopped => ExitCode::Stopped,

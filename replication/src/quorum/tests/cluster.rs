@@ -324,7 +324,8 @@ impl World {
     fn synced(&mut self, node: usize) -> Result<(), String> {
         let end = self.nodes[node].log.len();
         self.nodes[node].log_synced = end;
-        self.handle(node, Event::Durable { end: offset(end) })
+        let epoch = LeaderEpoch(self.nodes[node].log[end - 1].epoch);
+        self.handle(node, Event::Durable { epoch, end: offset(end) })
     }
 
     fn commit(&mut self, node: usize, end: usize) -> Result<(), String> {
@@ -373,11 +374,11 @@ impl World {
             self.send(to, from, What::Diverging { to: from, life, leader, epoch, end: agreed });
             return Ok(());
         }
-        self.handle(to, Event::Fetched { replica: self.key(from), end: offset(end) })?;
+        self.handle(to, Event::Fetched { replica: self.key(from), epoch, end: offset(end) })?;
         if self.plant == Plant::MinorityCommits {
             for other in (0..NODES).filter(|other| *other != to) {
                 let (replica, end) = (self.key(other), offset(end));
-                self.handle(to, Event::Fetched { replica, end })?;
+                self.handle(to, Event::Fetched { replica, epoch, end })?;
             }
         }
         let (Some(quorum), log) = (&self.nodes[to].quorum, &self.nodes[to].log) else {

@@ -59,6 +59,8 @@ pub(super) struct Net {
     listeners: BTreeMap<(NodeId, u16), Listening>,
     links: BTreeMap<(NodeId, NodeId), LinkOptions>,
     cuts: BTreeSet<(NodeId, NodeId)>,
+    /// Connections from the first node to the second are refused.
+    refusals: BTreeSet<(NodeId, NodeId)>,
     default: LinkOptions,
     next_conn: u64,
     next_port: BTreeMap<NodeId, u16>,
@@ -124,6 +126,7 @@ impl Net {
             listeners: BTreeMap::new(),
             links: BTreeMap::new(),
             cuts: BTreeSet::new(),
+            refusals: BTreeSet::new(),
             default,
             next_conn: 0,
             next_port: BTreeMap::new(),
@@ -139,6 +142,10 @@ impl Net {
 
     pub(super) fn cut(&mut self, from: NodeId, to: NodeId) {
         self.cuts.insert((from, to));
+    }
+
+    pub(super) fn refuse(&mut self, from: NodeId, to: NodeId) {
+        self.refusals.insert((from, to));
     }
 
     fn link(&self, from: NodeId, to: NodeId) -> &LinkOptions {
@@ -315,6 +322,7 @@ impl Shared {
         let healed =
             |x: NodeId, y: NodeId| pair.is_none_or(|(a, b)| (a, b) == (x, y) || (b, a) == (x, y));
         net.cuts.retain(|(from, to)| !healed(*from, *to));
+        net.refusals.retain(|(from, to)| !healed(*from, *to));
         let mut released = Vec::new();
         for (conn, c) in &mut net.conns {
             let between = healed(c.ends[0].node, c.ends[1].node);

@@ -90,6 +90,9 @@ impl Core {
     fn try_connect(self: &Rc<Self>, to: super::NodeId, addr: SocketAddr) -> io::Result<Stream> {
         let from = self.node();
         let mut net = self.shared.net.borrow_mut();
+        if net.refusals.contains(&(from, to)) {
+            return Err(io::Error::from(io::ErrorKind::ConnectionRefused));
+        }
         let cut = net.cuts.contains(&(from, to)) || net.cuts.contains(&(to, from));
         match self.shared.state(to) {
             Some(NodeState::Running | NodeState::Killed) if !cut => {}

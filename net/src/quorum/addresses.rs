@@ -1,0 +1,96 @@
+//! Where the other controllers are.
+//!
+//! The newest set of voters says so, and else `controller.quorum.voters`. A leader that has moved may be elected
+//! before this node has read its new address, so what a request or response says of the leader comes first. That
+//! holds only in its epoch: a controller that moves starts anew, and never leads in the same epoch again.
+
+use std::collections::BTreeMap;
+
+use engine::ids::BrokerId;
+use engine::rt::sim::Plant;
+use replication::quorum::{Known, VoterEndpoint};
+
+use super::Replica;
+use super::leader_address::LeaderAddress;
+use crate::peer::Endpoint;
+
+impl Replica {
+    /// Where the leader of the quorum is, if it is another node and known.
+    pub(crate) fn active_controller(&self) -> Option<Endpoint> {
+        let leader = self.quorum.borrow().leader()?;
+        (leader != self.core.node.id).then(|| self.address_of(leader))?
+    }
+
+    /// Where a controller is.
+    pub(crate) fn address_of(&self, controller: BrokerId) -> Option<Endpoint> {
+        self.address_as_leader(controller).or_else(|| self.address_as_voter(controller))
+    }
+
+    /// Where other controllers may be: the voters, and the bootstrap servers.
+    pub(crate) fn controllers(&self) -> Vec<Endpoint> {
+        let node = &self.core.node;
+        let voters: Vec<BrokerId> = self.quorum.borrow().voters().ids().collect();
+        let others = || voters.iter().copied().filter(|id| *id != node.id);
+        let is_own = |server: &Endpoint| {
+            let voters = node.config.voters().iter();
+            let mut named = voters.filter(|voter| voter.address == *server);
+            let own = &node.controller_listeners;
+            let mut own = own.iter().map(|it| (&it.advertised_host, it.advertised_port));
+            named.any(|voter| voter.id == node.id.0)
+                || own.any(|(host, port)| *host == server.host && port == server.port)
+        };
+        let servers = node.config.bootstrap_servers().iter().filter(|server| !is_own(server));
+        // The address that was given for the leader may be wrong, so the voter's is tried too.
+        let is_tried = |_: &BrokerId| !self.core.rt.planted(Plant::StaleAddresses);
+        let candidates = others()
+            .filter_map(|id| self.address_of(id))
+            .chain(others().filter(is_tried).filter_map(|id| self.address_as_voter(id)))
+            .chain(self.active_controller())
+            .chain(servers.cloned());
+        let mut found = Vec::new();
+        for candidate in candidates {
+            if !found.contains(&candidate) {
+                found.push(candidate);
+            }
+        }
+        found
+    }
+
+    /// Takes in where a request or response says that the leader is.
+    pub(super) fn note_leader_address(&self, leader: BrokerId, address: LeaderAddress) {
+        let mut known = self.others.addresses.0.borrow_mut();
+        if self.core.rt.planted(Plant::StaleAddresses) {
+            return known.extend((!address.is_first_hand).then_some((leader, address)));
+        }
+        let rank = |it: &LeaderAddress| (it.epoch, it.is_first_hand);
+        let is_current = address.epoch >= self.epoch();
+        if is_current && known.values().all(|known| rank(known) <= rank(&address)) {
+            *known = BTreeMap::from([(leader, address)]);
+        }
+    }
+
+    /// The one of a controller's listeners that this node connects to.
+    pub(crate) fn listener_among(&self, endpoints: &[VoterEndpoint]) -> Option<Endpoint> {
+        let name = self.core.node.config.controller_listener_name();
+        let named = endpoints.iter().find(|it| it.name.eq_ignore_ascii_case(name));
+        let endpoint = named.or(endpoints.first())?;
+        Some(Endpoint { host: endpoint.host.to_string(), port: endpoint.port })
+    }
+
+    pub(super) fn address_as_leader(&self, controller: BrokerId) -> Option<Endpoint> {
+        let known = self.others.addresses.0.borrow();
+        let address = known.get(&controller)?;
+        let leads = self.quorum.borrow().known()
+            == Known { epoch: address.epoch, leader: Some(controller) };
+        (leads || self.core.rt.planted(Plant::StaleAddresses)).then(|| address.endpoint.clone())
+    }
+
+    fn address_as_voter(&self, controller: BrokerId) -> Option<Endpoint> {
+        let quorum = self.quorum.borrow();
+        let voter = quorum.voters().voters.get(&controller);
+        voter.and_then(|voter| self.listener_among(&voter.endpoints)).or_else(|| {
+            let voters = self.core.node.config.voters();
+            Some(voters.iter().find(|voter| voter.id == controller.0)?.address.clone())
+        })
+    }
+}

@@ -1,0 +1,107 @@
+//! What this node's controller proposes: appended in one epoch, and done only if it is committed in that epoch.
+//!
+//! A later leader may put other records at the same offsets, so an offset alone says nothing. The only thing to wait
+//! for is a [`Proposal`], which the controller cannot make by itself.
+
+use std::rc::Rc;
+
+use engine::ids::{LeaderEpoch, Offset};
+use engine::rt::sim::Plant;
+use replication::controller::{DecidedBatch, Decision};
+use replication::fact::Fact;
+use replication::image::BatchInfo;
+use replication::quorum::Event;
+use replication::record::BatchPlace;
+
+use super::Replica;
+use super::uncommitted::{Batch, Proposal};
+use crate::calls::metadata::ProposeError;
+
+impl Replica {
+    /// Appends the records of a decision that the controller of `epoch` has made, in memory only: see
+    /// [`Self::commit`]. A decision without records still rests on all before it. If one of several batches
+    /// cannot be appended, those before it stay.
+    pub(crate) async fn append(
+        &self,
+        epoch: LeaderEpoch,
+        decision: Decision<()>,
+    ) -> Result<Proposal, ProposeError> {
+        let (base, timestamp_ms) = (self.appended(epoch)?.end, self.core.rt.wall_ms());
+        let decided = decision.batches(BatchPlace { base, epoch, timestamp_ms })?;
+        let mut records = decision.records.into_iter();
+        for DecidedBatch { place, records: count, bytes } in decided {
+            let len = bytes.len();
+            let appended = self.log.append(bytes).await;
+            // The append may have waited for the disk. The next leader decides what becomes of the batch then.
+            self.check_leads(epoch)?;
+            let end = appended.map_err(ProposeError::Log)?.last.plus(1);
+            let info = BatchInfo { base: place.base, epoch: epoch.0, timestamp_ms };
+            let records = Some(records.by_ref().take(count).collect());
+            self.uncommitted.push(Batch { info, end, bytes: len, records });
+        }
+        // The other voters write it while this node does.
+        if !self.is_alone() {
+            self.moved.note();
+        }
+        self.appended(epoch)
+    }
+
+    /// Everything that was appended until now, if this node leads in `epoch`.
+    pub(crate) fn appended(&self, epoch: LeaderEpoch) -> Result<Proposal, ProposeError> {
+        self.check_leads(epoch)?;
+        Ok(Proposal { epoch, end: self.log.end() })
+    }
+
+    /// Waits until the proposal is committed and in the image, or its epoch is over.
+    pub(crate) async fn commit(self: &Rc<Self>, proposal: Proposal) -> Result<(), ProposeError> {
+        let Proposal { epoch, end } = proposal;
+        if !self.is_committed(proposal) && self.leads_in(epoch) {
+            let synced = self.sync(epoch, end).await;
+            if let Err(reason) = synced
+                && self.leads_in(epoch)
+            {
+                return Err(ProposeError::Log(reason));
+            }
+        }
+        self.await_commit(proposal).await
+    }
+
+    /// As [`Self::commit`] for records that are synced. It writes nothing, so it may be dropped at any time.
+    pub(crate) async fn await_commit(&self, proposal: Proposal) -> Result<(), ProposeError> {
+        loop {
+            let turn = self.moved.turn();
+            if self.is_committed(proposal) {
+                return Ok(());
+            }
+            self.check_leads(proposal.epoch)?;
+            self.moved.since(turn).await;
+        }
+    }
+
+    /// Whether the proposal may be reported as done. That holds on after its leader has resigned.
+    pub(crate) fn is_committed(&self, proposal: Proposal) -> bool {
+        let Proposal { epoch, end } = proposal;
+        let is_committed =
+            self.committed_as_leader.get().is_some_and(|it| it.0 == epoch && it.1 >= end)
+                || self.core.rt.planted(Plant::UncommittedChanges) && !self.leads_in(epoch);
+        if is_committed {
+            self.core.rt.report(|| Fact::Acknowledged { epoch, end });
+        }
+        is_committed
+    }
+
+    /// Whether this node leads the quorum in this epoch, and has committed in it.
+    pub(crate) fn leads_in(&self, epoch: LeaderEpoch) -> bool {
+        self.leads.get() == Some(epoch)
+    }
+
+    fn check_leads(&self, epoch: LeaderEpoch) -> Result<(), ProposeError> {
+        self.leads_in(epoch).then_some(()).ok_or(ProposeError::NotController)
+    }
+
+    async fn sync(self: &Rc<Self>, epoch: LeaderEpoch, end: Offset) -> Result<(), String> {
+        self.log.durable(epoch).await?;
+        self.log.record_synced(|| self.leads_in(epoch).then(|| self.synced_end(end, epoch))).await;
+        self.tell(Event::Durable { epoch, end }).await.map(drop)
+    }
+}

@@ -1,0 +1,116 @@
+//! Damage to the metadata log that a start finds.
+//!
+//! | who | what happens |
+//! |---|---|
+//! | a node that can fetch from a voter | sets the directory aside and begins with an empty log. A controller is marked blank first |
+//! | the same, if only `quorum-state` is lost | keeps its log. A controller is marked blank until it knows the others' epochs |
+//! | the only voter | changes nothing, and does not start |
+//!
+//! A failed read is no damage: it may pass, and two blank voters of three stop the quorum for good.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use engine::ids::{LeaderEpoch, Offset};
+use engine::rt::sim::Plant;
+use replication::quorum::Loss;
+
+use super::files::{BlankMark, MetaFiles, failed};
+use super::replay::Replayed;
+use super::synced_end::{SyncedEnd, SyncedEndFile};
+use crate::node::boot::dirs::random_id;
+use crate::node::boot::error::BootError;
+
+/// Fails unless the log has all that this node has recorded as synced.
+pub(crate) fn check_end(replayed: &Replayed, file: &SyncedEndFile) -> Result<(), BootError> {
+    let (end, epoch) = (replayed.end(), LeaderEpoch(replayed.quorum.last_epoch));
+    let Some(synced) = file.newest().filter(|synced| !synced.is_reached_by(end, epoch)) else {
+        return Ok(());
+    };
+    Err(BootError::DamagedMetadata(format!(
+        "the log ends at offset {end} in epoch {epoch}, but {} says that it was synced up to offset {}",
+        file.path.display(),
+        synced.end
+    )))
+}
+
+/// Adds what the operator of the only voter can do.
+pub(crate) fn with_remedy(error: BootError, file: &SyncedEndFile) -> BootError {
+    let BootError::DamagedMetadata(what) = error else { return error };
+    BootError::DamagedMetadata(format!(
+        "{what}. No other controller has the metadata, so restore the directory from a copy. To go on without \
+         one, remove a damaged snapshot or quorum-state, or cut a damaged segment at the byte named and remove \
+         the later ones; then remove {}. Topics, settings and permissions that were changed behind that point \
+         are lost, and partitions of lost topics are set aside",
+        file.path.display()
+    ))
+}
+
+/// Sets a damaged `quorum-state` aside. Returns whether it is damaged or missing.
+pub(super) async fn lacks_votes(files: &MetaFiles, is_controller: bool) -> Result<bool, BootError> {
+    match files.election().await {
+        Ok(found) => Ok(found.is_none() && !files.rt.planted(Plant::ForgottenVotes)),
+        Err(BootError::DamagedMetadata(what)) => {
+            if is_controller {
+                mark(files, Loss::Votes).await?;
+            }
+            let name = format!("quorum-state.{}.aside.odradek", unique(files));
+            let kept = rename(files, &files.election_path(), &name).await?;
+            tracing::error!(kept = %kept.display(), "{what}; the file was set aside");
+            Ok(true)
+        }
+        Err(error) => Err(error),
+    }
+}
+
+/// Takes this controller's vote, durably.
+pub(super) async fn mark(files: &MetaFiles, loss: Loss) -> Result<(), BootError> {
+    let loss = match files.blank_mark().await? {
+        None | Some(BlankMark::Lost(Loss::Votes)) => loss,
+        // It has not caught up since an earlier start.
+        Some(BlankMark::EmptyDisk | BlankMark::Lost(Loss::Log)) => Loss::Log,
+    };
+    let marked = files.set_blank_mark(Some(BlankMark::Lost(loss))).await;
+    marked.map_err(|error| failed(&files.blank_mark_path(), &error))
+}
+
+/// Makes room for an empty log. After a crash between the steps the next start finds damage again.
+pub(super) async fn set_log_aside(
+    files: &MetaFiles,
+    synced_end: Option<&mut SyncedEndFile>,
+    what: &str,
+) -> Result<(), BootError> {
+    if synced_end.is_some() {
+        mark(files, Loss::Log).await?;
+    }
+    if files.rt.exists(&files.dir).await.map_err(|error| failed(&files.dir, &error))? {
+        // Kafka's name for a directory that is kept and not used.
+        let name = files.dir.file_name().unwrap_or_default().to_string_lossy();
+        let kept = rename(files, &files.dir, &format!("{name}.{}-stray", unique(files))).await?;
+        tracing::error!(
+            kept = %kept.display(),
+            "the metadata log is damaged, so it was set aside and is fetched again from the leader: {what}"
+        );
+    } else {
+        tracing::error!(
+            "the metadata log is missing, and is fetched again from the leader: {what}"
+        );
+    }
+    let Some(file) = synced_end else { return Ok(()) };
+    let empty = SyncedEnd { end: Offset::ZERO, epoch: None, has_other_voters: true };
+    file.write(empty).await.map_err(|error| failed(&file.path, &error))
+}
+
+async fn rename(files: &MetaFiles, from: &Path, name: &str) -> Result<PathBuf, BootError> {
+    let to = from.with_file_name(name);
+    let renamed: io::Result<()> = async {
+        files.rt.rename(from, &to).await?;
+        files.rt.sync_dir(to.parent().unwrap_or(&to)).await
+    }
+    .await;
+    renamed.map(|()| to).map_err(|error| failed(from, &error))
+}
+
+fn unique(files: &MetaFiles) -> String {
+    random_id(&files.rt).0.iter().map(|byte| format!("{byte:02x}")).collect()
+}

@@ -1,0 +1,69 @@
+//! A metadata log that fails while the node runs, and a voter that cannot recover what it has lost.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use replication::quorum::{Effect, Event};
+
+use super::Replica;
+use super::follow::Trouble;
+
+impl Replica {
+    /// The quorum's state is ahead of the disk, or the log takes no more records. So this node stops, and the others
+    /// go on without it. It hands over first, as its broker may need a controller to shut down.
+    pub(super) fn break_down(self: &Rc<Self>, reason: &str) {
+        if self.is_broken.replace(true) {
+            return;
+        }
+        tracing::error!(
+            "this node leaves the quorum and stops, because its metadata log failed: {reason}"
+        );
+        self.others.trouble.replace(Some(Trouble::Defect(reason.to_owned())));
+        // A resignation needs no write.
+        for effect in self.handle(Event::Shutdown) {
+            if let Effect::Send { to, request } = effect {
+                self.send(to, request);
+            }
+        }
+        self.lead(None);
+        self.fail();
+    }
+
+    /// A follower needs what this leader cannot read. Another voter can serve it.
+    pub(super) async fn resign_over(self: &Rc<Self>, what: &str) {
+        if self.is_alone() {
+            return tracing::warn!("{what}");
+        }
+        tracing::error!(
+            "this controller resigns: {what}; restart the node, and it fetches damaged metadata again"
+        );
+        self.note(Event::Shutdown).await;
+    }
+
+    /// Notices a failure that no append runs into, until the log is closed.
+    pub(super) async fn watch_for_failure(self: Rc<Self>) {
+        let rt = &self.core.rt;
+        let mut warns_at = rt.now() + BLANK_WARNING;
+        loop {
+            rt.sleep(INTERVAL).await;
+            if self.others.ended.get() {
+                return;
+            }
+            if let Some(failure) = self.log.partition().failure().filter(|_| !self.is_alone()) {
+                return self.break_down(&failure.to_string());
+            }
+            if rt.now() >= warns_at && self.quorum.borrow().loss().is_some() {
+                warns_at = rt.now() + BLANK_WARNING;
+                tracing::warn!(
+                    "this controller's metadata was damaged, and it has no vote until the other voters have elected a \
+                 leader and responded; start them. If a majority is damaged or lost for good, run `odradek quorum \
+                 recover` on a controller whose metadata is whole"
+                );
+            }
+        }
+    }
+}
+
+/// Leaves most of a second for the next election.
+const INTERVAL: Duration = Duration::from_millis(250);
+const BLANK_WARNING: Duration = Duration::from_secs(30);

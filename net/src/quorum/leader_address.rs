@@ -1,0 +1,19 @@
+//! Where requests and responses say that the leader is.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+
+use engine::ids::{BrokerId, LeaderEpoch};
+
+use crate::peer::Endpoint;
+
+/// By leader. Only the newest epoch's is kept.
+#[derive(Default)]
+pub(super) struct LeaderAddresses(pub(super) RefCell<BTreeMap<BrokerId, LeaderAddress>>);
+
+pub(super) struct LeaderAddress {
+    pub(super) epoch: LeaderEpoch,
+    pub(super) endpoint: Endpoint,
+    /// Whether it is from the leader's own BeginQuorumEpoch. Another node may know only an older one.
+    pub(super) is_first_hand: bool,
+}

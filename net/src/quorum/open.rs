@@ -1,0 +1,216 @@
+//! Opening the metadata log at a start: formatted for a new cluster, checked for [`damage`], and replayed.
+
+use std::rc::Rc;
+
+use engine::error::OpenError;
+use engine::ids::{LeaderEpoch, Offset, PartitionId, TopicId};
+use engine::partition::{Partition, PartitionSpec};
+use engine::rt::sim::Plant;
+use replication::quorum::{Loss, QuorumConfig};
+use wire::primitives::Uuid;
+
+use super::files::{BlankMark, MetaFiles};
+use super::log::{MetaLog, topic_config};
+use super::replay::{Checked, Replayed, Scan};
+use super::synced_end::SyncedEndFile;
+use super::{damage, format};
+use crate::core::Core;
+use crate::node::boot::dirs::{Dirs, METADATA_TOPIC};
+use crate::node::boot::error::BootError;
+
+/// Opens the log. The replay of the check is reused, unless the journal or recovery has changed the log's end.
+pub(super) async fn open(
+    core: &Core,
+    dirs: &Dirs,
+    quorum: &QuorumConfig,
+    checked: Checked,
+) -> Result<(MetaLog, Replayed), BootError> {
+    let files = MetaFiles::below(&core.rt, &dirs.metadata_dir().path);
+    let synced_end = SyncedEndFile::read(&files).await?;
+    let is_controller = core.node.config.roles().controller;
+    let mut opening = Opening { core, dirs, files, synced_end, is_controller };
+    let is_alone = checked.is_alone;
+    let (partition, mut replayed) = match is_alone {
+        true => opening.alone(quorum, checked.replayed).await?,
+        false => opening.among_others(checked).await?,
+    };
+    let Opening { files, synced_end, .. } = opening;
+    match files.blank_mark().await? {
+        Some(BlankMark::EmptyDisk) => replayed.quorum.was_blank = true,
+        Some(BlankMark::Lost(loss)) => replayed.quorum.loss = Some(loss),
+        None => {}
+    }
+    let log = MetaLog::new(files, partition, is_controller.then_some(synced_end));
+    if !is_alone {
+        log.fit_snapshot().await?;
+    }
+    Ok((log, replayed))
+}
+
+struct Opening<'a> {
+    core: &'a Core,
+    dirs: &'a Dirs,
+    files: MetaFiles,
+    synced_end: SyncedEndFile,
+    is_controller: bool,
+}
+
+type Opened = (Rc<Partition>, Replayed);
+
+impl Opening<'_> {
+    async fn alone(
+        &self,
+        quorum: &QuorumConfig,
+        replayed: Option<Replayed>,
+    ) -> Result<Opened, BootError> {
+        if replayed.is_none() {
+            format::write(&self.files, self.dirs, quorum).await?;
+        }
+        let partition = self.open_partition().await?;
+        let end = partition.offsets().log_end;
+        let replayed = match replayed.filter(|replayed| replayed.end() == end) {
+            Some(replayed) => Ok(replayed),
+            None => Replayed::from_log(&self.files, &partition).await,
+        };
+        // Only now has the log what a crash left in the journal.
+        let whole = replayed.and_then(|it| damage::check_end(&it, &self.synced_end).map(|()| it));
+        Ok((partition, whole.map_err(|error| damage::with_remedy(error, &self.synced_end))?))
+    }
+
+    async fn among_others(&mut self, checked: Checked) -> Result<Opened, BootError> {
+        let what = match self.open_if_whole(checked).await {
+            Err(BootError::DamagedMetadata(what)) => what,
+            outcome => return outcome,
+        };
+        let synced_end = self.is_controller.then_some(&mut self.synced_end);
+        damage::set_log_aside(&self.files, synced_end, &what).await?;
+        self.dirs.metadata_dir().forget(TOPIC_ID, PARTITION);
+        let partition = self.open_partition().await?;
+        let replayed = Replayed::from_log(&self.files, &partition).await?;
+        Ok((partition, replayed))
+    }
+
+    async fn open_if_whole(&self, checked: Checked) -> Result<Opened, BootError> {
+        let files = &self.files;
+        let lacks_votes = damage::lacks_votes(files, self.is_controller).await?;
+        self.check_presence().await?;
+        Partition::inspect(&files.rt, &files.dir, TOPIC_ID).await.map_err(classify)?;
+        let replayed = match checked.replayed.filter(|it| self.check_end(it).is_ok()) {
+            Some(replayed) => replayed,
+            None => Replayed::from_files(files, checked.synced, Scan::Everything).await?,
+        };
+        self.check_end(&replayed)?;
+        let partition = self.open_partition().await.map_err(classify)?;
+        let replayed = match self.replay_open(&partition, replayed).await {
+            Ok(replayed) => replayed,
+            Err(error) => {
+                partition.give_up();
+                return Err(error);
+            }
+        };
+        if lacks_votes && self.is_controller && replayed.end() > Offset::ZERO {
+            tracing::warn!(
+                "quorum-state is missing, so this controller has no vote until it has heard from the other voters"
+            );
+            damage::mark(files, Loss::Votes).await?;
+        }
+        Ok((partition, replayed))
+    }
+
+    /// A controller's directory that holds partitions has had a metadata log too, even if no file says so.
+    async fn check_presence(&self) -> Result<(), BootError> {
+        let home = self.dirs.metadata_dir();
+        let is_used = home.partitions.iter().any(|(topic, _)| topic != METADATA_TOPIC);
+        if self.files.is_new().await? && self.is_controller && is_used {
+            let dir = self.files.dir.display();
+            return Err(BootError::DamagedMetadata(format!("{dir} holds no log")));
+        }
+        Ok(())
+    }
+
+    fn check_end(&self, replayed: &Replayed) -> Result<(), BootError> {
+        if !self.is_controller {
+            return Ok(());
+        }
+        if self.synced_end.is_damaged() {
+            let path = self.synced_end.path.display();
+            return Err(BootError::DamagedMetadata(format!(
+                "{path} is damaged, so the log may have been cut short unnoticed"
+            )));
+        }
+        damage::check_end(replayed, &self.synced_end)
+    }
+
+    /// Compares what recovery has made of the log with what its files hold.
+    async fn replay_open(
+        &self,
+        partition: &Rc<Partition>,
+        of_files: Replayed,
+    ) -> Result<Replayed, BootError> {
+        let offsets = partition.offsets();
+        // A crash came between a snapshot from the leader and the new beginning of the log behind it.
+        let restarts = offsets.log_end < of_files.end() && of_files.end() == of_files.snapshot_end;
+        of_files.check_range(&self.files, offsets.log_start, of_files.end())?;
+        let replayed = match restarts || offsets.log_end == of_files.end() {
+            true => of_files,
+            false => Replayed::from_log(&self.files, partition).await?,
+        };
+        self.check_end(&replayed)?;
+        self.check_epochs(partition, &replayed)?;
+        Ok(replayed)
+    }
+
+    /// No checksum covers the epoch of a batch, nor `leader-epoch-checkpoint`.
+    fn check_epochs(&self, partition: &Partition, replayed: &Replayed) -> Result<(), BootError> {
+        let (dir, log_start) = (self.files.dir.display(), partition.offsets().log_start);
+        let last = replayed.quorum.last_epoch;
+        if let Some(election) = replayed.quorum.election.as_ref().filter(|it| it.epoch < last)
+            && replayed.end() > replayed.snapshot_end
+            && !self.files.rt.planted(Plant::ForgottenVotes)
+        {
+            return Err(BootError::DamagedMetadata(format!(
+                "{dir}: the log ends in epoch {last}, but quorum-state knows only epoch {}",
+                election.epoch
+            )));
+        }
+        let ends = replayed.epoch_ends.iter().filter(|(_, end)| **end > log_start);
+        for (&epoch, &end) in ends.filter(|(_, end)| **end <= partition.offsets().log_end) {
+            let noted = partition.epoch_end(LeaderEpoch(epoch));
+            if noted.is_none_or(|noted| noted.epoch.0 != epoch || epoch < last && noted.end != end)
+            {
+                return Err(BootError::DamagedMetadata(format!(
+                    "{dir}: epoch {epoch} ends at offset {end}, but leader-epoch-checkpoint says {noted:?}"
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    async fn open_partition(&self) -> Result<Rc<Partition>, OpenError> {
+        let spec = PartitionSpec {
+            topic: METADATA_TOPIC.to_owned(),
+            topic_id: TOPIC_ID,
+            partition: PARTITION,
+            log_dir: Rc::clone(&self.core.dirs[self.dirs.metadata]),
+            config: Rc::new(topic_config(&self.core.node.config)),
+        };
+        Partition::open(&self.core.engine, spec).await
+    }
+}
+
+/// Tells damage from a disk that fails.
+pub(crate) fn classify(error: OpenError) -> BootError {
+    match error {
+        OpenError::Missing { path, end } => BootError::DamagedMetadata(format!(
+            "{} has no segments, but the log once reached offset {end}",
+            path.display()
+        )),
+        OpenError::OtherTopic { .. } | OpenError::Unreadable { .. } => {
+            BootError::DamagedMetadata(error.to_string())
+        }
+        error => error.into(),
+    }
+}
+
+const TOPIC_ID: TopicId = TopicId(Uuid::ONE);
+const PARTITION: PartitionId = PartitionId(0);
