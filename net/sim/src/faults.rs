@@ -58,10 +58,16 @@ pub enum Fault {
     EmptyDisk,
     /// A broker returns with the disk that it had before an earlier start.
     OldDisk,
-    /// The active controller dies, the others stand for election at once, and one of them loses power.
+    /// The active controller dies, and the first voter that stands for election loses power.
     SplitVote,
     /// The quorum is upgraded to `kraft.version` 1 and a voter is removed, which then joins again.
     VoterChange,
+    /// The active controller returns at another address, and its successor dies.
+    MovedVoter,
+    /// The other nodes refuse the connections of a voter, which they reach as before.
+    RefusedVoter,
+    /// A voter goes down, at times with all other nodes, and returns with damage in its metadata log.
+    DamagedVoter,
     /// Partitions are assigned to other brokers.
     Reassignment,
     /// Lookups of host names take seconds, and may then fail.
@@ -98,7 +104,7 @@ impl Fault {
     ];
 
     /// Every kind that happens to several nodes.
-    pub const OF_CLUSTERS: [Self; 25] = [
+    pub const OF_CLUSTERS: [Self; 28] = [
         Self::Kill,
         Self::PowerLoss,
         Self::CrashInRecovery,
@@ -120,6 +126,9 @@ impl Fault {
         Self::OldDisk,
         Self::SplitVote,
         Self::VoterChange,
+        Self::MovedVoter,
+        Self::RefusedVoter,
+        Self::DamagedVoter,
         Self::Reassignment,
         Self::SlowResolver,
         Self::LeaderReturns,
@@ -169,6 +178,9 @@ impl fmt::Display for Fault {
             Self::OldDisk => "old disk",
             Self::SplitVote => "split vote",
             Self::VoterChange => "voter change",
+            Self::MovedVoter => "moved voter",
+            Self::RefusedVoter => "refused voter",
+            Self::DamagedVoter => "damaged voter",
             Self::Reassignment => "reassignment",
             Self::SlowResolver => "slow resolver",
             Self::LeaderReturns => "leader returns",

@@ -43,6 +43,13 @@ impl Node {
         self.settings.extend(settings);
     }
 
+    /// The value that a key was given last; empty if none.
+    pub(crate) fn setting(&self, key: &str) -> &str {
+        let mut values =
+            self.settings.iter().filter_map(|it| it.strip_prefix(key)?.strip_prefix('='));
+        values.next_back().unwrap_or_default()
+    }
+
     /// Starts the node, which is down, on so many cores.
     pub(crate) fn start(&mut self, cores: usize) {
         self.starts += 1;

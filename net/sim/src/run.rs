@@ -35,6 +35,8 @@ pub struct Options {
     pub operations: u32,
     /// A bug to plant, to see it found.
     pub plant: Option<Plant>,
+    /// In a cluster, a fault that takes the place of those that the seed plans: for a bug that needs a rare one.
+    pub fault: Option<Fault>,
     /// Gets a line for everything that happens.
     pub trace: Option<fn(&str)>,
 }
@@ -43,7 +45,7 @@ impl Options {
     /// Runs without a planted bug or a trace.
     #[must_use]
     pub const fn new(nodes: u16, operations: u32) -> Self {
-        Self { nodes, controllers: None, operations, plant: None, trace: None }
+        Self { nodes, controllers: None, operations, plant: None, fault: None, trace: None }
     }
 }
 

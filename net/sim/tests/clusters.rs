@@ -1,6 +1,6 @@
 //! Clusters of three nodes: a few seeds hold, and a seed says it all.
 
-use sim::{Options, campaign, replay_command, run};
+use sim::{Fault, Options, campaign, replay_command, run};
 
 #[test]
 fn some_seeds_hold() {
@@ -12,6 +12,17 @@ fn some_seeds_hold() {
     println!("{} operations, {:?}", summary.operations, summary.faults);
     assert!(summary.failed.is_empty(), "{} seeds failed", summary.failed.len());
     assert!(summary.role_changes >= SEEDS / 2, "roles changed in {}", summary.role_changes);
+}
+
+#[test]
+fn the_quorum_survives_the_faults_of_one_voter() {
+    let count = std::env::var("ODRADEK_SEEDS").ok().and_then(|count| count.parse().ok());
+    for fault in [Fault::MovedVoter, Fault::RefusedVoter, Fault::DamagedVoter] {
+        let options = Options { fault: Some(fault), ..Options::new(3, 100) };
+        let summary = campaign(1, count.unwrap_or(2), options, |_| ());
+        assert!(summary.failed.is_empty(), "{fault}: {:#?}", summary.failed);
+        assert!(summary.faults.contains_key(&fault), "{fault} never happened");
+    }
 }
 
 #[test]

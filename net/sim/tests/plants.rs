@@ -3,7 +3,7 @@
 use std::sync::Mutex;
 use std::thread;
 
-use sim::{Options, Outcome, Plant, run};
+use sim::{Fault, Options, Outcome, Plant, run};
 
 #[test]
 fn every_planted_bug_is_found() {
@@ -42,11 +42,21 @@ fn find(plants: &[Plant], options: Options) {
 
 /// The first run that shows the bug.
 fn hunt(plant: Plant, options: Options) -> Option<Outcome> {
-    let options = Options { plant: Some(plant), ..options };
+    let options = Options { plant: Some(plant), fault: needed_fault(plant), ..options };
     (1..=SEEDS).map(|seed| run(seed, options)).find(|outcome| {
         let mut found = outcome.violations.iter().map(|violation| violation.invariant);
         found.any(|invariant| watcher(plant).is_none_or(|watcher| watcher == invariant))
     })
+}
+
+/// The fault that shows the bug, where the plans of the first seeds may lack it.
+fn needed_fault(plant: Plant) -> Option<Fault> {
+    match plant {
+        Plant::ForgottenVotes => Some(Fault::SplitVote),
+        Plant::UncommittedChanges => Some(Fault::Isolation),
+        Plant::StaleAddresses => Some(Fault::MovedVoter),
+        _ => None,
+    }
 }
 
 /// The invariant that has to find the bug, where another one might do so too and hide that it is blind.
@@ -58,6 +68,8 @@ fn watcher(plant: Plant) -> Option<&'static str> {
         Plant::UnreportedFailure => Some("liveness"),
         Plant::EarlyIsr | Plant::UnsyncedFetch => Some("in_sync"),
         Plant::ForgottenVotes | Plant::MinorityMetadata | Plant::LateVoters => Some("quorum"),
+        Plant::UncommittedChanges | Plant::StaleAddresses => Some("quorum"),
+        Plant::InheritedWatermark => Some("kafka_nodes"),
         _ => None,
     }
 }

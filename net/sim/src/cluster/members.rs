@@ -1,11 +1,14 @@
 //! Faults that change who holds data and who votes: lost disks, elections, voters and replicas that come and go.
 
+use std::rc::Rc;
 use std::time::Duration;
 
 use engine::rt::sim::{Backup, Crash};
+use replication::fact::Fact;
 
 use super::Run;
 use crate::faults::Fault;
+use crate::history::Step;
 use crate::workload::reassign;
 
 /// The redundancy that a run has used up.
@@ -15,6 +18,18 @@ pub(super) struct Loss {
     disk: bool,
     /// A voter was removed, or lost its disk.
     voter: bool,
+    /// A voter has another address, which not all may know.
+    address: bool,
+}
+
+impl Loss {
+    pub(super) fn note_damaged_voter(&mut self) {
+        (self.disk, self.voter) = (true, true);
+    }
+
+    pub(super) fn note_moved_voter(&mut self) {
+        (self.address, self.voter) = (true, true);
+    }
 }
 
 impl Run {
@@ -27,7 +42,11 @@ impl Run {
             Fault::EmptyDisk => !self.loss.disk && (!votes || has_spare_voter && !self.loss.voter),
             // No Raft survives a voter that forgets its votes under the same identity.
             Fault::OldDisk => !self.loss.disk && !votes,
-            Fault::VoterChange => has_spare_voter && !self.loss.disk,
+            Fault::VoterChange => has_spare_voter && !self.loss.disk && !self.loss.address,
+            // Until such a voter is back, the quorum needs all the others.
+            Fault::MovedVoter | Fault::DamagedVoter => {
+                has_spare_voter && !self.loss.disk && !self.loss.voter
+            }
             Fault::SplitVote => has_spare_voter,
             _ => true,
         }
@@ -62,24 +81,43 @@ impl Run {
         self.start(place);
     }
 
-    /// Kills the active controller while two other voters cannot reach each other, so that both stand in one
-    /// epoch. One of them then loses power, and has to remember its vote when the other's request arrives.
+    /// Kills the active controller. The first voter that stands loses power before its requests leave, and has to
+    /// remember its vote for itself when the next one stands in the same epoch.
     pub(super) fn split_vote(&mut self) {
         self.scene.history.borrow_mut().outdated = true;
         let active = self.active_controller();
-        let mut others: Vec<usize> = self.layout.controllers.clone().collect();
-        others.retain(|other| *other != active);
-        others.sort_by_cached_key(|_| self.rng.next());
-        let (one, other) = (self.machine(others[0]), self.machine(others[1]));
-        self.world.cut(one, other);
         self.crash(active, Crash::Kill);
-        self.wait_between(100, 300);
-        self.crash(others[0], Crash::PowerLoss);
-        self.start(others[0]);
-        self.wait_between(10, 60);
-        self.world.heal(one, other);
+        let voted = self.await_fact(CANDIDATE_MAX, |fact| matches!(fact, Fact::Voted { .. }));
+        if let Some(place) = voted {
+            self.crash(place, Crash::PowerLoss);
+            self.start(place);
+        }
         self.last(3_000);
         self.start(active);
+    }
+
+    /// Lets time pass until a node reports such a fact. Returns that node's place.
+    pub(super) fn await_fact(
+        &mut self,
+        longest: Duration,
+        is_wanted: fn(&Fact) -> bool,
+    ) -> Option<usize> {
+        let scene = Rc::clone(&self.scene);
+        let (mut seen, mut found) = (scene.history.borrow().steps.len(), None);
+        self.pass(longest, || {
+            let steps = &scene.history.borrow().steps;
+            let mut new = steps[std::mem::replace(&mut seen, steps.len())..].iter();
+            found = found.or_else(|| {
+                new.find_map(|step| match step {
+                    Step::Reported(node, fact) if is_wanted(fact) => {
+                        usize::try_from(node.0 - 1).ok()
+                    }
+                    _ => None,
+                })
+            });
+            found.is_some()
+        });
+        found
     }
 
     fn wait_between(&mut self, least_ms: u64, most_ms: u64) {
@@ -108,3 +146,6 @@ impl Run {
         self.last(200);
     }
 }
+
+/// Voters notice within milliseconds that the leader's process has ended.
+const CANDIDATE_MAX: Duration = Duration::from_secs(1);

@@ -11,6 +11,7 @@ mod members;
 mod permanent;
 mod resolver;
 mod settings;
+mod voters;
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -54,6 +55,8 @@ struct Run {
     under_way: u32,
     /// A fault that happens whatever the seed draws.
     forced: Option<Fault>,
+    /// Takes the place of every fault of the plan.
+    only: Option<Fault>,
 }
 
 impl Run {
@@ -101,6 +104,7 @@ impl Run {
             bad_disks: BTreeSet::new(),
             under_way: 0,
             forced: (options.plant == Some(Plant::LateEpoch)).then_some(Fault::LeaderReturns),
+            only: options.fault,
         }
     }
 
@@ -121,7 +125,7 @@ impl Run {
         transactions::start(&scene, self.seed);
         for (at, fault) in plan {
             self.work_until(|| scene.operations.get() >= at || scene.busy.get() == 0);
-            self.inject(fault);
+            self.inject(self.only.unwrap_or(fault));
         }
         self.work_until(|| scene.busy.get() == 0);
         self.heal();

@@ -91,5 +91,14 @@ pub(super) fn introduce(nodes: &mut [Node], layout: &Layout) {
     }
 }
 
+/// Gives a controller another port from its next start on. The other nodes' settings keep the old one.
+pub(super) fn move_controller(node: &mut Node) {
+    let old = format!(":{CONTROLLERS}");
+    let moved = node.setting("listeners").replace(&old, &format!(":{MOVED_CONTROLLER}"));
+    node.set([format!("listeners={moved}")]);
+}
+
+/// Port of a controller that has moved.
+pub(super) const MOVED_CONTROLLER: u16 = 9094;
 /// Port of the listener for controllers.
 pub(super) const CONTROLLERS: u16 = 9093;

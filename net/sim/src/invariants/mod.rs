@@ -10,6 +10,7 @@ mod exactly_once;
 mod fenced;
 mod images;
 mod in_sync;
+mod kafka_nodes;
 mod leaders;
 mod liveness;
 mod log_start;
@@ -64,6 +65,7 @@ const TABLE: &[(&str, Check)] = &[
     ("fenced", fenced::check),
     ("images", images::check),
     ("in_sync", in_sync::check),
+    ("kafka_nodes", kafka_nodes::check),
     ("leaders", leaders::check),
     ("liveness", liveness::check),
     ("log_start", log_start::check),

@@ -1,5 +1,6 @@
 //! The metadata quorum has one leader in each epoch, and a controller votes for one candidate in each epoch.
-//! The leader commits only what a majority of the newest voters has synced.
+//! The leader commits only what a majority of the newest voters has synced, and a change is reported as done only
+//! when it is committed in the epoch in which it was decided.
 
 use std::collections::BTreeMap;
 
@@ -12,9 +13,11 @@ pub(super) fn check(history: &History, report: &mut Report) {
     let (mut leaders, mut votes) = (BTreeMap::new(), BTreeMap::new());
     // The most that each node ever had: its Fetch may reach the leader after it has lost its disk.
     let mut synced = BTreeMap::new();
+    let (mut epochs, mut committed) = (BTreeMap::new(), BTreeMap::new());
     for step in &history.steps {
         match step {
             Step::Reported(node, Fact::LedQuorum(epoch)) => {
+                epochs.insert(node, epoch);
                 let first = *leaders.entry(epoch).or_insert(node);
                 if first != node {
                     report.violated(format!(
@@ -35,12 +38,20 @@ pub(super) fn check(history: &History, report: &mut Report) {
                 *most = end.max(*most);
             }
             Step::Reported(node, Fact::Committed { end, voters }) => {
+                committed.insert(epochs.get(node).copied(), end);
                 let having = voters.iter().filter(|id| synced.get(id) >= Some(&end)).count();
                 if having <= voters.len() / 2 {
                     report.violated(format!(
                         "controller {node} committed up to {end}, which {having} of {voters:?} have synced"
                     ));
                 }
+            }
+            Step::Reported(node, Fact::Acknowledged { epoch, end })
+                if committed.get(&Some(epoch)) < Some(&end) =>
+            {
+                report.violated(format!(
+                    "controller {node} reported a change as done that it has not committed: up to {end} in epoch {epoch}"
+                ));
             }
             _ => {}
         }

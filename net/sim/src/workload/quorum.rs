@@ -72,11 +72,25 @@ impl Client {
         }
     }
 
+    /// The port that the metadata log names for a voter. None below `kraft.version` 1, or without a response.
+    pub(crate) async fn port_of_voter(&mut self, id: i32) -> Option<u16> {
+        self.voters()
+            .await
+            .iter()
+            .find(|(voter, directory)| *voter == id && !directory.is_zero())?;
+        let answer = self
+            .ask(2, &describe_quorum(), |cur, version| {
+                let answer = DescribeQuorumResponse::decode(cur, version)?;
+                let node = answer.nodes.iter().find(|node| node.node_id == id);
+                Ok(node.and_then(|node| node.listeners.first()).map(|listener| listener.port))
+            })
+            .await;
+        answer.flatten()
+    }
+
     /// Ids and directories of the voters; empty without an answer.
     async fn voters(&mut self) -> Vec<(i32, Uuid)> {
-        let partitions = vec![PartitionRequest { partition_index: 0 }].into();
-        let topic = TopicRequest { topic_name: "__cluster_metadata", partitions };
-        let request = DescribeQuorumRequest { topics: vec![topic].into() };
+        let request = describe_quorum();
         self.turn_to_any();
         let answer = self.ask(2, &request, |cur, version| {
             let answer = DescribeQuorumResponse::decode(cur, version)?;
@@ -88,6 +102,12 @@ impl Client {
         });
         answer.await.flatten().unwrap_or_default()
     }
+}
+
+fn describe_quorum() -> DescribeQuorumRequest<'static> {
+    let partitions = vec![PartitionRequest { partition_index: 0 }].into();
+    let topic = TopicRequest { topic_name: "__cluster_metadata", partitions };
+    DescribeQuorumRequest { topics: vec![topic].into() }
 }
 
 const TRIES: usize = 8;

@@ -1,0 +1,156 @@
+//! Faults of one voter of the metadata quorum: a new address, refused connections, a damaged log.
+
+use std::cell::Cell;
+use std::io;
+use std::path::Path;
+use std::rc::Rc;
+use std::time::Duration;
+
+use engine::ids::CoreId;
+use engine::rt::Rt;
+use engine::rt::sim::Crash;
+use replication::fact::Fact;
+
+use super::{Run, settings};
+use crate::faults;
+use crate::rng::Rng;
+
+impl Run {
+    /// The others have followed this voter at its old address. When its successor dies they need it at the new one.
+    pub(super) fn move_voter(&mut self) {
+        self.loss.note_moved_voter();
+        self.ask(|mut client| async move { client.upgrade_quorum().await });
+        let moved = self.active_controller();
+        // A static voter cannot move unless every node is told.
+        if !self.has_port(moved, |_| true) {
+            return;
+        }
+        self.pass(REPLICATION, || false);
+        self.scene.say(|| format!("node {} gets another address", moved + 1));
+        self.crash(moved, Crash::Kill);
+        settings::move_controller(&mut self.nodes[moved]);
+        self.commits_within(ELECTION_MAX / 4);
+        self.start(moved);
+        // Beside another fault no majority may be left.
+        if self.under_way > 1 || !self.has_port(moved, |port| port == settings::MOVED_CONTROLLER) {
+            return;
+        }
+        self.pass(REPLICATION, || false);
+        let successor = self.active_controller();
+        self.crash(successor, Crash::Kill);
+        if !self.commits_within(ELECTION_MAX) {
+            let message = format!("the quorum commits nothing after node {} has moved", moved + 1);
+            self.scene.violate("quorum", message);
+        }
+        self.start(successor);
+    }
+
+    /// Waits a few seconds for the log to name a wanted port for this voter.
+    fn has_port(&mut self, place: usize, is_wanted: fn(u16) -> bool) -> bool {
+        let id = i32::from(self.machine(place).0);
+        let found = Rc::new(Cell::new(false));
+        let told = Rc::clone(&found);
+        self.ask(move |mut client| async move {
+            for _ in 0..10 {
+                if client.port_of_voter(id).await.is_some_and(is_wanted) {
+                    return told.set(true);
+                }
+                client.scene.rt.sleep(REPLICATION / 2).await;
+            }
+        });
+        found.get()
+    }
+
+    /// Waits until any leader commits.
+    fn commits_within(&mut self, longest: Duration) -> bool {
+        self.await_fact(longest, |fact| matches!(fact, Fact::Committed { .. })).is_some()
+    }
+
+    pub(super) fn refuse_voter(&mut self) {
+        self.scene.history.borrow_mut().outdated = true;
+        let place = self.some_voter();
+        self.scene.say(|| format!("the connections of node {} are refused", place + 1));
+        let own = self.machine(place);
+        let others: Vec<_> =
+            self.nodes.iter().map(|it| it.machine).filter(|it| *it != own).collect();
+        for &other in &others {
+            self.world.refuse(own, other);
+            self.world.reset_connections(own, other);
+        }
+        self.last(10_000);
+        others.iter().for_each(|other| self.world.heal(own, *other));
+    }
+
+    /// The damaged voter starts first or soon, so that it could win an election against a voter that lags.
+    pub(super) fn damage_voter(&mut self) {
+        self.loss.note_damaged_voter();
+        let damaged = self.some_voter();
+        let mut down = vec![damaged];
+        let mut kind = faults::crash(&mut self.rng);
+        if self.rng.one_in(2) {
+            (down, kind) = ((0..self.nodes.len()).collect(), Crash::PowerLoss);
+            down.sort_by_cached_key(|_| self.rng.next());
+        }
+        down.iter().for_each(|place| self.crash(*place, kind));
+        let machine = self.machine(damaged);
+        if !self.world.is_up(machine) {
+            self.world.restart(machine);
+        }
+        let (rt, rng) = (self.world.rt(machine, CoreId(0)), self.rng.fork());
+        let done = self.world.block_on(ELECTION_MAX, async move { damage(&rt, rng).await });
+        self.scene.say(|| format!("damage to the metadata of node {}: {done:?}", damaged + 1));
+        for place in down {
+            self.start(place);
+            self.last(3_000);
+        }
+    }
+
+    fn some_voter(&mut self) -> usize {
+        *self.rng.pick(&self.layout.controllers.clone().collect::<Vec<_>>())
+    }
+}
+
+/// Damages one file of the metadata log, or removes them all, and says how. It fails on a disk that has a fault.
+async fn damage(rt: &Rt, mut rng: Rng) -> io::Result<String> {
+    let dir = faults::data_dir().join("__cluster_metadata-0");
+    if rng.one_in(8) {
+        rt.remove_dir_all(&dir).await?;
+        return rt.sync_dir(faults::data_dir()).await.map(|()| "all is removed".to_owned());
+    }
+    let suffix =
+        *rng.pick(&[".log", ".log", ".log", ".checkpoint", "quorum-state", "epoch-checkpoint"]);
+    let listed = rt.list_dir(&dir).await?;
+    let names = listed.iter().map(|entry| entry.name.to_string_lossy());
+    let names: Vec<_> = names.filter(|name| name.ends_with(suffix)).collect();
+    if names.is_empty() {
+        return Ok(format!("there is no {suffix}"));
+    }
+    let path = dir.join(&**rng.pick(&names));
+    let how = damage_file(rt, &path, &mut rng).await?;
+    rt.sync_dir(&dir).await?;
+    Ok(format!("{} {how}", path.display()))
+}
+
+async fn damage_file(rt: &Rt, path: &Path, rng: &mut Rng) -> io::Result<String> {
+    let mut bytes = rt.read_file(path, FILE_BYTES_MAX).await?;
+    // A segment may end in zeros.
+    let used = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
+    if used == 0 || rng.one_in(5) {
+        return rt.remove_file(path).await.map(|()| "is removed".to_owned());
+    }
+    let at = usize::try_from(rng.below(used as u64)).expect("an index");
+    let how = if rng.one_in(2) {
+        bytes[at] ^= 1 << rng.below(8);
+        format!("has a flipped bit in byte {at}")
+    } else {
+        bytes.truncate(at);
+        format!("is cut to {at} bytes")
+    };
+    rt.replace_file(path, &bytes).await.map(|()| how)
+}
+
+/// Time for every voter to fetch what the leader has.
+const REPLICATION: Duration = Duration::from_secs(1);
+/// A node may still hang for 20 seconds from an earlier fault.
+const ELECTION_MAX: Duration = Duration::from_secs(40);
+const FILE_BYTES_MAX: usize = 1 << 30;
