@@ -33,5 +33,8 @@ scrape_configs:
 #           for: 5m
 #         - alert: OdradekUncleanable
 #           expr: odradek_partition_uncleanable > 0
+#         - alert: OdradekRecordsDamaged
+#           expr: odradek_log_damaged_partitions > 0
+#           for: 10m
 #         - alert: OdradekDamageFound
 #           expr: increase(odradek_log_damage_found_total[10m]) > 0

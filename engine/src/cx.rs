@@ -6,9 +6,9 @@ use std::rc::Rc;
 use crate::batch::Scratch;
 use crate::buf::{ChunkPool, PoolUsage};
 use crate::cache::{Cold, SegmentUid, TailBudget};
-use crate::log::ShelfLimits;
 use crate::log::open_files::OpenFiles;
 use crate::log::shelf::Shelf;
+use crate::log::{Alarm, ShelfLimits};
 use crate::metrics;
 use crate::producer::ProducerLimits;
 use crate::rt::Rt;
@@ -60,6 +60,7 @@ pub struct EngineCx {
     pub(crate) dirty: Dirty,
     pub(crate) shelf: Shelf,
     pub(crate) open_files: OpenFiles,
+    pub(crate) alarm: Rc<Alarm>,
     /// For opening compressed batches, one at a time.
     pub(crate) scratch: RefCell<Scratch>,
     producer_limits: Cell<ProducerLimits>,
@@ -89,7 +90,13 @@ metrics! {
         recovered_bytes: Counter "Bytes read to recover logs",
         set_aside_bytes: Counter "Bytes that belonged to no whole batch and were set aside",
         committed_truncations: Counter "Truncations of committed records that the leader lacks; the bytes are kept in `*.truncated.aside.odradek` files",
-        damage_found: Counter "Blocks and batches on disk that were not what was written",
+        damage_found: Counter "Blocks, batches and files on disk that were not what was written",
+        scrubbed_bytes: Counter "Bytes that were read to look for damage",
+        scrubs: Counter "Completed scrubs, each of one core's logs in one directory",
+        segments_repaired: Counter "Damaged segments that were made whole again",
+        repaired_bytes: Counter "Bytes that repairs fetched from other replicas",
+        files_rebuilt: Counter "Damaged indexes and snapshots that were rebuilt from the records",
+        damaged_partitions: Gauge "Replicas with damaged records that are not repaired yet",
         disk_full: Counter "Appends refused because the disk was full",
         logs_failed: Counter "Logs that stopped after a failed write or sync",
     }
@@ -130,6 +137,7 @@ impl EngineCx {
             },
             shelf: Shelf::new(limits.shelf),
             open_files: OpenFiles::new(limits.open_files),
+            alarm: Rc::default(),
             scratch: RefCell::default(),
             producer_limits: Cell::default(),
             next_uid: Cell::new(0),
@@ -161,6 +169,11 @@ impl EngineCx {
             dirty_bytes: usize::try_from(self.dirty.bytes.get()).unwrap_or(usize::MAX),
             chunks: self.chunks.usage(),
         }
+    }
+
+    /// Waits until damage is found or suspected in a log of this core, if none was since the last wait.
+    pub async fn damage_found(&self) {
+        self.alarm.wait().await;
     }
 
     /// How much and how long partitions remember producers.

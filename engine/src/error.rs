@@ -102,6 +102,11 @@ pub(crate) fn is_full(error: &io::Error) -> bool {
     is_full_kind(error.kind())
 }
 
+/// Whether a read failed because the medium or the file system is damaged there.
+pub(crate) fn is_bad_sector(error: &io::Error) -> bool {
+    matches!(error.raw_os_error(), Some(libc::EIO | libc::EBADMSG | libc::ENODATA | libc::EILSEQ))
+}
+
 fn is_full_kind(kind: io::ErrorKind) -> bool {
     matches!(kind, io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }

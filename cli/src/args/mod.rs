@@ -5,6 +5,7 @@ mod config;
 mod group;
 mod quorum;
 mod reset;
+mod scrub;
 mod security;
 mod txn;
 
@@ -17,6 +18,7 @@ pub(crate) use config::{ConfigCommand, Entity};
 pub(crate) use group::{GroupCommand, ResetArgs};
 pub(crate) use quorum::QuorumCommand;
 pub(crate) use reset::ResetTo;
+pub(crate) use scrub::ScrubArgs;
 pub(crate) use security::{AclCommand, Deed, QuotaCommand, Rule, SecureCommand, UserCommand};
 pub(crate) use txn::TxnCommand;
 
@@ -54,6 +56,8 @@ pub(crate) enum Command {
     /// List, describe and abort transactions.
     #[command(subcommand)]
     Txn(TxnCommand),
+    /// Have every replica check its files and repair them from the others; shows what stays damaged.
+    Scrub(ScrubArgs),
     /// Make certificates, an admin and settings for a broker that only its users reach.
     #[command(subcommand)]
     Secure(SecureCommand),
@@ -150,12 +154,22 @@ pub(crate) struct SimArgs {
     /// Controllers on machines of their own; 0 makes every broker a controller [default: 0, 1 or 3, by seed].
     #[arg(long, requires = "nodes", value_parser = clap::value_parser!(u16).range(..=5))]
     pub(crate) controllers: Option<u16>,
+    /// Let this fault of clusters, by its name in the summary, take the place of those that the seeds plan.
+    #[arg(long, requires = "nodes", value_name = "NAME", value_parser = fault)]
+    pub(crate) fault: Option<sim::Fault>,
     /// Answered requests of each run.
     #[arg(long, default_value_t = 500)]
     pub(crate) operations: u32,
     /// Print every step, of a single seed.
     #[arg(long, conflicts_with = "count")]
     pub(crate) trace: bool,
+}
+
+fn fault(name: &str) -> Result<sim::Fault, String> {
+    let all = sim::Fault::OF_CLUSTERS;
+    let found = all.into_iter().find(|fault| fault.to_string() == name);
+    found
+        .ok_or_else(|| format!("the faults are: {}", all.map(|fault| fault.to_string()).join(", ")))
 }
 
 #[derive(Debug, Subcommand)]

@@ -12,6 +12,7 @@ pub(crate) mod produce;
 pub(crate) mod quorum;
 pub(crate) mod quota;
 mod recover;
+pub(crate) mod scrub;
 pub(crate) mod secure;
 pub(crate) mod sim;
 mod table;

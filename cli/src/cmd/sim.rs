@@ -21,6 +21,7 @@ pub(crate) fn run(args: &SimArgs) -> Result<()> {
     }
     let options = Options {
         controllers: args.controllers,
+        fault: args.fault,
         trace,
         ..Options::new(args.nodes, args.operations)
     };

@@ -70,7 +70,7 @@ fn brokers(list: &str, there: &[i32]) -> Result<Vec<i32>, Failed> {
 }
 
 fn dirs_of(cluster: &mut Cluster, broker: i32, topics: &BTreeSet<&str>) -> Result<Vec<Value>> {
-    let request = DescribeLogDirsRequest { topics: None };
+    let request = DescribeLogDirsRequest { topics: None, with_damage: false };
     let answer: DescribeLogDirsResponse<'_> = cluster.broker(broker)?.call(&request)?;
     check(answer.error_code, &format!("log directories of broker {broker}"))?;
     let dirs = answer.results.iter().map(|dir| {

@@ -227,6 +227,10 @@ keys! {
             "Most idempotent producers that a partition remembers; the ones heard of longest ago go first.";
         "odradek.journal.bytes" odradek_journal_bytes: Bytes = 134_217_728, min(0), fixed,
             "Size of the commit journal that each core has in each log directory, 2 MiB at least, made after the first dozens of small appends; 0 for none.";
+        "odradek.scrub.bytes.per.second" odradek_scrub_bytes_per_second: Bytes = 16_777_216, min(65_536), dynamic,
+            "Bytes per second that a scrub reads in each log directory, over all cores, to find damage.";
+        "odradek.scrub.interval.ms" odradek_scrub_interval_ms: Millis = 604_800_000, min(1_000), dynamic,
+            "Time between the starts of two scrubs, and before the first. A crash is followed by one at once.";
         "odradek.journal.append.max.bytes" odradek_journal_append_max_bytes: Bytes = 49_152,
             range(1, 131_072), fixed,
             "Largest append that is made durable in the journal; it is written twice, and what is larger once.";

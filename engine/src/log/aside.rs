@@ -193,7 +193,13 @@ async fn free_name(site: &Site, name: &str, label: &str) -> io::Result<PathBuf> 
 }
 
 /// Copies `from..to` of `file`, which is called `name`, into a new file, durably.
-async fn copy(site: &Site, file: &File, from: u64, to: u64, name: &str) -> io::Result<PathBuf> {
+pub(super) async fn copy(
+    site: &Site,
+    file: &File,
+    from: u64,
+    to: u64,
+    name: &str,
+) -> io::Result<PathBuf> {
     let into = free_name(site, name, &format!("from-{from}")).await?;
     // Each byte keeps its place within its block.
     let origin = from - from % BLOCK as u64;

@@ -9,7 +9,7 @@ use super::sidecar::{BLOCK_BYTES, FILE_MAX, PageOwner, Sidecar};
 use crate::buf::BLOCK;
 use crate::checksum::CrcTrail;
 use crate::cx::EngineCx;
-use crate::error::LogError;
+use crate::error::{LogError, is_bad_sector};
 use crate::rt::OpenMode;
 
 /// Pages on their way to a sidecar's file.
@@ -61,9 +61,16 @@ impl Segment {
         }
     }
 
-    /// Bytes whose checksums are known; `None` while the file was not read.
-    pub(crate) fn covered(&self) -> Option<u64> {
-        self.sidecar.borrow().as_ref().map(Sidecar::covered)
+    /// A copy of the checksums that are in memory.
+    pub(crate) fn checksums(&self) -> Sidecar {
+        self.sidecar.borrow().clone().unwrap_or_default()
+    }
+
+    /// Takes in no checksums from `position` on, where the segment is damaged.
+    pub(crate) fn end_sidecar(&self, position: u64) {
+        if let Some(sidecar) = &mut *self.sidecar.borrow_mut() {
+            sidecar.cut(position);
+        }
     }
 
     pub(crate) fn set_sidecar(&self, sidecar: Sidecar) {
@@ -79,6 +86,8 @@ impl Segment {
         let bytes = match cx.rt.read_file(&path, FILE_MAX).await {
             Ok(bytes) => bytes,
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+            // The batches' own checksums do until a scrub writes the file again.
+            Err(error) if is_bad_sector(&error) && !self.is_pinned() => Vec::new(),
             Err(error) => return Err(LogError::io("read", &path, &error)),
         };
         let sidecar = Sidecar::decode(&bytes, self.page_owner()).unwrap_or_else(|error| {
@@ -108,6 +117,8 @@ impl Segment {
             let path = self.path(FileKind::Log);
             let read = read.map_err(|error| LogError::io("read", &path, &error))?;
             self.note_bytes(start, &read[..len.min(read.len())]);
+            // The block's new checksum will vouch for these bytes, whatever has become of them.
+            self.health.note_unchecked(start..end);
         }
         Ok(())
     }
@@ -160,10 +171,20 @@ impl Segment {
     /// Compares bytes that were read from the disk at `start`, a block's border, with what was
     /// written there.
     pub(crate) fn check_blocks(&self, start: u64, bytes: &[u8]) -> Result<(), LogError> {
-        let bad = self.sidecar.borrow().as_ref().and_then(|s| s.first_bad(start, bytes));
-        match bad {
-            None => Ok(()),
-            Some(position) => Err(self.corrupt(position, "a block's checksum does not hold")),
+        let end = start + bytes.len() as u64;
+        let sidecar = self.sidecar.borrow();
+        // Sound batches share blocks with a hole.
+        let Some(sidecar) = sidecar.as_ref().filter(|_| !self.health.has_holes()) else {
+            self.health.note_unchecked(start..end);
+            return Ok(());
+        };
+        if let Some(position) = sidecar.first_bad(start, bytes) {
+            return Err(self.damaged(position, "a block's checksum does not hold"));
         }
+        if end == self.size() && sidecar.covered() > end && !self.health.is_examined() {
+            return Err(self.damaged(end, "the file is cut short"));
+        }
+        self.health.note_unchecked(sidecar.checkable(end).max(start)..end);
+        Ok(())
     }
 }

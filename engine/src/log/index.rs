@@ -54,6 +54,10 @@ impl OffsetIndex {
         self.entries.last().map_or(0, |&(_, at)| at)
     }
 
+    pub(crate) fn get(&self, entry: usize) -> Option<(u32, u32)> {
+        self.entries.get(entry).copied()
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.entries.len()
     }
@@ -124,6 +128,10 @@ impl TimeIndex {
     /// The last entry: the largest timestamp of the indexed part and its relative offset.
     pub(crate) fn last(&self) -> Option<(i64, u32)> {
         self.entries.last().copied()
+    }
+
+    pub(crate) fn get(&self, entry: usize) -> Option<(i64, u32)> {
+        self.entries.get(entry).copied()
     }
 
     pub(crate) fn len(&self) -> usize {

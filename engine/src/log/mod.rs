@@ -18,9 +18,11 @@
 //! | a log is opened | `open`, `recovery`, `scan`, `relearn`, `aside` |
 //! | it is noted and closed | `capture`, `checkpoint`, `close`, `idle` |
 //! | its directory | `dir`, `relocate`, `names`, `site`, `own` and `text` (formats of small files) |
-//! | memory, open files, damage | `shelf`, `open_files`, `scrub` |
+//! | memory, open files | `shelf`, `open_files` |
+//! | damage is found and repaired | `scrub`, `repair` |
 //!
-//! Three locks, taken in this order: `segments_lock` while closed segments are removed or replaced,
+//! Four locks, taken in this order: `rewrite_lock` while compaction or a repair writes segments anew,
+//! `segments_lock` while closed segments are removed or replaced,
 //! `append_lock` while the log's end changes, `side_files_lock` while files beside the segments are written.
 
 mod appender;
@@ -44,6 +46,7 @@ mod reader;
 mod recovery;
 mod relearn;
 pub(crate) mod relocate;
+mod repair;
 mod restart;
 mod retention;
 mod scan;
@@ -74,7 +77,9 @@ pub(crate) use open::LogSpec;
 pub(crate) use reader::{Bytes, ReadRange};
 use recovery::Leftover;
 pub use recovery::Report as RecoveryReport;
-pub use scrub::ScrubLimits;
+pub(crate) use repair::Alarm;
+use repair::marks::Marks;
+pub use repair::{Fetched, OtherReplicas};
 pub(crate) use segment::Segment;
 pub use shelf::ShelfLimits;
 pub(crate) use write::Load;
@@ -132,7 +137,10 @@ pub(crate) struct Log {
     unsaved_txns_from: Cell<Option<i64>>,
     /// How often the log's end was cut off: compaction must not go by what it read before.
     truncations: Cell<u64>,
-    /// Compaction found damage: it stays away until the next start.
+    /// Held by compaction and by repairs, which write their segments under the same names.
+    rewrite_lock: FifoLock,
+    marks: Marks,
+    /// Compaction found damage: it stays away until a repair or the next start.
     uncleanable: Cell<bool>,
     /// The log is being copied, which compaction would only delay.
     pub(crate) moving: Cell<bool>,

@@ -14,6 +14,8 @@ use super::dir::LogDir;
 use super::index::{OffsetIndex, TimeIndex};
 use super::names::Stage;
 use super::recovery::{EPOCHS_FILE, Recovered, Recovery, Report, adopt_indexes};
+use super::repair::marks::{self, Marks};
+use super::repair::recover::create_lost_segments;
 use super::segment::{Indexes, Segment, read_index_file};
 use super::site::{INDEXES, Site, SiteSpec};
 use super::{FileKind, Log, State, names};
@@ -115,7 +117,12 @@ impl Log {
             path: spec.path.clone(),
         };
         let site = Site::new(cx, site);
-        let (files, fresh) = look_or_make(cx, spec).await?;
+        let (mut files, fresh) = look_or_make(cx, spec).await?;
+        let marks = Marks::decode(files.file(marks::FILE));
+        create_lost_segments(&site, spec, &mut files)
+            .await?
+            .into_iter()
+            .for_each(|base| marks.insert(base));
         let listing = Listing::of(files);
         if listing.segments.is_empty() {
             refuse_if_known(spec)?;
@@ -133,12 +140,11 @@ impl Log {
         cx.metrics.recovered_bytes.add(report.rescanned_bytes);
         cx.metrics.set_aside_bytes.add(report.cut_bytes);
         let reread = found.reread.clone();
-        let log = assemble(site, spec, found).await?;
+        let log = assemble(site, spec, found, marks).await?;
         if stray {
             // Of records that are not there: believed once the log has grown, it would lie.
             log.rebuild_producers(log.log_end()).await?;
         }
-        sweep(cx, &spec.path, &listing).await;
         if let Err(error) = log.site.create_indexes(&log.active(), &listing.missing_indexes()).await
         {
             tracing::warn!(log = &*log.site.name, %error, "cannot create an empty index file");
@@ -156,6 +162,14 @@ impl Log {
         }
         log.active().spare_file();
         spec.dir.register(&log);
+        log.continue_repairs();
+        // Until the log's start is noted, the files that retention has left are all that explains it.
+        let is_noted = spec.entries.is_empty()
+            || spec.entries.iter().any(|entry| entry.log_start >= log.log_start());
+        if !is_noted && !listing.leftovers.is_empty() {
+            drop(spec.dir.checkpoint().await);
+        }
+        sweep(cx, &spec.path, &listing).await;
         Ok((log, report))
     }
 
@@ -175,7 +189,12 @@ impl Log {
     }
 }
 
-async fn assemble(site: Site, spec: &LogSpec, mut found: Recovered) -> Result<Rc<Log>, OpenError> {
+async fn assemble(
+    site: Site,
+    spec: &LogSpec,
+    mut found: Recovered,
+    marks: Marks,
+) -> Result<Rc<Log>, OpenError> {
     let end = found.end;
     let last = found.segments.last_key_value().map(|(_, segment)| Rc::clone(segment));
     let active = match last {
@@ -225,6 +244,8 @@ async fn assemble(site: Site, spec: &LogSpec, mut found: Recovered) -> Result<Rc
             saved: Cell::new(None),
             unsaved_txns_from: Cell::new(None),
             truncations: Cell::new(0),
+            rewrite_lock: FifoLock::default(),
+            marks,
             uncleanable: Cell::new(false),
             moving: Cell::new(false),
             is_long: Cell::new(false),
@@ -286,7 +307,7 @@ fn is_unused(found: &DirFiles) -> bool {
 
 /// What is in a partition's directory; `None` if it is not there.
 async fn look(rt: &Rt, path: &Path) -> Result<Option<DirFiles>, LogError> {
-    match rt.look_into(path, &[METADATA_FILE, EPOCHS_FILE], EPOCHS_MAX).await {
+    match rt.look_into(path, &[METADATA_FILE, EPOCHS_FILE, marks::FILE], EPOCHS_MAX).await {
         Ok(found) => Ok(Some(found)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(LogError::io("look into", path, &error)),

@@ -164,17 +164,24 @@ impl Log {
             return Ok(Bytes::default());
         }
         let segment = &first.segment;
-        let data_end = self.look_end(segment, range.below, windows)?;
+        let hole = segment.health.needs_care().then(|| segment.hole_after(first.position));
+        let (data_end, below) = match hole.flatten() {
+            Some((position, offset)) if offset <= range.below => (position, offset),
+            _ => (self.look_end(segment, range.below, windows)?, range.below),
+        };
         let limit = data_end.min(first.position.saturating_add(range.max_bytes));
         let first_end = first.position + first.header.size() as u64;
         let end =
             if limit == data_end { data_end } else { self.look_boundary(&first, limit, windows)? };
         let end = if end < first_end && range.at_least_one { first_end } else { end };
         let until = match end == data_end {
-            true => self.next_base(segment).unwrap_or(range.below).min(range.below),
+            true => self.next_base(segment).unwrap_or(below).min(below),
             false => self.header_at(segment, end, windows)?.base_offset.0,
         };
         let slices = self.collect(segment, first.position, end, windows)?;
+        if segment.health.needs_care() {
+            self.check_batches(segment, first.position..end, &slices).map_err(Missing::Bad)?;
+        }
         Ok(Bytes {
             bytes: usize::try_from(end - first.position).expect("limited by the request"),
             until,
@@ -251,15 +258,25 @@ impl Log {
     ) -> Result<Option<BatchPosition>, Missing> {
         for segment in self.segments_from(offset) {
             let relative = segment.relative(offset.max(segment.base)).unwrap_or(i32::MAX as u32);
-            let mut position =
+            let mut floor =
                 self.floor(&segment, |indexes| u64::from(indexes.offsets.floor(relative)))?;
+            if segment.health.needs_care() {
+                let offset = offset.max(segment.base);
+                floor = segment.search_from(offset, floor).map_err(Missing::Bad)?;
+            }
+            let mut position = floor;
             while position < segment.size() {
                 let header = self.header_at(&segment, position, windows)?;
                 if header.last_offset().0 >= offset {
+                    if header.base_offset.0 > offset {
+                        let checked = self.check_gap(&segment, offset, (floor, position), &header);
+                        checked.map_err(Missing::Bad)?;
+                    }
                     return Ok(Some(BatchPosition { segment, position, header }));
                 }
                 position += header.size() as u64;
             }
+            self.check_end(&segment, offset).map_err(Missing::Bad)?;
         }
         Ok(None)
     }
@@ -393,8 +410,17 @@ impl Log {
             head[have..have + count].copy_from_slice(&bytes[..count]);
             have += count;
         }
-        let header = stored_header(&head[..have]);
-        header.map_err(|e| Missing::Bad(segment.corrupt(position, &e.to_string())))
+        match stored_header(&head[..have]) {
+            // Offsets near the limit would overflow, and the bytes of a batch past the end would never come.
+            Ok(header)
+                if header.base_offset.0 >> 62 == 0
+                    && position + header.size() as u64 <= segment.size() =>
+            {
+                Ok(header)
+            }
+            Ok(_) => Err(Missing::Bad(segment.damaged(position, "an impossible batch header"))),
+            Err(error) => Err(Missing::Bad(segment.damaged(position, &error.to_string()))),
+        }
     }
 
     fn cached(&self, segment: &Rc<Segment>, at: u64, windows: &Windows) -> Option<Rc<Chunk>> {

@@ -2,8 +2,9 @@
 //!
 //! Reading starts where an earlier run knew everything to be synced. From there on batches must
 //! check, and offsets and leader epochs must not go backwards: Kafka's format has no salt, so an
-//! old batch in a reused place would check too. Behind the first that does not fit, the log ends;
-//! what follows is moved to a file that neither Kafka nor Odradek takes for part of the log.
+//! old batch in a reused place would check too. Where a crash may have torn the first that does not fit, the
+//! log ends; what follows is moved to a file that neither Kafka nor Odradek takes for part of the log. Other
+//! faults become holes, which [`repair`](super::repair) fills.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -15,6 +16,7 @@ use super::checkpoint::Entry;
 use super::epochs::EpochCache;
 use super::open::{Listing, LogSpec, indexes_from_files, indexes_of_entry};
 use super::relearn::{load_snapshot, replay};
+use super::repair::recover::{Stop, is_contradicted, skip_hole};
 use super::scan::{End, Found, Scanner};
 use super::segment::{Indexes, Segment, TimestampOffset};
 use super::site::Site;
@@ -39,6 +41,10 @@ pub struct Report {
     /// Offsets whose records are gone, zeros in their place: the first, and the one behind the
     /// last.
     pub lost: Vec<(i64, i64)>,
+    /// Leader epoch and offset of the last batch, if it begins that epoch. Nothing confirms the epoch then.
+    pub(crate) unconfirmed_epoch: Option<(i32, i64)>,
+    /// Records below this offset were not read.
+    pub(crate) rescanned_from: i64,
 }
 
 /// Bytes behind the log's end for which the disk had no other place.
@@ -80,6 +86,10 @@ pub(super) struct Recovery<'a> {
     leftover: Option<Leftover>,
     /// Whether the hints in `spec` are about this log.
     trusts_hints: bool,
+    /// Why the file of leader epochs cannot be used.
+    bad_epochs: Option<String>,
+    /// Base offset of the segment after the one that is being read.
+    successor: Option<i64>,
 }
 
 /// Where in the log to start reading.
@@ -104,6 +114,8 @@ impl<'a> Recovery<'a> {
             report: Report::default(),
             leftover: None,
             trusts_hints: true,
+            bad_epochs: None,
+            successor: None,
         }
     }
 
@@ -119,7 +131,10 @@ impl<'a> Recovery<'a> {
             synced.map_err(|error| LogError::io("sync", &self.spec.path, &error))?;
         }
         if let Some(file) = &listing.epochs {
-            self.epochs = self.read_epochs(file)?;
+            match read_epochs(file) {
+                Ok(epochs) => self.epochs = epochs,
+                Err(reason) => self.bad_epochs = Some(reason),
+            }
         }
         let mut segments: BTreeMap<i64, Rc<Segment>> = BTreeMap::new();
         for (&base, &bytes) in &listing.segments {
@@ -136,6 +151,9 @@ impl<'a> Recovery<'a> {
         } else {
             let start = self.start(&segments, listing, first).await?;
             self.rescan(&mut segments, start, listing).await?;
+        }
+        if self.bad_epochs.is_some() {
+            self.site.report_file(&self.spec.path.join(EPOCHS_FILE));
         }
         // Offsets below the log's start are not given again, whatever else was lost.
         self.next = self.next.max(log_start);
@@ -228,12 +246,17 @@ impl<'a> Recovery<'a> {
                 return Ok(start);
             }
         }
+        if let Some(reason) = self.bad_epochs.clone().filter(|it| it.contains("newer release")) {
+            return Err(OpenError::Unreadable { path: self.spec.path.join(EPOCHS_FILE), reason });
+        }
         let base_of =
             |offset: i64| segments.range(..=offset).next_back().map_or(first, |(base, _)| *base);
         // An empty one at the end may be misplaced: the one before it tells.
         let filled = segments.iter().rev().find(|(_, segment)| segment.size() > 0);
         let last = filled.map_or(first, |(base, _)| *base);
         let whole_below = match self.spec.closed_in_order {
+            _ if self.bad_epochs.is_some() => first,
+            true if !self.has_txns(&segments[&last], 0).await? => last,
             true => i64::MAX,
             false if self.spec.ours => last,
             false => base_of(self.spec.recovery_point.unwrap_or(first)),
@@ -268,7 +291,9 @@ impl<'a> Recovery<'a> {
         segments: &BTreeMap<i64, Rc<Segment>>,
     ) -> Result<Option<Start>, OpenError> {
         let Some(segment) = segments.get(&entry.segment) else { return Ok(None) };
-        if !capture::fits(entry, segment, &self.site.cx).await? {
+        if !capture::fits(entry, segment, &self.site.cx).await?
+            || entry.txn_entries > 0 && !self.has_txns(segment, entry.txn_entries as usize).await?
+        {
             return Ok(None);
         }
         let now = self.site.cx.rt.wall_ms();
@@ -294,12 +319,13 @@ impl<'a> Recovery<'a> {
         Ok(Some(Start { base, position, offset }))
     }
 
-    fn read_epochs(&self, file: &[u8]) -> Result<EpochCache, OpenError> {
-        let entries = text::decode(file)
-            .and_then(|lines| lines.into_iter().map(text::pair).collect::<Result<Vec<_>, _>>());
-        let path = self.spec.path.join(EPOCHS_FILE);
-        let entries = entries.map_err(|reason| OpenError::Unreadable { path, reason })?;
-        Ok(EpochCache::from_entries(entries))
+    /// Whether a segment's file of aborted transactions is sound and has at least `count` of them.
+    async fn has_txns(&self, segment: &Segment, count: usize) -> Result<bool, LogError> {
+        match segment.txns(&self.site.cx).await {
+            Ok(txns) => Ok(txns.borrow().entries().len() >= count),
+            Err(LogError::Corrupt { .. }) => Ok(false),
+            Err(error) => Err(error),
+        }
     }
 
     /// Reads everything from `start` on; cuts the log at the first thing that does not fit.
@@ -309,11 +335,12 @@ impl<'a> Recovery<'a> {
         start: Start,
         listing: &Listing,
     ) -> Result<(), OpenError> {
-        self.next = start.offset;
+        (self.next, self.report.rescanned_from) = (start.offset, start.offset);
         let todo: Vec<_> = segments.range(start.base..).map(|(_, s)| Rc::clone(s)).collect();
         let (mut whole, mut tail) = (true, Tail::None);
-        for segment in &todo {
+        for (index, segment) in todo.iter().enumerate() {
             let first = segment.base == start.base;
+            self.successor = todo.get(index + 1).map(|next| next.base);
             if !whole || (!first && segment.base < self.next) {
                 whole &= segment.size() == 0;
                 aside::keep_segment(self.site, segment, &mut self.report).await?;
@@ -326,6 +353,9 @@ impl<'a> Recovery<'a> {
             } else {
                 if tail == Tail::Zeros && self.next < segment.base {
                     self.miss(self.next, segment.base);
+                }
+                if self.next < segment.base && !self.spec.config.cleanup_policy.compact {
+                    todo[index - 1].health.suspect();
                 }
                 self.next = segment.base;
             }
@@ -376,7 +406,7 @@ impl<'a> Recovery<'a> {
         let file = segment.file(&self.site.cx).await?;
         let len = file.len().await.map_err(failed)?;
         let (mut start, mut read) = (start, self.scan(segment, &file, start, len).await?);
-        if start > 0 && segment.size() == start && self.next == segment.base {
+        if segment.size() == start && self.is_lost_at(segment, start) {
             // An index told where to start, not at which offset: without a whole batch there, only
             // those before it can say where the log ends.
             start = 0;
@@ -388,6 +418,10 @@ impl<'a> Recovery<'a> {
         }
         let end = segment.size();
         self.report.rescanned_bytes += end - start;
+        if self.next < self.producers_from {
+            // The file has lost records that the snapshot covers, and with them their markers.
+            segment.truncate_txns(self.next);
+        }
         let mut tail = Tail::None;
         if seen != end {
             segment.resume_sidecar(&self.site.cx, end).await?;
@@ -469,7 +503,7 @@ impl<'a> Recovery<'a> {
         }
         if self.producers_from <= segment.base {
             segment.start_txns();
-        } else if !segment.has_txns() {
+        } else if segment.txn_count() > 0 || !segment.has_txns() {
             segment.txns(&self.site.cx).await?;
             segment.truncate_txns(self.producers_from);
         }
@@ -487,15 +521,84 @@ impl<'a> Recovery<'a> {
             let next = next
                 .await
                 .map_err(|error| LogError::io("read", &segment.path(FileKind::Log), &error))?;
-            let found = match next {
-                Ok(found) => found,
+            let why = match next {
+                Ok(found) if self.jumps_wrongly(segment, &found, &mut scanner).await? => {
+                    "a batch has a wrong offset or leader epoch".to_owned()
+                }
+                Ok(found) => match self.take(segment, &found) {
+                    Ok(()) => {
+                        segment.note_batch(&found.header, found.position, interval);
+                        continue;
+                    }
+                    Err(why) => why,
+                },
                 Err(End::OfFile) => return Ok((seen, String::new())),
-                Err(end) => return Ok((seen, end.to_string())),
+                // The room that was allocated ahead: the usual end after a crash.
+                Err(end @ End::Zeros) if self.successor.is_none() && !self.spec.closed_in_order => {
+                    return Ok((seen, end.to_string()));
+                }
+                Err(end) => end.to_string(),
             };
-            if let Err(why) = self.take(segment, &found) {
+            if !self.skip_hole(segment, len, &why).await? {
                 return Ok((seen, why));
             }
-            segment.note_batch(&found.header, found.position, interval);
+            seen = segment.size();
+            scanner = Scanner::new(&self.site.cx.rt, file.clone(), seen, len);
+        }
+    }
+
+    /// Whether the offset at `position` is unknown: an index has told where to start reading.
+    fn is_lost_at(&self, segment: &Segment, position: u64) -> bool {
+        position > 0 && self.next == segment.base
+    }
+
+    /// Goes on after the damage at the segment's end so far, unless the log ends there.
+    async fn skip_hole(
+        &mut self,
+        segment: &Segment,
+        len: u64,
+        why: &str,
+    ) -> Result<bool, LogError> {
+        if self.is_lost_at(segment, segment.size()) {
+            return Ok(false);
+        }
+        let successor = self.successor.filter(|_| self.spec.ours || self.spec.closed_in_order);
+        let is_synced = self.spec.closed_in_order || successor.is_some();
+        let stop = Stop { len, next: self.next, successor, is_synced, why };
+        let Some(next) = skip_hole(self.site, segment, stop).await? else { return Ok(false) };
+        self.next = next;
+        Ok(true)
+    }
+
+    /// Whether a batch skips offsets or leader epochs because those fields are damaged. No checksum covers
+    /// them, and such a log would seem more complete than the sound ones.
+    async fn jumps_wrongly(
+        &self,
+        segment: &Segment,
+        found: &Found,
+        scanner: &mut Scanner,
+    ) -> Result<bool, LogError> {
+        let header = &found.header;
+        let (base, epoch) = (header.base_offset.0, self.epochs.at(self.next).unwrap_or(-1));
+        if header.leader_epoch.0 < -1 || base > segment.base && segment.relative(base).is_none() {
+            return Ok(true);
+        }
+        let is_plain = base == self.next && header.leader_epoch.0 == epoch;
+        if is_plain || header.leader_epoch.0 < 0 || self.is_lost_at(segment, found.position) {
+            return Ok(false);
+        }
+        let after = scanner.peek().await;
+        match after.map_err(|error| LogError::io("read", &segment.path(FileKind::Log), &error))? {
+            Some(after) => Ok(is_contradicted(header, &after, self.next, epoch)),
+            None => Ok(match self.successor {
+                Some(successor) => base > self.next && header.next_offset().0 > successor,
+                None => {
+                    let start = self.spec.entries.iter().map(|entry| entry.log_start).max();
+                    let is_compacted = self.spec.config.cleanup_policy.compact
+                        || self.spec.cleaned_through.is_some();
+                    self.spec.ours && !is_compacted && base > self.next.max(start.unwrap_or(0))
+                }
+            }),
         }
     }
 
@@ -521,7 +624,8 @@ impl<'a> Recovery<'a> {
         if header.last_offset_delta < 0 || header.next_offset().0 <= base {
             return Err(format!("impossible last offset of batch {base}"));
         }
-        self.epochs.assign(epoch, base);
+        let is_new = self.epochs.assign(epoch, base) && self.spec.ours;
+        self.report.unconfirmed_epoch = is_new.then_some((epoch, base));
         self.next = header.next_offset().0;
         if base >= self.producers_from {
             let now = self.site.cx.rt.wall_ms();
@@ -530,6 +634,11 @@ impl<'a> Recovery<'a> {
         }
         Ok(())
     }
+}
+
+fn read_epochs(file: &[u8]) -> Result<EpochCache, String> {
+    let entries: Result<Vec<_>, _> = text::decode(file)?.into_iter().map(text::pair).collect();
+    entries.map(EpochCache::from_entries)
 }
 
 /// Takes in what a segment's index files say.

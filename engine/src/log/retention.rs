@@ -48,6 +48,8 @@ impl Log {
         let place = self.site.path();
         let synced = self.site.cx.rt.sync_dir(&place).await;
         synced.map_err(|error| LogError::io("sync", &place, &error))?;
+        // A start takes segments that are gone below the noted log start for lost.
+        self.site.dir().checkpoint_soon();
         Ok(segments.len())
     }
 
@@ -69,7 +71,11 @@ impl Log {
             let surplus_here = surplus > 0 && surplus >= segment.size();
             let old = match config.retention_ms.filter(|_| config.cleanup_policy.delete) {
                 Some(keep_ms) if !passed && !surplus_here => {
-                    now_ms.saturating_sub(self.age_from(segment).await?) > keep_ms
+                    let is_old = |since_ms: i64| now_ms.saturating_sub(since_ms) > keep_ms;
+                    is_old(self.age_from(segment).await?)
+                        && (next.is_none()
+                            || self.confirm_newest(segment).await
+                            || is_old(self.modified_ms(segment).await?))
                 }
                 _ => false,
             };
@@ -89,6 +95,10 @@ impl Log {
         if newest >= 0 {
             return Ok(newest);
         }
+        self.modified_ms(segment).await
+    }
+
+    async fn modified_ms(&self, segment: &Segment) -> Result<i64, LogError> {
         let file = segment.file(&self.site.cx).await?;
         let modified = file.modified_ms().await;
         modified.map_err(|error| LogError::io("look at", &segment.path(FileKind::Log), &error))

@@ -115,6 +115,14 @@ impl Scanner {
         Ok(Ok(Found { position, header, control }))
     }
 
+    /// The header of the batch that [`Scanner::next`] would check, if there is one in format 2.
+    pub(crate) async fn peek(&mut self) -> io::Result<Option<BatchHeader>> {
+        self.fill(self.position + HEADER_BYTES as u64).await?;
+        let mut head = [0; HEADER_BYTES];
+        let have = self.copy(self.position, &mut head);
+        Ok(BatchHeader::decode(&head[..have]).ok())
+    }
+
     /// Checksum of the batch of `size` bytes at the position.
     async fn sum(
         &mut self,
@@ -212,4 +220,4 @@ impl Scanner {
 const READ_BYTES: usize = 512 * 1024;
 const READS_MAX: usize = 4;
 /// Control batches are small; a larger one is not kept in memory on the word of its header.
-const CONTROL_MAX: usize = 1 << 20;
+pub(super) const CONTROL_MAX: usize = 1 << 20;

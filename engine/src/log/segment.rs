@@ -10,12 +10,14 @@ use std::time::Duration;
 use super::checkpoint::LastBatch;
 use super::index::{OffsetIndex, TimeIndex};
 use super::names::FileKind;
+use super::repair::health::Health;
+use super::repair::raw::read_what_is_readable;
 use super::sidecar::Sidecar;
 use crate::batch::header::BatchHeader;
 use crate::buf::{BLOCK, Chunk};
 use crate::cache::{SegmentUid, WINDOW};
 use crate::cx::EngineCx;
-use crate::error::{LogError, is_out_of_files};
+use crate::error::{LogError, is_bad_sector, is_out_of_files};
 use crate::ids::Offset;
 use crate::producer::txn_index::{AbortedTxn, TxnIndex};
 use crate::rt::{File, Instant, OpenMode};
@@ -66,6 +68,7 @@ pub(crate) struct Segment {
     pub(super) sidecar: RefCell<Option<Sidecar>>,
     indexes: RefCell<Option<Indexes>>,
     pub(crate) uid: SegmentUid,
+    pub(super) health: Health,
     log: Arc<str>,
     place: Rc<CurrentPath>,
     file: RefCell<Option<File>>,
@@ -130,6 +133,7 @@ impl Segment {
         Rc::new_cyclic(|me| Self {
             base,
             uid: cx.segment_uid(),
+            health: Health::new(&cx.alarm),
             log: Arc::clone(log),
             place: Rc::clone(place),
             file: RefCell::new(None),
@@ -479,7 +483,7 @@ impl Segment {
         };
         let decoded = TxnIndex::decode(&bytes, Offset(self.base));
         let decoded =
-            decoded.map_err(|error| self.corrupt(0, &format!("{}: {error}", path.display())))?;
+            decoded.map_err(|error| self.damaged(0, &format!("{}: {error}", path.display())))?;
         let txns = Rc::new(RefCell::new(decoded));
         Ok(Rc::clone(self.txns.borrow_mut().get_or_insert(txns)))
     }
@@ -548,14 +552,22 @@ impl Segment {
         if valid <= start {
             return Err(LogError::Retry);
         }
-        let file = self.file(&cx).await?;
-        let want = usize::try_from(valid - start).expect("a window").next_multiple_of(BLOCK);
-        let path = self.path(FileKind::Log);
-        let read = file.read_at(start, want).await;
-        let mut read = read.map_err(|error| LogError::io("read", &path, &error))?;
         let valid_len = usize::try_from(valid - start).expect("a window");
+        let read = async {
+            let file = self.try_file(&cx).await?;
+            match self.health.has_holes() {
+                true => read_what_is_readable(&cx.rt, &file, start, valid_len).await,
+                false => file.read_at(start, valid_len.next_multiple_of(BLOCK)).await,
+            }
+        };
+        let mut read = read.await.map_err(|error| {
+            if is_bad_sector(&error) || error.kind() == io::ErrorKind::NotFound {
+                self.health.suspect();
+            }
+            LogError::io("read", &self.path(FileKind::Log), &error)
+        })?;
         if read.len() < valid_len {
-            return Err(self.corrupt(start + read.len() as u64, "the file is shorter than its log"));
+            return Err(self.damaged(start + read.len() as u64, "the file is shorter than its log"));
         }
         read.truncate(valid_len);
         self.load_sidecar(&cx).await?;

@@ -100,6 +100,11 @@ impl Sidecar {
         self.covered
     }
 
+    /// How many of a file's first `len` bytes [`Sidecar::first_bad`] can compare: only whole blocks count.
+    pub(crate) fn checkable(&self, len: u64) -> u64 {
+        if self.covered == len { len } else { self.covered.min(len) / BLOCK_BYTES * BLOCK_BYTES }
+    }
+
     /// Takes in bytes that follow each other in the file. Bytes behind a gap are passed over.
     pub(crate) fn extend(&mut self, position: u64, bytes: &[u8]) {
         self.take(position, bytes, None);

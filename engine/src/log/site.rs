@@ -1,6 +1,6 @@
 //! A log's surroundings: everything that creating its files needs before the log exists.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::io;
 use std::path::PathBuf;
 use std::rc::Rc;
@@ -36,6 +36,8 @@ pub(crate) struct Site {
     pub(crate) partition: i32,
     place: RefCell<Rc<CurrentPath>>,
     pub(crate) tail: Rc<Tail>,
+    /// Segments and files that were repaired since the log was opened.
+    pub(crate) repairs: Cell<u32>,
 }
 
 /// Which log of a log directory.
@@ -54,7 +56,8 @@ impl Site {
         let SiteSpec { name, dir, topic, topic_id, partition, path } = spec;
         let (dir, place) = (RefCell::new(dir), RefCell::new(CurrentPath::new(path)));
         let tail = Tail::new(&cx.tails);
-        Self { cx: Rc::clone(cx), name, dir, topic, topic_id, partition, place, tail }
+        let repairs = Cell::new(0);
+        Self { cx: Rc::clone(cx), name, dir, topic, topic_id, partition, place, tail, repairs }
     }
 
     /// The log directory.
@@ -176,14 +179,18 @@ impl Site {
     fn slot(&self, base: i64) -> Option<JournalSlot> {
         let dir = self.dir.borrow();
         let journal = dir.journal();
-        (self.topic != METADATA_TOPIC)
+        (!self.is_metadata())
             .then(|| JournalSlot::new(journal, &self.name, self.topic_id.0, self.partition, base))
     }
 
     /// Time without an append after which the log counts as idle.
     pub(super) fn idle_after(&self) -> Duration {
         // An idle controller writes an empty record twice a second.
-        if self.topic == METADATA_TOPIC { IDLE_METADATA } else { IDLE }
+        if self.is_metadata() { IDLE_METADATA } else { IDLE }
+    }
+
+    pub(super) fn is_metadata(&self) -> bool {
+        self.topic == METADATA_TOPIC
     }
 
     pub(crate) fn full(&self) -> LogError {

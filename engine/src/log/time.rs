@@ -112,6 +112,28 @@ impl Log {
         Ok(segment.newest().timestamp_ms)
     }
 
+    /// Whether no batch is newer than the time index says. That file has no checksum, and followers delete what
+    /// their leader's retention deletes.
+    pub(super) async fn confirm_newest(self: &Rc<Self>, segment: &Rc<Segment>) -> bool {
+        let newest = segment.newest();
+        if newest.timestamp_ms < 0 || segment.health.confirmed_ms.get() == newest.timestamp_ms {
+            return !segment.health.has_holes();
+        }
+        let newer = self.look_until(|log, windows| {
+            let relative = segment.relative(newest.offset).unwrap_or(0);
+            let from = segment.with_indexes(|indexes| u64::from(indexes.offsets.floor(relative)));
+            let from = from.ok_or_else(|| Missing::Index(Rc::clone(segment)))?;
+            let after_ms = newest.timestamp_ms.saturating_add(1);
+            log.look_newer(segment, from, after_ms, 0..i64::MAX, windows)
+        });
+        match newer.await {
+            Ok(None) => segment.health.confirmed_ms.set(newest.timestamp_ms),
+            Ok(Some(_)) => segment.health.suspect(),
+            Err(_) => {}
+        }
+        segment.health.confirmed_ms.get() == newest.timestamp_ms && !segment.health.has_holes()
+    }
+
     /// The index knows all but the last few batches below `below`.
     fn look_newest(
         &self,
@@ -126,6 +148,7 @@ impl Log {
         });
         let (mut newest, mut position) = known.ok_or_else(|| Missing::Index(Rc::clone(segment)))?;
         while position < segment.size() {
+            segment.check_position(position).map_err(Missing::Bad)?;
             let header = self.header_at(segment, position, windows)?;
             if header.last_offset().0 >= below {
                 break;
@@ -148,6 +171,7 @@ impl Log {
     ) -> Result<Option<BatchPosition>, Missing> {
         let mut position = from;
         while position < segment.size() {
+            segment.check_position(position).map_err(Missing::Bad)?;
             let header = self.header_at(segment, position, windows)?;
             if header.base_offset.0 >= offsets.end {
                 break;
@@ -174,6 +198,7 @@ impl Log {
         let slices = self
             .look_until(|log, windows| log.collect(&place.segment, place.position, end, windows))
             .await?;
+        self.check_batches(&place.segment, place.position..end, &slices)?;
         let batch: Vec<u8> = slices.iter().flat_map(|slice| slice.iter().copied()).collect();
         let mut scratch = self.site.cx.scratch.borrow_mut();
         let upgraded = match to_format_2(&batch, scratch.codecs(), self.opened_bytes_max()) {

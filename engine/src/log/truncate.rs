@@ -38,6 +38,20 @@ impl Log {
         end: i64,
         committed: i64,
     ) -> Result<(), LogError> {
+        self.truncate(end, committed, false).await
+    }
+
+    /// As [`Log::truncate_to`], but sets aside all that it removes.
+    pub(crate) async fn truncate_aside(self: &Rc<Self>, end: i64) -> Result<(), LogError> {
+        self.truncate(end, i64::MIN, true).await
+    }
+
+    async fn truncate(
+        self: &Rc<Self>,
+        end: i64,
+        committed: i64,
+        keeps_all: bool,
+    ) -> Result<(), LogError> {
         if end >= self.log_end() {
             self.forget_epochs_from(end);
             self.save_epochs().await;
@@ -46,20 +60,24 @@ impl Log {
         let end = end.max(self.log_start());
         self.clear_leftover().await?;
         self.appender().drain().await?;
-        let place = self.look_until(|log, windows: &Windows| log.look_up(end, windows)).await?;
         let floor = Rc::clone(&self.segments_from(end)[0]);
+        let in_hole = floor.health.truncation_in_hole(end);
+        let place = match in_hole {
+            Some(_) => None,
+            None => self.look_until(|log, windows: &Windows| log.look_up(end, windows)).await?,
+        };
         let (position, new_end) = match &place {
             Some(place) if Rc::ptr_eq(&place.segment, &floor) => {
                 (place.position, self.first_offset(place).await.min(end))
             }
-            // Compaction left a gap there.
-            _ => (floor.size(), end),
+            // Without a hole, compaction left a gap there.
+            _ => (in_hole.unwrap_or(floor.size()), end),
         };
         // Records below the log's start are gone for good: their offsets are not given again.
         let new_end = new_end.max(self.log_start());
         let failed = |error| self.fail(&format!("cannot truncate: {error}"));
         let committed = committed.min(self.log_end());
-        if new_end >= committed {
+        if new_end >= committed && !keeps_all {
             return self.cut_files(&floor, position, new_end).await.map_err(failed);
         }
         if position < floor.size() {
@@ -69,7 +87,9 @@ impl Log {
             }
         }
         // Before the cut, so that a crash cannot leave it unreported.
-        self.report_lost_commits(new_end, committed);
+        if new_end < committed {
+            self.report_lost_commits(new_end, committed);
+        }
         self.cut(&floor, position, new_end, Later::SetAside).await.map_err(failed)
     }
 
@@ -79,7 +99,7 @@ impl Log {
             partition = &*self.site.name,
             "the leader lacks the committed offsets {end} to {}, so this replica truncates from {} to {end}. \
              The cause is an unclean election or data loss on the leader; check the leader's disk and log. The \
-             records are kept in {}/*.truncated*.aside.odradek: copy a file to <its offset>.log, read it \
+             records are kept in {}/*.truncated*.aside.odradek: read them \
              with `odradek log dump`, and produce again what you need",
             committed - 1,
             self.log_end(),
@@ -145,6 +165,7 @@ impl Log {
         self.forget(segment);
         segment.set_size(position);
         segment.cut_indexes(position, end);
+        segment.health.truncated(end);
         // A closed segment may not have them in memory.
         segment.txns(&self.site.cx).await?;
         segment.truncate_txns(end);

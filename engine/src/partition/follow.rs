@@ -202,7 +202,20 @@ impl Partition {
         end: Offset,
     ) -> Result<Offset, FollowError> {
         let me = Rc::clone(self);
-        self.finish("truncation", async move { me.truncate(epoch, |_| end).await }).await
+        self.finish("truncation", async move { me.truncate(epoch, |_| end, false).await }).await
+    }
+
+    /// As [`Partition::truncate_to`], at damage that no other replica can repair. All that goes is set aside.
+    ///
+    /// # Errors
+    /// As [`Partition::truncate_to`].
+    pub async fn truncate_damaged(
+        self: &Rc<Self>,
+        epoch: LeaderEpoch,
+        end: Offset,
+    ) -> Result<Offset, FollowError> {
+        let me = Rc::clone(self);
+        self.finish("truncation", async move { me.truncate(epoch, |_| end, true).await }).await
     }
 
     /// As [`Partition::truncate_to`], where the leader says that this log leaves its own: at `leaves`,
@@ -218,7 +231,7 @@ impl Partition {
     ) -> Result<Offset, FollowError> {
         let me = Rc::clone(self);
         let common = move |partition: &Self| partition.common_end(leaves);
-        self.finish("truncation", async move { me.truncate(epoch, common).await }).await
+        self.finish("truncation", async move { me.truncate(epoch, common, false).await }).await
     }
 
     /// Where [`Partition::truncate_by_epoch`] would cut the log.
@@ -236,6 +249,7 @@ impl Partition {
         self: &Rc<Self>,
         epoch: LeaderEpoch,
         end: impl FnOnce(&Self) -> Offset,
+        keeps_all: bool,
     ) -> Result<Offset, FollowError> {
         let _segments = self.log.segments_lock.lock().await;
         let _appends = self.log.append_lock.lock().await;
@@ -245,7 +259,10 @@ impl Partition {
             return Ok(Offset(self.log.log_end()));
         }
         let unfinished = Unfinished::begin(&self.log, "a truncation");
-        let truncated = self.log.truncate_keeping(end(self).0, self.known_committed()).await;
+        let truncated = match keeps_all {
+            true => self.log.truncate_aside(end(self).0).await,
+            false => self.log.truncate_keeping(end(self).0, self.known_committed()).await,
+        };
         unfinished.done();
         truncated?;
         // What producers did was learnt again; transactions that end below are replicated.

@@ -27,6 +27,7 @@ mod health;
 mod moving;
 mod query;
 mod read;
+mod repair;
 mod role;
 mod sequences;
 mod state;

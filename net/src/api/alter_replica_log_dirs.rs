@@ -73,8 +73,9 @@ pub(super) async fn handle(cx: &Cx, request: AlterReplicaLogDirsRequest<'_>) -> 
         let outcome = outcome.unwrap_or_else(|error| Err(error.code()));
         results[slot] = outcome.err().unwrap_or(ErrorCode::NONE);
     }
+    let scrubs = super::scrub::start(cx, &request).await;
     let mut topics: BTreeMap<&str, Vec<AlterReplicaLogDirPartitionResult>> = BTreeMap::new();
-    for ((topic, partition_index), code) in wanted.into_keys().zip(results) {
+    for ((topic, partition_index), code) in wanted.into_keys().zip(results).chain(scrubs) {
         let result = AlterReplicaLogDirPartitionResult { partition_index, error_code: code.into() };
         topics.entry(topic).or_default().push(result);
     }

@@ -16,7 +16,7 @@ use wire::msg::describe_log_dirs::{
     DescribeLogDirsResult, DescribeLogDirsTopic,
 };
 
-use super::Cx;
+use super::{Cx, scrub};
 use crate::calls::logs::{DescribeLogDirs, Replica, Replicas};
 use crate::conn::reply::Reply;
 use crate::core::{Core, Serve};
@@ -39,7 +39,8 @@ pub(super) async fn handle(cx: &Cx, request: DescribeLogDirsRequest<'_>) -> Repl
     let all = || image.topics().iter().map(|topic| topic.partition_count()).sum();
     cx.claim(only.as_ref().map_or_else(all, |only| only.len())).await;
     let cores: Vec<_> = cx.core.mesh.cores().collect();
-    let calls = cores.into_iter().map(|core| cx.call(core, DescribeLogDirs(only.clone())));
+    let call = DescribeLogDirs { only, with_damage: request.with_damage };
+    let calls = cores.into_iter().map(|core| cx.call(core, call.clone()));
     // A core that cannot answer serves nothing either: what it had is not listed.
     let parts: Vec<Replicas> = join_all(calls.collect::<Vec<_>>())
         .await
@@ -77,6 +78,8 @@ pub(super) async fn handle(cx: &Cx, request: DescribeLogDirsRequest<'_>) -> Repl
         throttle_time_ms: cx.throttle_ms(),
         error_code: ErrorCode::NONE.into(),
         results: results.into(),
+        has_damage_reports: request.with_damage,
+        damage_reports: parts.iter().flat_map(|part| &part.damage).map(scrub::encode).collect(),
     })
 }
 
@@ -93,9 +96,9 @@ fn topic<'a>((name, mut replicas): (&'a str, Vec<&Replica>)) -> DescribeLogDirsT
 
 /// Every core's side.
 impl Serve for DescribeLogDirs {
-    async fn serve(core: Rc<Core>, Self(only): Self) -> Replicas {
-        let open = core.partitions.all_open().into_iter();
-        let wanted = open.filter(|(key, _)| only.as_ref().is_none_or(|only| only.contains(key)));
+    async fn serve(core: Rc<Core>, Self { only, with_damage }: Self) -> Replicas {
+        let is_wanted = |key: &PartitionKey| only.as_ref().is_none_or(|only| only.contains(key));
+        let wanted = core.partitions.all_open().into_iter().filter(|(key, _)| is_wanted(key));
         let index = |dir: &Rc<LogDir>| core.dirs.iter().position(|other| Rc::ptr_eq(other, dir));
         let replicas = wanted.flat_map(|(key, partition)| {
             let offsets = partition.offsets();
@@ -113,6 +116,10 @@ impl Serve for DescribeLogDirs {
             [current, future].into_iter().flatten()
         });
         let failed = core.dirs.iter().enumerate().filter(|(_, dir)| dir.failure().is_some());
-        Replicas { replicas: replicas.collect(), offline: failed.map(|(index, _)| index).collect() }
+        Replicas {
+            replicas: replicas.collect(),
+            offline: failed.map(|(index, _)| index).collect(),
+            damage: if with_damage { scrub::reports(&core, is_wanted) } else { Vec::new() },
+        }
     }
 }

@@ -312,9 +312,6 @@ impl Coded for SessionError {
     }
 }
 
-/// The `replica_id` of a tool that reads every replica, as `kafka-replica-verification` does.
-pub(crate) const DEBUGGING_REPLICA: i32 = -2;
-
 /// What a Fetch of this version is told: clients of versions up to 5 do not know
 /// KAFKA_STORAGE_ERROR and would give up, where looking for another leader helps.
 pub(crate) fn told_to_fetch(code: ErrorCode, version: i16) -> ErrorCode {

@@ -75,7 +75,9 @@ fn check_while_loading(cx: &Cx, rule: Rule, state: &AclState) -> Result<(), Erro
             return Ok(());
         }
         cx.log_denial(first, ResourceKind::Cluster, CLUSTER);
-        return Err(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
+        // A node with an empty or damaged disk knows no ACL, and a denial would end a Kafka node's process.
+        let has_log = image.provenance().end.0 > 0;
+        return Err(if has_log { ErrorCode::CLUSTER_AUTHORIZATION_FAILED } else { NOT_LOADED });
     }
     match second == Some(Operation::ClusterAction) && cx.is_node_by(image.acls()) {
         true => Ok(()),

@@ -10,6 +10,7 @@ use engine::ids::LeaderEpoch;
 use engine::partition::{FoundOffset, Leadership, OffsetQuery, ReadBound};
 use futures_util::future::join_all;
 use wire::error_code::ErrorCode;
+use wire::msg::fetch::DEBUGGING_REPLICA;
 use wire::msg::list_offsets::{
     ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsRequest, ListOffsetsResponse,
     ListOffsetsTopicResponse,
@@ -17,7 +18,7 @@ use wire::msg::list_offsets::{
 use wire::primitives::Uuid;
 
 use super::Cx;
-use super::errors::{Coded, DEBUGGING_REPLICA};
+use super::errors::Coded;
 use super::leadership::{self, Access};
 use super::scatter::Scatter;
 use crate::calls::logs::{FoundOffsets, ListOffset, ListOffsets};

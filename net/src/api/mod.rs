@@ -58,6 +58,7 @@ mod permission;
 mod reject;
 pub(crate) mod resources;
 mod scatter;
+mod scrub;
 pub(crate) mod throttle;
 mod tokens;
 

@@ -238,8 +238,9 @@ impl Rejection<'_> {
         let partition =
             |partition_index| AlterReplicaLogDirPartitionResult { partition_index, error_code };
         let mut results = Vec::new();
-        for dir in &request.dirs {
-            results.extend(dir.topics.iter().map(|topic| AlterReplicaLogDirTopicResult {
+        let moved = request.dirs.iter().map(|dir| dir.topics);
+        for topics in moved.chain([request.scrub.clone(), request.discard_damaged.clone()]) {
+            results.extend(topics.iter().map(|topic| AlterReplicaLogDirTopicResult {
                 topic_name: topic.name,
                 partitions: topic.partitions.iter().map(partition).collect(),
             }));

@@ -54,20 +54,25 @@ impl Serve for GatherLogEnds {
     }
 }
 
-/// `None` while nothing can be said: a log that cannot be read now may yet be the most complete.
+/// `None` while nothing can be said: a log that cannot be read now may yet be the most complete. One that stays
+/// unreadable counts as the bad disk, or the election would wait for ever.
 fn log_end(core: &Core, key: PartitionKey) -> Option<LogEnd> {
     let leader_epoch = core.with_image(|image| {
         let partition = image.topics().partition(key.topic, key.partition)?;
         partition.leader.is_none().then_some(partition.leader_epoch)
     })?;
     match core.partitions.owned(key)? {
-        Owned::Offline { reopen: Reopen::Empty, .. } => Some(LogEnd {
+        Owned::Offline { reopen: Reopen::Later, .. } if !core.availability.has_failed_long(key) => {
+            None
+        }
+        Owned::Offline { reopen: Reopen::Empty | Reopen::Later, .. } => Some(LogEnd {
             key,
             leader_epoch,
             last_epoch: None,
             end: None,
             integrity: Integrity::Lost,
         }),
+        Owned::Open(_) if core.repairs.withholds(key) => None,
         Owned::Open(log) if log.failure().is_none() && log.is_settled() => {
             let integrity = core.availability.integrity.borrow().get(&key).copied();
             let (last_epoch, end) = (log.last_epoch(), Some(log.offsets().log_end));
@@ -103,7 +108,7 @@ pub(super) fn judge(
             "records are lost: the log ends at offset {end} and had reached {expected}; {remedy}"
         );
         Integrity::Lost
-    } else if log.recovery().cut_bytes > 0 {
+    } else if log.was_cut() || core.repairs.withholds(key) {
         Integrity::Cut
     } else if is_eligible(registered, me) {
         // The controller took the shutdown for clean.

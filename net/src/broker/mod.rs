@@ -22,6 +22,7 @@ mod publisher;
 mod queues;
 mod register;
 mod reopen;
+pub(crate) mod repair;
 pub(crate) mod replicas;
 mod unserved;
 

@@ -23,7 +23,7 @@ use replication::cores::PartitionKey;
 use replication::fact::Fact;
 use replication::image::{self, ConfigResource, Delta, Image, ResourceKind, Topic, directory};
 
-use super::{availability, integrity, reopen};
+use super::{availability, integrity, reopen, repair};
 use crate::calls::broker::{
     ApplyChange, DeletePartitions, Holder, Home, OpenPartitions, Opened, Published,
 };
@@ -239,8 +239,17 @@ async fn open_log(
         config: Rc::clone(&config),
     };
     let mut opened = Partition::open_one_of_many(&core.engine, spec()).await;
-    if let Err(OpenError::OtherTopic { .. }) = opened {
+    let can_refill = topic.partition(key.partition).is_some_and(|it| it.can_refill(core.node.id));
+    let is_stray = match &opened {
         // An earlier topic of this name, whose deletion never reached this directory.
+        Err(OpenError::OtherTopic { .. }) => true,
+        // Nobody can tell whose it is, and the leader has the records.
+        Err(OpenError::Unreadable { path, .. }) => {
+            can_refill && path.ends_with("partition.metadata")
+        }
+        _ => false,
+    };
+    if is_stray {
         match core.dirs[dir].set_aside(&topic.name, key.partition.0).await {
             Ok(_) => opened = Partition::open_one_of_many(&core.engine, spec()).await,
             Err(error) => return Err(refuse(core, key, &topic, &error.to_string(), Reopen::Later)),
@@ -248,7 +257,7 @@ async fn open_log(
     }
     // A reassignment took the log away and brings it back, or somebody removed it.
     if let Err(OpenError::Missing { path, .. }) = &opened
-        && topic.partition(key.partition).is_some_and(|it| it.can_refill(core.node.id))
+        && can_refill
     {
         tracing::warn!("{} is gone, and is fetched again from its leader", path.display());
         core.dirs[dir].contents().forget(key.topic, key.partition);
@@ -256,6 +265,15 @@ async fn open_log(
     }
     match opened {
         Ok((partition, is_new)) => {
+            if let Some(state) = topic.partition(key.partition)
+                && let Err(error) = partition.cut_future_epoch(state.leader_epoch).await
+            {
+                partition.give_up();
+                return Err(refuse(core, key, &topic, &error.to_string(), Reopen::Never));
+            }
+            if topic.partition(key.partition).is_some_and(|it| it.replicas.len() > 1) {
+                partition.check_uncommitted().await;
+            }
             Ok(OpenedLog { topic, partition, new_in: is_new.then_some(dir) })
         }
         Err(error) => Err(refuse(core, key, &topic, &error.to_string(), reopen_after(&error))),
@@ -282,6 +300,7 @@ fn serve_log(
         [topic.partition(key.partition), image.topics().partition(key.topic, key.partition)];
     let mut is_incomplete = false;
     if let Some(registered) = states.into_iter().flatten().max_by_key(|it| it.partition_epoch) {
+        repair::note_opened(core, key, &partition, registered);
         is_incomplete = integrity::judge(core, key, &partition, registered);
         take_role(core, key, &partition, registered);
     }

@@ -1,6 +1,7 @@
 //! Questions about the logs of one core, and the deletion of records.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -59,7 +60,27 @@ pub(crate) type NewStarts = Vec<Result<Offset, ErrorCode>>;
 
 /// What log directories hold: of all partitions, or of these.
 #[derive(Clone)]
-pub(crate) struct DescribeLogDirs(pub(crate) Option<Arc<BTreeSet<PartitionKey>>>);
+pub(crate) struct DescribeLogDirs {
+    pub(crate) only: Option<Arc<BTreeSet<PartitionKey>>>,
+    pub(crate) with_damage: bool,
+}
+
+/// Partitions to scrub; those with `true` give up their damaged records instead.
+pub(crate) struct ScrubPartitions(pub(crate) Vec<(PartitionKey, bool)>);
+
+/// The outcome for each partition, in order.
+pub(crate) type ScrubsQueued = Vec<ErrorCode>;
+
+/// Scrubs and damage of one replica.
+#[derive(Debug, Default)]
+pub(crate) struct DamageReport {
+    pub(crate) topic: String,
+    pub(crate) partition: i32,
+    pub(crate) is_busy: bool,
+    pub(crate) repairs: u32,
+    pub(crate) damaged: Vec<Range<Offset>>,
+    pub(crate) error: Option<String>,
+}
 
 /// One core's part of the log directories.
 #[derive(Debug, Default)]
@@ -67,6 +88,7 @@ pub(crate) struct Replicas {
     pub(crate) replicas: Vec<Replica>,
     /// Indices of directories that are offline.
     pub(crate) offline: Vec<usize>,
+    pub(crate) damage: Vec<DamageReport>,
 }
 
 /// One replica on disk.

@@ -48,7 +48,9 @@ use self::groups::{
     CommitOffsets, ConsumerGroupBeat, DeleteGroups, DeleteOffsets, DescribeConsumerGroups,
     DescribeGroups, FetchOffsets, GroupHeartbeat, JoinGroup, LeaveGroup, ListGroups, SyncGroup,
 };
-use self::logs::{DeleteRecords, DescribeLogDirs, FindEpochEnds, ListOffsets, ListProducers};
+use self::logs::{
+    DeleteRecords, DescribeLogDirs, FindEpochEnds, ListOffsets, ListProducers, ScrubPartitions,
+};
 use self::metadata::{
     AllocateProducerIds, DeleteTopics, DescribeQuorum, ElectLeaders, Forward, ListReassignments,
     UnregisterBroker, UnregisterController,
@@ -111,6 +113,7 @@ macro_rules! every_call {
             ListProducers -> logs::Producers;
             DeleteRecords -> logs::NewStarts;
             DescribeLogDirs -> logs::Replicas;
+            ScrubPartitions -> logs::ScrubsQueued;
             CreateTopics -> metadata::TopicsCreated;
             DeleteTopics -> metadata::TopicsDeleted;
             CreatePartitions -> metadata::PartitionsCreated;

@@ -47,6 +47,11 @@ impl Availability {
         self.backoffs.borrow().get(&key).is_none_or(|backoff| backoff.until <= now)
     }
 
+    /// Whether the third retry has failed, some seconds after the first attempt.
+    pub(crate) fn has_failed_long(&self, key: PartitionKey) -> bool {
+        self.backoffs.borrow().get(&key).is_some_and(|backoff| backoff.pause >= 4 * PAUSE_MIN)
+    }
+
     pub(crate) fn forget_backoff(&self, key: PartitionKey) {
         self.backoffs.borrow_mut().remove(&key);
     }

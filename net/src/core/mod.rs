@@ -16,6 +16,7 @@ mod producer_ids;
 mod producer_ids_request;
 mod pulse;
 pub(crate) mod quotas;
+pub(crate) mod repairs;
 pub(crate) mod replica_throttle;
 mod role;
 mod serve;
@@ -116,6 +117,7 @@ pub(crate) struct Core {
     pub(crate) joined: OnceCell<Instant>,
     /// Which of its replicas cannot serve.
     pub(crate) availability: Availability,
+    pub(crate) repairs: repairs::Repairs,
     /// Who follows the partitions that this core leads.
     pub(crate) in_sync: InSyncSets,
     /// The partitions that this core fetches from their leaders.
@@ -171,6 +173,7 @@ impl Core {
             partitions: Partitions::new(&rt),
             joined: OnceCell::new(),
             availability: Availability::default(),
+            repairs: repairs::Repairs::default(),
             in_sync: InSyncSets::new(&rt),
             followed: Followed::default(),
             uncompacted: RefCell::default(),

@@ -169,7 +169,7 @@ async fn outcomes(client: &mut Client, partitions: i32) -> Vec<ErrorCode> {
 
 /// Error code and number of partitions of every log directory.
 async fn directories(client: &mut Client) -> Vec<(String, ErrorCode, usize)> {
-    let request = DescribeLogDirsRequest { topics: None };
+    let request = DescribeLogDirsRequest { topics: None, with_damage: false };
     let asked = client.ask(ApiKey::DescribeLogDirs, 4, &request, |cur| {
         let response = DescribeLogDirsResponse::decode(cur, 4).expect("a response");
         let told = response.results.iter().map(|dir| {

@@ -25,7 +25,7 @@ async fn alter(client: &mut Client, topic: &str, partitions: &[i32], path: &str)
     let topics =
         vec![AlterReplicaLogDirTopic { name: topic, partitions: partitions.to_vec().into() }];
     let dirs = vec![AlterReplicaLogDir { path, topics: topics.into() }];
-    let request = AlterReplicaLogDirsRequest { dirs: dirs.into() };
+    let request = AlterReplicaLogDirsRequest { dirs: dirs.into(), ..Default::default() };
     let asked = client.ask(ApiKey::AlterReplicaLogDirs, 2, &request, |cur| {
         let response = AlterReplicaLogDirsResponse::decode(cur, 2).expect("a response");
         let results = response.results.iter().flat_map(|topic| topic.partitions.to_vec());
@@ -36,7 +36,7 @@ async fn alter(client: &mut Client, topic: &str, partitions: &[i32], path: &str)
 
 /// Directory, topic, partition, lag and whether it is a copy, of every replica.
 async fn replicas(client: &mut Client) -> Vec<(String, String, i32, i64, bool)> {
-    let request = DescribeLogDirsRequest { topics: None };
+    let request = DescribeLogDirsRequest { topics: None, with_damage: false };
     let asked = client.ask(ApiKey::DescribeLogDirs, 4, &request, |cur| {
         let response = DescribeLogDirsResponse::decode(cur, 4).expect("a response");
         let mut found = Vec::new();

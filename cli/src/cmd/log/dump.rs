@@ -62,7 +62,9 @@ pub(crate) fn run(paths: &[PathBuf], options: DumpOptions) -> Result<()> {
 /// Prints one file.
 pub(crate) fn dump(path: &Path, options: DumpOptions) -> Result<()> {
     println!("Dumping {}", path.display());
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
     match extension(path) {
+        "odradek" if name.contains(".log.truncated") => dump_batches(path, options),
         "log" | "checkpoint" if base_offset(path).is_ok() || extension(path) == "checkpoint" => {
             dump_batches(path, options)
         }

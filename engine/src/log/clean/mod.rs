@@ -115,7 +115,8 @@ impl Log {
     ) -> Result<Option<DirtyLog>, LogError> {
         self.check_open()?;
         let config = self.config();
-        if !config.cleanup_policy.compact || self.uncleanable.get() || self.moving.get() {
+        let is_held_back = self.uncleanable.get() || self.moving.get() || self.needs_repair();
+        if !config.cleanup_policy.compact || is_held_back {
             return Ok(None);
         }
         let segments = self.segments_from(i64::MIN);
@@ -160,7 +161,7 @@ impl Log {
         self.cleaned_through.get().filter(|at| (start..=end).contains(at)).unwrap_or(start)
     }
 
-    /// Whether a pass has met damage: the log is not cleaned again before the next start.
+    /// Whether a pass has met damage: the log is not cleaned again before a repair or the next start.
     pub(crate) fn is_uncleanable(&self) -> bool {
         self.uncleanable.get()
     }
@@ -176,6 +177,10 @@ impl Log {
         dirty_log: DirtyLog,
         now_ms: i64,
     ) -> Result<Cleaned, LogError> {
+        let _rewrite = self.rewrite_lock.lock().await;
+        if self.needs_repair() {
+            return Err(LogError::Retry);
+        }
         let truncations = self.truncations.get();
         match self.clean_through(cleaner, dirty_log, now_ms).await {
             // The log was truncated during the read, and new records were written there.
@@ -295,7 +300,7 @@ impl Log {
 
     /// Empties the journal of closed segments, or the next start would compare its entries with the
     /// compacted files.
-    async fn leave_journal(self: &Rc<Self>) -> Result<(), LogError> {
+    pub(super) async fn leave_journal(self: &Rc<Self>) -> Result<(), LogError> {
         let _appends = self.append_lock.lock().await;
         self.check_open()?;
         let appender = self.appender();

@@ -69,6 +69,14 @@ impl<'a> Sink<'a> {
         Ok(())
     }
 
+    /// Adds bytes that are no batch.
+    pub(in crate::log) fn push_zeros(&mut self, count: usize) {
+        let (position, zeros) = (self.segment.size(), vec![0; count]);
+        self.segment.note_bytes(position, &zeros);
+        self.segment.set_size(position + count as u64);
+        self.pending.extend_from_slice(&zeros);
+    }
+
     /// Keeps an aborted transaction whose marker was added last.
     pub(in crate::log) fn note_aborted(&self, txn: AbortedTxn) {
         self.segment.note_aborted(&[txn]);

@@ -52,13 +52,14 @@ impl Source {
     /// Puts the next batch into `batch`; false behind the last one.
     pub(in crate::log) async fn next(&mut self, batch: &mut Vec<u8>) -> Result<bool, LogError> {
         batch.clear();
+        self.segment.check_position(self.position)?;
         let left = self.size - self.position;
         if left == 0 {
             return Ok(false);
         }
         self.copy((HEADER_BYTES as u64).min(left), batch).await?;
         let (segment, at) = (Rc::clone(&self.segment), self.position);
-        let corrupt = |reason: &str| segment.corrupt(at, reason);
+        let corrupt = |reason: &str| segment.damaged(at, reason);
         let header = stored_header(batch).map_err(|error| corrupt(&error.to_string()))?;
         if header.size() as u64 > left {
             return Err(corrupt("a batch ends behind its segment"));

@@ -31,7 +31,7 @@ impl Log {
     /// # Errors
     /// `Retry` when the log changed, as any error before step 1: the caller removes the files.
     /// `Failed` later.
-    pub(super) async fn swap(
+    pub(in crate::log) async fn swap(
         self: &Rc<Self>,
         fresh: &Rc<Segment>,
         old: &[Rc<Segment>],
@@ -115,7 +115,7 @@ impl Log {
     }
 
     /// Removes the files of a compacted segment that was given up.
-    pub(super) async fn discard_cleaned(&self, base: i64) {
+    pub(in crate::log) async fn discard_cleaned(&self, base: i64) {
         let (rt, dir) = (&self.site.cx.rt, self.site.path());
         for kind in SWAPPED {
             let path = kind.path_at(&dir, base, Stage::Cleaned);

@@ -32,7 +32,7 @@ use wire::primitives::Uuid;
 
 use super::checkpoint::{Checkpoint, Entry};
 use super::idle::LongFiles;
-use super::journal::{self, Journal, JournalLimits};
+use super::journal::{self, Journal, JournalLimits, OnDamage};
 use super::names::{DirKind, dir_kind, partition_dir};
 use super::own::OwnFileError;
 use crate::error::{DirError, LogError, is_full};
@@ -71,6 +71,8 @@ pub struct DirContents {
     pub log_starts: BTreeMap<TopicPartition, i64>,
     /// Offsets below which compacted topics are clean.
     pub cleaned_through: BTreeMap<TopicPartition, i64>,
+    /// What a replay does about damage; it fails unless this is set.
+    pub on_journal_damage: OnDamage,
     /// What we left, if it can still be believed.
     own: Option<OwnState>,
     /// Number of the stretch of time in which only we use the directory.
@@ -220,6 +222,14 @@ impl DirContents {
                 checkpoints.insert(core, found);
             }
         }
+        let offsets = async |file: OffsetFile| match file.read(rt, path).await {
+            // We wrote it last, so a version that we do not know is damage.
+            Err(error @ DirError::Unreadable { .. }) if own.is_some() => {
+                tracing::warn!(%error, "a damaged checkpoint file is passed over");
+                Ok(BTreeMap::new())
+            }
+            read => read,
+        };
         Ok(Self {
             path: path.to_owned(),
             meta,
@@ -228,14 +238,15 @@ impl DirContents {
             futures,
             clean,
             own,
+            on_journal_damage: OnDamage::Fail,
             settled: false,
             generation: own.map_or_else(|| rt.random_u64(), |own| own.generation),
             checkpoints,
             gone: Mutex::default(),
-            recovery_points: OffsetFile::RecoveryPoint.read(rt, path).await?,
-            high_watermarks: OffsetFile::HighWatermark.read(rt, path).await?,
-            log_starts: OffsetFile::LogStart.read(rt, path).await?,
-            cleaned_through: OffsetFile::Cleaner.read(rt, path).await?,
+            recovery_points: offsets(OffsetFile::RecoveryPoint).await?,
+            high_watermarks: offsets(OffsetFile::HighWatermark).await?,
+            log_starts: offsets(OffsetFile::LogStart).await?,
+            cleaned_through: offsets(OffsetFile::Cleaner).await?,
         })
     }
 }
@@ -285,7 +296,14 @@ impl DirContents {
     /// When a journal is not understood, or somebody else used the directory since. What the file
     /// system reports.
     pub async fn check_journals(&self, rt: &Rt) -> Result<(), DirError> {
-        journal::check(rt, &self.path, self.meta.directory_id, self.clean.is_some()).await
+        journal::check(
+            rt,
+            &self.path,
+            self.meta.directory_id,
+            self.clean.is_some(),
+            self.on_journal_damage,
+        )
+        .await
     }
 
     /// Writes what a crash left in the journals of the directory, which were
@@ -295,7 +313,7 @@ impl DirContents {
     /// # Errors
     /// What the file system reports.
     pub async fn replay_journals(&self, rt: &Rt, cores: usize) -> Result<(), DirError> {
-        let replayed = journal::replay(rt, &self.path, cores).await?;
+        let replayed = journal::replay(rt, &self.path, cores, self.on_journal_damage).await?;
         if replayed.journals > 0 {
             let (path, logs, bytes) = (self.path.display(), replayed.logs, replayed.bytes);
             tracing::info!(%path, logs, bytes, "the commit journal was replayed");

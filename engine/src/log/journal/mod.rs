@@ -39,6 +39,7 @@ use wire::primitives::Uuid;
 
 use self::format::{FRAME_HEAD_BYTES, FrameSum, HEAD_BYTES, Head, Target};
 use self::make::Fresh;
+pub use self::replay::OnDamage;
 pub(crate) use self::replay::{check, replay};
 use super::appender::Appender;
 use crate::buf::BLOCK;

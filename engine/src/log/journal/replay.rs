@@ -17,8 +17,8 @@ use super::format::{self, BadHead, Entry, HEAD_BYTES, Head, Target};
 use crate::batch::header::{BatchHeader, BatchView};
 use crate::buf::BLOCK;
 use crate::error::DirError;
-use crate::log::FileKind;
 use crate::log::open::try_topic_id;
+use crate::log::{FileKind, names};
 use crate::rt::{File, OpenMode, Rt};
 
 /// Totals of a replay of a log directory's journals.
@@ -48,9 +48,10 @@ pub(crate) async fn check(
     root: &Path,
     directory: Option<Uuid>,
     closed_in_order: bool,
+    on_damage: OnDamage,
 ) -> Result<(), DirError> {
     for path in journals(rt, root).await? {
-        let Some(found) = Found::read(rt, path).await? else { continue };
+        let Some(mut found) = Found::read(rt, path, on_damage).await? else { continue };
         found.check(directory, closed_in_order)?;
         found.put(rt, root, Act::Compare).await?;
     }
@@ -62,17 +63,26 @@ pub(crate) async fn check(
 ///
 /// # Errors
 /// When a file cannot be read or written: what was replayed until then is replayed again.
-pub(crate) async fn replay(rt: &Rt, root: &Path, cores: usize) -> Result<Replayed, DirError> {
+pub(crate) async fn replay(
+    rt: &Rt,
+    root: &Path,
+    cores: usize,
+    on_damage: OnDamage,
+) -> Result<Replayed, DirError> {
     let mut replayed = Replayed::default();
     for path in journals(rt, root).await? {
         let core = path.file_name().and_then(|name| super::core_of(&name.to_string_lossy()));
         let spare = core.is_none_or(|core| usize::from(core) >= cores);
-        if let Some(found) = Found::read(rt, path.clone()).await? {
+        if let Some(mut found) = Found::read(rt, path.clone(), on_damage).await? {
             let (logs, bytes) = found.put(rt, root, Act::Write).await?;
-            found.empty(rt).await?;
             replayed.journals += 1;
             replayed.logs += logs;
             replayed.bytes += bytes;
+            if let Some(damage) = &found.damage.first {
+                set_aside(rt, root, &path, damage).await?;
+                continue;
+            }
+            found.empty(rt).await?;
         }
         if spare {
             let removed = rt.remove_file(&path).await;
@@ -80,6 +90,20 @@ pub(crate) async fn replay(rt: &Rt, root: &Path, cores: usize) -> Result<Replaye
         }
     }
     Ok(replayed)
+}
+
+/// Keeps a journal that was not replayed whole. The core makes a new one.
+async fn set_aside(rt: &Rt, root: &Path, path: &Path, damage: &str) -> Result<(), DirError> {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let kept = root.join(names::aside(&name, &format!("damaged-{}", rt.wall_ms())));
+    rt.rename(path, &kept).await.map_err(|error| DirError::io("rename", path, &error))?;
+    rt.sync_dir(root).await.map_err(|error| DirError::io("sync", root, &error))?;
+    tracing::error!(
+        kept = %kept.display(),
+        "the commit journal was replayed only in part: {damage}. Partitions fetch what they lack from their \
+         other replicas; one without others may have lost the records of its last seconds"
+    );
+    Ok(())
 }
 
 async fn journals(rt: &Rt, root: &Path) -> Result<Vec<PathBuf>, DirError> {
@@ -97,15 +121,48 @@ enum Act {
     Write,
 }
 
+/// What a replay does about damage in a journal, or in a log that the journal has bytes for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OnDamage {
+    /// The start fails: the journal may hold the only copy of acknowledged records.
+    Fail,
+    /// What is sound is replayed, and the journal is set aside. Other replicas have the rest.
+    Salvage,
+}
+
 /// A journal with something in it.
 struct Found {
     path: PathBuf,
     heads: Vec<(u64, Head)>,
     wanted: Wanted,
+    damage: Damage,
+}
+
+struct Damage {
+    policy: OnDamage,
+    /// The first damage that was passed over.
+    first: Option<String>,
+}
+
+impl Damage {
+    /// Passes over an error about damaged bytes, if the policy allows.
+    fn tolerate<T: Default>(
+        &mut self,
+        result: Result<T, DirError>,
+        what: &str,
+    ) -> Result<T, DirError> {
+        match result {
+            Err(DirError::Unreadable { .. }) if self.policy == OnDamage::Salvage => {
+                self.first.get_or_insert_with(|| what.to_owned());
+                Ok(T::default())
+            }
+            other => other,
+        }
+    }
 }
 
 impl Found {
-    async fn read(rt: &Rt, path: PathBuf) -> Result<Option<Self>, DirError> {
+    async fn read(rt: &Rt, path: PathBuf, policy: OnDamage) -> Result<Option<Self>, DirError> {
         let failed = |error: io::Error| DirError::io("read", &path, &error);
         let file = rt.open(&path, OpenMode::Read).await.map_err(failed)?;
         let len = file.len().await.map_err(failed)?;
@@ -114,30 +171,39 @@ impl Found {
             // It was never whole, so nothing was ever in it.
             return Ok(None);
         }
-        let mut heads = Vec::new();
+        let (mut heads, mut damage) = (Vec::new(), Damage { policy, first: None });
         for start in [0, half] {
             let block = file.read_at(start, HEAD_BYTES).await.map_err(failed)?;
             match Head::decode(&block) {
                 Ok(head) if head.half_bytes == half => heads.push((start, head)),
-                Ok(_) => return Err(DirError::unreadable(&path, "of another size than it says")),
+                Ok(_) => {
+                    let error = DirError::unreadable(&path, "of another size than it says");
+                    damage.tolerate::<()>(Err(error), "it is cut short")?;
+                }
                 Err(BadHead::Damaged) if block.iter().all(|byte| *byte == 0) => {}
                 Err(newer @ BadHead::Newer(_)) => {
                     return Err(DirError::unreadable(&path, newer.to_string()));
                 }
-                Err(BadHead::Damaged) => return Err(damaged(&path)),
+                Err(BadHead::Damaged) => {
+                    damage.tolerate(Err(damaged(&path)), "a head is damaged")?
+                }
             }
         }
         heads.retain(|(_, head)| head.in_use);
-        if heads.is_empty() {
+        if heads.is_empty() && damage.first.is_none() {
             return Ok(None);
         }
         heads.sort_unstable_by_key(|(_, head)| head.generation);
         let mut wanted = Wanted::new();
         for (start, head) in &heads {
-            read_half(&file, &path, *start, head, &mut wanted).await?;
+            // Later entries may void earlier ones, or lie after a gap.
+            if damage.first.is_none() {
+                let read = read_half(&file, &path, *start, head, &mut wanted).await;
+                damage.tolerate(read, "a frame is damaged")?;
+            }
         }
         file.close().await.map_err(failed)?;
-        Ok(Some(Self { path, heads, wanted }))
+        Ok(Some(Self { path, heads, wanted, damage }))
     }
 
     fn check(&self, directory: Option<Uuid>, closed_in_order: bool) -> Result<(), DirError> {
@@ -161,10 +227,11 @@ impl Found {
     }
 
     /// Takes its bytes to their logs; returns how many logs got some, and the bytes.
-    async fn put(&self, rt: &Rt, root: &Path, act: Act) -> Result<(usize, u64), DirError> {
+    async fn put(&mut self, rt: &Rt, root: &Path, act: Act) -> Result<(usize, u64), DirError> {
         let (mut logs, mut bytes) = (0, 0);
         for ((name, topic, _), stretches) in &self.wanted {
-            let put = put_log(rt, &root.join(name), *topic, stretches, &self.path, act).await?;
+            let put = put_log(rt, &root.join(name), *topic, stretches, &self.path, act).await;
+            let put = self.damage.tolerate(put, &format!("the files of {name} do not fit it"))?;
             logs += usize::from(put > 0);
             bytes += put;
         }

@@ -6,7 +6,9 @@ use std::time::Duration;
 use config::TopicConfig;
 
 use super::kit::*;
+use super::repair::{Copies, repair, whole_log};
 use super::restart::{on, world};
+use crate::batch::header::Batches;
 use crate::error::{AppendError, LogError};
 use crate::log::Load;
 use crate::log::dir::{CleanShutdown, OffsetFile, OwnState};
@@ -31,6 +33,16 @@ fn size() -> u64 {
 fn flip(world: &World, node: NodeId, batch: u64) {
     let log = partition_dir().join("00000000000000000000.log");
     world.flip_bit(node, &log, batch * size() + 900, 3).expect("there");
+}
+
+/// Leaves a sector of a batch as it was before the write, as a loss of power may.
+async fn tear(rt: &Rt, batch: u64) {
+    let log = partition_dir().join("00000000000000000000.log");
+    let mut bytes = rt.read_file(&log, 1 << 30).await.expect("there");
+    let sector = usize::try_from(batch * size()).expect("small").next_multiple_of(512);
+    bytes[sector..sector + 512].fill(0);
+    bytes.truncate(usize::try_from(11 * size()).expect("small"));
+    rt.replace_file(&log, &bytes).await.expect("written");
 }
 
 /// Makes the directory look as if only Kafka had used it.
@@ -86,8 +98,13 @@ fn zeros_where_records_were_are_reported() {
         let partition = kit.lead(TopicConfig::default(), 1).await;
         assert_eq!(partition.recovery().lost, [(3, 5)]);
         assert_eq!(kit.cx.metrics.damage_found.get(), 1);
-        let tags: Vec<u64> = read_all(&partition, 0).await.iter().map(|b| b.2).collect();
-        assert_eq!(tags, [0, 1, 2, 5, 6, 7, 8, 9]);
+        assert!(partition.read(from(3, 100)).await.is_err(), "another replica may have them");
+        repair(&rt, &partition, &Copies::of(&[], &[])).await;
+        let log = whole_log(&partition).await;
+        let batches = Batches::new(&log).map(|batch| batch.expect("whole"));
+        let filled = batches.filter(|batch| batch.records_count > 0);
+        let offsets: Vec<i64> = filled.map(|batch| batch.base_offset.0).collect();
+        assert_eq!(offsets, [0, 1, 2, 5, 6, 7, 8, 9]);
     });
 }
 
@@ -97,9 +114,9 @@ fn what_was_set_aside_is_never_overwritten() {
     on(&world, node, async |rt| drop(fill(&rt, TopicConfig::default()).await));
     for round in 1..=3 {
         world.crash(node, Crash::Kill);
-        flip(&world, node, 7);
         world.restart(node);
         on(&world, node, async move |rt| {
+            tear(&rt, 7).await;
             let partition = Kit::start(&rt).await.lead(TopicConfig::default(), round).await;
             assert_eq!(kept(&rt).await.len(), usize::try_from(round).expect("small"));
             for tag in 7..10 {
@@ -115,10 +132,10 @@ fn a_full_disk_keeps_the_tail_in_place_and_the_log_readable() {
     let world = std::rc::Rc::new(world);
     on(&world, node, async |rt| drop(fill(&rt, TopicConfig::default()).await));
     world.crash(node, Crash::Kill);
-    flip(&world, node, 7);
+    world.restart(node);
+    on(&world, node, async |rt| tear(&rt, 7).await);
     let root = Path::new("/");
     world.set_disk(node, root, |disk| disk.total_bytes = 0);
-    world.restart(node);
     let disk = std::rc::Rc::clone(&world);
     on(&world, node, async move |rt| {
         let config = TopicConfig { retention_ms: None, ..TopicConfig::default() };

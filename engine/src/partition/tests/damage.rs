@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use config::TopicConfig;
 
 use super::kit::*;
+use super::repair::unthrottled;
 use super::restart::{on, world};
 use crate::error::{LogError, ReadError};
 use crate::partition::*;
@@ -76,7 +77,7 @@ fn a_scrub_finds_what_nobody_reads() {
     flip_epoch(&world, node, 3, size);
     on(&world, node, async |rt| {
         let (kit, partition) = open(&rt).await;
-        assert_eq!(kit.dir.scrub(1 << 30).await, 1);
+        assert_eq!(kit.dir.scrub(&unthrottled(&rt)).await, 1);
         drop(partition);
     });
 }
@@ -89,7 +90,7 @@ fn a_scrub_makes_the_checksums_that_are_missing() {
     on(&world, node, async move |rt| {
         rt.remove_file(&sidecar).await.expect("there");
         let (kit, partition) = open(&rt).await;
-        assert_eq!(kit.dir.scrub(1 << 30).await, 0);
+        assert_eq!(kit.dir.scrub(&unthrottled(&rt)).await, 0);
         assert!(rt.exists(&sidecar).await.expect("known"));
         partition.close().await.expect("closes");
         kit.stop(2).await;

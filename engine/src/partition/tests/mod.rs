@@ -22,6 +22,7 @@ mod many;
 mod model;
 mod moving;
 mod older_reads;
+mod repair;
 mod restart;
 mod rolls;
 mod sequences;

@@ -132,7 +132,7 @@ fn a_disk_that_cannot_be_read_is_not_taken_for_damage() {
             produce(&partition, batch(tag, 1, 5_000)).await;
         }
         disk.fail_next(node, &partition_dir(), DiskOp::Read, libc::EIO);
-        assert_eq!(kit.dir.scrub(u64::MAX).await, 0);
+        assert_eq!(kit.dir.scrub(&super::repair::unthrottled(&rt)).await, 0);
         assert_eq!(kit.cx.metrics.damage_found.get(), 0);
     });
 }

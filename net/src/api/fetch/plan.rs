@@ -9,13 +9,13 @@ use engine::partition::ReadBound;
 use futures_util::future::{Either, select};
 use wire::error_code::ErrorCode;
 use wire::list::List;
-use wire::msg::fetch::{FetchRequest, FetchTopic, ForgottenTopic};
+use wire::msg::fetch::{DEBUGGING_REPLICA, FetchRequest, FetchTopic, ForgottenTopic};
 use wire::primitives::Uuid;
 
 use super::owner::{granted_bytes, grants, has_enough};
 use crate::api::Cx;
 use crate::api::authz::{CLUSTER, Operation, ResourceKind};
-use crate::api::errors::{Coded, DEBUGGING_REPLICA};
+use crate::api::errors::Coded;
 use crate::api::fetch::session;
 use crate::api::scatter::Scatter;
 use crate::calls::Parts;
@@ -110,6 +110,7 @@ impl Request {
         let terms = Terms {
             bound: match (replica, request.isolation_level) {
                 (Some(_), _) => ReadBound::LogEnd,
+                _ if is_node && request.to_log_end => ReadBound::LogEnd,
                 (_, 1) => ReadBound::LastStable,
                 _ => ReadBound::HighWatermark,
             },

@@ -15,6 +15,7 @@ use config::Config;
 use engine::error::DirError;
 use engine::ids::{Offset, PartitionId};
 use engine::log::dir::{DirContents, DirState, MetaProperties};
+use engine::log::journal::OnDamage;
 use engine::rt::{FileLock, Rt};
 use wire::primitives::Uuid;
 
@@ -50,6 +51,7 @@ pub(crate) struct Found {
 }
 
 struct Root {
+    on_journal_damage: OnDamage,
     path: PathBuf,
     state: DirState,
     /// Of a formatted one.
@@ -63,11 +65,14 @@ impl Found {
     /// trace.
     pub(crate) async fn look(rt: &Rt, config: &Config) -> Result<Self, BootError> {
         let (mut inspected, mut offline) = (Vec::new(), Offline::default());
+        // Only a node with others has anybody to fetch the journal's records from.
+        let on_journal_damage =
+            if config.is_only_controller() { OnDamage::Fail } else { OnDamage::Salvage };
         for path in config.log_dirs() {
             let path = absolute(path);
             let state = DirContents::inspect(rt, &path).await.map_err(BootError::from);
             if let Some(state) = offline.unless_failed(&path, state)? {
-                inspected.push(Root { path, state, contents: None, lock: None });
+                inspected.push(Root { path, state, contents: None, lock: None, on_journal_damage });
             }
         }
         let cluster_id = agree(config, &inspected)?;
@@ -214,7 +219,7 @@ impl Root {
     async fn read(&mut self, rt: &Rt) -> Result<(), BootError> {
         self.lock = DirContents::lock_again(rt, &self.path).await?;
         if let DirState::Formatted(_) = self.state {
-            self.contents = Some(read_contents(rt, &self.path).await?);
+            self.contents = Some(read_contents(rt, &self.path, self.on_journal_damage).await?);
         }
         Ok(())
     }
@@ -223,7 +228,7 @@ impl Root {
     async fn begin(&mut self, rt: &Rt, journals: usize) -> Result<(), BootError> {
         let mut dir = match self.contents.take() {
             Some(contents) => contents,
-            None => read_contents(rt, &self.path).await?,
+            None => read_contents(rt, &self.path, self.on_journal_damage).await?,
         };
         if dir.clean.is_none() {
             sync_name(rt, &dir.path).await?;
@@ -275,8 +280,9 @@ impl Root {
     }
 }
 
-async fn read_contents(rt: &Rt, path: &Path) -> Result<DirContents, DirError> {
-    let contents = DirContents::read(rt, path).await?;
+async fn read_contents(rt: &Rt, path: &Path, on_damage: OnDamage) -> Result<DirContents, DirError> {
+    let mut contents = DirContents::read(rt, path).await?;
+    contents.on_journal_damage = on_damage;
     contents.check_journals(rt).await?;
     Ok(contents)
 }

@@ -30,7 +30,6 @@ use config::Config;
 use config::client::ClientSecurity;
 use config::listener::Advertised;
 use engine::ids::{BrokerId, CoreId};
-use engine::log::ScrubLimits;
 use engine::rt::{Inbox, InboxSender, Listener, MeshPort, Rt, inbox, mesh};
 use futures_util::future::{Either, select};
 
@@ -552,10 +551,7 @@ fn start_tasks(core: &Rc<Core>) {
     core.rt.spawn("compaction", background::compact(Rc::clone(core))).detach();
     core.rt.spawn("availability", availability::watch(Rc::clone(core))).detach();
     core.rt.spawn("in-sync sets", replicas::run(Rc::clone(core))).detach();
-    for dir in &core.dirs {
-        let scrub = Rc::clone(dir).scrub_forever(ScrubLimits::default());
-        core.rt.spawn("scrub", scrub).detach();
-    }
+    crate::broker::repair::start(core);
 }
 
 /// Reads what this node shows to others.

@@ -9,6 +9,10 @@ wire! {
     /// Directories, with the partitions to move there.
     request AlterReplicaLogDirsRequest<'a> 34, 1..=2, flexible 2 {
         dirs: List<'a, AlterReplicaLogDir<'a>>,
+        /// Odradek's own: replicas to scrub. DescribeLogDirs tells when that is done.
+        scrub: List<'a, AlterReplicaLogDirTopic<'a>> [2.., tag 1000],
+        /// Odradek's own: replicas that give up the damaged records which no other replica can supply.
+        discard_damaged: List<'a, AlterReplicaLogDirTopic<'a>> [2.., tag 1001],
     }
 
     /// One directory.

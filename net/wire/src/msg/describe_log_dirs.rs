@@ -11,6 +11,8 @@ wire! {
     request DescribeLogDirsRequest<'a> 35, 1..=5, flexible 2 {
         /// Null for all.
         topics: Option<List<'a, DescribableLogDirTopic<'a>>>,
+        /// Odradek's own: also describe scrubs and damage.
+        with_damage: bool [2.., tag 1000],
     }
 
     /// Partitions of a topic.
@@ -24,6 +26,24 @@ wire! {
         throttle_time_ms: i32,
         error_code: i16 [3.., ignorable],
         results: List<'a, DescribeLogDirsResult<'a>>,
+        /// Odradek's own: the broker has understood `with_damage`.
+        has_damage_reports: bool [2.., tag 1000],
+        /// Odradek's own: the replicas of which there is something to say.
+        damage_reports: List<'a, DamageReport<'a>> [2.., tag 1001],
+    }
+
+    /// Scrubs and damage of one replica.
+    struct DamageReport<'a> {
+        topic: &'a str,
+        partition_index: i32,
+        /// A scrub or a repair has yet to finish its first attempt.
+        is_busy: bool,
+        /// Segments and files that were repaired since the broker started.
+        repairs: i32,
+        /// The first offsets of the damaged ranges, each followed by the offset after the range.
+        damaged_offsets: List<'a, i64>,
+        /// Why the last attempt at a scrub or a repair failed.
+        error_message: Option<&'a str>,
     }
 
     /// One directory.

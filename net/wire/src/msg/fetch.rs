@@ -16,6 +16,9 @@ use crate::list::List;
 use crate::primitives::{Records, Uuid};
 use crate::schema::wire;
 
+/// The replica id of tools and repairs, which followers serve too.
+pub const DEBUGGING_REPLICA: i32 = -2;
+
 wire! {
     /// What to read, or in a session what changed of that.
     request FetchRequest<'a> 1, 4..=18, flexible 12 {
@@ -39,6 +42,8 @@ wire! {
         forgotten_topics_data: List<'a, ForgottenTopic<'a>> [7..],
         /// The consumer's rack.
         rack_id: &'a str [11.., ignorable],
+        /// Odradek's own, for a repair: [`DEBUGGING_REPLICA`] reads beyond the high watermark.
+        to_log_end: bool [12.., tag 1000, ignorable],
     }
 
     /// Which replica asks.

@@ -132,6 +132,10 @@ impl Fetcher {
                 // The partition has gone to the leader's other fetcher meanwhile, and that has mended the log.
                 _ if partition.offsets().log_end != from => Taken::Done,
                 (Ok(start), Ok(end)) => match partition.fit_range(epoch, start..end).await {
+                    // Without a backoff the next fetch would get the same error at once, again and again.
+                    Ok(to) if to == from => Taken::Failed(format!(
+                        "the leader has {start} to {end}, and rejects offset {from}"
+                    )),
                     Ok(to) => {
                         let partition = &*partition.name();
                         tracing::info!(

@@ -1,0 +1,102 @@
+//! Checks the files that are derived from a segment's records against those records. They have no checksums.
+
+use std::collections::BTreeMap;
+
+use super::super::scan::Found;
+use super::super::segment::Indexes;
+use crate::batch::control::EndTxnMarker;
+use crate::batch::header::BatchView;
+use crate::ids::ProducerId;
+use crate::producer::txn_index::AbortedTxn;
+
+/// Follows a segment's batches along its offset index and time index.
+pub(super) struct IndexCheck {
+    stored: Indexes,
+    base: i64,
+    /// Entries of each index that were confirmed.
+    offsets: usize,
+    times: usize,
+    newest_ms: i64,
+}
+
+impl IndexCheck {
+    pub(super) fn new(stored: Indexes, base: i64) -> Self {
+        Self { stored, base, offsets: 0, times: 0, newest_ms: -1 }
+    }
+
+    /// A wrong entry is never confirmed, and neither is any after it.
+    pub(super) fn see(&mut self, found: &Found) {
+        let (first, last) = (found.header.base_offset.0, found.header.last_offset().0);
+        if let Some((relative, position)) = self.stored.offsets.get(self.offsets)
+            && (self.base + i64::from(relative), u64::from(position)) == (last, found.position)
+        {
+            self.offsets += 1;
+        }
+        self.newest_ms = self.newest_ms.max(found.header.max_timestamp);
+        if let Some((timestamp_ms, relative)) = self.stored.times.get(self.times)
+            && (first..=last).contains(&(self.base + i64::from(relative)))
+            && timestamp_ms == self.newest_ms
+        {
+            self.times += 1;
+        }
+    }
+
+    /// The indexes, if they are right. Retention relies on the last entry of a closed segment's time index.
+    pub(super) fn finish(self, is_closed: bool) -> Option<Indexes> {
+        let last_ms = self.stored.times.last().map_or(-1, |(timestamp_ms, _)| timestamp_ms);
+        let is_right = self.offsets == self.stored.offsets.len()
+            && self.times == self.stored.times.len()
+            && (!is_closed || last_ms == self.newest_ms);
+        is_right.then_some(self.stored)
+    }
+}
+
+/// Follows a segment's batches along its index of aborted transactions. It knows nothing of earlier segments,
+/// so it accepts any start there.
+pub(super) struct TxnCheck {
+    stored: std::vec::IntoIter<AbortedTxn>,
+    /// From this offset on the segment has every batch.
+    complete_from: i64,
+    log_start: i64,
+    /// The first offset that was seen of each open transaction.
+    open: BTreeMap<ProducerId, i64>,
+    is_right: bool,
+}
+
+impl TxnCheck {
+    pub(super) fn new(stored: Vec<AbortedTxn>, complete_from: i64, log_start: i64) -> Self {
+        let (stored, open) = (stored.into_iter(), BTreeMap::new());
+        Self { stored, complete_from, log_start, open, is_right: true }
+    }
+
+    pub(super) fn see(&mut self, found: &Found) {
+        let (producer, offset) = (found.header.producer_id, found.header.base_offset.0);
+        if !found.header.attributes.is_control() {
+            if found.header.attributes.is_transactional() && offset >= self.log_start {
+                self.open.entry(producer).or_insert(offset);
+            }
+            return;
+        }
+        let view = found.control.as_ref().and_then(|bytes| BatchView::decode(bytes).ok());
+        let Some(Ok(Some(marker))) = view.map(|view| EndTxnMarker::of_batch(&view)) else { return };
+        let first_seen = self.open.remove(&producer);
+        if marker.commit {
+            return;
+        }
+        let Some(&entry) = self.stored.as_slice().first().filter(|it| it.last.0 == offset) else {
+            self.is_right &= first_seen.is_none();
+            return;
+        };
+        self.stored.next();
+        let is_before = entry.first.0 < self.complete_from.max(self.log_start);
+        let last_stable = self.open.values().copied().fold(offset + 1, i64::min);
+        self.is_right &= entry.producer_id == producer
+            && entry.first.0 <= first_seen.unwrap_or(offset)
+            && (is_before || Some(entry.first.0) == first_seen)
+            && entry.last_stable.0 <= last_stable;
+    }
+
+    pub(super) fn finish(self) -> bool {
+        self.is_right && self.stored.len() == 0
+    }
+}

@@ -1,0 +1,285 @@
+//! Reads one segment from end to end, notes its holes, and rebuilds what is wrong in the files beside it.
+
+use std::io;
+use std::path::Path;
+use std::rc::Rc;
+
+use super::super::open::indexes_from_files;
+use super::super::recovery::adopt_indexes;
+use super::super::relearn::load_snapshot;
+use super::super::segment::{Indexes, Segment, read_index_file};
+use super::super::sidecar::Sidecar;
+use super::super::site::Site;
+use super::super::truncate::remove_if_there;
+use super::super::{FileKind, Log, Throttle};
+use super::derived::{IndexCheck, TxnCheck};
+use super::health::Hole;
+use super::raw::RawReader;
+use super::walk::{Step, Walk};
+use crate::error::LogError;
+use crate::ids::Offset;
+use crate::producer::txn_index::{AbortedTxn, TxnIndex};
+use crate::rt::OpenMode;
+
+/// A segment as it was when its examination began.
+struct Subject {
+    is_closed: bool,
+    size: u64,
+    end: i64,
+    checksums: Sidecar,
+    /// `None` where the file is missing or cannot be decoded.
+    indexes: Option<Indexes>,
+    txns: Option<Vec<AbortedTxn>>,
+}
+
+struct Findings {
+    holes: Vec<Hole>,
+    /// The stored indexes, if they are right.
+    indexes: Option<Indexes>,
+    /// Holds indexes that were made from the sound batches.
+    rebuilt: Rc<Segment>,
+    are_txns_right: bool,
+    /// Block checksums to replace the stored ones.
+    checksums: Option<Sidecar>,
+    /// The segment had block checksums, so Odradek wrote its indexes or has checked them before.
+    was_covered: bool,
+}
+
+impl Log {
+    /// Examines a segment. False if it is the active one and has a fault: it has to be closed first.
+    pub(super) async fn examine(
+        self: &Rc<Self>,
+        segment: &Rc<Segment>,
+        throttle: &Throttle,
+    ) -> Result<bool, LogError> {
+        let truncations = self.truncations.get();
+        let subject = match Rc::ptr_eq(segment, &self.active()) {
+            true if segment.size() == 0 && !segment.health.has_holes() => return Ok(true),
+            true => self.active_subject(segment).await?,
+            false => self.closed_subject(segment).await?,
+        };
+        let is_closed = subject.is_closed;
+        let mut findings = self.survey(segment, subject, throttle).await?;
+        let _files = self.side_files_lock.lock().await;
+        self.check_open()?;
+        if !self.contains(segment) || truncations != self.truncations.get() {
+            return Err(LogError::Retry);
+        }
+        if !is_closed {
+            let is_sound =
+                findings.holes.is_empty() && findings.indexes.is_some() && findings.are_txns_right;
+            if is_sound {
+                segment.health.set_examined(Vec::new());
+            } else if self.site.is_metadata() {
+                // No repair task closes this log's segments and examines them again.
+                self.report(segment, &findings.holes);
+            }
+            return Ok(is_sound);
+        }
+        self.report(segment, &findings.holes);
+        if !findings.holes.is_empty() || segment.health.has_holes() {
+            self.site.cx.cold.forget(segment.uid);
+            self.marks.insert(segment.base);
+        }
+        segment.health.set_examined(std::mem::take(&mut findings.holes));
+        if segment.is_pinned() {
+            // Compaction is about to give the names of its files to another segment.
+            return Err(LogError::Retry);
+        }
+        self.rebuild_derived(segment, findings).await?;
+        self.check_snapshot(segment).await?;
+        Ok(true)
+    }
+
+    /// What is synced of the active segment. Appends go on meanwhile.
+    async fn active_subject(&self, segment: &Rc<Segment>) -> Result<Subject, LogError> {
+        let cx = &self.site.cx;
+        segment.load_sidecar(cx).await?;
+        let txns = segment.txns(cx).await.ok();
+        let appends = self.append_lock.lock().await;
+        if !Rc::ptr_eq(segment, &self.active()) {
+            return Err(LogError::Retry);
+        }
+        let subject = Subject {
+            is_closed: false,
+            size: segment.size(),
+            end: self.log_end(),
+            checksums: segment.checksums(),
+            indexes: segment.with_indexes(Clone::clone),
+            txns: txns.map(|txns| txns.borrow().entries().to_vec()),
+        };
+        let appender = self.appender();
+        drop(appends);
+        appender.sync_through(subject.size).await?;
+        Ok(subject)
+    }
+
+    async fn closed_subject(&self, segment: &Rc<Segment>) -> Result<Subject, LogError> {
+        let cx = &self.site.cx;
+        // After a roll its files are still being written.
+        let _files = self.side_files_lock.lock().await;
+        self.check_open()?;
+        let end = self.next_base(segment).filter(|_| self.contains(segment));
+        let end = end.ok_or(LogError::Retry)?;
+        if let Err(LogError::Io { kind: io::ErrorKind::NotFound, .. }) = segment.file(cx).await {
+            self.create_lost_file(segment).await?;
+        }
+        segment.load_sidecar(cx).await?;
+        let checksums = segment.checksums();
+        let txns = match read_index_file(cx, &segment.path(FileKind::TxnIndex)).await {
+            Ok(file) => TxnIndex::decode(&file.unwrap_or_default(), Offset(segment.base)).ok(),
+            Err(_) => None,
+        };
+        Ok(Subject {
+            is_closed: true,
+            size: segment.size(),
+            end,
+            checksums,
+            indexes: indexes_from_files(cx, segment, end).await.unwrap_or_default(),
+            txns: txns.map(|txns| txns.entries().to_vec()),
+        })
+    }
+
+    /// Puts an empty file in the place of one that has vanished, unless it is the log that is changing.
+    async fn create_lost_file(&self, segment: &Rc<Segment>) -> Result<(), LogError> {
+        let Some(_segments) = self.segments_lock.try_lock().filter(|_| self.contains(segment))
+        else {
+            return Err(LogError::Retry);
+        };
+        let path = segment.path(FileKind::Log);
+        let created = self.site.cx.rt.open(&path, OpenMode::Create).await;
+        created.map(drop).map_err(|error| LogError::io("create", &path, &error))
+    }
+
+    async fn survey(
+        &self,
+        segment: &Segment,
+        subject: Subject,
+        throttle: &Throttle,
+    ) -> Result<Findings, LogError> {
+        let Subject { is_closed, size, end, checksums, indexes, txns } = subject;
+        let (cx, base, covered) = (&self.site.cx, segment.base, checksums.covered());
+        let reader = RawReader::open(cx, segment, size, checksums, Some(throttle)).await?;
+        let mut walk = Walk::new(reader, self.epochs(Clone::clone), 0, base..end);
+        let mut indexes = indexes.map(|stored| IndexCheck::new(stored, base));
+        let complete_from = if self.may_lack(base) { end } else { base };
+        let mut txns = txns.map(|stored| TxnCheck::new(stored, complete_from, self.log_start()));
+        let (rebuilt, mut holes) = (self.site.segment(base, 0), Vec::new());
+        let interval = self.config().index_interval_bytes;
+        loop {
+            self.check_open()?;
+            match walk.next().await? {
+                Step::Batch(found) => {
+                    rebuilt.note_batch(&found.header, found.position, interval);
+                    indexes.iter_mut().for_each(|check| check.see(&found));
+                    txns.iter_mut().for_each(|check| check.see(&found));
+                }
+                Step::Hole(hole) => holes.push(hole),
+                Step::End => break,
+            }
+        }
+        cx.metrics.scrubbed_bytes.add(size);
+        rebuilt.finish_time_index();
+        let (next, is_cut) = (walk.next_offset(), covered > size);
+        let is_expected = self.should_hold(segment, next);
+        if next < end && end > self.log_start() && (is_cut || is_closed && is_expected) {
+            let why = if is_cut { "the file is cut short" } else { "the records are missing" };
+            let (bytes, offsets) = (size..size, next..end);
+            holes.push(Hole { bytes, offsets, is_certain: is_cut, why: why.into() });
+        }
+        Ok(Findings {
+            holes,
+            indexes: indexes.and_then(|check| check.finish(is_closed)),
+            rebuilt,
+            are_txns_right: txns.is_some_and(TxnCheck::finish),
+            checksums: walk.reader.better_checksums(),
+            was_covered: covered > 0,
+        })
+    }
+
+    /// Logs and counts the holes that were not known.
+    fn report(&self, segment: &Segment, holes: &[Hole]) {
+        let known = segment.health.holes();
+        let is_new = |hole: &&Hole| known.iter().all(|known| known.offsets != hole.offsets);
+        holes.iter().filter(is_new).for_each(|hole| self.site.report_hole(segment, hole));
+    }
+
+    /// The caller holds the lock of the side files.
+    async fn rebuild_derived(
+        &self,
+        segment: &Rc<Segment>,
+        findings: Findings,
+    ) -> Result<(), LogError> {
+        let Findings { indexes, rebuilt, are_txns_right, checksums, was_covered, .. } = findings;
+        let has_holes = segment.health.has_holes();
+        let is_index_right = indexes.is_some() && !has_holes;
+        let indexes = indexes.filter(|_| is_index_right);
+        adopt_indexes(segment, indexes.or(rebuilt.with_indexes(Clone::clone)).unwrap_or_default());
+        self.ends.set([None; 2]);
+        if !is_index_right {
+            self.save_indexes(segment).await;
+        }
+        self.site.cx.shelf.touch(segment);
+        if has_holes {
+            return Ok(());
+        }
+        if !is_index_right && was_covered {
+            self.site.report_file(&segment.path(FileKind::Index));
+        }
+        if !are_txns_right {
+            self.site.report_file(&segment.path(FileKind::TxnIndex));
+            self.marks.insert(segment.base);
+            self.site.cx.alarm.raise();
+        }
+        if let Some(checksums) = checksums {
+            remove_if_there(&self.site.cx.rt, &segment.path(FileKind::Sidecar)).await?;
+            segment.set_sidecar(checksums);
+            if let Some(pages) = segment.pages_to_save() {
+                self.save_blocks(segment, pages).await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Has the producer snapshot at the end of a closed segment written again if it is damaged.
+    async fn check_snapshot(&self, segment: &Segment) -> Result<(), LogError> {
+        let Some(end) = self.next_base(segment) else { return Ok(()) };
+        let (cx, dir) = (&self.site.cx, self.site.path());
+        let path = FileKind::Snapshot.path(&dir, end);
+        if !cx.rt.exists(&path).await.map_err(|error| LogError::io("look at", &path, &error))? {
+            return Ok(());
+        }
+        let loaded = load_snapshot(&cx.rt, &dir, [end].into_iter(), cx.producer_limits(), -1).await;
+        if !loaded.is_ok_and(|producers| producers.end().0 == end) {
+            self.site.report_file(&path);
+            remove_if_there(&cx.rt, &path).await?;
+            self.marks.insert(segment.base);
+            cx.alarm.raise();
+        }
+        Ok(())
+    }
+}
+
+impl Site {
+    pub(super) fn report_hole(&self, segment: &Segment, hole: &Hole) {
+        self.cx.metrics.damage_found.inc();
+        tracing::error!(
+            partition = &*self.name,
+            first_offset = hole.offsets.start,
+            last_offset = hole.offsets.end - 1,
+            file = %segment.path(FileKind::Log).display(),
+            position = hole.bytes.start,
+            "found damaged records, which this replica does not serve: {}",
+            hole.why
+        );
+    }
+
+    /// Reports a damaged file that can be made again from the records.
+    pub(in crate::log) fn report_file(&self, path: &Path) {
+        self.cx.metrics.damage_found.inc();
+        self.cx.metrics.files_rebuilt.inc();
+        self.repairs.update(|count| count.saturating_add(1));
+        let (partition, file) = (&*self.name, path.display());
+        tracing::warn!(partition, %file, "rebuilding a damaged or missing file from the records");
+    }
+}

@@ -1,0 +1,149 @@
+//! Gets the batches of a range of offsets from other replicas, and checks that they belong into this log.
+
+use std::ops::{Range, RangeInclusive};
+
+use futures_util::future::LocalBoxFuture;
+
+use super::super::Log;
+use crate::batch::header::BatchHeader;
+use crate::batch::legacy::{stored_checksum_holds, stored_header};
+use crate::ids::Offset;
+
+/// The other replicas of a partition, numbered from 0 in order of preference.
+pub trait OtherReplicas {
+    /// How many there are, reachable or not.
+    fn count(&self) -> usize;
+
+    /// Fetches batches from one of them, beginning with the one that holds `from`: up to its high watermark, or
+    /// also beyond it if `uncommitted` allows.
+    fn fetch(&self, replica: usize, from: Offset, uncommitted: bool)
+    -> LocalBoxFuture<'_, Fetched>;
+}
+
+/// The response of one replica.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Fetched {
+    /// Batches, of which the last may be cut short.
+    Batches(Vec<u8>),
+    /// Its log starts after the offset.
+    Deleted,
+    /// It is unreachable, damaged there, or not that far.
+    Unavailable,
+}
+
+/// A range that is being fetched.
+pub(super) struct Wanted {
+    /// The offsets that are still missing.
+    pub(super) offsets: Range<i64>,
+    /// No batch may start below this offset. The log's start may lie inside of a batch.
+    floor: i64,
+    /// A batch of another epoch is from a log that has diverged from this one.
+    epochs: RangeInclusive<i32>,
+}
+
+/// Batches that continue a [`Wanted`] range.
+pub(super) struct Piece {
+    bytes: Vec<u8>,
+    batches: Vec<(BatchHeader, Range<usize>)>,
+    /// The replica has no records from the start of the range to this offset.
+    first: i64,
+    /// What is still missing begins here.
+    next: i64,
+}
+
+impl Log {
+    pub(super) fn wanted(&self, offsets: Range<i64>) -> Wanted {
+        let start = offsets.start.max(self.log_start());
+        let epochs = self.epochs(|epochs| {
+            epochs.at(start).unwrap_or(-1)..=epochs.at(offsets.end).unwrap_or(i32::MAX)
+        });
+        Wanted { offsets: start..offsets.end, floor: offsets.start, epochs }
+    }
+}
+
+impl Wanted {
+    /// The next piece from one replica, with whatever gaps it has.
+    pub(super) async fn fetch_from(
+        &self,
+        replicas: &dyn OtherReplicas,
+        replica: usize,
+    ) -> Option<Piece> {
+        match self.fetch(replicas, replica).await {
+            Fetched::Batches(bytes) => self.piece(bytes, true),
+            Fetched::Deleted | Fetched::Unavailable => None,
+        }
+    }
+
+    /// The next piece from any replica. A gap is accepted only if all of them have it: one may have lost the
+    /// records unawares. `may_be_empty` says that the range may never have held any.
+    pub(super) async fn fetch_from_any(
+        &self,
+        replicas: &dyn OtherReplicas,
+        may_be_empty: bool,
+    ) -> Option<Piece> {
+        let end = self.offsets.end;
+        let empty = || Piece { bytes: Vec::new(), batches: Vec::new(), first: end, next: end };
+        let (mut best, mut all_responded) = (may_be_empty.then(empty), true);
+        for replica in 0..replicas.count() {
+            let piece = match self.fetch(replicas, replica).await {
+                Fetched::Batches(bytes) => self.piece(bytes, false),
+                Fetched::Deleted if may_be_empty => continue,
+                Fetched::Deleted | Fetched::Unavailable => None,
+            };
+            match piece {
+                Some(piece) if piece.first <= self.offsets.start => return Some(piece),
+                Some(piece) if best.as_ref().is_none_or(|best| piece.first < best.first) => {
+                    best = Some(piece);
+                }
+                Some(_) => {}
+                None => all_responded = false,
+            }
+        }
+        best.filter(|_| all_responded)
+    }
+
+    async fn fetch(&self, replicas: &dyn OtherReplicas, replica: usize) -> Fetched {
+        // Offset and leader epoch identify a record on every replica, committed or not.
+        let is_epoch_known = self.epochs.start() == self.epochs.end();
+        replicas.fetch(replica, Offset(self.offsets.start), is_epoch_known).await
+    }
+
+    pub(super) fn advance(&mut self, piece: &Piece) {
+        (self.floor, self.offsets.start) = (piece.next, piece.next);
+    }
+
+    /// The sound batches at the front of a response that fit; `None` if they bring no progress.
+    fn piece(&self, bytes: Vec<u8>, spans_gaps: bool) -> Option<Piece> {
+        let (mut batches, mut first) = (Vec::new(), None);
+        let (mut at, mut floor, mut next) = (0, self.floor, self.offsets.start);
+        while let Ok(header) = stored_header(&bytes[at..]) {
+            let Some(batch) = bytes.get(at..at + header.size()) else { break };
+            let (base, epoch) = (header.base_offset.0, header.leader_epoch.0);
+            let is_gap = first.is_some() && base > next && !spans_gaps;
+            if base < floor || is_gap || !stored_checksum_holds(batch, &header) {
+                break;
+            }
+            if base >= self.offsets.end {
+                next = self.offsets.end;
+                break;
+            }
+            if header.next_offset().0 > self.offsets.end
+                || epoch >= 0 && !self.epochs.contains(&epoch)
+            {
+                break;
+            }
+            first.get_or_insert(base);
+            batches.push((header, at..at + header.size()));
+            (at, floor) = (at + header.size(), header.next_offset().0);
+            next = next.max(floor);
+        }
+        let first = first.unwrap_or(next);
+        (next > self.offsets.start).then_some(Piece { bytes, batches, first, next })
+    }
+}
+
+impl Piece {
+    pub(super) fn batches(&self) -> impl Iterator<Item = (&BatchHeader, &[u8])> {
+        self.batches.iter().map(|(header, range)| (header, &self.bytes[range.clone()]))
+    }
+}

@@ -1,0 +1,171 @@
+//! What is known about damage in one segment.
+
+use std::cell::{Cell, RefCell};
+use std::ops::Range;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use crate::waiters::Waiters;
+
+/// A range of a segment without sound batches.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Hole {
+    /// Empty where the file was cut short.
+    pub(crate) bytes: Range<u64>,
+    /// From the end of the sound batch before it to the start of the one after it.
+    pub(crate) offsets: Range<i64>,
+    /// False for a mere gap in the offsets, which Kafka's compaction or retention may have left. Such a gap is
+    /// accepted if no other replica has records there.
+    pub(crate) is_certain: bool,
+    pub(crate) why: Arc<str>,
+}
+
+/// Wakes the core's repair task.
+#[derive(Default)]
+pub(crate) struct Alarm {
+    is_raised: Cell<bool>,
+    waiters: Waiters,
+}
+
+/// The health of one segment.
+pub(crate) struct Health {
+    /// There are holes or unchecked bytes. All that a read of a sound segment looks at.
+    needs_care: Cell<bool>,
+    is_suspect: Cell<bool>,
+    /// This process has read the segment from end to end.
+    is_examined: Cell<bool>,
+    /// Spans all bytes that came from the disk without a block checksum to compare them with.
+    unchecked: Cell<(u64, u64)>,
+    holes: RefCell<Vec<Hole>>,
+    /// The largest timestamp, once the batches have confirmed it.
+    pub(crate) confirmed_ms: Cell<i64>,
+    alarm: Rc<Alarm>,
+}
+
+impl Alarm {
+    pub(crate) fn raise(&self) {
+        self.is_raised.set(true);
+        self.waiters.wake_all();
+    }
+
+    /// Waits until it was raised since the last wait ended.
+    pub(crate) async fn wait(&self) {
+        self.waiters.until(0, || self.is_raised.take().then_some(())).await;
+    }
+}
+
+impl Health {
+    pub(crate) fn new(alarm: &Rc<Alarm>) -> Self {
+        Self {
+            needs_care: Cell::new(false),
+            is_suspect: Cell::new(false),
+            is_examined: Cell::new(false),
+            unchecked: Cell::new((u64::MAX, 0)),
+            holes: RefCell::default(),
+            confirmed_ms: Cell::new(-1),
+            alarm: Rc::clone(alarm),
+        }
+    }
+
+    /// Has the repair task examine the segment.
+    pub(crate) fn suspect(&self) {
+        if !self.is_suspect.replace(true) {
+            self.alarm.raise();
+        }
+    }
+
+    pub(super) fn is_suspect(&self) -> bool {
+        self.is_suspect.get()
+    }
+
+    pub(super) fn take_suspicion(&self) -> bool {
+        self.is_suspect.take()
+    }
+
+    /// The examination failed, and is repeated after the repair task's backoff.
+    pub(super) fn keep_suspicion(&self) {
+        self.is_suspect.set(true);
+    }
+
+    /// Takes in what an examination found.
+    pub(super) fn set_examined(&self, holes: Vec<Hole>) {
+        self.is_examined.set(true);
+        if !holes.is_empty() && holes != *self.holes.borrow() {
+            self.needs_care.set(true);
+            self.alarm.raise();
+        }
+        *self.holes.borrow_mut() = holes;
+    }
+
+    /// Adds a hole after all others.
+    pub(crate) fn push_hole(&self, hole: Hole) {
+        self.needs_care.set(true);
+        self.holes.borrow_mut().push(hole);
+        self.suspect();
+    }
+
+    /// Makes readers check each batch in `bytes`.
+    pub(crate) fn note_unchecked(&self, bytes: Range<u64>) {
+        if !bytes.is_empty() {
+            let (from, to) = self.unchecked.get();
+            self.unchecked.set((from.min(bytes.start), to.max(bytes.end)));
+            self.needs_care.set(true);
+        }
+    }
+
+    /// The position at which the log can be truncated to offset `end`, if that lies in a hole. The part of the
+    /// hole below `end` stays: other replicas may count on this one's end offset.
+    pub(crate) fn truncation_in_hole(&self, end: i64) -> Option<u64> {
+        let holes = self.holes.borrow();
+        let hole = holes.iter().find(|hole| hole.offsets.start <= end && end < hole.offsets.end)?;
+        Some(if end == hole.offsets.start { hole.bytes.start } else { hole.bytes.end })
+    }
+
+    /// The segment now ends at offset `end`.
+    pub(crate) fn truncated(&self, end: i64) {
+        let mut holes = self.holes.borrow_mut();
+        holes.retain(|hole| hole.offsets.start < end);
+        holes.iter_mut().for_each(|hole| hole.offsets.end = hole.offsets.end.min(end));
+    }
+
+    pub(crate) fn needs_care(&self) -> bool {
+        self.needs_care.get()
+    }
+
+    pub(super) fn needs_repair(&self) -> bool {
+        self.is_suspect.get() || self.has_holes()
+    }
+
+    pub(crate) fn has_holes(&self) -> bool {
+        !self.holes.borrow().is_empty()
+    }
+
+    pub(crate) fn is_examined(&self) -> bool {
+        self.is_examined.get()
+    }
+
+    pub(super) fn unchecked(&self) -> Range<u64> {
+        let (from, to) = self.unchecked.get();
+        from..to
+    }
+
+    pub(super) fn is_unchecked(&self, bytes: &Range<u64>) -> bool {
+        let (from, to) = self.unchecked.get();
+        bytes.start < to && from < bytes.end
+    }
+
+    pub(super) fn holes(&self) -> Vec<Hole> {
+        self.holes.borrow().clone()
+    }
+
+    /// The first hole for which `wanted` holds.
+    pub(super) fn find_hole(&self, wanted: impl Fn(&Hole) -> bool) -> Option<Hole> {
+        self.holes.borrow().iter().find(|hole| wanted(hole)).cloned()
+    }
+
+    /// The position after the last hole that lies below `offset`.
+    pub(super) fn sound_from(&self, offset: i64) -> u64 {
+        let holes = self.holes.borrow();
+        holes.iter().rfind(|hole| hole.offsets.end <= offset).map_or(0, |hole| hole.bytes.end)
+    }
+}

@@ -1,0 +1,98 @@
+//! `damaged.odradek` in a partition's directory: the repairs that have not finished, so that a restart
+//! continues them without waiting for a scrub. It exists only while there are any.
+//!
+//! ```text
+//! 4711      base offset of a segment that is damaged, or whose producer state has to be replayed
+//! refetch   some segments of a compacted log were replaced, and the others have to follow
+//! ```
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+
+use super::super::Log;
+use super::super::truncate::remove_if_there;
+use crate::error::LogError;
+
+/// The file's name.
+pub(in crate::log) const FILE: &str = "damaged.odradek";
+
+/// A log's unfinished repairs.
+#[derive(Default)]
+pub(in crate::log) struct Marks {
+    segments: RefCell<BTreeSet<i64>>,
+    must_refetch: Cell<bool>,
+    /// What the file holds; `None` without one.
+    saved: RefCell<Option<Vec<u8>>>,
+}
+
+impl Marks {
+    /// Lines that are not understood are skipped: a scrub finds the damage again.
+    pub(in crate::log) fn decode(file: Option<&[u8]>) -> Self {
+        let text = String::from_utf8_lossy(file.unwrap_or_default());
+        Self {
+            segments: RefCell::new(text.lines().filter_map(|line| line.parse().ok()).collect()),
+            must_refetch: Cell::new(text.lines().any(|line| line == REFETCH)),
+            saved: RefCell::new(file.map(<[u8]>::to_vec)),
+        }
+    }
+
+    fn encode(&self) -> Option<Vec<u8>> {
+        let mut lines: Vec<String> = self.segments.borrow().iter().map(i64::to_string).collect();
+        lines.extend(self.must_refetch.get().then(|| REFETCH.to_owned()));
+        (!lines.is_empty()).then(|| (lines.join("\n") + "\n").into_bytes())
+    }
+
+    pub(in crate::log) fn insert(&self, base: i64) {
+        self.segments.borrow_mut().insert(base);
+    }
+
+    pub(super) fn remove(&self, base: i64) {
+        self.segments.borrow_mut().remove(&base);
+    }
+
+    pub(super) fn set_must_refetch(&self, must: bool) {
+        self.must_refetch.set(must);
+    }
+
+    pub(super) fn must_refetch(&self) -> bool {
+        self.must_refetch.get()
+    }
+
+    pub(in crate::log) fn contains(&self, base: i64) -> bool {
+        self.segments.borrow().contains(&base)
+    }
+
+    pub(super) fn segments(&self) -> Vec<i64> {
+        self.segments.borrow().iter().copied().collect()
+    }
+
+    pub(super) fn any(&self) -> bool {
+        !self.segments.borrow().is_empty() || self.must_refetch() || self.saved.borrow().is_some()
+    }
+}
+
+impl Log {
+    /// Writes the file, or removes it, unless it is current. The caller holds the rewrite lock.
+    pub(super) async fn save_marks(&self) -> Result<(), LogError> {
+        let _files = self.side_files_lock.lock().await;
+        self.check_open()?;
+        let is_there = |base: &i64| self.state.borrow().segments.contains_key(base);
+        self.marks.segments.borrow_mut().retain(is_there);
+        let bytes = self.marks.encode();
+        if bytes == *self.marks.saved.borrow() {
+            return Ok(());
+        }
+        let (rt, path) = (&self.site.cx.rt, self.site.path().join(FILE));
+        match &bytes {
+            Some(bytes) => {
+                let written = rt.replace_file(&path, bytes).await;
+                written.map_err(|error| LogError::io("write", &path, &error))?;
+            }
+            None => remove_if_there(rt, &path).await?,
+        }
+        *self.marks.saved.borrow_mut() = bytes;
+        Ok(())
+    }
+}
+
+const REFETCH: &str = "refetch";

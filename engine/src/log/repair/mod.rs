@@ -1,0 +1,191 @@
+//! Self-repair: finds damage in a log's files, and replaces it with what other replicas have.
+//!
+//! ```text
+//!  read, recovery ──▶ suspect segment ──┐            ┌─▶ wrong index, checksums: rebuilt from the records
+//!                                       ├─▶ examine ─┤
+//!  scrubbing ───────────────────────────┘            └─▶ holes ──▶ fetch, rewrite the segment ──▶ replay
+//! ```
+//!
+//! A *hole* is a range of a segment without sound batches. The log keeps its offsets and serves what lies
+//! before and after it; a read of the hole itself fails. So a repair never shortens a log, and replicas that
+//! are damaged in different places can repair each other.
+//!
+//! | module | job |
+//! |---|---|
+//! | `health` | what is known of one segment: suspect, holes, bytes that no block checksum covers |
+//! | `reads` | keeps readers away from damaged bytes |
+//! | `raw`, `walk` | read a file that may be damaged, and divide it into batches and holes |
+//! | `examine`, `derived` | check a segment and the files derived from it |
+//! | `recover` | holes and missing segments that opening a log finds |
+//! | `fetch`, `rewrite` | get the records of a hole, and swap the repaired segment in |
+//! | `replay` | rebuilds the producer state and transaction indexes that a hole has falsified |
+//! | `marks` | the file that lets a restart continue a repair |
+
+mod derived;
+mod examine;
+mod fetch;
+pub(super) mod health;
+pub(super) mod marks;
+pub(super) mod raw;
+mod reads;
+pub(super) mod recover;
+mod replay;
+mod rewrite;
+mod walk;
+
+use std::ops::Range;
+use std::rc::Rc;
+
+pub use fetch::{Fetched, OtherReplicas};
+pub(crate) use health::Alarm;
+
+use super::{Log, Throttle};
+use crate::error::LogError;
+use crate::ids::Offset;
+
+impl Log {
+    /// Whether [`Log::repair`] has anything to do.
+    pub(crate) fn needs_repair(&self) -> bool {
+        let state = self.state.borrow();
+        self.marks.any() || state.segments.values().any(|segment| segment.health.needs_repair())
+    }
+
+    /// Whether a segment waits for its examination.
+    pub(crate) fn is_suspect(&self) -> bool {
+        self.state.borrow().segments.values().any(|segment| segment.health.is_suspect())
+    }
+
+    /// Has the repair task go on with what the last process had not finished.
+    pub(super) fn continue_repairs(&self) {
+        if self.marks.any() {
+            let segments = self.segments_from(i64::MIN);
+            let marked = segments.iter().filter(|segment| self.marks.contains(segment.base));
+            marked.for_each(|segment| segment.health.suspect());
+        }
+        if self.needs_repair() {
+            self.site.cx.alarm.raise();
+        }
+    }
+
+    /// The offsets that this replica cannot serve, in order.
+    pub(crate) fn damaged_ranges(&self) -> Vec<Range<Offset>> {
+        let state = self.state.borrow();
+        let holes = state.segments.values().flat_map(|segment| segment.health.holes());
+        let ranges = holes.map(|hole| hole.offsets.start.max(state.log_start)..hole.offsets.end);
+        ranges
+            .filter(|range| !range.is_empty())
+            .map(|it| Offset(it.start)..Offset(it.end))
+            .collect()
+    }
+
+    /// Examines every segment, the newest first: those are the ones that a crash may have hurt.
+    pub(crate) async fn scrub(self: &Rc<Self>, throttle: &Throttle) -> Result<(), LogError> {
+        let mut result = Ok(());
+        for segment in self.segments_from(self.log_start()).iter().rev() {
+            match self.examine(segment, throttle).await {
+                Ok(true) | Err(LogError::Retry) => {}
+                Ok(false) => segment.health.suspect(),
+                Err(error @ (LogError::Closed | LogError::Failed { .. })) => return Err(error),
+                Err(error) => result = Err(error),
+            }
+        }
+        result
+    }
+
+    /// Examines the suspect segments. Afterwards [`Log::damaged_ranges`] is exact.
+    pub(crate) async fn examine_suspects(
+        self: &Rc<Self>,
+        throttle: &Throttle,
+    ) -> Result<(), LogError> {
+        let _rewrite = self.rewrite_lock.lock().await;
+        for segment in self.segments_from(i64::MIN) {
+            if !segment.health.take_suspicion() {
+                continue;
+            }
+            let examined = async {
+                if !self.examine(&segment, throttle).await? {
+                    self.close_segment(&segment).await?;
+                    self.examine(&segment, throttle).await?;
+                }
+                Ok(())
+            };
+            examined.await.inspect_err(|_: &LogError| segment.health.keep_suspicion())?;
+        }
+        self.save_marks().await
+    }
+
+    /// Fills the holes that `replicas` have the records of. The others stay.
+    pub(crate) async fn repair(
+        self: &Rc<Self>,
+        replicas: &dyn OtherReplicas,
+        throttle: &Throttle,
+    ) -> Result<(), LogError> {
+        let _rewrite = self.rewrite_lock.lock().await;
+        self.check_open()?;
+        if self.config().cleanup_policy.compact && replicas.count() > 0 {
+            self.refetch_whole(replicas, throttle).await?;
+        } else {
+            self.marks.set_must_refetch(false);
+            for segment in self.segments_with_holes() {
+                self.patch(&segment, replicas, throttle).await?;
+            }
+        }
+        self.replay_marked(throttle).await?;
+        self.save_marks().await
+    }
+
+    /// Gives up the records that `replicas` cannot supply, so that readers pass over them. Returns their offsets.
+    pub(crate) async fn discard_damaged(
+        self: &Rc<Self>,
+        replicas: &dyn OtherReplicas,
+        throttle: &Throttle,
+    ) -> Result<Vec<Range<Offset>>, LogError> {
+        let _rewrite = self.rewrite_lock.lock().await;
+        // Also in a compacted log: a deleted key that returns is better than a lost one.
+        for segment in self.segments_with_holes() {
+            self.patch(&segment, replicas, throttle).await?;
+        }
+        self.marks.set_must_refetch(false);
+        let ranges = self.damaged_ranges();
+        for segment in self.segments_with_holes() {
+            self.discard_holes(&segment, throttle).await?;
+            // A replay without the records would open transactions whose markers were among them.
+            self.marks.remove(segment.base);
+        }
+        self.save_marks().await?;
+        Ok(ranges)
+    }
+
+    fn segments_with_holes(&self) -> Vec<Rc<super::Segment>> {
+        let segments = self.segments_from(i64::MIN).into_iter();
+        segments.filter(|segment| segment.health.has_holes()).collect()
+    }
+
+    /// Rolls the log if `segment` is the active one: only closed segments can be replaced.
+    async fn close_segment(self: &Rc<Self>, segment: &Rc<super::Segment>) -> Result<(), LogError> {
+        let _appends = self.append_lock.lock().await;
+        self.check_open()?;
+        if Rc::ptr_eq(segment, &self.active()) && self.log_end() > segment.base {
+            self.roll().await?;
+        }
+        Ok(())
+    }
+
+    /// Whether `segment` is still a part of the log.
+    fn contains(&self, segment: &Rc<super::Segment>) -> bool {
+        let state = self.state.borrow();
+        state.segments.get(&segment.base).is_some_and(|there| Rc::ptr_eq(there, segment))
+    }
+
+    /// Whether a gap at `offset` is a sign of damage. Kafka's compaction leaves empty segments; those that have
+    /// lost their records were marked when the log was opened.
+    fn should_hold(&self, segment: &super::Segment, offset: i64) -> bool {
+        if segment.size() == 0 { self.marks.contains(segment.base) } else { !self.may_lack(offset) }
+    }
+
+    /// Whether compaction may have removed the records at `offset`.
+    fn may_lack(&self, offset: i64) -> bool {
+        self.config().cleanup_policy.compact
+            || self.cleaned_through.get().is_some_and(|through| offset < through)
+    }
+}

@@ -1,0 +1,148 @@
+//! Keeps readers away from damaged bytes, and from passing over missing records unawares.
+//!
+//! Block checksums cover nearly all that is read from the disk. These checks cover the rest. None of them runs
+//! for a read of a sound, covered segment. A doubt that only an examination can settle fails the read once; the
+//! client retries.
+
+use std::ops::Range;
+
+use super::super::Log;
+use super::super::segment::Segment;
+use super::health::Hole;
+use crate::batch::header::BatchHeader;
+use crate::batch::legacy::{stored_checksum_holds, stored_header};
+use crate::buf::Slice;
+use crate::error::LogError;
+
+impl Segment {
+    /// The error for bytes that are not what was written. Has the segment examined.
+    #[cold]
+    pub(crate) fn damaged(&self, position: u64, reason: &str) -> LogError {
+        self.health.suspect();
+        self.corrupt(position, reason)
+    }
+
+    fn in_hole(&self, hole: &Hole) -> LogError {
+        let (first, last) = (hole.offsets.start, hole.offsets.end - 1);
+        let reason = format!("offsets {first} to {last} are damaged on this replica: {}", hole.why);
+        self.corrupt(hole.bytes.start, &reason)
+    }
+
+    /// Where to look for `offset`, if the index says `floor`: a search must not walk through a hole.
+    #[cold]
+    pub(in crate::log) fn search_from(&self, offset: i64, floor: u64) -> Result<u64, LogError> {
+        match self.health.find_hole(|hole| hole.offsets.contains(&offset)) {
+            Some(hole) => Err(self.in_hole(&hole)),
+            None => Ok(floor.max(self.health.sound_from(offset))),
+        }
+    }
+
+    /// Position and offset of the first hole after the batch at `position`.
+    #[cold]
+    pub(in crate::log) fn hole_after(&self, position: u64) -> Option<(u64, i64)> {
+        let hole = self.health.find_hole(|hole| hole.bytes.start > position)?;
+        Some((hole.bytes.start, hole.offsets.start))
+    }
+
+    /// Fails if a reader that goes from batch to batch has reached a hole.
+    pub(in crate::log) fn check_position(&self, position: u64) -> Result<(), LogError> {
+        let is_here = |hole: &Hole| hole.bytes.start == position || hole.bytes.contains(&position);
+        self.health.find_hole(is_here).map_or(Ok(()), |hole| Err(self.in_hole(&hole)))
+    }
+}
+
+impl Log {
+    /// A search for `offset`, which began at position `floor`, has found a later batch at `position`.
+    #[cold]
+    pub(in crate::log) fn check_gap(
+        &self,
+        segment: &Segment,
+        offset: i64,
+        (floor, position): (u64, u64),
+        header: &BatchHeader,
+    ) -> Result<(), LogError> {
+        if position == floor && floor > segment.health.sound_from(offset) {
+            return Err(segment.damaged(position, "the index points past the offset"));
+        }
+        // Of a compressed message in an old format the header has the last offset only.
+        let is_doubtful = header.leader_epoch.0 >= 0
+            && offset < header.base_offset.0
+            && segment.base <= offset
+            && segment.health.is_unchecked(&(floor..position + 1));
+        self.check_missing(segment, offset, position, is_doubtful)
+    }
+
+    /// A search for `offset` has reached the end of `segment`.
+    #[cold]
+    pub(in crate::log) fn check_end(&self, segment: &Segment, offset: i64) -> Result<(), LogError> {
+        let offset = offset.max(segment.base);
+        let is_missing = self.next_base(segment).is_some_and(|next| offset < next);
+        self.check_missing(segment, offset, segment.size(), is_missing)
+    }
+
+    fn check_missing(
+        &self,
+        segment: &Segment,
+        offset: i64,
+        position: u64,
+        is_doubtful: bool,
+    ) -> Result<(), LogError> {
+        let is_expected = self.should_hold(segment, offset);
+        if is_doubtful && is_expected && offset >= self.log_start() && !segment.health.is_examined()
+        {
+            return Err(segment.damaged(position, &format!("offset {offset} is missing")));
+        }
+        Ok(())
+    }
+
+    /// Checks the batches at `bytes` of a segment one by one, unless block checksums have covered them.
+    #[cold]
+    pub(in crate::log) fn check_batches(
+        &self,
+        segment: &Segment,
+        bytes: Range<u64>,
+        slices: &[Slice],
+    ) -> Result<(), LogError> {
+        if !segment.health.is_unchecked(&bytes) {
+            return Ok(());
+        }
+        let joined: Vec<u8>;
+        let mut rest: &[u8] = match slices {
+            [only] => only,
+            _ => {
+                joined = slices.iter().map(|slice| &slice[..]).collect::<Vec<_>>().concat();
+                &joined
+            }
+        };
+        let end = self.next_base(segment).unwrap_or_else(|| self.log_end());
+        let mut next = None;
+        while !rest.is_empty() {
+            let position = bytes.end - rest.len() as u64;
+            let damaged = |reason: &str| segment.damaged(position, reason);
+            let header = stored_header(rest).map_err(|error| damaged(&error.to_string()))?;
+            let Some((batch, after)) = rest.split_at_checked(header.size()) else {
+                return Err(damaged("a batch is cut short"));
+            };
+            if !stored_checksum_holds(batch, &header) {
+                return Err(damaged("checksum does not hold"));
+            }
+            let base = header.base_offset.0;
+            if base < next.unwrap_or(segment.base) || base >= end || header.next_offset().0 > end {
+                return Err(damaged("a batch has offsets that cannot be there"));
+            }
+            if !segment.health.is_examined() && !self.is_plausible(&header, next) {
+                return Err(damaged("a batch has an unexpected offset or leader epoch"));
+            }
+            (next, rest) = (Some(header.next_offset().0), after);
+        }
+        Ok(())
+    }
+
+    /// Whether the fields that a batch's checksum leaves out are as expected after a batch that ends at `next`.
+    fn is_plausible(&self, header: &BatchHeader, next: Option<i64>) -> bool {
+        let (base, epoch) = (header.base_offset.0, header.leader_epoch.0);
+        epoch == -1
+            || self.epochs(|epochs| epochs.at(base)).is_none_or(|known| known == epoch)
+                && next.is_none_or(|next| next == base || self.may_lack(next))
+    }
+}

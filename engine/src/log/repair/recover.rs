@@ -1,0 +1,149 @@
+//! Damage that opening a log finds: holes with sound batches after them, and segment files that are missing.
+//!
+//! A crash tears only what was not synced, and a torn write leaves zeros from a batch's start to the end of a
+//! sector. Recovery truncates there. Other faults are damage, and the log keeps the batches after them.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use super::super::epochs::EpochCache;
+use super::super::open::LogSpec;
+use super::super::segment::Segment;
+use super::super::sidecar::Sidecar;
+use super::super::site::Site;
+use super::super::{FileKind, names};
+use super::raw::RawReader;
+use super::walk::Walk;
+use crate::batch::header::BatchHeader;
+use crate::error::LogError;
+use crate::rt::{DirEntry, DirFiles, OpenMode};
+
+/// Where recovery has stopped in a segment.
+pub(in crate::log) struct Stop<'a> {
+    /// The length of the file.
+    pub(in crate::log) len: u64,
+    /// The offset after the last sound batch.
+    pub(in crate::log) next: i64,
+    /// The base offset of the next segment, if this one was synced before that began.
+    pub(in crate::log) successor: Option<i64>,
+    /// No crash can have torn the file.
+    pub(in crate::log) is_synced: bool,
+    pub(in crate::log) why: &'a str,
+}
+
+/// Notes a hole at the end of what `segment` holds so far, if the log goes on after it. Returns the offset
+/// there; the segment's size is the position.
+pub(in crate::log) async fn skip_hole(
+    site: &Site,
+    segment: &Segment,
+    stop: Stop<'_>,
+) -> Result<Option<i64>, LogError> {
+    let Stop { len, next, successor, is_synced, why } = stop;
+    let position = segment.size();
+    if site.is_metadata() || successor.is_some_and(|base| base <= next) {
+        return Ok(None);
+    }
+    let mut reader = RawReader::open(&site.cx, segment, len, Sidecar::default(), None).await?;
+    if !is_synced && is_torn(&mut reader, position..position + SECTOR).await? {
+        return Ok(None);
+    }
+    let end = successor.unwrap_or(segment.base + i64::from(i32::MAX) + 1);
+    let mut walk = Walk::new(reader, EpochCache::default(), position, next..end);
+    let hole = walk.skip_hole(why).await?;
+    let goes_on = hole.bytes.end < len || successor.is_some();
+    if !goes_on
+        || hole.offsets.is_empty()
+        || !is_synced && is_torn(&mut walk.reader, hole.bytes.clone()).await?
+    {
+        return Ok(None);
+    }
+    site.report_hole(segment, &hole);
+    segment.end_sidecar(position);
+    segment.set_size(hole.bytes.end);
+    let next = hole.offsets.end;
+    segment.health.push_hole(hole);
+    Ok(Some(next))
+}
+
+/// Whether a sector is zero from its start, or from the start of `bytes`, to its end.
+async fn is_torn(reader: &mut RawReader<'_>, bytes: Range<u64>) -> Result<bool, LogError> {
+    let mut at = bytes.start;
+    while at < bytes.end {
+        let end = (at / SECTOR + 1) * SECTOR;
+        let mut is_zero = true;
+        reader.visit(at..end, |bytes| is_zero &= bytes.iter().all(|byte| *byte == 0)).await?;
+        if is_zero {
+            return Ok(true);
+        }
+        at = end;
+    }
+    Ok(false)
+}
+
+/// Whether a batch that jumps ahead of offset `next` or of `epoch` is damaged in that field: the batch `after`
+/// it continues as if it had not.
+pub(in crate::log) fn is_contradicted(
+    header: &BatchHeader,
+    after: &BatchHeader,
+    next: i64,
+    epoch: i32,
+) -> bool {
+    let continues = after.base_offset.0 == next + i64::from(header.last_offset_delta) + 1;
+    continues
+        && (header.base_offset.0 > next
+            || (epoch..header.leader_epoch.0).contains(&after.leader_epoch.0))
+}
+
+/// Creates an empty file for each closed segment that is known to have been there, and returns their base
+/// offsets with those of emptied ones. Otherwise a lost first segment would pass for retention, and followers would delete their copies.
+pub(in crate::log) async fn create_lost_segments(
+    site: &Site,
+    spec: &LogSpec,
+    files: &mut DirFiles,
+) -> Result<Vec<i64>, LogError> {
+    let names: Vec<_> = files.entries.iter().map(|it| it.name.to_string_lossy()).collect();
+    let of_kind = |wanted: FileKind, suffix: &'static str| {
+        let parsed = names.iter().filter_map(move |it| FileKind::parse(it.strip_suffix(suffix)?));
+        parsed.filter(move |(kind, _)| *kind == wanted).map(|(_, base)| base)
+    };
+    let logs: BTreeSet<i64> = of_kind(FileKind::Log, "").collect();
+    let noted_start = spec.entries.iter().map(|entry| entry.log_start).max();
+    let (Some(&first), Some(&last), Some(start)) = (logs.first(), logs.last(), noted_start) else {
+        return Ok(Vec::new());
+    };
+    if !spec.ours || site.is_metadata() {
+        return Ok(Vec::new());
+    }
+    // Retention may have gone further than the checkpoint knows: earlier releases wrote none after it.
+    let starts = &spec.dir.contents().log_starts;
+    let start =
+        starts.get(&(spec.topic.clone(), spec.partition)).map_or(start, |it| start.max(*it));
+    let was_deleted = of_kind(FileKind::Log, names::DELETED_SUFFIX).any(|base| base < first);
+    let orphans = || of_kind(FileKind::Index, "").filter(|base| !logs.contains(base));
+    let from = match start < first && !was_deleted {
+        true => orphans().filter(|base| *base <= start).max().unwrap_or(start),
+        false => first,
+    };
+    let mut lost: Vec<i64> = orphans().filter(|base| (from + 1..last).contains(base)).collect();
+    lost.extend((from < first).then_some(from));
+    // Block checksums are written only for records.
+    let summed: BTreeSet<i64> = of_kind(FileKind::Sidecar, "").filter(|it| *it < last).collect();
+    let empty = names.iter().zip(&files.entries).filter(|(_, entry)| entry.len == 0);
+    let empty = empty.filter_map(|(name, _)| FileKind::parse(name));
+    let emptied = empty.filter(|(kind, base)| *kind == FileKind::Log && summed.contains(base));
+    let emptied: Vec<i64> = emptied.map(|(_, base)| base).collect();
+    for &base in &lost {
+        let path = FileKind::Log.path(&spec.path, base);
+        let created = site.cx.rt.open(&path, OpenMode::Create).await;
+        created.map_err(|error| LogError::io("create", &path, &error))?;
+        files.entries.push(DirEntry {
+            name: FileKind::Log.name(base).into(),
+            is_dir: false,
+            len: 0,
+        });
+    }
+    Ok([lost, emptied].concat())
+}
+
+/// What a disk writes whole or not at all.
+const SECTOR: u64 = 512;

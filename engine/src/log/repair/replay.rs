@@ -1,0 +1,175 @@
+//! Rebuilds the transaction indexes, producer snapshots and producer state from a repaired segment on.
+//!
+//! Recovery computes them without the batches of a hole. The replay ends at the first stored snapshot that
+//! agrees with it, which usually is the one at the end of the repaired segment.
+
+use std::rc::Rc;
+
+use super::super::relearn::{load_snapshot, replay};
+use super::super::segment::Segment;
+use super::super::truncate::remove_if_there;
+use super::super::{FileKind, Log, Throttle};
+use super::raw::RawReader;
+use super::walk::{Step, Walk};
+use crate::error::LogError;
+use crate::ids::Offset;
+use crate::producer::txn_index::AbortedTxn;
+use crate::producer::{ActiveProducer, ProducerStates};
+
+impl Log {
+    /// Replays from each marked segment that has no holes any more, and unmarks it.
+    pub(super) async fn replay_marked(
+        self: &Rc<Self>,
+        throttle: &Throttle,
+    ) -> Result<(), LogError> {
+        if self.marks.must_refetch() {
+            return Ok(());
+        }
+        for base in self.marks.segments() {
+            let segment = self.state.borrow().segments.get(&base).cloned();
+            if segment.is_some_and(|segment| !segment.health.needs_repair())
+                && self.marks.contains(base)
+            {
+                self.replay_from(base, throttle).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn replay_from(self: &Rc<Self>, base: i64, throttle: &Throttle) -> Result<(), LogError> {
+        let truncations = self.truncations.get();
+        let segments = self.segments_from(i64::MIN);
+        let earlier = segments.iter().map(|segment| segment.base).filter(|it| *it <= base);
+        let mut producers = self.stored_producers(earlier, segments[0].base).await?;
+        let mut segment = Rc::clone(&self.segments_from(producers.end().0)[0]);
+        loop {
+            let appends = self.append_lock.lock().await;
+            self.check_open()?;
+            let Some(end) = self.next_base(&segment) else {
+                if truncations != self.truncations.get() {
+                    return Err(LogError::Retry);
+                }
+                return self.replay_active(&segment, producers).await;
+            };
+            drop(appends);
+            let replayed = self.replay_segment(&segment, end, &mut producers, Some(throttle));
+            // The replay goes on when that hole is filled.
+            let Some(aborted) = replayed.await? else { return Ok(()) };
+            let _files = self.side_files_lock.lock().await;
+            self.check_open()?;
+            if truncations != self.truncations.get() || !self.contains(&segment) {
+                return Err(LogError::Retry);
+            }
+            self.set_aborted(&segment, &aborted).await?;
+            let stored = self.stored_producers([end].into_iter(), -1).await?;
+            let agrees = stored.end().0 == end && agrees(&producers, &stored);
+            if !agrees {
+                self.save_snapshot(end, &producers.snapshot()).await;
+            }
+            self.marks.remove(segment.base);
+            // A snapshot has each producer's last batch only, and the hole may have hidden one that is retried.
+            let active = self.active();
+            let is_recent = active.base == end && active.size() <= RECENT_BYTES;
+            if agrees && segment.base >= base && !self.marks.contains(end) && !is_recent {
+                return Ok(());
+            }
+            self.marks.insert(end);
+            segment = Rc::clone(&self.segments_from(end)[0]);
+        }
+    }
+
+    /// The caller holds the append lock.
+    async fn replay_active(
+        self: &Rc<Self>,
+        segment: &Rc<Segment>,
+        mut producers: ProducerStates,
+    ) -> Result<(), LogError> {
+        self.appender().drain().await?;
+        let replayed = self.replay_segment(segment, self.log_end(), &mut producers, None).await?;
+        let Some(aborted) = replayed else { return Ok(()) };
+        let _files = self.side_files_lock.lock().await;
+        self.set_aborted(segment, &aborted).await?;
+        let mut state = self.state.borrow_mut();
+        producers.on_log_start(Offset(state.log_start));
+        producers.on_high_watermark(Offset(self.high_watermark.get()));
+        producers.keep_batches_of(&state.producers);
+        state.producers = producers;
+        drop(state);
+        self.marks.remove(segment.base);
+        self.saved.set(None);
+        self.note_change();
+        Ok(())
+    }
+
+    /// Returns the transactions that the segment aborts; `None` if it has a hole.
+    async fn replay_segment(
+        &self,
+        segment: &Segment,
+        end: i64,
+        producers: &mut ProducerStates,
+        throttle: Option<&Throttle>,
+    ) -> Result<Option<Vec<AbortedTxn>>, LogError> {
+        if segment.health.has_holes() {
+            return Ok(None);
+        }
+        let cx = &self.site.cx;
+        segment.load_sidecar(cx).await?;
+        let checksums = segment.checksums();
+        let reader = RawReader::open(cx, segment, segment.size(), checksums, throttle).await?;
+        let mut walk = Walk::new(reader, self.epochs(Clone::clone), 0, segment.base..end);
+        let mut aborted = Vec::new();
+        loop {
+            self.check_open()?;
+            match walk.next().await? {
+                Step::Batch(found) => aborted.extend(replay(producers, &found, cx.rt.wall_ms())),
+                Step::Hole(_) => {
+                    segment.health.suspect();
+                    return Ok(None);
+                }
+                Step::End => break,
+            }
+            producers.on_high_watermark(Offset(walk.next_offset().min(self.high_watermark.get())));
+        }
+        Ok(Some(aborted))
+    }
+
+    /// The newest sound snapshot of those at `offsets`; an empty state at `start` without one.
+    async fn stored_producers(
+        &self,
+        offsets: impl DoubleEndedIterator<Item = i64>,
+        start: i64,
+    ) -> Result<ProducerStates, LogError> {
+        let cx = &self.site.cx;
+        load_snapshot(&cx.rt, &self.site.path(), offsets, cx.producer_limits(), start).await
+    }
+
+    /// Replaces a segment's transaction index. The caller holds the lock of the side files.
+    async fn set_aborted(
+        &self,
+        segment: &Rc<Segment>,
+        aborted: &[AbortedTxn],
+    ) -> Result<(), LogError> {
+        segment.start_txns();
+        segment.note_aborted(aborted);
+        let path = segment.path(FileKind::TxnIndex);
+        match segment.txns_to_save().filter(|bytes| !bytes.is_empty()) {
+            Some(bytes) => {
+                let saved = self.save_txns(segment, &bytes).await;
+                saved.map_err(|error| LogError::io("write", &path, &error))
+            }
+            None => remove_if_there(&self.site.cx.rt, &path).await,
+        }
+    }
+}
+
+/// An active segment up to this size is replayed in any case; appends wait meanwhile.
+const RECENT_BYTES: u64 = 16 << 20;
+
+/// Whether `stored` knows all that the replay has learnt.
+fn agrees(replayed: &ProducerStates, stored: &ProducerStates) -> bool {
+    let facts = |it: ActiveProducer| {
+        (it.producer_id, it.producer_epoch, it.last_sequence, it.current_txn_first)
+    };
+    let stored: std::collections::BTreeSet<_> = stored.active().map(facts).collect();
+    replayed.active().all(|producer| stored.contains(&facts(producer)))
+}

@@ -1,0 +1,377 @@
+//! Writes a damaged segment anew and swaps it in, by the steps of compaction: a crash leaves the old segment or
+//! the new one. The damaged bytes are set aside first.
+
+use std::ops::Range;
+use std::rc::Rc;
+
+use super::super::clean::sink::Sink;
+use super::super::epochs::EpochCache;
+use super::super::segment::Segment;
+use super::super::{FileKind, Log, Throttle, aside};
+use super::fetch::{OtherReplicas, Piece, Wanted};
+use super::health::Hole;
+use super::raw::RawReader;
+use super::walk::{Step, Walk};
+use crate::batch::header::{Attributes, BatchHeader, BatchView, HEADER_BYTES, seal};
+use crate::error::LogError;
+use crate::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
+use crate::producer::ProducerStates;
+
+/// A segment that is being written in the place of `old`.
+struct Rewrite<'a> {
+    old: Rc<Segment>,
+    sink: Sink<'a>,
+    /// The offset after the last batch in the sink.
+    next: i64,
+    /// Leader epochs of the fetched batches, and where they start.
+    epochs: Vec<(i32, i64)>,
+    fetched_bytes: u64,
+    /// Records were given up, so the new segment does not count as a repair.
+    has_lost: bool,
+}
+
+/// A segment whose `.cleaned` files are durable.
+struct Staged {
+    old: Rc<Segment>,
+    fresh: Rc<Segment>,
+    epochs: Vec<(i32, i64)>,
+    fetched_bytes: u64,
+    /// Records were given up, so the new segment does not count as a repair.
+    has_lost: bool,
+}
+
+impl Log {
+    /// Fills the holes of one segment from any replicas that have their records.
+    pub(super) async fn patch(
+        self: &Rc<Self>,
+        segment: &Rc<Segment>,
+        replicas: &dyn OtherReplicas,
+        throttle: &Throttle,
+    ) -> Result<(), LogError> {
+        // A segment is copied only if that gains something.
+        for hole in segment.health.holes() {
+            let wanted = self.wanted(hole.offsets);
+            if wanted.offsets.is_empty()
+                || wanted.fetch_from_any(replicas, !hole.is_certain).await.is_some()
+            {
+                return self.rewrite(segment, Some(replicas), throttle).await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Replaces the holes of one segment with batches without records.
+    pub(super) async fn discard_holes(
+        self: &Rc<Self>,
+        segment: &Rc<Segment>,
+        throttle: &Throttle,
+    ) -> Result<(), LogError> {
+        self.rewrite(segment, None, throttle).await
+    }
+
+    async fn rewrite(
+        self: &Rc<Self>,
+        segment: &Rc<Segment>,
+        replicas: Option<&dyn OtherReplicas>,
+        throttle: &Throttle,
+    ) -> Result<(), LogError> {
+        self.close_segment(segment).await?;
+        let truncations = self.truncations.get();
+        let swapped = async {
+            let staged = self.stage_patched(segment, replicas, throttle).await?;
+            self.swap_in(staged, truncations).await
+        };
+        let swapped = swapped.await;
+        self.clean_up(std::slice::from_ref(segment), &swapped).await;
+        swapped
+    }
+
+    async fn stage_patched(
+        self: &Rc<Self>,
+        old: &Rc<Segment>,
+        replicas: Option<&dyn OtherReplicas>,
+        throttle: &Throttle,
+    ) -> Result<Staged, LogError> {
+        let (cx, holes) = (&self.site.cx, old.health.holes());
+        let end = self.next_base(old).ok_or(LogError::Retry)?;
+        let mut rewrite = self.begin_rewrite(old).await?;
+        old.load_sidecar(cx).await?;
+        let reader = RawReader::open(cx, old, old.size(), old.checksums(), Some(throttle)).await?;
+        let mut walk = Walk::new(reader, self.epochs(Clone::clone), 0, old.base..end);
+        loop {
+            self.check_open()?;
+            let (hole, is_last) = match walk.next().await? {
+                Step::Batch(found) => {
+                    let bytes = found.position..found.position + found.header.size() as u64;
+                    rewrite.push(&found.header, &walk.reader.copy(bytes).await?).await?;
+                    continue;
+                }
+                Step::Hole(hole) => (Some(hole), false),
+                Step::End => (holes.last().filter(|it| it.bytes.is_empty()).cloned(), true),
+            };
+            if let Some(hole) = hole {
+                self.fill(&mut rewrite, &hole, replicas).await?;
+            }
+            if is_last {
+                break;
+            }
+        }
+        // The replay that follows corrects them, should the holes have hidden any.
+        if let Ok(txns) = old.txns(cx).await {
+            txns.borrow().entries().iter().for_each(|txn| rewrite.sink.note_aborted(*txn));
+        }
+        rewrite.finish().await
+    }
+
+    /// Adds what the replicas have of a hole. Without replicas its records are given up.
+    async fn fill(
+        &self,
+        rewrite: &mut Rewrite<'_>,
+        hole: &Hole,
+        replicas: Option<&dyn OtherReplicas>,
+    ) -> Result<(), LogError> {
+        let mut wanted = self.wanted(hole.offsets.start.max(rewrite.next)..hole.offsets.end);
+        while let Some(replicas) = replicas.filter(|_| !wanted.offsets.is_empty()) {
+            self.check_open()?;
+            let Some(piece) = wanted.fetch_from_any(replicas, !hole.is_certain).await else {
+                rewrite.keep_hole(hole);
+                return Ok(());
+            };
+            rewrite.push_piece(&mut wanted, &piece, |_| ()).await?;
+        }
+        let rest = rewrite.next.max(hole.offsets.start)..hole.offsets.end;
+        if rest.end > rest.start.max(self.log_start()) {
+            rewrite.has_lost = true;
+            tracing::warn!(
+                partition = &*self.site.name,
+                first_offset = rest.start,
+                last_offset = rest.end - 1,
+                "no replica has records at these offsets; consumers skip them from now on"
+            );
+        }
+        self.push_empty(rewrite, rest).await
+    }
+
+    /// Replaces all closed segments of a compacted log with those of one replica. Replicas compact at different
+    /// times, so a mixture could keep a record whose tombstone the other replica has removed.
+    pub(super) async fn refetch_whole(
+        self: &Rc<Self>,
+        replicas: &dyn OtherReplicas,
+        throttle: &Throttle,
+    ) -> Result<(), LogError> {
+        let damaged = self.segments_with_holes().pop();
+        if damaged.is_none() && !self.marks.must_refetch() {
+            return Ok(());
+        }
+        // The active segment of a follower may hold what its leader had compacted already.
+        if !self.marks.must_refetch() || self.active().health.has_holes() {
+            self.close_segment(&self.active()).await?;
+            self.marks.set_must_refetch(true);
+        }
+        let through = damaged.map_or(i64::MIN, |it| it.base).max(self.high_watermark.get() - 1);
+        let mut old = self.segments_from(self.log_start());
+        old.pop();
+        old.retain(|segment| segment.base <= through);
+        for replica in 0..replicas.count() {
+            let swapped = self.refetch_from(&old, (replicas, replica), throttle).await;
+            self.clean_up(&old, &swapped).await;
+            if swapped? {
+                self.marks.set_must_refetch(false);
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// False if the replica cannot supply all of it.
+    async fn refetch_from(
+        self: &Rc<Self>,
+        old: &[Rc<Segment>],
+        (replicas, replica): (&dyn OtherReplicas, usize),
+        throttle: &Throttle,
+    ) -> Result<bool, LogError> {
+        let (cx, truncations) = (&self.site.cx, self.truncations.get());
+        let Some(first) = old.first() else { return Ok(true) };
+        // The replica is most likely to be damaged where this one is; that must not cost a download of the log.
+        for hole in old.iter().flat_map(|segment| segment.health.holes()) {
+            let wanted = self.wanted(hole.offsets);
+            if !wanted.offsets.is_empty() && wanted.fetch_from(replicas, replica).await.is_none() {
+                return Ok(false);
+            }
+        }
+        let mut producers = ProducerStates::new(cx.producer_limits(), Offset(first.base));
+        let mut staged = Vec::new();
+        for segment in old {
+            let offsets = segment.base..self.next_base(segment).ok_or(LogError::Retry)?;
+            let mut rewrite = self.begin_rewrite(segment).await?;
+            let (mut wanted, mut aborted) = (self.wanted(offsets.clone()), Vec::new());
+            while !wanted.offsets.is_empty() {
+                self.check_open()?;
+                let Some(piece) = wanted.fetch_from(replicas, replica).await else {
+                    return Ok(false);
+                };
+                let (began, before) = (cx.rt.now(), rewrite.fetched_bytes);
+                let replay = |batch: &BatchView<'_>| {
+                    aborted.extend(producers.replay(batch, cx.rt.wall_ms()).unwrap_or_default());
+                };
+                rewrite.push_piece(&mut wanted, &piece, replay).await?;
+                if rewrite.sink.segment.size() > SEGMENT_BYTES_MAX {
+                    // That replica has yet to compact these offsets.
+                    return Ok(false);
+                }
+                let bytes = usize::try_from(rewrite.fetched_bytes - before).unwrap_or(usize::MAX);
+                throttle.pause(bytes, began).await;
+            }
+            aborted.into_iter().for_each(|txn| rewrite.sink.note_aborted(txn));
+            let rest = rewrite.next..offsets.end;
+            self.push_empty(&mut rewrite, rest).await?;
+            staged.push(rewrite.finish().await?);
+            self.marks.insert(segment.base);
+        }
+        self.save_marks().await?;
+        self.cleaned_through.set(None);
+        for staged in staged {
+            self.swap_in(staged, truncations).await?;
+        }
+        Ok(true)
+    }
+
+    async fn begin_rewrite(&self, old: &Rc<Segment>) -> Result<Rewrite<'_>, LogError> {
+        let sink = Sink::begin(&self.site, old.base, self.config().index_interval_bytes).await?;
+        let (old, next) = (Rc::clone(old), old.base);
+        Ok(Rewrite { old, sink, next, epochs: Vec::new(), fetched_bytes: 0, has_lost: false })
+    }
+
+    /// Adds a batch without records, as compaction leaves them: it says that nothing is missing at `offsets`.
+    async fn push_empty(&self, to: &mut Rewrite<'_>, offsets: Range<i64>) -> Result<(), LogError> {
+        if offsets.is_empty() {
+            return Ok(());
+        }
+        // Only the last offset: a follower whose log ends inside of a batch could not append it.
+        let first = offsets.end - 1;
+        let epoch = self.epochs(|epochs| epochs.at(first));
+        let header = BatchHeader {
+            base_offset: Offset(first),
+            length: EMPTY_LENGTH,
+            leader_epoch: epoch.map_or(LeaderEpoch::NONE, LeaderEpoch),
+            crc: 0,
+            attributes: Attributes::default(),
+            last_offset_delta: 0,
+            base_timestamp: -1,
+            // Without a timestamp, retention would count from now and hold back all later segments.
+            max_timestamp: 0,
+            producer_id: ProducerId(-1),
+            producer_epoch: ProducerEpoch(-1),
+            base_sequence: -1,
+            records_count: 0,
+        };
+        let mut batch = header.encode();
+        seal(&mut batch);
+        to.push(&header, &batch).await
+    }
+
+    async fn swap_in(self: &Rc<Self>, staged: Staged, truncations: u64) -> Result<(), LogError> {
+        let Staged { old, fresh, mut epochs, fetched_bytes, has_lost } = staged;
+        let cx = &self.site.cx;
+        // Readers finish on the open file after its name belongs to the new segment.
+        old.pin(cx);
+        let file = old.file(cx).await?;
+        old.load_sidecar(cx).await?;
+        if old.with_indexes(|_| ()).is_none() {
+            self.load_indexes(&old).await?;
+        }
+        drop(old.txns(cx).await);
+        let holes = old.health.holes();
+        for hole in holes.iter().filter(|hole| !hole.bytes.is_empty()) {
+            let name = FileKind::Log.name(old.base);
+            match aside::copy(&self.site, &file, hole.bytes.start, hole.bytes.end, &name).await {
+                Ok(_) => cx.metrics.set_aside_bytes.add(hole.bytes.end - hole.bytes.start),
+                Err(error) => {
+                    let partition = &*self.site.name;
+                    tracing::warn!(partition, %error, "cannot set the damaged bytes aside");
+                }
+            }
+        }
+        self.leave_journal().await?;
+        self.swap(&fresh, std::slice::from_ref(&old), truncations).await?;
+        // Recovery could not see the epochs that began inside of a hole.
+        let mut state = self.state.borrow_mut();
+        epochs.extend_from_slice(state.epochs.entries());
+        epochs.sort_unstable();
+        let log_start = state.log_start;
+        state.epochs = EpochCache::from_entries(epochs);
+        state.epochs.truncate_start(log_start);
+        drop(state);
+        self.note_change();
+        self.uncleanable.set(false);
+        cx.metrics.repaired_bytes.add(fetched_bytes);
+        if !holes.is_empty() && !fresh.health.has_holes() && !has_lost {
+            cx.metrics.segments_repaired.inc();
+            self.site.repairs.update(|count| count.saturating_add(1));
+        }
+        Ok(())
+    }
+
+    /// Removes what a rewrite has left of segments that were not replaced.
+    async fn clean_up<T>(&self, old: &[Rc<Segment>], result: &Result<T, LogError>) {
+        // The next start finishes a swap that has failed half-way.
+        if matches!(result, Err(LogError::Failed { .. })) {
+            return;
+        }
+        for segment in old.iter().rev() {
+            self.discard_cleaned(segment.base).await;
+            if self.contains(segment) && self.next_base(segment).is_some() {
+                segment.unpin(&self.site.cx);
+            }
+        }
+    }
+}
+
+impl Rewrite<'_> {
+    async fn push(&mut self, header: &BatchHeader, batch: &[u8]) -> Result<(), LogError> {
+        self.next = header.next_offset().0;
+        self.sink.push(batch).await
+    }
+
+    async fn push_piece(
+        &mut self,
+        wanted: &mut Wanted,
+        piece: &Piece,
+        mut see: impl FnMut(&BatchView<'_>),
+    ) -> Result<(), LogError> {
+        for (header, batch) in piece.batches() {
+            if self.epochs.last().is_none_or(|(epoch, _)| *epoch < header.leader_epoch.0) {
+                self.epochs.push((header.leader_epoch.0, header.base_offset.0));
+            }
+            BatchView::decode(batch).iter().for_each(&mut see);
+            self.fetched_bytes += batch.len() as u64;
+            self.push(header, batch).await?;
+        }
+        wanted.advance(piece);
+        Ok(())
+    }
+
+    /// Leaves zeros for offsets that no replica could supply, so that any later examination finds the hole.
+    fn keep_hole(&mut self, hole: &Hole) {
+        let start = self.sink.segment.size();
+        let bytes = if hole.is_certain { HEADER_BYTES } else { 0 };
+        self.sink.push_zeros(bytes);
+        let (bytes, offsets) = (start..start + bytes as u64, self.next..hole.offsets.end);
+        self.next = hole.offsets.end;
+        let hole = Hole { bytes, offsets, is_certain: hole.is_certain, why: KEPT.into() };
+        self.sink.segment.health.push_hole(hole);
+    }
+
+    async fn finish(self) -> Result<Staged, LogError> {
+        let Self { old, sink, epochs, fetched_bytes, has_lost, .. } = self;
+        let fresh = sink.finish().await?;
+        Ok(Staged { old, fresh, epochs, fetched_bytes, has_lost })
+    }
+}
+
+/// The length field of a batch without records.
+const EMPTY_LENGTH: i32 = 49;
+/// Indexes hold positions as 31 bits, and one more response must fit.
+const SEGMENT_BYTES_MAX: u64 = (2 << 30) - (128 << 20);
+/// Why there is a hole in a segment that was rewritten.
+const KEPT: &str = "no other replica could supply the records";

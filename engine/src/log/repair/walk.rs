@@ -1,0 +1,176 @@
+//! Divides a segment file into sound batches and holes.
+//!
+//! A batch's own checksum covers neither its offset nor its leader epoch. They have to agree with the
+//! neighbouring batches and the log's leader epochs: the more strictly, the less the block checksums vouch for them.
+
+use std::ops::Range;
+
+use super::super::epochs::EpochCache;
+use super::super::scan::{CONTROL_MAX, Found};
+use super::health::Hole;
+use super::raw::{Blocks, RawReader};
+use crate::batch::header::{BatchHeader, HEADER_BYTES, MAGIC};
+use crate::batch::legacy::{StoredSum, stored_header};
+use crate::error::LogError;
+
+/// What comes next in a file.
+pub(super) enum Step {
+    Batch(Found),
+    Hole(Hole),
+    End,
+}
+
+/// A walk from the start of a segment to its end.
+pub(super) struct Walk<'a> {
+    pub(super) reader: RawReader<'a>,
+    epochs: EpochCache,
+    position: u64,
+    /// The offsets that the rest of the file may hold.
+    offsets: Range<i64>,
+    /// Header of the batch that ends at `position`.
+    before: Option<BatchHeader>,
+}
+
+impl<'a> Walk<'a> {
+    /// From `position` on, where the file may hold `offsets`.
+    pub(super) fn new(
+        reader: RawReader<'a>,
+        epochs: EpochCache,
+        position: u64,
+        offsets: Range<i64>,
+    ) -> Self {
+        Self { reader, epochs, position, offsets, before: None }
+    }
+
+    /// The offset after the last sound batch, or after the last hole.
+    pub(super) fn next_offset(&self) -> i64 {
+        self.offsets.start
+    }
+
+    pub(super) async fn next(&mut self) -> Result<Step, LogError> {
+        if self.position >= self.reader.len() {
+            return Ok(Step::End);
+        }
+        match self.batch_at(self.position).await? {
+            Ok(found) => {
+                self.position += found.header.size() as u64;
+                self.offsets.start = found.header.next_offset().0;
+                self.before = Some(found.header);
+                Ok(Step::Batch(found))
+            }
+            Err(why) => Ok(Step::Hole(self.skip_hole(&why).await?)),
+        }
+    }
+
+    /// Moves from the damage at the position to the next sound batch, or to the end.
+    pub(super) async fn skip_hole(&mut self, why: &str) -> Result<Hole, LogError> {
+        self.before = None;
+        let (position, offset) = match self.next_sound_batch().await? {
+            Some(found) => (found.position, found.header.base_offset.0),
+            None => (self.reader.len(), self.offsets.end),
+        };
+        let (bytes, offsets) = (self.position..position, self.offsets.start..offset);
+        (self.position, self.offsets.start) = (position, offset);
+        Ok(Hole { bytes, offsets, is_certain: true, why: why.into() })
+    }
+
+    async fn next_sound_batch(&mut self) -> Result<Option<Found>, LogError> {
+        // Most damage spares the length. Trusting it also passes over batches that a record holds as its value.
+        if let Some(header) = self.header_at(self.position).await? {
+            let after = self.position + header.size() as u64;
+            let expected = self.offsets.start + i64::from(header.last_offset_delta) + 1;
+            if let Ok(found) = self.batch_at(after).await?
+                && found.header.base_offset.0 == expected
+            {
+                return Ok(Some(found));
+            }
+        }
+        let mut magic_at = self.position + 1 + MAGIC_AT;
+        loop {
+            let bytes = self.reader.bytes_at(magic_at).await?;
+            if bytes.is_empty() {
+                return Ok(None);
+            }
+            let Some(index) = bytes.iter().position(|byte| *byte == MAGIC as u8) else {
+                magic_at += bytes.len() as u64;
+                continue;
+            };
+            magic_at += index as u64;
+            if let Ok(found) = self.batch_at(magic_at - MAGIC_AT).await? {
+                return Ok(Some(found));
+            }
+            magic_at += 1;
+        }
+    }
+
+    /// The batch at `position`, or why there is no sound one.
+    async fn batch_at(&mut self, position: u64) -> Result<Result<Found, String>, LogError> {
+        let head = self.reader.copy(position..position + HEADER_BYTES as u64).await?;
+        let header = match stored_header(&head) {
+            Ok(header) => header,
+            Err(error) => return Ok(Err(error.to_string())),
+        };
+        let end = position + header.size() as u64;
+        if end > self.reader.len() {
+            return Ok(Err("a batch is cut short".to_owned()));
+        }
+        let last = header.base_offset.0.saturating_add(header.last_offset_delta.into());
+        if !self.offsets.contains(&header.base_offset.0) || !self.offsets.contains(&last) {
+            return Ok(Err("a batch has offsets that cannot be there".to_owned()));
+        }
+        let mut sum = StoredSum::new(&head);
+        let covered = position + sum.covers_from() as u64..end;
+        self.reader.visit(covered, |bytes| sum.add(bytes)).await?;
+        if sum.finish() != header.crc {
+            return Ok(Err("checksum does not hold".to_owned()));
+        }
+        if !self.is_in_place(position, &header).await? {
+            return Ok(Err("a batch has a wrong offset or leader epoch".to_owned()));
+        }
+        let control = match header.attributes.is_control() && header.size() <= CONTROL_MAX {
+            true => Some(self.reader.copy(position..end).await?),
+            false => None,
+        };
+        Ok(Ok(Found { position, header, control }))
+    }
+
+    /// Whether the offset and leader epoch of a batch with a good checksum can be believed.
+    async fn is_in_place(&mut self, position: u64, header: &BatchHeader) -> Result<bool, LogError> {
+        let blocks = self.reader.blocks(position..position + MAGIC_AT);
+        let end = position + header.size() as u64;
+        let after = self.header_at(end).await?;
+        let next = match end == self.reader.len() {
+            true => Some(self.offsets.end),
+            false => after.map(|after| after.base_offset.0),
+        };
+        let is_anchored =
+            header.base_offset.0 == self.offsets.start || next == Some(header.next_offset().0);
+        if blocks == Blocks::Bad {
+            return Ok(is_anchored && self.has_known_epoch(header));
+        }
+        // Compaction leaves gaps, but it never makes batches overlap.
+        let overlaps = next.is_some_and(|next| next < header.next_offset().0);
+        // Where the leader epochs disagree with several batches in a row, it is they that are wrong.
+        let mut neighbours = self.before.iter().chain(&after).peekable();
+        // A block's checksum may have been computed from bytes that were damaged already, so disorder counts.
+        let is_in_order = self.before.is_none_or(|it| it.leader_epoch <= header.leader_epoch)
+            && after.is_none_or(|it| header.leader_epoch <= it.leader_epoch);
+        let is_odd_one = !(self.has_known_epoch(header) || is_in_order && blocks == Blocks::Good)
+            && neighbours.peek().is_some()
+            && neighbours.all(|neighbour| self.has_known_epoch(neighbour));
+        Ok((is_anchored || !overlaps) && !is_odd_one)
+    }
+
+    fn has_known_epoch(&self, header: &BatchHeader) -> bool {
+        let epoch = header.leader_epoch.0;
+        epoch == -1 || self.epochs.at(header.base_offset.0).map_or(epoch >= 0, |it| it == epoch)
+    }
+
+    async fn header_at(&mut self, position: u64) -> Result<Option<BatchHeader>, LogError> {
+        let head = self.reader.copy(position..position + HEADER_BYTES as u64).await?;
+        Ok(stored_header(&head).ok())
+    }
+}
+
+/// Offset, length and leader epoch come before the magic byte.
+const MAGIC_AT: u64 = 16;

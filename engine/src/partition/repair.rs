@@ -1,0 +1,124 @@
+//! Damage in a partition's files, and its repair. The steps are in [`crate::log`]'s `repair`.
+
+use std::ops::Range;
+use std::rc::Rc;
+
+use super::Partition;
+use crate::error::LogError;
+use crate::ids::{LeaderEpoch, Offset};
+use crate::log::{OtherReplicas, ReadRange, Throttle};
+
+impl Partition {
+    /// Whether damage is known or suspected.
+    #[must_use]
+    pub fn needs_repair(&self) -> bool {
+        self.log.needs_repair()
+    }
+
+    /// Whether a part of the log waits for [`Partition::examine`].
+    #[must_use]
+    pub fn is_suspect(&self) -> bool {
+        self.log.is_suspect()
+    }
+
+    /// The offsets that this replica cannot serve, in order.
+    #[must_use]
+    pub fn damaged_ranges(&self) -> Vec<Range<Offset>> {
+        self.log.damaged_ranges()
+    }
+
+    /// How many segments and files were repaired since the partition was opened.
+    #[must_use]
+    pub fn repairs(&self) -> u32 {
+        self.log.site.repairs.get()
+    }
+
+    /// Sets the last batch aside if its leader epoch is damaged: it lies after `current`, the partition's. No
+    /// checksum covers that field. Such a log would win every election, and could neither lead nor follow. To be
+    /// called before the partition has a role.
+    ///
+    /// # Errors
+    /// When the log cannot be truncated.
+    pub async fn cut_future_epoch(self: &Rc<Self>, current: LeaderEpoch) -> Result<(), LogError> {
+        let unconfirmed = self.recovery.unconfirmed_epoch;
+        let Some((epoch, offset)) = unconfirmed.filter(|(epoch, _)| *epoch > current.0) else {
+            return Ok(());
+        };
+        self.cx.metrics.damage_found.inc();
+        tracing::error!(
+            partition = &*self.name(),
+            "the last batch, at offset {offset}, is damaged and set aside: it has leader epoch {epoch}, and the \
+             partition's is {current}"
+        );
+        let _segments = self.log.segments_lock.lock().await;
+        let _appends = self.log.append_lock.lock().await;
+        self.log.truncate_aside(offset).await?;
+        let high_watermark = Offset(self.log.high_watermark.get());
+        self.log.producers_mut(|producers| producers.on_high_watermark(high_watermark));
+        Ok(())
+    }
+
+    /// Whether opening has taken bytes off the log's end.
+    #[must_use]
+    pub fn was_cut(&self) -> bool {
+        let is_gone = |(_, offset): (i32, i64)| offset >= self.log.log_end();
+        self.recovery.cut_bytes > 0 || self.recovery.unconfirmed_epoch.is_some_and(is_gone)
+    }
+
+    /// Reads the records above the high watermark that recovery has not read. Damage there makes the log
+    /// [suspect](Partition::is_suspect): no other replica may have them.
+    pub async fn check_uncommitted(self: &Rc<Self>) {
+        let (mut from, below) = (self.log.high_watermark.get(), self.recovery.rescanned_from);
+        while from < below {
+            let range = ReadRange { from, below, max_bytes: 1 << 20, at_least_one: true };
+            match self.log.read(range).await {
+                Ok(read) if read.until > from => from = read.until,
+                Ok(_) | Err(_) => return,
+            }
+        }
+    }
+
+    /// Reads the whole log, and notes the damage in it.
+    ///
+    /// # Errors
+    /// When the log is closed, or a part of it could not be examined.
+    pub async fn scrub(self: &Rc<Self>, throttle: &Throttle) -> Result<(), LogError> {
+        self.log.scrub(throttle).await
+    }
+
+    /// Finds out what is damaged in the segments that a read or the recovery has doubted.
+    ///
+    /// # Errors
+    /// What the file system reports; the segments stay suspect.
+    pub async fn examine(self: &Rc<Self>, throttle: &Throttle) -> Result<(), LogError> {
+        self.log.examine_suspects(throttle).await
+    }
+
+    /// Replaces the damaged ranges that other replicas have. Appends and reads go on, in any role.
+    ///
+    /// # Errors
+    /// What the file system reports, or `Retry` if the log changed meanwhile. What was repaired stays so.
+    pub async fn repair(
+        self: &Rc<Self>,
+        replicas: &dyn OtherReplicas,
+        throttle: &Throttle,
+    ) -> Result<(), LogError> {
+        let repaired = self.log.repair(replicas, throttle).await;
+        // The last stable offset may have moved.
+        self.changed();
+        repaired
+    }
+
+    /// Gives up for good the damaged records that `replicas` cannot supply now, so that consumers and followers
+    /// pass over them. Their bytes are set aside. Returns their offsets.
+    ///
+    /// # Errors
+    /// As [`Partition::repair`].
+    pub async fn discard_damaged(
+        self: &Rc<Self>,
+        replicas: &dyn OtherReplicas,
+        throttle: &Throttle,
+    ) -> Result<Vec<Range<Offset>>, LogError> {
+        self.log.discard_damaged(replicas, throttle).await
+    }
+}

@@ -1,0 +1,358 @@
+//! Repair of damaged segments from other replicas, and what is served until then.
+
+use std::cell::Cell;
+use std::ops::Range;
+use std::path::PathBuf;
+use std::rc::Rc;
+
+use config::TopicConfig;
+use futures_util::FutureExt;
+use futures_util::future::LocalBoxFuture;
+
+use super::kit::*;
+use super::restart::{on, world};
+use crate::batch::header::Batches;
+use crate::ids::{LeaderEpoch, Offset};
+use crate::log::{Fetched, OtherReplicas, Throttle};
+use crate::partition::*;
+use crate::rt::sim::{Crash, NodeId, World};
+use crate::rt::{OpenMode, Rt};
+
+/// Replicas in memory: the bytes of the whole log, and for each the offsets that it cannot serve.
+pub(super) struct Copies {
+    log: Vec<u8>,
+    damaged: Vec<Range<i64>>,
+    fetched_bytes: Cell<usize>,
+}
+
+impl Copies {
+    pub(super) fn of(log: &[u8], damaged: &[Range<i64>]) -> Self {
+        Self { log: log.to_vec(), damaged: damaged.to_vec(), fetched_bytes: Cell::new(0) }
+    }
+
+    pub(super) fn sound(log: &[u8]) -> Self {
+        Self::of(log, std::slice::from_ref(&(0..0)))
+    }
+}
+
+impl OtherReplicas for Copies {
+    fn count(&self) -> usize {
+        self.damaged.len()
+    }
+
+    fn fetch(&self, replica: usize, from: Offset, _: bool) -> LocalBoxFuture<'_, Fetched> {
+        let batches = Batches::new(&self.log).map(|batch| batch.expect("whole"));
+        let batches = batches.skip_while(|batch| batch.last_offset() < from).take(3);
+        let sound = batches.take_while(|it| !self.damaged[replica].contains(&it.base_offset.0));
+        let bytes: Vec<u8> = sound.flat_map(|batch| batch.bytes().to_vec()).collect();
+        self.fetched_bytes.set(self.fetched_bytes.get() + bytes.len());
+        let fetched = if bytes.is_empty() { Fetched::Unavailable } else { Fetched::Batches(bytes) };
+        std::future::ready(fetched).boxed_local()
+    }
+}
+
+pub(super) fn unthrottled(rt: &Rt) -> Throttle {
+    Throttle::new(rt, f64::MAX)
+}
+
+pub(super) async fn repair(rt: &Rt, partition: &Rc<Partition>, copies: &Copies) {
+    let throttle = unthrottled(rt);
+    partition.scrub(&throttle).await.expect("scrubbed");
+    partition.examine(&throttle).await.expect("examined");
+    partition.repair(copies, &throttle).await.expect("repaired");
+}
+
+pub(super) async fn whole_log(partition: &Rc<Partition>) -> Vec<u8> {
+    let (mut bytes, mut offset) = (Vec::new(), partition.offsets().log_start.0);
+    while offset < partition.offsets().high_watermark.0 {
+        let read = joined(&partition.read(from(offset, 300_000)).await.expect("readable"));
+        offset = Batches::new(&read).last().expect("a batch").expect("whole").next_offset().0;
+        bytes.extend(read);
+    }
+    bytes
+}
+
+const BATCHES: i64 = 50;
+
+/// Segments at 0, 19 and 38.
+fn config() -> TopicConfig {
+    TopicConfig { segment_bytes: 100_000, retention_ms: None, ..TopicConfig::default() }
+}
+
+fn size() -> u64 {
+    batch(0, 1, 5_000).len() as u64
+}
+
+fn file(base: i64, suffix: &str) -> PathBuf {
+    partition_dir().join(format!("{base:020}.{suffix}"))
+}
+
+/// A stopped node with one log of an idempotent producer, and that log's bytes.
+fn filled(config: fn() -> TopicConfig, is_clean: bool) -> (World, NodeId, Vec<u8>) {
+    let (world, node) = world(31);
+    let log = on(&world, node, async move |rt| {
+        let kit = Kit::start(&rt).await;
+        let partition = kit.lead(config(), 0).await;
+        for tag in 0..BATCHES {
+            let producer = Some((7, 0, i32::try_from(tag).expect("small")));
+            produce(&partition, batch_at(tag as u64, 1, 5_000, rt.wall_ms(), producer)).await;
+        }
+        let log = whole_log(&partition).await;
+        if is_clean {
+            partition.close().await.expect("closes");
+            kit.stop(1).await;
+        }
+        log
+    });
+    world.crash(node, Crash::Kill);
+    world.restart(node);
+    (world, node, log)
+}
+
+fn flip(world: &World, node: NodeId, offset: i64, byte: u64) {
+    let base = offset / 19 * 19;
+    let position = (offset - base) as u64 * size() + byte;
+    world.flip_bit(node, &file(base, "log"), position, 1).expect("there");
+}
+
+fn ranges(partition: &Partition) -> Vec<(i64, i64)> {
+    partition.damaged_ranges().iter().map(|range| (range.start.0, range.end.0)).collect()
+}
+
+/// Every read returns the right bytes from its offset on, or fails. Returns the offsets that fail.
+async fn unreadable(partition: &Rc<Partition>, log: &[u8]) -> Vec<i64> {
+    let mut failed = Vec::new();
+    for offset in 0..BATCHES {
+        match partition.read(from(offset, 20_000)).await {
+            Ok(read) => {
+                let expected = &log[(offset as u64 * size()) as usize..];
+                assert!(read.bytes > 0 && expected.starts_with(&joined(&read)), "offset {offset}");
+            }
+            Err(_) => failed.push(offset),
+        }
+    }
+    failed
+}
+
+#[test]
+fn a_flipped_bit_in_any_field_is_never_served_and_is_repaired() {
+    // Offset, length, leader epoch, magic, checksum, records; in closed segments and the active one.
+    let bytes = [0, 3, 7, 8, 11, 15, 16, 18, 26, 900];
+    for (is_clean, offset) in [(true, 0), (true, 18), (true, 48), (false, 25), (false, 44)] {
+        for byte in bytes {
+            let (world, node, log) = filled(config, is_clean);
+            flip(&world, node, offset, byte);
+            on(&world, node, async move |rt| {
+                let case = format!("byte {byte} of offset {offset}");
+                let partition = Kit::start(&rt).await.lead(config(), 9).await;
+                assert_eq!(partition.offsets().log_end.0, BATCHES, "{case}");
+                assert!(unreadable(&partition, &log).await.contains(&offset), "{case}");
+                repair(&rt, &partition, &Copies::of(&log, &[])).await;
+                assert_eq!(unreadable(&partition, &log).await, [offset], "{case}");
+                let copies = Copies::sound(&log);
+                repair(&rt, &partition, &copies).await;
+                assert!(!partition.needs_repair(), "{case}");
+                assert!(whole_log(&partition).await == log, "{case}");
+                assert!(
+                    copies.fetched_bytes.get() as u64 <= 6 * size(),
+                    "only the range is fetched"
+                );
+                let files = rt.list_dir(&partition_dir()).await.expect("there");
+                let kept = files.iter().filter(|it| it.name.to_string_lossy().contains(".aside."));
+                assert_eq!(kept.count(), 1, "{case}");
+            });
+        }
+    }
+}
+
+#[test]
+fn each_range_comes_from_a_replica_that_has_it_and_the_rest_outlives_a_restart() {
+    let (world, node, log) = filled(config, true);
+    [3, 4, 9, 12].into_iter().for_each(|offset| flip(&world, node, offset, 900));
+    let copy = log.clone();
+    on(&world, node, async move |rt| {
+        let kit = Kit::start(&rt).await;
+        let partition = kit.lead(config(), 1).await;
+        repair(&rt, &partition, &Copies::of(&copy, &[4..10, 9..13])).await;
+        assert_eq!(ranges(&partition), [(9, 10)]);
+        assert_eq!(unreadable(&partition, &copy).await, [9]);
+        partition.close().await.expect("closes");
+        kit.stop(2).await;
+    });
+    on(&world, node, async move |rt| {
+        let partition = Kit::start(&rt).await.lead(config(), 2).await;
+        assert!(partition.needs_repair(), "without a scrub");
+        partition.examine(&unthrottled(&rt)).await.expect("examined");
+        assert_eq!(ranges(&partition), [(9, 10)]);
+        let discarded = partition.discard_damaged(&Copies::of(&log, &[]), &unthrottled(&rt)).await;
+        assert_eq!(discarded.expect("discarded"), std::slice::from_ref(&(Offset(9)..Offset(10))));
+        repair(&rt, &partition, &Copies::of(&log, &[])).await;
+        assert!(!partition.needs_repair());
+        let read = whole_log(&partition).await;
+        let counts = Batches::new(&read).map(|batch| batch.expect("whole").records_count);
+        let expected = (0..BATCHES).map(|offset| i32::from(offset != 9));
+        assert_eq!(counts.collect::<Vec<_>>(), expected.collect::<Vec<_>>());
+    });
+}
+
+#[test]
+fn a_segment_that_is_cut_short_or_gone_is_not_passed_over() {
+    let cuts = [(19, Some(3 * size())), (19, Some(3 * size() + 70)), (19, None), (0, None)];
+    for ((base, len), is_bare) in cuts.into_iter().flat_map(|cut| [(cut, false), (cut, true)]) {
+        let (world, node, log) = filled(config, true);
+        on(&world, node, async move |rt| {
+            let opened = rt.open(&file(base, "log"), OpenMode::ReadWrite).await.expect("there");
+            match len {
+                Some(len) => opened.truncate(len).await.expect("cut"),
+                None => rt.remove_file(&file(base, "log")).await.expect("there"),
+            }
+            for suffix in ["index", "timeindex", "blocks.odradek"].iter().filter(|_| is_bare) {
+                rt.remove_file(&file(base, suffix)).await.expect("there");
+            }
+            let case = format!("{base} {len:?} {is_bare}");
+            let partition = Kit::start(&rt).await.lead(config(), 1).await;
+            assert_eq!(partition.offsets().log_start.0, 0, "{case}");
+            assert!(unreadable(&partition, &log).await.contains(&(base + 18)), "{case}");
+            repair(&rt, &partition, &Copies::sound(&log)).await;
+            assert!(whole_log(&partition).await == log && !partition.needs_repair(), "{case}");
+        });
+    }
+}
+
+#[test]
+fn damaged_indexes_and_snapshots_are_rebuilt_without_another_replica() {
+    let places = [("index", 3), ("index", 15), ("timeindex", 2), ("snapshot", 20)];
+    for (suffix, byte) in places {
+        let (world, node, log) = filled(config, true);
+        let path = file(19, suffix);
+        let name = path.clone();
+        let sound = on(&world, node, async move |rt| rt.read_file(&name, 1 << 20).await);
+        world.flip_bit(node, &path, byte, 0).expect("there");
+        on(&world, node, async move |rt| {
+            let kit = Kit::start(&rt).await;
+            let partition = kit.lead(config(), 1).await;
+            unreadable(&partition, &log).await;
+            repair(&rt, &partition, &Copies::of(&log, &[])).await;
+            assert_eq!(unreadable(&partition, &log).await, [0_i64; 0], "{suffix}");
+            assert_eq!(kit.cx.metrics.files_rebuilt.get(), 1, "{suffix}");
+            let rebuilt = rt.read_file(&path, 1 << 20).await.expect("there");
+            assert_eq!(rebuilt.len(), sound.expect("there").len(), "{suffix}");
+            repair(&rt, &partition, &Copies::of(&log, &[])).await;
+            assert_eq!(kit.cx.metrics.files_rebuilt.get(), 1, "{suffix} is sound now");
+        });
+    }
+}
+
+#[test]
+fn retention_does_not_believe_a_damaged_time_index() {
+    let (world, node, _) = filled(config, true);
+    on(&world, node, async |rt| {
+        let long_ago = [&1_000_i64.to_be_bytes()[..], &[0, 0, 0, 1]].concat();
+        rt.write_file(&file(0, "timeindex"), &long_ago).await.expect("written");
+        let partition = Kit::start(&rt).await.lead(TopicConfig::default(), 1).await;
+        partition.housekeep(rt.wall_ms()).await.expect("done");
+        assert_eq!(partition.offsets().log_start.0, 0);
+        assert!(partition.is_suspect());
+    });
+}
+
+#[test]
+fn a_damaged_file_of_leader_epochs_is_rebuilt() {
+    let (world, node, _) = filled(config, true);
+    on(&world, node, async |rt| {
+        rt.write_file(&partition_dir().join("leader-epoch-checkpoint"), b"0\n1\n0 x")
+            .await
+            .unwrap();
+        let checkpoint = std::path::Path::new(ROOT).join("odradek-core-0.checkpoint");
+        rt.remove_file(&checkpoint).await.expect("there");
+        let partition = Kit::start(&rt).await.open(config()).await.expect("opens");
+        assert_eq!(partition.last_epoch(), Some(LeaderEpoch(0)));
+    });
+}
+
+#[test]
+fn a_retry_of_a_batch_that_was_in_a_hole_is_a_duplicate_after_the_repair() {
+    let (world, node, log) = filled(config, false);
+    flip(&world, node, 47, 900);
+    on(&world, node, async move |rt| {
+        let partition = Kit::start(&rt).await.lead(config(), 1).await;
+        assert_eq!(ranges(&partition), [(47, 48)], "recovery keeps the batches after it");
+        repair(&rt, &partition, &Copies::sound(&log)).await;
+        let again = batch_at(47, 1, 5_000, rt.wall_ms(), Some((7, 0, 47)));
+        assert_eq!(produce(&partition, again).await.first, Offset(47));
+    });
+}
+
+#[test]
+fn a_last_batch_with_an_epoch_of_the_future_is_set_aside() {
+    let (world, node, _) = filled(config, false);
+    flip(&world, node, BATCHES - 1, 13);
+    on(&world, node, async |rt| {
+        let partition = Kit::start(&rt).await.open(config()).await.expect("opens");
+        partition.cut_future_epoch(LeaderEpoch(3)).await.expect("cut");
+        assert_eq!(partition.offsets().log_end.0, BATCHES - 1);
+        assert_eq!(partition.last_epoch(), Some(LeaderEpoch(0)));
+    });
+}
+
+#[test]
+fn a_truncation_into_a_hole_keeps_the_offsets_below_it() {
+    let (world, node, log) = filled(config, true);
+    [20, 21, 22].into_iter().for_each(|offset| flip(&world, node, offset, 900));
+    on(&world, node, async move |rt| {
+        let partition = Kit::start(&rt).await.open(config()).await.expect("opens");
+        let epoch = LeaderEpoch(1);
+        partition.become_follower(FollowerSpec { epoch });
+        repair(&rt, &partition, &Copies::of(&log, &[])).await;
+        assert_eq!(partition.truncate_to(epoch, Offset(22)).await.expect("cut"), Offset(22));
+        assert_eq!(ranges(&partition), [(20, 22)]);
+        repair(&rt, &partition, &Copies::sound(&log)).await;
+        assert!(whole_log(&partition).await == log[..(22 * size()) as usize]);
+    });
+}
+
+#[test]
+fn a_compacted_log_is_fetched_whole_from_one_replica() {
+    fn compacted() -> TopicConfig {
+        let mut config = config();
+        (config.cleanup_policy.compact, config.cleanup_policy.delete) = (true, false);
+        config
+    }
+    let (world, node, log) = filled(config, true);
+    flip(&world, node, 25, 900);
+    on(&world, node, async move |rt| {
+        // The other replicas have compacted offset 2 away, and its tombstone at 25.
+        let kept = Batches::new(&log).map(|batch| batch.expect("whole"));
+        let kept = kept.filter(|batch| ![2, 25].contains(&batch.base_offset.0));
+        let cleaned: Vec<u8> = kept.flat_map(|batch| batch.bytes().to_vec()).collect();
+        let partition = Kit::start(&rt).await.lead(compacted(), 1).await;
+        repair(&rt, &partition, &Copies::of(&cleaned, &[5..6, 40..41])).await;
+        assert_eq!(ranges(&partition), [(25, 26)], "replicas are not mixed");
+        repair(&rt, &partition, &Copies::of(&cleaned, &[5..6, 0..0])).await;
+        assert!(whole_log(&partition).await == cleaned && !partition.needs_repair());
+    });
+}
+
+#[test]
+fn a_crash_at_any_moment_of_a_repair_loses_nothing() {
+    for micros in (0..40).map(|step| step * 400) {
+        let (world, node, log) = filled(config, true);
+        flip(&world, node, 25, 900);
+        let copy = log.clone();
+        on(&world, node, async move |rt| {
+            let partition = Kit::start(&rt).await.lead(config(), 1).await;
+            partition.scrub(&unthrottled(&rt)).await.expect("scrubbed");
+            let own = rt.clone();
+            let task = async move { repair(&own, &partition, &Copies::sound(&copy)).await };
+            rt.spawn("repair", task).detach();
+            rt.sleep(std::time::Duration::from_micros(micros)).await;
+        });
+        world.crash(node, Crash::PowerLoss);
+        world.restart(node);
+        on(&world, node, async move |rt| {
+            let partition = Kit::start(&rt).await.lead(config(), 2).await;
+            repair(&rt, &partition, &Copies::sound(&log)).await;
+            assert!(whole_log(&partition).await == log && !partition.needs_repair(), "{micros}");
+        });
+    }
+}

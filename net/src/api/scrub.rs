@@ -1,0 +1,102 @@
+//! Odradek's own fields of AlterReplicaLogDirs, which start scrubs, and of DescribeLogDirs, which report on them.
+
+use std::rc::Rc;
+
+use engine::ids::PartitionId;
+use replication::cores::PartitionKey;
+use wire::error_code::ErrorCode;
+use wire::msg::alter_replica_log_dirs::AlterReplicaLogDirsRequest;
+use wire::msg::describe_log_dirs;
+
+use super::Cx;
+use super::errors::Coded;
+use super::scatter::Scatter;
+use crate::calls::logs::{DamageReport, ScrubPartitions};
+use crate::core::partitions::Owned;
+use crate::core::{Core, Serve};
+
+/// Queues the scrubs and discards of a request. Returns the outcome for each partition.
+pub(super) async fn start<'a>(
+    cx: &Cx,
+    request: &AlterReplicaLogDirsRequest<'a>,
+) -> Vec<((&'a str, i32), ErrorCode)> {
+    let mut wanted = Vec::new();
+    for (topics, discards) in [(&request.scrub, false), (&request.discard_damaged, true)] {
+        for topic in topics {
+            wanted.extend(topic.partitions.iter().map(|index| (topic.name, index, discards)));
+        }
+    }
+    if wanted.is_empty() {
+        return Vec::new();
+    }
+    cx.claim(wanted.len()).await;
+    let (image, mut scatter, mut results) = (cx.image(), Scatter::new(), Vec::new());
+    for (slot, (name, index, discards)) in wanted.into_iter().enumerate() {
+        let partition = PartitionId(index);
+        let topic = image.topics().named(name).filter(|it| it.partition(partition).is_some());
+        let key = topic.map(|topic| PartitionKey { topic: topic.id, partition });
+        let code = match key.map(|key| (key, cx.core.partitions.home(key))) {
+            Some((key, Some(home))) => {
+                scatter.add(home.core, slot, (key, discards));
+                ErrorCode::NONE
+            }
+            Some((_, None)) => ErrorCode::REPLICA_NOT_AVAILABLE,
+            None => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+        };
+        results.push(((name, index), code));
+    }
+    for (slot, outcome) in scatter.ask(cx, |parts| ScrubPartitions(parts.into_vec())).await {
+        results[slot].1 = outcome.unwrap_or_else(|error| error.code());
+    }
+    results
+}
+
+impl Serve for ScrubPartitions {
+    async fn serve(core: Rc<Core>, Self(parts): Self) -> Vec<ErrorCode> {
+        let queue = |(key, discards): (PartitionKey, bool)| match core.partitions.open(key) {
+            Ok(_) if discards => {
+                core.repairs.request_discard(key, core.rt.now());
+                ErrorCode::NONE
+            }
+            Ok(_) => {
+                core.repairs.request_scrub(key);
+                ErrorCode::NONE
+            }
+            Err(error) => error.code(),
+        };
+        parts.into_iter().map(queue).collect()
+    }
+}
+
+/// The reports of this core's replicas for which `is_wanted` holds.
+pub(super) fn reports(core: &Core, is_wanted: impl Fn(&PartitionKey) -> bool) -> Vec<DamageReport> {
+    let image = core.image();
+    let report = |key: PartitionKey, owned: &Owned| match owned {
+        _ if !is_wanted(&key) => None,
+        Owned::Open(partition) if partition.failure().is_none() => {
+            core.repairs.report(key, partition)
+        }
+        _ => Some(DamageReport {
+            topic: image.topics().get(key.topic)?.name.to_string(),
+            partition: key.partition.0,
+            error: Some("the replica is offline; the broker's log says why".to_owned()),
+            ..DamageReport::default()
+        }),
+    };
+    core.partitions.select(report).into_iter().map(|(_, report)| report).collect()
+}
+
+pub(super) fn encode(report: &DamageReport) -> describe_log_dirs::DamageReport<'_> {
+    let ranges = report.damaged.iter().take(RANGES_MAX);
+    describe_log_dirs::DamageReport {
+        topic: &report.topic,
+        partition_index: report.partition,
+        is_busy: report.is_busy,
+        repairs: i32::try_from(report.repairs).unwrap_or(i32::MAX),
+        damaged_offsets: ranges.flat_map(|range| [range.start.0, range.end.0]).collect(),
+        error_message: report.error.as_deref(),
+    }
+}
+
+/// Ranges of one replica in a response. The log names all of them when they are found.
+const RANGES_MAX: usize = 100;

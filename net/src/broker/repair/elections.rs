@@ -1,0 +1,104 @@
+//! What damage means for who leads.
+//!
+//! A damaged leader steps back if another replica can do better. It stays where that would stop writes, or where
+//! all are damaged alike; a damaged follower stays in the ISR, as its other records still count.
+//!
+//! Damage above the high watermark is special: no other replica may have those records, and then no follower
+//! could get past them. After a crash of all replicas such a log would also seem the most complete. So its end is
+//! withheld from the election until it is repaired, truncated at the damage, or known to be damaged everywhere.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use engine::ids::{BrokerId, Offset};
+use engine::partition::Partition;
+use replication::cores::PartitionKey;
+use replication::image;
+
+use super::replicas::{Replicas, Response};
+use crate::broker::availability::set_damaged;
+use crate::core::Core;
+
+/// Takes note of a replica that was just opened.
+pub(in crate::broker) fn note_opened(
+    core: &Core,
+    key: PartitionKey,
+    partition: &Partition,
+    state: &image::Partition,
+) {
+    let me = core.node.id;
+    let is_eligible = state.isr.contains(&me) || state.elr.contains(&me);
+    let may_be_damaged = uncommitted_damage(partition).is_some() || partition.is_suspect();
+    if may_be_damaged && state.replicas.len() > 1 && !is_eligible {
+        core.repairs.withheld.borrow_mut().insert(key, core.rt.now() + WITHHELD_MAX);
+    }
+}
+
+/// `source` has sent records that this replica lacks.
+pub(super) fn found_source(
+    core: &Rc<Core>,
+    key: PartitionKey,
+    partition: &Partition,
+    source: BrokerId,
+) {
+    let image = core.image();
+    let Some(state) = image.topics().partition(key.topic, key.partition) else { return };
+    let min_isr = usize::try_from(partition.config().min_insync_replicas).unwrap_or(usize::MAX);
+    if partition.is_leader()
+        && state.isr.contains(&source)
+        && state.isr.len() > min_isr
+        && let Some(repair) = core.repairs.unfinished.borrow_mut().get_mut(&key)
+        && !std::mem::replace(&mut repair.has_stepped_back, true)
+    {
+        set_damaged(core, key, true);
+    }
+}
+
+pub(super) async fn after_attempt(
+    core: &Rc<Core>,
+    key: PartitionKey,
+    partition: &Rc<Partition>,
+    replicas: &Replicas<'_>,
+) {
+    let state = core.image().topics().partition(key.topic, key.partition).cloned();
+    let Some(state) = state else { return set_damaged(core, key, false) };
+    let damage = uncommitted_damage(partition);
+    // Only a replica that had every committed record can tell that these were not committed.
+    let witnesses = state.isr.iter().chain(&state.elr).chain(&state.last_known_elr);
+    let witnesses: Vec<_> = witnesses.filter(|id| **id != core.node.id).collect();
+    let behind = witnesses.iter().filter(|id| replicas.is_behind(***id)).count();
+    let is_everywhere = replicas.any_responded(&Response::Damaged);
+    let is_only_here = behind > 0 && !is_everywhere;
+    // As a follower it truncates what the next leader lacks.
+    set_damaged(core, key, damage.is_some() && is_only_here && partition.is_leader());
+    let Some(until) = core.repairs.withheld.borrow().get(&key).copied() else { return };
+    let is_late = core.rt.now() >= until;
+    match damage.filter(|_| !state.isr.contains(&core.node.id)) {
+        Some(end)
+            if is_only_here && state.leader.is_none() && (behind == witnesses.len() || is_late) =>
+        {
+            let (name, from) = (partition.name(), partition.offsets().log_end);
+            if let Err(error) = partition.truncate_damaged(state.leader_epoch, end).await {
+                return tracing::warn!(partition = &*name, %error, "cannot truncate at the damage");
+            }
+            tracing::warn!(
+                partition = &*name,
+                "truncated from offset {from} to the damage at {end}, which the other in-sync replicas cannot \
+                 supply; the bytes are set aside, and the most complete replica is elected"
+            );
+        }
+        Some(_) if !is_everywhere && !is_late => return,
+        None if partition.is_suspect() && !is_late => return,
+        Some(_) | None => {}
+    }
+    core.repairs.withheld.borrow_mut().remove(&key);
+}
+
+/// The start of the first damaged range that lies above the high watermark.
+fn uncommitted_damage(partition: &Partition) -> Option<Offset> {
+    let high_watermark = partition.offsets().high_watermark;
+    partition.damaged_ranges().iter().map(|range| range.start).find(|at| *at >= high_watermark)
+}
+
+/// With no other replica in reach, the damaged one is better than none.
+const WITHHELD_MAX: Duration = Duration::from_secs(10);

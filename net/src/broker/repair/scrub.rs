@@ -1,0 +1,98 @@
+//! When a core scrubs: after a crash, every `odradek.scrub.interval.ms`, and when an operator requests it.
+
+use std::pin::pin;
+use std::rc::Rc;
+use std::time::Duration;
+
+use engine::log::Throttle;
+use engine::log::dir::LogDir;
+use futures_util::future::{Either, select};
+
+use crate::core::Core;
+use crate::core::deadlines::millis;
+
+pub(super) fn start(core: &Rc<Core>) {
+    let mut throttles = Vec::new();
+    for dir in &core.dirs {
+        let throttle = Rc::new(Throttle::new(&core.rt, rate(core)));
+        throttles.push(Rc::clone(&throttle));
+        core.rt.spawn("scrub", by_schedule(Rc::clone(core), Rc::clone(dir), throttle)).detach();
+    }
+    core.rt.spawn("requested scrubs", by_request(Rc::clone(core), throttles)).detach();
+}
+
+async fn by_schedule(core: Rc<Core>, dir: Rc<LogDir>, throttle: Rc<Throttle>) {
+    let (mut is_due, mut last) = (dir.is_scrub_due().await, core.rt.now());
+    if is_due {
+        note_due(&dir).await;
+    }
+    loop {
+        // The first pause lets the logs open, and clients come first.
+        core.rt.sleep(if is_due { AFTER_START } else { LOOK }).await;
+        if core.is_draining() || dir.failure().is_some() {
+            return;
+        }
+        if !is_due && core.rt.now().since(last) >= millis(core.config().odradek_scrub_interval_ms) {
+            is_due = true;
+            note_due(&dir).await;
+        }
+        if !is_due || core.joined.get().is_none() {
+            continue;
+        }
+        (is_due, last) = (false, core.rt.now());
+        let damaged_partitions = at_current_rate(&core, &throttle, dir.scrub(&throttle)).await;
+        if !core.is_draining() {
+            core.engine.metrics.scrubs.inc();
+            let (path, seconds) = (dir.path().display(), core.rt.now().since(last).as_secs());
+            tracing::info!(%path, damaged_partitions, seconds, "scrubbed this core's partitions");
+        }
+    }
+}
+
+async fn note_due(dir: &LogDir) {
+    if let Err(error) = dir.note_scrub_due().await {
+        tracing::debug!(%error, "a clean restart will not continue this scrub");
+    }
+}
+
+async fn by_request(core: Rc<Core>, throttles: Vec<Rc<Throttle>>) {
+    let repairs = &core.repairs;
+    while !core.is_draining() {
+        let next = repairs.scrubs.borrow().keys().next().copied();
+        let Some(key) = next else {
+            let _ = repairs.scrub_requested.1.recv_async().await;
+            continue;
+        };
+        repairs.scrubs.borrow_mut().insert(key, 0);
+        repairs.failed_scrubs.borrow_mut().remove(&key);
+        if let Ok(partition) = core.partitions.open(key) {
+            let dir = core.dirs.iter().position(|dir| Rc::ptr_eq(dir, &partition.log_dir()));
+            let throttle = &throttles[dir.unwrap_or(0)];
+            if let Err(error) = at_current_rate(&core, throttle, partition.scrub(throttle)).await {
+                repairs.failed_scrubs.borrow_mut().insert(key, error.to_string());
+            }
+        }
+        // A request that came meanwhile may be about damage in a part that was read before.
+        repairs.scrubs.borrow_mut().retain(|other, again| *other != key || *again > 0);
+    }
+}
+
+/// Runs a scrub, which may take days, and lets it follow changes of the rate.
+async fn at_current_rate<T>(core: &Core, throttle: &Throttle, scrub: impl Future<Output = T>) -> T {
+    let mut scrub = pin!(scrub);
+    loop {
+        throttle.set_rate(rate(core));
+        if let Either::Left((done, _)) = select(scrub.as_mut(), core.rt.sleep(AFTER_START)).await {
+            return done;
+        }
+    }
+}
+
+/// This core's share of one directory's rate.
+fn rate(core: &Core) -> f64 {
+    core.config().odradek_scrub_bytes_per_second as f64 / core.node.cores.max(1) as f64
+}
+
+const AFTER_START: Duration = Duration::from_secs(1);
+/// How late a change of the interval is noticed.
+const LOOK: Duration = Duration::from_secs(10);
