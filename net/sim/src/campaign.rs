@@ -94,5 +94,6 @@ pub fn replay_command(seed: u64, options: Options) -> String {
         (nodes, None) => format!("--nodes {nodes} "),
         (nodes, Some(controllers)) => format!("--nodes {nodes} --controllers {controllers} "),
     };
-    format!("odradek sim {nodes}--seed {seed} --operations {} --trace", options.operations)
+    let fault = options.fault.map(|fault| format!("--fault '{fault}' ")).unwrap_or_default();
+    format!("odradek sim {nodes}{fault}--seed {seed} --operations {} --trace", options.operations)
 }

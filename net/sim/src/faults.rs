@@ -58,6 +58,8 @@ pub enum Fault {
     EmptyDisk,
     /// A broker returns with the disk that it had before an earlier start.
     OldDisk,
+    /// The partitions on one broker's disk are damaged, at times while all nodes are down.
+    DamagedReplicas,
     /// The active controller dies, and the first voter that stands for election loses power.
     SplitVote,
     /// The quorum is upgraded to `kraft.version` 1 and a voter is removed, which then joins again.
@@ -104,7 +106,7 @@ impl Fault {
     ];
 
     /// Every kind that happens to several nodes.
-    pub const OF_CLUSTERS: [Self; 28] = [
+    pub const OF_CLUSTERS: [Self; 29] = [
         Self::Kill,
         Self::PowerLoss,
         Self::CrashInRecovery,
@@ -124,6 +126,7 @@ impl Fault {
         Self::ClockJump,
         Self::EmptyDisk,
         Self::OldDisk,
+        Self::DamagedReplicas,
         Self::SplitVote,
         Self::VoterChange,
         Self::MovedVoter,
@@ -176,6 +179,7 @@ impl fmt::Display for Fault {
             Self::ClockJump => "clock jump",
             Self::EmptyDisk => "empty disk",
             Self::OldDisk => "old disk",
+            Self::DamagedReplicas => "damaged replicas",
             Self::SplitVote => "split vote",
             Self::VoterChange => "voter change",
             Self::MovedVoter => "moved voter",

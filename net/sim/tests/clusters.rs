@@ -15,11 +15,12 @@ fn some_seeds_hold() {
 }
 
 #[test]
-fn the_quorum_survives_the_faults_of_one_voter() {
-    let count = std::env::var("ODRADEK_SEEDS").ok().and_then(|count| count.parse().ok());
-    for fault in [Fault::MovedVoter, Fault::RefusedVoter, Fault::DamagedVoter] {
+fn the_cluster_survives_the_faults_of_one_voter_or_disk() {
+    for fault in
+        [Fault::MovedVoter, Fault::RefusedVoter, Fault::DamagedVoter, Fault::DamagedReplicas]
+    {
         let options = Options { fault: Some(fault), ..Options::new(3, 100) };
-        let summary = campaign(1, count.unwrap_or(2), options, |_| ());
+        let summary = campaign(1, 2, options, |_| ());
         assert!(summary.failed.is_empty(), "{fault}: {:#?}", summary.failed);
         assert!(summary.faults.contains_key(&fault), "{fault} never happened");
     }

@@ -54,6 +54,7 @@ fn needed_fault(plant: Plant) -> Option<Fault> {
     match plant {
         Plant::ForgottenVotes => Some(Fault::SplitVote),
         Plant::UncommittedChanges => Some(Fault::Isolation),
+        Plant::CleanAfterLoss => Some(Fault::DamagedReplicas),
         Plant::StaleAddresses => Some(Fault::MovedVoter),
         _ => None,
     }
@@ -63,7 +64,7 @@ fn needed_fault(plant: Plant) -> Option<Fault> {
 fn watcher(plant: Plant) -> Option<&'static str> {
     match plant {
         Plant::EarlyStrays => Some("removals"),
-        Plant::LateEpoch => Some("acked"),
+        Plant::LateEpoch | Plant::CleanAfterLoss => Some("acked"),
         Plant::EndlessSessions => Some("bounded"),
         Plant::UnreportedFailure => Some("liveness"),
         Plant::EarlyIsr | Plant::UnsyncedFetch => Some("in_sync"),

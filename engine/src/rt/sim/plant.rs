@@ -78,7 +78,8 @@ pub enum Plant {
 
 impl Plant {
     /// Bugs that only show in a cluster of several nodes.
-    pub const OF_CLUSTERS: [Self; 13] = [
+    pub const OF_CLUSTERS: [Self; 14] = [
+        Self::CleanAfterLoss,
         Self::SkippedTruncation,
         Self::EarlyIsr,
         Self::UnsyncedFetch,

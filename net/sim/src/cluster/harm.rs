@@ -45,6 +45,7 @@ impl Run {
             Fault::ClockJump => self.jump_clock(place),
             Fault::EmptyDisk => self.empty_disk(place),
             Fault::OldDisk => self.roll_disk_back(place),
+            Fault::DamagedReplicas => self.damage_replicas(),
             Fault::SplitVote => self.split_vote(),
             Fault::VoterChange => self.change_voters(),
             Fault::MovedVoter => self.move_voter(),
@@ -96,6 +97,14 @@ impl Run {
     }
 
     fn restart(&mut self, place: usize) {
+        if self.nodes[place].is_begun() {
+            self.stop(place);
+            self.bounce(place, Crash::Kill);
+        }
+    }
+
+    /// Shuts a node down cleanly, if it runs.
+    pub(super) fn stop(&self, place: usize) {
         if !self.nodes[place].is_begun() {
             return;
         }
@@ -107,7 +116,6 @@ impl Run {
         }
         let why = self.nodes[place].why_ended().unwrap_or_else(|| "in order".to_owned());
         self.scene.say(|| format!("node {} stopped: {why}", place + 1));
-        self.bounce(place, Crash::Kill);
     }
 
     /// All machines go down together, and come back one after another.

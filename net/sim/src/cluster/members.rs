@@ -15,7 +15,7 @@ use crate::workload::reassign;
 #[derive(Default)]
 pub(super) struct Loss {
     /// A disk was emptied or rolled back.
-    disk: bool,
+    pub(super) disk: bool,
     /// A voter was removed, or lost its disk.
     voter: bool,
     /// A voter has another address, which not all may know.
@@ -47,6 +47,7 @@ impl Run {
             Fault::MovedVoter | Fault::DamagedVoter => {
                 has_spare_voter && !self.loss.disk && !self.loss.voter
             }
+            Fault::DamagedReplicas => !self.loss.disk,
             Fault::SplitVote => has_spare_voter,
             _ => true,
         }

@@ -5,6 +5,7 @@
 //!       ─ all lose power ─ start ─ in sync ─ groups settle ─ audit ─ at times a fault that never heals
 //! ```
 
+mod damage;
 mod harm;
 mod leaders;
 mod members;

@@ -2,15 +2,14 @@
 
 use std::cell::Cell;
 use std::io;
-use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
 
-use engine::ids::CoreId;
 use engine::rt::Rt;
 use engine::rt::sim::Crash;
 use replication::fact::Fact;
 
+use super::damage::damage_one;
 use super::{Run, settings};
 use crate::faults;
 use crate::rng::Rng;
@@ -92,13 +91,7 @@ impl Run {
             down.sort_by_cached_key(|_| self.rng.next());
         }
         down.iter().for_each(|place| self.crash(*place, kind));
-        let machine = self.machine(damaged);
-        if !self.world.is_up(machine) {
-            self.world.restart(machine);
-        }
-        let (rt, rng) = (self.world.rt(machine, CoreId(0)), self.rng.fork());
-        let done = self.world.block_on(ELECTION_MAX, async move { damage(&rt, rng).await });
-        self.scene.say(|| format!("damage to the metadata of node {}: {done:?}", damaged + 1));
+        self.damage_files(damaged, |rt, rng| Box::pin(async move { damage(&rt, rng).await }));
         for place in down {
             self.start(place);
             self.last(3_000);
@@ -119,38 +112,11 @@ async fn damage(rt: &Rt, mut rng: Rng) -> io::Result<String> {
     }
     let suffix =
         *rng.pick(&[".log", ".log", ".log", ".checkpoint", "quorum-state", "epoch-checkpoint"]);
-    let listed = rt.list_dir(&dir).await?;
-    let names = listed.iter().map(|entry| entry.name.to_string_lossy());
-    let names: Vec<_> = names.filter(|name| name.ends_with(suffix)).collect();
-    if names.is_empty() {
-        return Ok(format!("there is no {suffix}"));
-    }
-    let path = dir.join(&**rng.pick(&names));
-    let how = damage_file(rt, &path, &mut rng).await?;
-    rt.sync_dir(&dir).await?;
-    Ok(format!("{} {how}", path.display()))
-}
-
-async fn damage_file(rt: &Rt, path: &Path, rng: &mut Rng) -> io::Result<String> {
-    let mut bytes = rt.read_file(path, FILE_BYTES_MAX).await?;
-    // A segment may end in zeros.
-    let used = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
-    if used == 0 || rng.one_in(5) {
-        return rt.remove_file(path).await.map(|()| "is removed".to_owned());
-    }
-    let at = usize::try_from(rng.below(used as u64)).expect("an index");
-    let how = if rng.one_in(2) {
-        bytes[at] ^= 1 << rng.below(8);
-        format!("has a flipped bit in byte {at}")
-    } else {
-        bytes.truncate(at);
-        format!("is cut to {at} bytes")
-    };
-    rt.replace_file(path, &bytes).await.map(|()| how)
+    let done = damage_one(rt, &dir, suffix, &mut rng).await?;
+    Ok(done.unwrap_or_else(|| format!("there is no {suffix}")))
 }
 
 /// Time for every voter to fetch what the leader has.
 const REPLICATION: Duration = Duration::from_secs(1);
 /// A node may still hang for 20 seconds from an earlier fault.
 const ELECTION_MAX: Duration = Duration::from_secs(40);
-const FILE_BYTES_MAX: usize = 1 << 30;
