@@ -254,7 +254,7 @@ pub(crate) fn rounds() -> Option<u64> {
     number("ODRADEK_KILL_ROUNDS")
 }
 
-fn number(variable: &str) -> Option<u64> {
+pub(crate) fn number(variable: &str) -> Option<u64> {
     env::var(variable).ok().map(|text| text.parse().expect(variable))
 }
 

@@ -16,6 +16,7 @@ mod compaction;
 mod controller;
 mod credentials;
 mod cut_off;
+mod damaged_disks;
 mod encryption;
 mod exactly_once;
 mod exchange;

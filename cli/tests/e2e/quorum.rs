@@ -42,8 +42,14 @@ impl Voters {
 
     /// Starts ours at these places. None serves before two of them have elected a controller.
     pub(crate) fn start(&self, places: Range<usize>) -> Vec<Broker> {
+        self.start_with(places, &[])
+    }
+
+    pub(crate) fn start_with(&self, places: Range<usize>, more: &[&str]) -> Vec<Broker> {
         let start = |place| {
-            let settings = [self.settings(place), vec![format!("cluster.id={CLUSTER}")]].concat();
+            let mut settings =
+                [self.settings(place), vec![format!("cluster.id={CLUSTER}")]].concat();
+            settings.extend(more.iter().map(|setting| (*setting).to_owned()));
             std::thread::spawn(move || {
                 Broker::own(&settings.iter().map(String::as_str).collect::<Vec<_>>())
             })

@@ -3,6 +3,7 @@
 pub(crate) mod broker;
 pub(crate) mod client;
 pub(crate) mod cluster;
+pub(crate) mod damage;
 pub(crate) mod directory;
 pub(crate) mod disks;
 pub(crate) mod fetched;
