@@ -31,6 +31,14 @@ pub struct LeaderLog {
     pub log_start: Offset,
 }
 
+/// Which of the records that a truncation removes are set aside.
+#[derive(Clone, Copy)]
+enum Keep {
+    Nothing,
+    Committed,
+    All,
+}
+
 impl Partition {
     /// Appends what a fetch from the leader returned, with the leader's offsets and epochs, and takes
     /// over its high watermark and log start, as far as this log is durable. Records may be none.
@@ -202,7 +210,8 @@ impl Partition {
         end: Offset,
     ) -> Result<Offset, FollowError> {
         let me = Rc::clone(self);
-        self.finish("truncation", async move { me.truncate(epoch, |_| end, false).await }).await
+        self.finish("truncation", async move { me.truncate(epoch, |_| end, Keep::Committed).await })
+            .await
     }
 
     /// As [`Partition::truncate_to`], at damage that no other replica can repair. All that goes is set aside.
@@ -215,7 +224,7 @@ impl Partition {
         end: Offset,
     ) -> Result<Offset, FollowError> {
         let me = Rc::clone(self);
-        self.finish("truncation", async move { me.truncate(epoch, |_| end, true).await }).await
+        self.finish("truncation", async move { me.truncate(epoch, |_| end, Keep::All).await }).await
     }
 
     /// As [`Partition::truncate_to`], where the leader says that this log leaves its own: at `leaves`,
@@ -231,7 +240,24 @@ impl Partition {
     ) -> Result<Offset, FollowError> {
         let me = Rc::clone(self);
         let common = move |partition: &Self| partition.common_end(leaves);
-        self.finish("truncation", async move { me.truncate(epoch, common, false).await }).await
+        self.finish("truncation", async move { me.truncate(epoch, common, Keep::Committed).await })
+            .await
+    }
+
+    /// As [`Partition::truncate_by_epoch`], for the metadata log, and sets nothing aside. Its leader's high
+    /// watermark is only its own durable end, so the caller must check the cut against the quorum's.
+    ///
+    /// # Errors
+    /// As [`Partition::truncate_to`].
+    pub async fn truncate_uncommitted(
+        self: &Rc<Self>,
+        epoch: LeaderEpoch,
+        leaves: EpochEnd,
+    ) -> Result<Offset, FollowError> {
+        let me = Rc::clone(self);
+        let common = move |partition: &Self| partition.common_end(leaves);
+        self.finish("truncation", async move { me.truncate(epoch, common, Keep::Nothing).await })
+            .await
     }
 
     /// Where [`Partition::truncate_by_epoch`] would cut the log.
@@ -249,7 +275,7 @@ impl Partition {
         self: &Rc<Self>,
         epoch: LeaderEpoch,
         end: impl FnOnce(&Self) -> Offset,
-        keeps_all: bool,
+        keep: Keep,
     ) -> Result<Offset, FollowError> {
         let _segments = self.log.segments_lock.lock().await;
         let _appends = self.log.append_lock.lock().await;
@@ -259,9 +285,10 @@ impl Partition {
             return Ok(Offset(self.log.log_end()));
         }
         let unfinished = Unfinished::begin(&self.log, "a truncation");
-        let truncated = match keeps_all {
-            true => self.log.truncate_aside(end(self).0).await,
-            false => self.log.truncate_keeping(end(self).0, self.known_committed()).await,
+        let truncated = match keep {
+            Keep::Nothing => self.log.truncate_to(end(self).0).await,
+            Keep::All => self.log.truncate_aside(end(self).0).await,
+            Keep::Committed => self.log.truncate_keeping(end(self).0, self.known_committed()).await,
         };
         unfinished.done();
         truncated?;

@@ -15,10 +15,14 @@ impl Replica {
         if self.is_broken.replace(true) {
             return;
         }
-        tracing::error!(
-            "this node leaves the quorum and stops, because its metadata log failed: {reason}"
-        );
-        self.others.trouble.replace(Some(Trouble::Defect(reason.to_owned())));
+        // A shutdown closes the log while an election may be under way. That is no failure.
+        let has_failed = !self.others.ended.get();
+        if has_failed {
+            tracing::error!(
+                "this node leaves the quorum and stops, because its metadata log failed: {reason}"
+            );
+            self.others.trouble.replace(Some(Trouble::Defect(reason.to_owned())));
+        }
         // A resignation needs no write.
         for effect in self.handle(Event::Shutdown) {
             if let Effect::Send { to, request } = effect {
@@ -26,7 +30,9 @@ impl Replica {
             }
         }
         self.lead(None);
-        self.fail();
+        if has_failed {
+            self.fail();
+        }
     }
 
     /// A follower needs what this leader cannot read. Another voter can serve it.

@@ -496,7 +496,7 @@ impl Follower {
                 )));
             }
             self.replica.log.prepare_cut(end).await.map_err(Trouble::Defect)?;
-            let end = partition.truncate_by_epoch(epoch, leaves).await.map_err(defect)?;
+            let end = partition.truncate_uncommitted(epoch, leaves).await.map_err(defect)?;
             let restarted = Event::Restarted { end, last_epoch: self.replica.log.last_epoch() };
             self.replica.tell_in_turn(restarted).await?;
             self.replica.record_synced().await;
