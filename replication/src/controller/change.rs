@@ -25,6 +25,8 @@ pub enum Election {
     Preferred,
     /// As `Online`, but rather lose records than have no leader.
     Unclean,
+    /// As `Unclean`, but where brokers will report their logs, the [recovery](super::recovery) chooses.
+    UncleanAfterReports,
 }
 
 /// Surroundings of a change.
@@ -246,7 +248,9 @@ impl<'a> Change<'a> {
         let first = self.replicas.iter().copied().find(valid);
         let clean = match self.election {
             Election::Preferred => preferred.or(present).or(first),
-            Election::Online | Election::Unclean => present.or(first),
+            Election::Online | Election::Unclean | Election::UncleanAfterReports => {
+                present.or(first)
+            }
         };
         if clean.is_some() {
             return (clean, false);
@@ -261,7 +265,21 @@ impl<'a> Change<'a> {
             && self.isr.is_empty()
             && self.replicas.len() == 1
             && self.partition.last_known_elr == self.replicas;
-        if !is_awaited && (is_only || self.election == Election::Unclean) {
+        let will_report = |broker: &BrokerId| {
+            let session = self.setting.sessions.get(*broker);
+            acceptable(broker) && session.is_some_and(|it| it.reports_logs == Some(true))
+        };
+        let takes_any = match self.election {
+            Election::Online | Election::Preferred => false,
+            Election::Unclean => true,
+            Election::UncleanAfterReports => {
+                !(self.setting.elr_enabled
+                    && self.isr.is_empty()
+                    && self.replicas.len() > 1
+                    && self.replicas.iter().any(will_report))
+            }
+        };
+        if !is_awaited && (is_only || takes_any) {
             let any = self.replicas.iter().copied().find(acceptable);
             return (any, any.is_some());
         }

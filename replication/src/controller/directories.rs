@@ -90,7 +90,8 @@ impl Controller {
         };
         Ok(self.change_among(topic, id, &is_online, |change, unclean| {
             let change = change.directory(broker, directory);
-            let change = if unclean { change.election(Election::Unclean) } else { change };
+            let change =
+                if unclean { change.election(Election::UncleanAfterReports) } else { change };
             if has_online { change } else { change.isr(without(&partition.isr, broker)) }
         }))
     }

@@ -114,7 +114,12 @@ impl Controller {
     }
 
     /// An unclean election takes the most complete replica, where brokers have reported their logs.
-    fn elect(&self, topic: TopicId, id: PartitionId, election: Election) -> Option<MetadataRecord> {
+    pub(super) fn elect(
+        &self,
+        topic: TopicId,
+        id: PartitionId,
+        election: Election,
+    ) -> Option<MetadataRecord> {
         let partition = self.topic(topic).partition(id)?;
         let best = self.most_complete_replica(PartitionKey { topic, partition: id }, partition);
         self.change(topic, id, |change, _| match best.filter(|_| election == Election::Unclean) {
@@ -123,7 +128,7 @@ impl Controller {
         })
     }
 
-    fn warn_of_unclean(&self, records: &[MetadataRecord]) {
+    pub(super) fn warn_of_unclean(&self, records: &[MetadataRecord]) {
         let mut unclean = records.iter().filter_map(|record| {
             let MetadataRecord::PartitionChange(change) = record else { return None };
             let topic = self.topic(TopicId(change.topic_id));

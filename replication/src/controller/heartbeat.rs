@@ -111,15 +111,17 @@ impl Controller {
             self.sessions.shutting_down(id, self.next.0 - 1);
         }
         match next {
-            Standing::Unfenced => decision.then(self.elect_after(beat, was_doubted || now != next)),
+            Standing::Unfenced => {
+                decision.then(self.elect_after(turn.now, beat, was_doubted || now != next))
+            }
             _ => decision,
         }
     }
 
     /// Holds the elections that a heartbeat makes possible. `is_back`: the broker was fenced or doubted before.
-    fn elect_after(&mut self, beat: &Heartbeat, is_back: bool) -> Decision<()> {
+    fn elect_after(&mut self, now: Duration, beat: &Heartbeat, is_back: bool) -> Decision<()> {
         let ends = beat.log_ends.as_deref().unwrap_or_default();
-        self.note_log_ends(beat.broker, beat.epoch, ends);
+        self.note_log_ends(now, beat.broker, beat.epoch, ends);
         if !is_back && ends.is_empty() {
             return Decision::unchanged(());
         }
@@ -130,14 +132,18 @@ impl Controller {
             for (topic, partition, _) in own.filter(|(.., state)| state.leader.is_none()) {
                 keys.push(PartitionKey { topic: topic.id, partition });
                 records.extend(self.change(topic.id, partition, |change, unclean| {
-                    change.election(if unclean { Election::Unclean } else { Election::Online })
+                    change.election(if unclean {
+                        Election::UncleanAfterReports
+                    } else {
+                        Election::Online
+                    })
                 }));
             }
         }
         let eligible = self.decide(records, ());
         keys.sort_unstable();
         keys.dedup();
-        let records = self.elect_most_complete(&keys);
+        let records = self.elect_most_complete(now, &keys);
         eligible.then(self.decide(records, ()))
     }
 
@@ -243,7 +249,8 @@ impl Controller {
             let may_lead = |broker| acceptable(broker) && self.is_online(broker, partition);
             let default_directory = |broker| self.default_directory(broker);
             let setting = self.setting(&may_lead, &default_directory, rules.min_isr);
-            let election = if rules.unclean { Election::Unclean } else { Election::Online };
+            let election =
+                if rules.unclean { Election::UncleanAfterReports } else { Election::Online };
             let change = Change::new(setting, topic.id, id, partition)
                 .election(election)
                 .unclean_shutdown(unclean_shutdown)

@@ -11,10 +11,12 @@
 //! stopped.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use engine::ids::{BrokerId, LeaderEpoch, Offset};
 
 use super::Controller;
+use super::change::Election;
 use crate::cores::PartitionKey;
 use crate::image::Partition;
 use crate::record::MetadataRecord;
@@ -68,6 +70,8 @@ struct Reported {
     leader_epoch: LeaderEpoch,
     /// With the epoch of the registration that sent each.
     logs: BTreeMap<BrokerId, (i64, LogEnd)>,
+    /// When the last new report arrived.
+    changed_at: Duration,
     is_wait_logged: bool,
 }
 
@@ -83,7 +87,13 @@ enum Verdict {
 
 impl Controller {
     /// Keeps the reports of one heartbeat, and drops those that an election has outdated.
-    pub(super) fn note_log_ends(&mut self, broker: BrokerId, epoch: i64, ends: &[LogEnd]) {
+    pub(super) fn note_log_ends(
+        &mut self,
+        now: Duration,
+        broker: BrokerId,
+        epoch: i64,
+        ends: &[LogEnd],
+    ) {
         let topics = self.image.topics();
         let leaderless = |key: &PartitionKey, epoch| {
             let partition = topics.partition(key.topic, key.partition);
@@ -96,18 +106,25 @@ impl Controller {
                 let reported = self.reports.0.entry(log.key).or_insert_with(|| Reported {
                     leader_epoch: log.leader_epoch,
                     logs: BTreeMap::new(),
+                    changed_at: now,
                     is_wait_logged: false,
                 });
-                reported.logs.insert(broker, (epoch, *log));
+                if reported.logs.insert(broker, (epoch, *log)) != Some((epoch, *log)) {
+                    reported.changed_at = now;
+                }
             }
         }
     }
 
     /// Elects leaders for those of `keys` whose candidates have reported enough. Logs one line for each outcome,
     /// however many partitions share it.
-    pub(super) fn elect_most_complete(&mut self, keys: &[PartitionKey]) -> Vec<MetadataRecord> {
+    pub(super) fn elect_most_complete(
+        &mut self,
+        now: Duration,
+        keys: &[PartitionKey],
+    ) -> Vec<MetadataRecord> {
         let (mut complete, mut uncompared, mut waiting) = (Vec::new(), Vec::new(), Vec::new());
-        let mut records = Vec::new();
+        let (mut records, mut unclean) = (Vec::new(), Vec::new());
         for &key in keys {
             let Some(partition) = self.image.topics().partition(key.topic, key.partition) else {
                 continue;
@@ -118,6 +135,12 @@ impl Controller {
             let (leader, is_unclean) = match self.verdict(key, partition) {
                 Verdict::Complete(leader) => (leader, false),
                 Verdict::Uncompared(leader) => (leader, true),
+                Verdict::Wait if self.election_rules(self.topic(key.topic)).unclean => {
+                    if self.is_unclean_election_due(now, key, partition) {
+                        unclean.extend(self.elect(key.topic, key.partition, Election::Unclean));
+                    }
+                    continue;
+                }
                 Verdict::Wait => {
                     let has_report = !self.candidate_logs(key, partition).is_empty();
                     if let Some(reported) = self.reports.0.get_mut(&key).filter(|_| has_report)
@@ -136,7 +159,29 @@ impl Controller {
             );
         }
         self.log_outcomes(&complete, &uncompared, &waiting);
+        self.warn_of_unclean(&unclean);
+        records.append(&mut unclean);
         records
+    }
+
+    /// Whether every running replica has had its chance to report, and no eligible one may still be heard from.
+    fn is_unclean_election_due(
+        &self,
+        now: Duration,
+        key: PartitionKey,
+        partition: &Partition,
+    ) -> bool {
+        let Some(reported) = self.reports.0.get(&key) else { return false };
+        let logs = self.logs(key, partition);
+        let is_active = |id: &BrokerId| self.image.brokers().is_active(*id);
+        let is_awaited = |id: &BrokerId| {
+            is_active(id)
+                && !self.cannot_report(*id, partition)
+                && logs.iter().all(|(other, _)| other != id)
+        };
+        !partition.elr.iter().any(|id| is_active(id) && self.is_online(*id, partition))
+            && (now >= reported.changed_at + REPORT_TIMEOUT
+                || !partition.replicas.iter().any(is_awaited))
     }
 
     /// The best leader for an unclean election, as far as the reports of all replicas tell.
@@ -286,3 +331,6 @@ fn describe(log: Option<&LogEnd>) -> String {
         Some((Some(end), _)) => format!("ends at offset {end}"),
     }
 }
+
+/// How long `unclean.leader.election.enable` waits for a running broker's report: more than a heartbeat interval.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(3);

@@ -158,6 +158,51 @@ fn the_operator_ends_the_wait_and_gets_the_most_complete_replica() {
     assert_eq!(world.leader(), Some(3));
 }
 
+/// Broker 1 led last, has shut down and stays away. Brokers 2 and 3 were out of sync, and run again.
+fn with_stale_replicas(unclean: &str) -> World {
+    let mut world = World::new(3);
+    let configs = vec![(UNCLEAN.to_owned(), Some(unclean.to_owned()))];
+    world.create(vec![NewTopic { configs, ..assigned("t", &[(0, &[1, 2, 3])]) }]);
+    [2, 3, 1].into_iter().for_each(|id| world.shut_down(id));
+    for id in [2, 3] {
+        world.register_crashed(id);
+        world.send(&Heartbeat { log_ends: Some(Vec::new()), ..world.beat(id) });
+    }
+    world
+}
+
+const UNCLEAN: &str = "unclean.leader.election.enable";
+
+#[test]
+fn an_unclean_election_by_config_compares_the_running_replicas() {
+    let mut world = with_stale_replicas("true");
+    assert_eq!(world.report(2, (0, 10), Cut), None);
+    assert_eq!(world.report(3, (0, 20), Cut), Some(3));
+    assert_eq!(world.partition("t", 0).recovery, LeaderRecovery::Recovering);
+}
+
+#[test]
+fn an_unclean_election_by_config_does_not_wait_long_for_a_report() {
+    let mut world = with_stale_replicas("true");
+    assert_eq!(world.report(2, (0, 10), Cut), None);
+    world.now += std::time::Duration::from_secs(4);
+    assert_eq!(world.report(2, (0, 10), Cut), Some(2));
+}
+
+#[test]
+fn allowing_unclean_elections_ends_a_wait_at_the_next_heartbeat() {
+    use crate::controller::configs::{AlterConfigs, AlterResource, ConfigsChange};
+    let mut world = with_stale_replicas("false");
+    assert_eq!(world.report(2, (0, 10), Cut), None);
+    assert_eq!(world.report(3, (0, 20), Cut), None);
+    let resource = crate::image::ConfigResource::topic("t");
+    let change = ConfigsChange::Replace(vec![(UNCLEAN.to_owned(), Some("true".to_owned()))]);
+    let request =
+        AlterConfigs { resources: vec![AlterResource { resource, change }], validate_only: false };
+    assert_eq!(world.controller.alter_configs(&request).outcome[0].result, Ok(()));
+    assert_eq!(world.report(2, (0, 10), Cut), Some(3));
+}
+
 #[test]
 fn brokers_that_cannot_report_get_their_last_leader_when_all_are_back() {
     let mut world = after_blackout("2");
