@@ -241,6 +241,20 @@ pub(crate) enum TopicCommand {
         #[arg(long)]
         broker: Option<i32>,
     },
+    /// Elect leaders: the preferred replicas, or with --unclean for partitions that have none.
+    Elect {
+        #[command(flatten)]
+        bootstrap: Bootstrap,
+        /// Name of the topic.
+        topic: String,
+        /// A partition to elect a leader for; may be repeated [default: all].
+        #[arg(long = "partition")]
+        partitions: Vec<i32>,
+        /// Elect the most complete running replica, even if it is not in sync. Acknowledged records
+        /// that it lacks are lost.
+        #[arg(long)]
+        unclean: bool,
+    },
     /// Delete topics and all their records.
     Delete {
         #[command(flatten)]

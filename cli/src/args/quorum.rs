@@ -37,7 +37,7 @@ __cluster_metadata-0 and odradek-core-0.checkpoint on the other controllers befo
 them (odradek quorum add).
 
 If the lost nodes were brokers too, partitions whose last in-sync replica they held stay offline. To go on
-with the records that are left: kafka-leader-election --election-type unclean --all-topic-partitions.")]
+with the records that are left: odradek topic elect TOPIC --unclean.")]
     Recover {
         /// The node's log directory; with several, the one that has __cluster_metadata-0.
         #[arg(long, value_name = "DIR", default_value = "./data")]

@@ -6,11 +6,12 @@ use wire::msg::alter_replica_log_dirs::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest,
     AlterReplicaLogDirsResponse,
 };
+use wire::msg::elect_leaders::{ElectLeadersRequest, ElectLeadersResponse, TopicPartitions};
 
 use crate::args::TopicCommand;
 use crate::client::cluster::{Cluster, Topic};
 use crate::client::configs::{self, Change, Resource};
-use crate::client::conn::{check, code_of};
+use crate::client::conn::{check, check_with, code_of};
 use crate::client::topics::{self, NewTopic};
 
 /// Runs one of the topic commands.
@@ -62,6 +63,9 @@ pub(crate) fn run(command: TopicCommand) -> Result<()> {
         TopicCommand::Move { bootstrap, topic, to, partitions, broker } => {
             let mut cluster = bootstrap.connect()?;
             move_to(&mut cluster, &topic, &to, partitions, broker)
+        }
+        TopicCommand::Elect { bootstrap, topic, partitions, unclean } => {
+            elect(&mut bootstrap.connect()?, &topic, partitions, unclean)
         }
         TopicCommand::Delete { bootstrap, topics, if_exists } => {
             delete(&mut bootstrap.connect()?, &topics, if_exists)
@@ -185,6 +189,54 @@ fn move_to(
     Ok(())
 }
 
+/// Elects leaders. A partition whose election fails does not keep the others from theirs.
+fn elect(
+    cluster: &mut Cluster,
+    topic: &str,
+    mut partitions: Vec<i32>,
+    unclean: bool,
+) -> Result<()> {
+    if partitions.is_empty() {
+        // `Cluster::topic` would wait for the leaders that are to be elected.
+        let found = cluster.topics()?.into_iter().find(|it| it.name == topic);
+        let found = found.with_context(|| format!("topic {topic} does not exist"))?;
+        partitions = found.partitions.iter().map(|p| p.index).collect();
+    }
+    partitions.sort_unstable();
+    partitions.dedup();
+    let request = ElectLeadersRequest {
+        election_type: i8::from(unclean),
+        topic_partitions: Some(
+            vec![TopicPartitions { topic, partitions: partitions.into() }].into(),
+        ),
+        timeout_ms: ELECTION_TIMEOUT_MS,
+    };
+    let response: ElectLeadersResponse<'_> = cluster.any().call(&request)?;
+    check(response.error_code, &format!("topic {topic}"))?;
+    let mut failures = Vec::new();
+    for result in
+        response.replica_election_results.iter().flat_map(|it| it.partition_result.to_vec())
+    {
+        let name = format!("{topic}-{}", result.partition_id);
+        match (ErrorCode(result.error_code), unclean) {
+            (ErrorCode::NONE, false) => println!("Elected the preferred leader of {name}."),
+            (ErrorCode::NONE, true) => println!(
+                "Elected a leader of {name} uncleanly: acknowledged records that it lacks are lost."
+            ),
+            (ErrorCode::ELECTION_NOT_NEEDED, false) => {
+                println!("{name} has its preferred leader already.")
+            }
+            (ErrorCode::ELECTION_NOT_NEEDED, true) => println!("{name} has a leader already."),
+            _ => failures.extend(check_with(result.error_code, result.error_message, &name).err()),
+        }
+    }
+    let failures: Vec<_> = failures.iter().map(|error| format!("{error:#}")).collect();
+    if !failures.is_empty() {
+        bail!("the election failed for {}", failures.join("; "));
+    }
+    Ok(())
+}
+
 /// Splits `KEY=VALUE` arguments.
 pub(crate) fn key_values(args: &[String]) -> Result<Vec<(&str, &str)>> {
     args.iter()
@@ -195,3 +247,5 @@ pub(crate) fn key_values(args: &[String]) -> Result<Vec<(&str, &str)>> {
         })
         .collect()
 }
+
+const ELECTION_TIMEOUT_MS: i32 = 30_000;

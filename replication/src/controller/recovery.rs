@@ -111,6 +111,7 @@ impl Controller {
                 });
                 if reported.logs.insert(broker, (epoch, *log)) != Some((epoch, *log)) {
                     reported.changed_at = now;
+                    reported.is_wait_logged = false;
                 }
             }
         }
@@ -297,20 +298,28 @@ impl Controller {
         let Some(partition) = self.image.topics().partition(key.topic, key.partition) else {
             return;
         };
-        let logs = self.candidate_logs(*key, partition);
-        let states = candidates(partition).into_iter().map(|id| {
-            let log = logs.iter().find(|(other, _)| *other == id).map(|(_, log)| log);
+        let (logs, candidates) = (self.logs(*key, partition), candidates(partition));
+        let states = candidates.iter().map(|id| {
+            let log = logs.iter().find(|(other, _)| other == id).map(|(_, log)| log);
             format!("broker {id} {}", describe(log))
         });
+        let best_end =
+            self.candidate_logs(*key, partition).iter().filter_map(|(_, log)| log.end).max();
+        let longer = logs.iter().filter(|(_, log)| log.end > best_end);
+        let states =
+            states.chain(longer.map(|(id, log)| {
+                format!("broker {id} was not in sync but {}", describe(Some(log)))
+            }));
         tracing::warn!(
             partitions = waiting.len(),
             "all in-sync replicas crashed or lost records, so the election waits for more of them. For {}, with \
              min.insync.replicas={}: {}. Start the missing brokers, or restore their logs. An unclean \
-             election (kafka-leader-election --election-type unclean) ends the wait, and may lose \
+             election (odradek topic elect {} --unclean) ends the wait, and may lose \
              acknowledged records",
             name(key),
             self.min_isr(*key),
-            states.collect::<Vec<_>>().join(", ")
+            states.collect::<Vec<_>>().join(", "),
+            self.topic(key.topic).name
         );
     }
 }
@@ -324,7 +333,7 @@ fn candidates(partition: &Partition) -> Vec<BrokerId> {
 
 fn describe(log: Option<&LogEnd>) -> String {
     match log.map(|log| (log.end, log.integrity)) {
-        None => "has not reported".to_owned(),
+        None => "has not reported yet".to_owned(),
         Some((None, _)) => "has no log".to_owned(),
         Some((Some(end), Integrity::Lost)) => format!("lost records and ends at offset {end}"),
         Some((Some(end), Integrity::OldCopy)) => format!("has an old copy up to offset {end}"),
