@@ -221,8 +221,8 @@ async fn open_log(
         Holder::Dir(dir) => dir,
         Holder::Missing(id) => {
             let reason = format!(
-                "its log directory, of directory.id {id}, is none of log.dirs: put it back; the log is \
-                 created anew only when another replica has its records"
+                "its log directory, of directory.id {id}, is none of log.dirs: put it back and restart the \
+                 node; the log is created anew only when another replica has its records"
             );
             return Err(refuse(core, key, &topic, &reason, Reopen::Empty));
         }
