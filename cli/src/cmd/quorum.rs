@@ -39,11 +39,14 @@ pub(crate) fn run(command: QuorumCommand) -> Result<()> {
                 "nothing was changed: what only other controllers have is lost by this. If they are lost for \
                  good, say so with --others-are-lost; if not, start a majority of them"
             );
-            let Recovered { node, end, file } = recover::run(&data)?;
+            let Recovered { node, end, file, set_aside } = recover::run(&data)?;
+            for kept in set_aside {
+                println!("The log is cut at a damaged batch. Kept as it was: {}", kept.display());
+            }
             println!(
                 "Controller {node} is the only voter from its next start on, with the metadata up to offset {end}.\n\
                  Delete __cluster_metadata-0 and odradek-core-0.checkpoint on the other controllers before they \
-                 start again. To undo this before the start, delete {}.",
+                 start again. The new voter set is in {}.",
                 file.display()
             );
             Ok(())

@@ -1,11 +1,11 @@
 //! `odradek quorum recover`: the way out when a majority of the controllers is lost for good. The stopped
 //! node that is left becomes the only voter, on what it has of the metadata.
 //!
-//! It writes one file: a snapshot that ends where the log does and names this voter alone. Nothing else is
-//! changed, so that deleting the file takes it back until the node has started.
+//! It writes a snapshot that ends where the log does and names this voter alone. A damaged end of the log is set
+//! aside, and the files go that would have the node wait for the other voters.
 
 use std::fs::{self, File, TryLockError};
-use std::io::Write;
+use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -25,12 +25,15 @@ pub(crate) struct Recovered {
     pub(crate) end: i64,
     /// The file that says so.
     pub(crate) file: PathBuf,
+    /// The segments from the first damaged batch on, as they were.
+    pub(crate) set_aside: Vec<PathBuf>,
 }
 
 /// Makes the node of this log directory the only voter.
 pub(crate) fn run(root: &Path) -> Result<Recovered> {
     let holds_log = root.join(LOG).is_dir();
-    ensure!(holds_log, "{} has no {LOG}: name the log directory that does", root.display());
+    let (shown, strays) = (root.display(), stray_advice(root));
+    ensure!(holds_log, "{shown} has no {LOG}: name the log directory that does{strays}");
     let lock = File::options().append(true).create(true).open(root.join(".lock"))?;
     match lock.try_lock() {
         Ok(()) => {}
@@ -45,6 +48,7 @@ pub(crate) fn run(root: &Path) -> Result<Recovered> {
     let dir = root.join(LOG);
     let metadata = Metadata::read(&dir)?;
     let end = metadata.end;
+    ensure!(end > Offset::ZERO, "{} holds no metadata{strays}", dir.display());
     // Without endpoints, so that the node writes its voters into the log when it starts: others read them there.
     let kraft_version = LevelRange { min: 0, max: 1 };
     let voter = Voter { directory, endpoints: Vec::new(), kraft_version };
@@ -59,7 +63,58 @@ pub(crate) fn run(root: &Path) -> Result<Recovered> {
     written.sync_all()?;
     fs::rename(&part, &file)?;
     File::open(&dir)?.sync_all()?;
-    Ok(Recovered { node: meta.node_id, end: end.0, file })
+    let set_aside = cut(&dir, &metadata.unread, now_ms)?;
+    forget_other_voters(root)?;
+    Ok(Recovered { node: meta.node_id, end: end.0, file, set_aside })
+}
+
+/// Cuts each segment at its byte, and keeps it whole under another name. A start would not accept the damage.
+fn cut(dir: &Path, unread: &[(String, usize)], now_ms: i64) -> Result<Vec<PathBuf>> {
+    let mut set_aside = Vec::new();
+    for (index, (name, at)) in unread.iter().enumerate().rev() {
+        let (path, kept) = (dir.join(name), dir.join(format!("{name}.{now_ms}.aside.odradek")));
+        if index == 0 {
+            fs::copy(&path, &kept).with_context(|| kept.display().to_string())?;
+            File::open(&kept)?.sync_all()?;
+            File::open(dir)?.sync_all()?;
+            let segment = File::options().write(true).open(&path)?;
+            segment.set_len(*at as u64)?;
+            segment.sync_all()?;
+        } else {
+            fs::rename(&path, &kept).with_context(|| kept.display().to_string())?;
+        }
+        set_aside.push(kept);
+    }
+    Ok(set_aside)
+}
+
+/// With these files the node would take a shorter log for damaged, and wait for a leader to fetch it from.
+fn forget_other_voters(root: &Path) -> Result<()> {
+    for path in WAIT_FILES.map(|name| root.join(name)) {
+        if let Err(error) = fs::remove_file(&path)
+            && error.kind() != ErrorKind::NotFound
+        {
+            return Err(error).with_context(|| format!("cannot remove {}", path.display()));
+        }
+    }
+    Ok(File::open(root)?.sync_all()?)
+}
+
+/// Names the logs that a start has set aside, for the end of an error. Empty if there is none.
+fn stray_advice(root: &Path) -> String {
+    let entries = fs::read_dir(root).into_iter().flatten().flatten();
+    let mut names: Vec<_> = entries.filter_map(|it| it.file_name().into_string().ok()).collect();
+    names.retain(|name| name.starts_with(&format!("{LOG}.")) && name.ends_with("-stray"));
+    if names.is_empty() {
+        return String::new();
+    }
+    names.sort_unstable();
+    format!(
+        ". A start has set a damaged metadata log aside as {}. To recover what lies before the damage, move \
+         {LOG} out of the log directory if it is there, rename the most recent of these to {LOG}, and run this \
+         command again before you start the node",
+        names.join(", ")
+    )
 }
 
 /// What the directory has of the metadata, committed or not: there is nobody to ask.
@@ -67,6 +122,8 @@ struct Metadata {
     loader: Loader,
     end: Offset,
     epoch: i32,
+    /// The segments from the first damaged batch on, each with the byte at which its unread part begins.
+    unread: Vec<(String, usize)>,
 }
 
 impl Metadata {
@@ -77,41 +134,48 @@ impl Metadata {
         }
         names.sort_unstable();
         let newest = names.iter().filter_map(|name| SnapshotId::parse(name)).max();
-        let mut metadata = match newest {
+        let (loader, id) = match newest {
             Some(id) => {
                 let read = snapshot::decode(id, &fs::read(dir.join(id.to_string()))?)?;
-                Self { loader: Loader::new(read.image), end: id.end, epoch: id.epoch }
+                (Loader::new(read.image), id)
             }
-            None => Self { loader: Loader::default(), end: Offset::ZERO, epoch: 0 },
+            None => (Loader::default(), SnapshotId::EMPTY_LOG),
         };
-        for name in names.iter().filter(|name| name.ends_with(".log")) {
-            let path = dir.join(name);
-            if !metadata.segment(&fs::read(&path)?).with_context(|| path.display().to_string())? {
-                break;
-            }
+        let mut metadata = Self { loader, end: id.end, epoch: id.epoch, unread: Vec::new() };
+        names.retain(|name| name.ends_with(".log"));
+        // The snapshot replaces earlier segments, damaged or not.
+        let last_replaced = format!("{:020}.log", id.end.0);
+        let needed = names.partition_point(|name| *name <= last_replaced).saturating_sub(1);
+        for name in names.into_iter().skip(needed) {
+            let path = dir.join(&name);
+            let damage = match metadata.unread.is_empty() {
+                true => metadata.segment(&fs::read(&path)?),
+                false => Ok(Some(0)),
+            };
+            let damage = damage.with_context(|| path.display().to_string())?;
+            metadata.unread.extend(damage.map(|at| (name, at)));
         }
-        ensure!(metadata.end > Offset::ZERO, "{} holds no metadata", dir.display());
         Ok(metadata)
     }
 
-    /// Takes the batches of one segment; false where the log ends inside.
-    fn segment(&mut self, bytes: &[u8]) -> Result<bool> {
-        let mut batches = Batches::new(bytes);
+    /// Takes the batches of one segment. Returns the byte at which it is damaged, if it is.
+    fn segment(&mut self, bytes: &[u8]) -> Result<Option<usize>> {
+        let (mut batches, mut next) = (Batches::new(bytes), None);
         loop {
             let at = batches.position();
-            match batches.next() {
-                None => return Ok(true),
+            let batch = match batches.next() {
+                None => return Ok(None),
                 // Segments are longer than what is in them.
-                Some(Err(_)) if is_zero_header(&bytes[at..]) => return Ok(true),
-                Some(Err(_)) => return Ok(false),
-                Some(Ok(batch)) if batch.next_offset() <= self.end => {}
-                Some(Ok(batch)) if batch.base_offset != self.end => return Ok(false),
-                Some(Ok(batch)) => {
-                    if !self.take(&batch)? {
-                        return Ok(false);
-                    }
-                }
+                Some(Err(_)) if is_zero_header(&bytes[at..]) => return Ok(None),
+                Some(Err(_)) => return Ok(Some(at)),
+                Some(Ok(batch)) => batch,
+            };
+            let follows = next.is_none_or(|next| next == batch.base_offset);
+            let is_replaced = batch.next_offset() <= self.end;
+            if !(follows && (is_replaced || batch.base_offset == self.end && self.take(&batch)?)) {
+                return Ok(Some(at));
             }
+            next = Some(batch.next_offset());
         }
     }
 
@@ -127,3 +191,54 @@ impl Metadata {
 }
 
 const LOG: &str = "__cluster_metadata-0";
+const WAIT_FILES: [&str; 2] = ["odradek-metadata-end", "odradek-no-vote"];
+
+#[cfg(test)]
+mod tests {
+    use engine::ids::LeaderEpoch;
+    use replication::record::{BatchPlace, ControlRecord};
+    use wire::record::control::KRaftVersionRecord;
+
+    use super::*;
+
+    const SEGMENT: &str = "00000000000000000000.log";
+
+    fn directory(log: &[u8]) -> tempfile::TempDir {
+        let root = tempfile::tempdir().expect("a directory");
+        let meta = "version=1\nnode.id=1\ncluster.id=AAAAAAAAAAAAAAAAAAAAAg\ndirectory.id=zOCx0bKmQ0eY3Jt1dKqL9w\n";
+        fs::write(root.path().join(MetaProperties::FILE), meta).expect("writable");
+        fs::create_dir(root.path().join(LOG)).expect("writable");
+        fs::write(root.path().join(LOG).join(SEGMENT), log).expect("writable");
+        for name in WAIT_FILES {
+            fs::write(root.path().join(name), "L").expect("writable");
+        }
+        root
+    }
+
+    fn batch(base: i64) -> Vec<u8> {
+        let place = BatchPlace { base: Offset(base), epoch: LeaderEpoch(1), timestamp_ms: 1 };
+        let record = ControlRecord::KRaftVersion(KRaftVersionRecord { k_raft_version: 1 });
+        record::control_batch(place, &[record]).expect("a batch")
+    }
+
+    #[test]
+    fn a_damaged_last_batch_is_set_aside_and_nothing_waits_for_other_voters() {
+        let mut log = [batch(0), batch(1)].concat();
+        log[batch(0).len() + 65] ^= 4;
+        let root = directory(&log);
+        let recovered = run(root.path()).expect("recovered");
+        assert_eq!(recovered.end, 1);
+        assert_eq!(fs::read(root.path().join(LOG).join(SEGMENT)).expect("there"), batch(0));
+        assert_eq!(fs::read(&recovered.set_aside[0]).expect("kept"), log);
+        assert_eq!(WAIT_FILES.map(|name| root.path().join(name).exists()), [false; 2]);
+    }
+
+    #[test]
+    fn an_empty_log_names_the_one_that_was_set_aside() {
+        let (root, stray) = (directory(&[]), format!("{LOG}.0a1b-stray"));
+        fs::create_dir(root.path().join(&stray)).expect("writable");
+        let error = run(root.path()).err().expect("nothing to recover").to_string();
+        assert!(error.contains(&stray) && error.contains("rename"), "{error}");
+        assert_eq!(WAIT_FILES.map(|name| root.path().join(name).exists()), [true; 2]);
+    }
+}
