@@ -4,6 +4,7 @@
 //! |---|---|
 //! | a node that can fetch from a voter | sets the directory aside and begins with an empty log. A controller is marked blank first |
 //! | the same, if only `quorum-state` is lost | keeps its log. A controller is marked blank until it knows the others' epochs |
+//! | the same, if the damage lies before the newest snapshot | keeps its log and its vote. It sets an older snapshot aside, and serves the newest instead of the log below it |
 //! | the only voter | changes nothing, and does not start |
 //!
 //! A failed read is no damage: it may pass, and two blank voters of three stop the quorum for good.
@@ -61,6 +62,19 @@ pub(super) async fn lacks_votes(files: &MetaFiles, is_controller: bool) -> Resul
         }
         Err(error) => Err(error),
     }
+}
+
+/// Nobody needs a snapshot but the newest, and a damaged one would stop the removal of old metadata.
+pub(super) async fn set_old_snapshots_aside(files: &MetaFiles) -> Result<(), BootError> {
+    for id in files.snapshots().await?.into_iter().rev().skip(1) {
+        if let Err(BootError::DamagedMetadata(what)) = files.snapshot(id).await {
+            let name = format!("{id}.{}.aside.odradek", unique(files));
+            let kept = rename(files, &files.dir.join(id.to_string()), &name).await?;
+            tracing::warn!(kept = %kept.display(), "{what}; a newer snapshot replaces it, so it was set aside");
+        }
+        files.rt.yield_now().await;
+    }
+    Ok(())
 }
 
 /// Takes this controller's vote, durably.

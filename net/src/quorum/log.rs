@@ -32,6 +32,8 @@ pub(crate) struct MetaLog {
     wanted_start: Cell<Offset>,
     /// Epoch of the snapshot that the log begins behind.
     base_epoch: Cell<LeaderEpoch>,
+    /// The start found damage below this offset, where a snapshot ends.
+    pub(super) sound_from: Offset,
 }
 
 impl MetaLog {
@@ -44,7 +46,7 @@ impl MetaLog {
         partition.become_follower(FollowerSpec { epoch: LeaderEpoch::NONE });
         let wanted_start = Cell::new(partition.offsets().log_start);
         let (base_epoch, synced_end) = (Cell::new(LeaderEpoch(0)), synced_end.map(Mutex::new));
-        Self { files, partition, synced_end, wanted_start, base_epoch }
+        Self { files, partition, synced_end, wanted_start, base_epoch, sound_from: Offset::ZERO }
     }
 
     /// Must be called before the log is cut to `end`.

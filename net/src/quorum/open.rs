@@ -40,8 +40,16 @@ pub(super) async fn open(
         Some(BlankMark::Lost(loss)) => replayed.quorum.loss = Some(loss),
         None => {}
     }
-    let log = MetaLog::new(files, partition, is_controller.then_some(synced_end));
+    let mut log = MetaLog::new(files, partition, is_controller.then_some(synced_end));
+    if let Some(what) = &replayed.old_damage {
+        let end = replayed.snapshot_end;
+        tracing::warn!(
+            "{what}; nothing is lost: other nodes get the snapshot instead of the log below offset {end}"
+        );
+        log.sound_from = end;
+    }
     if !is_alone {
+        damage::set_old_snapshots_aside(&log.files).await?;
         log.fit_snapshot().await?;
     }
     Ok((log, replayed))
@@ -153,7 +161,10 @@ impl Opening<'_> {
         of_files.check_range(&self.files, offsets.log_start, of_files.end())?;
         let replayed = match restarts || offsets.log_end == of_files.end() {
             true => of_files,
-            false => Replayed::from_log(&self.files, partition).await?,
+            false => {
+                let of_log = Replayed::from_log(&self.files, partition).await?;
+                Replayed { old_damage: of_files.old_damage, ..of_log }
+            }
         };
         self.check_end(&replayed)?;
         self.check_epochs(partition, &replayed)?;

@@ -37,7 +37,9 @@ pub(crate) struct Checked {
 pub(crate) enum Scan {
     /// The newest snapshot and the log behind it: the only voter can repair nothing, and starts if it can.
     Needed,
-    /// Also what only other nodes would read.
+    /// The same, with the stricter checks of a node that can fetch the log again.
+    SinceSnapshot,
+    /// Also what only other nodes would read. Damage there is no error: see [`Replayed::old_damage`].
     Everything,
 }
 
@@ -60,6 +62,8 @@ pub(crate) struct Replayed {
     pub(crate) removed: Removed,
     /// Where each epoch ends, of the batches that were read from the files.
     pub(crate) epoch_ends: BTreeMap<i32, Offset>,
+    /// Damage below the newest snapshot. That part of the log must not be served.
+    pub(crate) old_damage: Option<String>,
 }
 
 impl Replayed {
@@ -71,6 +75,16 @@ impl Replayed {
         synced: Offset,
         scan: Scan,
     ) -> Result<Self, BootError> {
+        match Self::scan(files, synced, scan).await {
+            Err(BootError::DamagedMetadata(what)) if scan == Scan::Everything => {
+                let replayed = Self::scan(files, synced, Scan::SinceSnapshot).await?;
+                Ok(Self { old_damage: Some(what), ..replayed })
+            }
+            outcome => outcome,
+        }
+    }
+
+    async fn scan(files: &MetaFiles, synced: Offset, scan: Scan) -> Result<Self, BootError> {
         let mut replayed = Self::begin(files).await?;
         let segments = files.segments().await?;
         let begin = replayed.end();
@@ -98,10 +112,9 @@ impl Replayed {
             }
             break;
         }
-        match scan {
-            Scan::Needed => replayed.check_range(files, first, reader.next)?,
-            // A follower's log may end before a snapshot that came from the leader.
-            Scan::Everything => drop(files.stored_snapshots().await?),
+        // A follower's log may end before a snapshot that came from the leader.
+        if scan == Scan::Needed {
+            replayed.check_range(files, first, reader.next)?;
         }
         Ok(replayed)
     }
@@ -162,7 +175,16 @@ impl Replayed {
         let removed = none_removed();
         let committed = loader.clone();
         let epoch_ends = BTreeMap::new();
-        Ok(Self { loader, committed, quorum, snapshot_end, bytes_since: 0, removed, epoch_ends })
+        Ok(Self {
+            loader,
+            committed,
+            quorum,
+            snapshot_end,
+            bytes_since: 0,
+            removed,
+            epoch_ends,
+            old_damage: None,
+        })
     }
 
     /// A log must not begin behind the snapshot, nor end before it.
@@ -295,7 +317,10 @@ impl Reader {
         if self.scan == Scan::Needed {
             return None;
         }
-        if offset < replayed.snapshot_end && !batch.checksum_holds() {
+        if self.scan == Scan::Everything
+            && offset < replayed.snapshot_end
+            && !batch.checksum_holds()
+        {
             return Some(OpenError::Checksum(offset).to_string());
         }
         // Every leader begins its epoch with a control batch.

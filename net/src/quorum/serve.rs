@@ -223,7 +223,7 @@ impl Replica {
         from: Offset,
         last_epoch: LeaderEpoch,
     ) -> Result<Option<SnapshotId>, ErrorCode> {
-        let start = self.log.partition().offsets().log_start;
+        let start = self.log.partition().offsets().log_start.max(self.log.sound_from);
         if from > start {
             return Ok(None);
         }

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use engine::batch::header::Batches;
 use engine::rt::sim::DiskOp;
-use replication::quorum::ElectionState;
+use replication::quorum::{ElectionState, SnapshotId};
 use wire::msg::update_features::{FeatureUpdateKey, UpdateFeaturesRequest, UpdateFeaturesResponse};
 
 use super::*;
@@ -63,6 +63,7 @@ enum Damage {
     FlippedBit(usize),
     /// In the first batch, which a snapshot has replaced.
     FlippedOldBit,
+    JunkOldSnapshot,
     /// At a batch's border, so that the log looks whole.
     Cut,
     Removed(&'static str),
@@ -88,6 +89,10 @@ async fn apply(rt: Rt, damage: Damage) {
     match damage {
         Damage::FlippedBit(at) => bytes[last + at] ^= 4,
         Damage::FlippedOldBit => bytes[65] ^= 4,
+        Damage::JunkOldSnapshot => {
+            let id = SnapshotId { end: engine::ids::Offset(1), epoch: 1 };
+            (path, bytes) = (Path::new(DIR).join(id.to_string()), b"junk".to_vec());
+        }
         Damage::Cut => bytes.truncate(last),
         Damage::Junk(suffix) => (path, bytes) = (read(&rt, suffix).await.0, b"junk".to_vec()),
         Damage::Removed(suffix) => {
@@ -145,13 +150,12 @@ fn survives(damage: Damage, is_dynamic: bool) {
     });
 }
 
-const DAMAGES: [Damage; 13] = [
+const DAMAGES: [Damage; 12] = [
     // Offset, length, epoch and records.
     Damage::FlippedBit(7),
     Damage::FlippedBit(10),
     Damage::FlippedBit(15),
     Damage::FlippedBit(65),
-    Damage::FlippedOldBit,
     Damage::Cut,
     Damage::Removed(".log"),
     Damage::Removed(".checkpoint"),
@@ -170,6 +174,23 @@ fn a_damaged_static_voter_has_no_vote_until_it_is_repaired() {
 #[test]
 fn a_damaged_dynamic_voter_has_no_vote_until_it_is_repaired() {
     DAMAGES.into_iter().for_each(|damage| survives(damage, true));
+}
+
+#[test]
+fn two_voters_survive_damage_that_the_newest_snapshot_replaces() {
+    for damage in [Damage::JunkOldSnapshot, Damage::FlippedOldBit] {
+        let mut controllers = Controllers::start_with(7, 2, WITH_SNAPSHOTS);
+        controllers.world.run_for(Duration::from_secs(15));
+        (0..2).for_each(|node| controllers.kill(node));
+        controllers.on_disk(0, move |rt| apply(rt, damage));
+        (0..2).for_each(|node| controllers.boot(node));
+        let [leader, ..] = controllers.settled();
+        let marks = ["no-vote", "-stray"].map(|part| controllers.count_files(0, part));
+        assert_eq!(marks, [0, 0], "{damage:?}");
+        controllers.run(move |rt, addrs| async move {
+            Remote::register(&rt, addrs[leader], CLUSTER, 9).await.epoch
+        });
+    }
 }
 
 #[test]
