@@ -70,19 +70,16 @@ fn check_while_loading(cx: &Cx, rule: Rule, state: &AclState) -> Result<(), Erro
     let (AclState::InLog(image), Rule::Cluster(first, second)) = (state, rule) else {
         return Err(NOT_LOADED);
     };
-    if first == Operation::ClusterAction {
-        if cx.is_node_by(image.acls()) {
-            return Ok(());
-        }
+    let is_between_nodes = first == Operation::ClusterAction;
+    if (is_between_nodes || second == Some(Operation::ClusterAction)) && cx.is_node_by(image.acls())
+    {
+        return Ok(());
+    }
+    if is_between_nodes {
         cx.log_denial(first, ResourceKind::Cluster, CLUSTER);
-        // A node with an empty or damaged disk knows no ACL, and a denial would end a Kafka node's process.
-        let has_log = image.provenance().end.0 > 0;
-        return Err(if has_log { ErrorCode::CLUSTER_AUTHORIZATION_FAILED } else { NOT_LOADED });
     }
-    match second == Some(Operation::ClusterAction) && cx.is_node_by(image.acls()) {
-        true => Ok(()),
-        false => Err(NOT_LOADED),
-    }
+    // This node's log may lack the ACL that allows it, and a denial would end a Kafka node's process.
+    Err(NOT_LOADED)
 }
 
 fn check_cluster(cx: &Cx, first: Operation, second: Option<Operation>) -> Result<(), ErrorCode> {

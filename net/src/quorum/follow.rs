@@ -85,6 +85,10 @@ fn remedy(code: ErrorCode) -> &'static str {
             "; add the user that this node logs in as to super.users on every node. The controller's log \
              names that user"
         }
+        ErrorCode::UNKNOWN_SERVER_ERROR => {
+            "; it may not have loaded its ACLs yet. If this lasts and its log says \"denied\", add the user named \
+             there to super.users on every node"
+        }
         _ => "",
     }
 }

@@ -195,7 +195,7 @@ async fn walk_before_loading(rt: &Rt, addr: SocketAddr, stranger: &str) -> Vec<S
         let is_between_nodes = needs.first().is_some_and(|need| need.any_of == [NODE]);
         let (to_node, to_stranger) = match request.key {
             key if open.contains(&key) => (None, None),
-            _ if is_between_nodes => (None, Some(ErrorCode::CLUSTER_AUTHORIZATION_FAILED)),
+            _ if is_between_nodes => (None, Some(not_loaded)),
             // A new node learns the cluster's id by it.
             ApiKey::DescribeCluster => (None, Some(not_loaded)),
             _ => (Some(not_loaded), Some(not_loaded)),
