@@ -10,7 +10,7 @@ use wire::error_code::ErrorCode;
 use super::Cx;
 use super::errors::Failure;
 use super::permission::Rule;
-use crate::core::authorizer::Asker;
+use crate::core::authorizer::{Asker, Authorizer};
 pub(crate) use crate::core::authorizer::{CLUSTER, Operation, ResourceKind};
 
 impl Cx {
@@ -71,10 +71,13 @@ impl Cx {
         self.may(Operation::ClusterAction, ResourceKind::Cluster, CLUSTER)
     }
 
-    /// The same by other ACLs than the published ones.
-    pub(super) fn is_node_by(&self, acls: &Acls) -> bool {
+    /// The same by other ACLs than the published ones. If they replace lost ones, a missing ACL proves nothing.
+    pub(super) fn is_node_by(&self, acls: &Acls, is_log_lost: bool) -> bool {
         let (operation, kind) = (Operation::ClusterAction, ResourceKind::Cluster);
-        self.ask(|_, asker| self.core.authorizer.allows(acls, asker, operation, kind, CLUSTER))
+        self.ask(|_, asker| match is_log_lost {
+            true => Authorizer::allows_explicitly(acls, asker, operation, kind, CLUSTER),
+            false => self.core.authorizer.allows(acls, asker, operation, kind, CLUSTER),
+        })
     }
 
     /// What the API's row demands of this request.

@@ -67,11 +67,13 @@ pub(super) async fn acl_state(cx: &Cx) -> AclState {
 }
 
 fn check_while_loading(cx: &Cx, rule: Rule, state: &AclState) -> Result<(), ErrorCode> {
-    let (AclState::InLog(image), Rule::Cluster(first, second)) = (state, rule) else {
+    let (AclState::InLog { image, is_log_lost }, Rule::Cluster(first, second)) = (state, rule)
+    else {
         return Err(NOT_LOADED);
     };
     let is_between_nodes = first == Operation::ClusterAction;
-    if (is_between_nodes || second == Some(Operation::ClusterAction)) && cx.is_node_by(image.acls())
+    if (is_between_nodes || second == Some(Operation::ClusterAction))
+        && cx.is_node_by(image.acls(), *is_log_lost)
     {
         return Ok(());
     }
@@ -117,7 +119,8 @@ impl Serve for GetAclState {
         // A node that starts on an old or empty disk learns newer ACLs before it has loaded all metadata.
         let committed = core.replica.get().map(|replica| replica.image());
         let newer = committed.filter(|image| image.provenance().end >= replayed.provenance().end);
-        AclState::InLog(Box::new(newer.unwrap_or(replayed)))
+        let image = Box::new(newer.unwrap_or(replayed));
+        AclState::InLog { image, is_log_lost: core.authorizer.is_log_lost() }
     }
 }
 

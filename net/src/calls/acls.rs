@@ -10,7 +10,11 @@ pub(crate) enum AclState {
     /// The metadata log has not been read yet.
     Unread,
     /// The metadata in this node's own log. The quorum may have newer ACLs.
-    InLog(Box<Image>),
+    InLog {
+        image: Box<Image>,
+        /// Whether the log was set aside or gone, and is being fetched again.
+        is_log_lost: bool,
+    },
     /// Every core has the ACLs that were committed when the node reached the quorum.
     Loaded,
 }

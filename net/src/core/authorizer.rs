@@ -64,6 +64,8 @@ pub(crate) struct Authorizer {
     is_loaded: Cell<bool>,
     /// On core 0 until then: the metadata in the node's log at its start, committed or not.
     replayed: RefCell<Option<Image>>,
+    /// On core 0: whether that log replaces one that was lost, so that it may lack any ACL.
+    is_log_lost: Cell<bool>,
 }
 
 /// The last permission that a connection was given. A producer or consumer asks for the same one with every
@@ -104,8 +106,9 @@ impl Authorizer {
     }
 
     /// The node has read its own metadata log.
-    pub(crate) fn set_replayed(&self, image: &Image) {
+    pub(crate) fn set_replayed(&self, image: &Image, is_log_lost: bool) {
         self.replayed.replace(Some(image.clone()));
+        self.is_log_lost.set(is_log_lost);
     }
 
     /// The published metadata has the cluster's current ACLs from now on.
@@ -122,6 +125,22 @@ impl Authorizer {
     /// See [`Self::set_replayed`].
     pub(crate) fn replayed(&self) -> Option<Image> {
         self.replayed.borrow().clone()
+    }
+
+    /// See [`Self::set_replayed`].
+    pub(crate) fn is_log_lost(&self) -> bool {
+        self.is_log_lost.get()
+    }
+
+    /// Whether an ACL allows it, whatever `allow.everyone.if.no.acl.found` says.
+    pub(crate) fn allows_explicitly(
+        acls: &Acls,
+        asker: Asker<'_>,
+        operation: Operation,
+        kind: ResourceKind,
+        name: &str,
+    ) -> bool {
+        matches!(acls.decide(&question(asker, operation, kind, name)), Verdict::Allowed)
     }
 
     /// Whether the ACLs do not matter for this principal.

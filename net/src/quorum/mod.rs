@@ -43,7 +43,7 @@ use futures_util::lock::Mutex;
 use replication::fact::Fact;
 use replication::image::{BatchInfo, Image, Loader};
 use replication::quorum::{
-    Answer, Effect, ElectionState, Event, Quorum, QuorumDescription, QuorumOptions, State,
+    Answer, Effect, ElectionState, Event, Loss, Quorum, QuorumDescription, QuorumOptions, State,
 };
 use replication::record::{self, BatchPlace, ControlRecord};
 
@@ -122,7 +122,8 @@ impl Replica {
             &core.node.controller_listeners,
         );
         let (log, mut replayed) = open::open(core, dirs, &config, checked).await?;
-        core.authorizer.set_replayed(replayed.loader.image());
+        let is_log_lost = replayed.quorum.loss == Some(Loss::Log);
+        core.authorizer.set_replayed(replayed.loader.image(), is_log_lost);
         let voters = core.node.config.voters();
         if replayed.quorum.election.is_none() && !voters.is_empty() {
             // Until the log names voters, the configuration does.

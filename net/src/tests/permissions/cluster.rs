@@ -1,6 +1,7 @@
 //! A simulated cluster with PLAIN logins on all listeners. Its nodes log in as `node`.
 
 use std::net::SocketAddr;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -92,6 +93,19 @@ impl Cluster {
             self.world.restart(node.machine);
             node.handle = None;
         }
+    }
+
+    /// Removes the metadata log of a node that does not run.
+    pub(super) fn lose_metadata_log(&self, node: usize) {
+        let rt = self.world.rt(self.nodes[node].machine, CoreId(0));
+        let task = async move { rt.remove_dir_all(Path::new("/data/__cluster_metadata-0")).await };
+        self.world.block_on(Duration::from_secs(60), task).expect("in time").expect("removed");
+    }
+
+    pub(super) fn has_vote(&self, node: usize) -> bool {
+        let rt = self.world.rt(self.nodes[node].machine, CoreId(0));
+        let task = async move { rt.exists(Path::new("/data/odradek-no-vote")).await };
+        !self.world.block_on(Duration::from_secs(60), task).expect("in time").expect("readable")
     }
 
     pub(super) fn pass(&self, time: Duration) {

@@ -210,6 +210,29 @@ async fn walk_before_loading(rt: &Rt, addr: SocketAddr, stranger: &str) -> Vec<S
 }
 
 #[test]
+fn a_voter_that_lost_its_log_is_not_open_to_everyone_and_regains_its_vote() {
+    let mut cluster = Cluster::new(&[BOTH; 3], &["stranger"]);
+    cluster.settings =
+        ["super.users=", "allow.everyone.if.no.acl.found=true"].map(Into::into).into();
+    cluster.start_all();
+    cluster.kill_all();
+    cluster.lose_metadata_log(0);
+    cluster.start(0);
+    cluster.pass(Duration::from_secs(2));
+    let addr = cluster.controller(0);
+    let is_rejected = cluster.run(async move |rt| {
+        let mut all = requests(Route::Controller).into_iter();
+        let (vote, _) = all.find(|(request, _)| request.key == ApiKey::Vote).expect("listed");
+        let response = vote.send(&log_in(&rt, addr, "stranger").await).await;
+        mismatch(&vote, response, Some(ErrorCode::UNKNOWN_SERVER_ERROR)).is_none()
+    });
+    assert!(is_rejected && !cluster.has_vote(0));
+    (1..3).for_each(|node| cluster.start(node));
+    cluster.pass(Duration::from_secs(20));
+    assert!(cluster.has_vote(0));
+}
+
+#[test]
 fn until_the_acls_are_loaded_only_super_users_and_nodes_are_served() {
     let stranger = User::AllBut(vec![NODE]);
     for roles in [[BOTH; 3], [CONTROLLER, CONTROLLER, BOTH]] {
