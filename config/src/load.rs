@@ -136,7 +136,10 @@ fn resolve(
         true => secret::AFTER_SECRET.to_owned(),
         false => secret::redact(&entry.key),
     };
-    if secret::is_known(&entry.key) && secret::is_swallowed(&entry.key, &entry.value) {
+    let name = secret::without_listener(&entry.key);
+    if (name != entry.key || secret::is_known(name))
+        && secret::is_swallowed(&entry.key, &entry.value)
+    {
         let why = "its value includes the setting of a secret; give that a line of its own, and \
                    remove the backslash at the end of this one";
         return Err(format!("{}: {why}", key()));

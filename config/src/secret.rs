@@ -44,11 +44,22 @@ pub(crate) fn is_known(key: &str) -> bool {
 /// Whether the value of a public key has taken in the line of a secret. Such a value would be
 /// logged and sent to clients.
 pub(crate) fn is_swallowed(key: &str, value: &str) -> bool {
-    let is_set_in_value = |name: &&str| {
-        let mut behind = value.split(*name).skip(1);
-        behind.any(|rest| rest.trim_start().starts_with(['=', ':']))
-    };
-    !is_named_in(key) && NAMES.iter().any(is_set_in_value)
+    !is_named_in(without_listener(key)) && sets_secret(value)
+}
+
+/// The key behind `listener.name.<name>.`, or all of it.
+pub(crate) fn without_listener(key: &str) -> &str {
+    let split = key.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.'));
+    split.map_or(key, |(_, key)| key)
+}
+
+fn sets_secret(text: &str) -> bool {
+    NAMES.iter().flat_map(|name| text.match_indices(*name)).any(|(at, name)| {
+        let rest = &text[at + name.len()..];
+        // A blank separates too, but also follows the plain word in a name such as `CN=password reset`.
+        let is_key = name.contains('.') || text[..at].ends_with('.');
+        rest.trim_start().starts_with(['=', ':']) || is_key && rest.starts_with(char::is_whitespace)
+    })
 }
 
 fn kind(key: &str) -> Option<Kind> {
@@ -98,7 +109,12 @@ mod tests {
             ("ssl.keystore.password=\nzebra7", ":2: this line (not shown"),
             ("ssl.keystore.password=\nzebra7 a # b", ":2: this line (not shown"),
             ("ssl.keystore.key=-----BEGIN\nMIIE\nzebra7\n", ":3: this line (not shown"),
-            ("num.partitions=3\\\nssl.key.password zebra7", "= 3ssl.key.password[hidden]: Not a"),
+            ("num.partitions=3\\\nssl.key.password zebra7", "num.partitions: its value includes"),
+            (
+                "listener.name.ssl.ssl.keystore.location=/a.p12\\\nlistener.name.ssl.ssl.keystore.password=zebra7",
+                "ssl.keystore.location: its value includes",
+            ),
+            ("ssl.keystore.location=/a.p12\\\nssl.keystore.password zebra7", "its value includes"),
             ("broker.rack=a\\\nssl.key.password=zebra7", ":1: broker.rack: its value includes"),
             ("listener.name.a.ssl.key.passwordzebra7", "password[hidden] cannot be set"),
             ("ssl.key.password=zebra7\nnode.id=1\nzzzzzz=1", ":3: zzzzzz: no such key"),
