@@ -44,7 +44,14 @@ pub(crate) fn is_known(key: &str) -> bool {
 /// Whether the value of a public key has taken in the line of a secret. Such a value would be
 /// logged and sent to clients.
 pub(crate) fn is_swallowed(key: &str, value: &str) -> bool {
-    !is_named_in(without_listener(key)) && sets_secret(value)
+    !is_named_in(without_listener(key)) && outside_references(value).any(sets_secret)
+}
+
+/// The parts of a value around its `${…}` references, in which a colon ends a path.
+fn outside_references(value: &str) -> impl Iterator<Item = &str> {
+    let mut parts = value.split("${");
+    let first = parts.next();
+    first.into_iter().chain(parts.map(|part| part.split_once('}').map_or(part, |(_, after)| after)))
 }
 
 /// The key behind `listener.name.<name>.`, or all of it.
@@ -125,6 +132,14 @@ mod tests {
             let error = Config::builder().file(&path).build().expect_err(text).to_string();
             assert!(error.contains(why) && !error.contains("zebra7"), "{text}: {error}");
         }
+    }
+
+    #[test]
+    fn a_reference_or_a_plain_word_is_no_swallowed_secret() {
+        assert!(!is_swallowed("broker.rack", "${file:/x/password:rack}"));
+        assert!(!is_swallowed("super.users", "User:CN=password reset"));
+        assert!(is_swallowed("broker.rack", "${file:/x:rack}ssl.key.password=zebra7"));
+        assert!(is_swallowed("broker.rack", "${file:/xssl.key.password=zebra7"));
     }
 
     #[test]
