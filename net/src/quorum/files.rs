@@ -5,11 +5,13 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use engine::batch::header::Batches;
 use engine::checksum::crc32c;
 use engine::rt::Rt;
 use replication::quorum::retention::StoredSnapshot;
 use replication::quorum::snapshot::{self, Snapshot, SnapshotId};
 use replication::quorum::{DataVersion, ElectionState, ElectionStateError, Loss};
+use replication::record::{self, Content, ControlRecord};
 
 use crate::node::boot::dirs::METADATA_TOPIC;
 use crate::node::boot::error::BootError;
@@ -136,6 +138,28 @@ impl MetaFiles {
         Ok((read, bytes.len() as u64))
     }
 
+    /// Checks a snapshot's checksums and footer. It builds no image, and lets other tasks run between batches.
+    pub(crate) async fn check_snapshot(&self, id: SnapshotId) -> Result<(), BootError> {
+        let path = self.dir.join(id.to_string());
+        let bytes = self.rt.read_file(&path, SNAPSHOT_MAX).await;
+        let bytes = bytes.map_err(|error| failed(&path, &error))?;
+        let damaged = |why: &str| BootError::DamagedMetadata(format!("{}: {why}", path.display()));
+        let mut last = None;
+        for batch in Batches::new(&bytes) {
+            let batch = batch.map_err(|error| damaged(&error.to_string()))?;
+            if !batch.checksum_holds() {
+                return Err(damaged("the checksum of a batch does not match"));
+            }
+            last = Some(batch);
+            self.rt.yield_now().await;
+        }
+        let is_footer = |(_, record): &(_, _)| matches!(record, &ControlRecord::SnapshotFooter(_));
+        match last.and_then(|batch| record::open(&batch).ok()).map(|opened| opened.content) {
+            Some(Content::Control(records)) if records.iter().any(is_footer) => Ok(()),
+            _ => Err(damaged("it does not end with a snapshot footer")),
+        }
+    }
+
     /// Writes a snapshot file, durably.
     pub(crate) async fn write_snapshot(&self, id: SnapshotId, bytes: &[u8]) -> io::Result<()> {
         self.rt.replace_file(&self.dir.join(id.to_string()), bytes).await
@@ -224,9 +248,43 @@ const BLANK: &str = "odradek-no-vote";
 
 #[cfg(test)]
 mod tests {
-    use engine::ids::BrokerId;
+    use std::time::Duration;
+
+    use engine::ids::{BrokerId, CoreId, LeaderEpoch, Offset};
+    use engine::rt::sim::{SimOptions, World};
+    use replication::record::BatchPlace;
+    use wire::record::control::{SnapshotFooterRecord, SnapshotHeaderRecord};
 
     use super::*;
+
+    #[test]
+    fn a_snapshot_with_a_flipped_bit_or_without_its_footer_is_damaged() {
+        let batch = |base, record| {
+            let place = BatchPlace { base: Offset(base), epoch: LeaderEpoch(1), timestamp_ms: 1 };
+            record::control_batch(place, &[record]).expect("a batch")
+        };
+        let header = SnapshotHeaderRecord { last_contained_log_timestamp: 1 };
+        let header = batch(0, ControlRecord::SnapshotHeader(header));
+        let footer = batch(1, ControlRecord::SnapshotFooter(SnapshotFooterRecord {}));
+        let whole = [header.clone(), footer].concat();
+        let mut flipped = whole.clone();
+        flipped[65] ^= 4;
+        let world = World::new(1, SimOptions::default());
+        let rt = world.rt(world.add_node(1), CoreId(0));
+        let task = async move {
+            let (files, id) = (MetaFiles::below(&rt, Path::new("/data")), SnapshotId::EMPTY_LOG);
+            rt.create_dir_all(&files.dir).await.expect("writable");
+            let mut are_damaged = Vec::new();
+            for bytes in [whole, flipped, header] {
+                files.write_snapshot(id, &bytes).await.expect("writable");
+                let checked = files.check_snapshot(id).await;
+                are_damaged.push(matches!(checked, Err(BootError::DamagedMetadata(_))));
+            }
+            are_damaged
+        };
+        let are_damaged = world.block_on(Duration::from_secs(60), task).expect("in time");
+        assert_eq!(are_damaged, [false, true, true]);
+    }
 
     #[test]
     fn no_flipped_bit_makes_another_quorum_state() {

@@ -248,7 +248,8 @@ impl Replica {
         self.check_fetch(asked.epoch)?;
         // A Kafka node stops at a damaged snapshot, and again at every start, because it has stored it by then.
         if asked.position == 0
-            && let Err(BootError::DamagedMetadata(what)) = self.log.files.snapshot(asked.id).await
+            && let Err(BootError::DamagedMetadata(what)) =
+                self.log.files.check_snapshot(asked.id).await
         {
             self.resign_over(&what).await;
             return Err(ErrorCode::SNAPSHOT_NOT_FOUND);
