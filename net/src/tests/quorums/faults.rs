@@ -179,8 +179,13 @@ fn a_damaged_dynamic_voter_has_no_vote_until_it_is_repaired() {
 #[test]
 fn two_voters_survive_damage_that_the_newest_snapshot_replaces() {
     for damage in [Damage::JunkOldSnapshot, Damage::FlippedOldBit] {
-        let mut controllers = Controllers::start_with(7, 2, WITH_SNAPSHOTS);
+        // Without the limit on retention, so that the log keeps its first batch.
+        let mut controllers = Controllers::start_with(7, 2, &WITH_SNAPSHOTS[..1]);
         controllers.world.run_for(Duration::from_secs(15));
+        // After a crash, recovery would read the whole of so young a log, and cut it at the damage.
+        controllers.handles[0].as_ref().expect("it runs").stop();
+        let has_stopped = || controllers.outcomes[0].borrow().is_some();
+        assert!(controllers.world.run_until(Duration::from_secs(60), has_stopped));
         (0..2).for_each(|node| controllers.kill(node));
         controllers.on_disk(0, move |rt| apply(rt, damage));
         (0..2).for_each(|node| controllers.boot(node));
