@@ -180,6 +180,7 @@ impl Log {
         }
         cx.metrics.scrubbed_bytes.add(size);
         rebuilt.finish_time_index();
+        segment.health.unreadable.set(walk.reader.unreadable);
         let (next, is_cut) = (walk.next_offset(), covered > size);
         let is_expected = self.should_hold(segment, next);
         if next < end && end > self.log_start() && (is_cut || is_closed && is_expected) {

@@ -37,6 +37,8 @@ pub(crate) struct Health {
     /// Spans all bytes that came from the disk without a block checksum to compare them with.
     unchecked: Cell<(u64, u64)>,
     holes: RefCell<Vec<Hole>>,
+    /// The position of the first block that the disk could not read in the last examination.
+    pub(super) unreadable: Cell<Option<u64>>,
     /// The largest timestamp, once the batches have confirmed it.
     pub(crate) confirmed_ms: Cell<i64>,
     alarm: Rc<Alarm>,
@@ -62,6 +64,7 @@ impl Health {
             is_examined: Cell::new(false),
             unchecked: Cell::new((u64::MAX, 0)),
             holes: RefCell::default(),
+            unreadable: Cell::new(None),
             confirmed_ms: Cell::new(-1),
             alarm: Rc::clone(alarm),
         }

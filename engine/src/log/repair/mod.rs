@@ -122,6 +122,7 @@ impl Log {
     ) -> Result<(), LogError> {
         let _rewrite = self.rewrite_lock.lock().await;
         self.check_open()?;
+        self.retry_unreadable().await;
         if self.config().cleanup_policy.compact && replicas.count() > 0 {
             self.refetch_whole(replicas, throttle).await?;
         } else {
@@ -132,6 +133,19 @@ impl Log {
         }
         self.replay_marked(throttle).await?;
         self.save_marks().await
+    }
+
+    /// Has a segment examined again if the disk reads what it could not before. I/O errors may pass, and no other
+    /// replica may have the records.
+    async fn retry_unreadable(&self) {
+        for segment in self.segments_with_holes() {
+            if let Some(position) = segment.health.unreadable.get()
+                && let Ok(file) = segment.file(&self.site.cx).await
+                && let Ok(Some(_)) = raw::read_block(&file, position).await
+            {
+                segment.health.suspect();
+            }
+        }
     }
 
     /// Gives up the records that `replicas` cannot supply, so that readers pass over them. Returns their offsets.

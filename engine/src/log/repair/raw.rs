@@ -37,6 +37,8 @@ pub(super) struct RawReader<'a> {
     unchecked: Range<u64>,
     /// Checksums of what was read, from the start on.
     computed: Sidecar,
+    /// The position of the first block that the disk could not read.
+    pub(super) unreadable: Option<u64>,
 }
 
 impl<'a> RawReader<'a> {
@@ -59,6 +61,7 @@ impl<'a> RawReader<'a> {
             bad_blocks: BTreeSet::new(),
             unchecked: segment.health.unchecked(),
             computed: Sidecar::empty(),
+            unreadable: None,
         })
     }
 
@@ -102,7 +105,9 @@ impl<'a> RawReader<'a> {
 
     async fn load(&mut self, start: u64) -> Result<(), LogError> {
         let len = usize::try_from((self.len - start).min(WINDOW)).expect("a window");
-        let read = read_what_is_readable(&self.rt, &self.file, start, len).await;
+        let read =
+            read_blocks(&self.rt, &self.file, start..start + len as u64, &mut self.unreadable)
+                .await;
         let window = read.map_err(|error| LogError::io("read", &self.path, &error))?;
         let began = self.rt.now();
         let starts = (start..).step_by(BLOCK_BYTES as usize);
@@ -154,6 +159,17 @@ pub(in crate::log) async fn read_what_is_readable(
     start: u64,
     len: usize,
 ) -> io::Result<DmaBuf> {
+    read_blocks(rt, file, start..start + len as u64, &mut None).await
+}
+
+async fn read_blocks(
+    rt: &Rt,
+    file: &File,
+    range: Range<u64>,
+    unreadable: &mut Option<u64>,
+) -> io::Result<DmaBuf> {
+    let (start, len) =
+        (range.start, usize::try_from(range.end - range.start).expect("fits memory"));
     let aligned = len.next_multiple_of(BLOCK);
     let whole = match file.read_at(start, aligned).await {
         Ok(mut read) if read.len() >= len => {
@@ -170,8 +186,9 @@ pub(in crate::log) async fn read_what_is_readable(
         Some(short) => bytes[..short.len()].copy_from_slice(&short),
         None => {
             for at in (0..aligned).step_by(BLOCK) {
-                if let Some(block) = read_block(file, start + at as u64).await? {
-                    bytes[at..at + block.len()].copy_from_slice(&block);
+                match read_block(file, start + at as u64).await? {
+                    Some(block) => bytes[at..at + block.len()].copy_from_slice(&block),
+                    None => _ = unreadable.get_or_insert(start + at as u64),
                 }
             }
         }
@@ -180,7 +197,7 @@ pub(in crate::log) async fn read_what_is_readable(
     Ok(bytes)
 }
 
-async fn read_block(file: &File, position: u64) -> io::Result<Option<DmaBuf>> {
+pub(super) async fn read_block(file: &File, position: u64) -> io::Result<Option<DmaBuf>> {
     for _ in 0..BLOCK_READS_MAX {
         match file.read_at(position, BLOCK).await {
             Ok(block) => return Ok(Some(block)),

@@ -145,16 +145,18 @@ impl<'a> Walk<'a> {
         };
         let is_anchored =
             header.base_offset.0 == self.offsets.start || next == Some(header.next_offset().0);
+        // A block's checksum may have been computed from bytes that were damaged already, so disorder counts.
+        let is_in_order = self.before.is_none_or(|it| it.leader_epoch <= header.leader_epoch)
+            && after.is_none_or(|it| !(0..header.leader_epoch.0).contains(&it.leader_epoch.0));
         if blocks == Blocks::Bad {
-            return Ok(is_anchored && self.has_known_epoch(header));
+            // After a crash the leader epochs may not reach back to this batch.
+            let is_confirmed = is_in_order || self.epochs.at(header.base_offset.0).is_some();
+            return Ok(is_anchored && is_confirmed && self.has_known_epoch(header));
         }
         // Compaction leaves gaps, but it never makes batches overlap.
         let overlaps = next.is_some_and(|next| next < header.next_offset().0);
         // Where the leader epochs disagree with several batches in a row, it is they that are wrong.
         let mut neighbours = self.before.iter().chain(&after).peekable();
-        // A block's checksum may have been computed from bytes that were damaged already, so disorder counts.
-        let is_in_order = self.before.is_none_or(|it| it.leader_epoch <= header.leader_epoch)
-            && after.is_none_or(|it| header.leader_epoch <= it.leader_epoch);
         let is_odd_one = !(self.has_known_epoch(header) || is_in_order && blocks == Blocks::Good)
             && neighbours.peek().is_some()
             && neighbours.all(|neighbour| self.has_known_epoch(neighbour));
