@@ -87,7 +87,9 @@ fn check_while_loading(cx: &Cx, rule: Rule, state: &AclState) -> Result<(), Erro
 fn check_cluster(cx: &Cx, first: Operation, second: Option<Operation>) -> Result<(), ErrorCode> {
     let may = |operation: &Operation| cx.may(*operation, ResourceKind::Cluster, CLUSTER);
     let Some(granted) = Some(first).filter(may).or_else(|| second.filter(may)) else {
-        cx.log_denial(first, ResourceKind::Cluster, CLUSTER);
+        // Nodes send this request too, and the denial of ClusterAction names their remedy.
+        let denied = second.filter(|it| *it == Operation::ClusterAction).unwrap_or(first);
+        cx.log_denial(denied, ResourceKind::Cluster, CLUSTER);
         return Err(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
     };
     // DescribeCluster needs ALTER at a controller, and changes nothing.
