@@ -265,19 +265,28 @@ async fn open_log(
     }
     match opened {
         Ok((partition, is_new)) => {
-            if let Some(state) = topic.partition(key.partition)
-                && let Err(error) = partition.cut_future_epoch(state.leader_epoch).await
-            {
+            if let Err(error) = check_tail(&partition, &topic, key).await {
                 partition.give_up();
                 return Err(refuse(core, key, &topic, &error.to_string(), Reopen::Never));
-            }
-            if topic.partition(key.partition).is_some_and(|it| it.replicas.len() > 1) {
-                partition.check_uncommitted().await;
             }
             Ok(OpenedLog { topic, partition, new_in: is_new.then_some(dir) })
         }
         Err(error) => Err(refuse(core, key, &topic, &error.to_string(), reopen_after(&error))),
     }
+}
+
+/// Looks for damage at the end of a log before an election or a follower relies on that end.
+async fn check_tail(
+    partition: &Rc<Partition>,
+    topic: &Topic,
+    key: PartitionKey,
+) -> Result<(), LogError> {
+    let Some(state) = topic.partition(key.partition) else { return Ok(()) };
+    partition.cut_future_epoch(state.leader_epoch).await?;
+    if state.replicas.len() > 1 {
+        partition.check_uncommitted().await;
+    }
+    Ok(())
 }
 
 /// Serves a partition, unless it is new and its log directory, of those in `kept`, could not keep it. Returns
