@@ -414,7 +414,7 @@ fn the_sample_alerts_ask_for_what_there_is() {
     let text = std::fs::read_to_string(of_config("prometheus.yml")).expect("it is there");
     let queries = text.lines().filter_map(|line| line.split_once("expr: "));
     let queries: Vec<_> = queries.map(|(_, query)| query).collect();
-    assert_eq!(queries.len(), 7);
+    assert_eq!(queries.len(), 8);
     for query in queries {
         named(query).for_each(|name| _ = check_named(name, query));
     }

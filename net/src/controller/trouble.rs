@@ -327,7 +327,12 @@ fn a_partition_that_cannot_be_opened_can_be_deleted() {
     assert!(node.stop().iter().all(Result::is_ok));
     node.on_node(|rt| async move {
         let epochs = Path::new("/data/t-0/leader-epoch-checkpoint");
-        rt.write_file(epochs, b"junk").await.expect("written");
+        // A newer version, and no checkpoint to show that this is damage, which would be repaired.
+        rt.write_file(epochs, b"1\n0\n").await.expect("written");
+        for core in 0..2 {
+            let checkpoint = format!("/data/odradek-core-{core}.checkpoint");
+            let _ = rt.remove_file(Path::new(&checkpoint)).await;
+        }
     });
     node.boot();
     assert_eq!(node.ready().expect("it serves").partitions, (0, 1));

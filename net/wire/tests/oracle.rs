@@ -46,6 +46,11 @@ const ONE_SIDED: &[&str] = &[
     ",ack_when_committed:true",
     ",synced_offset:-1",
     ",takes_synced:false",
+    ",to_log_end:false",
+    ",log_ends:None",
+    ",with_damage:false",
+    ",has_damage_reports:false,damage_reports:[]",
+    ",scrub:[],discard_damaged:[]",
 ];
 
 const SEEDS: u64 = 60;

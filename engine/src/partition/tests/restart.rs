@@ -189,9 +189,13 @@ fn bad_bytes_are_set_aside_not_deleted() {
     world.crash(node, Crash::Kill);
     let size = batch(0, 1, 5_000).len() as u64;
     let log = partition_dir().join("00000000000000000000.log");
-    world.flip_bit(node, &log, 7 * size + 900, 3).expect("there");
     world.restart(node);
     on(&world, node, async move |rt| {
+        // A torn write. After a flipped bit the log would keep its later batches.
+        let mut bytes = rt.read_file(&log, 1 << 30).await.expect("there");
+        let sector = usize::try_from(7 * size).expect("small").next_multiple_of(512);
+        bytes[sector..sector + 512].fill(0);
+        rt.replace_file(&log, &bytes).await.expect("written");
         let kit = Kit::start(&rt).await;
         let partition = kit.lead(TopicConfig::default(), 1).await;
         assert_eq!(read_all(&partition, 0).await.len(), 7);
