@@ -16,7 +16,7 @@ use super::checkpoint::Entry;
 use super::epochs::EpochCache;
 use super::open::{Listing, LogSpec, indexes_from_files, indexes_of_entry};
 use super::relearn::{load_snapshot, replay};
-use super::repair::recover::{Stop, is_contradicted, skip_hole};
+use super::repair::recover::{Stop, is_contradicted, relearn_epochs, skip_hole};
 use super::scan::{End, Found, Scanner};
 use super::segment::{Indexes, Segment, TimestampOffset};
 use super::site::Site;
@@ -90,6 +90,8 @@ pub(super) struct Recovery<'a> {
     bad_epochs: Option<String>,
     /// Base offset of the segment after the one that is being read.
     successor: Option<i64>,
+    /// The leader epochs of the file, if it may be older than the last closed segment.
+    old_epochs: Option<EpochCache>,
 }
 
 /// Where in the log to start reading.
@@ -116,6 +118,7 @@ impl<'a> Recovery<'a> {
             trusts_hints: true,
             bad_epochs: None,
             successor: None,
+            old_epochs: None,
         }
     }
 
@@ -150,7 +153,11 @@ impl<'a> Recovery<'a> {
             self.producers = ProducerStates::new(self.site.cx.producer_limits(), Offset(log_start));
         } else {
             let start = self.start(&segments, listing, first).await?;
+            let read_from = start.base;
             self.rescan(&mut segments, start, listing).await?;
+            if let Some(old) = self.old_epochs.take() {
+                relearn_epochs(self.site, &segments, read_from, old, &mut self.epochs).await?;
+            }
         }
         if self.bad_epochs.is_some() {
             self.site.report_file(&self.spec.path.join(EPOCHS_FILE));
@@ -261,6 +268,8 @@ impl<'a> Recovery<'a> {
             false if self.spec.ours => last,
             false => base_of(self.spec.recovery_point.unwrap_or(first)),
         };
+        self.old_epochs =
+            (self.spec.ours && !self.spec.closed_in_order).then(|| self.epochs.clone());
         let known = snapshots_at_most(&listing.snapshots, whole_below);
         let dir = &self.spec.path;
         let limits = self.site.cx.producer_limits();

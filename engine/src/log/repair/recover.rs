@@ -3,8 +3,9 @@
 //! A crash tears only what was not synced, and a torn write leaves zeros from a batch's start to the end of a
 //! sector. Recovery truncates there. Other faults are damage, and the log keeps the batches after them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+use std::rc::Rc;
 
 use super::super::epochs::EpochCache;
 use super::super::open::LogSpec;
@@ -13,7 +14,7 @@ use super::super::sidecar::Sidecar;
 use super::super::site::Site;
 use super::super::{FileKind, names};
 use super::raw::RawReader;
-use super::walk::Walk;
+use super::walk::{Step, Walk};
 use crate::batch::header::BatchHeader;
 use crate::error::LogError;
 use crate::rt::{DirEntry, DirFiles, OpenMode};
@@ -92,6 +93,52 @@ pub(in crate::log) fn is_contradicted(
     continues
         && (header.base_offset.0 > next
             || (epoch..header.leader_epoch.0).contains(&after.leader_epoch.0))
+}
+
+/// Adds the leader epochs that began after the `old` ones and before `read_from`, where recovery began to read.
+/// Only the core's checkpoint has them for certain. A leader without them would send followers back for ever.
+pub(in crate::log) async fn relearn_epochs(
+    site: &Site,
+    segments: &BTreeMap<i64, Rc<Segment>>,
+    read_from: i64,
+    mut old: EpochCache,
+    epochs: &mut EpochCache,
+) -> Result<(), LogError> {
+    let (known, known_from) = old.entries().last().copied().unwrap_or((0, i64::MIN));
+    let Some(newest) = epochs.at(read_from).filter(|epoch| *epoch > known) else { return Ok(()) };
+    let ends = segments.keys().skip(1);
+    for (segment, &end) in segments.values().zip(ends) {
+        if end <= known_from || end > read_from {
+            continue;
+        }
+        let (cx, len) = (&site.cx, segment.size());
+        let reader = RawReader::open(cx, segment, len, Sidecar::default(), None).await?;
+        let mut walk = Walk::new(reader, EpochCache::default(), 0, segment.base..end);
+        loop {
+            let header = match walk.next().await? {
+                Step::Batch(found) => found.header,
+                Step::Hole(_) => continue,
+                Step::End => break,
+            };
+            let (epoch, base) = (header.leader_epoch.0, header.base_offset.0);
+            // No checksum covers a batch's epoch: one that the next batch falls below was damaged.
+            if let Some(&(latest, start)) = old.entries().last()
+                && start > known_from
+                && (known..latest).contains(&epoch)
+                && old.at(start - 1).is_none_or(|before| before <= epoch)
+            {
+                old.truncate_end(start);
+            }
+            if epoch <= newest {
+                old.assign(epoch, base);
+            }
+        }
+    }
+    for &(epoch, start) in epochs.entries().iter().filter(|(_, start)| *start >= read_from) {
+        old.assign(epoch, start);
+    }
+    *epochs = old;
+    Ok(())
 }
 
 /// Creates an empty file for each closed segment that is known to have been there, and returns their base

@@ -356,3 +356,25 @@ fn a_crash_at_any_moment_of_a_repair_loses_nothing() {
         });
     }
 }
+
+#[test]
+fn leader_epochs_of_closed_segments_outlive_a_crash_without_a_checkpoint() {
+    let (world, node) = world(32);
+    on(&world, node, async |rt| {
+        let partition = Kit::start(&rt).await.lead(config(), 0).await;
+        for tag in 0..50 {
+            if tag % 12 == 0 && tag > 0 {
+                partition.become_leader(alone(tag / 12)).expect("a new epoch");
+            }
+            produce(&partition, batch(tag as u64, 1, 5_000)).await;
+        }
+    });
+    world.crash(node, Crash::Kill);
+    world.restart(node);
+    on(&world, node, async |rt| {
+        let partition = Kit::start(&rt).await.lead(config(), 9).await;
+        assert!(partition.recovery().rescanned_from > 24, "two epochs began before that");
+        let epochs = partition.log.epochs(|epochs| epochs.entries().to_vec());
+        assert_eq!(epochs, [(0, 0), (1, 12), (2, 24), (3, 36), (4, 48), (9, 50)]);
+    });
+}
