@@ -53,8 +53,8 @@ impl Tree {
     pub(crate) fn of_this_repository() -> &'static Self {
         static TREE: OnceLock<Tree> = OnceLock::new();
         TREE.get_or_init(|| {
-            let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("cli/ is in the root");
-            Self::read(root)
+            let root = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2);
+            Self::read(root.expect("cli/tidy is two levels below the root"))
         })
     }
 

@@ -99,7 +99,7 @@ pub(super) fn arrows(tree: &Tree) -> Vec<Finding> {
         }
         let allowed = ALLOWED.iter().find(|(folder, _)| folder == from);
         let what = match allowed {
-            None => format!("{ROOT}/{from} has no floor: give it one in cli/tests/tidy/floors.rs"),
+            None => format!("{ROOT}/{from} has no floor: give it one in cli/tidy/tests/floors.rs"),
             Some((_, allowed)) if !allowed.contains(&to.as_str()) => {
                 format!("{from} must not import {to}")
             }

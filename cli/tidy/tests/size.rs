@@ -46,7 +46,7 @@ pub(super) fn functions(tree: &Tree) -> Vec<Finding> {
 
 /// The end-to-end tests are a program of their own and keep its rules.
 fn is_integration_test(source: &Source) -> bool {
-    source.is_in(&["cli/tests"])
+    source.is_in(&["cli/tests", "cli/tidy"])
 }
 
 mod tests {

@@ -31,6 +31,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "perf",
         ],
     ),
+    // It only reads text, and must stay quick to build.
+    ("cli/tidy", &[]),
     ("benches", &["config", "engine", "replication", "net", "wire"]),
     // Speaks only the protocol, with TLS and logins where brokers want them, so that it can't cheat.
     ("perf", &["config", "security", "wire"]),

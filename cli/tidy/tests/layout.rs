@@ -46,7 +46,7 @@ mod tests {
     #[test]
     fn a_stranger_and_a_gap_are_found() {
         assert!(offences(NAMES).is_empty());
-        assert!(offences(&[NAMES, &[".gitignore"]].concat()).is_empty());
+        assert!(offences(&[NAMES, &[".gitignore", ".github"]].concat()).is_empty());
         assert_eq!(offences(&[NAMES, &["scripts"]].concat()), ["scripts"]);
         let gap: Vec<&str> = NAMES.iter().copied().filter(|n| *n != "config").collect();
         assert_eq!(offences(&gap), ["config"]);

@@ -18,8 +18,6 @@ mod source;
 
 use std::fmt;
 
-// The linker leads calls of this package's programs through `engine/ring`, which has to be there.
-use engine as _;
 use source::Tree;
 
 /// One offence: where it is and what to do instead.
