@@ -19,6 +19,7 @@ mod leave;
 mod pace;
 mod session;
 mod take;
+mod truncations;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -33,6 +34,7 @@ use replication::image;
 use wire::client::ClientError;
 
 use self::pace::{Backlog, Pace};
+use self::truncations::Truncations;
 use crate::core::Core;
 use crate::peer::PeerError;
 
@@ -86,6 +88,7 @@ struct Part {
     /// fill the disk's queue and the core's write buffers, and hold up the partitions that are in sync.
     is_behind: bool,
     backlog: Backlog,
+    truncations: Truncations,
     /// Somebody waits for its sync.
     is_awaited: Rc<Cell<bool>>,
 }
@@ -147,6 +150,7 @@ impl Fetcher {
                 is_off: false,
                 is_behind: false,
                 backlog: Backlog::NEW,
+                truncations: Truncations::default(),
                 is_awaited: Rc::default(),
             };
             parts.insert(key, part);

@@ -20,6 +20,7 @@ use wire::primitives::Records;
 use super::fetcher::{ANSWER_MAX, Asked, Talk, backoff};
 use super::pace::Backlog;
 use super::session::Position;
+use super::truncations::Truncations;
 use super::{Fetcher, PAUSE_MIN, TOLD_FROM, Trouble};
 use crate::core::Core;
 use crate::core::replica_throttle::Side;
@@ -31,6 +32,8 @@ enum Taken {
     Done,
     /// The same, but the log went from `from` to `to`, and still ends below the leader's high watermark.
     Behind { from: Offset, to: Offset, high_watermark: Offset },
+    /// The log diverged from the leader's, and was truncated to this offset.
+    Truncated(Offset),
     /// The leader has nothing at this log's end.
     OffRange,
     /// It is tried again after a while.
@@ -65,8 +68,9 @@ impl Fetcher {
             for data in &topic.partitions {
                 let partition = PartitionId(data.partition_index);
                 let key = PartitionKey { topic: TopicId(topic.topic_id), partition };
-                let followed = self.parts.borrow().get(&key).map(|part| Rc::clone(&part.partition));
-                if let (Some(partition), Some(asked)) = (followed, asked.positions.get(&key)) {
+                let parts = self.parts.borrow();
+                if let (Some(part), Some(asked)) = (parts.get(&key), asked.positions.get(&key)) {
+                    let (partition, truncations) = (Rc::clone(&part.partition), part.truncations);
                     let (asked, records) = (*asked, records_of(answer, &data));
                     core.replication.bytes_fetched.add(records.len() as u64);
                     if self.is_in_sync && !records.is_empty() {
@@ -77,7 +81,7 @@ impl Fetcher {
                     {
                         throttle.charge(now, records.len());
                     }
-                    let taken = take_partition(partition, asked, data, records);
+                    let taken = take_partition(partition, asked, truncations, data, records);
                     taking.push(taken.map(move |taken| (key, taken)));
                 }
             }
@@ -101,6 +105,10 @@ impl Fetcher {
         }
         match taken {
             Taken::Done | Taken::Behind { .. } => part.pause = PAUSE_MIN,
+            Taken::Truncated(to) => {
+                part.truncations.note(to);
+                part.pause = PAUSE_MIN;
+            }
             Taken::OffRange => part.is_off = true,
             Taken::Failed(reason) => {
                 part.resume_at = core.rt.now() + part.pause;
@@ -191,6 +199,7 @@ fn records_of(answer: &Answer, data: &PartitionData<'_>) -> Slice {
 async fn take_partition(
     partition: Rc<Partition>,
     asked: Position,
+    truncations: Truncations,
     data: PartitionData<'_>,
     records: Slice,
 ) -> Taken {
@@ -209,6 +218,9 @@ async fn take_partition(
             // The answer is about an earlier state of this log, which another answer has mended.
             return Taken::Done;
         }
+        if let Err(reason) = truncations.check(partition.common_end(end)) {
+            return Taken::Failed(reason.to_string());
+        }
         return match partition.truncate_by_epoch(asked.epoch, end).await {
             Ok(to) => {
                 let partition = &*partition.name();
@@ -216,7 +228,7 @@ async fn take_partition(
                     partition,
                     "truncated from {from} to {to}, as its leader has other records there"
                 );
-                Taken::Done
+                Taken::Truncated(to)
             }
             Err(error) => failed(&error),
         };
