@@ -345,6 +345,13 @@ impl Log {
         state.segments.range((from, Bound::Unbounded)).map(|(_, s)| Rc::clone(s)).collect()
     }
 
+    /// The first of [`Log::segments_from`], at a cost that does not grow with the segments after it.
+    fn segment_at(&self, offset: i64) -> Option<Rc<Segment>> {
+        let segments = &self.state.borrow().segments;
+        let found = segments.range(..=offset).next_back().or_else(|| segments.first_key_value());
+        found.map(|(_, segment)| Rc::clone(segment))
+    }
+
     fn active(&self) -> Rc<Segment> {
         Rc::clone(&self.state.borrow().active)
     }

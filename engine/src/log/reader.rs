@@ -256,7 +256,8 @@ impl Log {
         offset: i64,
         windows: &Windows,
     ) -> Result<Option<BatchPosition>, Missing> {
-        for segment in self.segments_from(offset) {
+        let mut next = self.segment_at(offset);
+        while let Some(segment) = next {
             let relative = segment.relative(offset.max(segment.base)).unwrap_or(i32::MAX as u32);
             let mut floor =
                 self.floor(&segment, |indexes| u64::from(indexes.offsets.floor(relative)))?;
@@ -277,6 +278,7 @@ impl Log {
                 position += header.size() as u64;
             }
             self.check_end(&segment, offset).map_err(Missing::Bad)?;
+            next = self.next_base(&segment).and_then(|base| self.segment_at(base));
         }
         Ok(None)
     }
