@@ -1,0 +1,166 @@
+//! Reads the batches of one segment, and decides for each whether it continues the log.
+
+use std::rc::Rc;
+
+use super::Recovery;
+use crate::error::{LogError, OpenError};
+use crate::log::FileKind;
+use crate::log::relearn::replay;
+use crate::log::repair::recover::{Stop, is_contradicted, skip_hole};
+use crate::log::scan::{End, Found, Scanner};
+use crate::log::segment::{Indexes, Segment, TimestampOffset};
+use crate::log::truncate::remove_if_there;
+use crate::rt::File;
+
+impl Recovery<'_> {
+    /// Reads the batches of `start..len` as far as they continue the log. Answers how far it read,
+    /// and why no further.
+    pub(super) async fn scan(
+        &mut self,
+        segment: &Rc<Segment>,
+        file: &File,
+        start: u64,
+        len: u64,
+    ) -> Result<(u64, String), OpenError> {
+        let interval = self.spec.config.index_interval_bytes;
+        let mut scanner = Scanner::new(&self.site.cx.rt, file.clone(), start, len);
+        if start == 0 {
+            self.epochs.truncate_end(segment.base);
+            segment.set_indexes(Some(Indexes::default()));
+            segment.set_newest(TimestampOffset::NONE);
+            segment.set_last_batch(None);
+        }
+        if self.producers_from <= segment.base {
+            segment.start_txns();
+        } else if segment.txn_count() > 0 || !segment.has_txns() {
+            segment.txns(&self.site.cx).await?;
+            segment.truncate_txns(self.producers_from);
+        }
+        segment.set_size(start);
+        match start {
+            0 => self.restart_sidecar(segment).await?,
+            _ => segment.resume_sidecar(&self.site.cx, start).await?,
+        }
+        let mut seen = start;
+        loop {
+            let next = scanner.next(|bytes| {
+                segment.note_bytes(seen, bytes);
+                seen += bytes.len() as u64;
+            });
+            let next = next
+                .await
+                .map_err(|error| LogError::io("read", &segment.path(FileKind::Log), &error))?;
+            let why = match next {
+                Ok(found) if self.jumps_wrongly(segment, &found, &mut scanner).await? => {
+                    "a batch has a wrong offset or leader epoch".to_owned()
+                }
+                Ok(found) => match self.take(segment, &found) {
+                    Ok(()) => {
+                        segment.note_batch(&found.header, found.position, interval);
+                        continue;
+                    }
+                    Err(why) => why,
+                },
+                Err(End::OfFile) => return Ok((seen, String::new())),
+                // The room that was allocated ahead: the usual end after a crash.
+                Err(end @ End::Zeros) if self.successor.is_none() && !self.spec.closed_in_order => {
+                    return Ok((seen, end.to_string()));
+                }
+                Err(end) => end.to_string(),
+            };
+            if !self.skip_hole(segment, len, &why).await? {
+                return Ok((seen, why));
+            }
+            seen = segment.size();
+            scanner = Scanner::new(&self.site.cx.rt, file.clone(), seen, len);
+        }
+    }
+
+    /// Whether the offset at `position` is unknown: an index has told where to start reading.
+    pub(super) fn is_lost_at(&self, segment: &Segment, position: u64) -> bool {
+        position > 0 && self.next == segment.base
+    }
+
+    /// Goes on after the damage at the segment's end so far, unless the log ends there.
+    async fn skip_hole(
+        &mut self,
+        segment: &Segment,
+        len: u64,
+        why: &str,
+    ) -> Result<bool, LogError> {
+        if self.is_lost_at(segment, segment.size()) {
+            return Ok(false);
+        }
+        let successor = self.successor.filter(|_| self.spec.ours || self.spec.closed_in_order);
+        let is_synced = self.spec.closed_in_order || successor.is_some();
+        let stop = Stop { len, next: self.next, successor, is_synced, why };
+        let Some(next) = skip_hole(self.site, segment, stop).await? else { return Ok(false) };
+        self.next = next;
+        Ok(true)
+    }
+
+    /// Whether a batch skips offsets or leader epochs because those fields are damaged. No checksum covers
+    /// them, and such a log would seem more complete than the sound ones.
+    async fn jumps_wrongly(
+        &self,
+        segment: &Segment,
+        found: &Found,
+        scanner: &mut Scanner,
+    ) -> Result<bool, LogError> {
+        let header = &found.header;
+        let (base, epoch) = (header.base_offset.0, self.epochs.at(self.next).unwrap_or(-1));
+        if header.leader_epoch.0 < -1 || base > segment.base && segment.relative(base).is_none() {
+            return Ok(true);
+        }
+        let is_plain = base == self.next && header.leader_epoch.0 == epoch;
+        if is_plain || header.leader_epoch.0 < 0 || self.is_lost_at(segment, found.position) {
+            return Ok(false);
+        }
+        let after = scanner.peek().await;
+        match after.map_err(|error| LogError::io("read", &segment.path(FileKind::Log), &error))? {
+            Some(after) => Ok(is_contradicted(header, &after, self.next, epoch)),
+            None => Ok(match self.successor {
+                Some(successor) => base > self.next && header.next_offset().0 > successor,
+                None => {
+                    let start = self.spec.entries.iter().map(|entry| entry.log_start).max();
+                    let is_compacted = self.spec.config.cleanup_policy.compact
+                        || self.spec.cleaned_through.is_some();
+                    self.spec.ours && !is_compacted && base > self.next.max(start.unwrap_or(0))
+                }
+            }),
+        }
+    }
+
+    /// Begins a sidecar anew, together with the reading of its segment.
+    pub(super) async fn restart_sidecar(&self, segment: &Segment) -> Result<(), LogError> {
+        remove_if_there(&self.site.cx.rt, &segment.path(FileKind::Sidecar)).await?;
+        segment.start_sidecar();
+        Ok(())
+    }
+
+    /// Whether a batch that checks continues the log; if so, what it teaches is taken in.
+    fn take(&mut self, segment: &Segment, found: &Found) -> Result<(), String> {
+        let header = &found.header;
+        let (base, epoch) = (header.base_offset.0, header.leader_epoch.0);
+        if base < self.next {
+            return Err(format!("offset {base} after {}", self.next - 1));
+        }
+        if epoch >= 0
+            && let Some(before) = self.epochs.at(base).filter(|before| epoch < *before)
+        {
+            return Err(format!("leader epoch {epoch} after {before}"));
+        }
+        if header.last_offset_delta < 0 || header.next_offset().0 <= base {
+            return Err(format!("impossible last offset of batch {base}"));
+        }
+        let is_new = self.epochs.assign(epoch, base) && self.spec.ours;
+        self.report.unconfirmed_epoch = is_new.then_some((epoch, base));
+        self.next = header.next_offset().0;
+        if base >= self.producers_from {
+            let now = self.site.cx.rt.wall_ms();
+            let aborted = replay(&mut self.producers, found, now);
+            segment.note_aborted(&aborted);
+        }
+        Ok(())
+    }
+}

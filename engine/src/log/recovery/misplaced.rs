@@ -1,0 +1,65 @@
+//! Finds empty segments whose base offset lies inside the segment before them.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::rc::Rc;
+
+use super::Recovery;
+use crate::error::{LogError, OpenError};
+use crate::log::open::indexes_from_files;
+use crate::log::scan::Scanner;
+use crate::log::segment::Segment;
+use crate::log::{FileKind, aside};
+
+impl Recovery<'_> {
+    /// Sets empty segments in the middle aside if the segment before them goes on behind their base:
+    /// whoever began such a segment went on without it, and it would hide those records. Other empty
+    /// segments stay: Apache Kafka's compaction leaves them.
+    pub(super) async fn drop_misplaced(
+        &mut self,
+        segments: &mut BTreeMap<i64, Rc<Segment>>,
+    ) -> Result<(), OpenError> {
+        let middle = segments.values().take(segments.len().saturating_sub(1)).cloned();
+        let mut before: Option<Rc<Segment>> = None;
+        let mut end_before = None;
+        for segment in middle.collect::<Vec<_>>() {
+            if segment.size() > 0 {
+                (before, end_before) = (Some(segment), None);
+                continue;
+            }
+            let Some(before) = &before else { continue };
+            let end = match end_before {
+                Some(end) => end,
+                None => self.end_of(before).await?,
+            };
+            end_before = Some(end);
+            if end > segment.base {
+                aside::keep_segment(self.site, &segment, &mut self.report).await?;
+                segments.remove(&segment.base);
+            }
+        }
+        Ok(())
+    }
+
+    /// The offset behind the last batch of a segment, as far as its batches are whole.
+    async fn end_of(&self, segment: &Segment) -> Result<i64, OpenError> {
+        let path = segment.path(FileKind::Log);
+        let file = segment.file(&self.site.cx).await?;
+        let indexes = indexes_from_files(&self.site.cx, segment, i64::MAX).await?;
+        let indexed = indexes.map_or(0, |indexes| indexes.offsets.last_position());
+        // An index that does not fit its segment leads nowhere.
+        for from in [indexed, 0] {
+            let (rt, from) = (&self.site.cx.rt, u64::from(from));
+            let mut scanner = Scanner::new(rt, file.clone(), from, segment.size());
+            let mut end = None;
+            let failed = |error: io::Error| LogError::io("read", &path, &error);
+            while let Ok(found) = scanner.next(|_| ()).await.map_err(failed)? {
+                end = Some(found.header.next_offset().0);
+            }
+            if let Some(end) = end {
+                return Ok(end);
+            }
+        }
+        Ok(segment.base)
+    }
+}

@@ -1,0 +1,177 @@
+//! Reads the segments at the end of a log, truncates what follows their last valid batch, and syncs
+//! the rest.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::rc::Rc;
+
+use super::{Leftover, Recovery, Start};
+use crate::buf::BLOCK;
+use crate::error::{LogError, OpenError};
+use crate::log::FileKind;
+use crate::log::aside::{self, Tail};
+use crate::log::open::Listing;
+use crate::log::segment::{Indexes, Segment};
+use crate::rt::File;
+use crate::rt::sim::Plant;
+
+impl Recovery<'_> {
+    /// Reads everything from `start` on; cuts the log at the first thing that does not fit.
+    pub(super) async fn rescan(
+        &mut self,
+        segments: &mut BTreeMap<i64, Rc<Segment>>,
+        start: Start,
+        listing: &Listing,
+    ) -> Result<(), OpenError> {
+        (self.next, self.report.rescanned_from) = (start.offset, start.offset);
+        let todo: Vec<_> = segments.range(start.base..).map(|(_, s)| Rc::clone(s)).collect();
+        let (mut whole, mut tail) = (true, Tail::None);
+        for (index, segment) in todo.iter().enumerate() {
+            let first = segment.base == start.base;
+            self.successor = todo.get(index + 1).map(|next| next.base);
+            if !whole || (!first && segment.base < self.next) {
+                whole &= segment.size() == 0;
+                aside::keep_segment(self.site, segment, &mut self.report).await?;
+                segments.remove(&segment.base);
+                continue;
+            }
+            let mut position = 0;
+            if first {
+                position = start.position;
+            } else {
+                if tail == Tail::Zeros && self.next < segment.base {
+                    self.miss(self.next, segment.base);
+                }
+                if self.next < segment.base && !self.spec.config.cleanup_policy.compact {
+                    todo[index - 1].health.suspect();
+                }
+                self.next = segment.base;
+            }
+            if segment.size() == 0 && self.spec.settled {
+                self.begin_empty(segment, listing).await?;
+                tail = Tail::None;
+            } else {
+                tail = self.rescan_segment(segment, position).await?;
+            }
+            whole = matches!(tail, Tail::None | Tail::Zeros);
+            self.reread.push(Rc::clone(segment));
+        }
+        // The last one is the active segment.
+        self.reread.pop();
+        Ok(())
+    }
+
+    /// Takes in a segment whose file is empty, without opening it: of many partitions most may be.
+    async fn begin_empty(&mut self, segment: &Segment, listing: &Listing) -> Result<(), LogError> {
+        self.epochs.truncate_end(segment.base);
+        segment.set_indexes(Some(Indexes::default()));
+        segment.start_txns();
+        match listing.beside.contains(&(FileKind::Sidecar, segment.base)) {
+            true => self.restart_sidecar(segment).await,
+            false => {
+                segment.start_sidecar();
+                Ok(())
+            }
+        }
+    }
+
+    /// Notes records that were synced once and are zeros now.
+    fn miss(&mut self, first: i64, behind: i64) {
+        let log = &*self.site.name;
+        tracing::error!(log, first, behind, "records are lost: there are zeros in their place");
+        self.site.cx.metrics.damage_found.inc();
+        self.report.lost.push((first, behind));
+    }
+
+    /// Reads a segment from `start` on; answers what lay behind its last batch.
+    async fn rescan_segment(
+        &mut self,
+        segment: &Rc<Segment>,
+        start: u64,
+    ) -> Result<Tail, OpenError> {
+        let path = segment.path(FileKind::Log);
+        let failed = |error: io::Error| LogError::io("read", &path, &error);
+        let file = segment.file(&self.site.cx).await?;
+        let len = file.len().await.map_err(failed)?;
+        let (mut start, mut read) = (start, self.scan(segment, &file, start, len).await?);
+        if segment.size() == start && self.is_lost_at(segment, start) {
+            // An index told where to start, not at which offset: without a whole batch there, only
+            // those before it can say where the log ends.
+            start = 0;
+            read = self.scan(segment, &file, 0, len).await?;
+        }
+        let (seen, why) = read;
+        if self.site.cx.rt.planted(Plant::LostTruncation) {
+            segment.set_size(len);
+        }
+        let end = segment.size();
+        self.report.rescanned_bytes += end - start;
+        if self.next < self.producers_from {
+            // The file has lost records that the snapshot covers, and with them their markers.
+            segment.truncate_txns(self.next);
+        }
+        let mut tail = Tail::None;
+        if seen != end {
+            segment.resume_sidecar(&self.site.cx, end).await?;
+        }
+        if len > end {
+            segment.cut_sidecar_file(&self.site.cx, end).await?;
+            tail = aside::cut(self.site, segment, end, len, &why, &mut self.report).await?;
+        }
+        if tail == Tail::InPlace {
+            self.leftover = Some(Leftover { end, len, why });
+        }
+        self.harden(segment, &file, start, end).await?;
+        segment.set_on_disk(end);
+        Ok(tail)
+    }
+
+    /// Syncs records that recovery read, before they are served.
+    ///
+    /// A sync alone may not do it: if one failed before the process ended, what it left behind
+    /// can still be read and counts as written, yet no later sync writes it. So it is all written
+    /// again, and the length is set again.
+    async fn harden(
+        &self,
+        segment: &Segment,
+        file: &File,
+        start: u64,
+        end: u64,
+    ) -> Result<(), LogError> {
+        let path = segment.path(FileKind::Log);
+        let hardened: io::Result<()> = async {
+            if !self.spec.closed_in_order {
+                self.rewrite(file, start, end).await?;
+                if self.leftover.is_none() {
+                    file.truncate(end).await?;
+                }
+            }
+            file.sync().await
+        }
+        .await;
+        hardened.map_err(|error| LogError::io("make durable", &path, &error))
+    }
+
+    /// Writes the blocks of `start..end` again, as they are; the file may become longer by zeros.
+    async fn rewrite(&self, file: &File, start: u64, end: u64) -> io::Result<()> {
+        let mut at = start - start % BLOCK as u64;
+        while at < end {
+            let valid = usize::try_from((end - at).min(REWRITE_BYTES)).expect("a piece");
+            let len = valid.next_multiple_of(BLOCK);
+            let read = file.read_at(at, len).await?;
+            if read.len() < valid {
+                return Err(io::ErrorKind::UnexpectedEof.into());
+            }
+            let mut piece = self.site.cx.rt.alloc(len);
+            let (whole, padding) = piece.split_at_mut(read.len());
+            whole.copy_from_slice(&read);
+            padding.fill(0);
+            file.write_at(Rc::new(piece), len, at).await?;
+            at += len as u64;
+        }
+        Ok(())
+    }
+}
+
+/// Bytes that are written again at a time.
+const REWRITE_BYTES: u64 = 1 << 20;
