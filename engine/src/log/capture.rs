@@ -138,8 +138,8 @@ impl Log {
     /// The offset below which Kafka need not look: it knows of no journal, and takes what stands
     /// beside a segment there for complete.
     fn recovery_point(&self, state: &State) -> i64 {
-        let before = state.segments.range(..state.active.base).next_back();
-        let unsaved = before.filter(|(_, segment)| segment.is_unsaved()).map(|(base, _)| *base);
+        let before = self.segments.before(&state.active);
+        let unsaved = before.filter(|segment| segment.is_unsaved()).map(|segment| segment.base);
         let in_file = state.appender.progress().in_file;
         let unsaved = unsaved.into_iter().chain(self.unsaved_txns_from.get());
         unsaved.fold(in_file, i64::min)

@@ -28,7 +28,7 @@ impl Log {
     /// Closes the log in order: syncs everything, cuts files to their data, writes the state.
     /// Waiting readers and appends are told.
     pub(crate) async fn close(self: &Rc<Self>) -> Result<(), LogError> {
-        let _segments = self.segments_lock.lock().await;
+        let _segments = self.segments.lock.lock().await;
         let _appends = self.append_lock.lock().await;
         self.check_open()?;
         let (active, appender) = (self.active(), self.appender());
@@ -57,7 +57,7 @@ impl Log {
         self.site.dir().unregister(self, Some(self.entry_now()));
         self.state.borrow_mut().closed = true;
         appender.rest();
-        for segment in self.segments_from(i64::MIN) {
+        for segment in self.segments.all() {
             segment.pin(&self.site.cx);
             segment.close_file();
         }
@@ -82,7 +82,7 @@ impl Log {
 
     /// Lets go of what closed segments keep in memory, where nobody used them for a while.
     pub(crate) fn rest_closed(&self) {
-        let mut closed = self.segments_from(i64::MIN);
+        let mut closed = self.segments.all();
         closed.pop();
         for segment in closed {
             segment.rest_unless_used(&self.site.cx, UNUSED);
@@ -178,7 +178,7 @@ impl Log {
     pub(super) async fn save_txns_left_behind(&self) -> io::Result<()> {
         let Some(from) = self.unsaved_txns_from.take() else { return Ok(()) };
         let active = self.active();
-        for segment in self.segments_from(from) {
+        for segment in self.segments.starting_at(from) {
             if Rc::ptr_eq(&segment, &active) {
                 break;
             }

@@ -13,7 +13,7 @@
 //! | what happens | modules |
 //! |---|---|
 //! | records come in | `write`, `appender`, `flush`, `journal`, `epochs` |
-//! | records are read | `reader`, `time`, `segment`, `index`, `blocks` and `sidecar` (checksums) |
+//! | records are read | `reader`, `time`, `segments`, `segment`, `index`, `blocks` and `sidecar` (checksums) |
 //! | records go | `retention`, `truncate`, `restart`, `clean` (compaction) |
 //! | a log is opened | `open`, `recovery`, `scan`, `relearn`, `aside` |
 //! | it is noted and closed | `capture`, `checkpoint`, `close`, `idle` |
@@ -52,6 +52,7 @@ mod retention;
 mod scan;
 mod scrub;
 mod segment;
+mod segments;
 pub(crate) mod shelf;
 mod sidecar;
 mod site;
@@ -61,8 +62,6 @@ mod truncate;
 mod write;
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
-use std::ops::Bound;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -81,10 +80,9 @@ pub(crate) use repair::Alarm;
 use repair::marks::Marks;
 pub use repair::{Fetched, OtherReplicas};
 pub(crate) use segment::Segment;
+use segments::Segments;
 pub use shelf::ShelfLimits;
 pub(crate) use write::Load;
-
-use smallvec::SmallVec;
 
 use crate::batch::header::BatchView;
 use crate::cache::SegmentUid;
@@ -118,8 +116,7 @@ pub(crate) struct Log {
     leftover: RefCell<Option<Leftover>>,
     /// Told when `progress` moved or the log failed.
     listener: RefCell<Option<Rc<dyn Fn()>>>,
-    /// Held while closed segments are removed or replaced; taken before `append_lock`.
-    pub(crate) segments_lock: FifoLock,
+    pub(crate) segments: Segments,
     /// Held while files beside the segments are written, after a roll for longer than `append_lock`; taken
     /// after `append_lock`.
     side_files_lock: Rc<FifoLock>,
@@ -162,7 +159,6 @@ struct State {
     active: Rc<Segment>,
     producers: ProducerStates,
     epochs: EpochCache,
-    segments: BTreeMap<i64, Rc<Segment>>,
 }
 
 #[derive(Clone, Copy)]
@@ -193,7 +189,7 @@ impl Log {
 
     /// Bytes of all segments.
     pub(crate) fn size_bytes(&self) -> u64 {
-        self.state.borrow().segments.values().map(|segment| segment.size()).sum()
+        self.segments.size_bytes()
     }
 
     pub(crate) fn config(&self) -> Rc<TopicConfig> {
@@ -337,33 +333,12 @@ impl Log {
         }
     }
 
-    /// The segment that `offset` lies in or would lie in, and all after it.
-    pub(crate) fn segments_from(&self, offset: i64) -> SmallVec<[Rc<Segment>; 2]> {
-        let state = self.state.borrow();
-        let before = state.segments.range(..=offset).next_back().map(|(base, _)| *base);
-        let from = before.map_or(Bound::Unbounded, Bound::Included);
-        state.segments.range((from, Bound::Unbounded)).map(|(_, s)| Rc::clone(s)).collect()
-    }
-
-    /// The first of [`Log::segments_from`], at a cost that does not grow with the segments after it.
-    fn segment_at(&self, offset: i64) -> Option<Rc<Segment>> {
-        let segments = &self.state.borrow().segments;
-        let found = segments.range(..=offset).next_back().or_else(|| segments.first_key_value());
-        found.map(|(_, segment)| Rc::clone(segment))
-    }
-
     fn active(&self) -> Rc<Segment> {
         Rc::clone(&self.state.borrow().active)
     }
 
     pub(crate) fn appender(&self) -> Rc<Appender> {
         Rc::clone(&self.state.borrow().appender)
-    }
-
-    /// Base offset of the segment after `segment`.
-    fn next_base(&self, segment: &Segment) -> Option<i64> {
-        let after = (Bound::Excluded(segment.base), Bound::Unbounded);
-        self.state.borrow().segments.range(after).next().map(|(base, _)| *base)
     }
 
     fn remembered_end(&self, segment: &Segment, offset: i64) -> Option<u64> {

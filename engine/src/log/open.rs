@@ -17,6 +17,7 @@ use super::recovery::{EPOCHS_FILE, Recovered, Recovery, Report, adopt_indexes};
 use super::repair::marks::{self, Marks};
 use super::repair::recover::create_lost_segments;
 use super::segment::{Indexes, Segment, read_index_file};
+use super::segments::Segments;
 use super::site::{INDEXES, Site, SiteSpec};
 use super::{FileKind, Log, State, names};
 use crate::batch::legacy::stored_header;
@@ -154,7 +155,7 @@ impl Log {
             segment.close_sidecar();
             log.save_segment(&segment).await;
         }
-        let mut closed = log.segments_from(i64::MIN);
+        let mut closed = log.segments.all();
         closed.pop();
         closed.iter().for_each(|segment| segment.unpin(cx));
         if is_saved {
@@ -175,11 +176,11 @@ impl Log {
 
     /// Brings a closed segment's indexes into memory, from their files or by reading the segment.
     pub(super) async fn load_indexes(&self, segment: &Rc<Segment>) -> Result<(), LogError> {
-        if !self.segments_from(segment.base).iter().any(|there| Rc::ptr_eq(there, segment)) {
+        if !self.segments.starting_at(segment.base).iter().any(|there| Rc::ptr_eq(there, segment)) {
             // Compaction replaced the segment and the files belong to the new one: look again.
             return Ok(());
         }
-        let next = self.next_base(segment).unwrap_or_else(|| self.log_end());
+        let next = self.segments.next_base(segment).unwrap_or_else(|| self.log_end());
         match indexes_from_files(&self.site.cx, segment, next).await? {
             Some(indexes) => adopt_indexes(segment, indexes),
             None => self.rebuild_indexes(segment).await?,
@@ -218,7 +219,7 @@ async fn assemble(
         };
         Log {
             site,
-            segments_lock: FifoLock::default(),
+            segments: Segments::new(found.segments),
             append_lock: FifoLock::default(),
             side_files_lock: Rc::default(),
             high_watermark: Cell::new(found.high_watermark),
@@ -227,7 +228,6 @@ async fn assemble(
             captured: Cell::new(0),
             leftover: RefCell::new(found.leftover),
             state: RefCell::new(State {
-                segments: found.segments,
                 active,
                 appender: Appender::new(&cx, appender_spec, on_progress),
                 log_start: found.log_start,

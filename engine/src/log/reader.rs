@@ -175,7 +175,7 @@ impl Log {
             if limit == data_end { data_end } else { self.look_boundary(&first, limit, windows)? };
         let end = if end < first_end && range.at_least_one { first_end } else { end };
         let until = match end == data_end {
-            true => self.next_base(segment).unwrap_or(below).min(below),
+            true => self.segments.next_base(segment).unwrap_or(below).min(below),
             false => self.header_at(segment, end, windows)?.base_offset.0,
         };
         let slices = self.collect(segment, first.position, end, windows)?;
@@ -193,12 +193,12 @@ impl Log {
     /// Bytes between two offsets, as well as that can be told from memory.
     pub(crate) fn distance(&self, from: i64, below: i64) -> u64 {
         let mut bytes = 0;
-        for segment in self.segments_from(from) {
+        for segment in self.segments.starting_at(from) {
             if segment.base >= below {
                 break;
             }
             let start = if segment.base < from { self.position_near(&segment, from) } else { 0 };
-            let next = self.next_base(&segment);
+            let next = self.segments.next_base(&segment);
             let end = match next.is_some_and(|next| next <= below) || below >= self.log_end() {
                 true => segment.size(),
                 false => self.position_near(&segment, below),
@@ -229,7 +229,7 @@ impl Log {
     /// Aborted transactions with records in `from..until`.
     pub(crate) async fn aborted(&self, from: i64, until: i64) -> Result<Vec<AbortedTxn>, LogError> {
         let mut found = Vec::new();
-        for segment in self.segments_from(from) {
+        for segment in self.segments.starting_at(from) {
             let txns = segment.txns(&self.site.cx).await?;
             if txns.borrow().collect(Offset(from), Offset(until), &mut found) {
                 break;
@@ -241,7 +241,7 @@ impl Log {
     /// The same where the segments have them in memory, `None` elsewhere.
     pub(crate) fn aborted_now(&self, from: i64, until: i64) -> Option<Vec<AbortedTxn>> {
         let mut found = Vec::new();
-        for segment in self.segments_from(from) {
+        for segment in self.segments.starting_at(from) {
             let txns = segment.txns_now()?;
             if txns.borrow().collect(Offset(from), Offset(until), &mut found) {
                 break;
@@ -256,7 +256,7 @@ impl Log {
         offset: i64,
         windows: &Windows,
     ) -> Result<Option<BatchPosition>, Missing> {
-        let mut next = self.segment_at(offset);
+        let mut next = self.segments.at(offset);
         while let Some(segment) = next {
             let relative = segment.relative(offset.max(segment.base)).unwrap_or(i32::MAX as u32);
             let mut floor =
@@ -278,7 +278,7 @@ impl Log {
                 position += header.size() as u64;
             }
             self.check_end(&segment, offset).map_err(Missing::Bad)?;
-            next = self.next_base(&segment).and_then(|base| self.segment_at(base));
+            next = self.segments.next_base(&segment).and_then(|base| self.segments.at(base));
         }
         Ok(None)
     }
@@ -290,7 +290,9 @@ impl Log {
         offset: i64,
         windows: &Windows,
     ) -> Result<u64, Missing> {
-        if self.next_base(segment).is_some_and(|next| next <= offset) || offset >= self.log_end() {
+        if self.segments.next_base(segment).is_some_and(|next| next <= offset)
+            || offset >= self.log_end()
+        {
             return Ok(segment.size());
         }
         if let Some(position) = self.remembered_end(segment, offset) {

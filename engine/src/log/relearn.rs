@@ -139,7 +139,7 @@ impl Log {
         let mut producers =
             load_snapshot(rt, &dir, known.iter().copied(), limits, log_start).await?;
         let from = producers.end().0;
-        for segment in self.segments_from(from) {
+        for segment in self.segments.starting_at(from) {
             let path = segment.path(FileKind::Log);
             let file = segment.file(&self.site.cx).await?;
             let mut scanner = Scanner::new(rt, file, 0, segment.size());

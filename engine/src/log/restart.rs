@@ -31,7 +31,7 @@ impl Log {
     async fn begin_anew(self: &Rc<Self>, offset: i64) -> Result<(), LogError> {
         // A segment of the same name may have been here not long ago.
         self.appender().leave_journal().await?;
-        let same = self.state.borrow().segments.get(&offset).cloned();
+        let same = self.segments.get(offset);
         if let Some(segment) = same.as_ref().filter(|segment| segment.size() > 0) {
             // Records below the log's start, whose file has the name that is wanted.
             self.cut_files(segment, 0, offset).await?;
@@ -55,7 +55,7 @@ impl Log {
                 }
             },
         };
-        let old = self.segments_from(i64::MIN);
+        let old = self.segments.all();
         let old: Vec<_> = old.into_iter().filter(|s| !Rc::ptr_eq(s, &begun.0)).collect();
         for segment in &old {
             // An open file outlives its name.
@@ -83,9 +83,8 @@ impl Log {
     /// Takes the new segment for the whole log, in memory.
     fn begin_at(&self, offset: i64, (segment, appender): super::write::Begun) {
         let limits = self.site.cx.producer_limits();
+        self.segments.replace_all([(offset, Rc::clone(&segment))].into());
         let mut state = self.state.borrow_mut();
-        state.segments.clear();
-        state.segments.insert(offset, Rc::clone(&segment));
         (state.active, state.appender) = (segment, appender);
         (state.log_start, state.log_end) = (offset, offset);
         state.producers = ProducerStates::new(limits, Offset(offset));

@@ -24,12 +24,12 @@ impl Log {
         if gone == 0 {
             return Ok(0);
         }
-        let _segments = self.segments_lock.lock().await;
+        let _segments = self.segments.lock.lock().await;
         let _appends = self.append_lock.lock().await;
         self.check_open()?;
         // Looked at again: the lock may have been long in coming.
         let gone = self.expired(high_watermark, now_ms).await?;
-        let mut segments = self.segments_from(i64::MIN);
+        let mut segments = self.segments.all();
         if gone == segments.len() {
             // There is always a segment to append to.
             match self.roll().await {
@@ -56,7 +56,7 @@ impl Log {
     /// How many segments from the front may go.
     async fn expired(self: &Rc<Self>, high_watermark: i64, now_ms: i64) -> Result<usize, LogError> {
         let config = self.config();
-        let segments = self.segments_from(i64::MIN);
+        let segments = self.segments.all();
         let log_start = self.log_start();
         let limit = config.retention_bytes.filter(|_| config.cleanup_policy.delete);
         let mut surplus = limit.map_or(0, |limit| self.size_bytes().saturating_sub(limit));
@@ -107,11 +107,11 @@ impl Log {
     /// Takes a segment out of the log and renames its files. The caller holds the append lock, and
     /// a later segment exists.
     async fn remove_segment(&self, segment: &Rc<Segment>) -> Result<(), LogError> {
-        let Some(next) = self.next_base(segment) else { return Ok(()) };
+        let Some(next) = self.segments.next_base(segment) else { return Ok(()) };
         // An open file outlives its name.
         segment.pin(&self.site.cx);
         segment.file(&self.site.cx).await?;
-        self.state.borrow_mut().segments.remove(&segment.base);
+        self.segments.remove(segment);
         self.raise_log_start(next);
         self.forget_oldest(segment);
         self.retire_segment(segment).await
@@ -150,7 +150,7 @@ impl Log {
     /// the log directory.
     pub(crate) async fn delete(self: &Rc<Self>, deleted_name: &str) -> Result<(), LogError> {
         self.abandon();
-        let _segments = self.segments_lock.lock().await;
+        let _segments = self.segments.lock.lock().await;
         let _appends = self.append_lock.lock().await;
         let _files = self.side_files_lock.lock().await;
         let (cx, rt, active) = (&self.site.cx, &self.site.cx.rt, self.active());
@@ -165,7 +165,7 @@ impl Log {
         rt.rename(&from, &to).await.map_err(|e| LogError::io("rename", &from, &e))?;
         self.site.place().moved_to(to.clone());
         rt.sync_dir(dir.path()).await.map_err(|e| LogError::io("sync", dir.path(), &e))?;
-        for segment in self.segments_from(i64::MIN) {
+        for segment in self.segments.all() {
             self.forget(&segment);
             if !Rc::ptr_eq(&segment, &active) {
                 segment.close_file();

@@ -23,7 +23,7 @@ impl Log {
         below: i64,
     ) -> Result<Option<Dated>, LogError> {
         let log_start = self.log_start();
-        for segment in self.segments_from(log_start) {
+        for segment in self.segments.starting_at(log_start) {
             if segment.base >= below {
                 break;
             }
@@ -56,7 +56,7 @@ impl Log {
     ) -> Result<Option<Dated>, LogError> {
         let log_start = self.log_start();
         let mut newest: Option<(i64, Rc<Segment>)> = None;
-        for segment in self.segments_from(log_start) {
+        for segment in self.segments.starting_at(log_start) {
             if segment.size() == 0 || segment.base >= below {
                 continue;
             }

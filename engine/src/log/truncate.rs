@@ -60,7 +60,7 @@ impl Log {
         let end = end.max(self.log_start());
         self.clear_leftover().await?;
         self.appender().drain().await?;
-        let floor = Rc::clone(&self.segments_from(end)[0]);
+        let floor = Rc::clone(&self.segments.starting_at(end)[0]);
         let in_hole = floor.health.truncation_in_hole(end);
         let place = match in_hole {
             Some(_) => None,
@@ -137,7 +137,7 @@ impl Log {
         fate: Later,
     ) -> Result<(), LogError> {
         let rt = self.site.cx.rt.clone();
-        let later: Vec<_> = self.segments_from(segment.base).into_iter().skip(1).collect();
+        let later: Vec<_> = self.segments.starting_at(segment.base).into_iter().skip(1).collect();
         self.appender().leave_journal().await?;
         let files = self.side_files_lock.lock().await;
         segment.pin(&self.site.cx);
@@ -183,8 +183,8 @@ impl Log {
     }
 
     fn switch_to(&self, segment: &Rc<Segment>, appender: Rc<Appender>, end: i64) {
+        self.segments.remove_after(segment);
         let mut state = self.state.borrow_mut();
-        state.segments.split_off(&(segment.base + 1));
         state.active = Rc::clone(segment);
         state.appender = appender;
         state.log_end = end;

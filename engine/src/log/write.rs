@@ -184,8 +184,8 @@ impl Log {
         appender.rest();
         fresh.start_txns();
         fresh.with_indexes_mut(|_| ());
+        self.segments.push(&fresh);
         let mut state = self.state.borrow_mut();
-        state.segments.insert(base, Rc::clone(&fresh));
         state.active = fresh;
         state.appender = next;
         drop(state);

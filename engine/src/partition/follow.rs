@@ -277,7 +277,7 @@ impl Partition {
         end: impl FnOnce(&Self) -> Offset,
         keep: Keep,
     ) -> Result<Offset, FollowError> {
-        let _segments = self.log.segments_lock.lock().await;
+        let _segments = self.log.segments.lock.lock().await;
         let _appends = self.log.append_lock.lock().await;
         self.begin_pending_role();
         self.check_following(epoch)?;
@@ -374,7 +374,7 @@ impl Partition {
         epoch: LeaderEpoch,
         offset: i64,
     ) -> Result<(), FollowError> {
-        let _segments = self.log.segments_lock.lock().await;
+        let _segments = self.log.segments.lock.lock().await;
         let _appends = self.log.append_lock.lock().await;
         self.begin_pending_role();
         self.check_following(epoch)?;

@@ -50,7 +50,7 @@ impl Partition {
             "the last batch, at offset {offset}, is damaged and set aside: it has leader epoch {epoch}, and the \
              partition's is {current}"
         );
-        let _segments = self.log.segments_lock.lock().await;
+        let _segments = self.log.segments.lock.lock().await;
         let _appends = self.log.append_lock.lock().await;
         self.log.truncate_aside(offset).await?;
         let high_watermark = Offset(self.log.high_watermark.get());

@@ -119,7 +119,7 @@ impl Log {
         if !config.cleanup_policy.compact || is_held_back {
             return Ok(None);
         }
-        let segments = self.segments_from(i64::MIN);
+        let segments = self.segments.all();
         let (active, closed) = segments.split_last().expect("a log has a segment");
         let first_dirty = self.first_dirty();
         let dirty = || {
@@ -238,11 +238,11 @@ impl Log {
         let first = dirty_log.first_dirty;
         pass.txns.add(&self.aborted(first, dirty_log.end).await?);
         let mut batch = Vec::new();
-        for segment in self.segments_from(first) {
+        for segment in self.segments.starting_at(first) {
             if segment.base >= dirty_log.end {
                 break;
             }
-            let Some(next) = self.next_base(&segment) else { break };
+            let Some(next) = self.segments.next_base(&segment) else { break };
             if segment.with_indexes(|_| ()).is_none() {
                 self.load_indexes(&segment).await?;
             }
@@ -312,8 +312,8 @@ impl Log {
     fn groups(&self, latest: i64) -> Vec<Vec<Rc<Segment>>> {
         let bytes_max = self.config().segment_bytes;
         let mut groups: Vec<(u64, Vec<Rc<Segment>>)> = Vec::new();
-        for segment in self.segments_from(i64::MIN) {
-            let Some(next) = self.next_base(&segment) else { break };
+        for segment in self.segments.all() {
+            let Some(next) = self.segments.next_base(&segment) else { break };
             if segment.base > latest {
                 break;
             }
@@ -344,7 +344,7 @@ impl Log {
                 self.discard_cleaned(group[0].base).await;
             }
             // Segments that are still part of the log release their memory again.
-            let there = self.segments_from(i64::MIN);
+            let there = self.segments.all();
             let (_, closed) = there.split_last().expect("a log has a segment");
             for segment in closed.iter().filter(|s| group.iter().any(|old| Rc::ptr_eq(s, old))) {
                 segment.unpin(&self.site.cx);
@@ -376,7 +376,7 @@ impl Log {
         let (mut batch, mut out) = (Vec::new(), Vec::new());
         let last_filled = group.iter().rposition(|segment| segment.size() > 0);
         for (at, segment) in group.iter().enumerate() {
-            let next = self.next_base(segment).ok_or(LogError::Retry)?;
+            let next = self.segments.next_base(segment).ok_or(LogError::Retry)?;
             pass.txns.add(&self.aborted(segment.base, next).await?);
             let mut source = Source::new(&self.site, segment, 0);
             while source.next_in_format_2(&mut batch).await? {

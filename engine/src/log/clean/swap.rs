@@ -37,20 +37,14 @@ impl Log {
         old: &[Rc<Segment>],
         truncations: u64,
     ) -> Result<(), LogError> {
-        let _segments = self.segments_lock.lock().await;
+        let _segments = self.segments.lock.lock().await;
         self.check_open()?;
         if truncations != self.truncations.get() {
             return Err(LogError::Retry);
         }
-        {
-            let state = self.state.borrow();
-            let there = |segment: &Rc<Segment>| {
-                state.segments.get(&segment.base).is_some_and(|s| Rc::ptr_eq(s, segment))
-            };
-            let active = old.iter().any(|segment| Rc::ptr_eq(segment, &state.active));
-            if active || !old.iter().all(there) {
-                return Err(LogError::Retry);
-            }
+        let has_active = old.iter().any(|segment| Rc::ptr_eq(segment, &self.active()));
+        if has_active || !old.iter().all(|segment| self.segments.contains(segment)) {
+            return Err(LogError::Retry);
         }
         // Tasks that write files beside these segments have seen them unpinned by now.
         drop(self.side_files_lock.lock().await);
@@ -61,13 +55,7 @@ impl Log {
             }
             Err(error) => return Err(self.fail(&format!("cannot swap segments: {error}"))),
         }
-        {
-            let mut state = self.state.borrow_mut();
-            for segment in old {
-                state.segments.remove(&segment.base);
-            }
-            state.segments.insert(fresh.base, Rc::clone(fresh));
-        }
+        self.segments.replace(old, fresh);
         for segment in old {
             self.forget_oldest(segment);
             self.site.cx.cold.forget_ready(segment.uid);

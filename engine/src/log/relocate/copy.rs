@@ -47,7 +47,7 @@ impl<'a> Copies<'a> {
         let cut = log.truncations.get() != self.truncations;
         self.truncations = log.truncations.get();
         let there: BTreeMap<i64, SegmentUid> =
-            log.segments_from(i64::MIN).iter().map(|segment| (segment.base, segment.uid)).collect();
+            log.segments.all().iter().map(|segment| (segment.base, segment.uid)).collect();
         let is_there = |base: i64, uid| !cut && there.get(&base) == Some(&uid);
         let open = self.open.take();
         let rt = &log.site.cx.rt;
@@ -81,7 +81,7 @@ impl<'a> Copies<'a> {
 
     /// Bytes of the log that are not in the copy.
     pub(super) fn behind(&self, log: &Log) -> u64 {
-        let segments = log.segments_from(i64::MIN);
+        let segments = log.segments.all();
         let missing = segments.iter().filter(|segment| {
             self.done.get(&segment.base).is_none_or(|(uid, _)| *uid != segment.uid)
         });
@@ -99,14 +99,14 @@ impl<'a> Copies<'a> {
         log: &Rc<Log>,
         throttle: Option<&Throttle>,
     ) -> Result<(), LogError> {
-        for segment in log.segments_from(i64::MIN) {
+        for segment in log.segments.all() {
             if self.done.get(&segment.base).is_some_and(|(uid, _)| *uid == segment.uid) {
                 continue;
             }
             if self.to.is_cancelled() {
                 return Ok(());
             }
-            let closed = log.next_base(&segment).is_some();
+            let closed = log.segments.next_base(&segment).is_some();
             log.check_open()?;
             if !closed {
                 log.appender().drain().await?;
@@ -115,7 +115,7 @@ impl<'a> Copies<'a> {
             let copied = self.copy(log, &mut open, throttle).await;
             self.open = Some(open);
             copied?;
-            if closed && log.next_base(&segment).is_some() && !self.to.is_cancelled() {
+            if closed && log.segments.next_base(&segment).is_some() && !self.to.is_cancelled() {
                 self.close(log).await?;
             }
         }
@@ -174,7 +174,7 @@ impl<'a> Copies<'a> {
         let fresh = sink.finish().await?;
         self.put(log, &original, &fresh).await?;
         fresh.unpin(&log.site.cx);
-        if let Some(next) = log.next_base(&original) {
+        if let Some(next) = log.segments.next_base(&original) {
             self.to.end.set(next);
         }
         self.done.insert(original.base, (original.uid, fresh));
@@ -197,7 +197,7 @@ impl<'a> Copies<'a> {
         let mut segments: BTreeMap<_, _> =
             self.done.iter().map(|(base, (_, fresh))| (*base, Rc::clone(fresh))).collect();
         segments.insert(fresh.base, Rc::clone(&fresh));
-        let there = log.segments_from(i64::MIN);
+        let there = log.segments.all();
         let same = there
             .iter()
             .map(|s| (s.base, s.size()))

@@ -31,7 +31,7 @@ impl Log {
         to: &'a Relocation,
         copies: &mut Copies<'a>,
     ) -> Result<bool, LogError> {
-        let _segments = self.segments_lock.lock().await;
+        let _segments = self.segments.lock.lock().await;
         let _appends = self.append_lock.lock().await;
         self.check_open()?;
         copies.reconcile(self).await?;
@@ -144,7 +144,7 @@ impl Log {
         segments: BTreeMap<i64, Rc<Segment>>,
         spec: AppenderSpec,
     ) -> (Rc<LogDir>, Rc<CurrentPath>) {
-        let (old, appender) = (self.segments_from(i64::MIN), self.appender());
+        let (old, appender) = (self.segments.all(), self.appender());
         for segment in old.iter().rev() {
             self.forget(segment);
         }
@@ -156,9 +156,9 @@ impl Log {
         let dir = self.site.dir();
         let place = self.site.move_to(&to.site);
         dir.leave(self);
+        self.segments.replace_all(segments);
         let closed = {
             let mut state = self.state.borrow_mut();
-            state.segments = segments;
             state.active = Rc::clone(fresh);
             state.appender = next;
             state.epochs_file = None;

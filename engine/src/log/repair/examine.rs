@@ -62,7 +62,7 @@ impl Log {
         let mut findings = self.survey(segment, subject, throttle).await?;
         let _files = self.side_files_lock.lock().await;
         self.check_open()?;
-        if !self.contains(segment) || truncations != self.truncations.get() {
+        if !self.segments.contains(segment) || truncations != self.truncations.get() {
             return Err(LogError::Retry);
         }
         if !is_closed {
@@ -119,7 +119,7 @@ impl Log {
         // After a roll its files are still being written.
         let _files = self.side_files_lock.lock().await;
         self.check_open()?;
-        let end = self.next_base(segment).filter(|_| self.contains(segment));
+        let end = self.segments.next_base(segment).filter(|_| self.segments.contains(segment));
         let end = end.ok_or(LogError::Retry)?;
         if let Err(LogError::Io { kind: io::ErrorKind::NotFound, .. }) = segment.file(cx).await {
             self.create_lost_file(segment).await?;
@@ -142,7 +142,8 @@ impl Log {
 
     /// Puts an empty file in the place of one that has vanished, unless it is the log that is changing.
     async fn create_lost_file(&self, segment: &Rc<Segment>) -> Result<(), LogError> {
-        let Some(_segments) = self.segments_lock.try_lock().filter(|_| self.contains(segment))
+        let Some(_segments) =
+            self.segments.lock.try_lock().filter(|_| self.segments.contains(segment))
         else {
             return Err(LogError::Retry);
         };
@@ -244,7 +245,7 @@ impl Log {
 
     /// Has the producer snapshot at the end of a closed segment written again if it is damaged.
     async fn check_snapshot(&self, segment: &Segment) -> Result<(), LogError> {
-        let Some(end) = self.next_base(segment) else { return Ok(()) };
+        let Some(end) = self.segments.next_base(segment) else { return Ok(()) };
         let (cx, dir) = (&self.site.cx, self.site.path());
         let path = FileKind::Snapshot.path(&dir, end);
         if !cx.rt.exists(&path).await.map_err(|error| LogError::io("look at", &path, &error))? {

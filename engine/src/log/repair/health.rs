@@ -157,7 +157,7 @@ impl Health {
         bytes.start < to && from < bytes.end
     }
 
-    pub(super) fn holes(&self) -> Vec<Hole> {
+    pub(crate) fn holes(&self) -> Vec<Hole> {
         self.holes.borrow().clone()
     }
 

@@ -76,7 +76,7 @@ impl Log {
     pub(super) async fn save_marks(&self) -> Result<(), LogError> {
         let _files = self.side_files_lock.lock().await;
         self.check_open()?;
-        let is_there = |base: &i64| self.state.borrow().segments.contains_key(base);
+        let is_there = |base: &i64| self.segments.get(*base).is_some();
         self.marks.segments.borrow_mut().retain(is_there);
         let bytes = self.marks.encode();
         if bytes == *self.marks.saved.borrow() {

@@ -46,19 +46,18 @@ use crate::ids::Offset;
 impl Log {
     /// Whether [`Log::repair`] has anything to do.
     pub(crate) fn needs_repair(&self) -> bool {
-        let state = self.state.borrow();
-        self.marks.any() || state.segments.values().any(|segment| segment.health.needs_repair())
+        self.marks.any() || self.segments.any(|segment| segment.health.needs_repair())
     }
 
     /// Whether a segment waits for its examination.
     pub(crate) fn is_suspect(&self) -> bool {
-        self.state.borrow().segments.values().any(|segment| segment.health.is_suspect())
+        self.segments.any(|segment| segment.health.is_suspect())
     }
 
     /// Has the repair task go on with what the last process had not finished.
     pub(super) fn continue_repairs(&self) {
         if self.marks.any() {
-            let segments = self.segments_from(i64::MIN);
+            let segments = self.segments.all();
             let marked = segments.iter().filter(|segment| self.marks.contains(segment.base));
             marked.for_each(|segment| segment.health.suspect());
         }
@@ -69,9 +68,9 @@ impl Log {
 
     /// The offsets that this replica cannot serve, in order.
     pub(crate) fn damaged_ranges(&self) -> Vec<Range<Offset>> {
-        let state = self.state.borrow();
-        let holes = state.segments.values().flat_map(|segment| segment.health.holes());
-        let ranges = holes.map(|hole| hole.offsets.start.max(state.log_start)..hole.offsets.end);
+        let log_start = self.log_start();
+        let holes = self.segments.holes().into_iter();
+        let ranges = holes.map(|hole| hole.offsets.start.max(log_start)..hole.offsets.end);
         ranges
             .filter(|range| !range.is_empty())
             .map(|it| Offset(it.start)..Offset(it.end))
@@ -81,7 +80,7 @@ impl Log {
     /// Examines every segment, the newest first: those are the ones that a crash may have hurt.
     pub(crate) async fn scrub(self: &Rc<Self>, throttle: &Throttle) -> Result<(), LogError> {
         let mut result = Ok(());
-        for segment in self.segments_from(self.log_start()).iter().rev() {
+        for segment in self.segments.starting_at(self.log_start()).iter().rev() {
             match self.examine(segment, throttle).await {
                 Ok(true) | Err(LogError::Retry) => {}
                 Ok(false) => segment.health.suspect(),
@@ -98,7 +97,7 @@ impl Log {
         throttle: &Throttle,
     ) -> Result<(), LogError> {
         let _rewrite = self.rewrite_lock.lock().await;
-        for segment in self.segments_from(i64::MIN) {
+        for segment in self.segments.all() {
             if !segment.health.take_suspicion() {
                 continue;
             }
@@ -171,7 +170,7 @@ impl Log {
     }
 
     fn segments_with_holes(&self) -> Vec<Rc<super::Segment>> {
-        let segments = self.segments_from(i64::MIN).into_iter();
+        let segments = self.segments.all().into_iter();
         segments.filter(|segment| segment.health.has_holes()).collect()
     }
 
@@ -183,12 +182,6 @@ impl Log {
             self.roll().await?;
         }
         Ok(())
-    }
-
-    /// Whether `segment` is still a part of the log.
-    fn contains(&self, segment: &Rc<super::Segment>) -> bool {
-        let state = self.state.borrow();
-        state.segments.get(&segment.base).is_some_and(|there| Rc::ptr_eq(there, segment))
     }
 
     /// Whether a gap at `offset` is a sign of damage. Kafka's compaction leaves empty segments; those that have

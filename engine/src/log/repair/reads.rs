@@ -76,7 +76,7 @@ impl Log {
     #[cold]
     pub(in crate::log) fn check_end(&self, segment: &Segment, offset: i64) -> Result<(), LogError> {
         let offset = offset.max(segment.base);
-        let is_missing = self.next_base(segment).is_some_and(|next| offset < next);
+        let is_missing = self.segments.next_base(segment).is_some_and(|next| offset < next);
         self.check_missing(segment, offset, segment.size(), is_missing)
     }
 
@@ -114,7 +114,7 @@ impl Log {
                 &joined
             }
         };
-        let end = self.next_base(segment).unwrap_or_else(|| self.log_end());
+        let end = self.segments.next_base(segment).unwrap_or_else(|| self.log_end());
         let mut next = None;
         while !rest.is_empty() {
             let position = bytes.end - rest.len() as u64;

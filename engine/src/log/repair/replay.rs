@@ -26,7 +26,7 @@ impl Log {
             return Ok(());
         }
         for base in self.marks.segments() {
-            let segment = self.state.borrow().segments.get(&base).cloned();
+            let segment = self.segments.get(base);
             if segment.is_some_and(|segment| !segment.health.needs_repair())
                 && self.marks.contains(base)
             {
@@ -38,14 +38,14 @@ impl Log {
 
     async fn replay_from(self: &Rc<Self>, base: i64, throttle: &Throttle) -> Result<(), LogError> {
         let truncations = self.truncations.get();
-        let segments = self.segments_from(i64::MIN);
+        let segments = self.segments.all();
         let earlier = segments.iter().map(|segment| segment.base).filter(|it| *it <= base);
         let mut producers = self.stored_producers(earlier, segments[0].base).await?;
-        let mut segment = Rc::clone(&self.segments_from(producers.end().0)[0]);
+        let mut segment = Rc::clone(&self.segments.starting_at(producers.end().0)[0]);
         loop {
             let appends = self.append_lock.lock().await;
             self.check_open()?;
-            let Some(end) = self.next_base(&segment) else {
+            let Some(end) = self.segments.next_base(&segment) else {
                 if truncations != self.truncations.get() {
                     return Err(LogError::Retry);
                 }
@@ -57,7 +57,7 @@ impl Log {
             let Some(aborted) = replayed.await? else { return Ok(()) };
             let _files = self.side_files_lock.lock().await;
             self.check_open()?;
-            if truncations != self.truncations.get() || !self.contains(&segment) {
+            if truncations != self.truncations.get() || !self.segments.contains(&segment) {
                 return Err(LogError::Retry);
             }
             self.set_aborted(&segment, &aborted).await?;
@@ -74,7 +74,7 @@ impl Log {
                 return Ok(());
             }
             self.marks.insert(end);
-            segment = Rc::clone(&self.segments_from(end)[0]);
+            segment = Rc::clone(&self.segments.starting_at(end)[0]);
         }
     }
 

@@ -93,7 +93,7 @@ impl Log {
         throttle: &Throttle,
     ) -> Result<Staged, LogError> {
         let (cx, holes) = (&self.site.cx, old.health.holes());
-        let end = self.next_base(old).ok_or(LogError::Retry)?;
+        let end = self.segments.next_base(old).ok_or(LogError::Retry)?;
         let mut rewrite = self.begin_rewrite(old).await?;
         old.load_sidecar(cx).await?;
         let reader = RawReader::open(cx, old, old.size(), old.checksums(), Some(throttle)).await?;
@@ -169,7 +169,7 @@ impl Log {
             self.marks.set_must_refetch(true);
         }
         let through = damaged.map_or(i64::MIN, |it| it.base).max(self.high_watermark.get() - 1);
-        let mut old = self.segments_from(self.log_start());
+        let mut old = self.segments.starting_at(self.log_start());
         old.pop();
         old.retain(|segment| segment.base <= through);
         for replica in 0..replicas.count() {
@@ -202,7 +202,7 @@ impl Log {
         let mut producers = ProducerStates::new(cx.producer_limits(), Offset(first.base));
         let mut staged = Vec::new();
         for segment in old {
-            let offsets = segment.base..self.next_base(segment).ok_or(LogError::Retry)?;
+            let offsets = segment.base..self.segments.next_base(segment).ok_or(LogError::Retry)?;
             let mut rewrite = self.begin_rewrite(segment).await?;
             let (mut wanted, mut aborted) = (self.wanted(offsets.clone()), Vec::new());
             while !wanted.offsets.is_empty() {
@@ -320,7 +320,7 @@ impl Log {
         }
         for segment in old.iter().rev() {
             self.discard_cleaned(segment.base).await;
-            if self.contains(segment) && self.next_base(segment).is_some() {
+            if self.segments.contains(segment) && self.segments.next_base(segment).is_some() {
                 segment.unpin(&self.site.cx);
             }
         }

@@ -33,7 +33,7 @@ async fn abort_and_roll(partition: &Rc<Partition>) {
     for tag in 2..6 {
         produce(partition, batch_at(tag, 1, 5_000, 1_000, None)).await;
     }
-    assert_eq!(partition.log.segments_from(0).len(), 2);
+    assert_eq!(partition.log.segments.starting_at(0).len(), 2);
 }
 
 async fn aborted(partition: &Rc<Partition>) -> Vec<i64> {

@@ -110,7 +110,7 @@ async fn rolled(partition: &Rc<Partition>) -> Rc<crate::log::Segment> {
         let sequence = i32::try_from(tag).expect("small");
         produce(partition, batch_at(tag, 1, 5_000, 1_000, Some((7, 0, sequence)))).await;
     }
-    let segments = partition.log.segments_from(0);
+    let segments = partition.log.segments.starting_at(0);
     assert_eq!(segments.len(), 2);
     Rc::clone(&segments[0])
 }

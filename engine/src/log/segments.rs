@@ -1,0 +1,113 @@
+//! A log's segments by base offset, and the lock for removing or replacing closed ones.
+//!
+//! The last segment is the active one, and all before it are closed. Readers take no lock: they
+//! hold on to the segments that they read, which may leave the log meanwhile.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::ops::Bound;
+use std::rc::Rc;
+
+use smallvec::SmallVec;
+
+use super::repair::health::Hole;
+use super::segment::Segment;
+use crate::waiters::FifoLock;
+
+/// The segments of one log. There is always at least one.
+pub(crate) struct Segments {
+    by_base: RefCell<BTreeMap<i64, Rc<Segment>>>,
+    /// Held while closed segments are removed or replaced; taken before `append_lock`.
+    pub(crate) lock: FifoLock,
+}
+
+impl Segments {
+    pub(super) fn new(by_base: BTreeMap<i64, Rc<Segment>>) -> Self {
+        Self { by_base: RefCell::new(by_base), lock: FifoLock::default() }
+    }
+
+    /// All segments, oldest first.
+    pub(super) fn all(&self) -> SmallVec<[Rc<Segment>; 2]> {
+        self.starting_at(i64::MIN)
+    }
+
+    /// The segment that `offset` lies in or would lie in, and all after it.
+    pub(crate) fn starting_at(&self, offset: i64) -> SmallVec<[Rc<Segment>; 2]> {
+        let by_base = self.by_base.borrow();
+        let before = by_base.range(..=offset).next_back().map(|(base, _)| *base);
+        let from = before.map_or(Bound::Unbounded, Bound::Included);
+        by_base.range((from, Bound::Unbounded)).map(|(_, s)| Rc::clone(s)).collect()
+    }
+
+    /// The first of [`Segments::starting_at`], at a cost that does not grow with the segments after it.
+    pub(super) fn at(&self, offset: i64) -> Option<Rc<Segment>> {
+        let by_base = self.by_base.borrow();
+        let found = by_base.range(..=offset).next_back().or_else(|| by_base.first_key_value());
+        found.map(|(_, segment)| Rc::clone(segment))
+    }
+
+    /// The segment whose base offset is `base`.
+    pub(super) fn get(&self, base: i64) -> Option<Rc<Segment>> {
+        self.by_base.borrow().get(&base).cloned()
+    }
+
+    /// The segment before `segment`.
+    pub(super) fn before(&self, segment: &Segment) -> Option<Rc<Segment>> {
+        self.by_base.borrow().range(..segment.base).next_back().map(|(_, s)| Rc::clone(s))
+    }
+
+    /// Base offset of the segment after `segment`.
+    pub(super) fn next_base(&self, segment: &Segment) -> Option<i64> {
+        let after = (Bound::Excluded(segment.base), Bound::Unbounded);
+        self.by_base.borrow().range(after).next().map(|(base, _)| *base)
+    }
+
+    /// Whether `segment` is still a part of the log.
+    pub(super) fn contains(&self, segment: &Rc<Segment>) -> bool {
+        self.by_base.borrow().get(&segment.base).is_some_and(|there| Rc::ptr_eq(there, segment))
+    }
+
+    /// Whether `test` holds for any segment.
+    pub(super) fn any(&self, test: impl Fn(&Segment) -> bool) -> bool {
+        self.by_base.borrow().values().any(|segment| test(segment))
+    }
+
+    /// The damaged parts of all segments, in order.
+    pub(super) fn holes(&self) -> Vec<Hole> {
+        self.by_base.borrow().values().flat_map(|segment| segment.health.holes()).collect()
+    }
+
+    /// The sum of the segments' sizes.
+    pub(super) fn size_bytes(&self) -> u64 {
+        self.by_base.borrow().values().map(|segment| segment.size()).sum()
+    }
+
+    /// Adds the new active segment of a roll. The caller holds the append lock.
+    pub(super) fn push(&self, active: &Rc<Segment>) {
+        self.by_base.borrow_mut().insert(active.base, Rc::clone(active));
+    }
+
+    /// Removes a closed segment. The caller holds the lock.
+    pub(super) fn remove(&self, closed: &Segment) {
+        self.by_base.borrow_mut().remove(&closed.base);
+    }
+
+    /// Replaces closed segments by the one that was written from them. The caller holds the lock.
+    pub(super) fn replace(&self, closed: &[Rc<Segment>], fresh: &Rc<Segment>) {
+        let mut by_base = self.by_base.borrow_mut();
+        for segment in closed {
+            by_base.remove(&segment.base);
+        }
+        by_base.insert(fresh.base, Rc::clone(fresh));
+    }
+
+    /// Removes the segments after `active`, for a truncation.
+    pub(super) fn remove_after(&self, active: &Segment) {
+        self.by_base.borrow_mut().split_off(&(active.base + 1));
+    }
+
+    /// Replaces all segments, when the log restarts at another offset or moves to another directory.
+    pub(super) fn replace_all(&self, by_base: BTreeMap<i64, Rc<Segment>>) {
+        *self.by_base.borrow_mut() = by_base;
+    }
+}
