@@ -97,3 +97,18 @@ pub fn replay_command(seed: u64, options: Options) -> String {
     let fault = options.fault.map(|fault| format!("--fault '{fault}' ")).unwrap_or_default();
     format!("odradek sim {nodes}{fault}--seed {seed} --operations {} --trace", options.operations)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::{Options, campaign};
+
+    /// `.ci/quick` runs this after every change, without optimization, so it has to stay short.
+    #[test]
+    fn a_few_seeds_hold() {
+        for (seeds, options) in [(8, Options::new(1, 200)), (2, Options::new(3, 100))] {
+            let summary = campaign(1, seeds, options, |_| ());
+            assert!(summary.failed.is_empty(), "{} nodes: {:#?}", options.nodes, summary.failed);
+            assert_eq!(summary.seeds, seeds);
+        }
+    }
+}
