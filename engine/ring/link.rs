@@ -2,8 +2,25 @@
 // hands link arguments to no other package than the one that asks for them.
 
 /// Has the linker lead what glommio asks of the kernel through `engine/ring`.
+///
+/// With `ODRADEK_PLAIN_GLOMMIO=1` in the build's environment, nothing is redirected.
 fn link_ring() {
     println!("cargo::rerun-if-changed=build.rs");
+    println!("cargo::rerun-if-env-changed=ODRADEK_PLAIN_GLOMMIO");
+    println!("cargo::rustc-check-cfg=cfg(plain_glommio)");
+    // With this variable glommio builds another liburing, whose structs may differ from `layout.rs`.
+    // glommio does not rebuild when the variable goes away, hence the `cargo clean`.
+    println!("cargo::rerun-if-env-changed=GLOMMIO_LIBURING_DIR");
+    if std::env::var_os("GLOMMIO_LIBURING_DIR").is_some() {
+        println!(
+            "cargo::error=GLOMMIO_LIBURING_DIR is set, but Odradek works only with the liburing that \
+             glommio bundles; unset it, run `cargo clean`, and build again"
+        );
+    }
+    if std::env::var_os("ODRADEK_PLAIN_GLOMMIO").is_some_and(|value| value == "1") {
+        println!("cargo::rustc-cfg=plain_glommio");
+        return;
+    }
     for call in [
         "__sys_io_uring_setup",
         "io_uring_submit",

@@ -17,7 +17,11 @@
 //! - **Barriers.** See `barrier`.
 //!
 //! [`asked`] decides, and knows glommio's ways; here are the calls.
+//!
+//! To rule this crate out when a core hangs, build without it:
+//! `ODRADEK_PLAIN_GLOMMIO=1 cargo build --release`. The crate is then empty, and the broker uses more CPU.
 
+#![cfg(not(plain_glommio))]
 #![allow(unsafe_code)]
 
 mod asked;
