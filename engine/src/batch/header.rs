@@ -96,12 +96,6 @@ impl Attributes {
         self.has(DELETE_HORIZON)
     }
 
-    /// The same with another codec.
-    #[must_use]
-    pub fn with_codec(self, codec: Codec) -> Self {
-        Self((self.0 & !CODEC_MASK) | i16::from(codec.id()))
-    }
-
     /// The same, dated by `who`.
     #[must_use]
     pub fn with_timestamp_type(self, who: TimestampType) -> Self {

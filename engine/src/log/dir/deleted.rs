@@ -107,12 +107,6 @@ impl LogDir {
         }
     }
 
-    /// Number of removals that wait.
-    #[must_use]
-    pub fn deleted_count(&self) -> usize {
-        self.deleted.borrow().queue.len()
-    }
-
     async fn remove(&self, path: &Path) -> io::Result<()> {
         let result = match self.rt.list_dir(path).await {
             Ok(_) => self.rt.remove_dir_all(path).await,
