@@ -3,6 +3,7 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, anyhow, bail};
+use time::{Date, Month, OffsetDateTime};
 
 /// Unix milliseconds of `YYYY-MM-DDThh:mm[:ss[.sss]]`, in UTC unless `Z`, `±h`, `±hh`, `±hhmm` or
 /// `±h:mm` follows.
@@ -91,21 +92,12 @@ fn days(date: &str) -> Result<i64, String> {
     if date.find('-') != Some(4) {
         return Err("the year has not four digits".to_owned());
     }
-    let is_leap = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
-    let length = match month {
-        2 => 28 + i64::from(is_leap),
-        4 | 6 | 9 | 11 => 30,
-        _ => 31,
-    };
-    if !(1..=length).contains(&day) {
-        return Err(format!("month {month} of {year} has {length} days"));
+    let name = Month::January.nth_next((month - 1) as u8);
+    let found = u8::try_from(day).ok().map(|day| Date::from_calendar_date(year as i32, name, day));
+    match found {
+        Some(Ok(date)) => Ok((date - OffsetDateTime::UNIX_EPOCH.date()).whole_days()),
+        _ => Err(format!("month {month} of {year} has {} days", name.length(year as i32))),
     }
-    // Years begin in March, so that the leap day is the last one; 400 years have 146 097 days.
-    let years = if month > 2 { year } else { year - 1 };
-    let of_year = (153 * ((month + 9) % 12) + 2) / 5 + day - 1;
-    let of_era = years.rem_euclid(400);
-    let in_era = of_era * 365 + of_era / 4 - of_era / 100 + of_year;
-    Ok(years.div_euclid(400) * 146_097 + in_era - 719_468)
 }
 
 /// Milliseconds since midnight of `hh:mm[:ss[.sss]]`.

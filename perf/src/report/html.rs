@@ -2,6 +2,8 @@
 
 use std::fmt::Write as _;
 
+use time::OffsetDateTime;
+
 use super::svg::{Axis, Bar, Line, bars, escape, lines};
 use super::table;
 use crate::compare::{Compared, Comparison, Spread};
@@ -205,18 +207,10 @@ fn figure_box(svg: &str) -> String {
 
 /// The day of a Unix time, and the minute, in UTC.
 pub(super) fn date(unix: u64) -> String {
-    let (days, seconds) = (unix / 86_400, unix % 86_400);
-    // Days since 0000-03-01, so that the leap day is the last of its year.
-    let days = days + 719_468;
-    let era = days / 146_097;
-    let of_era = days % 146_097;
-    let year = (of_era - of_era / 1460 + of_era / 36_524 - of_era / 146_096) / 365;
-    let of_year = of_era - (365 * year + year / 4 - year / 100);
-    let month = (5 * of_year + 2) / 153;
-    let day = of_year - (153 * month + 2) / 5 + 1;
-    let month = if month < 10 { month + 3 } else { month - 9 };
-    let year = year + era * 400 + u64::from(month <= 2);
-    format!("{year}-{month:02}-{day:02} {:02}:{:02} UTC", seconds / 3600, seconds / 60 % 60)
+    match i64::try_from(unix).map(OffsetDateTime::from_unix_timestamp) {
+        Ok(Ok(at)) => format!("{} {:02}:{:02} UTC", at.date(), at.hour(), at.minute()),
+        _ => format!("Unix time {unix}"),
+    }
 }
 
 const STYLE: &str = "\
