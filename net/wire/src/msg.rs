@@ -99,12 +99,14 @@ macro_rules! any {
             )+
         }
 
+        // Only tests call these large functions. With `inline`, they are compiled only where they are used.
         impl<$lt> $name<$lt> {
             /// The APIs there are schemas for, by ascending key.
             pub const APIS: &'static [ApiKey] = &[$( ApiKey::$api ),+];
 
             /// The default message of an API; none when it has no schema here.
             #[must_use]
+            #[inline]
             pub fn default_of(api: ApiKey) -> Option<Self> {
                 match api {
                     $( ApiKey::$api => Some(Self::$api(Default::default())), )+
@@ -114,6 +116,7 @@ macro_rules! any {
 
             /// The declaration of an API's message, as data.
             #[must_use]
+            #[inline]
             pub fn shape(api: ApiKey) -> Option<Shape> {
                 match api {
                     $( ApiKey::$api => Some(<$message as Value<'_>>::SHAPE), )+
@@ -122,6 +125,7 @@ macro_rules! any {
             }
 
             /// Reads a message; see [`schema::decode`].
+            #[inline]
             pub fn decode(
                 cur: &mut Cursor<$lt>,
                 api: ApiKey,
@@ -134,6 +138,7 @@ macro_rules! any {
             }
 
             /// Writes the message; see [`schema::encode`].
+            #[inline]
             pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
                 match self {
                     $( Self::$api(message) => schema::encode(message, w, version), )+

@@ -332,6 +332,14 @@ impl Spec {
             fields = rest;
         }
     }
+
+    /// Whether any of a struct's fields is tagged.
+    pub(crate) const fn any_tagged(fields: &[Self]) -> bool {
+        match fields {
+            [] => false,
+            [first, rest @ ..] => first.tag.is_some() || Self::any_tagged(rest),
+        }
+    }
 }
 
 /// Whether two names are one, at build time.
@@ -357,6 +365,13 @@ pub(crate) fn read_tagged<'a>(
         0 => Ok(()),
         count => read_tags(cur, count, field),
     }
+}
+
+/// Skips the tagged fields of a struct that declares none. Most structs are like that, and with this
+/// one closure they share one copy of `read_tags`.
+#[inline]
+pub(crate) fn skip_tagged(cur: &mut Cursor<'_>) -> Result<(), DecodeError> {
+    read_tagged(cur, |_, _| Ok(false))
 }
 
 #[inline(never)]

@@ -150,7 +150,11 @@ macro_rules! declare_struct {
                             cur, at, || scope::default_of!($ty $(, $default)?)
                         )?,
                     )* };
-                    if at.flexible {
+                    if const { !scope::Spec::any_tagged(Fields::ALL) } {
+                        if at.flexible {
+                            scope::skip_tagged(cur)?;
+                        }
+                    } else if at.flexible {
                         scope::read_tagged(cur, |_tag, _value| {
                             // A constant: of fields without a tag nothing is generated.
                             $( if const { Fields::$field.tag.is_some() }
@@ -333,7 +337,7 @@ pub(crate) mod scope {
     pub(crate) use crate::error::{DecodeError, EncodeError};
     pub(crate) use crate::schema::{
         At, Message, Nullable, Shape, Spec, StructShape, Value, decode, encode, read_nullable,
-        read_nullable_tagged, read_tagged,
+        read_nullable_tagged, read_tagged, skip_tagged,
     };
     pub(crate) use crate::writer::Writer;
 
