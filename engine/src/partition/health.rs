@@ -7,8 +7,10 @@ use crate::ids::Offset;
 impl Partition {
     /// The offset that the log is known to have reached before this process started: its end at a clean shutdown,
     /// or what a checkpoint saw both synced and committed. A log that is opened with less has lost records.
+    ///
+    /// `None` if no checkpoint names the log: it is new, or the checkpoints are lost too.
     #[must_use]
-    pub fn expected_end(&self) -> Offset {
+    pub fn expected_end(&self) -> Option<Offset> {
         let (dir, spec) = (self.log_dir(), &self.spec);
         let (contents, index) = (dir.contents(), spec.partition.0);
         let entries = dir.entries(spec.topic_id, index);
@@ -21,7 +23,7 @@ impl Partition {
             && !is_namesake
             && !contents.has_forgotten(spec.topic_id, index);
         let closed_at = contents.recovery_points.get(&(spec.topic.clone(), index)).copied();
-        Offset(committed.max(closed_at.filter(|_| counts)).unwrap_or(0))
+        committed.max(closed_at.filter(|end| counts || *end == 0)).map(Offset)
     }
 
     /// Takes the error of the last append that the disk rejected, on a log that stays open and readable.

@@ -245,6 +245,23 @@ fn a_clean_shutdown_counts_only_for_a_whole_log() {
 }
 
 #[test]
+fn a_clean_shutdown_does_not_count_for_a_log_that_lost_its_checkpoints_too() {
+    let mut cluster = Cluster::start(&[]).filled();
+    [3, 2, 1].into_iter().for_each(|node| cluster.stop(node));
+    cluster.cut_log(1);
+    cluster.on_disk(1, async |rt| {
+        rt.remove_file(Path::new("/data/odradek-core-0.checkpoint")).await?;
+        rt.remove_file(Path::new("/data/recovery-point-offset-checkpoint")).await
+    });
+    cluster.boot(1);
+    cluster.world.run_for(SOON);
+    assert_eq!(state().leader, None);
+    cluster.boot(2);
+    cluster.boot(3);
+    cluster.expect_all_records();
+}
+
+#[test]
 fn a_whole_replica_leads_alone_after_a_clean_shutdown() {
     let mut cluster = Cluster::start(&[]).filled();
     [3, 2, 1].into_iter().for_each(|node| cluster.stop(node));

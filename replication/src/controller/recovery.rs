@@ -44,7 +44,8 @@ pub enum Integrity {
     Whole = 0,
     /// The broker crashed, and recovery found nothing wrong.
     Crashed = 1,
-    /// Recovery cut bytes off the end: an unfinished write, or damage.
+    /// Recovery cut bytes off the end: an unfinished write, or damage. Or no checkpoint confirms
+    /// the end after a clean shutdown.
     Cut = 2,
     /// The log directories seem to be a copy from before the broker's last start.
     OldCopy = 3,
