@@ -416,6 +416,7 @@ impl Instrument for Histogram {
 /// `Counter`, `Gauge`, `Time` or `Histogram`. `Name by [label, …]` is one of which there are
 /// several. The struct and its fields are `pub` unless a visibility stands before the name; it
 /// implements `Default`, `Debug` and [`Metrics`](crate::meter::Metrics).
+#[allow(rustdoc::redundant_explicit_links)]
 #[macro_export]
 macro_rules! metrics {
     ($(#[$meta:meta])* $name:ident $(by [$($label:ident),+])? { $($body:tt)* }) => {

@@ -8,6 +8,8 @@
 //!
 //! Sockets do not copy bytes that are read again and again either: they refer to the pages
 //! ([`Slice::lend`]), which are replaced before the memory is used again.
+//!
+//! [`LeasePool::reap`]: lease::LeasePool::reap
 
 mod chunk;
 mod frame;

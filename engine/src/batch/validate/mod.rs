@@ -12,7 +12,7 @@
 //! checked. Kafka opens every compressed batch: a documented difference.
 //!
 //! A batch that is stored unchanged causes no allocation. A batch that is decompressed uses the
-//! core's [`Scratch`](super::Scratch), whose size [`ValidateOptions::opened_bytes_max`] bounds.
+//! core's [`Scratch`], whose size [`ValidateOptions::opened_bytes_max`] bounds.
 
 mod admit;
 mod append;

@@ -20,6 +20,8 @@
 //! ([`replay`]). A stop in order leaves nothing in it. Appends that are large go straight to their
 //! files: the journal would only write them twice. Nothing waits for room in the journal: while
 //! there is none, appends go straight, too.
+//!
+//! [`replay`]: mod@replay
 
 mod clean;
 mod flush;
