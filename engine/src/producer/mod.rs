@@ -122,10 +122,12 @@ impl ProducerStates {
         let (changes, events, end) = plan.into_parts();
         for (id, mut entry) in changes {
             entry.last_seen = now;
-            if !self.entries.contains_key(&id) {
-                self.make_room(now);
-                self.gaps.close(id);
+            if let Some(known) = self.entries.get_mut(&id) {
+                *known = entry;
+                continue;
             }
+            self.make_room(now);
+            self.gaps.close(id);
             self.entries.insert(id, entry);
         }
         let mut aborted = SmallVec::new();

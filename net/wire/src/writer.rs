@@ -252,7 +252,11 @@ impl Writer {
     /// Unsigned varint: lengths and tags.
     #[inline]
     pub fn uvarint(&mut self, value: u32) {
-        self.base128(u64::from(value));
+        // Nearly all fit into a byte.
+        match u8::try_from(value) {
+            Ok(byte @ ..0x80) => self.head.push(byte),
+            _ => self.base128(u64::from(value)),
+        }
     }
 
     /// Zigzag varint of 32 bits, as record batches use.

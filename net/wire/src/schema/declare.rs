@@ -174,10 +174,15 @@ macro_rules! declare_struct {
                         w, at, &self.$field, || scope::default_of!($ty $(, $default)?)
                     )?; )*
                     if at.flexible {
-                        w.uvarint(0 $( + Fields::$field.tagged(
-                            at, &self.$field, || scope::default_of!($ty $(, $default)?)
-                        ) )*);
-                        $( if const { Fields::$field.tag.is_some() } {
+                        let count = 0 $( + if const { Fields::$field.tag.is_some() } {
+                            Fields::$field.tagged(
+                                at, &self.$field, || scope::default_of!($ty $(, $default)?)
+                            )
+                        } else {
+                            0
+                        } )*;
+                        w.uvarint(count);
+                        $( if const { Fields::$field.tag.is_some() } && count > 0 {
                             Fields::$field.write_tagged(
                                 w, at, &self.$field, || scope::default_of!($ty $(, $default)?)
                             )?;
