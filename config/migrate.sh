@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Replaces the nodes of a running KRaft cluster one at a time: Apache Kafka by Odradek, or back.
-# See MIGRATION.md beside this file.
+# See cli/manual/migrate.md.
 set -euo pipefail
 
 if [ $# -lt 3 ]; then

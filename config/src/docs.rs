@@ -1,7 +1,7 @@
 //! The reference page and the example file, rendered from the table.
 //!
-//! `config/REFERENCE.md` and `config/odradek.toml` hold what these functions return; a test
-//! compares them and, with `UPDATE_DOCS=1`, writes them.
+//! `cli/manual/reference/config.md` and `config/odradek.toml` hold what these functions return; a
+//! test compares them and, with `UPDATE_DOCS=1`, writes them.
 
 use std::fmt::Write as _;
 
@@ -11,7 +11,7 @@ use crate::layer::Layers;
 use crate::table::{Key, Kind, Scope, Standing, Unit};
 use crate::value::Value;
 
-/// `REFERENCE.md`: every key in tables.
+/// `cli/manual/reference/config.md`: every key in tables.
 #[must_use]
 pub fn reference() -> String {
     let mut page = String::from(INTRODUCTION);
@@ -261,7 +261,7 @@ Nothing has to be configured: `odradek serve` starts with the defaults below. Wh
 from, the later over the earlier:
 
 1. the defaults,
-2. the file of `--config FILE`: TOML ([odradek.toml](odradek.toml) holds every key) or, where its name
+2. the file of `--config FILE`: TOML ([odradek.toml](../../../config/odradek.toml) holds every key) or, where its name
    ends in `.properties`, Kafka's `server.properties` as it is,
 3. environment variables, named as for Apache Kafka's container image: `KAFKA_LOG_RETENTION_HOURS=48`
    is `log.retention.hours=48` (`_` for a dot, `__` for an underscore, `___` for a dash). Others, such
@@ -331,7 +331,8 @@ They ask for what would be missing. Kafka's own default is taken as a value, as 
 const EXAMPLE: &str = "\
 # Every key of a broker, with its default. Nothing here has to be set.
 #
-# Rendered from the table in config/src/keys; REFERENCE.md explains layers and topic keys.
+# Rendered from the table in config/src/keys.
+# cli/manual/reference/config.md explains layers and topic keys.
 # Start with it by: odradek serve --config odradek.toml
 ";
 

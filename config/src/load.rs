@@ -232,7 +232,9 @@ fn unknown(name: &str) -> String {
     match hint {
         Some(hint) => format!("{name} cannot be set: {hint}"),
         None => {
-            format!("{name}: no such key; REFERENCE.md and `odradek config reference` list all")
+            format!(
+                "{name}: no such key; cli/manual/reference/config.md and `odradek config reference` list all"
+            )
         }
     }
 }

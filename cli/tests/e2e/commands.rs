@@ -179,7 +179,7 @@ fn logs_are_dumped_and_verified() {
 #[test]
 fn the_reference_is_the_one_in_the_tree() {
     let page = odradek(&["config", "reference"], "").expect_success();
-    assert_eq!(page, include_str!("../../../config/REFERENCE.md"));
+    assert_eq!(page, include_str!("../../manual/reference/config.md"));
     let file = odradek(&["config", "reference", "--toml"], "").expect_success();
     assert_eq!(file, include_str!("../../../config/odradek.toml"));
     assert!(odradek(&["completions", "bash"], "").expect_success().contains("odradek"));

@@ -1,5 +1,5 @@
 //! A running cluster of three Apache Kafka nodes moves over to ours, node by node and under load, and back:
-//! the way that `config/MIGRATION.md` describes.
+//! the way that `cli/manual/migrate.md` describes.
 //!
 //! The ordinary run goes there and back once. The long form does so as often as wanted, beside more producers,
 //! topics that come and go, and a load on every processor:

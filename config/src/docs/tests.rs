@@ -17,7 +17,7 @@ fn check(name: &str, rendered: &str) {
 
 #[test]
 fn files_are_up_to_date() {
-    check("REFERENCE.md", &reference());
+    check("../cli/manual/reference/config.md", &reference());
     check("odradek.toml", &example());
 }
 

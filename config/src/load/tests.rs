@@ -47,7 +47,7 @@ fn errors_say_where_what_and_what_is_allowed() {
         "--set: oops: not of the form KEY=VALUE",
         "--set: cores.count = all: Not a number of type INT (allowed: 0 to 1024)",
         "--set: compression.type = brotli: String must be one of: uncompressed, zstd, lz4, snappy, gzip, producer",
-        "--set: zzzzzz: no such key; REFERENCE.md and `odradek config reference` list all",
+        "--set: zzzzzz: no such key; cli/manual/reference/config.md and `odradek config reference` list all",
     ];
     assert_eq!(refused(builder), expected.join("\n"));
 }

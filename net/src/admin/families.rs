@@ -183,7 +183,7 @@ pub(super) fn all() -> impl Iterator<Item = &'static Description> {
     FAMILIES.iter().flat_map(|(_, descriptions)| *descriptions)
 }
 
-/// `config/METRICS.md`: every metric in tables. A test keeps the file so.
+/// `cli/manual/reference/metrics.md`: every metric in tables. A test keeps the file so.
 #[must_use]
 pub fn reference() -> String {
     let mut page = String::from(INTRODUCTION);

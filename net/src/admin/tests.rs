@@ -294,14 +294,14 @@ fn of_config(name: &str) -> PathBuf {
 
 #[test]
 fn the_reference_is_up_to_date() {
-    let (path, rendered) = (of_config("METRICS.md"), families::reference());
+    let (path, rendered) = (of_config("../cli/manual/reference/metrics.md"), families::reference());
     if std::env::var_os("UPDATE_DOCS").is_some() {
         std::fs::write(&path, &rendered).expect("writable");
     }
     let written = std::fs::read_to_string(&path).unwrap_or_default();
     assert!(
         written == rendered,
-        "config/METRICS.md is out of date; run UPDATE_DOCS=1 cargo test -p odradek-net reference"
+        "cli/manual/reference/metrics.md is out of date; run UPDATE_DOCS=1 cargo test -p odradek-net reference"
     );
 }
 
