@@ -154,19 +154,23 @@ pub(in crate::log) async fn create_lost_segments(
         parsed.filter(move |(kind, _)| *kind == wanted).map(|(_, base)| base)
     };
     let logs: BTreeSet<i64> = of_kind(FileKind::Log, "").collect();
-    let noted_start = spec.entries.iter().map(|entry| entry.log_start).max();
-    let (Some(&first), Some(&last), Some(start)) = (logs.first(), logs.last(), noted_start) else {
-        return Ok(Vec::new());
-    };
+    let (Some(&first), Some(&last)) = (logs.first(), logs.last()) else { return Ok(Vec::new()) };
     if !spec.ours || site.is_metadata() {
         return Ok(Vec::new());
     }
+    let orphans = || of_kind(FileKind::Index, "").filter(|base| !logs.contains(base));
+    // If the checkpoint is lost too, the indexes are the only trace of a lost segment.
+    let noted_start = spec.entries.iter().map(|entry| entry.log_start).max();
+    let start = noted_start.or_else(|| orphans().min()).unwrap_or(first);
     // Retention may have gone further than the checkpoint knows: earlier releases wrote none after it.
     let starts = &spec.dir.contents().log_starts;
     let start =
         starts.get(&(spec.topic.clone(), spec.partition)).map_or(start, |it| start.max(*it));
-    let was_deleted = of_kind(FileKind::Log, names::DELETED_SUFFIX).any(|base| base < first);
-    let orphans = || of_kind(FileKind::Index, "").filter(|base| !logs.contains(base));
+    // Compaction leaves `.deleted` files too, but beside the index of the segment that replaced them.
+    let was_replaced =
+        |base| spec.config.cleanup_policy.compact && orphans().any(|index| index <= base);
+    let was_deleted = of_kind(FileKind::Log, names::DELETED_SUFFIX)
+        .any(|base| base < first && !was_replaced(base));
     let from = match start < first && !was_deleted {
         true => orphans().filter(|base| *base <= start).max().unwrap_or(start),
         false => first,

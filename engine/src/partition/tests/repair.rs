@@ -220,6 +220,27 @@ fn a_segment_that_is_cut_short_or_gone_is_not_passed_over() {
 }
 
 #[test]
+fn a_lost_first_segment_is_not_taken_for_retention() {
+    for has_checkpoint in [true, false] {
+        let (world, node, _) = filled(config, true);
+        on(&world, node, async move |rt| {
+            rt.remove_file(&file(0, "log")).await.expect("there");
+            let checkpoint = std::path::Path::new(ROOT).join("odradek-core-0.checkpoint");
+            match has_checkpoint {
+                // What a compaction leaves of the segment that it replaced.
+                true => rt.write_file(&file(0, "log.deleted"), b"old").await.expect("written"),
+                false => rt.remove_file(&checkpoint).await.expect("there"),
+            }
+            let mut config = config();
+            config.cleanup_policy.compact = has_checkpoint;
+            let partition = Kit::start(&rt).await.lead(config, 1).await;
+            assert_eq!(partition.offsets().log_start.0, 0, "{has_checkpoint}");
+            assert!(partition.read(from(0, 1_000)).await.is_err(), "{has_checkpoint}");
+        });
+    }
+}
+
+#[test]
 fn damaged_indexes_and_snapshots_are_rebuilt_without_another_replica() {
     let places = [("index", 3), ("index", 15), ("timeindex", 2), ("snapshot", 20)];
     for (suffix, byte) in places {
