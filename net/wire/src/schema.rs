@@ -356,7 +356,8 @@ const fn same(name: &str, other: &str) -> bool {
 
 /// Reads the tagged fields at the end of a flexible struct. `field` reads the ones it knows and
 /// returns whether it did; the others are skipped.
-#[inline]
+// Most structs have no tagged field, and a call would cost more than reading their zero.
+#[inline(always)]
 pub(crate) fn read_tagged<'a>(
     cur: &mut Cursor<'a>,
     field: impl FnMut(u32, &mut Cursor<'a>) -> Result<bool, DecodeError>,

@@ -48,6 +48,7 @@ impl<K: ShardKey, V> Shards<K, V> {
         self.shard_mut(key).get_mut(key).map(Arc::make_mut)
     }
 
+    #[inline]
     pub(crate) fn get(&self, key: &K) -> Option<&Arc<V>> {
         self.shard(key.shard()).get(key)
     }

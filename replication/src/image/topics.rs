@@ -115,6 +115,7 @@ impl Topics {
 
     /// The topic with this name.
     #[must_use]
+    #[inline]
     pub fn named(&self, name: &str) -> Option<&Arc<Topic>> {
         self.get(*self.by_name.get(name)?)
     }
