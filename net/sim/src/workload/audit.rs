@@ -95,7 +95,7 @@ impl Client {
                 }
                 _ => None,
             };
-            if code == Some(ErrorCode::NONE) || self.scene.is_doomed(place.topic) {
+            if code == Some(ErrorCode::NONE) || self.is_deleted(place).await {
                 return true;
             }
             if self.scene.now() > deadline {
@@ -105,6 +105,15 @@ impl Client {
             }
             self.back_off().await;
         }
+    }
+
+    /// A DeleteTopics request without a response may have had no effect, so the metadata decides.
+    async fn is_deleted(&mut self, place: Place) -> bool {
+        if !self.scene.is_doomed(place.topic) {
+            return false;
+        }
+        let listed = self.list_topics().await;
+        listed.is_some_and(|topics| topics.iter().all(|(_, id)| *id != place.topic))
     }
 
     async fn read_all(&mut self, place: Place) -> bool {
