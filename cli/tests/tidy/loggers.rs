@@ -1,6 +1,6 @@
 //! Every module that writes lines to the log is a logger whose level can be set, and no other is.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::Finding;
 use super::source::{Source, Tree};
@@ -19,15 +19,13 @@ pub(super) fn unlisted(tree: &Tree) -> Vec<Finding> {
     let mut writers = BTreeSet::new();
     let mut findings = Vec::new();
     for source in &tree.rust {
-        let Some(logger) = logger(&source.path) else { continue };
-        let Some(line) = MACROS.iter().find_map(|level| first_line(source, level)) else {
-            continue;
-        };
-        if !listed.contains(&logger) {
-            let what = format!("it logs, but {LIST} does not list {logger}");
-            findings.push(Finding { path: source.path.clone(), line, what });
+        for (logger, line) in loggers_of(source) {
+            if !listed.contains(&logger) {
+                let what = format!("it logs, but {LIST} does not list {logger}");
+                findings.push(Finding { path: source.path.clone(), line, what });
+            }
+            writers.insert(logger);
         }
-        writers.insert(logger);
     }
     let idle = listed.iter().filter(|name| name.contains('.') && !writers.contains(*name));
     findings.extend(idle.map(|name| Finding {
@@ -71,8 +69,25 @@ fn logger(path: &str) -> Option<String> {
     }
 }
 
-fn first_line(source: &Source, level: &str) -> Option<usize> {
-    source.product_hits(&["tracing", ":", ":", level, "!"]).next()
+/// The loggers that a file writes to, each with one such line. `target:` overrides the file's own logger, so
+/// code that has moved can keep the logger that users know.
+fn loggers_of(source: &Source) -> BTreeMap<String, usize> {
+    let mut loggers = BTreeMap::new();
+    let Some(own) = logger(&source.path) else { return loggers };
+    for level in MACROS {
+        for at in source.product_hits(&["tracing", ":", ":", level, "!"]) {
+            let arguments = source.tokens[at + 6..].iter().take(3);
+            let arguments: Vec<&str> = arguments.map(|token| token.text.as_str()).collect();
+            let logger = match arguments[..] {
+                ["target", ":", path] => {
+                    path.trim_matches('"').split("::").take(2).collect::<Vec<_>>().join(".")
+                }
+                _ => own.clone(),
+            };
+            loggers.entry(logger).or_insert(source.tokens[at].line);
+        }
+    }
+    loggers
 }
 
 /// The texts of the list that name a module.
@@ -106,6 +121,15 @@ mod tests {
         assert!(missed[1].contains("no module logs as net.meta"), "{missed:?}");
         let quiet = found("const LOGGERS: &[&str] = &[\"net\"];", "net/src/mesh.rs", "fn f() {}");
         assert!(quiet.is_empty(), "{quiet:?}");
+    }
+
+    #[test]
+    fn a_target_overrides_the_logger_of_the_file() {
+        let text = "fn f() { tracing::warn!(target: \"net::node::boot\", \"x\"); }";
+        let list = "const LOGGERS: &[&str] = &[\"net\", \"net.node\"];";
+        assert!(found(list, "net/src/dirs/mod.rs", text).is_empty());
+        let missed = found("const LOGGERS: &[&str] = &[\"net\"];", "net/src/dirs/mod.rs", text);
+        assert!(missed.len() == 1 && missed[0].contains("does not list net.node"), "{missed:?}");
     }
 
     #[test]
