@@ -17,17 +17,22 @@
 //! - `controller`: decides changes of the metadata while this node leads the quorum.
 //! - `broker`: this broker's life: registers, opens partitions, leads, follows, moves, deletes.
 //! - `peer`: connections that this node opens to others.
+//! - `error_codes`: Kafka's code for each error.
 //! - `core`: what one core owns, shared by its tasks.
 //! - `calls`: what cores ask of each other, as plain data; `mesh`: the transport between them.
+//! - `dirs`: the log directories at start; `boot_error`: why a start fails.
 
 pub mod admin;
 mod api;
+mod boot_error;
 mod broker;
 mod calls;
 mod conn;
 mod controller;
 mod coordinator;
 mod core;
+mod dirs;
+mod error_codes;
 pub mod loggers;
 mod mesh;
 pub mod node;

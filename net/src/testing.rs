@@ -27,18 +27,19 @@ use wire::msg::create_topics::{
 use wire::schema::Message;
 
 use crate::admin::Report;
-use crate::broker::background;
-use crate::conn::listen;
+use crate::api::ApiCore;
+use crate::conn::{self, listen};
 use crate::core::Core;
 use crate::core::node::{Listening, Node};
 use crate::loggers::{Loggers, Severity};
 use crate::node::boot;
 use crate::node::boot::{BootError, Handle, Probe, Ready};
+use crate::node::dispatch;
 
 /// A node that answers ApiVersions and whatever else needs no metadata.
 pub(crate) struct Shell {
     pub(crate) world: World,
-    pub(crate) cores: Vec<Rc<Core>>,
+    pub(crate) cores: Vec<Rc<ApiCore>>,
     pub(crate) addr: SocketAddr,
 }
 
@@ -80,12 +81,13 @@ impl Shell {
         let cores: Vec<_> = mesh(cores, 64)
             .into_iter()
             .map(|port| {
-                Core::new(world.rt(sim_node, port.core()), Arc::clone(&node), Rc::new(port))
+                let rt = world.rt(sim_node, port.core());
+                ApiCore::new(Core::new(rt, Arc::clone(&node), Rc::new(port)))
             })
             .collect();
         for core in &cores {
-            core.rt.spawn("mesh", crate::mesh::run(Rc::clone(core))).detach();
-            core.rt.spawn("sweep", background::sweep(Rc::clone(core))).detach();
+            core.rt.spawn("mesh", dispatch::run(Rc::clone(core))).detach();
+            core.rt.spawn("sweep", conn::sweep(Rc::clone(&core.conns))).detach();
         }
         let addr = SocketAddr::new(world.ip(sim_node), 9092);
         let shell = Self { world, cores, addr };
@@ -114,15 +116,15 @@ impl Shell {
 
     /// Connections over all cores.
     pub(crate) fn connections(&self) -> usize {
-        self.cores.iter().map(|core| core.conns.borrow().len()).sum()
+        self.cores.iter().map(|core| core.conns.watches.borrow().len()).sum()
     }
 
     /// Bytes that requests and answers take over all cores.
     pub(crate) fn frame_bytes(&self) -> usize {
-        let of = |core: &Rc<Core>| {
-            let memory = &core.memory;
+        let of = |core: &Rc<ApiCore>| {
+            let memory = &core.conns.memory;
             let budgets = [&memory.filling, &memory.serving, &memory.probing, &memory.large];
-            budgets.iter().map(|budget| budget.used()).sum::<usize>() + core.working.used()
+            budgets.iter().map(|budget| budget.used()).sum::<usize>() + core.conns.working.used()
         };
         self.cores.iter().map(of).sum()
     }
@@ -342,7 +344,7 @@ impl Whole {
     /// Runs a function inside the node while it serves; returns a place for the result.
     pub(crate) fn probe<T: Send + 'static, F: Future<Output = T> + 'static>(
         &mut self,
-        task: impl FnOnce(Rc<Core>) -> F + Send + 'static,
+        task: impl FnOnce(Rc<ApiCore>) -> F + Send + 'static,
     ) -> Arc<Mutex<Option<T>>> {
         let found = Arc::<Mutex<Option<T>>>::default();
         let sink = Arc::clone(&found);
@@ -398,7 +400,7 @@ impl Whole {
 
     /// Asks the node as its admin port does.
     pub(crate) fn ask(&self, counts: bool) -> Option<Report> {
-        let report = self.handle.as_ref()?.ask(counts)?;
+        let report = self.handle.as_ref()?.admin.ask(counts)?;
         self.world.run_until(Duration::from_secs(60), || !report.is_empty());
         report.try_recv().ok()
     }

@@ -44,14 +44,15 @@ pub(super) fn error_codes(tree: &Tree) -> Vec<Finding> {
         source.is_in(&["config", "engine", "replication", "net/src"])
             && !source.is_in(&["net/src/api", "net/src/calls", "net/src/peer"])
             && !source.is_in(&["net/src/broker/register", "net/src/quorum/serve"])
-            && !source.is_in(&["net/src/coordinator/txns/markers"])
+            && !source.is_in(&["net/src/coordinator/txns/markers", "net/src/error_codes"])
+            && !source.is_in(&["net/src/broker/leadership", "net/src/broker/moves/begin"])
             && source.product_hits(&["peer"]).next().is_none()
     }) {
         let lines = source.names_of_crate("wire", "error_code").into_iter();
         findings.extend(lines.filter(|line| !source.is_test(*line)).map(|line| Finding {
             path: source.path.clone(),
             line,
-            what: "map errors to Kafka's codes in net::api".to_owned(),
+            what: "map errors to Kafka's codes in net::error_codes".to_owned(),
         }));
     }
     findings

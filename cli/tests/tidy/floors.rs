@@ -1,5 +1,5 @@
-//! The floors of `net/src`: which folder may import which, and how many files may import each other
-//! in a circle.
+//! The floors of `net/src`: which folder may import which, that no folders import each other in a
+//! circle, how many files may do so, and how many fields a struct may have.
 //!
 //! An import is a path that names a module: in a `use`, or inline. Modules that a table hands to a
 //! macro, as that of the APIs does its handlers, are not seen.
@@ -11,68 +11,64 @@ use super::source::{Source, Token, Tree};
 
 /// Where the floors are.
 const ROOT: &str = "net/src";
-/// Folders, and files beside them: what each may import beside itself.
+/// The folders, and the files beside them, from the lowest to the highest, each with what it may import.
 const ALLOWED: &[(&str, &[&str])] = &[
+    ("loggers", &[]),
+    ("boot_error", &[]),
+    ("dirs", &["boot_error"]),
     ("mesh", &[]),
     ("calls", &[]),
-    ("loggers", &[]),
-    // It holds the state of what runs on a core, and knows no more of it.
-    (
-        "core",
-        &[
-            "mesh",
-            "calls",
-            "loggers",
-            "conn",
-            "api",
-            "coordinator",
-            "quorum",
-            "controller",
-            "broker",
-            "peer",
-        ],
-    ),
-    ("conn", &["calls", "core", "api"]),
+    ("core", &["loggers", "mesh", "calls"]),
+    ("error_codes", &["mesh", "calls", "core"]),
+    ("conn", &["calls", "core"]),
     // Connections to other nodes, for whoever needs them; it knows none of its users.
-    ("peer", &["calls", "core", "conn"]),
-    ("coordinator", &["calls", "core", "peer"]),
+    ("peer", &["core", "conn"]),
+    ("quorum", &["boot_error", "dirs", "calls", "core", "peer"]),
+    ("controller", &["boot_error", "dirs", "calls", "core", "error_codes", "peer", "quorum"]),
+    (
+        "broker",
+        &["boot_error", "dirs", "calls", "core", "error_codes", "peer", "quorum", "controller"],
+    ),
+    ("coordinator", &["calls", "core", "error_codes", "peer", "broker"]),
     (
         "api",
         &[
+            "loggers",
             "mesh",
             "calls",
-            "loggers",
             "core",
+            "error_codes",
             "conn",
             "peer",
-            "coordinator",
-            "controller",
-            "broker",
-        ],
-    ),
-    // Of `node` these three know the log directories, and why a start fails.
-    ("quorum", &["calls", "core", "peer", "node"]),
-    ("controller", &["calls", "core", "api", "peer", "quorum", "node"]),
-    ("broker", &["calls", "core", "conn", "peer", "quorum", "controller", "node"]),
-    ("admin", &["calls", "core", "api", "coordinator", "node"]),
-    (
-        "node",
-        &[
-            "mesh",
-            "calls",
-            "loggers",
-            "core",
-            "conn",
-            "peer",
-            "api",
-            "coordinator",
             "quorum",
             "controller",
             "broker",
+            "coordinator",
+        ],
+    ),
+    ("admin", &["boot_error", "calls", "core", "error_codes", "coordinator", "api"]),
+    (
+        "node",
+        &[
+            "loggers",
+            "boot_error",
+            "dirs",
+            "mesh",
+            "calls",
+            "core",
+            "conn",
+            "peer",
+            "quorum",
+            "controller",
+            "broker",
+            "coordinator",
+            "api",
             "admin",
         ],
     ),
 ];
+/// A struct with more fields holds the state of several parts.
+const FIELDS_MAX: usize = 20;
 /// Files that import each other. Beyond this nobody can read one of them alone.
 const CIRCLE_MAX: usize = 30;
 
@@ -108,6 +104,64 @@ pub(super) fn arrows(tree: &Tree) -> Vec<Finding> {
         findings.push(Finding { path: source.path.clone(), line, what });
     }
     findings
+}
+
+/// No folders import each other in a circle, whatever [`ALLOWED`] says.
+pub(super) fn folder_circles(tree: &Tree) -> Vec<Finding> {
+    let mut graph: BTreeMap<Module, BTreeSet<Module>> = BTreeMap::new();
+    for Import { from, to, .. } in imports(tree) {
+        if let (Some(from), Some(to)) = (from.first(), to.first())
+            && from != to
+        {
+            graph.entry(vec![from.clone()]).or_default().insert(vec![to.clone()]);
+        }
+    }
+    let names: Vec<String> = largest_circle(&graph).into_iter().flatten().collect();
+    if names.is_empty() {
+        return Vec::new();
+    }
+    let what = format!(
+        "folders import each other in a circle: {}; move what they share down, or pass it in",
+        names.join(", ")
+    );
+    vec![Finding { path: ROOT.to_owned(), line: 1, what }]
+}
+
+/// No struct has more than [`FIELDS_MAX`] fields, not even one that a macro declares.
+pub(super) fn large_structs(tree: &Tree) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for source in tree.rust.iter().filter(|source| source.is_in(&[ROOT])) {
+        for at in source.product_hits(&["struct"]) {
+            let fields = count_fields(&source.tokens[at..]);
+            if fields > FIELDS_MAX {
+                let Token { text: name, line } = &source.tokens[at + 1];
+                let what =
+                    format!("{name} has {fields} fields, the limit is {FIELDS_MAX}: split it");
+                findings.push(Finding { path: source.path.clone(), line: *line, what });
+            }
+        }
+    }
+    findings
+}
+
+/// The named fields of the struct with which `tokens` begin.
+fn count_fields(tokens: &[Token]) -> usize {
+    let (mut depth, mut fields, mut is_in_body) = (0_usize, 0, false);
+    for window in tokens.windows(3) {
+        let [before, text, after] = [0, 1, 2].map(|at| window[at].text.as_str());
+        match text {
+            "{" | "(" | "[" => {
+                is_in_body |= depth == 0 && text == "{";
+                depth += 1;
+            }
+            "}" if depth <= 1 => break,
+            ";" if depth == 0 => break,
+            "}" | ")" | "]" => depth = depth.saturating_sub(1),
+            ":" if is_in_body && depth == 1 && before != ":" && after != ":" => fields += 1,
+            _ => {}
+        }
+    }
+    fields
 }
 
 /// No large circle of files that import each other.
@@ -295,7 +349,9 @@ fn absolute(
 }
 
 mod tests {
-    use super::{CIRCLE_MAX, Tree, arrows, circles};
+    use super::{
+        ALLOWED, CIRCLE_MAX, FIELDS_MAX, Tree, arrows, circles, folder_circles, large_structs,
+    };
 
     fn offences(files: &[(&str, &str)]) -> Vec<String> {
         arrows(&Tree::of(files)).iter().map(ToString::to_string).collect()
@@ -323,6 +379,47 @@ mod tests {
         let files = [("net/src/attic/a.rs", "use crate::mesh::b;"), ("net/src/mesh/b.rs", "")];
         let found = offences(&files);
         assert!(found.len() == 1 && found[0].contains("net/src/attic has no floor"), "{found:?}");
+    }
+
+    #[test]
+    fn the_table_allows_only_lower_floors() {
+        for (at, (folder, allowed)) in ALLOWED.iter().enumerate() {
+            for import in *allowed {
+                let is_lower = ALLOWED[..at].iter().any(|(lower, _)| lower == import);
+                assert!(is_lower, "{folder} may import {import}, which is no lower floor");
+            }
+        }
+    }
+
+    #[test]
+    fn a_circle_of_folders_is_found() {
+        let found = |last| {
+            folder_circles(&Tree::of(&[
+                ("net/src/a/mod.rs", "use crate::b::x;"),
+                ("net/src/b/x.rs", "use super::y;"),
+                ("net/src/b/y.rs", "use super::x; use crate::c;"),
+                ("net/src/c.rs", last),
+            ]))
+        };
+        assert!(found("").is_empty());
+        let circle = found("use crate::a;");
+        assert!(circle.len() == 1 && circle[0].what.contains(": a, b, c;"), "{circle:?}");
+    }
+
+    #[test]
+    fn a_struct_with_too_many_fields_is_found() {
+        let text = |fields: usize| {
+            let fields: String =
+                (0..fields).map(|at| format!("pub(crate) f{at}: a::B<[u8; 2], T>,")).collect();
+            format!(
+                "struct Unit; struct Pair(u8, u8); struct S<T: Copy> {{ {fields} }} const X: u8 = 0;"
+            )
+        };
+        let count = |path: &str, text: String| large_structs(&Tree::of(&[(path, &text)])).len();
+        assert_eq!(count("net/src/a.rs", text(FIELDS_MAX)), 0);
+        assert_eq!(count("net/src/a.rs", text(FIELDS_MAX + 1)), 1);
+        assert_eq!(count("net/src/a.rs", format!("m! {{ {} }}", text(FIELDS_MAX + 1))), 1);
+        assert_eq!(count("config/src/a.rs", text(FIELDS_MAX + 1)), 0);
     }
 
     #[test]

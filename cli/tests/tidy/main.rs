@@ -53,6 +53,16 @@ fn folders_of_the_shell_import_only_what_they_may() {
 }
 
 #[test]
+fn no_folders_of_the_shell_import_each_other() {
+    assert_kept(floors::folder_circles);
+}
+
+#[test]
+fn structs_of_the_shell_stay_small() {
+    assert_kept(floors::large_structs);
+}
+
+#[test]
 fn few_files_of_the_shell_import_each_other() {
     assert_kept(floors::circles);
 }

@@ -18,14 +18,16 @@ use super::families::{
     CacheMetrics, CoreMetrics, GroupMetrics, JournalMetrics, TransactionMetrics,
 };
 use super::{Ask, Phase, Report};
-use crate::api::errors::name_of;
+use crate::api::ApiCore;
 use crate::calls::counts::{CommittedCounts, CoreReport, Counts, GatherCounts, PartitionCounts};
 use crate::coordinator::NoHost;
+use crate::core::Floor;
 use crate::core::metrics::ReplicationMetrics;
 use crate::core::{Core, Serve};
+use crate::error_codes::name_of;
 
 /// Answers questions to core 0, for ever.
-pub(crate) async fn answer(core: Rc<Core>, asks: Inbox<Ask>, serving: Rc<Cell<bool>>) {
+pub(crate) async fn answer(core: Rc<ApiCore>, asks: Inbox<Ask>, serving: Rc<Cell<bool>>) {
     while let Some(Ask { counts, answer }) = asks.recv().await {
         // A client that gave up needs no answer.
         if !answer.is_disconnected() {
@@ -35,7 +37,7 @@ pub(crate) async fn answer(core: Rc<Core>, asks: Inbox<Ask>, serving: Rc<Cell<bo
     }
 }
 
-async fn report(core: &Rc<Core>, counts: bool, serving: bool) -> Report {
+async fn report(core: &Rc<ApiCore>, counts: bool, serving: bool) -> Report {
     let lags_max = core.node.config.odradek_metrics_lags_max as usize;
     let calls = core.mesh.cores().map(|id| {
         let call = core.call(id, GatherCounts { counts, lags_max });
@@ -55,14 +57,14 @@ async fn report(core: &Rc<Core>, counts: bool, serving: bool) -> Report {
         },
         cores,
         image: core.image(),
-        quorum: core.replica.get().and_then(|replica| replica.describe().ok()),
+        quorum: core.quorum.replica.get().and_then(|replica| replica.describe().ok()),
         node: core.node.id,
         certificates: core.node.certificate_expiries(),
     }
 }
 
-impl Serve for GatherCounts {
-    async fn serve(core: Rc<Core>, asked: Self) -> CoreReport {
+impl Serve<ApiCore> for GatherCounts {
+    async fn serve(core: Rc<ApiCore>, asked: Self) -> CoreReport {
         let offline = core.dirs.iter().filter_map(|dir| Some((dir, dir.failure()?)));
         let failed_dirs =
             offline.map(|(dir, why)| (dir.path().display().to_string(), why)).collect();
@@ -74,14 +76,14 @@ impl Serve for GatherCounts {
     }
 }
 
-async fn count(core: &Core, lags_max: usize) -> Counts {
+async fn count(core: &ApiCore, lags_max: usize) -> Counts {
     let partitions = core.partitions.all_open();
     let image = core.published().image;
     let (mut held, mut waiting) = (Vec::with_capacity(partitions.len()), (0, 0));
     for (at, (key, partition)) in partitions.into_iter().enumerate() {
         let (acks, readers) = partition.waiting();
         waiting = (waiting.0 + acks, waiting.1 + readers);
-        let uncompacted_bytes = core.uncompacted.borrow().get(&key).copied().unwrap_or(0);
+        let uncompacted_bytes = core.broker.uncompacted.borrow().get(&key).copied().unwrap_or(0);
         held.push(PartitionCounts { uncompacted_bytes, ..look(&image, key, &partition) });
         if at % PARTITIONS_A_TURN == PARTITIONS_A_TURN - 1 {
             core.rt.yield_now().await;
@@ -111,9 +113,12 @@ async fn count(core: &Core, lags_max: usize) -> Counts {
     counts
 }
 
-fn replication(core: &Core) -> &ReplicationMetrics {
-    core.replication.behind.set(i64::try_from(core.in_sync.behind(core)).unwrap_or(i64::MAX));
-    &core.replication
+fn replication(core: &ApiCore) -> &ReplicationMetrics {
+    core.broker
+        .replication
+        .behind
+        .set(i64::try_from(core.broker.in_sync.behind(core)).unwrap_or(i64::MAX));
+    &core.broker.replication
 }
 
 fn look(image: &Image, key: PartitionKey, partition: &Partition) -> PartitionCounts {
@@ -139,8 +144,8 @@ fn look(image: &Image, key: PartitionKey, partition: &Partition) -> PartitionCou
     }
 }
 
-async fn count_groups(core: &Core, lags_max: usize, counts: &mut Counts) {
-    for host in core.groups.all() {
+async fn count_groups(core: &ApiCore, lags_max: usize, counts: &mut Counts) {
+    for host in core.coordinator.groups.all() {
         match host.check_serving() {
             Err(NoHost::Loading) => counts.groups_loading += 1,
             Err(NoHost::Elsewhere) => counts.groups_unreadable += usize::from(!host.is_gone()),
@@ -206,19 +211,19 @@ fn journal(core: &Core) -> JournalMetrics {
     metrics
 }
 
-fn groups(core: &Core) -> GroupMetrics {
-    let (memory, metrics) = (core.groups.memory(), GroupMetrics::default());
-    metrics.rebalances.add(core.groups.rebalances());
+fn groups(core: &ApiCore) -> GroupMetrics {
+    let (memory, metrics) = (core.coordinator.groups.memory(), GroupMetrics::default());
+    metrics.rebalances.add(core.coordinator.groups.rebalances());
     metrics.memory_bytes.set(level(memory.used()));
     metrics.memory_max_bytes.set(level(memory.max()));
     metrics
 }
 
-fn transactions(core: &Core) -> TransactionMetrics {
-    let (memory, metrics) = (core.transactions.memory(), TransactionMetrics::default());
+fn transactions(core: &ApiCore) -> TransactionMetrics {
+    let (memory, metrics) = (core.coordinator.transactions.memory(), TransactionMetrics::default());
     metrics.memory_bytes.set(level(memory.used()));
     metrics.memory_max_bytes.set(level(memory.max()));
-    for host in core.transactions.all() {
+    for host in core.coordinator.transactions.all() {
         match host.check_serving() {
             Err(NoHost::Loading) => metrics.partitions_loading.inc(),
             Err(NoHost::Elsewhere) => {

@@ -11,8 +11,8 @@ use config::logins::Secret;
 use config::tls::{ADMIN_LISTENER, Tls};
 use security::plain::is_same_secret;
 
+use crate::boot_error::BootError;
 use crate::core::certificates::{self, Certificates};
-use crate::node::boot::BootError;
 
 /// Reads the port's certificate; none without `odradek.admin.tls`.
 pub(crate) fn certificates(config: &Config) -> Result<Option<Arc<Certificates>>, BootError> {

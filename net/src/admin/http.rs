@@ -29,11 +29,11 @@ use tokio::task::AbortHandle;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 
+use super::NodeChannel;
 use super::guard;
 use super::reporter::{Reporter, Verdict};
 use super::text::Form;
 use crate::core::certificates::Certificates;
-use crate::node::boot::Handle;
 
 /// The port, bound.
 #[derive(Debug)]
@@ -111,12 +111,12 @@ impl Port {
     }
 
     /// Serves for ever. Runs on the ordinary thread's runtime.
-    pub(crate) async fn serve(self, handle: Handle) {
+    pub(crate) async fn serve(self, node: NodeChannel) {
         let listener = match tokio::net::TcpListener::from_std(self.listener) {
             Ok(listener) => listener,
             Err(error) => return tracing::error!("no metrics and health: {error}"),
         };
-        let reporter = Arc::new(Reporter::new(handle, &self.config, self.tls.clone()));
+        let reporter = Arc::new(Reporter::new(node, &self.config, self.tls.clone()));
         let token = self.config.admin_token().cloned();
         let routes = routes(reporter).layer(from_fn_with_state(token, guard::check_token));
         if let (Some(tls), Some(settings)) =

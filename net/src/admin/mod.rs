@@ -28,9 +28,11 @@ mod text;
 #[cfg(test)]
 mod tests;
 
+use std::sync::Arc;
+
+use engine::rt::InboxSender;
 use replication::image::Image;
 use replication::quorum::QuorumDescription;
-use std::sync::Arc;
 
 pub use self::families::reference;
 pub(crate) use self::gather::answer;
@@ -44,6 +46,19 @@ pub(crate) struct Ask {
     /// Not only whether all is well.
     pub(crate) counts: bool,
     pub(crate) answer: flume::Sender<Report>,
+}
+
+/// The admin port's channel to core 0.
+#[derive(Clone, Debug)]
+pub(crate) struct NodeChannel(pub(crate) InboxSender<Ask>);
+
+impl NodeChannel {
+    /// Asks core 0; the answer comes when every core has answered or has taken too long. None if
+    /// core 0 has not taken the previous question yet, or has stopped.
+    pub(crate) fn ask(&self, counts: bool) -> Option<flume::Receiver<Report>> {
+        let (answer, report) = flume::bounded(1);
+        self.0.try_send(Ask { counts, answer }).ok().map(|()| report)
+    }
 }
 
 /// What a node says of itself.

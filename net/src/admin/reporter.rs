@@ -14,18 +14,18 @@ use config::tls::ADMIN_LISTENER;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
+use super::NodeChannel;
 use super::digest::{self, Limits, Shown};
 use super::gather::ANSWER_LIMIT;
 use super::text::Form;
 use super::{Report, health};
 use crate::calls::counts::CoreReport;
 use crate::core::certificates::Certificates;
-use crate::node::boot::Handle;
 
 /// See the module.
 #[derive(Debug)]
 pub(super) struct Reporter {
-    handle: Handle,
+    node: NodeChannel,
     limits: Limits,
     started_seconds: i64,
     /// The admin port's own certificate, which the node does not know.
@@ -60,10 +60,10 @@ impl Heard {
 pub(super) type Verdict = Result<String, String>;
 
 impl Reporter {
-    pub(super) fn new(handle: Handle, config: &Config, tls: Option<Arc<Certificates>>) -> Self {
+    pub(super) fn new(node: NodeChannel, config: &Config, tls: Option<Arc<Certificates>>) -> Self {
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         Self {
-            handle,
+            node,
             limits: Limits {
                 topics: config.odradek_metrics_topics_max as usize,
                 lags: config.odradek_metrics_lags_max as usize,
@@ -137,7 +137,7 @@ impl Reporter {
     }
 
     async fn ask(&self, counts: bool) -> Option<Report> {
-        let report = self.handle.ask(counts)?;
+        let report = self.node.ask(counts)?;
         timeout(PATIENCE, report.recv_async()).await.ok()?.ok()
     }
 }

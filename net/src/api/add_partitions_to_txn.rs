@@ -17,12 +17,13 @@ use wire::msg::add_partitions_to_txn::{
     AddPartitionsToTxnResult, AddPartitionsToTxnTopic, AddPartitionsToTxnTopicResult,
 };
 
+use super::ApiCore;
 use super::authz::{Operation, ResourceKind};
-use super::errors::Coded;
 use super::{Cx, txns};
 use crate::calls::transactions::{AddToTxn, AddedToTxn};
 use crate::conn::reply::Reply;
-use crate::core::{Core, Serve};
+use crate::core::Serve;
+use crate::error_codes::Coded;
 
 type Topics<'a> = List<'a, AddPartitionsToTxnTopic<'a>>;
 
@@ -153,13 +154,13 @@ fn results<'a>(
 }
 
 /// The owner's side.
-impl Serve for AddToTxn {
-    async fn serve(core: Rc<Core>, call: Self) -> AddedToTxn {
+impl Serve<ApiCore> for AddToTxn {
+    async fn serve(core: Rc<ApiCore>, call: Self) -> AddedToTxn {
         let Self { shard, id, producer, protocol, verify_only, partitions } = call;
         let named = || partitions.iter().map(|(topic, partition)| (&**topic, *partition));
         let all: Partitions = named().collect();
         if verify_only {
-            let host = core.transactions.host(shard)?;
+            let host = core.coordinator.transactions.host(shard)?;
             let told = host.with(|shard, _| shard.verify_partitions(&id, producer, &all));
             let told = told.map_err(|error| error.code())?;
             let told: BTreeMap<_, _> =

@@ -8,8 +8,8 @@ use wire::msg::alter_client_quotas::{
 };
 
 use super::Cx;
-use super::errors::Failure;
 use crate::conn::reply::Reply;
+use crate::error_codes::Failure;
 
 pub(super) async fn handle(cx: &Cx, request: AlterClientQuotasRequest<'_>) -> Reply {
     let changes: Vec<_> = request.entries.iter().map(|entry| change(&entry)).collect();

@@ -12,10 +12,10 @@ use wire::msg::alter_configs::{
 };
 
 use super::authz::{self, CLUSTER, Operation};
-use super::errors::Failure;
 use super::{Cx, forward};
 use crate::conn::reply::{Refusal, Reply};
 use crate::core::certificates;
+use crate::error_codes::Failure;
 
 mod remainder;
 

@@ -9,8 +9,8 @@ use wire::msg::alter_partition::{
 };
 
 use super::Cx;
-use super::errors::Coded;
 use crate::conn::reply::Reply;
+use crate::error_codes::Coded;
 
 pub(super) async fn handle(cx: &Cx, request: AlterPartitionRequest<'_>) -> Reply {
     let mut partitions = Vec::new();

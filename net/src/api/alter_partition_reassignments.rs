@@ -9,8 +9,8 @@ use wire::msg::alter_partition_reassignments::{
 };
 
 use super::Cx;
-use super::errors::Failure;
 use crate::conn::reply::Reply;
+use crate::error_codes::Failure;
 
 pub(super) async fn handle(cx: &Cx, request: AlterPartitionReassignmentsRequest<'_>) -> Reply {
     let mut partitions = Vec::new();

@@ -9,10 +9,8 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::rc::Rc;
 
 use engine::ids::{CoreId, PartitionId};
-use futures_util::future::join_all;
 use replication::cores::PartitionKey;
 use wire::error_code::ErrorCode;
 use wire::msg::alter_replica_log_dirs::{
@@ -21,13 +19,10 @@ use wire::msg::alter_replica_log_dirs::{
 };
 
 use super::Cx;
-use super::errors::Coded;
 use super::scatter::Scatter;
-use crate::broker::moves;
-use crate::calls::broker::{MovePartitions, MovesBegun, PreferDirectories};
+use crate::calls::broker::{MovePartitions, PreferDirectories};
 use crate::conn::reply::Reply;
-use crate::core::partitions::Unserved;
-use crate::core::{Core, Serve};
+use crate::error_codes::Coded;
 
 pub(super) async fn handle(cx: &Cx, request: AlterReplicaLogDirsRequest<'_>) -> Reply {
     // Of a partition that is named twice the last directory counts.
@@ -100,38 +95,6 @@ fn find_dir(cx: &Cx, topic: &str, partition: i32, path: &str) -> Result<usize, E
     match cx.core.dirs[dir].failure() {
         Some(_) => Err(ErrorCode::KAFKA_STORAGE_ERROR),
         None => Ok(dir),
-    }
-}
-
-/// The owner's side.
-impl Serve for MovePartitions {
-    async fn serve(core: Rc<Core>, Self(parts): Self) -> MovesBegun {
-        join_all(parts.into_iter().map(|(key, dir)| alter(&core, key, dir))).await
-    }
-}
-
-async fn alter(core: &Rc<Core>, key: PartitionKey, dir: usize) -> Result<(), ErrorCode> {
-    let partition = core.partitions.open(key).map_err(|error| match error {
-        Unserved::NotHere => ErrorCode::REPLICA_NOT_AVAILABLE,
-        offline @ Unserved::Offline(_) => offline.code(),
-    })?;
-    let target = &core.dirs[dir];
-    // A directory that is offline might hold a copy of this very partition.
-    let lost = core.dirs.iter().any(|dir| dir.failure().is_some());
-    if lost && !Rc::ptr_eq(&partition.log_dir(), target) {
-        return Err(ErrorCode::KAFKA_STORAGE_ERROR);
-    }
-    match partition.begin_move(target).await {
-        Ok(None) => Ok(()),
-        Ok(Some(it)) => {
-            moves::queue(core, key, it);
-            Ok(())
-        }
-        Err(error) => {
-            let (name, path) = (partition.name(), target.path().display());
-            tracing::error!(partition = &*name, to = %path, "cannot be moved: {error}");
-            Err(ErrorCode::KAFKA_STORAGE_ERROR)
-        }
     }
 }
 

@@ -14,8 +14,8 @@ use wire::msg::alter_user_scram_credentials::{
 };
 
 use super::Cx;
-use super::errors::Failure;
 use crate::conn::reply::Reply;
+use crate::error_codes::Failure;
 
 pub(super) async fn handle(cx: &Cx, request: AlterUserScramCredentialsRequest<'_>) -> Reply {
     let removed = request.deletions.iter().map(|asked| CredentialChange {

@@ -10,8 +10,8 @@ use wire::msg::assign_replicas_to_dirs::{
 };
 
 use super::Cx;
-use super::errors::Coded;
 use crate::conn::reply::Reply;
+use crate::error_codes::Coded;
 
 pub(super) async fn handle(cx: &Cx, request: AssignReplicasToDirsRequest<'_>) -> Reply {
     let mut assignments = Vec::new();

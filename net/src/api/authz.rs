@@ -8,10 +8,10 @@ use replication::image::{Acls, ConfigResource, ResourceKind as ConfigKind};
 use wire::error_code::ErrorCode;
 
 use super::Cx;
-use super::errors::Failure;
 use super::permission::Rule;
 use crate::core::authorizer::{Asker, Authorizer};
 pub(crate) use crate::core::authorizer::{CLUSTER, Operation, ResourceKind};
+use crate::error_codes::Failure;
 
 impl Cx {
     /// Whether the principal of this request may do `operation` to the resource.

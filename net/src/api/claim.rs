@@ -46,7 +46,7 @@ impl Cx {
     async fn claim_bytes(&self, bytes: usize) {
         // Who waits in line for more holds nothing that others in line wait for.
         drop(self.claimed.take());
-        let ticket = self.core.working.acquire(bytes).await;
+        let ticket = self.core.conns.working.acquire(bytes).await;
         self.claimed.replace(Some(ticket));
     }
 

@@ -15,11 +15,12 @@ use wire::msg::consumer_group_describe::{
     Member, TopicPartitions,
 };
 
+use super::ApiCore;
 use super::authz::{Operation, ResourceKind};
 use super::{Cx, groups};
 use crate::calls::groups::{ConsumerGroupDescriptions, DescribeConsumerGroups};
 use crate::conn::reply::Reply;
-use crate::core::{Core, Serve};
+use crate::core::Serve;
 
 pub(super) async fn handle(cx: &Cx, request: ConsumerGroupDescribeRequest<'_>) -> Reply {
     let names: Vec<&str> = request.group_ids.iter().collect();
@@ -113,10 +114,10 @@ fn assignment<'a>(image: &'a Image, owned: &'a OwnedPartitions) -> Assignment<'a
 }
 
 /// The owner's side.
-impl Serve for DescribeConsumerGroups {
-    async fn serve(core: Rc<Core>, Self(groups): Self) -> ConsumerGroupDescriptions {
+impl Serve<ApiCore> for DescribeConsumerGroups {
+    async fn serve(core: Rc<ApiCore>, Self(groups): Self) -> ConsumerGroupDescriptions {
         let describe = async |(shard, group): (i32, String)| {
-            let host = core.groups.host(shard)?;
+            let host = core.coordinator.groups.host(shard)?;
             Ok(host.read(|shard| shard.describe_consumer(&group)).await?)
         };
         join_all(groups.into_iter().map(describe)).await

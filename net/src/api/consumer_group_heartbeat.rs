@@ -13,12 +13,13 @@ use wire::msg::consumer_group_heartbeat::{
 };
 use wire::primitives::Uuid;
 
+use super::ApiCore;
 use super::authz::{Operation, ResourceKind};
-use super::errors::{Coded, Failure};
 use super::{Cx, groups};
 use crate::calls::groups::{ConsumerGroupBeat, ConsumerGroupBeatOutcome};
 use crate::conn::reply::Reply;
 use crate::core::{Core, Serve};
+use crate::error_codes::{Coded, Failure};
 
 pub(super) async fn handle(cx: &Cx, request: ConsumerGroupHeartbeatRequest<'_>) -> Reply {
     let throttle_time_ms = cx.throttle_ms();
@@ -103,10 +104,10 @@ fn fresh_id(cx: &Cx) -> String {
 }
 
 /// The owner's side.
-impl Serve for ConsumerGroupBeat {
-    async fn serve(core: Rc<Core>, Self { shard, beat }: Self) -> ConsumerGroupBeatOutcome {
+impl Serve<ApiCore> for ConsumerGroupBeat {
+    async fn serve(core: Rc<ApiCore>, Self { shard, beat }: Self) -> ConsumerGroupBeatOutcome {
         let unserved = |error: crate::coordinator::NoHost| Failure::bare(error.code());
-        let host = core.groups.host(shard).map_err(unserved)?;
+        let host = core.coordinator.groups.host(shard).map_err(unserved)?;
         let group = beat.group.clone();
         let (assignor, pattern) = (beat.assignor.clone(), beat.pattern.clone());
         let told =

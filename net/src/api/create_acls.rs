@@ -5,8 +5,8 @@ use wire::error_code::ErrorCode;
 use wire::msg::create_acls::{AclCreationResult, CreateAclsRequest, CreateAclsResponse};
 
 use super::Cx;
-use super::errors::Failure;
 use crate::conn::reply::Reply;
+use crate::error_codes::Failure;
 
 pub(super) async fn handle(cx: &Cx, request: CreateAclsRequest<'_>) -> Reply {
     let acls = request.creations.iter().map(|asked| NewAcl {

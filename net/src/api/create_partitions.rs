@@ -9,8 +9,8 @@ use wire::msg::create_partitions::{
 };
 
 use super::Cx;
-use super::errors::Failure;
 use crate::conn::reply::Reply;
+use crate::error_codes::Failure;
 
 pub(super) async fn handle(cx: &Cx, request: CreatePartitionsRequest<'_>) -> Reply {
     let mut results: Vec<(String, Option<Failure>)> = Vec::new();

@@ -14,9 +14,9 @@ use wire::msg::create_topics::{
 
 use super::Cx;
 use super::authz::{CLUSTER, Operation, ResourceKind};
-use super::errors::Coded;
 use crate::calls::connections::Origin;
 use crate::conn::reply::Reply;
+use crate::error_codes::Coded;
 
 pub(super) async fn handle(cx: &Cx, request: CreateTopicsRequest<'_>) -> Reply {
     let may_all = cx.may(Operation::Create, ResourceKind::Cluster, CLUSTER) || is_from_broker(cx);

@@ -17,6 +17,8 @@ use wire::primitives::Uuid;
 use wire::schema::{self, Message};
 use wire::writer::Writer;
 
+use super::ApiCore;
+use super::ServingFloor;
 use super::coordinators::home_of;
 use super::{BARE, Row};
 use crate::calls::Failure;
@@ -27,16 +29,17 @@ use crate::calls::quorum::WhoLeads;
 use crate::conn::Conn;
 use crate::conn::budget::Ticket;
 use crate::conn::reply::{Records, Refusal, Reply, Response};
+use crate::controller::ControllerCore;
 use crate::controller::link::{self, ControllerLink};
 use crate::coordinator::CONSUMER_OFFSETS;
+use crate::core::Serve;
 use crate::core::node::Listening;
-use crate::core::{Core, Serve};
 use crate::mesh::CallError;
 
 /// One request in service.
 pub(crate) struct Cx {
     /// The core that serves the connection.
-    pub(crate) core: Rc<Core>,
+    pub(crate) core: Rc<ApiCore>,
     /// The connection: peer, principal, listener.
     pub(crate) conn: Rc<Conn>,
     /// The API's row in the table.
@@ -147,13 +150,13 @@ impl Cx {
         }
     }
 
-    /// Asks core `to`; see [`Core::call`].
-    pub(crate) fn call<C: Serve>(
+    /// Asks core `to`; see [`Floor::call`](crate::core::Floor::call).
+    pub(crate) fn call<C: Serve<F>, F: ServingFloor>(
         &self,
         to: CoreId,
         call: C,
-    ) -> impl Future<Output = Result<C::Answer, CallError>> + use<C> {
-        self.core.call(to, call)
+    ) -> impl Future<Output = Result<C::Answer, CallError>> + use<C, F> {
+        F::of(&self.core).call(to, call)
     }
 
     /// Forwards what the client asks to the controller. A change is answered when it is committed and
@@ -161,12 +164,12 @@ impl Cx {
     /// for the active one itself.
     pub(crate) async fn change<C, T>(&self, request: C) -> Result<T, Failure>
     where
-        C: Serve<Answer = Decided<T>>,
+        C: Serve<ControllerCore, Answer = Decided<T>>,
     {
         match self.conn.for_controllers {
-            true if self.leads().await => link::decide_here(&self.core, request).await,
+            true if self.leads().await => link::decide_here(&self.core.controller, request).await,
             true => Err(Failure::bare(ErrorCode::NOT_CONTROLLER)),
-            false => ControllerLink::of(&self.core).forward(request).await,
+            false => ControllerLink::of(&self.core.controller).forward(request).await,
         }
     }
 
@@ -178,19 +181,19 @@ impl Cx {
     /// Asks the controller for a decision that it may refuse as a whole.
     pub(crate) async fn decide<C, T>(&self, request: C) -> Result<T, Failure>
     where
-        C: Serve<Answer = Decided<Result<T, replication::controller::Refusal>>>,
+        C: Serve<ControllerCore, Answer = Decided<Result<T, replication::controller::Refusal>>>,
     {
         self.change(request).await?.map_err(Failure::from)
     }
 
     /// Has the controller on another node answer the client's request.
     pub(super) async fn forward(&self, request: Forward) -> Result<Vec<u8>, Failure> {
-        ControllerLink::of(&self.core).forward(request).await
+        ControllerLink::of(&self.core.controller).forward(request).await
     }
 
     /// Answers with a whole answer, header included, that another node has given.
     pub(super) fn pass_on(&self, answer: &[u8]) -> Reply {
-        let mut writer = self.core.writers.take();
+        let mut writer = self.core.conns.writers.take();
         let frame = writer.begin_frame();
         writer.bytes(answer);
         match writer.end_frame(frame) {
@@ -251,7 +254,7 @@ impl Cx {
 
     /// Answers with these bytes alone: a message of a login.
     pub(super) fn reply_bare(&self, bytes: &[u8]) -> Reply {
-        let mut writer = self.core.writers.take();
+        let mut writer = self.core.conns.writers.take();
         let frame = writer.begin_frame();
         writer.bytes(bytes);
         match writer.end_frame(frame) {
@@ -267,7 +270,7 @@ impl Cx {
         records: Records,
         pinned: Option<Ticket>,
     ) -> Reply {
-        let mut writer = self.core.writers.take();
+        let mut writer = self.core.conns.writers.take();
         match self.encode(&mut writer, version, message) {
             Ok(()) => {
                 self.core.requests.failed(super::place(self.row), writer.errors());

@@ -8,8 +8,8 @@ use wire::msg::delete_acls::{
 };
 
 use super::Cx;
-use super::errors::Failure;
 use crate::conn::reply::Reply;
+use crate::error_codes::Failure;
 
 pub(super) async fn handle(cx: &Cx, request: DeleteAclsRequest<'_>) -> Reply {
     let filters: Vec<_> = request.filters.iter().map(|asked| filter(&asked)).collect();

@@ -10,11 +10,12 @@ use futures_util::future::join_all;
 use wire::error_code::ErrorCode;
 use wire::msg::delete_groups::{DeletableGroupResult, DeleteGroupsRequest, DeleteGroupsResponse};
 
-use super::errors::Coded;
+use super::ApiCore;
 use super::{Cx, groups};
 use crate::calls::groups::{DeleteGroups, GroupsDeleted};
 use crate::conn::reply::Reply;
-use crate::core::{Core, Serve};
+use crate::core::Serve;
+use crate::error_codes::Coded;
 
 pub(super) async fn handle(cx: &Cx, request: DeleteGroupsRequest<'_>) -> Reply {
     let mut seen = BTreeSet::new();
@@ -29,14 +30,14 @@ pub(super) async fn handle(cx: &Cx, request: DeleteGroupsRequest<'_>) -> Reply {
 }
 
 /// The owner's side.
-impl Serve for DeleteGroups {
-    async fn serve(core: Rc<Core>, Self(groups): Self) -> GroupsDeleted {
+impl Serve<ApiCore> for DeleteGroups {
+    async fn serve(core: Rc<ApiCore>, Self(groups): Self) -> GroupsDeleted {
         join_all(groups.into_iter().map(|(shard, group)| delete(&core, shard, group))).await
     }
 }
 
-async fn delete(core: &Core, shard: i32, group: String) -> Result<(), ErrorCode> {
-    let host = core.groups.host(shard)?;
+async fn delete(core: &ApiCore, shard: i32, group: String) -> Result<(), ErrorCode> {
+    let host = core.coordinator.groups.host(shard)?;
     match host.ask(|shard, _, ticket| shard.delete_group(ticket, &group)).await? {
         Answer::Parts(outcome) => outcome.map(drop).map_err(|error| error.code()),
         _ => unreachable!("a deletion is answered in kind"),

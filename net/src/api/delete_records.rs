@@ -19,14 +19,16 @@ use wire::msg::delete_records::{
 };
 use wire::primitives::Uuid;
 
+use super::ApiCore;
 use super::Cx;
-use super::errors::Coded;
-use super::leadership::{self, Access};
 use super::scatter::Scatter;
+use crate::broker::leadership::{self, Access};
 use crate::calls::Parts;
 use crate::calls::logs::{DeleteRecords, NewStarts};
 use crate::conn::reply::Reply;
-use crate::core::{Core, Serve};
+use crate::core::Floor;
+use crate::core::Serve;
+use crate::error_codes::Coded;
 
 pub(super) async fn handle(cx: &Cx, request: DeleteRecordsRequest<'_>) -> Reply {
     let mut starts = Vec::new();
@@ -75,7 +77,7 @@ pub(super) async fn handle(cx: &Cx, request: DeleteRecordsRequest<'_>) -> Reply 
 
 /// Deletes the records of one partition below an offset, as a client's request would.
 pub(crate) async fn delete_before(
-    core: &Rc<Core>,
+    core: &Rc<ApiCore>,
     key: PartitionKey,
     before: Offset,
 ) -> Result<(), String> {
@@ -90,8 +92,8 @@ pub(crate) async fn delete_before(
 }
 
 /// The owner's side.
-impl Serve for DeleteRecords {
-    async fn serve(core: Rc<Core>, Self { parts, patience }: Self) -> NewStarts {
+impl Serve<ApiCore> for DeleteRecords {
+    async fn serve(core: Rc<ApiCore>, Self { parts, patience }: Self) -> NewStarts {
         let give_up = core.rt.now() + patience;
         join_all(parts.into_iter().map(|(key, before)| delete(&core, key, before, give_up))).await
     }
@@ -100,12 +102,12 @@ impl Serve for DeleteRecords {
 /// Deletes here, and waits until the other replicas have deleted the same. Only the leadership that deleted
 /// can tell: the set of followers ends with it.
 async fn delete(
-    core: &Core,
+    core: &ApiCore,
     key: PartitionKey,
     before: Offset,
     give_up: Instant,
 ) -> Result<Offset, ErrorCode> {
-    let partition = leadership::open(core, key, Access::LEADER)?;
+    let partition = leadership::open(&core.broker, key, Access::LEADER)?;
     let policy = partition.config().cleanup_policy;
     if policy.compact && !policy.delete {
         return Err(ErrorCode::POLICY_VIOLATION);
@@ -113,7 +115,7 @@ async fn delete(
     let epoch = partition.leader_epoch();
     let start = partition.delete_records(before).await.map_err(|error| error.code())?;
     while partition.leadership().is_some_and(|leadership| leadership.epoch == epoch) {
-        if core.in_sync.all_start_at(core, key, start) {
+        if core.broker.in_sync.all_start_at(core, key, start) {
             return Ok(start);
         }
         if core.rt.now() >= give_up {

@@ -12,9 +12,9 @@ use wire::primitives::Uuid;
 
 use super::Cx;
 use super::authz::{CLUSTER, Operation, ResourceKind};
-use super::errors::Failure;
 use crate::calls::metadata::DeleteTopics;
 use crate::conn::reply::Reply;
+use crate::error_codes::Failure;
 
 pub(super) async fn handle(cx: &Cx, request: DeleteTopicsRequest<'_>) -> Reply {
     let by_name = request.topic_names.iter();

@@ -9,8 +9,8 @@ use wire::msg::describe_acls::{
 };
 
 use super::Cx;
-use super::errors::Failure;
 use crate::conn::reply::Reply;
+use crate::error_codes::Failure;
 
 pub(super) async fn handle(cx: &Cx, request: DescribeAclsRequest<'_>) -> Reply {
     let throttle_time_ms = cx.throttle_ms();

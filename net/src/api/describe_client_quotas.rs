@@ -10,8 +10,8 @@ use wire::msg::describe_client_quotas::{
 };
 
 use super::Cx;
-use super::errors::Failure;
 use crate::conn::reply::Reply;
+use crate::error_codes::Failure;
 
 /// What one part of an entity has to be.
 enum Wanted<'a> {

@@ -17,10 +17,10 @@ use wire::msg::describe_configs::{
 
 use super::Cx;
 use super::authz::Operation;
-use super::errors::Failure;
 use super::loggers;
 use super::resources::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC};
 use crate::conn::reply::Reply;
+use crate::error_codes::Failure;
 
 /// What a resource has.
 enum Found {

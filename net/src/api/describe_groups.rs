@@ -11,11 +11,12 @@ use wire::msg::describe_groups::{
     DescribeGroupsRequest, DescribeGroupsResponse, DescribedGroup, DescribedGroupMember,
 };
 
+use super::ApiCore;
 use super::authz::ResourceKind;
 use super::{Cx, groups};
 use crate::calls::groups::{DescribeGroups, GroupDescriptions};
 use crate::conn::reply::Reply;
-use crate::core::{Core, Serve};
+use crate::core::Serve;
 
 pub(super) async fn handle(cx: &Cx, request: DescribeGroupsRequest<'_>) -> Reply {
     let names: Vec<&str> = request.groups.iter().collect();
@@ -85,10 +86,10 @@ fn described<'a>(group_id: &'a str, group: &'a Description) -> DescribedGroup<'a
 }
 
 /// The owner's side.
-impl Serve for DescribeGroups {
-    async fn serve(core: Rc<Core>, Self(groups): Self) -> GroupDescriptions {
+impl Serve<ApiCore> for DescribeGroups {
+    async fn serve(core: Rc<ApiCore>, Self(groups): Self) -> GroupDescriptions {
         let describe = async |(shard, group): (i32, String)| {
-            let host = core.groups.host(shard)?;
+            let host = core.coordinator.groups.host(shard)?;
             Ok(host.read(|shard| shard.describe(&group)).await?)
         };
         join_all(groups.into_iter().map(describe)).await

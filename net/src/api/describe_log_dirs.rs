@@ -16,10 +16,11 @@ use wire::msg::describe_log_dirs::{
     DescribeLogDirsResult, DescribeLogDirsTopic,
 };
 
+use super::ApiCore;
 use super::{Cx, scrub};
 use crate::calls::logs::{DescribeLogDirs, Replica, Replicas};
 use crate::conn::reply::Reply;
-use crate::core::{Core, Serve};
+use crate::core::Serve;
 
 pub(super) async fn handle(cx: &Cx, request: DescribeLogDirsRequest<'_>) -> Reply {
     let image = cx.image();
@@ -95,8 +96,8 @@ fn topic<'a>((name, mut replicas): (&'a str, Vec<&Replica>)) -> DescribeLogDirsT
 }
 
 /// Every core's side.
-impl Serve for DescribeLogDirs {
-    async fn serve(core: Rc<Core>, Self { only, with_damage }: Self) -> Replicas {
+impl Serve<ApiCore> for DescribeLogDirs {
+    async fn serve(core: Rc<ApiCore>, Self { only, with_damage }: Self) -> Replicas {
         let is_wanted = |key: &PartitionKey| only.as_ref().is_none_or(|only| only.contains(key));
         let wanted = core.partitions.all_open().into_iter().filter(|(key, _)| is_wanted(key));
         let index = |dir: &Rc<LogDir>| core.dirs.iter().position(|other| Rc::ptr_eq(other, dir));

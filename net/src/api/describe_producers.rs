@@ -13,13 +13,14 @@ use wire::msg::describe_producers::{
 };
 use wire::primitives::Uuid;
 
+use super::ApiCore;
 use super::Cx;
-use super::errors::Coded;
-use super::leadership::{self, Access};
 use super::scatter::Scatter;
+use crate::broker::leadership::{self, Access};
 use crate::calls::logs::{ListProducers, Producers};
 use crate::conn::reply::Reply;
-use crate::core::{Core, Serve};
+use crate::core::Serve;
+use crate::error_codes::Coded;
 
 pub(super) async fn handle(cx: &Cx, request: DescribeProducersRequest<'_>) -> Reply {
     let mut found = Vec::new();
@@ -87,10 +88,10 @@ fn producer_state(producer: ActiveProducer) -> ProducerState {
 }
 
 /// The owner's side.
-impl Serve for ListProducers {
-    async fn serve(core: Rc<Core>, Self(parts): Self) -> Producers {
+impl Serve<ApiCore> for ListProducers {
+    async fn serve(core: Rc<ApiCore>, Self(parts): Self) -> Producers {
         let find = |key: PartitionKey| {
-            let partition = leadership::open(&core, key, Access::LEADER)?;
+            let partition = leadership::open(&core.broker, key, Access::LEADER)?;
             Ok(partition.producers())
         };
         parts.into_iter().map(find).collect()

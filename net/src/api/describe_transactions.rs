@@ -11,15 +11,16 @@ use wire::msg::describe_transactions::{
     DescribeTransactionsRequest, DescribeTransactionsResponse, TopicData, TransactionState,
 };
 
+use super::ApiCore;
 use super::Cx;
 use super::authz::{Operation, ResourceKind};
 use super::coordinators::home_of;
-use super::errors::Coded;
 use super::scatter::Scatter;
 use crate::calls::transactions::{DescribeTxns, TxnDescription, TxnDescriptions};
 use crate::conn::reply::Reply;
 use crate::coordinator::TRANSACTION_STATE;
-use crate::core::{Core, Serve};
+use crate::core::Serve;
+use crate::error_codes::Coded;
 
 pub(super) async fn handle(cx: &Cx, request: DescribeTransactionsRequest<'_>) -> Reply {
     let (mut told, mut scatter) = (Vec::new(), Scatter::new());
@@ -83,10 +84,10 @@ fn state<'a>(cx: &Cx, transactional_id: &'a str, txn: &'a TxnDescription) -> Tra
 }
 
 /// The owner's side.
-impl Serve for DescribeTxns {
-    async fn serve(core: Rc<Core>, Self(ids): Self) -> TxnDescriptions {
+impl Serve<ApiCore> for DescribeTxns {
+    async fn serve(core: Rc<ApiCore>, Self(ids): Self) -> TxnDescriptions {
         let describe = |(shard, id): (i32, String)| {
-            let host = core.transactions.host(shard)?;
+            let host = core.coordinator.transactions.host(shard)?;
             let found = host.with(|shard, _| shard.describe(&id));
             let found = found.map_err(|error: TxnError| error.code())?;
             let partitions = found.partitions.iter();

@@ -10,9 +10,9 @@ use wire::msg::elect_leaders::{
 };
 
 use super::Cx;
-use super::errors::{Coded, Failure};
 use crate::calls::metadata::ElectLeaders;
 use crate::conn::reply::Reply;
+use crate::error_codes::{Coded, Failure};
 
 pub(super) async fn handle(cx: &Cx, request: ElectLeadersRequest<'_>) -> Reply {
     let asked = request.topic_partitions.as_ref().map(|topics| {

@@ -9,10 +9,11 @@ use coordinator::txn::{self, Producer};
 use wire::error_code::ErrorCode;
 use wire::msg::end_txn::{EndTxnRequest, EndTxnResponse};
 
+use super::ApiCore;
 use super::{Cx, init_producer_id, txns};
 use crate::calls::transactions::{EndTxn, TxnProducer};
 use crate::conn::reply::Reply;
-use crate::core::{Core, Serve};
+use crate::core::Serve;
 
 pub(super) async fn handle(cx: &Cx, request: EndTxnRequest<'_>) -> Reply {
     let throttle_time_ms = cx.throttle_ms();
@@ -44,8 +45,8 @@ async fn end(cx: &Cx, request: EndTxnRequest<'_>) -> TxnProducer {
 }
 
 /// The owner's side.
-impl Serve for EndTxn {
-    async fn serve(core: Rc<Core>, call: Self) -> TxnProducer {
+impl Serve<ApiCore> for EndTxn {
+    async fn serve(core: Rc<ApiCore>, call: Self) -> TxnProducer {
         let Self { shard, id, producer, commit, protocol } = call;
         // One that has used up its epochs goes on with another id.
         let ended = init_producer_id::call_with_ids(&core, shard, |shard, now, ticket| {

@@ -50,7 +50,7 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
     };
     let mut bytes = Vec::with_capacity(answer.len());
     answer.pieces().for_each(|piece| bytes.extend_from_slice(piece.bytes()));
-    cx.core.writers.give_back(answer.into_spent());
+    cx.core.conns.writers.give_back(answer.into_spent());
     cx.reply(&EnvelopeResponse {
         response_data: Some(&bytes[LENGTH_PREFIX..]),
         error_code: ErrorCode::NONE.into(),
@@ -76,7 +76,7 @@ fn open(cx: &Cx, frame: &Frame, request: &EnvelopeRequest<'_>) -> Result<(Cx, Fr
     let broker = cx.conn.identity.borrow().clone();
     let (peer, origin) = (SocketAddr::new(ip, 0), Origin::Envelope { by_token });
     let identity = Identity { peer, origin, principal, software: None, login: None, ..broker };
-    let conn = Conn::new(&cx.core, identity);
+    let conn = Conn::new(&cx.core.conns, identity);
     let client_id = conn.intern_client_id(header.client_id.unwrap_or_default());
     let inner = Cx {
         core: Rc::clone(&cx.core),

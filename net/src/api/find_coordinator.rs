@@ -16,9 +16,9 @@ use wire::msg::find_coordinator::{Coordinator, FindCoordinatorRequest, FindCoord
 
 use super::Cx;
 use super::authz::{Operation, ResourceKind};
-use super::errors::{Coded, Failure};
 use crate::conn::reply::Reply;
 use crate::coordinator::{CONSUMER_OFFSETS, TRANSACTION_STATE, new_topic, partition_of};
+use crate::error_codes::{Coded, Failure};
 
 /// A coordinator's broker: id, host and port.
 type NodeAddress = (i32, String, i32);
@@ -128,7 +128,7 @@ pub(super) async fn image_with_topic(cx: &Cx, topic: &str) -> Result<Arc<Image>,
         return Ok(image);
     }
     let topics =
-        new_topic(topic, &cx.core.config(), &image, cx.core.uptime()).into_iter().collect();
+        new_topic(topic, &cx.core.config(), &image, cx.core.broker.uptime()).into_iter().collect();
     let outcomes = cx.change(CreateTopics { topics, validate_only: false }).await;
     let unavailable = |code: ErrorCode, why: Option<&str>| {
         let why = why.map_or_else(|| code.message().to_owned(), str::to_owned);

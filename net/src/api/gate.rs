@@ -11,6 +11,7 @@ use config::listener::ListenerSecurity;
 use wire::api_key::ApiKey;
 use wire::error_code::ErrorCode;
 
+use super::ApiCore;
 use super::authz::{CLUSTER, Operation, ResourceKind};
 use super::permission::Rule;
 use super::{Cx, Forwarding, forward, reject};
@@ -19,7 +20,7 @@ use crate::calls::connections::{Origin, Principal};
 use crate::conn::read::Frame;
 use crate::conn::reply::Reply;
 use crate::controller::link::CONTROLLER;
-use crate::core::{Core, Serve};
+use crate::core::Serve;
 
 /// The controller's response or a rejection; none if the handler is to run.
 pub(super) async fn intercept(cx: &Cx, frame: &Frame) -> Option<Reply> {
@@ -112,14 +113,14 @@ fn check_own_login(cx: &Cx) -> Result<(), ErrorCode> {
     if has_own_login { Ok(()) } else { Err(ErrorCode::DELEGATION_TOKEN_REQUEST_NOT_ALLOWED) }
 }
 
-impl Serve for GetAclState {
-    async fn serve(core: Rc<Core>, _: Self) -> AclState {
+impl Serve<ApiCore> for GetAclState {
+    async fn serve(core: Rc<ApiCore>, _: Self) -> AclState {
         if core.authorizer.is_loaded() {
             return AclState::Loaded;
         }
         let Some(replayed) = core.authorizer.replayed() else { return AclState::Unread };
         // A node that starts on an old or empty disk learns newer ACLs before it has loaded all metadata.
-        let committed = core.replica.get().map(|replica| replica.image());
+        let committed = core.quorum.replica.get().map(|replica| replica.image());
         let newer = committed.filter(|image| image.provenance().end >= replayed.provenance().end);
         let image = Box::new(newer.unwrap_or(replayed));
         AclState::InLog { image, is_log_lost: core.authorizer.is_log_lost() }

@@ -5,11 +5,12 @@ use engine::ids::CoreId;
 use replication::features::GROUP_VERSION;
 use wire::error_code::ErrorCode;
 
+use super::ApiCore;
 use super::Cx;
-use super::errors::Coded;
 use super::scatter::Scatter;
 use crate::calls::groups::PartOutcomes;
 use crate::core::Serve;
+use crate::error_codes::Coded;
 
 /// Whether consumer groups whose broker assigns (KIP-848) are served, which the cluster can turn off.
 /// Kafka looks at this before all else; groups there are stay, and are listed.
@@ -43,7 +44,7 @@ pub(super) async fn ask<C, T>(
     call: impl Fn(Vec<(i32, String)>) -> C,
 ) -> Vec<Result<T, ErrorCode>>
 where
-    C: Serve<Answer = Vec<Result<T, ErrorCode>>>,
+    C: Serve<ApiCore, Answer = Vec<Result<T, ErrorCode>>>,
 {
     let mut outcomes = Vec::new();
     let mut scatter = Scatter::new();

@@ -7,11 +7,12 @@ use std::rc::Rc;
 use wire::error_code::ErrorCode;
 use wire::msg::heartbeat::{HeartbeatRequest, HeartbeatResponse};
 
-use super::errors::Coded;
+use super::ApiCore;
 use super::{Cx, groups};
 use crate::calls::groups::{ClassicHeartbeatOutcome, GroupHeartbeat};
 use crate::conn::reply::Reply;
-use crate::core::{Core, Serve};
+use crate::core::Serve;
+use crate::error_codes::Coded;
 
 pub(super) async fn handle(cx: &Cx, request: HeartbeatRequest<'_>) -> Reply {
     let outcome = match beat(cx, &request).await {
@@ -38,10 +39,10 @@ async fn beat(cx: &Cx, request: &HeartbeatRequest<'_>) -> ClassicHeartbeatOutcom
 }
 
 /// The owner's side.
-impl Serve for GroupHeartbeat {
-    async fn serve(core: Rc<Core>, call: Self) -> ClassicHeartbeatOutcome {
+impl Serve<ApiCore> for GroupHeartbeat {
+    async fn serve(core: Rc<ApiCore>, call: Self) -> ClassicHeartbeatOutcome {
         let Self { shard, group, generation, member, instance } = call;
-        let host = core.groups.host(shard)?;
+        let host = core.coordinator.groups.host(shard)?;
         let told = host.with(|shard, now| {
             shard.heartbeat(now, &group, generation, &member, instance.as_deref())
         });

@@ -13,10 +13,10 @@ use wire::msg::incremental_alter_configs::{
 
 use super::Cx;
 use super::alter_configs::{Altered, alter, resource};
-use super::errors::Failure;
 use super::loggers;
 use super::resources::BROKER_LOGGER;
 use crate::conn::reply::Reply;
+use crate::error_codes::Failure;
 
 pub(super) async fn handle(cx: &Cx, request: IncrementalAlterConfigsRequest<'_>) -> Reply {
     let resources = request

@@ -12,12 +12,13 @@ use coordinator::txn::{self, Producer, Shard, TxnError};
 use wire::error_code::ErrorCode;
 use wire::msg::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
 
+use super::ApiCore;
 use super::authz::{CLUSTER, Operation, ResourceKind};
-use super::errors::Coded;
 use super::{Cx, txns};
 use crate::calls::transactions::{InitTxnProducer, TxnProducer};
 use crate::conn::reply::Reply;
-use crate::core::{Core, Serve};
+use crate::core::Serve;
+use crate::error_codes::Coded;
 
 pub(super) async fn handle(cx: &Cx, request: InitProducerIdRequest<'_>) -> Reply {
     let has_id = request.producer_id != -1;
@@ -60,7 +61,7 @@ async fn next_id(cx: &Cx) -> Result<i64, ErrorCode> {
         return Err(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
     }
     loop {
-        if let Some(id) = cx.core.producer_ids.take() {
+        if let Some(id) = cx.core.controller.producer_ids.take() {
             return Ok(id);
         }
         wait_for_ids(&cx.core).await?;
@@ -68,8 +69,8 @@ async fn next_id(cx: &Cx) -> Result<i64, ErrorCode> {
 }
 
 /// Waits for a block of producer ids if the core has none left.
-async fn wait_for_ids(core: &Rc<Core>) -> Result<(), ErrorCode> {
-    let Some(request) = core.request_producer_ids() else { return Ok(()) };
+async fn wait_for_ids(core: &Rc<ApiCore>) -> Result<(), ErrorCode> {
+    let Some(request) = core.controller.request_producer_ids() else { return Ok(()) };
     let outcome = request.await.map_err(|_| ErrorCode::COORDINATOR_NOT_AVAILABLE)?;
     outcome.map_err(|failure| failure.code)
 }
@@ -77,13 +78,15 @@ async fn wait_for_ids(core: &Rc<Core>) -> Result<(), ErrorCode> {
 /// Calls a coordinator that may need a new producer id. Only if it does, and the core has none, does the
 /// request depend on the controller.
 pub(super) async fn call_with_ids(
-    core: &Rc<Core>,
+    core: &Rc<ApiCore>,
     shard: i32,
     call: impl Fn(&mut Shard, Now, Ticket),
 ) -> TxnProducer {
     let outcome = txns::ask(core, shard, &call).await;
     // A coordinator that is still loading gives the same code.
-    if outcome != Err(TxnError::NoProducerId.code()) || core.transactions.host(shard).is_err() {
+    if outcome != Err(TxnError::NoProducerId.code())
+        || core.coordinator.transactions.host(shard).is_err()
+    {
         return outcome;
     }
     wait_for_ids(core).await?;
@@ -91,8 +94,8 @@ pub(super) async fn call_with_ids(
 }
 
 /// The owner's side.
-impl Serve for InitTxnProducer {
-    async fn serve(core: Rc<Core>, call: Self) -> TxnProducer {
+impl Serve<ApiCore> for InitTxnProducer {
+    async fn serve(core: Rc<ApiCore>, call: Self) -> TxnProducer {
         let Self { shard, id, timeout_ms, current } = call;
         let known = call_with_ids(&core, shard, |shard, now, ticket| {
             let request = txn::InitProducerId { id: &id, timeout_ms, current };

@@ -12,12 +12,13 @@ use futures_util::future::{Either, select};
 use wire::error_code::ErrorCode;
 use wire::msg::join_group::{JoinGroupRequest, JoinGroupResponse, JoinGroupResponseMember};
 
-use super::errors::Coded;
+use super::ApiCore;
 use super::{Cx, groups};
 use crate::calls::groups::{JoinGroup, JoinOutcome};
 use crate::conn::read::Frame;
 use crate::conn::reply::Reply;
 use crate::core::{Core, Serve};
+use crate::error_codes::Coded;
 
 pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
     let request = match cx.decode::<JoinGroupRequest<'_>>(&frame).await {
@@ -110,10 +111,10 @@ async fn answer(cx: &Cx, outcome: JoinOutcome) -> Reply {
 }
 
 /// The owner's side.
-impl Serve for JoinGroup {
-    async fn serve(core: Rc<Core>, Self { shard, request }: Self) -> JoinOutcome {
+impl Serve<ApiCore> for JoinGroup {
+    async fn serve(core: Rc<ApiCore>, Self { shard, request }: Self) -> JoinOutcome {
         let member = request.member.clone();
-        let told = match core.groups.host(shard) {
+        let told = match core.coordinator.groups.host(shard) {
             Ok(host) => host.ask(|shard, now, ticket| shard.join(now, ticket, request)).await,
             Err(code) => Err(code),
         };

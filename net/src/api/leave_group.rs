@@ -8,10 +8,11 @@ use coordinator::group::LeavingMember;
 use wire::error_code::ErrorCode;
 use wire::msg::leave_group::{LeaveGroupRequest, LeaveGroupResponse, MemberResponse};
 
+use super::ApiCore;
 use super::{Cx, groups};
 use crate::calls::groups::{LeaveGroup, PartOutcomes};
 use crate::conn::reply::Reply;
-use crate::core::{Core, Serve};
+use crate::core::Serve;
 
 pub(super) async fn handle(cx: &Cx, request: LeaveGroupRequest<'_>) -> Reply {
     let outcome = leave(cx, &request).await;
@@ -60,9 +61,9 @@ async fn leave(cx: &Cx, request: &LeaveGroupRequest<'_>) -> PartOutcomes {
 }
 
 /// The owner's side.
-impl Serve for LeaveGroup {
-    async fn serve(core: Rc<Core>, Self { shard, group, leavers }: Self) -> PartOutcomes {
-        let host = core.groups.host(shard)?;
+impl Serve<ApiCore> for LeaveGroup {
+    async fn serve(core: Rc<ApiCore>, Self { shard, group, leavers }: Self) -> PartOutcomes {
+        let host = core.coordinator.groups.host(shard)?;
         groups::parts(
             host.ask(|shard, now, ticket| shard.leave(now, ticket, &group, &leavers)).await?,
         )

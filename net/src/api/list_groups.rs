@@ -6,12 +6,13 @@ use futures_util::future::join_all;
 use wire::error_code::ErrorCode;
 use wire::msg::list_groups::{ListGroupsRequest, ListGroupsResponse, ListedGroup};
 
+use super::ApiCore;
 use super::Cx;
 use super::authz::{CLUSTER, Operation, ResourceKind};
 use crate::calls::groups::{GroupListing, ListGroups};
 use crate::conn::reply::Reply;
 use crate::coordinator::NoHost;
-use crate::core::{Core, Serve};
+use crate::core::Serve;
 
 pub(super) async fn handle(cx: &Cx, request: ListGroupsRequest<'_>) -> Reply {
     let throttle_time_ms = cx.throttle_ms();
@@ -49,10 +50,10 @@ pub(super) async fn handle(cx: &Cx, request: ListGroupsRequest<'_>) -> Reply {
 }
 
 /// This core's.
-impl Serve for ListGroups {
-    async fn serve(core: Rc<Core>, _: Self) -> GroupListing {
+impl Serve<ApiCore> for ListGroups {
+    async fn serve(core: Rc<ApiCore>, _: Self) -> GroupListing {
         let mut reads = Vec::new();
-        for host in core.groups.all() {
+        for host in core.coordinator.groups.all() {
             match host.check_serving() {
                 Err(error @ (NoHost::Loading | NoHost::CutOff)) => return Err(error.into()),
                 // Its groups are nowhere.

@@ -17,13 +17,14 @@ use wire::msg::list_offsets::{
 };
 use wire::primitives::Uuid;
 
+use super::ApiCore;
 use super::Cx;
-use super::errors::Coded;
-use super::leadership::{self, Access};
 use super::scatter::Scatter;
+use crate::broker::leadership::{self, Access};
 use crate::calls::logs::{FoundOffsets, ListOffset, ListOffsets};
 use crate::conn::reply::Reply;
-use crate::core::{Core, Serve};
+use crate::core::Serve;
+use crate::error_codes::Coded;
 
 pub(super) async fn handle(cx: &Cx, request: ListOffsetsRequest<'_>) -> Reply {
     let up_to = match (request.replica_id, request.isolation_level) {
@@ -141,16 +142,16 @@ fn partition_response(
 }
 
 /// The owner's side.
-impl Serve for ListOffsets {
-    async fn serve(core: Rc<Core>, Self(parts): Self) -> FoundOffsets {
+impl Serve<ApiCore> for ListOffsets {
+    async fn serve(core: Rc<ApiCore>, Self(parts): Self) -> FoundOffsets {
         join_all(parts.into_iter().map(|part| find(&core, part))).await
     }
 }
 
-async fn find(core: &Core, part: ListOffset) -> Result<Option<FoundOffset>, ErrorCode> {
+async fn find(core: &ApiCore, part: ListOffset) -> Result<Option<FoundOffset>, ErrorCode> {
     let (current_epoch, from_followers) = (part.epoch, part.from_followers);
     let access = Access { current_epoch, from_followers, ..Access::LEADER };
-    let partition = leadership::open(core, part.key, access)?;
+    let partition = leadership::open(&core.broker, part.key, access)?;
     let found = partition.list_offset(part.query, part.up_to).await;
     let found = found.map_err(|error| error.code())?;
     // Of a former leader's records the new one may not know yet which were acknowledged. An offset

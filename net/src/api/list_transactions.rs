@@ -10,12 +10,13 @@ use wire::msg::list_transactions::{
     ListTransactionsRequest, ListTransactionsResponse, TransactionState,
 };
 
+use super::ApiCore;
 use super::Cx;
-use super::errors::Coded;
 use crate::calls::transactions::{ListTxns, TxnListings};
 use crate::conn::reply::Reply;
 use crate::coordinator::NoHost;
-use crate::core::{Core, Serve};
+use crate::core::Serve;
+use crate::error_codes::Coded;
 
 pub(super) async fn handle(cx: &Cx, request: ListTransactionsRequest<'_>) -> Reply {
     let throttle_time_ms = cx.throttle_ms();
@@ -74,13 +75,13 @@ pub(super) async fn handle(cx: &Cx, request: ListTransactionsRequest<'_>) -> Rep
 }
 
 /// The owner's side.
-impl Serve for ListTxns {
-    async fn serve(core: Rc<Core>, asked: Self) -> TxnListings {
+impl Serve<ApiCore> for ListTxns {
+    async fn serve(core: Rc<ApiCore>, asked: Self) -> TxnListings {
         let Self { states, producer_ids, open_for_ms, pattern } = asked;
         let pattern = pattern.and_then(|pattern| Pattern::new(&pattern).ok());
         let filter = Filter { producer_ids, states, open_for_ms: Some(open_for_ms), pattern };
         let mut listed = Vec::new();
-        for host in core.transactions.all() {
+        for host in core.coordinator.transactions.all() {
             match host.check_serving() {
                 Ok(()) => host.with(|shard, now| listed.extend(shard.list(now, &filter))),
                 // Nobody can say which ones there are.

@@ -11,7 +11,7 @@ use wire::msg::describe_configs::DescribeConfigsResourceResult;
 
 use super::Cx;
 use super::authz::Operation;
-use super::errors::Failure;
+use crate::error_codes::Failure;
 use crate::loggers::{self, Loggers, ROOT, Severity};
 
 /// Every logger with the level that is in force, as DescribeConfigs tells it.

@@ -19,9 +19,9 @@ use wire::primitives::Uuid;
 
 use super::Cx;
 use super::authz::{CLUSTER, Operation, ResourceKind};
-use super::errors::Coded;
 use crate::conn::reply::Reply;
 use crate::coordinator;
+use crate::error_codes::Coded;
 
 pub(super) async fn handle(cx: &Cx, request: MetadataRequest<'_>) -> Reply {
     // Versions 10 and 11 have the fields, but no way to answer for a topic without a name.
@@ -36,7 +36,7 @@ pub(super) async fn handle(cx: &Cx, request: MetadataRequest<'_>) -> Reply {
         Some(topics) => cx.version == 0 && topics.is_empty(),
     };
     let leaders = leaders(&cx.image(), &request, all);
-    cx.core.feel_pulses(leaders).await;
+    cx.core.peers.feel_pulses(leaders).await;
     let image = cx.image();
     let with_operations = request.include_topic_authorized_operations;
     let operations = |name: &str| match with_operations {
@@ -112,7 +112,7 @@ fn refuse(cx: &Cx, request: &MetadataRequest<'_>) -> Reply {
 /// Brokers that serve, or did until just now, at the address of the listener that the client came in by.
 fn brokers<'a, C: FromIterator<MetadataResponseBroker<'a>>>(cx: &Cx, image: &'a Image) -> C {
     let listener = &cx.listener().name;
-    let (now, departed) = (cx.core.rt.now(), &cx.core.departed);
+    let (now, departed) = (cx.core.rt.now(), &cx.core.broker.departed);
     let named = |broker: &&Arc<Broker>| departed.names(now, cx.conn.made, broker);
     let serving = image.brokers().iter().filter(named);
     let serving = serving.filter_map(|broker| {
@@ -155,7 +155,8 @@ async fn create_missing(cx: &Cx, request: &MetadataRequest<'_>) -> BTreeMap<Stri
             refused.insert(name, ErrorCode::TOPIC_AUTHORIZATION_FAILED);
         } else if auto {
             let (partitions, replication_factor) = (-1, -1);
-            match coordinator::new_topic(&name, &cx.core.config(), &image, cx.core.uptime()) {
+            match coordinator::new_topic(&name, &cx.core.config(), &image, cx.core.broker.uptime())
+            {
                 Some(topic) => topics.push(topic),
                 // Other internal topics are made by their coordinators, with settings of their own.
                 None if names::is_internal(&name) => {}

@@ -19,7 +19,7 @@
 //!    `forwarded(ByDispatcher)` has brokers forward it. The dispatcher checks a permission on the cluster
 //!    before the handler runs, and responds from [`reject`]: add a line there. `tests/permissions/kafka.rs`
 //!    lists what Kafka demands, and a test compares every row with it.
-//! 4. Errors of the engine and of the controller become Kafka's codes in [`errors`], only there.
+//! 4. Errors of the engine and of the controller become Kafka's codes in [`crate::error_codes`], only there.
 //!
 //! **Order.** `ordered` handlers run alone on their connection: everything before is answered.
 //! `pipelined` ones (Produce) run beside each other, but are first polled in order; `serial` ones
@@ -47,18 +47,18 @@ pub(crate) mod authz;
 mod claim;
 mod coordinators;
 mod cx;
-pub(crate) mod errors;
 mod forward;
 mod gate;
 #[cfg(test)]
 mod hostile;
 mod leaders;
-mod leadership;
 mod permission;
 mod reject;
+mod request;
 pub(crate) mod resources;
 mod scatter;
 mod scrub;
+mod state;
 pub(crate) mod throttle;
 mod tokens;
 
@@ -151,6 +151,8 @@ use self::authz::ResourceKind::{Cluster, Group, Topic, TransactionalId};
 use self::authz::{Operation, ResourceKind};
 pub(crate) use self::cx::Cx;
 use self::permission::{NOTHING, OWN_LOGIN, Permission, cluster, each, either};
+pub(crate) use self::state::{ApiCore, ServingFloor};
+use crate::conn::Order;
 use crate::conn::read::Frame;
 use crate::conn::reply::Reply;
 
@@ -192,18 +194,6 @@ enum Forwarding {
     ByDispatcher,
     /// After checks that only the client's broker can make.
     ByHandler,
-}
-
-/// How requests of one connection may pass each other.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Order {
-    /// Served beside others of this class; answers leave in order.
-    Pipelined,
-    /// Likewise beside those, but one at a time of its own kind: what a client that does not read
-    /// keeps of the caches is one answer, and the requests of a session come in order.
-    Serial,
-    /// Starts when all before it are answered; nothing starts before it is.
-    Ordered,
 }
 
 impl Row {

@@ -18,11 +18,12 @@ use wire::msg::offset_commit::{
 };
 use wire::primitives::Uuid;
 
+use super::ApiCore;
 use super::authz::{Operation, ResourceKind};
 use super::{Cx, groups};
 use crate::calls::groups::{CommitOffsets, PartOutcomes};
 use crate::conn::reply::Reply;
-use crate::core::{Core, Serve};
+use crate::core::Serve;
 
 pub(super) async fn handle(cx: &Cx, request: OffsetCommitRequest<'_>) -> Reply {
     // A code for each partition; those without one are committed, in order.
@@ -122,9 +123,9 @@ fn answer(
 }
 
 /// The owner's side.
-impl Serve for CommitOffsets {
-    async fn serve(core: Rc<Core>, Self { shard, request }: Self) -> PartOutcomes {
-        let host = core.groups.host(shard)?;
+impl Serve<ApiCore> for CommitOffsets {
+    async fn serve(core: Rc<ApiCore>, Self { shard, request }: Self) -> PartOutcomes {
+        let host = core.coordinator.groups.host(shard)?;
         let committed = host.ask(|shard, now, ticket| shard.commit(now, ticket, &request));
         let late = core.deadlines.at(core.rt.now() + host.commit_timeout());
         let told = match select(pin!(committed), late).await {

@@ -11,11 +11,12 @@ use wire::msg::offset_delete::{
     OffsetDeleteResponseTopic,
 };
 
+use super::ApiCore;
 use super::authz::{Operation, ResourceKind};
 use super::{Cx, groups};
 use crate::calls::groups::{DeleteOffsets, PartOutcomes};
 use crate::conn::reply::Reply;
-use crate::core::{Core, Serve};
+use crate::core::Serve;
 
 pub(super) async fn handle(cx: &Cx, request: OffsetDeleteRequest<'_>) -> Reply {
     let throttle_time_ms = cx.throttle_ms();
@@ -69,9 +70,9 @@ async fn delete(cx: &Cx, group: &str, places: Vec<(String, i32)>) -> PartOutcome
 }
 
 /// The owner's side.
-impl Serve for DeleteOffsets {
-    async fn serve(core: Rc<Core>, Self { shard, group, places }: Self) -> PartOutcomes {
-        let host = core.groups.host(shard)?;
+impl Serve<ApiCore> for DeleteOffsets {
+    async fn serve(core: Rc<ApiCore>, Self { shard, group, places }: Self) -> PartOutcomes {
+        let host = core.coordinator.groups.host(shard)?;
         groups::parts(
             host.ask(|shard, _, ticket| shard.delete_offsets(ticket, &group, &places)).await?,
         )

@@ -16,14 +16,15 @@ use wire::msg::offset_fetch::{
 };
 use wire::primitives::Uuid;
 
+use super::ApiCore;
 use super::Cx;
 use super::authz::{Operation, ResourceKind};
-use super::errors::Coded;
 use super::groups::home;
 use super::scatter::Scatter;
 use crate::calls::groups::{FetchOffsets, FetchOffsetsOfGroup, OffsetsOfGroup, OffsetsOfGroups};
 use crate::conn::reply::Reply;
-use crate::core::{Core, Serve};
+use crate::core::Serve;
+use crate::error_codes::Coded;
 
 /// A group of the request.
 struct Group<'a> {
@@ -267,15 +268,15 @@ fn partition(
 }
 
 /// The owner's side.
-impl Serve for FetchOffsets {
-    async fn serve(core: Rc<Core>, Self(asks): Self) -> OffsetsOfGroups {
+impl Serve<ApiCore> for FetchOffsets {
+    async fn serve(core: Rc<ApiCore>, Self(asks): Self) -> OffsetsOfGroups {
         asks.into_iter().map(|ask| look(&core, ask)).collect()
     }
 }
 
-fn look(core: &Core, ask: FetchOffsetsOfGroup) -> Result<OffsetsOfGroup, ErrorCode> {
+fn look(core: &ApiCore, ask: FetchOffsetsOfGroup) -> Result<OffsetsOfGroup, ErrorCode> {
     let FetchOffsetsOfGroup { shard, group, member, epoch, topics, stable_only } = ask;
-    let host = core.groups.host(shard)?;
+    let host = core.coordinator.groups.host(shard)?;
     let allowed = host.with(|shard, _| shard.check_fetch(&group, member.as_deref(), epoch));
     allowed.map_err(|error| error.code())?;
     Ok(host.with(|shard, _| {

@@ -12,13 +12,14 @@ use wire::msg::offset_for_leader_epoch::{
 };
 use wire::primitives::Uuid;
 
+use super::ApiCore;
 use super::Cx;
-use super::errors::Coded;
-use super::leadership::{self, Access};
 use super::scatter::Scatter;
+use crate::broker::leadership::{self, Access};
 use crate::calls::logs::{EpochEnds, FindEpochEnd, FindEpochEnds};
 use crate::conn::reply::Reply;
-use crate::core::{Core, Serve};
+use crate::core::Serve;
+use crate::error_codes::Coded;
 
 pub(super) async fn handle(cx: &Cx, request: OffsetForLeaderEpochRequest<'_>) -> Reply {
     let mut found = Vec::new();
@@ -70,12 +71,12 @@ fn epoch_end(partition: i32, found: Result<Option<EpochEnd>, ErrorCode>) -> Epoc
 }
 
 /// The owner's side.
-impl Serve for FindEpochEnds {
-    async fn serve(core: Rc<Core>, Self(parts): Self) -> EpochEnds {
+impl Serve<ApiCore> for FindEpochEnds {
+    async fn serve(core: Rc<ApiCore>, Self(parts): Self) -> EpochEnds {
         let find = |part: FindEpochEnd| {
             let access =
                 Access { current_epoch: part.known, read_epoch: part.asked, ..Access::LEADER };
-            Ok(leadership::open(&core, part.key, access)?.epoch_end(part.asked))
+            Ok(leadership::open(&core.broker, part.key, access)?.epoch_end(part.asked))
         };
         parts.into_iter().map(find).collect()
     }

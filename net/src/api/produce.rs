@@ -32,17 +32,19 @@ use wire::msg::produce::{
 };
 use wire::primitives::Records;
 
+use super::ApiCore;
 use super::Cx;
-use super::errors::{Coded, check_codec};
 use super::leaders::Leaders;
 use super::scatter::Scatter;
-use super::{leadership, txns};
+use super::txns;
+use crate::broker::leadership;
 use crate::calls::produce::{ProduceCall, ProducePart, ProduceRefusal, Produced};
 use crate::calls::transactions::ProducingTxn;
 use crate::calls::{Failure, Parts};
 use crate::conn::read::Frame;
 use crate::conn::reply::{Refusal, Reply};
 use crate::core::{Core, Serve};
+use crate::error_codes::{Coded, check_codec};
 
 /// A partition of the request, and what became of it.
 struct Slot<'a> {
@@ -260,8 +262,8 @@ fn partition_response<'a>(slot: &'a Slot<'_>) -> PartitionProduceResponse<'a> {
 }
 
 /// The owner's side: appends every part, and for acks=all waits until consumers may see it.
-impl Serve for ProduceCall {
-    async fn serve(core: Rc<Core>, call: Self) -> Produced {
+impl Serve<ApiCore> for ProduceCall {
+    async fn serve(core: Rc<ApiCore>, call: Self) -> Produced {
         let Self { acks, timeout, parts, txn } = call;
         let appends = match txn {
             None => append_all(&core, parts, acks).await,
@@ -280,7 +282,7 @@ impl Serve for ProduceCall {
 /// A begun append and its partition.
 type Begun = Result<(Appended, Rc<Partition>), ProduceRefusal>;
 
-async fn append_all(core: &Core, mut parts: Parts<ProducePart>, acks: Acks) -> Parts<Begun> {
+async fn append_all(core: &ApiCore, mut parts: Parts<ProducePart>, acks: Acks) -> Parts<Begun> {
     let options = options(acks, None);
     let mut appends = Parts::with_capacity(parts.len());
     appends.extend(parts.iter().map_while(|part| append_now(core, part, options)));
@@ -293,7 +295,7 @@ async fn append_all(core: &Core, mut parts: Parts<ProducePart>, acks: Acks) -> P
 }
 
 /// Appends without waiting; `None` where that is not possible.
-fn append_now(core: &Core, part: &ProducePart, options: AppendOptions) -> Option<Begun> {
+fn append_now(core: &ApiCore, part: &ProducePart, options: AppendOptions) -> Option<Begun> {
     let partition = match writable(core, part.key) {
         Ok(partition) => partition,
         Err(failure) => return Some(Err(failure.into())),
@@ -302,15 +304,15 @@ fn append_now(core: &Core, part: &ProducePart, options: AppendOptions) -> Option
     Some(begun(core, partition, appended))
 }
 
-async fn append(core: &Core, part: ProducePart, options: AppendOptions) -> Begun {
+async fn append(core: &ApiCore, part: ProducePart, options: AppendOptions) -> Begun {
     let partition = writable(core, part.key)?;
     let appended = partition.append_as_leader(part.records, options).await;
     begun(core, partition, appended)
 }
 
-fn writable(core: &Core, key: PartitionKey) -> Result<Rc<Partition>, Failure> {
+fn writable(core: &ApiCore, key: PartitionKey) -> Result<Rc<Partition>, Failure> {
     let partition = core.partitions.open(key).map_err(|error| Failure::told(&error))?;
-    leadership::check_not_cut_off(core, key).map_err(Failure::bare)?;
+    leadership::check_not_cut_off(&core.broker, key).map_err(Failure::bare)?;
     Ok(partition)
 }
 

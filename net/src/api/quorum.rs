@@ -6,9 +6,9 @@ use replication::quorum::{Answer, Request, VoterChange, VoterEndpoint};
 use wire::error_code::ErrorCode;
 
 use super::Cx;
-use super::errors::Failure;
 use crate::calls::quorum::{AskVoter, ChangeVoters, KnownLeader, NameLeader};
 use crate::controller::link::CONTROLLER;
+use crate::error_codes::Failure;
 
 /// The partition that a request is about, if it is the metadata log of this cluster.
 pub(super) fn check<P>(

@@ -124,7 +124,7 @@ fn begin_session(cx: &Cx, known: &Known) -> Result<i64, Failed> {
     login.is_bare = false;
     identity.principal = principal;
     cx.conn.last_grant.take();
-    cx.conn.frame_bytes_max.set(cx.core.memory.frame_bytes_max);
+    cx.conn.frame_bytes_max.set(cx.core.conns.memory.frame_bytes_max);
     cx.core.metrics.logins.inc();
     let (peer, listener) = (identity.peer, &cx.core.node.listening(identity.listener).name);
     tracing::debug!(%peer, listener, user, mechanism = mechanism.name(), "logged in");

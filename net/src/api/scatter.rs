@@ -4,7 +4,7 @@
 use engine::ids::CoreId;
 use futures_util::future::join_all;
 
-use super::Cx;
+use super::{Cx, ServingFloor};
 use crate::calls::Parts;
 use crate::core::Serve;
 use crate::mesh::CallError;
@@ -50,13 +50,14 @@ impl<P> Scatter<P> {
     }
 
     /// Asks every core once, all side by side, and returns each slot's outcome.
-    pub(crate) async fn ask<C, O>(
+    pub(crate) async fn ask<C, F, O>(
         mut self,
         cx: &Cx,
         call: impl Fn(Parts<P>) -> C,
     ) -> Parts<(usize, Result<O, CallError>)>
     where
-        C: Serve,
+        C: Serve<F>,
+        F: ServingFloor,
         C::Answer: IntoIterator<Item = O>,
     {
         if self.cores.len() == 1 {
@@ -69,13 +70,14 @@ impl<P> Scatter<P> {
 }
 
 impl<P> PerCore<P> {
-    async fn ask<C, O>(
+    async fn ask<C, F, O>(
         self,
         cx: &Cx,
         call: &impl Fn(Parts<P>) -> C,
     ) -> Parts<(usize, Result<O, CallError>)>
     where
-        C: Serve,
+        C: Serve<F>,
+        F: ServingFloor,
         C::Answer: IntoIterator<Item = O>,
     {
         let slots = self.slots.into_iter();

@@ -8,12 +8,13 @@ use wire::error_code::ErrorCode;
 use wire::msg::alter_replica_log_dirs::AlterReplicaLogDirsRequest;
 use wire::msg::describe_log_dirs;
 
+use super::ApiCore;
 use super::Cx;
-use super::errors::Coded;
 use super::scatter::Scatter;
 use crate::calls::logs::{DamageReport, ScrubPartitions};
+use crate::core::Serve;
 use crate::core::partitions::Owned;
-use crate::core::{Core, Serve};
+use crate::error_codes::Coded;
 
 /// Queues the scrubs and discards of a request. Returns the outcome for each partition.
 pub(super) async fn start<'a>(
@@ -51,15 +52,15 @@ pub(super) async fn start<'a>(
     results
 }
 
-impl Serve for ScrubPartitions {
-    async fn serve(core: Rc<Core>, Self(parts): Self) -> Vec<ErrorCode> {
+impl Serve<ApiCore> for ScrubPartitions {
+    async fn serve(core: Rc<ApiCore>, Self(parts): Self) -> Vec<ErrorCode> {
         let queue = |(key, discards): (PartitionKey, bool)| match core.partitions.open(key) {
             Ok(_) if discards => {
-                core.repairs.request_discard(key, core.rt.now());
+                core.broker.repairs.request_discard(key, core.rt.now());
                 ErrorCode::NONE
             }
             Ok(_) => {
-                core.repairs.request_scrub(key);
+                core.broker.repairs.request_scrub(key);
                 ErrorCode::NONE
             }
             Err(error) => error.code(),
@@ -69,12 +70,15 @@ impl Serve for ScrubPartitions {
 }
 
 /// The reports of this core's replicas for which `is_wanted` holds.
-pub(super) fn reports(core: &Core, is_wanted: impl Fn(&PartitionKey) -> bool) -> Vec<DamageReport> {
+pub(super) fn reports(
+    core: &ApiCore,
+    is_wanted: impl Fn(&PartitionKey) -> bool,
+) -> Vec<DamageReport> {
     let image = core.image();
     let report = |key: PartitionKey, owned: &Owned| match owned {
         _ if !is_wanted(&key) => None,
         Owned::Open(partition) if partition.failure().is_none() => {
-            core.repairs.report(key, partition)
+            core.broker.repairs.report(key, partition)
         }
         _ => Some(DamageReport {
             topic: image.topics().get(key.topic)?.name.to_string(),

@@ -10,12 +10,13 @@ use futures_util::future::{Either, select};
 use wire::error_code::ErrorCode;
 use wire::msg::sync_group::{SyncGroupRequest, SyncGroupResponse};
 
-use super::errors::Coded;
+use super::ApiCore;
 use super::{Cx, groups};
 use crate::calls::groups::{SyncGroup, SyncOutcome};
 use crate::conn::read::Frame;
 use crate::conn::reply::Reply;
-use crate::core::{Core, Serve};
+use crate::core::Serve;
+use crate::error_codes::Coded;
 
 pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
     let request = match cx.decode::<SyncGroupRequest<'_>>(&frame).await {
@@ -75,9 +76,9 @@ fn read(request: &SyncGroupRequest<'_>) -> SyncRequest {
 }
 
 /// The owner's side.
-impl Serve for SyncGroup {
-    async fn serve(core: Rc<Core>, Self { shard, request }: Self) -> SyncOutcome {
-        let host = core.groups.host(shard)?;
+impl Serve<ApiCore> for SyncGroup {
+    async fn serve(core: Rc<ApiCore>, Self { shard, request }: Self) -> SyncOutcome {
+        let host = core.coordinator.groups.host(shard)?;
         match host.ask(|shard, now, ticket| shard.sync(now, ticket, request)).await? {
             Answer::Synced(synced) => synced.map_err(|error| error.code()),
             _ => unreachable!("a sync is answered in kind"),

@@ -18,6 +18,7 @@ use wire::msg::txn_offset_commit::{
     TxnOffsetCommitResponseTopic,
 };
 
+use super::ApiCore;
 use super::authz::{Operation, ResourceKind};
 use super::offset_commit::find;
 use super::{Cx, groups, txns};
@@ -25,7 +26,7 @@ use crate::calls::groups::PartOutcomes;
 use crate::calls::transactions::{CommitTxnOffsets, ProducingTxn};
 use crate::conn::reply::Reply;
 use crate::coordinator::CONSUMER_OFFSETS;
-use crate::core::{Core, Serve};
+use crate::core::Serve;
 
 pub(super) async fn handle(cx: &Cx, request: TxnOffsetCommitRequest<'_>) -> Reply {
     let permitted = permits(cx, &request);
@@ -115,10 +116,10 @@ async fn commit(
 }
 
 /// The owner's side.
-impl Serve for CommitTxnOffsets {
-    async fn serve(core: Rc<Core>, call: Self) -> PartOutcomes {
+impl Serve<ApiCore> for CommitTxnOffsets {
+    async fn serve(core: Rc<ApiCore>, call: Self) -> PartOutcomes {
         let Self { shard, request, txn, producer } = call;
-        let host = core.groups.host(shard)?;
+        let host = core.coordinator.groups.host(shard)?;
         let check = host.partition().check_txn(
             ProducerId(producer.id),
             ProducerEpoch(producer.epoch),

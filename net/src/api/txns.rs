@@ -9,13 +9,14 @@ use engine::ids::CoreId;
 use futures_util::future::{Either, select};
 use wire::error_code::ErrorCode;
 
+use super::ApiCore;
 use super::Cx;
 use super::authz::{Operation, ResourceKind};
 use super::coordinators::{coordinator_elsewhere, home_of};
-use super::errors::Coded;
 use crate::calls::transactions::{AddToTxn, AddedToTxn, ProducingTxn, TxnProducer};
 use crate::coordinator::{TRANSACTION_STATE, add_partitions_elsewhere};
-use crate::core::Core;
+use crate::core::Floor;
+use crate::error_codes::Coded;
 
 /// Whether the principal may write with a transactional id.
 pub(super) fn permits(cx: &Cx, id: &str) -> Result<(), ErrorCode> {
@@ -56,11 +57,11 @@ pub(super) fn fenced(code: ErrorCode, is_known: bool) -> ErrorCode {
 
 /// Asks a coordinator of this core, and waits for as long as a client may.
 pub(super) async fn ask(
-    core: &Core,
+    core: &ApiCore,
     shard: i32,
     call: impl FnOnce(&mut Shard, Now, Ticket),
 ) -> TxnProducer {
-    let host = core.transactions.host(shard)?;
+    let host = core.coordinator.transactions.host(shard)?;
     let late = core.deadlines.at(core.rt.now() + host.commit_timeout());
     match select(pin!(host.ask(call)), late).await {
         Either::Left((told, _)) => told?.map_err(|error| error.code()),
@@ -72,7 +73,7 @@ pub(super) async fn ask(
 /// On behalf of a partition's leader: has the coordinator say that the producer's transaction is open and
 /// has these partitions, or with protocol 2 add them. A code for each, as producers are told.
 pub(super) async fn confirm(
-    core: &Rc<Core>,
+    core: &Rc<ApiCore>,
     txn: &ProducingTxn,
     producer: Producer,
     partitions: Vec<(String, i32)>,
@@ -81,7 +82,15 @@ pub(super) async fn confirm(
     let verify_only = protocol == Protocol::V1;
     let told = match coordinator_elsewhere(core, TRANSACTION_STATE, &id) {
         Some(broker) => {
-            add_partitions_elsewhere(core, broker, &id, producer, verify_only, &partitions).await
+            add_partitions_elsewhere(
+                &core.coordinator,
+                broker,
+                &id,
+                producer,
+                verify_only,
+                &partitions,
+            )
+            .await
         }
         None => {
             let home = home_of(core, TRANSACTION_STATE, &id);

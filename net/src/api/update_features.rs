@@ -12,9 +12,9 @@ use wire::msg::update_features::{
 };
 
 use super::Cx;
-use super::errors::Failure;
 use super::quorum::change_voters;
 use crate::conn::reply::Reply;
+use crate::error_codes::Failure;
 
 pub(super) async fn handle(cx: &Cx, request: UpdateFeaturesRequest<'_>) -> Reply {
     let update = |asked: FeatureUpdateKey<'_>| {

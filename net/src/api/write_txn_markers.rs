@@ -3,18 +3,8 @@
 //!
 //! The group coordinator writes the markers of its own partitions, as they make offsets count.
 
-use std::pin::pin;
-use std::rc::Rc;
-
-use coordinator::group::Answer;
 use coordinator::host::TxnEnd;
 use coordinator::txn::Producer;
-use engine::batch::BatchOptions;
-use engine::batch::control::EndTxnMarker;
-use engine::buf::Slice;
-use engine::ids::{ProducerEpoch, ProducerId};
-use engine::partition::{AppendOptions, Origin, Partition};
-use futures_util::future::{Either, join_all, select};
 use wire::error_code::ErrorCode;
 use wire::msg::write_txn_markers::{
     WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
@@ -22,13 +12,10 @@ use wire::msg::write_txn_markers::{
 };
 
 use super::Cx;
-use super::errors::Coded;
-use super::leadership::{self, Access};
 use super::scatter::Scatter;
-use crate::calls::transactions::{MarkPartitions, MarkerPart, PartitionsMarked};
+use crate::calls::transactions::{MarkPartitions, MarkerPart};
 use crate::conn::reply::Reply;
-use crate::coordinator::CONSUMER_OFFSETS;
-use crate::core::{Core, Serve};
+use crate::error_codes::Coded;
 
 pub(super) async fn handle(cx: &Cx, request: WriteTxnMarkersRequest<'_>) -> Reply {
     let (mut codes, mut scatter) = (Vec::new(), Scatter::new());
@@ -84,55 +71,3 @@ pub(super) fn respond(
     let markers = markers.collect();
     cx.reply(&WriteTxnMarkersResponse { markers })
 }
-
-/// The owner's side.
-impl Serve for MarkPartitions {
-    async fn serve(core: Rc<Core>, Self(parts): Self) -> PartitionsMarked {
-        join_all(parts.into_iter().map(|part| mark(&core, part))).await
-    }
-}
-
-async fn mark(core: &Core, MarkerPart { key, end }: MarkerPart) -> Result<(), ErrorCode> {
-    let partition = leadership::open(core, key, Access::LEADER)?;
-    let late = core.deadlines.at(core.rt.now() + WAIT_MAX);
-    let marked = async {
-        match partition.topic() == CONSUMER_OFFSETS {
-            true => mark_offsets(core, &partition, end).await,
-            false => append(core, &partition, end).await,
-        }
-    };
-    match select(pin!(marked), late).await {
-        Either::Left((marked, _)) => marked,
-        // To write it again does no harm.
-        Either::Right(_) => Err(ErrorCode::REQUEST_TIMED_OUT),
-    }
-}
-
-async fn append(core: &Core, partition: &Rc<Partition>, end: TxnEnd) -> Result<(), ErrorCode> {
-    let TxnEnd { producer, commit, coordinator_epoch, transaction_version } = end;
-    let marker = EndTxnMarker { commit, coordinator_epoch, timestamp: core.rt.wall_ms() };
-    let batch = marker.to_batch(BatchOptions {
-        producer_id: ProducerId(producer.id),
-        producer_epoch: ProducerEpoch(producer.epoch),
-        ..BatchOptions::default()
-    });
-    let origin = Origin::Coordinator;
-    let options = AppendOptions { origin, transaction_version, ..AppendOptions::default() };
-    let appended = partition.append_as_leader(Slice::from_vec(batch), options).await;
-    let appended = appended.map_err(|error| error.code())?;
-    partition.acked(appended.end()).await.map_err(|error| error.code())
-}
-
-async fn mark_offsets(core: &Core, partition: &Partition, end: TxnEnd) -> Result<(), ErrorCode> {
-    // Coordinators of transactions know leaders, not coordinators of groups.
-    let elsewhere = |_| ErrorCode::NOT_LEADER_OR_FOLLOWER;
-    let host = core.groups.host(partition.partition().0).map_err(elsewhere)?;
-    let told = host.ask(|shard, _, ticket| shard.end_txn(ticket, end)).await;
-    match told.map_err(elsewhere)? {
-        Answer::Parts(told) => told.map(drop).map_err(|error| error.code()),
-        _ => unreachable!("an end is answered with parts"),
-    }
-}
-
-/// How long a marker may take. The coordinator then asks again, perhaps another broker.
-const WAIT_MAX: std::time::Duration = std::time::Duration::from_secs(10);

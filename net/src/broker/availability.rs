@@ -9,6 +9,8 @@
 //! | it lost committed records | when the partition has a leader to fetch them from |
 //! | a write or sync failed | at the next start: acknowledged records may be in the journal only |
 
+pub(super) mod state;
+
 use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
@@ -19,14 +21,15 @@ use futures_util::future::{Either, select};
 use replication::controller::recovery::Integrity;
 use replication::cores::PartitionKey;
 
+use self::state::Availability;
+use super::BrokerCore;
 use crate::calls::broker::{Impairment, ReportImpaired};
-use crate::core::Core;
-use crate::core::availability::Availability;
+use crate::core::Floor;
 use crate::core::partitions::{Owned, Reopen};
 
 /// Makes a replica of this core give up leadership and the ISR while its log stays open, or lets it return. It does
 /// not fetch meanwhile. The last in-sync replica goes on leading, because no other could.
-pub(crate) fn set_damaged(core: &Rc<Core>, key: PartitionKey, damaged: bool) {
+pub(crate) fn set_damaged(core: &Rc<BrokerCore>, key: PartitionKey, damaged: bool) {
     let mut all = core.availability.damaged.borrow_mut();
     let has_changed = match damaged {
         true => core.partitions.owned(key).is_some() && all.insert(key),
@@ -38,7 +41,7 @@ pub(crate) fn set_damaged(core: &Rc<Core>, key: PartitionKey, damaged: bool) {
 }
 
 /// Forgets a replica that is deleted.
-pub(super) fn forget(core: &Rc<Core>, key: PartitionKey) {
+pub(super) fn forget(core: &Rc<BrokerCore>, key: PartitionKey) {
     set_damaged(core, key, false);
     let state = &core.availability;
     state.unwritable.borrow_mut().remove(&key);
@@ -69,7 +72,7 @@ fn impairment(state: &Availability, key: PartitionKey, owned: &Owned) -> Option<
 }
 
 /// Watches the replicas of this core until the node stops. It polls two counters, so that appends pay nothing.
-pub(crate) async fn watch(core: Rc<Core>) {
+pub(crate) async fn watch(core: Rc<BrokerCore>) {
     let mut failures = (0, 0);
     while !core.is_draining() {
         let changed = pin!(core.availability.changed.1.recv_async());
@@ -86,7 +89,7 @@ pub(crate) async fn watch(core: Rc<Core>) {
 }
 
 /// Tells core 0, unless all was and is well.
-pub(super) async fn report(core: &Rc<Core>) {
+pub(super) async fn report(core: &Rc<BrokerCore>) {
     let state = &core.availability;
     let impaired = core.partitions.select(|key, owned| impairment(state, key, owned));
     if !state.has_impaired.replace(!impaired.is_empty()) && impaired.is_empty() {
@@ -96,7 +99,7 @@ pub(super) async fn report(core: &Rc<Core>) {
     let _ = core.call(CoreId(0), ReportImpaired { core: core.id(), impaired }).await;
 }
 
-fn note_rejected_appends(core: &Core) {
+fn note_rejected_appends(core: &BrokerCore) {
     for (key, partition) in core.partitions.all_open() {
         if partition.take_append_error().is_some()
             && core.availability.unwritable.borrow_mut().insert(key)
@@ -107,7 +110,7 @@ fn note_rejected_appends(core: &Core) {
 }
 
 /// Lets logs return whose backoff is over and whose disk has room. Returns whether there were any.
-async fn retry_unwritable(core: &Core) -> bool {
+async fn retry_unwritable(core: &BrokerCore) -> bool {
     let (state, now) = (&core.availability, core.rt.now());
     let due: Vec<_> =
         state.unwritable.borrow().iter().copied().filter(|key| state.is_due(*key, now)).collect();

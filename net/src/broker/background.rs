@@ -9,44 +9,13 @@ use engine::log::{Cleaned, Cleaner, CleanerLimits, DirtyLog};
 use engine::partition::Partition;
 use replication::cores::PartitionKey;
 
+use super::BrokerCore;
 use crate::broker::{dir_failure, reopen};
-use crate::conn::watch::{Kinds, Patience, TICK};
 use crate::core::Core;
 use crate::core::deadlines::millis;
 
-/// Judges every connection of the core once a tick, for ever.
-pub(crate) async fn sweep(core: Rc<Core>) {
-    let patience = Patience::new(&core.node.config);
-    loop {
-        core.rt.sleep(TICK).await;
-        let memory = &core.memory;
-        let wanted = Kinds {
-            filling: memory.filling.contended(),
-            probing: memory.probing.contended(),
-            large: memory.large.contended(),
-            working: core.working.contended(),
-            pinned: core.pinned.contended() || core.pinned_by_replicas.contended(),
-        };
-        gauge(&core);
-        // Killing a connection wakes its task and no more, so the list stands still meanwhile.
-        for (_, watch) in core.conns.borrow().iter() {
-            watch.tick(patience, wanted);
-        }
-    }
-}
-
-fn gauge(core: &Core) {
-    let memory = &core.memory;
-    let budgets = [&memory.filling, &memory.serving, &memory.probing, &memory.large];
-    let level = |bytes: usize| i64::try_from(bytes).unwrap_or(i64::MAX);
-    core.metrics.frame_bytes.set(level(budgets.iter().map(|budget| budget.used()).sum()));
-    core.metrics.working_bytes.set(level(core.working.used()));
-    core.metrics.pinned_bytes.set(level(core.pinned.used() + core.pinned_by_replicas.used()));
-    core.metrics.calls_waiting.set(level(core.mesh.calls_waiting()));
-}
-
 /// Lets every partition of the core roll and delete old segments and producers, for ever.
-pub(crate) async fn housekeep(core: Rc<Core>) {
+pub(crate) async fn housekeep(core: Rc<BrokerCore>) {
     // As in Kafka the first look at retention does not wait for the interval: a disk may be full, and a
     // broker that is restarted often would never delete.
     let mut due = core.rt.now() + check_interval(&core).min(FIRST_CHECK);
@@ -90,7 +59,7 @@ pub(crate) async fn housekeep(core: Rc<Core>) {
 }
 
 /// Compacts the partitions of the core that need it, the one with most to gain first, for ever.
-pub(crate) async fn compact(core: Rc<Core>) {
+pub(crate) async fn compact(core: Rc<BrokerCore>) {
     let cleaner = Cleaner::new(&core.rt, cleaner_limits(&core));
     loop {
         core.rt.sleep(millis(core.config().log_cleaner_backoff_ms).max(LEAST)).await;
@@ -125,7 +94,7 @@ pub(crate) async fn compact(core: Rc<Core>) {
 
 /// Of the partitions that are due for compaction, the one with the highest dirty ratio.
 async fn dirtiest(
-    core: &Core,
+    core: &BrokerCore,
     failed: &BTreeSet<PartitionKey>,
 ) -> Option<(PartitionKey, Rc<Partition>, DirtyLog)> {
     let mut worst: Option<(PartitionKey, Rc<Partition>, DirtyLog)> = None;

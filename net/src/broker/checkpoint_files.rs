@@ -9,12 +9,14 @@ use std::time::Duration;
 
 use futures_util::future::{Either, join_all, select};
 
+use super::BrokerCore;
 use crate::broker::loads::Meter;
 use crate::calls::broker::{DirPositions, GatherPositions, PositionsByDir};
-use crate::core::{Core, Serve};
+use crate::core::Floor;
+use crate::core::Serve;
 
-impl Serve for GatherPositions {
-    async fn serve(core: Rc<Core>, call: Self) -> PositionsByDir {
+impl Serve<BrokerCore> for GatherPositions {
+    async fn serve(core: Rc<BrokerCore>, call: Self) -> PositionsByDir {
         let dirs = core.dirs.iter().map(async |dir| {
             // Nothing is to be had from a directory that has failed.
             if dir.failure().is_some() {
@@ -36,7 +38,7 @@ impl Serve for GatherPositions {
 
 /// Writes Kafka's offset checkpoint files and measures the traffic, both at intervals, until the
 /// other end of `stopped` is dropped: sealing the directories waits for this task to end.
-pub(crate) async fn keep(core: Rc<Core>, stopped: flume::Receiver<()>) {
+pub(crate) async fn keep(core: Rc<BrokerCore>, stopped: flume::Receiver<()>) {
     let mut written = Vec::new();
     let mut meter = Meter::new(&core);
     loop {
@@ -51,12 +53,12 @@ pub(crate) async fn keep(core: Rc<Core>, stopped: flume::Receiver<()>) {
 
 /// Has the offset files forget logs that were deleted: they know a topic by its name only, and the
 /// next one of the name starts anew.
-pub(crate) async fn forget_deleted(core: &Rc<Core>) {
+pub(crate) async fn forget_deleted(core: &Rc<BrokerCore>) {
     write(core, &mut Vec::new()).await;
 }
 
 /// Writes the offset files unless they say what was `written`.
-async fn write(core: &Rc<Core>, written: &mut Vec<DirPositions>) {
+async fn write(core: &Rc<BrokerCore>, written: &mut Vec<DirPositions>) {
     let _turn = core.offset_files.lock().await;
     let Ok(found) = collect(core, false).await else { return };
     if found == *written {
@@ -75,7 +77,7 @@ async fn write(core: &Rc<Core>, written: &mut Vec<DirPositions>) {
 
 /// Marks every directory as stopped in order, with this registration's epoch. A directory with a
 /// log that could not be opened is left as after a crash, so that the next start recovers it.
-pub(crate) async fn seal(core: &Rc<Core>, broker_epoch: i64) -> Result<(), String> {
+pub(crate) async fn seal(core: &Rc<BrokerCore>, broker_epoch: i64) -> Result<(), String> {
     let _turn = core.offset_files.lock().await;
     let found = collect(core, true).await?;
     let found = core.node.dirs.iter().zip(&found).filter(|(_, found)| !found.failed);
@@ -90,7 +92,7 @@ pub(crate) async fn seal(core: &Rc<Core>, broker_epoch: i64) -> Result<(), Strin
 }
 
 /// The logs of all cores, by directory.
-async fn collect(core: &Rc<Core>, last: bool) -> Result<Vec<DirPositions>, String> {
+async fn collect(core: &Rc<BrokerCore>, last: bool) -> Result<Vec<DirPositions>, String> {
     let mut merged = vec![DirPositions::default(); core.dirs.len()];
     let calls = core.mesh.cores().map(|id| core.call(id, GatherPositions { last }));
     for answer in join_all(calls).await {

@@ -16,15 +16,17 @@ use futures_util::future::join_all;
 use replication::cores::PartitionKey;
 
 use super::Broker;
+use super::BrokerCore;
+use crate::boot_error::BootError;
 use crate::calls::broker::FailDirectory;
+use crate::core::Floor;
+use crate::core::Serve;
 use crate::core::deadlines::millis;
 use crate::core::partitions::{Owned, Reopen};
-use crate::core::{Core, Serve};
-use crate::node::boot::error::BootError;
 
 /// Looks whether the directories of logs that failed since have failed too. `seen` is how many had
 /// failed the last time.
-pub(crate) async fn look(core: &Rc<Core>, seen: &mut u64) {
+pub(crate) async fn look(core: &Rc<BrokerCore>, seen: &mut u64) {
     let failed = core.engine.metrics.logs_failed.get();
     if failed == *seen {
         return;
@@ -56,7 +58,7 @@ pub(crate) async fn look(core: &Rc<Core>, seen: &mut u64) {
 }
 
 /// Whether the directory takes a file. Room alone is no reason to give it up.
-async fn probe(core: &Rc<Core>, dir: usize) -> io::Result<()> {
+async fn probe(core: &Rc<BrokerCore>, dir: usize) -> io::Result<()> {
     let file = core.dirs[dir].path().join(format!("odradek-probe-{}", core.id().0));
     match core.rt.replace_file(&file, b"").await {
         Err(error) if error.kind() == io::ErrorKind::StorageFull => Ok(()),
@@ -87,8 +89,8 @@ async fn stop_unless_replaced(broker: Rc<Broker>, dir: usize) {
 }
 
 /// Gives up what this core has in the directory.
-impl Serve for FailDirectory {
-    async fn serve(core: Rc<Core>, Self { dir, reason }: Self) {
+impl Serve<BrokerCore> for FailDirectory {
+    async fn serve(core: Rc<BrokerCore>, Self { dir, reason }: Self) {
         let _turn = core.partitions.change_lock.lock().await;
         if core.dirs[dir].failure().is_some() {
             return;
@@ -108,7 +110,7 @@ impl Serve for FailDirectory {
                 continue;
             }
             partition.fail(&reason);
-            core.groups.follow(&core, &partition);
+            core.notify_coordinators(|it| it.directory_failed(&partition));
             let reason = Arc::clone(&reason);
             core.partitions.insert(key, Owned::Offline { reason, reopen: Reopen::Never });
         }

@@ -19,12 +19,13 @@ use replication::image::{Image, Partition};
 use wire::primitives::Uuid;
 
 use super::Broker;
+use super::BrokerCore;
 use crate::calls::Failure;
 use crate::calls::broker::{
     Impairment, PartitionMoved, PlaceAnew, PreferDirectories, ReportImpaired,
 };
 use crate::controller::link::ControllerLink;
-use crate::core::{Core, Serve};
+use crate::core::Serve;
 
 /// Sends assignments until the node stops, each until the controller has taken it.
 pub(super) async fn run(broker: Rc<Broker>) {
@@ -65,7 +66,9 @@ impl Broker {
                     .collect(),
             };
             // An error for one partition means that it is gone from this broker, as the metadata will show.
-            if let Err(failure) = ControllerLink::of(&self.core).assign_directories(request).await {
+            if let Err(failure) =
+                ControllerLink::of(&self.core.controller).assign_directories(request).await
+            {
                 self.assignments.queue.borrow_mut().extend(assignments.iter().map(|(key, _)| key));
                 return Err(failure);
             }
@@ -119,8 +122,8 @@ fn steps_back(impairment: Impairment, partition: &Partition, me: BrokerId) -> bo
 }
 
 /// On core 0: replaces that core's last report.
-impl Serve for ReportImpaired {
-    async fn serve(core: Rc<Core>, Self { core: from, impaired }: Self) {
+impl Serve<BrokerCore> for ReportImpaired {
+    async fn serve(core: Rc<BrokerCore>, Self { core: from, impaired }: Self) {
         let Some(broker) = core.broker.get() else { return };
         let assignments = &broker.assignments;
         let mut known = assignments.impaired.borrow_mut();
@@ -136,8 +139,8 @@ impl Serve for ReportImpaired {
 }
 
 /// On core 0: has the controller know; true if it does soon.
-impl Serve for PartitionMoved {
-    async fn serve(core: Rc<Core>, Self { key, dir }: Self) -> bool {
+impl Serve<BrokerCore> for PartitionMoved {
+    async fn serve(core: Rc<BrokerCore>, Self { key, dir }: Self) -> bool {
         let Some(broker) = core.broker.get() else { return false };
         let Some(id) = broker.homes.borrow_mut().moved(key, dir) else { return false };
         broker.assignments.push(key);
@@ -150,8 +153,8 @@ impl Serve for PartitionMoved {
 }
 
 /// On core 0: chooses a directory for each partition whose own is gone.
-impl Serve for PlaceAnew {
-    async fn serve(core: Rc<Core>, Self(keys): Self) -> Vec<(PartitionKey, usize)> {
+impl Serve<BrokerCore> for PlaceAnew {
+    async fn serve(core: Rc<BrokerCore>, Self(keys): Self) -> Vec<(PartitionKey, usize)> {
         let Some(broker) = core.broker.get() else { return Vec::new() };
         let mut homes = broker.homes.borrow_mut();
         let placed = keys.into_iter().filter_map(|key| Some((key, homes.replace(key)?)));
@@ -160,8 +163,8 @@ impl Serve for PlaceAnew {
 }
 
 /// On core 0: keeps it in mind until the next stop.
-impl Serve for PreferDirectories {
-    async fn serve(core: Rc<Core>, Self(wishes): Self) {
+impl Serve<BrokerCore> for PreferDirectories {
+    async fn serve(core: Rc<BrokerCore>, Self(wishes): Self) {
         let Some(broker) = core.broker.get() else { return };
         let mut homes = broker.homes.borrow_mut();
         wishes.into_iter().for_each(|(topic, partition, dir)| homes.prefer(topic, partition, dir));

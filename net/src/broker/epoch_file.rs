@@ -18,7 +18,7 @@ use engine::rt::Rt;
 use replication::image::Broker;
 use wire::primitives::Uuid;
 
-use crate::node::boot::dirs::Dirs;
+use crate::dirs::Dirs;
 
 /// The epoch that all directories agree on. `registered` is this broker in the metadata.
 pub(super) async fn read(rt: &Rt, dirs: &Dirs, registered: Option<&Broker>) -> Option<i64> {

@@ -34,7 +34,7 @@ impl Broker {
             cordoned_directories: Some(Vec::new()),
             log_ends,
         };
-        ControllerLink::of(&self.core).heartbeat(beat).await
+        ControllerLink::of(&self.core.controller).heartbeat(beat).await
     }
 
     /// Has the next heartbeat sent without waiting for its time, because an election may depend on it.

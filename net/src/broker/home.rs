@@ -20,7 +20,7 @@ use replication::image::{self, Delta, PartitionChange, Topic, directory};
 use wire::primitives::Uuid;
 
 use crate::calls::broker::{Holder, Home};
-use crate::node::boot::dirs::{Dirs, METADATA_TOPIC};
+use crate::dirs::{Dirs, METADATA_TOPIC};
 
 /// Decides homes, on core 0.
 pub(crate) struct Homes {

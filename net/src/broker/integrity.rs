@@ -15,9 +15,11 @@ use replication::cores::PartitionKey;
 use replication::image;
 
 use super::Broker;
+use super::BrokerCore;
 use crate::calls::broker::GatherLogEnds;
+use crate::core::Floor;
+use crate::core::Serve;
 use crate::core::partitions::{Owned, Reopen};
-use crate::core::{Core, Serve};
 
 impl Broker {
     /// The reports for the next heartbeat. Has another one sent at once if they do not all fit.
@@ -48,15 +50,15 @@ impl Broker {
     }
 }
 
-impl Serve for GatherLogEnds {
-    async fn serve(core: Rc<Core>, Self(keys): Self) -> Vec<LogEnd> {
+impl Serve<BrokerCore> for GatherLogEnds {
+    async fn serve(core: Rc<BrokerCore>, Self(keys): Self) -> Vec<LogEnd> {
         keys.into_iter().filter_map(|key| log_end(&core, key)).collect()
     }
 }
 
 /// `None` while nothing can be said: a log that cannot be read now may yet be the most complete. One that stays
 /// unreadable counts as the bad disk, or the election would wait for ever.
-fn log_end(core: &Core, key: PartitionKey) -> Option<LogEnd> {
+fn log_end(core: &BrokerCore, key: PartitionKey) -> Option<LogEnd> {
     let leader_epoch = core.with_image(|image| {
         let partition = image.topics().partition(key.topic, key.partition)?;
         partition.leader.is_none().then_some(partition.leader_epoch)
@@ -85,7 +87,7 @@ fn log_end(core: &Core, key: PartitionKey) -> Option<LogEnd> {
 
 /// Judges a log that was just opened, and logs what it has lost. Returns whether it may be incomplete.
 pub(super) fn judge(
-    core: &Core,
+    core: &BrokerCore,
     key: PartitionKey,
     log: &Partition,
     registered: &image::Partition,
@@ -123,7 +125,11 @@ pub(super) fn judge(
 }
 
 /// Forgets what the start found, once the replica is in sync again.
-pub(super) fn forget_if_in_sync(core: &Core, key: PartitionKey, registered: &image::Partition) {
+pub(super) fn forget_if_in_sync(
+    core: &BrokerCore,
+    key: PartitionKey,
+    registered: &image::Partition,
+) {
     if is_in_sync(registered, core.node.id)
         && core.availability.integrity.borrow_mut().remove(&key) == Some(Integrity::Lost)
     {

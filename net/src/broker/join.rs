@@ -16,10 +16,10 @@ use replication::fact::Fact;
 use replication::image::{self, Image};
 
 use super::{Broker, directories, epoch_file, publish, unserved};
+use crate::boot_error::BootError;
 use crate::calls::broker::Published;
 use crate::core::node::{endpoints, supported_features};
-use crate::node::boot::dirs::{Dirs, random_id};
-use crate::node::boot::error::BootError;
+use crate::dirs::{Dirs, random_id};
 use crate::quorum::replay::Removed;
 
 impl Broker {

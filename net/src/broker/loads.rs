@@ -10,11 +10,13 @@ use engine::rt::Instant;
 use futures_util::future::join_all;
 use replication::cores::PartitionKey;
 
+use super::BrokerCore;
 use crate::calls::broker::{Loads, MeasureLoads};
+use crate::core::Floor;
 use crate::core::{Core, Serve};
 
-impl Serve for MeasureLoads {
-    async fn serve(core: Rc<Core>, _: Self) -> Loads {
+impl Serve<BrokerCore> for MeasureLoads {
+    async fn serve(core: Rc<BrokerCore>, _: Self) -> Loads {
         let moved = core.partitions.all_open().into_iter().map(|(key, partition)| {
             let traffic = partition.traffic();
             (key, traffic.bytes_in.get() + traffic.bytes_out.get())
@@ -43,7 +45,7 @@ impl Meter {
     }
 
     /// Reports the traffic since the last call to the map of cores.
-    pub(crate) async fn read(&mut self, core: &Rc<Core>) {
+    pub(crate) async fn read(&mut self, core: &Rc<BrokerCore>) {
         let Some(broker) = core.broker.get() else { return };
         let calls = core.mesh.cores().map(|id| core.call(id, MeasureLoads));
         // A core that does not answer is at its end.

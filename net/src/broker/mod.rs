@@ -8,6 +8,7 @@ pub(crate) mod availability;
 pub(crate) mod background;
 pub(crate) mod checkpoint_files;
 mod clock;
+mod departed;
 pub(crate) mod dir_failure;
 mod directories;
 mod epoch_file;
@@ -15,6 +16,7 @@ mod heartbeat;
 mod home;
 mod integrity;
 mod join;
+pub(crate) mod leadership;
 mod loads;
 pub(crate) mod moves;
 pub(crate) mod publish;
@@ -24,6 +26,7 @@ mod register;
 mod reopen;
 pub(crate) mod repair;
 pub(crate) mod replicas;
+mod state;
 mod unserved;
 
 use std::cell::{Cell, RefCell};
@@ -34,15 +37,15 @@ use wire::primitives::Uuid;
 
 use self::home::Homes;
 use self::queues::{Assignments, Leaderless};
-use crate::core::Core;
-use crate::node::boot::dirs::Dirs;
-use crate::node::boot::error::BootError;
+pub(crate) use self::state::{BrokerCore, Coordinators};
+use crate::boot_error::BootError;
+use crate::dirs::Dirs;
 use crate::quorum::Replica;
 use crate::quorum::replay::Removed;
 
 /// The broker.
 pub(crate) struct Broker {
-    core: Rc<Core>,
+    core: Rc<BrokerCore>,
     replica: Rc<Replica>,
     homes: RefCell<Homes>,
     /// Held while the file of the cores is written.
@@ -69,14 +72,14 @@ impl Broker {
     /// Registers, and puts the metadata into effect: when this returns, every core serves its
     /// partitions. `removed` are topics that the metadata log deletes, `wanted` wakes for commits.
     pub(crate) async fn start(
+        core: &Rc<BrokerCore>,
         replica: &Rc<Replica>,
         dirs: &Dirs,
         removed: &Removed,
         wanted: flume::Receiver<()>,
         incarnation: Uuid,
     ) -> Result<Rc<Self>, BootError> {
-        let broker = Self::new(replica, dirs, incarnation).await;
-        let core = &broker.core;
+        let broker = Self::new(core, replica, dirs, incarnation).await;
         core.broker.begin(&broker);
         broker.join(dirs, removed).await?;
         core.rt.spawn("publisher", publisher::run(Rc::clone(&broker), wanted)).detach();
@@ -87,20 +90,26 @@ impl Broker {
     /// Has every core know the metadata on a node that is no broker: it registers nowhere, and no
     /// partition is ever its own.
     pub(crate) async fn look_on(
+        core: &Rc<BrokerCore>,
         replica: &Rc<Replica>,
         dirs: &Dirs,
         wanted: flume::Receiver<()>,
         incarnation: Uuid,
     ) -> Rc<Self> {
-        let broker = Self::new(replica, dirs, incarnation).await;
+        let broker = Self::new(core, replica, dirs, incarnation).await;
         broker.publish(|| ()).await;
         broker.core.broker.begin(&broker);
         broker.core.rt.spawn("publisher", publisher::run(Rc::clone(&broker), wanted)).detach();
         broker
     }
 
-    async fn new(replica: &Rc<Replica>, dirs: &Dirs, incarnation: Uuid) -> Rc<Self> {
-        let core = Rc::clone(&replica.core);
+    async fn new(
+        core: &Rc<BrokerCore>,
+        replica: &Rc<Replica>,
+        dirs: &Dirs,
+        incarnation: Uuid,
+    ) -> Rc<Self> {
+        let core = Rc::clone(core);
         let homes = Homes::load(&core.rt, core.node.id, core.cores(), dirs).await;
         Rc::new(Self {
             core,

@@ -4,6 +4,9 @@
 //! The controller is told where a partition is once it is there. Until it knows, the old directory
 //! does not forget: a start without the new one then misses the partition instead of making it anew.
 
+mod begin;
+pub(super) mod state;
+
 use std::pin::pin;
 use std::rc::Rc;
 
@@ -13,18 +16,20 @@ use engine::partition::{Move, MoveOutcome, Partition};
 use futures_util::future::{Either, select};
 use replication::cores::PartitionKey;
 
+use super::BrokerCore;
 use crate::calls::broker::{Holder, Home, MovePartitions, PartitionMoved};
 use crate::core::Core;
+use crate::core::Floor;
 
 /// Queues a move behind the moves that were requested before.
-pub(crate) fn queue(core: &Rc<Core>, key: PartitionKey, it: Move) {
+pub(crate) fn queue(core: &Rc<BrokerCore>, key: PartitionKey, it: Move) {
     core.moves.queue.borrow_mut().push_back((key, it));
     if !core.moves.running.replace(true) {
         core.rt.spawn("moves", run(Rc::clone(core))).detach();
     }
 }
 
-async fn run(core: Rc<Core>) {
+async fn run(core: Rc<BrokerCore>) {
     let guard = Running(Rc::clone(&core));
     let throttle = Throttle::new(&core.rt, rate(&core));
     loop {
@@ -67,7 +72,7 @@ async fn run(core: Rc<Core>) {
 }
 
 /// Notes where a partition is now, and has the controller know.
-async fn settle(core: &Rc<Core>, key: PartitionKey, partition: &Partition) {
+async fn settle(core: &Rc<BrokerCore>, key: PartitionKey, partition: &Partition) {
     let here = partition.log_dir();
     let Some(dir) = core.dirs.iter().position(|dir| Rc::ptr_eq(dir, &here)) else { return };
     if core.partitions.home(key).is_none() {
@@ -84,7 +89,7 @@ async fn settle(core: &Rc<Core>, key: PartitionKey, partition: &Partition) {
 
 /// Goes on with the moves that the last process did not finish. On core 0, once every partition was
 /// opened.
-pub(crate) async fn resume(core: &Rc<Core>) {
+pub(crate) async fn resume(core: &Rc<BrokerCore>) {
     for (index, dir) in core.dirs.iter().enumerate() {
         for ((topic, partition), path) in &dir.contents().futures {
             let image = core.image();
@@ -126,7 +131,7 @@ fn rate(core: &Core) -> f64 {
 }
 
 /// Marks the task as running until it ends, also by a panic.
-struct Running(Rc<Core>);
+struct Running(Rc<BrokerCore>);
 
 impl Drop for Running {
     fn drop(&mut self) {

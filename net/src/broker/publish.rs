@@ -23,6 +23,7 @@ use replication::cores::PartitionKey;
 use replication::fact::Fact;
 use replication::image::{self, ConfigResource, Delta, Image, ResourceKind, Topic, directory};
 
+use super::BrokerCore;
 use super::{availability, integrity, reopen, repair};
 use crate::calls::broker::{
     ApplyChange, DeletePartitions, Holder, Home, OpenPartitions, Opened, Published,
@@ -30,8 +31,8 @@ use crate::calls::broker::{
 use crate::core::partitions::{Owned, Reopen};
 use crate::core::{Core, Serve};
 
-impl Serve for OpenPartitions {
-    async fn serve(core: Rc<Core>, Self(change): Self) -> Opened {
+impl Serve<BrokerCore> for OpenPartitions {
+    async fn serve(core: Rc<BrokerCore>, Self(change): Self) -> Opened {
         let _turn = core.partitions.change_lock.lock().await;
         // Metadata still arrives while the node stops. A log opened now would be written to in a directory that
         // is marked as closed in order. The next start opens it.
@@ -49,8 +50,8 @@ impl Serve for OpenPartitions {
     }
 }
 
-impl Serve for ApplyChange {
-    async fn serve(core: Rc<Core>, Self(change): Self) {
+impl Serve<BrokerCore> for ApplyChange {
+    async fn serve(core: Rc<BrokerCore>, Self(change): Self) {
         let image = &change.published.image;
         let mut can_refill = false;
         for moved in change.delta.partitions_changed.iter().filter(|it| it.old.is_some()) {
@@ -66,7 +67,7 @@ impl Serve for ApplyChange {
                 Some(Owned::Offline { .. }) | None => {}
             }
         }
-        core.set_published(change.published.clone());
+        core.publish(change.published.clone());
         if can_refill {
             let own = Rc::clone(&core);
             core.rt.spawn("refill", async move { reopen::retry(&own).await }).detach();
@@ -80,12 +81,11 @@ impl Serve for ApplyChange {
     }
 }
 
-impl Serve for DeletePartitions {
-    async fn serve(core: Rc<Core>, Self(change): Self) {
+impl Serve<BrokerCore> for DeletePartitions {
+    async fn serve(core: Rc<BrokerCore>, Self(change): Self) {
         let _turn = core.partitions.change_lock.lock().await;
         for topic in &change.delta.topics_deleted {
-            core.groups.topic_deleted(&topic.name, topic.id.0);
-            core.transactions.topic_deleted(&topic.name);
+            core.notify_coordinators(|it| it.topic_deleted(topic));
             for (partition, _) in topic.partitions() {
                 delete(&core, topic, partition).await;
             }
@@ -99,7 +99,7 @@ impl Serve for DeletePartitions {
 /// Opens those of `placed` that are this core's, several at a time. What was not there before is made durable for
 /// all at once, and served then.
 pub(super) async fn open_all(
-    core: &Rc<Core>,
+    core: &Rc<BrokerCore>,
     published: &Published,
     placed: &[(PartitionKey, Home)],
 ) -> Opened {
@@ -164,7 +164,7 @@ pub(crate) fn effective(published: &Published, topic: &Topic) -> TopicConfig {
 }
 
 /// Gives a partition what the metadata says now, which may have changed while it was opened.
-pub(super) fn catch_up(core: &Rc<Core>, key: PartitionKey) {
+pub(super) fn catch_up(core: &Rc<BrokerCore>, key: PartitionKey) {
     let published = core.published();
     if let Some(Owned::Open(partition)) = core.partitions.owned(key)
         && let Some(topic) = published.image.topics().get(key.topic)
@@ -208,7 +208,7 @@ fn reopen_after(error: &OpenError) -> Reopen {
 }
 
 async fn open_log(
-    core: &Rc<Core>,
+    core: &Rc<BrokerCore>,
     key: PartitionKey,
     home: Home,
     topic: Arc<Topic>,
@@ -292,7 +292,7 @@ async fn check_tail(
 /// Serves a partition, unless it is new and its log directory, of those in `kept`, could not keep it. Returns
 /// whether its log may be incomplete.
 fn serve_log(
-    core: &Rc<Core>,
+    core: &Rc<BrokerCore>,
     key: PartitionKey,
     opened: OpenedLog,
     kept: &[Result<(), LogError>],
@@ -333,7 +333,7 @@ fn twice_here(core: &Core, topic: &Topic, key: PartitionKey) -> Option<String> {
 
 /// Leads or follows, as the controller says.
 fn take_role(
-    core: &Rc<Core>,
+    core: &Rc<BrokerCore>,
     key: PartitionKey,
     partition: &Rc<Partition>,
     registered: &image::Partition,
@@ -352,22 +352,20 @@ fn take_role(
 }
 
 /// Lets coordinators follow a partition's role, once that is in force.
-fn coordinators_follow(core: &Rc<Core>, partition: &Rc<Partition>) {
-    core.groups.follow(core, partition);
-    core.transactions.follow(core, partition);
+fn coordinators_follow(core: &Rc<BrokerCore>, partition: &Rc<Partition>) {
+    core.notify_coordinators(|it| it.role_changed(partition));
     if !partition.is_settled() {
         let (later, partition) = (Rc::clone(core), Rc::clone(partition));
         let following = async move {
             partition.settled().await;
-            later.groups.follow(&later, &partition);
-            later.transactions.follow(&later, &partition);
+            later.notify_coordinators(|it| it.role_changed(&partition));
         };
         core.rt.spawn("coordinators follow a role", following).detach();
     }
 }
 
 /// Gives every partition of this core whose topic or broker defaults changed its new settings.
-fn reconfigure(core: &Rc<Core>, image: &Arc<Image>, delta: &Delta) {
+fn reconfigure(core: &Rc<BrokerCore>, image: &Arc<Image>, delta: &Delta) {
     let of_broker = |resource: &ConfigResource| resource.kind == ResourceKind::Broker;
     let all = delta.configs_changed.iter().any(|change| of_broker(&change.resource));
     let changed = |topic: &Topic| {
@@ -395,7 +393,7 @@ fn reconfigure(core: &Rc<Core>, image: &Arc<Image>, delta: &Delta) {
     }
 }
 
-async fn delete(core: &Rc<Core>, topic: &Topic, partition: PartitionId) {
+async fn delete(core: &Rc<BrokerCore>, topic: &Topic, partition: PartitionId) {
     let key = PartitionKey { topic: topic.id, partition };
     let home = core.partitions.home(key);
     core.partitions.unsettle(key);
@@ -419,7 +417,7 @@ async fn delete(core: &Rc<Core>, topic: &Topic, partition: PartitionId) {
 
 /// Deletes what could not be opened, if it is the topic's.
 async fn discard(
-    core: &Rc<Core>,
+    core: &Rc<BrokerCore>,
     home: Home,
     topic: &Topic,
     partition: PartitionId,

@@ -20,8 +20,9 @@ use wire::record::metadata::RemoveTopicRecord;
 
 use super::home::Settled;
 use super::{Broker, checkpoint_files};
+use crate::boot_error::BootError;
 use crate::calls::broker::{ApplyChange, Change, DeletePartitions, OpenPartitions, Published};
-use crate::node::boot::error::BootError;
+use crate::core::Floor;
 use crate::quorum::Replica;
 
 /// Publishes for ever.

@@ -6,15 +6,15 @@ use replication::controller::brokers::RegisterBroker;
 use wire::error_code::ErrorCode;
 
 use super::Broker;
+use crate::boot_error::BootError;
 use crate::calls::Failure;
 use crate::controller::link::ControllerLink;
-use crate::node::boot::error::BootError;
 
 impl Broker {
     /// Registers; returns the epoch. A controller on another node is asked until it agrees, for
     /// `initial.broker.registration.timeout.ms` at most.
     pub(super) async fn register(&self, request: &RegisterBroker) -> Result<i64, BootError> {
-        let (core, link) = (&self.core, ControllerLink::of(&self.core));
+        let (core, link) = (&self.core, ControllerLink::of(&self.core.controller));
         let config = &core.node.config;
         let timeout = config.initial_broker_registration_timeout_ms;
         let deadline = core.rt.now() + Duration::from_millis(u64::try_from(timeout).unwrap_or(0));
@@ -44,7 +44,7 @@ impl Broker {
     /// Whether this node's controller took office before the broker started, so that a refusal is final. A node
     /// that learns during its start that it is the last voter has to elect itself first.
     pub(super) fn has_own_controller(&self) -> bool {
-        self.core.node.decides_alone() && self.core.controller.get().is_some()
+        self.core.node.decides_alone() && self.core.controller.active.get().is_some()
     }
 
     /// Says so if another process has registered under this broker's id since. This one must not go on: the

@@ -5,13 +5,14 @@ use std::rc::Rc;
 use engine::ids::CoreId;
 use replication::cores::PartitionKey;
 
+use super::BrokerCore;
 use super::publish;
 use crate::calls::broker::{Holder, Home, PlaceAnew};
-use crate::core::Core;
+use crate::core::Floor;
 use crate::core::partitions::{Owned, Reopen};
 
 /// Retries the offline partitions of this core that are due.
-pub(crate) async fn retry(core: &Rc<Core>) {
+pub(crate) async fn retry(core: &Rc<BrokerCore>) {
     if due(core).is_empty() {
         return;
     }
@@ -43,7 +44,7 @@ pub(crate) async fn retry(core: &Rc<Core>) {
     core.availability.note_change();
 }
 
-fn due(core: &Core) -> Vec<PartitionKey> {
+fn due(core: &BrokerCore) -> Vec<PartitionKey> {
     let (image, now) = (core.image(), core.rt.now());
     let due = core.partitions.select(|key, owned| {
         let Owned::Offline { reopen, .. } = owned else { return None };

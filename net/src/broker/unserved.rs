@@ -8,7 +8,7 @@ use replication::image::{self, Image};
 use wire::error_code::ErrorCode;
 use wire::msg::list_groups::{ListGroupsRequest, ListGroupsResponse};
 
-use crate::core::Core;
+use super::BrokerCore;
 use crate::peer::Endpoint;
 
 /// Refuses what the metadata shows.
@@ -29,7 +29,7 @@ pub(super) fn check_metadata(image: &Image) -> Result<(), String> {
 }
 
 /// Asks the other brokers for share groups and streams groups: this broker could become their coordinator.
-pub(super) async fn check_groups(core: &Core, image: &Image) -> Result<(), String> {
+pub(super) async fn check_groups(core: &BrokerCore, image: &Image) -> Result<(), String> {
     let others = image.brokers().iter().filter(|it| it.is_active() && it.id != core.node.id);
     let asking = others.map(async |broker| {
         groups_of(core, broker).await.unwrap_or_else(|error| {
@@ -55,13 +55,13 @@ pub(super) async fn check_groups(core: &Core, image: &Image) -> Result<(), Strin
     ))
 }
 
-async fn groups_of(core: &Core, broker: &image::Broker) -> Result<Vec<String>, String> {
+async fn groups_of(core: &BrokerCore, broker: &image::Broker) -> Result<Vec<String>, String> {
     let listener = core.node.config.inter_broker_listener();
     let found = broker.endpoints.iter().find(|known| *known.name == *listener);
     let found = found.ok_or_else(|| format!("it has no listener {listener}"))?;
     let endpoint = Endpoint { host: found.host.to_string(), port: found.port };
     let request = ListGroupsRequest { types_filter: (&TYPES).into(), ..Default::default() };
-    let answer = core.brokers.ask(&endpoint, &request, PATIENCE).await;
+    let answer = core.peers.brokers.ask(&endpoint, &request, PATIENCE).await;
     let answer = answer.map_err(|error| error.to_string())?;
     let listed = answer.read::<ListGroupsResponse<'_>>().map_err(|error| error.to_string())?;
     if listed.error_code != 0 {

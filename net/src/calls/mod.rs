@@ -14,6 +14,7 @@ pub(crate) mod groups;
 pub(crate) mod login;
 pub(crate) mod logs;
 pub(crate) mod metadata;
+pub(crate) mod no_host;
 pub(crate) mod node;
 pub(crate) mod produce;
 pub(crate) mod quorum;

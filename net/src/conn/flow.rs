@@ -17,11 +17,10 @@ use super::close::CloseReason;
 use super::lane::Lane;
 use super::read::{ReadEnd, Reader};
 use super::reply::{Reply, Response};
-use super::request::Request;
+use super::service::{Request, Service};
 use super::socket::Socket;
 use super::watch::Watch;
-use super::{Conn, Handover, write};
-use crate::core::Core;
+use super::{Conn, ConnCore, Handover, write};
 
 /// How a connection left its task.
 pub(super) enum Ending {
@@ -32,13 +31,15 @@ pub(super) enum Ending {
 }
 
 /// Serves the connection to its end.
-pub(super) async fn run(
-    core: &Rc<Core>,
+pub(super) async fn run<S: Service>(
+    service: &Rc<S>,
     conn: &Rc<Conn>,
     stream: Socket,
     reader: Reader,
 ) -> Ending {
+    let core = service.conns();
     let mut flow = Flow {
+        service,
         core,
         conn,
         stream,
@@ -50,7 +51,7 @@ pub(super) async fn run(
         destination: None,
         unmuting: None,
     };
-    let outcome = flow.run(Request::serve, Reader::fill).await;
+    let outcome = flow.run(S::Request::serve, Reader::fill).await;
     let Flow { stream, lane, reader, .. } = flow;
     let reason = match (outcome, reader) {
         (Ok(to), Some(reader)) => {
@@ -79,14 +80,15 @@ fn hand_over(conn: &Conn, reader: Reader) -> Result<Handover, CloseReason> {
     Ok(Handover { stream, tls, unread, identity })
 }
 
-struct Flow<'a, F> {
-    core: &'a Rc<Core>,
+struct Flow<'a, S: Service, F> {
+    service: &'a Rc<S>,
+    core: &'a ConnCore,
     conn: &'a Rc<Conn>,
     stream: Socket,
     /// None while a receive has it.
     reader: Option<Reader>,
     /// Arrived, but may not start yet.
-    next: Option<Request>,
+    next: Option<S::Request>,
     lane: Lane<F>,
     /// Nothing more will be received, for this reason.
     ended: Option<CloseReason>,
@@ -111,11 +113,11 @@ enum Event {
     Turn,
 }
 
-impl<F: Future<Output = Reply>> Flow<'_, F> {
+impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
     /// Returns the core to move to, or why the connection ends.
     async fn run<G>(
         &mut self,
-        start: impl Fn(Request) -> F,
+        start: impl Fn(S::Request) -> F,
         fill: impl Fn(Reader, Rc<Watch>) -> G,
     ) -> Result<CoreId, CloseReason>
     where
@@ -146,7 +148,7 @@ impl<F: Future<Output = Reply>> Flow<'_, F> {
         &mut self,
         cx: &mut Context<'_>,
         mut filling: Pin<&mut Option<G>>,
-        start: &impl Fn(Request) -> F,
+        start: &impl Fn(S::Request) -> F,
         fill: &impl Fn(Reader, Rc<Watch>) -> G,
     ) -> Poll<Event>
     where
@@ -181,7 +183,7 @@ impl<F: Future<Output = Reply>> Flow<'_, F> {
     }
 
     /// Starts every request that has arrived, as far as order and memory allow; whether there was one.
-    fn start(&mut self, cx: &mut Context<'_>, start: &impl Fn(Request) -> F) -> bool {
+    fn start(&mut self, cx: &mut Context<'_>, start: &impl Fn(S::Request) -> F) -> bool {
         let mut has_begun = false;
         while self.may_start(cx) {
             has_begun = true;
@@ -233,7 +235,7 @@ impl<F: Future<Output = Reply>> Flow<'_, F> {
     }
 
     /// The next request in the reader's hands.
-    fn arrived(&mut self) -> Option<Request> {
+    fn arrived(&mut self) -> Option<S::Request> {
         if self.deaf {
             return None;
         }
@@ -241,7 +243,7 @@ impl<F: Future<Output = Reply>> Flow<'_, F> {
             Ok(None) => return None,
             Ok(Some(frame)) => {
                 self.conn.watch.frame_ended();
-                Request::read(self.core, self.conn, frame).map_err(CloseReason::from)
+                self.service.read(self.conn, frame).map_err(CloseReason::from)
             }
             Err(bad) => Err(CloseReason::BadPrefix(bad)),
         };
@@ -411,6 +413,7 @@ mod tests {
     use wire::writer::Writer;
 
     use super::*;
+    use crate::api::ApiCore;
     use crate::calls::connections::ConnectionSlot;
     use crate::calls::connections::{Identity, Principal};
     use crate::conn::reply::Records;
@@ -434,7 +437,7 @@ mod tests {
     }
 
     /// Serves the one connection that comes to `addr` with these jobs in place of handlers.
-    async fn serve(core: Rc<Core>, addr: SocketAddr, jobs: Vec<Job>) {
+    async fn serve(core: Rc<ApiCore>, addr: SocketAddr, jobs: Vec<Job>) {
         let listener = core.rt.listen(addr, 1).await.expect("the port is free");
         let (handoff, peer) = listener.accept().await.expect("somebody comes");
         // By then all is there that fits into the socket.
@@ -452,13 +455,14 @@ mod tests {
             moves: 0,
             broker: None,
         };
-        let conn = Conn::new(&core, identity);
+        let conn = Conn::new(&core.conns, identity);
         let mut flow = Flow {
-            core: &core,
+            service: &core,
+            core: &core.conns,
             conn: &conn,
             reader: Some(Reader::new(
                 stream.clone(),
-                Rc::clone(&core.memory),
+                Rc::clone(&core.conns.memory),
                 &[],
                 Rc::clone(&conn.frame_bytes_max),
             )),

@@ -15,8 +15,19 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-use crate::api::Order;
 use crate::conn::reply::Reply;
+
+/// How requests of one connection may pass each other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Order {
+    /// Served beside others of this class; answers leave in order.
+    Pipelined,
+    /// Likewise beside those, but one at a time of its own kind: what a client that does not read
+    /// keeps of the caches is one answer, and the requests of a session come in order.
+    Serial,
+    /// Starts when all before it are answered; nothing starts before it is.
+    Ordered,
+}
 
 /// Requests in arrival order; `F` is the future of one.
 pub(crate) struct Lane<F> {

@@ -10,35 +10,23 @@ use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
 use std::time::Duration;
 
-use engine::ids::CoreId;
 use engine::rt::{Listener, StreamHandoff};
 
+use super::ConnCore;
+use super::service::Service;
 use super::slots::{Limits, Pace};
-use crate::calls::connections::{
-    ConnectionClosed, ConnectionMoved, Handover, Identity, Origin, Principal,
-};
-use crate::core::{Core, Notice, Take};
-
-impl Take for ConnectionClosed {
-    fn take(self, core: &Rc<Core>, from: CoreId) {
-        core.connection_slots.free(from, &self.0);
-    }
-}
-
-impl Take for ConnectionMoved {
-    fn take(self, core: &Rc<Core>, from: CoreId) {
-        core.connection_slots.moved(from, self.0);
-    }
-}
+use crate::calls::connections::{Handover, Identity, Origin, Principal};
+use crate::core::{Core, Notice};
 
 /// Accepts on core 0 until the listener is shut down.
-pub(crate) async fn accept(core: Rc<Core>, listener: Listener, index: usize) {
+pub(crate) async fn accept<S: Service>(service: Rc<S>, listener: Listener, index: usize) {
+    let core = service.conns();
     let pace = Pace::default();
     loop {
         match listener.accept().await {
             Ok((stream, peer)) => {
-                admit(&core, index, stream, peer);
-                let pause = creation_pause(&core, index, &pace);
+                admit(&service, index, stream, peer);
+                let pause = creation_pause(core, index, &pace);
                 if !pause.is_zero() {
                     core.metrics.connections_throttled.inc();
                     core.rt.sleep(pause).await;
@@ -69,19 +57,18 @@ fn is_exempt(core: &Core, listener: usize) -> bool {
 }
 
 /// How long the listener accepts nothing after a connection, by `max.connection.creation.rate`.
-fn creation_pause(core: &Core, listener: usize, own: &Pace) -> Duration {
+fn creation_pause(core: &ConnCore, listener: usize, own: &Pace) -> Duration {
     let (now, config) = (core.rt.now(), core.config());
     let rate = config.listener_limits(&core.node.listening(listener).name).creation_rate;
     let pause = rate.map_or(Duration::ZERO, |rate| own.count(now, rate));
     match is_exempt(core, listener) {
         true => pause,
-        false => {
-            pause.max(core.connection_slots.pace.count(now, config.max_connection_creation_rate))
-        }
+        false => pause.max(core.slots.pace.count(now, config.max_connection_creation_rate)),
     }
 }
 
-fn admit(core: &Rc<Core>, listener: usize, stream: StreamHandoff, peer: SocketAddr) {
+fn admit<S: Service>(service: &Rc<S>, listener: usize, stream: StreamHandoff, peer: SocketAddr) {
+    let core = service.conns();
     if core.quotas.is_on()
         && let Some(late) = too_early(core, peer.ip())
     {
@@ -94,7 +81,7 @@ fn admit(core: &Rc<Core>, listener: usize, stream: StreamHandoff, peer: SocketAd
         listener: own.map_or(usize::MAX, |most| most as usize),
         ip: config.max_connections_from(peer.ip()) as usize,
     };
-    let (slot, to) = match core.connection_slots.take(peer.ip(), listener, limits) {
+    let (slot, to) = match core.slots.take(peer.ip(), listener, limits) {
         Ok(taken) => taken,
         Err(full) => {
             core.metrics.connections_over_limit.inc();
@@ -118,7 +105,7 @@ fn admit(core: &Rc<Core>, listener: usize, stream: StreamHandoff, peer: SocketAd
     };
     let handover = Handover { stream, tls: None, unread: Vec::new(), identity };
     if to == core.id() {
-        Box::new(handover).take(core, to);
+        super::adopt(service, handover);
     } else {
         core.tell(to, Notice::Adopt(Box::new(handover)));
     }

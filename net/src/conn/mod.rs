@@ -17,13 +17,16 @@ mod lane;
 pub(crate) mod listen;
 pub(crate) mod read;
 pub(crate) mod reply;
-mod request;
 mod secure;
+pub(crate) mod service;
 pub(crate) mod slots;
 pub(crate) mod socket;
+mod state;
+mod sweep;
 mod traffic;
 pub(crate) mod watch;
 mod write;
+mod writers;
 
 use std::cell::{Cell, RefCell};
 use std::net::IpAddr;
@@ -34,15 +37,19 @@ use engine::rt::{Instant, Stream};
 
 use self::close::{CloseReason, Severity};
 use self::flow::Ending;
+pub(crate) use self::lane::Order;
 use self::read::Reader;
+use self::service::Service;
 use self::socket::Socket;
+pub(crate) use self::state::ConnCore;
+pub(crate) use self::sweep::sweep;
 use self::traffic::Traffic;
 use self::watch::Watch;
 use crate::calls::connections::{BrokerHungUp, ConnectionClosed, ConnectionMoved, ConnectionSlot};
 pub(crate) use crate::calls::connections::{Handover, Identity};
 use crate::core::authorizer::LastGrant;
 use crate::core::quotas::Limits;
-use crate::core::{Core, Notice, Take};
+use crate::core::{Core, Notice};
 
 /// One connection of this core, as its handlers see it.
 pub(crate) struct Conn {
@@ -69,7 +76,7 @@ pub(crate) struct Conn {
 
 impl Conn {
     /// A connection of this core; also one that stands for a client whose request a broker forwards.
-    pub(crate) fn new(core: &Core, identity: Identity) -> Rc<Self> {
+    pub(crate) fn new(core: &ConnCore, identity: Identity) -> Rc<Self> {
         let most = core.memory.frame_bytes_max;
         let is_stranger = identity.login.as_ref().is_some_and(|login| login.session.is_none());
         let strangers = || core.node.config.sasl_server_max_receive_size;
@@ -94,7 +101,7 @@ impl Conn {
     }
 
     /// Whether the client sends the messages of a login without a header.
-    fn is_bare(&self) -> bool {
+    pub(crate) fn is_bare(&self) -> bool {
         let identity = self.identity.borrow();
         identity.login.as_ref().is_some_and(|login| login.is_bare)
     }
@@ -125,65 +132,67 @@ fn host_of(ip: IpAddr) -> String {
     }
 }
 
-impl Take for Box<Handover> {
-    /// Serves the connection on this core from here on.
-    fn take(self, core: &Rc<Core>, _from: CoreId) {
-        let Handover { stream, tls, unread, identity } = *self;
-        let stream = match Stream::adopt(&core.rt, stream) {
-            Ok(stream) => stream,
-            Err(error) => {
-                report(core, &identity, &CloseReason::Adoption(error));
-                return core.tell(CoreId(0), Notice::Closed(ConnectionClosed(identity.slot)));
-            }
-        };
-        let conn = Conn::new(core, identity);
-        let entry = core.conns.borrow_mut().insert(Rc::clone(&conn.watch));
-        core.metrics.connections.inc();
-        let task = serve(
-            Rc::clone(core),
-            conn,
-            Socket::resume(stream, tls),
-            unread,
-            Registered { core: Rc::clone(core), entry },
-        );
-        drop(core.rt.spawn("connection", task));
-    }
+/// Serves the connection on this core from here on.
+pub(crate) fn adopt<S: Service>(service: &Rc<S>, handover: Handover) {
+    let core = service.conns();
+    let Handover { stream, tls, unread, identity } = handover;
+    let stream = match Stream::adopt(&core.rt, stream) {
+        Ok(stream) => stream,
+        Err(error) => {
+            report(core, &identity, &CloseReason::Adoption(error));
+            return core.tell(CoreId(0), Notice::Closed(ConnectionClosed(identity.slot)));
+        }
+    };
+    let conn = Conn::new(core, identity);
+    let entry = core.watches.borrow_mut().insert(Rc::clone(&conn.watch));
+    core.metrics.connections.inc();
+    let task = serve(
+        Rc::clone(service),
+        conn,
+        Socket::resume(stream, tls),
+        unread,
+        Registered { core: Rc::clone(core), entry },
+    );
+    drop(core.rt.spawn("connection", task));
 }
 
 /// A connection's entry in the core's list; leaves it also when the task panics.
 struct Registered {
-    core: Rc<Core>,
+    core: Rc<ConnCore>,
     entry: usize,
 }
 
 impl Drop for Registered {
     fn drop(&mut self) {
-        self.core.conns.borrow_mut().remove(self.entry);
+        self.core.watches.borrow_mut().remove(self.entry);
         self.core.metrics.connections.dec();
     }
 }
 
-async fn serve(
-    core: Rc<Core>,
+async fn serve<S: Service>(
+    service: Rc<S>,
     conn: Rc<Conn>,
     socket: Socket,
     unread: Vec<u8>,
     _entry: Registered,
 ) {
-    let slot =
-        SlotReturn { core: Rc::clone(&core), slot: Some(conn.identity.borrow().slot.clone()) };
-    let socket = match secure::secure(&core, &conn, socket).await {
+    let core = service.conns();
+    let slot = SlotReturn {
+        core: Rc::<Core>::clone(core),
+        slot: Some(conn.identity.borrow().slot.clone()),
+    };
+    let socket = match secure::secure(core, &conn, socket).await {
         Ok(socket) => socket,
-        Err(reason) => return report(&core, &conn.identity.borrow(), &reason),
+        Err(reason) => return report(core, &conn.identity.borrow(), &reason),
     };
     let (memory, most) = (Rc::clone(&core.memory), Rc::clone(&conn.frame_bytes_max));
     let reader = Reader::new(socket.clone(), memory, &unread, most);
     drop(unread);
-    let _deadline = secure::limit_login(&core, &conn);
-    match flow::run(&core, &conn, socket, reader).await {
+    let _deadline = secure::limit_login(core, &conn);
+    match flow::run(&service, &conn, socket, reader).await {
         Ending::Closed(reason) => {
             let identity = conn.identity.borrow();
-            report(&core, &identity, &reason);
+            report(core, &identity, &reason);
             if let Some(broker) = identity.broker {
                 core.tell(CoreId(0), Notice::HungUp(BrokerHungUp(broker)));
             }

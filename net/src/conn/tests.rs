@@ -365,7 +365,7 @@ fn draining_answers_what_has_come_and_closes() {
         assert!(client.recv_frame().await.is_some());
         client
     });
-    shell.cores.iter().for_each(|core| core.start_draining());
+    shell.cores.iter().for_each(|core| core.conns.start_draining());
     shell.run(MINUTE, |_, _| async move { assert!(client.is_closed().await) });
     assert_eq!(shell.connections(), 0);
 }

@@ -14,9 +14,9 @@ use replication::quorum::Quorum;
 use wire::primitives::Uuid;
 
 use super::session_timeout;
+use crate::boot_error::BootError;
 use crate::core::node::{Listening, endpoints, supported_features};
-use crate::node::boot::dirs::{Found, METADATA_TOPIC, random_id};
-use crate::node::boot::error::BootError;
+use crate::dirs::{Found, METADATA_TOPIC, random_id};
 use crate::quorum::replay::{Checked, Replayed, Scan};
 use crate::quorum::{BlankMark, MetaFiles, SyncedEndFile, classify, damage, format, quorum_config};
 

@@ -44,7 +44,7 @@ use wire::msg::envelope::{EnvelopeRequest, EnvelopeResponse};
 use wire::schema::Message;
 
 use super::ActiveController;
-use crate::api::errors::refusal_of;
+use super::ControllerCore;
 use crate::calls::Call;
 use crate::calls::metadata::{
     AllocateProducerIds, DeleteTopics, DirectoriesAssigned, ElectLeaders, Forward, Forwarded,
@@ -52,13 +52,14 @@ use crate::calls::metadata::{
     UnregisterBroker, UnregisterController,
 };
 use crate::core::{Core, Serve};
+use crate::error_codes::refusal_of;
 use crate::peer::{Answer, PeerError, Peers};
 
 /// A request that may have to go to a controller on another node.
 pub(super) trait Elsewhere: Call {
     /// Asks there; on core 0. Ends with [`ProposeError::NotController`] once this node's own controller is in
     /// office.
-    fn ask(core: &Rc<Core>, call: &Self) -> impl Future<Output = Self::Answer>;
+    fn ask(core: &Rc<ControllerCore>, call: &Self) -> impl Future<Output = Self::Answer>;
 }
 
 /// How long to wait for an answer, and for a controller that gives one.
@@ -72,13 +73,13 @@ struct Patience {
 type Said<T> = Result<(i16, T), PeerError>;
 
 /// This node's own controller, while it is the active one.
-pub(super) fn in_office(core: &Core) -> Option<Rc<ActiveController>> {
-    core.controller.get().filter(|office| office.decides())
+pub(super) fn in_office(core: &ControllerCore) -> Option<Rc<ActiveController>> {
+    core.active.get().filter(|office| office.decides())
 }
 
 /// Asks the active controller until it has answered.
 async fn exchange<'q, Q: Message<'q>, T>(
-    core: &Core,
+    core: &ControllerCore,
     peers: &Peers,
     patience: Patience,
     request: &Q,
@@ -93,7 +94,7 @@ async fn exchange<'q, Q: Message<'q>, T>(
         if in_office(core).is_some() {
             return Err(ProposeError::NotController);
         }
-        let controller = core.replica.get().and_then(|replica| replica.active_controller());
+        let controller = core.quorum.replica.get().and_then(|replica| replica.active_controller());
         let why = match controller {
             None => "no active controller is known".to_owned(),
             Some(endpoint) => {
@@ -116,7 +117,7 @@ async fn exchange<'q, Q: Message<'q>, T>(
 }
 
 impl Elsewhere for RegisterBroker {
-    async fn ask(core: &Rc<Core>, call: &Self) -> Registered {
+    async fn ask(core: &Rc<ControllerCore>, call: &Self) -> Registered {
         let listeners = call.endpoints.iter().map(|endpoint| Listener {
             name: &endpoint.name,
             host: &endpoint.host,
@@ -143,12 +144,12 @@ impl Elsewhere for RegisterBroker {
             let said = answer.read::<BrokerRegistrationResponse>()?;
             Ok((said.error_code, said.broker_epoch))
         };
-        exchange(core, &core.lifeline, SHORT, &request, read).await.map(Ok)
+        exchange(core, &core.peers.heartbeats, SHORT, &request, read).await.map(Ok)
     }
 }
 
 impl Elsewhere for Heartbeat {
-    async fn ask(core: &Rc<Core>, call: &Self) -> HeartbeatTaken {
+    async fn ask(core: &Rc<ControllerCore>, call: &Self) -> HeartbeatTaken {
         let request = BrokerHeartbeatRequest {
             broker_id: call.broker.0,
             broker_epoch: call.epoch,
@@ -168,7 +169,7 @@ impl Elsewhere for Heartbeat {
             };
             Ok((said.error_code, reply))
         };
-        exchange(core, &core.lifeline, SHORT, &request, read).await.map(Ok)
+        exchange(core, &core.peers.heartbeats, SHORT, &request, read).await.map(Ok)
     }
 }
 
@@ -184,7 +185,7 @@ fn log_end(log: &LogEnd) -> broker_heartbeat::LogEnd {
 }
 
 impl Elsewhere for AlterPartition {
-    async fn ask(core: &Rc<Core>, call: &Self) -> IsrsAltered {
+    async fn ask(core: &Rc<ControllerCore>, call: &Self) -> IsrsAltered {
         let mut topics: BTreeMap<TopicId, Vec<alter_partition::PartitionData<'_>>> =
             BTreeMap::new();
         for asked in &call.partitions {
@@ -209,7 +210,7 @@ impl Elsewhere for AlterPartition {
             let outcomes = outcomes.map(|(topic, part)| outcome(core, topic, &part));
             Ok((said.error_code, outcomes.collect()))
         };
-        exchange(core, &core.peers, SHORT, &request, read).await.map(Ok)
+        exchange(core, &core.peers.controllers, SHORT, &request, read).await.map(Ok)
     }
 }
 
@@ -255,7 +256,7 @@ fn outcome(
 }
 
 impl Elsewhere for AssignDirectories {
-    async fn ask(core: &Rc<Core>, call: &Self) -> DirectoriesAssigned {
+    async fn ask(core: &Rc<ControllerCore>, call: &Self) -> DirectoriesAssigned {
         let mut sorted: BTreeMap<_, BTreeMap<TopicId, Vec<PartitionData>>> = BTreeMap::new();
         for (topic, partition, dir) in &call.assignments {
             let part = PartitionData { partition_index: partition.0 };
@@ -291,12 +292,12 @@ impl Elsewhere for AssignDirectories {
             }
             Ok((said.error_code, outcomes))
         };
-        exchange(core, &core.peers, SHORT, &request, read).await.map(Ok)
+        exchange(core, &core.peers.controllers, SHORT, &request, read).await.map(Ok)
     }
 }
 
 impl Elsewhere for AllocateProducerIds {
-    async fn ask(core: &Rc<Core>, call: &Self) -> ProducerIds {
+    async fn ask(core: &Rc<ControllerCore>, call: &Self) -> ProducerIds {
         let request =
             AllocateProducerIdsRequest { broker_id: call.broker.0, broker_epoch: call.epoch };
         let read = |answer: &Answer| {
@@ -304,13 +305,13 @@ impl Elsewhere for AllocateProducerIds {
             let first = ProducerId(said.producer_id_start);
             Ok((said.error_code, ProducerIdBlock { first, len: said.producer_id_len }))
         };
-        exchange(core, &core.peers, SHORT, &request, read).await.map(Ok)
+        exchange(core, &core.peers.controllers, SHORT, &request, read).await.map(Ok)
     }
 }
 
 /// Topics that the broker makes itself: those that clients write to, and the coordinators'.
 impl Elsewhere for CreateTopics {
-    async fn ask(core: &Rc<Core>, call: &Self) -> TopicsCreated {
+    async fn ask(core: &Rc<ControllerCore>, call: &Self) -> TopicsCreated {
         let request = CreateTopicsRequest {
             topics: call.topics.iter().map(new_topic).collect(),
             validate_only: call.validate_only,
@@ -334,11 +335,11 @@ impl Elsewhere for CreateTopics {
             let other = said.topics.iter().any(|it| it.error_code == ErrorCode::NOT_CONTROLLER.0);
             Ok((if other { ErrorCode::NOT_CONTROLLER.0 } else { 0 }, outcomes))
         };
-        let outcomes = exchange(core, &core.peers, LONG, &request, read).await?;
+        let outcomes = exchange(core, &core.peers.controllers, LONG, &request, read).await?;
         // As on the controller's own node, the answer leaves when the topics can be used here.
         let made = outcomes.iter().filter_map(|outcome| Some(outcome.result.as_ref().ok()?.id));
         let made: Vec<_> = made.filter(|_| !call.validate_only).collect();
-        if let Some(replica) = core.replica.get().filter(|_| !made.is_empty()) {
+        if let Some(replica) = core.quorum.replica.get().filter(|_| !made.is_empty()) {
             replica
                 .until(|image| made.iter().all(|id| image.topics().get(*id).is_some()), SOON)
                 .await;
@@ -366,8 +367,8 @@ fn new_topic(topic: &NewTopic) -> CreatableTopic<'_> {
     }
 }
 
-impl Serve for Forward {
-    async fn serve(core: Rc<Core>, call: Self) -> Forwarded {
+impl Serve<ControllerCore> for Forward {
+    async fn serve(core: Rc<ControllerCore>, call: Self) -> Forwarded {
         let request = EnvelopeRequest {
             request_data: &call.request,
             request_principal: Some(&call.principal),
@@ -377,7 +378,7 @@ impl Serve for Forward {
             let said = answer.read::<EnvelopeResponse<'_>>()?;
             Ok((said.error_code, said.response_data.unwrap_or_default().to_vec()))
         };
-        exchange(&core, &core.peers, LONG, &request, read).await
+        exchange(&core, &core.peers.controllers, LONG, &request, read).await
     }
 }
 
@@ -385,7 +386,7 @@ impl Serve for Forward {
 macro_rules! forwarded {
     ($($request:ty),*) => {
         $(impl Elsewhere for $request {
-            async fn ask(_: &Rc<Core>, _: &Self) -> <Self as Call>::Answer {
+            async fn ask(_: &Rc<ControllerCore>, _: &Self) -> <Self as Call>::Answer {
                 Err(ProposeError::NotController)
             }
         })*

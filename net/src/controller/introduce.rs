@@ -58,7 +58,7 @@ async fn register(replica: &Replica, own: &RegisterController) -> Result<ErrorCo
         listeners: listeners.collect(),
         features: features.collect(),
     };
-    let answer = replica.core.peers.ask(&endpoint, &request, PATIENCE).await?;
+    let answer = replica.core.peers.controllers.ask(&endpoint, &request, PATIENCE).await?;
     let answer = answer.read::<ControllerRegistrationResponse<'_>>()?;
     Ok(ErrorCode(answer.error_code))
 }

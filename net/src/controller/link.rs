@@ -15,15 +15,17 @@ use replication::controller::heartbeat::{Heartbeat, HeartbeatReply};
 use replication::controller::isr::{AlterIsrOutcome, AlterPartition};
 use replication::controller::producer_ids::ProducerIdBlock;
 
-use crate::api::errors::Failure;
+use super::ControllerCore;
+use crate::calls::Failure;
 use crate::calls::metadata::{AllocateProducerIds, Decided};
-use crate::core::{Core, Serve};
+use crate::core::Floor;
+use crate::core::Serve;
 
 /// The link of one core.
-pub(crate) struct ControllerLink<'a>(&'a Rc<Core>);
+pub(crate) struct ControllerLink<'a>(&'a Rc<ControllerCore>);
 
 impl<'a> ControllerLink<'a> {
-    pub(crate) fn of(core: &'a Rc<Core>) -> Self {
+    pub(crate) fn of(core: &'a Rc<ControllerCore>) -> Self {
         Self(core)
     }
 
@@ -64,23 +66,23 @@ impl<'a> ControllerLink<'a> {
     /// every core of this node has it.
     pub(crate) async fn forward<C, T>(&self, request: C) -> Result<T, Failure>
     where
-        C: Serve<Answer = Decided<T>>,
+        C: Serve<ControllerCore, Answer = Decided<T>>,
     {
         decide_here(self.0, request).await
     }
 
     async fn ask<C, T>(&self, request: C) -> Result<T, Failure>
     where
-        C: Serve<Answer = Decided<Result<T, Refusal>>>,
+        C: Serve<ControllerCore, Answer = Decided<Result<T, Refusal>>>,
     {
         self.forward(request).await?.map_err(Failure::from)
     }
 }
 
 /// Has this node's own controller decide, if it is the active one.
-pub(crate) async fn decide_here<C, T>(core: &Rc<Core>, request: C) -> Result<T, Failure>
+pub(crate) async fn decide_here<C, T>(core: &Rc<ControllerCore>, request: C) -> Result<T, Failure>
 where
-    C: Serve<Answer = Decided<T>>,
+    C: Serve<ControllerCore, Answer = Decided<T>>,
 {
     match core.call(CONTROLLER, request).await {
         Ok(Ok(outcome)) => Ok(outcome),

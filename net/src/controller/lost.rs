@@ -16,14 +16,14 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
-use engine::ids::{BrokerId, CoreId};
+use engine::ids::BrokerId;
 use engine::rt::Rt;
 use futures_util::future::{Either, select};
 use replication::image::Image;
 
 use super::ActiveController;
-use crate::calls::connections::{BrokerHungUp, BrokerOf};
-use crate::core::{Core, Take};
+use super::ControllerCore;
+use crate::calls::connections::BrokerOf;
 use crate::quorum::{Replica, monotonic};
 
 /// What this node knows of brokers that may be gone, whether its controller is in office or not: a broker
@@ -56,10 +56,10 @@ impl Lost {
     }
 }
 
-impl Take for BrokerHungUp {
-    fn take(self, core: &Rc<Core>, _from: CoreId) {
-        let Some(office) = core.controller.get().filter(|office| !office.is_over()) else { return };
-        let broker = self.0;
+impl ControllerCore {
+    /// A broker has closed the connection on which it sent heartbeats: checks whether it is gone.
+    pub(crate) fn broker_hung_up(&self, broker: BrokerOf) {
+        let Some(office) = self.active.get().filter(|office| !office.is_over()) else { return };
         tracing::debug!(broker = broker.id.0, epoch = broker.epoch, "hung up");
         if unfenced(&office.replica).contains(&broker) {
             office.seek(broker);

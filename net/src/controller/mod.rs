@@ -19,8 +19,10 @@ mod introduce;
 pub(crate) mod link;
 mod lost;
 mod place;
+mod producer_ids;
 mod proposal;
 mod requests;
+mod state;
 pub(crate) mod term;
 mod upkeep;
 pub(crate) mod voters;
@@ -41,15 +43,15 @@ use replication::record::MetadataRecord;
 
 use self::lost::Lost;
 use self::proposal::Queue;
+pub(crate) use self::state::ControllerCore;
 use self::term::Terms;
+use crate::boot_error::BootError;
 use crate::calls::metadata::ProposeError;
-use crate::core::Core;
-use crate::node::boot::error::BootError;
 use crate::quorum::{Replica, monotonic};
 
 /// The controller in office.
 pub(crate) struct ActiveController {
-    core: Rc<Core>,
+    core: Rc<ControllerCore>,
     replica: Rc<Replica>,
     /// The epoch of the quorum in which it took office. It writes in no other.
     epoch: LeaderEpoch,
@@ -67,8 +69,8 @@ pub(crate) struct ActiveController {
 impl ActiveController {
     /// Takes office on what is committed, and registers itself. From here on it can be asked.
     pub(crate) async fn take_office(terms: &Terms) -> Result<Rc<Self>, BootError> {
-        let Terms { replica, bootstrap, lost, .. } = terms;
-        let core = Rc::clone(&replica.core);
+        let Terms { core, replica, bootstrap, lost, .. } = terms;
+        let core = Rc::clone(core);
         let epoch =
             replica.leader_epoch().ok_or(ProposeError::NotController).map_err(not_written)?;
         let (queue, jobs) = Queue::new();
@@ -94,7 +96,7 @@ impl ActiveController {
             .write(registered.expect("the controller is in office"))
             .await
             .map_err(not_written)?;
-        core.controller.begin(&office);
+        core.active.begin(&office);
         core.rt.spawn("proposer", proposal::run(Rc::clone(&office), jobs)).detach();
         Ok(office)
     }

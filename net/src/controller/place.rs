@@ -92,7 +92,7 @@ async fn tell(replica: &Replica, leader: &Endpoint) -> Result<ErrorCode, PeerErr
             max_supported_version: own.kraft_version.max,
         },
     };
-    let answer = replica.core.peers.ask(leader, &request, PATIENCE).await?;
+    let answer = replica.core.peers.controllers.ask(leader, &request, PATIENCE).await?;
     Ok(ErrorCode(answer.read::<UpdateRaftVoterResponse<'_>>()?.error_code))
 }
 
@@ -107,7 +107,7 @@ async fn remove(
         voter_id: former.id.0,
         voter_directory_id: former.directory,
     };
-    let answer = replica.core.peers.ask(leader, &request, PATIENCE).await?;
+    let answer = replica.core.peers.controllers.ask(leader, &request, PATIENCE).await?;
     Ok(ErrorCode(answer.read::<RemoveRaftVoterResponse<'_>>()?.error_code))
 }
 
@@ -124,7 +124,7 @@ async fn join(replica: &Replica, leader: &Endpoint) -> Result<ErrorCode, PeerErr
         // It commits with this node's own help, which waits for the answer.
         ack_when_committed: false,
     };
-    let answer = replica.core.peers.ask(leader, &request, PATIENCE).await?;
+    let answer = replica.core.peers.controllers.ask(leader, &request, PATIENCE).await?;
     Ok(ErrorCode(answer.read::<AddRaftVoterResponse<'_>>()?.error_code))
 }
 

@@ -18,6 +18,7 @@ use replication::controller::quotas::AlterQuotas;
 use replication::controller::reassign::AlterReassignments;
 use replication::controller::tokens::{ChangeToken, CreateToken};
 
+use super::ControllerCore;
 use super::elsewhere::{Elsewhere, in_office};
 use super::voters::endpoint;
 use crate::calls::metadata::{
@@ -27,14 +28,15 @@ use crate::calls::metadata::{
     QuotasAltered, Reassignments, ReassignmentsAltered, Registered, TokenChanged, TokenCreated,
     TopicsCreated, TopicsDeleted, UnregisterBroker, UnregisterController,
 };
-use crate::core::{Core, Serve};
+use crate::calls::quorum::{Leader, WhoLeads};
+use crate::core::Serve;
 
 /// Declares how changes are decided: `Request => Answer = |controller, turn, request| decision`.
 /// `propose` answers when every core has the change, `propose_only` when it is committed.
 macro_rules! decided {
     ($propose:ident: $($request:ty => $answer:ty = |$controller:ident, $turn:ident, $ask:ident| $decide:expr;)*) => {
-        $(impl Serve for $request {
-            async fn serve(core: Rc<Core>, $ask: Self) -> $answer {
+        $(impl Serve<ControllerCore> for $request {
+            async fn serve(core: Rc<ControllerCore>, $ask: Self) -> $answer {
                 loop {
                     if let Some(office) = in_office(&core) {
                         return office.$propose(move |$controller, $turn| $decide).await;
@@ -101,9 +103,9 @@ decided! { propose_only:
 }
 
 /// Reads need no record, but see everything that was asked for before.
-impl Serve for ListReassignments {
-    async fn serve(core: Rc<Core>, Self(partitions): Self) -> Reassignments {
-        let office = core.controller.get().ok_or(ProposeError::NotController)?;
+impl Serve<ControllerCore> for ListReassignments {
+    async fn serve(core: Rc<ControllerCore>, Self(partitions): Self) -> Reassignments {
+        let office = core.active.get().ok_or(ProposeError::NotController)?;
         office
             .read_committed(|controller| controller.list_reassignments(partitions.as_deref()))
             .await
@@ -111,9 +113,9 @@ impl Serve for ListReassignments {
 }
 
 /// Tells who leads the metadata log, and how far everybody is.
-impl Serve for DescribeQuorum {
-    async fn serve(core: Rc<Core>, _: Self) -> Quorum {
-        let replica = core.replica.get().ok_or(ProposeError::NotController)?;
+impl Serve<ControllerCore> for DescribeQuorum {
+    async fn serve(core: Rc<ControllerCore>, _: Self) -> Quorum {
+        let replica = core.quorum.replica.get().ok_or(ProposeError::NotController)?;
         let mut described = replica.describe()?;
         // Who may be added is found where it says that it listens.
         replica.committed(|loader| {
@@ -129,5 +131,14 @@ impl Serve for DescribeQuorum {
             }
         });
         Ok(described)
+    }
+}
+
+impl Serve<ControllerCore> for WhoLeads {
+    async fn serve(core: Rc<ControllerCore>, _: Self) -> Leader {
+        let leader = core.quorum.replica.get()?.leader()?;
+        // A node that has just been elected decides nothing until its controller is in office.
+        let decides = || core.active.get().is_some_and(|office| office.decides());
+        (leader != core.node.id || decides()).then_some(leader)
     }
 }

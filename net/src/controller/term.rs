@@ -8,14 +8,16 @@ use replication::quorum::format::bootstrap_levels;
 use replication::record::MetadataRecord;
 use wire::primitives::Uuid;
 
+use super::ControllerCore;
 use super::lost::{self, Lost};
 use super::{ActiveController, BootError, introduce, place};
 use crate::core::node::{endpoints, supported_features};
-use crate::node::boot::dirs::Dirs;
+use crate::dirs::Dirs;
 use crate::quorum::{Replica, format};
 
 /// What every term begins with.
 pub(crate) struct Terms {
+    pub(super) core: Rc<ControllerCore>,
     pub(super) replica: Rc<Replica>,
     /// The first records of a new cluster.
     pub(super) bootstrap: Vec<MetadataRecord>,
@@ -26,6 +28,7 @@ pub(crate) struct Terms {
 impl Terms {
     /// No term has begun.
     pub(crate) async fn new(
+        core: &Rc<ControllerCore>,
         replica: &Rc<Replica>,
         dirs: &Dirs,
         incarnation: Uuid,
@@ -40,7 +43,13 @@ impl Terms {
         let lost = Rc::<Lost>::default();
         let reach = lost::reach(Rc::clone(replica), Rc::clone(&lost));
         replica.core.rt.spawn("broker-addresses", reach).detach();
-        Ok(Self { replica: Rc::clone(replica), bootstrap, incarnation, lost })
+        Ok(Self {
+            core: Rc::clone(core),
+            replica: Rc::clone(replica),
+            bootstrap,
+            incarnation,
+            lost,
+        })
     }
 
     /// This controller as it registers.

@@ -51,7 +51,7 @@ fn topics(count: usize) -> CreateTopics {
 fn what_no_batch_holds_is_refused_alone() {
     let mut node = Whole::new(1, 1, &[]);
     let found = node.probe(|core| async move {
-        let office = core.controller.get().expect("core 0");
+        let office = core.controller.active.get().expect("core 0");
         let large = topics(5_000);
         let large = office.propose(move |controller, turn| controller.create_topics(turn, &large));
         // In the same round, and of a name that the other has, too.
@@ -73,7 +73,7 @@ fn what_no_batch_holds_is_refused_alone() {
 fn a_panic_of_the_controller_costs_its_request() {
     let mut node = Whole::new(2, 2, &[]);
     let found = node.probe(|core| async move {
-        let office = core.controller.get().expect("core 0");
+        let office = core.controller.active.get().expect("core 0");
         let before = topics(1);
         let before =
             office.propose(move |controller, turn| controller.create_topics(turn, &before));
@@ -104,7 +104,7 @@ fn a_panic_of_the_controller_costs_its_request() {
 fn a_proposal_succeeds_only_if_it_is_committed_in_its_epoch() {
     let mut node = Whole::new(12, 1, &["metadata.max.idle.interval.ms=0"]);
     let found = node.probe(|core| async move {
-        let office = core.controller.get().expect("core 0");
+        let office = core.controller.active.get().expect("core 0");
         let (replica, _turn) = (&office.replica, office.writing.lock().await);
         let no_op = || office.decide(|controller, _| controller.no_op()).expect("in office");
         let committed = replica.append(office.epoch, no_op()).await.expect("it leads");
@@ -133,7 +133,7 @@ impl Drop for Bomb {
 fn a_proposer_that_is_no_more_stops_the_node() {
     let mut node = Whole::new(3, 2, &[]);
     let found = node.probe(|core| async move {
-        let office = core.controller.get().expect("core 0");
+        let office = core.controller.active.get().expect("core 0");
         let bomb = office.propose_only(|controller, _| controller.no_op().map(|()| Bomb));
         assert!(bomb.now_or_never().is_none(), "queued, and given up");
         // Nobody may wait for ever.

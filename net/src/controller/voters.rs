@@ -12,15 +12,16 @@ use wire::error_code::ErrorCode;
 use wire::msg::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
 
 use super::ActiveController;
+use super::ControllerCore;
 use super::elsewhere::in_office;
 use crate::calls::Failure;
 use crate::calls::quorum::{ChangeVoters, VotersChanged};
-use crate::core::{Core, Serve};
+use crate::core::Serve;
 use crate::peer::{Endpoint, PeerError};
 use crate::quorum::Proposal;
 
-impl Serve for ChangeVoters {
-    async fn serve(core: Rc<Core>, Self { change, patience }: Self) -> VotersChanged {
+impl Serve<ControllerCore> for ChangeVoters {
+    async fn serve(core: Rc<ControllerCore>, Self { change, patience }: Self) -> VotersChanged {
         let Some(office) = in_office(&core) else {
             return Err(Failure::bare(ErrorCode::NOT_LEADER_OR_FOLLOWER));
         };
@@ -88,7 +89,7 @@ impl ActiveController {
             client_software_name: "odradek",
             client_software_version: env!("CARGO_PKG_VERSION"),
         };
-        let answer = self.core.peers.ask(endpoint, &request, PATIENCE).await?;
+        let answer = self.core.peers.controllers.ask(endpoint, &request, PATIENCE).await?;
         let answer = answer.read::<ApiVersionsResponse<'_>>()?;
         let known = answer.supported_features.iter().find(|it| it.name == "kraft.version");
         // Who does not name the feature has it at 0.

@@ -15,7 +15,7 @@ use futures_channel::oneshot;
 use futures_util::future::{Either, select};
 use wire::primitives::Uuid;
 
-use super::no_host::NoHost;
+use crate::calls::no_host::NoHost;
 
 /// A coordinator, and what it needs beyond its log.
 pub(crate) trait Hosted: Coordinator + Sized + 'static {

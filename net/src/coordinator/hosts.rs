@@ -7,7 +7,7 @@ use std::rc::Rc;
 use engine::partition::Partition;
 
 use super::host::{Host, Hosted};
-use super::no_host::NoHost;
+use crate::calls::no_host::NoHost;
 
 /// By partition.
 pub(super) struct Hosts<S: Hosted>(RefCell<BTreeMap<i32, Rc<Host<S>>>>);

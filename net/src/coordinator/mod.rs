@@ -15,9 +15,9 @@ mod groups;
 mod host;
 mod hosts;
 mod load;
-pub(crate) mod no_host;
 pub mod open_txns;
 mod records;
+mod state;
 mod topic;
 mod topics;
 mod txns;
@@ -41,12 +41,12 @@ use wire::primitives::Uuid;
 pub(crate) use self::host::Host;
 use self::host::HostSettings;
 use self::hosts::Hosts;
-pub(crate) use self::no_host::NoHost;
+pub(crate) use self::state::CoordinatorCore;
 pub(crate) use self::topic::{CONSUMER_OFFSETS, TRANSACTION_STATE, new_topic, partition_of};
 use self::topics::Topics;
 pub(crate) use self::txns::{Transactions, add_partitions_elsewhere};
 use crate::calls::broker::Published;
-use crate::core::Core;
+pub(crate) use crate::calls::no_host::NoHost;
 
 /// The groups of one core.
 pub(crate) struct Groups {
@@ -94,7 +94,7 @@ impl Groups {
     }
 
     /// A partition has taken a role, perhaps the same one.
-    pub(crate) fn follow(&self, core: &Rc<Core>, partition: &Rc<Partition>) {
+    pub(crate) fn follow(&self, core: &Rc<CoordinatorCore>, partition: &Rc<Partition>) {
         if partition.topic() != CONSUMER_OFFSETS {
             return;
         }
@@ -112,7 +112,7 @@ impl Groups {
     }
 
     /// Reads the groups of a partition again, in which somebody else than they has written.
-    pub(crate) fn reload(&self, core: &Rc<Core>, partition: &Rc<Partition>) {
+    pub(crate) fn reload(&self, core: &Rc<CoordinatorCore>, partition: &Rc<Partition>) {
         if partition.topic() == CONSUMER_OFFSETS {
             self.count_ended(self.hosts.end(partition.partition().0));
             self.follow(core, partition);
@@ -142,7 +142,7 @@ impl Groups {
     }
 }
 
-fn host_settings(core: &Rc<Core>, partition: &Partition) -> HostSettings {
+fn host_settings(core: &Rc<CoordinatorCore>, partition: &Partition) -> HostSettings {
     let config = &core.node.config;
     let millis = |ms: i64| std::time::Duration::from_millis(u64::try_from(ms).unwrap_or(0));
     let codec = u8::try_from(config.offsets_topic_compression_codec).ok();
@@ -156,9 +156,9 @@ fn host_settings(core: &Rc<Core>, partition: &Partition) -> HostSettings {
 }
 
 /// A coordinator is cut off when the leader of its partition is.
-fn cut_off_check(core: &Rc<Core>, partition: &Partition) -> Box<dyn Fn() -> bool> {
+fn cut_off_check(core: &Rc<CoordinatorCore>, partition: &Partition) -> Box<dyn Fn() -> bool> {
     let key = PartitionKey { topic: partition.topic_id(), partition: partition.partition() };
-    let core = Rc::downgrade(core);
+    let core = Rc::downgrade(&core.broker);
     Box::new(move || core.upgrade().is_some_and(|core| core.in_sync.is_cut_off(&core, key)))
 }
 

@@ -28,7 +28,7 @@ struct Probed {
 }
 
 /// What a request has to do about one broker.
-pub(super) enum Step {
+pub(crate) enum Step {
     Nothing,
     /// Wait for another request's probe, at most until then.
     Join(flume::Receiver<()>, Instant),
@@ -38,7 +38,7 @@ pub(super) enum Step {
 
 impl Probes {
     /// A probe that this begins takes `timeout` at most.
-    pub(super) fn step(&self, id: BrokerId, now: Instant, timeout: Duration) -> Step {
+    pub(crate) fn step(&self, id: BrokerId, now: Instant, timeout: Duration) -> Step {
         let mut all = self.all();
         let probed = all.entry(id).or_insert(Probed {
             valid_until: now,
@@ -62,13 +62,13 @@ impl Probes {
     }
 
     /// Stores the result of a probe.
-    pub(super) fn note(&self, id: BrokerId, valid_until: Instant, ended_epoch: Option<i64>) {
+    pub(crate) fn note(&self, id: BrokerId, valid_until: Instant, ended_epoch: Option<i64>) {
         if let Some(probed) = self.all().get_mut(&id) {
             (probed.valid_until, probed.ended_epoch) = (valid_until, ended_epoch);
         }
     }
 
-    pub(super) fn has_ended(&self, id: BrokerId, epoch: i64) -> bool {
+    pub(crate) fn has_ended(&self, id: BrokerId, epoch: i64) -> bool {
         self.all().get(&id).is_some_and(|probed| probed.ended_epoch == Some(epoch))
     }
 

@@ -47,9 +47,13 @@ pub(crate) trait Host: Sized + 'static {
 
     fn rt(&self) -> &Rt;
     fn mesh(&self) -> &Mesh<Self>;
+}
+
+/// Handles what arrives at a core. It is not the [`Host`], which must not know the floors that serve.
+pub(crate) trait Receiver<H: Host> {
     /// Takes a request of core `from`, to be passed to [`serve`] as a future.
-    fn take_request(host: &Rc<Self>, from: CoreId, ticket: Ticket, request: Self::Request);
-    fn take_notice(host: &Rc<Self>, from: CoreId, notice: Self::Notice);
+    fn take_request(&self, from: CoreId, ticket: Ticket, request: H::Request);
+    fn take_notice(&self, from: CoreId, notice: H::Notice);
 }
 
 /// One message between two cores.
@@ -300,12 +304,12 @@ pub(crate) fn tell<H: Host>(host: &Rc<H>, to: CoreId, notice: H::Notice) {
 
 /// The receiving side of a core: runs until the node's mesh is taken down. A panic over one message
 /// is a defect that costs that message, not all that are to come.
-pub(crate) async fn run<H: Host>(host: Rc<H>) {
+pub(crate) async fn run<H: Host>(host: Rc<H>, receiver: impl Receiver<H>) {
     let take = |from: CoreId, msg| {
         if matches!(msg, Msg::End) {
             return ControlFlow::Break(());
         }
-        if catch_unwind(AssertUnwindSafe(|| take(&host, from, msg))).is_err() {
+        if catch_unwind(AssertUnwindSafe(|| take(&host, &receiver, from, msg))).is_err() {
             tracing::error!(from = from.0, "a message of another core could not be taken");
         }
         ControlFlow::Continue(())
@@ -336,9 +340,9 @@ async fn take_all<M: Send>(
 /// here.
 const MESSAGES_A_TURN: usize = 64;
 
-fn take<H: Host>(host: &Rc<H>, from: CoreId, msg: Msg<H>) {
+fn take<H: Host>(host: &Rc<H>, receiver: &impl Receiver<H>, from: CoreId, msg: Msg<H>) {
     match msg {
-        Msg::Request { ticket, request } => H::take_request(host, from, ticket, request),
+        Msg::Request { ticket, request } => receiver.take_request(from, ticket, request),
         Msg::Reply { ticket, reply } => {
             host.mesh().settle(ticket, reply.map_err(|Panicked| CallError::Panicked));
         }
@@ -348,7 +352,7 @@ fn take<H: Host>(host: &Rc<H>, from: CoreId, msg: Msg<H>) {
                 handle.abort();
             }
         }
-        Msg::Notice(notice) => H::take_notice(host, from, notice),
+        Msg::Notice(notice) => receiver.take_notice(from, notice),
         Msg::End => unreachable!("the loop ends there"),
     }
 }

@@ -8,7 +8,9 @@ use engine::rt::mesh;
 use futures_util::future::join_all;
 
 use super::*;
+use crate::api::ApiCore;
 use crate::calls::node::ClosePartitions;
+use crate::core::Floor;
 use crate::core::{Core, Notice};
 use crate::testing::Shell;
 
@@ -20,7 +22,7 @@ fn calls_to_a_core_that_has_stopped_fail() {
     let (rt, node) = (shell.cores[0].rt.clone(), Arc::clone(&shell.cores[0].node));
     // The other core takes no message any more, and its lane is full before it is gone.
     let [own, other] = <[_; 2]>::try_from(mesh(2, 64)).expect("two cores");
-    let caller = Core::new(rt, node, Rc::new(own));
+    let caller = ApiCore::new(Core::new(rt, node, Rc::new(own)));
     let calls: Vec<_> = (0..500).map(|_| caller.call(CoreId(1), ClosePartitions)).collect();
     let answered = Rc::new(Cell::new(0));
     let count = Rc::clone(&answered);
@@ -93,7 +95,7 @@ fn clerks_stay_for_the_next_calls_of_their_kind() {
     let before = idle().len();
     for at_once in [1, 1, 3, 2] {
         for _ in 0..at_once {
-            call_task::serve(core, CoreId(0), ticket, wait(core.rt.clone()));
+            call_task::serve::<Core, _>(core, CoreId(0), ticket, wait(core.rt.clone()));
         }
         shell.world.run_for(Duration::from_millis(10));
     }

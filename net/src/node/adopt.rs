@@ -25,10 +25,11 @@ use replication::controller::adopt::{AdoptPartition, AdoptTopic, AdoptTopics};
 use replication::cores::PartitionKey;
 use wire::primitives::Uuid;
 
+use crate::api::ApiCore;
 use crate::api::delete_records::delete_before;
 use crate::coordinator::open_txns::{self, Logged};
-use crate::core::Core;
-use crate::node::boot::{AdoptError, Dirs, Roles, random_id};
+use crate::dirs::{Dirs, random_id};
+use crate::node::boot::{AdoptError, Roles};
 
 /// What to take in: whole topics, all or none.
 #[derive(Clone, Debug, Default)]
@@ -76,7 +77,7 @@ pub fn adopt(config: &Config, adoption: Adoption) -> Result<(), crate::node::ser
 
 /// The errand itself, on core 0 of a node that has started.
 pub(crate) async fn run(
-    core: &Rc<Core>,
+    core: &Rc<ApiCore>,
     roles: &Roles,
     dirs: &Dirs,
     adoption: Adoption,
@@ -84,7 +85,7 @@ pub(crate) async fn run(
     let refused = |error: &dyn std::fmt::Display| AdoptError::Refused(error.to_string());
     let request = place(dirs, &adoption);
     let check = request.clone();
-    let controller = core.controller.get().ok_or_else(|| {
+    let controller = core.controller.active.get().ok_or_else(|| {
         refused(&"the controllers of this node's cluster are other nodes; take partitions in on one that is")
     })?;
     let checked = controller.read(|controller| controller.check_adoption(&check));
@@ -112,7 +113,7 @@ pub(crate) async fn run(
     match roles.broker.partitions().1.saturating_sub(offline) {
         0 => {
             let topics = adoption.topics.iter().map(|topic| topic.name.clone()).collect();
-            open_txns::end_adopted(core, &topics, adoption.transactions.clone()).await;
+            open_txns::end_adopted(&core.coordinator, &topics, adoption.transactions.clone()).await;
             keep_starts(core, &adoption).await
         }
         lost => Err(AdoptError::Offline(lost)),
@@ -121,7 +122,7 @@ pub(crate) async fn run(
 
 /// Restores the start offsets of partitions: the files alone still contain records that were
 /// deleted below.
-async fn keep_starts(core: &Rc<Core>, adoption: &Adoption) -> Result<(), AdoptError> {
+async fn keep_starts(core: &Rc<ApiCore>, adoption: &Adoption) -> Result<(), AdoptError> {
     let image = core.image();
     let mut kept = Vec::new();
     for topic in &adoption.topics {

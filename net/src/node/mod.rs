@@ -2,6 +2,7 @@
 
 pub mod adopt;
 pub mod boot;
+pub(crate) mod dispatch;
 pub mod limits;
 mod placement;
 mod principals;

@@ -21,7 +21,7 @@ pub(crate) fn start(handle: Handle, admin: Option<Port>) -> io::Result<()> {
     };
     let watch = move || {
         if let Some(port) = admin {
-            runtime.spawn(port.serve(handle.clone()));
+            runtime.spawn(port.serve(handle.admin.clone()));
         }
         runtime.block_on(watch(handle, signals));
     };

@@ -11,6 +11,8 @@
 mod channel;
 mod connect;
 mod login;
+mod probe;
+mod state;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -24,6 +26,7 @@ use engine::rt::{Instant, Rt};
 use wire::schema::Message;
 
 pub(crate) use self::channel::{Answer, Channel, ChannelOptions, PeerError};
+pub(crate) use self::state::PeerCore;
 use crate::core::certificates::Outgoing;
 
 /// A core's connections for small requests. One request at a time is on a connection, so that a slow one

@@ -19,8 +19,8 @@ use replication::quorum::Loss;
 use super::files::{BlankMark, MetaFiles, failed};
 use super::replay::Replayed;
 use super::synced_end::{SyncedEnd, SyncedEndFile};
-use crate::node::boot::dirs::random_id;
-use crate::node::boot::error::BootError;
+use crate::boot_error::BootError;
+use crate::dirs::random_id;
 
 /// Fails unless the log has all that this node has recorded as synced.
 pub(crate) fn check_end(replayed: &Replayed, file: &SyncedEndFile) -> Result<(), BootError> {

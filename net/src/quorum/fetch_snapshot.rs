@@ -16,7 +16,7 @@ use super::Replica;
 use super::files::SNAPSHOT_MAX;
 use super::follow::{Trouble, defect};
 use crate::core::deadlines::millis;
-use crate::node::boot::dirs::METADATA_TOPIC;
+use crate::dirs::METADATA_TOPIC;
 use crate::peer::Channel;
 
 impl Replica {

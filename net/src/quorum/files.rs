@@ -13,8 +13,8 @@ use replication::quorum::snapshot::{self, Snapshot, SnapshotId};
 use replication::quorum::{DataVersion, ElectionState, ElectionStateError, Loss};
 use replication::record::{self, Content, ControlRecord};
 
-use crate::node::boot::dirs::METADATA_TOPIC;
-use crate::node::boot::error::BootError;
+use crate::boot_error::BootError;
+use crate::dirs::METADATA_TOPIC;
 
 /// The directory, which need not exist.
 #[derive(Clone, Debug)]

@@ -27,9 +27,9 @@ use wire::primitives::Uuid;
 
 use super::leader_address::{LeaderAddress, LeaderAddresses};
 use super::{Replica, monotonic};
+use crate::boot_error::BootError;
 use crate::core::deadlines::millis;
-use crate::node::boot::dirs::METADATA_TOPIC;
-use crate::node::boot::error::BootError;
+use crate::dirs::METADATA_TOPIC;
 use crate::peer::{Answer, Channel, Endpoint, PeerError, Peers};
 
 /// What a node knows of those that it follows.

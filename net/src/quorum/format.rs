@@ -11,8 +11,8 @@ use replication::quorum::{QuorumConfig, format};
 use replication::record::MetadataRecord;
 
 use super::files::{MetaFiles, SNAPSHOT_MAX, failed, read_if_there};
-use crate::node::boot::dirs::Dirs;
-use crate::node::boot::error::BootError;
+use crate::boot_error::BootError;
+use crate::dirs::Dirs;
 
 /// Writes it.
 pub(crate) async fn write(

@@ -20,8 +20,8 @@ use wire::primitives::Uuid;
 
 use super::files::MetaFiles;
 use super::synced_end::{SyncedEnd, SyncedEndFile};
+use crate::boot_error::BootError;
 use crate::core::node::Listening;
-use crate::node::boot::error::BootError;
 
 /// The open log.
 pub(crate) struct MetaLog {

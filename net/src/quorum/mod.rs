@@ -28,6 +28,7 @@ pub(crate) mod replay;
 pub(crate) mod serve;
 mod snapshots;
 mod speak;
+mod state;
 mod synced_end;
 mod uncommitted;
 
@@ -58,19 +59,20 @@ use self::moved::Moved;
 pub(crate) use self::open::classify;
 use self::replay::{Checked, Removed, none_removed};
 use self::snapshots::Snapshots;
+pub(crate) use self::state::QuorumCore;
 use self::synced_end::SyncedEnd;
 pub(crate) use self::synced_end::SyncedEndFile;
 pub(crate) use self::uncommitted::Proposal;
 use self::uncommitted::{Batch, Uncommitted};
+use crate::boot_error::BootError;
 use crate::calls::metadata::ProposeError;
 use crate::core::Core;
 use crate::core::deadlines::millis;
-use crate::node::boot::dirs::Dirs;
-use crate::node::boot::error::BootError;
+use crate::dirs::Dirs;
 
 /// The replica, on core 0.
 pub(crate) struct Replica {
-    pub(crate) core: Rc<Core>,
+    pub(crate) core: Rc<QuorumCore>,
     log: MetaLog,
     quorum: RefCell<Quorum>,
     /// Held from an event of the quorum until all that it leads to is done.
@@ -107,7 +109,7 @@ impl Replica {
     /// Opens and replays the log, and takes the lead. Also returns the topics that the log removes,
     /// and what wakes whoever puts commits into effect.
     pub(crate) async fn start(
-        core: &Rc<Core>,
+        core: &Rc<QuorumCore>,
         dirs: &Dirs,
         checked: Checked,
     ) -> Result<(Rc<Self>, Removed, flume::Receiver<()>), BootError> {

@@ -14,9 +14,9 @@ use super::log::{MetaLog, topic_config};
 use super::replay::{Checked, Replayed, Scan};
 use super::synced_end::SyncedEndFile;
 use super::{damage, format};
+use crate::boot_error::BootError;
 use crate::core::Core;
-use crate::node::boot::dirs::{Dirs, METADATA_TOPIC};
-use crate::node::boot::error::BootError;
+use crate::dirs::{Dirs, METADATA_TOPIC};
 
 /// Opens the log. The replay of the check is reused, unless the journal or recovery has changed the log's end.
 pub(super) async fn open(

@@ -18,7 +18,7 @@ use replication::quorum::{Recovered, format};
 use replication::record::{self, Content, MetadataRecord, OpenError};
 
 use super::files::{MetaFiles, failed};
-use crate::node::boot::error::BootError;
+use crate::boot_error::BootError;
 
 /// What the check found out on its way.
 pub(crate) struct Checked {

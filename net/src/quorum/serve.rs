@@ -13,43 +13,35 @@ use replication::fact::{Fact, MetadataFetch};
 use replication::quorum::{Answer, Event, Fault, Known, Request, RequestId, SnapshotId};
 use wire::error_code::ErrorCode;
 
+use super::QuorumCore;
 use super::Replica;
 use super::leader_address::LeaderAddress;
+use crate::boot_error::BootError;
 use crate::calls::quorum::{
-    AskVoter, AwaitMetadataLog, KnownLeader, Leader, MetadataFound, MetadataLogRead, NameLeader,
-    ReadMetadataLog, ReadSnapshot, SnapshotRead, VoterAnswer, WhoLeads,
+    AskVoter, AwaitMetadataLog, KnownLeader, MetadataFound, MetadataLogRead, NameLeader,
+    ReadMetadataLog, ReadSnapshot, SnapshotRead, VoterAnswer,
 };
-use crate::core::{Core, Serve};
-use crate::node::boot::error::BootError;
+use crate::core::Serve;
 use crate::peer::Endpoint;
 
-impl Serve for WhoLeads {
-    async fn serve(core: Rc<Core>, _: Self) -> Leader {
-        let leader = core.replica.get()?.quorum.borrow().leader()?;
-        // A node that has just been elected decides nothing until its controller is in office.
-        let decides = || core.controller.get().is_some_and(|office| office.decides());
-        (leader != core.node.id || decides()).then_some(leader)
-    }
-}
-
-impl Serve for ReadMetadataLog {
-    async fn serve(core: Rc<Core>, asked: Self) -> Option<MetadataLogRead> {
+impl Serve<QuorumCore> for ReadMetadataLog {
+    async fn serve(core: Rc<QuorumCore>, asked: Self) -> Option<MetadataLogRead> {
         let replica = core.replica.get()?;
         Some(replica.read_for(&asked).await)
     }
 }
 
-impl Serve for AwaitMetadataLog {
-    async fn serve(core: Rc<Core>, Self(turn): Self) {
+impl Serve<QuorumCore> for AwaitMetadataLog {
+    async fn serve(core: Rc<QuorumCore>, Self(turn): Self) {
         if let Some(replica) = core.replica.get() {
             replica.moved.since(turn).await;
         }
     }
 }
 
-impl Serve for AskVoter {
+impl Serve<QuorumCore> for AskVoter {
     async fn serve(
-        core: Rc<Core>,
+        core: Rc<QuorumCore>,
         Self { request, listener, leader_endpoints }: Self,
     ) -> VoterAnswer {
         let replica = core.replica.get()?;
@@ -79,14 +71,14 @@ impl Serve for AskVoter {
     }
 }
 
-impl Serve for NameLeader {
-    async fn serve(core: Rc<Core>, Self { listener }: Self) -> Option<KnownLeader> {
+impl Serve<QuorumCore> for NameLeader {
+    async fn serve(core: Rc<QuorumCore>, Self { listener }: Self) -> Option<KnownLeader> {
         Some(core.replica.get()?.known_leader(&listener, None))
     }
 }
 
-impl Serve for ReadSnapshot {
-    async fn serve(core: Rc<Core>, asked: Self) -> Option<SnapshotRead> {
+impl Serve<QuorumCore> for ReadSnapshot {
+    async fn serve(core: Rc<QuorumCore>, asked: Self) -> Option<SnapshotRead> {
         let replica = core.replica.get()?;
         let found = replica.read_snapshot(&asked).await;
         if let Some(key) = asked.replica.filter(|_| found.is_ok()) {
@@ -99,6 +91,11 @@ impl Serve for ReadSnapshot {
 }
 
 impl Replica {
+    /// The leader of the quorum, if this node knows one.
+    pub(crate) fn leader(&self) -> Option<BrokerId> {
+        self.quorum.borrow().leader()
+    }
+
     /// Who leads, and its address for who comes by `listener`. Kafka's nodes stop when a response names a leader
     /// that they have no address for, or names the `follower` itself, which may have led before it lost its disk.
     fn known_leader(&self, listener: &str, follower: Option<BrokerId>) -> KnownLeader {

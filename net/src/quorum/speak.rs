@@ -28,7 +28,7 @@ impl Replica {
         let replica = Rc::clone(self);
         self.sending.set(self.sending.get() + 1);
         let asking = async move {
-            let (peers, node) = (&replica.core.lifeline, &replica.core.node);
+            let (peers, node) = (&replica.core.peers.heartbeats, &replica.core.node);
             let voter = Voter { peers, endpoint: &endpoint, node, id: to };
             let mut answer = voter.ask(&request).await;
             // The connection was kept from before that node was started again. An election waits for this.

@@ -20,7 +20,7 @@ use engine::ids::{LeaderEpoch, Offset};
 use engine::rt::{File, OpenMode, Rt};
 
 use super::files::{MetaFiles, read_if_there};
-use crate::node::boot::error::BootError;
+use crate::boot_error::BootError;
 
 /// What the file says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

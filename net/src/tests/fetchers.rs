@@ -14,7 +14,7 @@ use wire::error_code::ErrorCode;
 use wire::msg::delete_topics::{DeleteTopicState, DeleteTopicsRequest};
 
 use super::replicas::create;
-use crate::core::Core;
+use crate::api::ApiCore;
 use crate::node::boot::{self, Handle, Probe};
 use crate::testing::{Client, Lines};
 
@@ -42,7 +42,7 @@ impl Pair {
         let (leader, follower) = (world.add_node(1), world.add_node(1));
         let observed = Arc::<Mutex<_>>::default();
         let sink = Arc::clone(&observed);
-        let watch = async move |core: Rc<Core>| {
+        let watch = async move |core: Rc<ApiCore>| {
             loop {
                 let image = core.image();
                 let partition = image.topics().named("t").and_then(|t| t.partition(PartitionId(0)));

@@ -30,8 +30,8 @@ use wire::msg::offset_commit::{
 use wire::msg::offset_fetch::{OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchResponse};
 use wire::primitives::Uuid;
 
+use crate::api::ApiCore;
 use crate::coordinator::{CONSUMER_OFFSETS, NoHost};
-use crate::core::Core;
 use crate::testing::{Client, Lines, Whole, frame};
 
 /// Asks until there is a coordinator: the first question makes the topic.
@@ -270,12 +270,12 @@ fn what_is_told_of_groups_outlives_a_power_loss() {
 }
 
 /// The partition of all groups, once they are served.
-async fn served_groups(core: &Core) -> Rc<Partition> {
+async fn served_groups(core: &ApiCore) -> Rc<Partition> {
     loop {
         let open = core.partitions.all_open();
         let found = open.into_iter().find(|(_, partition)| partition.topic() == CONSUMER_OFFSETS);
         if let Some((_, partition)) = found
-            && core.groups.host(0).is_ok()
+            && core.coordinator.groups.host(0).is_ok()
         {
             return partition;
         }
@@ -284,11 +284,11 @@ async fn served_groups(core: &Core) -> Rc<Partition> {
 }
 
 /// Commits an offset and waits for its record, not for its answer.
-async fn commit_unanswered(core: &Core, offset: i64) {
+async fn commit_unanswered(core: &ApiCore, offset: i64) {
     let offsets = vec![NewOffset { topic: "t".into(), offset, ..NewOffset::default() }];
     let request =
         CommitRequest { group: "g".into(), generation: -1, offsets, ..CommitRequest::default() };
-    let host = core.groups.host(0).expect("it serves");
+    let host = core.coordinator.groups.host(0).expect("it serves");
     let answer = host.ask(|shard, now, ticket| shard.commit(now, ticket, &request));
     assert!(answer.now_or_never().is_none(), "the other replica does not have it");
     core.rt.sleep(Duration::from_secs(1)).await;
@@ -323,18 +323,18 @@ fn a_new_coordinator_serves_what_all_replicas_have() {
             let epoch = LeaderEpoch(first + later);
             let spec = LeaderSpec { epoch, acks: others_have(Offset::ZERO) };
             partition.become_leader(spec).expect("a new epoch");
-            core.groups.follow(&core, &partition);
+            core.coordinator.groups.follow(&core.coordinator, &partition);
         };
         lead(1);
         served_groups(&core).await;
         commit_unanswered(&core, 9).await;
         lead(2);
         core.rt.sleep(Duration::from_secs(1)).await;
-        let before = core.groups.host(0).err();
+        let before = core.coordinator.groups.host(0).err();
         let log_end = partition.offsets().log_end;
         partition.set_ack_limit(partition.leader_epoch(), others_have(log_end));
         served_groups(&core).await;
-        let host = core.groups.host(0).expect("it serves");
+        let host = core.coordinator.groups.host(0).expect("it serves");
         let offset = |offset: &coordinator::group::CommittedOffset| offset.offset;
         (before, host.read(|shard| shard.offset("g", "t", Uuid::ZERO, 0).map(offset)).await)
     });
@@ -350,7 +350,7 @@ fn groups_stay_when_a_replica_falls_behind() {
         let epoch = LeaderEpoch(partition.leader_epoch().0 + 1);
         let lead = |acks| {
             partition.become_leader(LeaderSpec { epoch, acks }).expect("its own epoch");
-            core.groups.follow(&core, &partition);
+            core.coordinator.groups.follow(&core.coordinator, &partition);
         };
         lead(others_have(Offset::ZERO));
         served_groups(&core).await;
@@ -361,7 +361,7 @@ fn groups_stay_when_a_replica_falls_behind() {
         let shortage = Some(Shortage { isr: 1, min: 2 });
         lead(AckLimit { shortage, ..others_have(log_end) });
         core.rt.sleep(Duration::from_secs(1)).await;
-        core.groups.host(0).err()
+        core.coordinator.groups.host(0).err()
     });
     node.boot();
     assert_eq!(node.taken(&found), None);

@@ -22,16 +22,16 @@ use wire::primitives::Uuid;
 
 use super::replicas::create;
 use super::{fetch, produce};
+use crate::api::ApiCore;
 use crate::broker::availability::set_damaged;
 use crate::controller::link::ControllerLink;
-use crate::core::Core;
 use crate::core::node::supported_features;
 use crate::node::boot::{self, Handle};
 use crate::testing::{Client, Lines, Whole};
 
 thread_local! {
     /// Core 0 of each node that has started. The simulated nodes run on the test's thread.
-    static CORES: RefCell<BTreeMap<usize, Weak<Core>>> = const { RefCell::new(BTreeMap::new()) };
+    static CORES: RefCell<BTreeMap<usize, Weak<ApiCore>>> = const { RefCell::new(BTreeMap::new()) };
 }
 
 /// Node 0 is the controller. Topic `t` has one partition on brokers 1 to 3, with `min.insync.replicas=2`.
@@ -83,7 +83,7 @@ impl Cluster {
             .set("controller.listener.names=CONTROLLER")
             .set("odradek.journal.bytes=0");
         let builder = own.iter().chain(&self.settings).fold(builder, |all, set| all.set(set));
-        let probe = move |core: Rc<Core>| {
+        let probe = move |core: Rc<ApiCore>| {
             CORES.with_borrow_mut(|cores| cores.insert(node, Rc::downgrade(&core)));
         };
         CORES.with_borrow_mut(|cores| cores.remove(&node));
@@ -174,7 +174,7 @@ impl Cluster {
     }
 
     fn why_not_ready(&self, node: usize) -> Vec<String> {
-        let report = self.handles[&node].ask(false).expect("it runs");
+        let report = self.handles[&node].admin.ask(false).expect("it runs");
         self.world.run_until(SOON, || !report.is_empty());
         crate::admin::health::missing(&report.try_recv().expect("a report"))
     }
@@ -186,7 +186,7 @@ impl Cluster {
     }
 }
 
-fn core(node: usize) -> Rc<Core> {
+fn core(node: usize) -> Rc<ApiCore> {
     CORES.with_borrow(|cores| cores[&node].upgrade()).expect("the node runs")
 }
 
@@ -300,13 +300,13 @@ fn the_last_replica_in_sync_serves_reads_from_a_full_disk() {
 #[test]
 fn damaged_replicas_step_back_except_the_last_and_return() {
     let cluster = Cluster::start(&[]).filled();
-    set_damaged(&core(1), key(), true);
+    set_damaged(&core(1).broker, key(), true);
     cluster.expect(SECOND, |it| has_left(it, 1));
-    (2..=3).for_each(|node| set_damaged(&core(node), key(), true));
+    (2..=3).for_each(|node| set_damaged(&core(node).broker, key(), true));
     cluster.world.run_for(SOON);
     let [last] = state().isr[..] else { panic!("{:?}", state()) };
     assert_eq!(cluster.high_watermark(last.0 as usize), (ErrorCode::NONE, 4));
-    (1..=3).for_each(|node| set_damaged(&core(node), key(), false));
+    (1..=3).for_each(|node| set_damaged(&core(node).broker, key(), false));
     cluster.expect_all_records();
 }
 
@@ -368,7 +368,7 @@ fn preferred_elections_go_on_at_once_after_a_full_batch() {
     let mut node = Whole::new(1, 1, &["leader.imbalance.check.interval.seconds=30"]);
     let preferred = node.probe(async |core| {
         // Two brokers that exist at the controller only, so that no log is opened.
-        let link = ControllerLink::of(&core);
+        let link = ControllerLink::of(&core.controller);
         let mut beats = Vec::new();
         for id in [2, 3] {
             let request = RegisterBroker {

@@ -31,10 +31,11 @@ use wire::msg::metadata::{MetadataRequest, MetadataRequestTopic, MetadataRespons
 use wire::primitives::{Records, Uuid};
 
 use super::{batch, produce};
+use crate::api::ApiCore;
 use crate::calls::logs::{ListOffset, ListOffsets};
 use crate::calls::node::ClosePartitions;
 use crate::controller::link::ControllerLink;
-use crate::core::Core;
+use crate::core::Floor;
 use crate::core::node::supported_features;
 use crate::testing::{Client, Whole, frame};
 
@@ -42,7 +43,7 @@ use crate::testing::{Client, Whole, frame};
 const OTHER: BrokerId = BrokerId(2);
 
 /// Registers the other broker, reachable at `addr`, and keeps it alive for ever; answers its epoch.
-pub(super) async fn join_other(core: Rc<Core>, addr: SocketAddr) -> i64 {
+pub(super) async fn join_other(core: Rc<ApiCore>, addr: SocketAddr) -> i64 {
     let endpoint = Endpoint {
         name: "PLAINTEXT".into(),
         host: addr.ip().to_string().into(),
@@ -59,7 +60,7 @@ pub(super) async fn join_other(core: Rc<Core>, addr: SocketAddr) -> i64 {
         directories: vec![Uuid([8; 16])],
         previous_epoch: -1,
     };
-    let epoch = ControllerLink::of(&core).register(request).await.expect("registered");
+    let epoch = ControllerLink::of(&core.controller).register(request).await.expect("registered");
     let living = Rc::clone(&core);
     let living = async move {
         loop {
@@ -73,7 +74,7 @@ pub(super) async fn join_other(core: Rc<Core>, addr: SocketAddr) -> i64 {
                 cordoned_directories: Some(Vec::new()),
                 log_ends: None,
             };
-            ControllerLink::of(&living).heartbeat(beat).await.expect("it is registered");
+            ControllerLink::of(&living.controller).heartbeat(beat).await.expect("it is registered");
             living.rt.sleep(Duration::from_secs(1)).await;
         }
     };

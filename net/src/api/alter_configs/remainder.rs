@@ -14,9 +14,9 @@ use wire::writer::Writer;
 
 use super::Altered;
 use crate::api::Cx;
-use crate::api::errors::Failure;
 use crate::api::forward::send;
 use crate::conn::reply::Refusal;
+use crate::error_codes::Failure;
 
 /// What the controller made of the resources; none if this node has become the active controller meanwhile.
 pub(super) async fn forward(

@@ -14,7 +14,6 @@ use wire::primitives::{self, Uuid};
 
 use super::plan::{Plan, SessionUse, Slot};
 use crate::api::Cx;
-use crate::api::errors::{Coded, told_to_fetch};
 use crate::api::fetch::session;
 use crate::api::leaders::Leaders;
 use crate::calls::Parts;
@@ -22,6 +21,7 @@ use crate::calls::fetch::{Fetched, Found};
 use crate::calls::sessions::{Opening, Said, SessionAnswer, SessionCall, TopicRef};
 use crate::conn::budget::Ticket;
 use crate::conn::reply::{Records, Reply};
+use crate::error_codes::{Coded, told_to_fetch};
 
 /// An answer that is nothing but an error of the session.
 pub(super) fn refusal(cx: &Cx, code: ErrorCode) -> Reply {

@@ -9,15 +9,16 @@ use engine::rt::sim::Plant;
 use futures_util::future::join_all;
 use wire::error_code::ErrorCode;
 
-use crate::api::errors::Coded;
-use crate::api::leadership::{self, Access};
+use crate::api::ApiCore;
+use crate::broker::leadership::{self, Access};
 use crate::calls::Parts;
 use crate::calls::fetch::{FetchCall, FetchPart, FetchStep, Fetched, Found, Grant};
 use crate::core::replica_throttle::Side;
 use crate::core::{Core, Serve};
+use crate::error_codes::Coded;
 
-impl Serve for FetchCall {
-    async fn serve(core: Rc<Core>, call: Self) -> Fetched {
+impl Serve<ApiCore> for FetchCall {
+    async fn serve(core: Rc<ApiCore>, call: Self) -> Fetched {
         let replica = call.replica;
         let throttle = replica.and_then(|_| core.replica_throttle(Side::Leader));
         let Some((replica, throttle)) = replica.zip(throttle) else {
@@ -31,7 +32,7 @@ impl Serve for FetchCall {
         };
         let has_to_wait = !throttle.wait(now).is_zero();
         let waits = |part: &FetchPart| {
-            has_to_wait && is_named(part) && !core.in_sync.has_member(part.key, replica.id)
+            has_to_wait && is_named(part) && !core.broker.in_sync.has_member(part.key, replica.id)
         };
         let parts = call.parts.clone();
         let found = serve(&core, call, waits).await;
@@ -43,7 +44,7 @@ impl Serve for FetchCall {
 }
 
 /// Looks, and reads where that is asked for. Partitions for which `waits` holds have nothing now.
-async fn serve(core: &Rc<Core>, call: FetchCall, waits: impl Fn(&FetchPart) -> bool) -> Fetched {
+async fn serve(core: &Rc<ApiCore>, call: FetchCall, waits: impl Fn(&FetchPart) -> bool) -> Fetched {
     let look = |part: &FetchPart| {
         let mut found = look(core, part, &call)?;
         if waits(part) {
@@ -89,17 +90,17 @@ async fn serve(core: &Rc<Core>, call: FetchCall, waits: impl Fn(&FetchPart) -> b
 }
 
 /// Looks up the available records without any I/O.
-fn look(core: &Core, part: &FetchPart, call: &FetchCall) -> Result<Found, ErrorCode> {
+fn look(core: &ApiCore, part: &FetchPart, call: &FetchCall) -> Result<Found, ErrorCode> {
     let access = Access {
         current_epoch: compared(core, part.want.epoch),
         read_epoch: part.want.last_epoch,
         from_followers: call.from_followers,
         is_replica: call.replica.is_some(),
     };
-    let partition = leadership::open(core, part.key, access)?;
+    let partition = leadership::open(&core.broker, part.key, access)?;
     let replica = call.replica.map(|replica| (replica, core.image()));
     if let Some((replica, image)) = &replica
-        && !core.in_sync.knows(part, *replica, image)
+        && !core.broker.in_sync.knows(part, *replica, image)
     {
         return Err(match part.want.epoch {
             LeaderEpoch::NONE => ErrorCode::NOT_LEADER_OR_FOLLOWER,
@@ -116,7 +117,7 @@ fn look(core: &Core, part: &FetchPart, call: &FetchCall) -> Result<Found, ErrorC
         }
     }
     if let Some((replica, image)) = replica.filter(|(replica, _)| replica.is_news) {
-        core.in_sync.fetched(core, part, replica, &partition, &image);
+        core.broker.in_sync.fetched(&core.broker, part, replica, &partition, &image);
         found.offsets = Some(partition.offsets());
     }
     if call.from_followers && !partition.is_leader() && part.want.from > partition.offsets().log_end
@@ -125,7 +126,7 @@ fn look(core: &Core, part: &FetchPart, call: &FetchCall) -> Result<Found, ErrorC
         return Err(ErrorCode::OFFSET_NOT_AVAILABLE);
     }
     if let Some(rack) = &call.rack {
-        found.nearer = core.in_sync.nearer(core, part, rack);
+        found.nearer = core.broker.in_sync.nearer(core, part, rack);
         if found.nearer.is_some() {
             return Ok(found);
         }

@@ -15,7 +15,6 @@ use wire::primitives::Uuid;
 use super::owner::{granted_bytes, grants, has_enough};
 use crate::api::Cx;
 use crate::api::authz::{CLUSTER, Operation, ResourceKind};
-use crate::api::errors::Coded;
 use crate::api::fetch::session;
 use crate::api::scatter::Scatter;
 use crate::calls::Parts;
@@ -26,6 +25,7 @@ use crate::calls::sessions::{Asked, Resumed, Resuming, SessionAnswer, SessionCal
 use crate::conn::budget::{PRESSED_BYTES, Pinned, Ticket};
 use crate::conn::read::Frame;
 use crate::conn::reply::Refusal;
+use crate::error_codes::Coded;
 
 /// The parts of a request that outlive its buffer.
 pub(super) struct Request {
@@ -329,8 +329,8 @@ impl Plan {
 
 fn pinned(cx: &Cx, replica: Option<FetchingReplica>) -> &Pinned {
     match replica {
-        Some(_) => &cx.core.pinned_by_replicas,
-        None => &cx.core.pinned,
+        Some(_) => &cx.core.conns.pinned_by_replicas,
+        None => &cx.core.conns.pinned,
     }
 }
 

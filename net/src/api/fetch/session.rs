@@ -11,19 +11,21 @@ use std::rc::Rc;
 
 use engine::ids::CoreId;
 
+use crate::api::ApiCore;
 use crate::calls::sessions::{SessionAnswer, SessionCall, SessionError, SessionOutcome};
-use crate::core::{Core, Serve};
+use crate::core::Floor;
+use crate::core::Serve;
 
 /// Asks the core that holds session `id`.
-pub(crate) async fn ask(core: &Rc<Core>, id: i32, call: SessionCall) -> SessionOutcome {
+pub(crate) async fn ask(core: &Rc<ApiCore>, id: i32, call: SessionCall) -> SessionOutcome {
     let home = home(id, core.cores()).ok_or(SessionError::NotFound)?;
     // A core that cannot answer has lost its sessions.
     core.call(home, call).await.unwrap_or(Err(SessionError::NotFound))
 }
 
 /// The holder's side.
-impl Serve for SessionCall {
-    async fn serve(core: Rc<Core>, call: Self) -> SessionOutcome {
+impl Serve<ApiCore> for SessionCall {
+    async fn serve(core: Rc<ApiCore>, call: Self) -> SessionOutcome {
         let now = core.rt.now();
         let mut sessions = core.sessions.borrow_mut();
         match call {

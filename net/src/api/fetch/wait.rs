@@ -15,10 +15,11 @@ use wire::error_code::ErrorCode;
 
 use super::owner::compared;
 use super::plan::Plan;
+use crate::api::ApiCore;
 use crate::api::Cx;
-use crate::api::leadership::{self, Access};
+use crate::broker::leadership::{self, Access};
 use crate::calls::fetch::{FetchWait, Found, WaitPart};
-use crate::core::{Core, Serve};
+use crate::core::Serve;
 
 impl Plan {
     /// Resolves when it is worth looking again, or there is no time left.
@@ -69,8 +70,8 @@ impl Plan {
 }
 
 /// The owner's side of waiting.
-impl Serve for FetchWait {
-    async fn serve(core: Rc<Core>, call: Self) {
+impl Serve<ApiCore> for FetchWait {
+    async fn serve(core: Rc<ApiCore>, call: Self) {
         let Self { parts, bound, from_followers, need } = call;
         let is_replica = bound == ReadBound::LogEnd;
         let access = Access { from_followers, is_replica, ..Access::LEADER };
@@ -109,9 +110,9 @@ impl Serve for FetchWait {
 }
 
 /// The partition, if its state is still what the client knows.
-fn served(core: &Core, part: &WaitPart, access: Access) -> Option<Rc<Partition>> {
+fn served(core: &ApiCore, part: &WaitPart, access: Access) -> Option<Rc<Partition>> {
     let current_epoch = compared(core, part.epoch);
-    leadership::open(core, part.key, Access { current_epoch, ..access }).ok()
+    leadership::open(&core.broker, part.key, Access { current_epoch, ..access }).ok()
 }
 
 /// Waits for one partition; answers with its slot and the leader epoch from before.

@@ -15,14 +15,14 @@ use replication::cores::PartitionKey;
 use wire::error_code::ErrorCode;
 
 use super::Begun;
+use crate::api::ApiCore;
 use crate::calls::produce::{ProduceRefusal, Produced};
 use crate::calls::{Failure, Parts};
-use crate::core::Core;
 
 /// Waits until each append is committed in the epoch in which it was made, or has failed.
-pub(super) async fn wait(core: &Core, appends: Parts<Begun>, timeout: Duration) -> Produced {
+pub(super) async fn wait(core: &ApiCore, appends: Parts<Begun>, timeout: Duration) -> Produced {
     let now = core.rt.now();
-    core.followed.pace.note_clients(now);
+    core.broker.followed.pace.note_clients(now);
     let deadline = now + timeout;
     let mut timer = core.deadlines.at(deadline.min(now + CHECK_INTERVAL));
     let mut outcomes = Parts::with_capacity(appends.len());
@@ -48,7 +48,7 @@ pub(super) async fn wait(core: &Core, appends: Parts<Begun>, timeout: Duration) 
 
 type Outcome = Result<Appended, ProduceRefusal>;
 
-async fn watch_all(core: &Core, appends: Vec<Begun>, deadline: Instant) -> Vec<Outcome> {
+async fn watch_all(core: &ApiCore, appends: Vec<Begun>, deadline: Instant) -> Vec<Outcome> {
     let waits = appends.into_iter().map(|append| watch(core, append, deadline));
     if core.rt.planted(Plant::LateEpoch) {
         let mut outcomes = Vec::new();
@@ -60,7 +60,7 @@ async fn watch_all(core: &Core, appends: Vec<Begun>, deadline: Instant) -> Vec<O
     join_all(waits).await
 }
 
-async fn watch(core: &Core, append: Begun, deadline: Instant) -> Outcome {
+async fn watch(core: &ApiCore, append: Begun, deadline: Instant) -> Outcome {
     let (appended, partition) = append?;
     let key = PartitionKey { topic: partition.topic_id(), partition: partition.partition() };
     let mut acked = partition.acked(match core.rt.planted(Plant::LateEpoch) {
@@ -75,7 +75,7 @@ async fn watch(core: &Core, append: Begun, deadline: Instant) -> Outcome {
         if core.rt.now() >= deadline {
             return Err(Failure::bare(ErrorCode::REQUEST_TIMED_OUT).into());
         }
-        if core.in_sync.is_cut_off(core, key) {
+        if core.broker.in_sync.is_cut_off(core, key) {
             return Err(Failure::bare(ErrorCode::NOT_LEADER_OR_FOLLOWER).into());
         }
     }

@@ -13,24 +13,25 @@ use futures_util::future::join_all;
 use wire::error_code::ErrorCode;
 
 use super::{Begun, append, append_now, options, writable};
+use crate::api::ApiCore;
 use crate::api::txns;
 use crate::calls::produce::ProducePart;
 use crate::calls::transactions::ProducingTxn;
 use crate::calls::{Failure, Parts};
-use crate::core::Core;
 
 /// What a partition's records may begin with.
 type Checked = Result<Option<TxnCheck>, Failure>;
 
 /// Appends the parts of one request, in the order in which the producer has sent its requests.
 pub(super) async fn append_all(
-    core: &Rc<Core>,
+    core: &Rc<ApiCore>,
     txn: &ProducingTxn,
     parts: Parts<ProducePart>,
     acks: Acks,
 ) -> Parts<Begun> {
     let producers: Vec<_> = parts.iter().map(producer).collect();
-    let mut turn = producers.iter().flatten().next().map(|of| core.transactions.turns.take(of.id));
+    let mut turn =
+        producers.iter().flatten().next().map(|of| core.coordinator.transactions.turns.take(of.id));
     if let Some(turn) = &mut turn {
         turn.come().await;
     }
@@ -57,7 +58,7 @@ fn producer(part: &ProducePart) -> Option<Producer> {
 
 /// Has the coordinator confirm the transaction where it has no records yet.
 async fn check(
-    core: &Rc<Core>,
+    core: &Rc<ApiCore>,
     txn: &ProducingTxn,
     parts: &[ProducePart],
     producers: &[Option<Producer>],

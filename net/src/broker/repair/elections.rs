@@ -16,12 +16,12 @@ use replication::cores::PartitionKey;
 use replication::image;
 
 use super::replicas::{Replicas, Response};
+use crate::broker::BrokerCore;
 use crate::broker::availability::set_damaged;
-use crate::core::Core;
 
 /// Takes note of a replica that was just opened.
 pub(in crate::broker) fn note_opened(
-    core: &Core,
+    core: &BrokerCore,
     key: PartitionKey,
     partition: &Partition,
     state: &image::Partition,
@@ -36,7 +36,7 @@ pub(in crate::broker) fn note_opened(
 
 /// `source` has sent records that this replica lacks.
 pub(super) fn found_source(
-    core: &Rc<Core>,
+    core: &Rc<BrokerCore>,
     key: PartitionKey,
     partition: &Partition,
     source: BrokerId,
@@ -55,7 +55,7 @@ pub(super) fn found_source(
 }
 
 pub(super) async fn after_attempt(
-    core: &Rc<Core>,
+    core: &Rc<BrokerCore>,
     key: PartitionKey,
     partition: &Rc<Partition>,
     replicas: &Replicas<'_>,

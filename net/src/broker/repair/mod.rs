@@ -12,6 +12,7 @@
 mod elections;
 mod replicas;
 mod scrub;
+pub(super) mod state;
 
 use std::ops::Range;
 use std::pin::pin;
@@ -26,16 +27,16 @@ use replication::cores::PartitionKey;
 
 pub(super) use self::elections::note_opened;
 use self::replicas::Replicas;
-use crate::core::Core;
-use crate::core::repairs::{LOGGED_FROM, PAUSE_MAX, Unfinished};
+use crate::broker::BrokerCore;
+use crate::broker::repair::state::{LOGGED_FROM, PAUSE_MAX, Unfinished};
 
 /// Starts this core's scrubs and its repair task.
-pub(crate) fn start(core: &Rc<Core>) {
+pub(crate) fn start(core: &Rc<BrokerCore>) {
     scrub::start(core);
     core.rt.spawn("repair", run(Rc::clone(core))).detach();
 }
 
-async fn run(core: Rc<Core>) {
+async fn run(core: Rc<BrokerCore>) {
     let throttle = Throttle::new(&core.rt, f64::MAX);
     let repairs = &core.repairs;
     while !core.is_draining() {
@@ -62,7 +63,7 @@ async fn run(core: Rc<Core>) {
 }
 
 /// The replicas to work on now. Forgets those that are gone.
-fn due(core: &Core) -> Vec<(PartitionKey, Rc<Partition>)> {
+fn due(core: &BrokerCore) -> Vec<(PartitionKey, Rc<Partition>)> {
     let (repairs, now) = (&core.repairs, core.rt.now());
     let is_open = |key: &PartitionKey| core.partitions.open(*key).is_ok();
     let mut unfinished = repairs.unfinished.borrow_mut();
@@ -83,7 +84,7 @@ fn due(core: &Core) -> Vec<(PartitionKey, Rc<Partition>)> {
 }
 
 async fn attempt(
-    core: &Rc<Core>,
+    core: &Rc<BrokerCore>,
     key: PartitionKey,
     partition: &Rc<Partition>,
     throttle: &Throttle,

@@ -22,7 +22,7 @@ use wire::msg::fetch::{
 use wire::primitives::Records;
 
 use super::elections;
-use crate::core::Core;
+use crate::broker::BrokerCore;
 use crate::core::replica_throttle::Side;
 use crate::peer::{Channel, ChannelOptions};
 
@@ -46,7 +46,7 @@ struct Replica {
 }
 
 pub(super) struct Replicas<'a> {
-    core: &'a Rc<Core>,
+    core: &'a Rc<BrokerCore>,
     key: PartitionKey,
     partition: &'a Partition,
     /// Followers in the ISR first, to spare the leader.
@@ -54,7 +54,11 @@ pub(super) struct Replicas<'a> {
 }
 
 impl<'a> Replicas<'a> {
-    pub(super) fn of(core: &'a Rc<Core>, key: PartitionKey, partition: &'a Partition) -> Self {
+    pub(super) fn of(
+        core: &'a Rc<BrokerCore>,
+        key: PartitionKey,
+        partition: &'a Partition,
+    ) -> Self {
         let image = core.image();
         let mut ids = Vec::new();
         if let Some(state) = image.topics().partition(key.topic, key.partition) {
@@ -191,7 +195,8 @@ impl<'a> Replicas<'a> {
         }
         let core = self.core;
         let is_unfenced = core.image().brokers().get(replica.id).is_some_and(|it| !it.fenced);
-        let endpoint = core.broker_endpoint(replica.id).filter(|_| is_unfenced).ok_or("is down")?;
+        let endpoint =
+            core.peers.broker_endpoint(replica.id).filter(|_| is_unfenced).ok_or("is down")?;
         let options = ChannelOptions {
             client_id: format!("broker-{}-repair-{}", core.node.id.0, core.id().0).into(),
             answer_bytes_max: usize::try_from(core.node.config.socket_request_max_bytes)

@@ -8,10 +8,11 @@ use engine::log::Throttle;
 use engine::log::dir::LogDir;
 use futures_util::future::{Either, select};
 
+use crate::broker::BrokerCore;
 use crate::core::Core;
 use crate::core::deadlines::millis;
 
-pub(super) fn start(core: &Rc<Core>) {
+pub(super) fn start(core: &Rc<BrokerCore>) {
     let mut throttles = Vec::new();
     for dir in &core.dirs {
         let throttle = Rc::new(Throttle::new(&core.rt, rate(core)));
@@ -21,7 +22,7 @@ pub(super) fn start(core: &Rc<Core>) {
     core.rt.spawn("requested scrubs", by_request(Rc::clone(core), throttles)).detach();
 }
 
-async fn by_schedule(core: Rc<Core>, dir: Rc<LogDir>, throttle: Rc<Throttle>) {
+async fn by_schedule(core: Rc<BrokerCore>, dir: Rc<LogDir>, throttle: Rc<Throttle>) {
     let (mut is_due, mut last) = (dir.is_scrub_due().await, core.rt.now());
     if is_due {
         note_due(&dir).await;
@@ -55,7 +56,7 @@ async fn note_due(dir: &LogDir) {
     }
 }
 
-async fn by_request(core: Rc<Core>, throttles: Vec<Rc<Throttle>>) {
+async fn by_request(core: Rc<BrokerCore>, throttles: Vec<Rc<Throttle>>) {
     let repairs = &core.repairs;
     while !core.is_draining() {
         let next = repairs.scrubs.borrow().keys().next().copied();

@@ -16,6 +16,7 @@ use replication::image::{self, Image};
 use replication::isr::outbox::Outbox;
 use replication::isr::{Event, Follower, FollowerFetch, Isr, IsrSettings, Moment, first_acks};
 
+use crate::broker::BrokerCore;
 use crate::calls::fetch::{FetchPart, FetchingReplica};
 use crate::core::Core;
 use crate::core::deadlines::millis;
@@ -40,7 +41,7 @@ impl InSyncSets {
     /// Leads a partition as `registered` says, or goes on with that.
     pub(crate) fn lead(
         &self,
-        core: &Core,
+        core: &BrokerCore,
         key: PartitionKey,
         partition: &Rc<Partition>,
         registered: &image::Partition,
@@ -124,7 +125,7 @@ impl InSyncSets {
     /// A replica fetches, whose log does not leave this one.
     pub(crate) fn fetched(
         &self,
-        core: &Core,
+        core: &BrokerCore,
         part: &FetchPart,
         replica: FetchingReplica,
         partition: &Rc<Partition>,
@@ -141,7 +142,7 @@ impl InSyncSets {
     }
 
     /// Tells every set that time has passed, or that brokers have come or gone.
-    pub(crate) fn tick(&self, core: &Core) {
+    pub(crate) fn tick(&self, core: &BrokerCore) {
         let image = core.image();
         let mut keys: Vec<_> = self.by_partition.borrow().keys().copied().collect();
         keys.sort_unstable();
@@ -155,7 +156,7 @@ impl InSyncSets {
     /// Tells one set what happened, and does what it says.
     pub(super) fn tell(
         &self,
-        core: &Core,
+        core: &BrokerCore,
         key: PartitionKey,
         partition: &Rc<Partition>,
         image: &Image,
@@ -234,12 +235,12 @@ impl InSyncSets {
 /// Followers are about to leave the ISR. A live follower that has never fetched probably cannot reach the
 /// address that this broker advertises, and only this broker's settings can mend that.
 #[cold]
-fn warn_if_unreachable(core: &Core, isr: &Isr, image: &Image) {
+fn warn_if_unreachable(core: &BrokerCore, isr: &Isr, image: &Image) {
     let is_silent = |(id, follower): &(BrokerId, &Follower)| {
         follower.synced.is_none() && isr.committed().contains(id) && image.brokers().is_active(*id)
     };
     if let Some((follower, _)) = isr.followers().find(is_silent)
-        && let Some(address) = core.broker_endpoint(core.node.id)
+        && let Some(address) = core.peers.broker_endpoint(core.node.id)
         && let Some(unsaid) = core.log_limits.replicas.pass(core.rt.now())
     {
         tracing::warn!(

@@ -11,12 +11,12 @@ use replication::isr::outbox::Step;
 use replication::isr::{Answer, Event};
 
 use super::in_sync::{lag_max, monotonic};
+use crate::broker::BrokerCore;
 use crate::calls::Failure;
 use crate::controller::link::ControllerLink;
-use crate::core::Core;
 
 /// Looks after the in-sync sets of one core, for ever.
-pub(crate) async fn run(core: Rc<Core>) {
+pub(crate) async fn run(core: Rc<BrokerCore>) {
     let sets = &core.in_sync;
     let every = (lag_max(&core) / 2).max(TICK_MIN);
     let mut tick_at = core.rt.now() + every;
@@ -40,11 +40,11 @@ pub(crate) async fn run(core: Rc<Core>) {
     }
 }
 
-async fn ask(core: &Rc<Core>, partitions: Vec<AlterIsr>) {
+async fn ask(core: &Rc<BrokerCore>, partitions: Vec<AlterIsr>) {
     let broker = core.node.id;
     let epoch = core.image().brokers().get(broker).map_or(-1, |known| known.epoch);
     let request = AlterPartition { broker, epoch, partitions };
-    let outcomes = ControllerLink::of(core).alter_partition(request).await;
+    let outcomes = ControllerLink::of(&core.controller).alter_partition(request).await;
     if let Err(failure) = &outcomes
         && let Some(unsaid) = core.log_limits.replicas.pass(core.rt.now())
     {
@@ -60,7 +60,7 @@ async fn ask(core: &Rc<Core>, partitions: Vec<AlterIsr>) {
     }
 }
 
-fn tell(core: &Rc<Core>, asked: &AlterIsr, outcome: Option<&AlterIsrOutcome>) {
+fn tell(core: &Rc<BrokerCore>, asked: &AlterIsr, outcome: Option<&AlterIsrOutcome>) {
     let key = PartitionKey { topic: asked.topic, partition: asked.partition };
     // What an earlier leadership asked for is void.
     if core.in_sync.leader_epoch(key) != Some(asked.leader_epoch) {

@@ -24,11 +24,17 @@ use self::decide::{Endings, Marker, endings};
 use super::records;
 pub use crate::calls::transactions::Logged;
 use crate::calls::transactions::{EndTransactions, FindOpenTransactions, Open};
+use crate::coordinator::CoordinatorCore;
+use crate::core::Floor;
 use crate::core::{Core, Serve};
 
 /// Ends the transactions of topics that were taken in from a cluster whose `__transaction_state` says
 /// `logged`.
-pub(crate) async fn end_adopted(core: &Rc<Core>, topics: &BTreeSet<String>, logged: Vec<Logged>) {
+pub(crate) async fn end_adopted(
+    core: &Rc<CoordinatorCore>,
+    topics: &BTreeSet<String>,
+    logged: Vec<Logged>,
+) {
     let Some(mut open) = find(core).await else { return };
     let image = core.image();
     let is_adopted = |key: PartitionKey| {
@@ -40,7 +46,7 @@ pub(crate) async fn end_adopted(core: &Rc<Core>, topics: &BTreeSet<String>, logg
     end(core, &endings).await;
 }
 
-async fn find(core: &Rc<Core>) -> Option<Vec<Open>> {
+async fn find(core: &Rc<CoordinatorCore>) -> Option<Vec<Open>> {
     let calls = core.mesh.cores().map(|id| core.call(id, FindOpenTransactions));
     let found: Result<Vec<_>, _> = join_all(calls).await.into_iter().collect();
     Some(found.ok()?.concat())
@@ -65,7 +71,7 @@ fn decide(core: &Core, logged: Vec<Logged>, open: Vec<Open>) -> Endings {
 }
 
 /// Writes the markers.
-async fn end(core: &Rc<Core>, endings: &Endings) {
+async fn end(core: &Rc<CoordinatorCore>, endings: &Endings) {
     if endings.markers.is_empty() {
         return;
     }
@@ -90,7 +96,7 @@ fn marker_batch(marker: &Marker, timestamp: i64) -> Vec<u8> {
 }
 
 /// Has batches written by the cores that own their partitions; true when all are durable.
-async fn write(core: &Rc<Core>, batches: Vec<(PartitionKey, Vec<u8>)>) -> bool {
+async fn write(core: &Rc<CoordinatorCore>, batches: Vec<(PartitionKey, Vec<u8>)>) -> bool {
     let mut by_core = BTreeMap::<_, Vec<_>>::new();
     for (key, batch) in batches {
         // One that is not on this node has no reader here either.
@@ -102,20 +108,20 @@ async fn write(core: &Rc<Core>, batches: Vec<(PartitionKey, Vec<u8>)>) -> bool {
     join_all(calls).await.into_iter().all(|written| written.unwrap_or(false))
 }
 
-impl Serve for FindOpenTransactions {
-    async fn serve(core: Rc<Core>, _: Self) -> Vec<Open> {
+impl Serve<CoordinatorCore> for FindOpenTransactions {
+    async fn serve(core: Rc<CoordinatorCore>, _: Self) -> Vec<Open> {
         look(&core)
     }
 }
 
-impl Serve for EndTransactions {
-    async fn serve(core: Rc<Core>, Self(batches): Self) -> bool {
+impl Serve<CoordinatorCore> for EndTransactions {
+    async fn serve(core: Rc<CoordinatorCore>, Self(batches): Self) -> bool {
         append(&core, batches).await
     }
 }
 
 /// What this core's partitions know.
-fn look(core: &Rc<Core>) -> Vec<Open> {
+fn look(core: &Rc<CoordinatorCore>) -> Vec<Open> {
     let mut found = Vec::new();
     for (key, partition) in core.partitions.all_open() {
         if partition.is_leader() && partition.has_open_transactions() {
@@ -164,7 +170,7 @@ pub fn replay(
 }
 
 /// Appends batches to this core's partitions; true when all are durable.
-async fn append(core: &Rc<Core>, batches: Vec<(PartitionKey, Vec<u8>)>) -> bool {
+async fn append(core: &Rc<CoordinatorCore>, batches: Vec<(PartitionKey, Vec<u8>)>) -> bool {
     let (mut written, mut touched) = (true, BTreeMap::new());
     for (key, batch) in batches {
         let Ok(partition) = core.partitions.open(key) else {

@@ -19,13 +19,13 @@ use wire::schema::Message;
 
 use super::markers;
 use crate::calls::transactions::AddedToTxn;
-use crate::core::Core;
+use crate::coordinator::CoordinatorCore;
 use crate::peer::{Answer, PeerError};
 
 /// Has another broker write markers into partitions that it leads. None if it does not answer: the
 /// coordinator then sends them again, to whoever leads the partitions by then.
 pub(super) async fn write_markers(
-    core: &Core,
+    core: &CoordinatorCore,
     request: &WriteMarkers,
 ) -> Option<Vec<Vec<MarkerOutcome>>> {
     let markers = request.markers.iter().map(|marker| WritableTxnMarker {
@@ -64,7 +64,7 @@ fn outcomes(marker: &Marker, told: &WriteTxnMarkersResponse<'_>) -> Vec<MarkerOu
 /// Asks the coordinator on another broker whether a transaction is open and has these partitions, or has
 /// it add them. A code for each, in their order.
 pub(crate) async fn add_partitions(
-    core: &Core,
+    core: &CoordinatorCore,
     broker: BrokerId,
     id: &str,
     producer: Producer,
@@ -115,16 +115,16 @@ fn topics<'a, N: AsRef<str>, T>(
 }
 
 async fn ask<'q, Q: Message<'q>>(
-    core: &Core,
+    core: &CoordinatorCore,
     broker: BrokerId,
     question: &Q,
     patience: Duration,
 ) -> Option<Answer> {
-    let Some(endpoint) = core.broker_endpoint(broker) else {
+    let Some(endpoint) = core.broker.peers.broker_endpoint(broker) else {
         tracing::debug!(broker = broker.0, "the broker has no address for other brokers");
         return None;
     };
-    let answer = core.brokers.ask(&endpoint, question, patience).await;
+    let answer = core.broker.peers.brokers.ask(&endpoint, question, patience).await;
     answer.inspect_err(tell).ok()
 }
 

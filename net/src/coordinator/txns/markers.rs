@@ -3,6 +3,8 @@
 //! Those that this broker leads are written by its cores, one call for each core. Other brokers get one
 //! request each.
 
+mod append;
+
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
@@ -16,14 +18,15 @@ use wire::error_code::ErrorCode;
 
 use super::elsewhere;
 use crate::calls::transactions::{MarkPartitions, MarkerPart};
-use crate::core::Core;
+use crate::coordinator::CoordinatorCore;
+use crate::core::Floor;
 
 /// Where an outcome belongs: marker and partition.
 type Slot = (usize, usize);
 
 /// What became of each marker in each of its partitions; none if the broker does not answer.
 pub(super) async fn send(
-    core: &Rc<Core>,
+    core: &Rc<CoordinatorCore>,
     request: WriteMarkers,
 ) -> Option<Vec<Vec<MarkerOutcome>>> {
     if request.broker != core.node.id.0 {

@@ -32,10 +32,10 @@ use self::surroundings::Surroundings;
 use self::turns::Turns;
 use super::host::{Host, HostSettings, Hosted};
 use super::hosts::Hosts;
-use super::no_host::NoHost;
 use super::topic::TRANSACTION_STATE;
 use super::{cut_off_check, write};
-use crate::core::Core;
+use crate::calls::no_host::NoHost;
+use crate::coordinator::CoordinatorCore;
 use crate::core::deadlines::millis;
 
 /// The transactional ids of one core.
@@ -69,7 +69,7 @@ impl Transactions {
     }
 
     /// A partition has taken a role, perhaps the same one.
-    pub(crate) fn follow(&self, core: &Rc<Core>, partition: &Rc<Partition>) {
+    pub(crate) fn follow(&self, core: &Rc<CoordinatorCore>, partition: &Rc<Partition>) {
         if partition.topic() != TRANSACTION_STATE {
             return;
         }
@@ -111,7 +111,7 @@ impl Transactions {
 
 impl Hosted for Shard {
     const WHAT: &'static str = "transactions";
-    type Outside = Weak<Core>;
+    type Outside = Weak<CoordinatorCore>;
 
     async fn load(host: &Host<Self>) -> Result<(), String> {
         load::load(host).await

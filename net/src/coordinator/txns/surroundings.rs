@@ -7,14 +7,14 @@ use coordinator::txn::{Cluster, Leader};
 use engine::ids::PartitionId;
 use replication::features::TRANSACTION_VERSION;
 
+use crate::coordinator::CoordinatorCore;
 use crate::coordinator::TRANSACTION_STATE;
-use crate::core::Core;
 
 /// The core's metadata and producer ids.
-pub(super) struct Surroundings(Weak<Core>);
+pub(super) struct Surroundings(Weak<CoordinatorCore>);
 
 impl Surroundings {
-    pub(super) fn of(core: &Rc<Core>) -> Self {
+    pub(super) fn of(core: &Rc<CoordinatorCore>) -> Self {
         Self(Rc::downgrade(core))
     }
 }
@@ -22,10 +22,10 @@ impl Surroundings {
 impl Cluster for Surroundings {
     fn next_producer_id(&self) -> Option<i64> {
         let core = self.0.upgrade()?;
-        let id = core.producer_ids.take();
+        let id = core.broker.controller.producer_ids.take();
         if id.is_none() {
             // An abort after a timeout may need one too, and has no request that would fetch them.
-            drop(core.request_producer_ids());
+            drop(core.broker.controller.request_producer_ids());
         }
         id
     }
@@ -45,7 +45,7 @@ impl Cluster for Surroundings {
     }
 
     fn transaction_version(&self) -> i16 {
-        let level = |core: Rc<Core>| core.image().features().level(TRANSACTION_VERSION);
+        let level = |core: Rc<CoordinatorCore>| core.image().features().level(TRANSACTION_VERSION);
         self.0.upgrade().map_or(0, level)
     }
 }

@@ -8,7 +8,7 @@ use engine::rt::Rt;
 use wire::error_code::ErrorCode;
 use wire::msg::describe_cluster::{DescribeClusterRequest, DescribeClusterResponse};
 
-use super::error::BootError;
+use crate::boot_error::BootError;
 use crate::core::certificates::Outgoing;
 use crate::peer::{Endpoint, Peers};
 

@@ -11,10 +11,7 @@
 //! on disk is changed, and named with its remedy.
 
 mod acls;
-pub(crate) mod dirs;
 mod enter;
-pub(crate) mod error;
-mod offline;
 pub(crate) mod stop;
 
 use std::cell::Cell;
@@ -33,23 +30,25 @@ use engine::ids::{BrokerId, CoreId};
 use engine::rt::{Inbox, InboxSender, Listener, MeshPort, Rt, inbox, mesh};
 use futures_util::future::{Either, select};
 
-pub(crate) use self::dirs::{Dirs, Found, random_id};
-pub use self::error::{AdoptError, BootError, ExitCode};
-use crate::admin::{self, Ask, Report};
+use crate::admin::{self, Ask, NodeChannel};
 use crate::api;
+use crate::api::ApiCore;
+pub use crate::boot_error::{AdoptError, BootError, ExitCode};
 use crate::broker::Broker;
 use crate::broker::{availability, background, checkpoint_files, moves, replicas};
-use crate::conn::listen;
+use crate::conn::{self, listen};
 use crate::controller::term::Terms;
 use crate::controller::{ActiveController, check};
 use crate::core::certificates::{self, Certificates, Outgoing};
 use crate::core::node::{Listening, Node};
 use crate::core::token_keys::TokenKeys;
 use crate::core::{Core, Notice};
+use crate::dirs::{Dirs, Found, random_id};
 use crate::loggers::Loggers;
 use crate::mesh::Msg;
 use crate::node::adopt;
 use crate::node::adopt::Adoption;
+use crate::node::dispatch;
 use crate::quorum::Replica;
 use crate::quorum::replay::Checked;
 
@@ -127,13 +126,13 @@ impl Errand {
 
 /// Runs on core 0 when the node serves.
 #[cfg(test)]
-pub(crate) type Probe = Box<dyn FnOnce(Rc<Core>) + Send>;
+pub(crate) type Probe = Box<dyn FnOnce(Rc<ApiCore>) + Send>;
 
 /// Stops a running node from any thread, and asks it how it is.
 #[derive(Clone, Debug)]
 pub struct Handle {
     control: InboxSender<Control>,
-    asks: InboxSender<Ask>,
+    pub(crate) admin: NodeChannel,
 }
 
 impl Handle {
@@ -141,13 +140,6 @@ impl Handle {
     pub fn stop(&self) {
         // Full means that it was asked before, closed that it has stopped.
         drop(self.control.try_send(Control::Stop));
-    }
-
-    /// Asks core 0; the answer comes when every core has answered or has taken too long. None if
-    /// core 0 has not taken the previous question yet, or has stopped.
-    pub(crate) fn ask(&self, counts: bool) -> Option<flume::Receiver<Report>> {
-        let (answer, report) = flume::bounded(1);
-        self.asks.try_send(Ask { counts, answer }).ok().map(|()| report)
     }
 }
 
@@ -201,7 +193,7 @@ fn with_handle(
     control: InboxSender<Control>,
 ) -> (Vec<CoreStart>, Handle) {
     let (sender, asks) = inbox(ASKS_CAPACITY);
-    (core_starts_for(config, cores, errand, asks), Handle { control, asks: sender })
+    (core_starts_for(config, cores, errand, asks), Handle { control, admin: NodeChannel(sender) })
 }
 
 /// The same for a node that takes partitions in, and ends.
@@ -252,9 +244,9 @@ pub async fn run(rt: Rt, start: CoreStart) -> Result<(), BootError> {
 /// The life of a core other than the first.
 async fn follow(rt: Rt, port: MeshPort<Msg<Core>>) -> Result<(), BootError> {
     let Some((_, Msg::Notice(Notice::Begin(node)))) = port.recv().await else { return Ok(()) };
-    let core = Core::new(rt, node, Rc::new(port));
+    let core = ApiCore::new(Core::new(rt, node, Rc::new(port)));
     start_tasks(&core);
-    crate::mesh::run(core).await;
+    dispatch::run(core).await;
     Ok(())
 }
 
@@ -267,13 +259,13 @@ pub(crate) struct Roles {
 impl Roles {
     /// Takes up the metadata log, leads or follows it, and joins the cluster as a broker: when this
     /// returns, every core serves its partitions.
-    async fn begin(core: &Rc<Core>, dirs: &Dirs, checked: Checked) -> Result<Self, BootError> {
+    async fn begin(core: &Rc<ApiCore>, dirs: &Dirs, checked: Checked) -> Result<Self, BootError> {
         let incarnation = random_id(&core.rt);
-        let (replica, removed, wanted) = Replica::start(core, dirs, checked).await?;
-        core.replica.begin(&replica);
+        let (replica, removed, wanted) = Replica::start(&core.quorum, dirs, checked).await?;
+        core.quorum.replica.begin(&replica);
         let roles = core.node.config.roles();
         let mut terms = match roles.controller {
-            true => Some(Terms::new(&replica, dirs, incarnation).await?),
+            true => Some(Terms::new(&core.controller, &replica, dirs, incarnation).await?),
             false => None,
         };
         let mut first = None;
@@ -289,7 +281,7 @@ impl Roles {
             }
         }
         if !roles.broker {
-            let broker = Broker::look_on(&replica, dirs, wanted, incarnation).await;
+            let broker = Broker::look_on(&core.broker, &replica, dirs, wanted, incarnation).await;
             if let Some(terms) = terms {
                 first.iter().for_each(ActiveController::keep_watch);
                 core.rt.spawn("controller", terms.serve(first)).detach();
@@ -299,7 +291,7 @@ impl Roles {
         if first.is_none() {
             replica.catch_up().await?;
         }
-        let starting = Broker::start(&replica, dirs, &removed, wanted, incarnation);
+        let starting = Broker::start(&core.broker, &replica, dirs, &removed, wanted, incarnation);
         let broker = match select(pin!(starting), pin!(replica.failed())).await {
             Either::Left((broker, _)) => broker?,
             Either::Right((why, _)) => return Err(why),
@@ -329,9 +321,9 @@ async fn lead(
     let prepared = prepare(&rt, config, &errand, &listeners, port.cores()).await;
     let Some((node, dirs, checked)) = unless_stopped(prepared)? else { return Ok(()) };
     begin_others(port, &node).await;
-    let core = Core::new(rt.clone(), node, Rc::clone(port));
+    let core = ApiCore::new(Core::new(rt.clone(), node, Rc::clone(port)));
     start_tasks(&core);
-    rt.spawn("mesh", crate::mesh::run(Rc::clone(&core))).detach();
+    rt.spawn("mesh", dispatch::run(Rc::clone(&core))).detach();
     // Questions are also answered while logs are recovered.
     let serving = Rc::new(Cell::new(false));
     rt.spawn("admin", admin::answer(Rc::clone(&core), asks, Rc::clone(&serving))).detach();
@@ -353,7 +345,7 @@ async fn lead(
         } => {
             #[cfg(test)]
             probe.into_iter().for_each(|probe| probe(Rc::clone(&core)));
-            moves::resume(&core).await;
+            moves::resume(&core.broker).await;
             serving.set(true);
             ready(readiness(&core, &roles, &listeners, rt.now().since(started)));
             match is_to_stop {
@@ -386,7 +378,7 @@ fn unless_stopped<T>(outcome: Result<T, BootError>) -> Result<Option<T>, BootErr
 /// Has the node take up its roles. Whether it was asked to stop meanwhile is told as well: then it waits for
 /// no other node any more.
 async fn begin_unless_stopped(
-    core: &Rc<Core>,
+    core: &Rc<ApiCore>,
     dirs: &Dirs,
     checked: Checked,
     errand: &Errand,
@@ -471,7 +463,7 @@ async fn begin_others(port: &MeshPort<Msg<Core>>, node: &Arc<Node>) {
     }
 }
 
-fn accept_controllers(core: &Rc<Core>, listeners: &[Listener]) {
+fn accept_controllers(core: &Rc<ApiCore>, listeners: &[Listener]) {
     for (index, listener) in listeners.iter().enumerate().skip(core.node.listeners.len()) {
         let accept = listen::accept(Rc::clone(core), listener.clone(), index);
         core.rt.spawn("accept", accept).detach();
@@ -499,13 +491,14 @@ fn readiness(core: &Core, roles: &Roles, listeners: &[Listener], took: Duration)
 
 /// Accepts connections until asked to stop, or unable to go on.
 async fn serve(
-    core: &Rc<Core>,
+    core: &Rc<ApiCore>,
     roles: &Roles,
     listeners: &[Listener],
     control: Inbox<Control>,
 ) -> Result<(), BootError> {
     let (stop, stopped) = flume::bounded(0);
-    let keeper = core.rt.spawn("positions", checkpoint_files::keep(Rc::clone(core), stopped));
+    let keeper =
+        core.rt.spawn("positions", checkpoint_files::keep(Rc::clone(&core.broker), stopped));
     for (index, listener) in listeners.iter().enumerate().take(core.node.listeners.len()) {
         let accept = listen::accept(Rc::clone(core), listener.clone(), index);
         core.rt.spawn("accept", accept).detach();
@@ -534,7 +527,7 @@ async fn serve(
 }
 
 /// Looks for new certificates until the node stops.
-async fn renew(core: Rc<Core>) {
+async fn renew(core: Rc<ApiCore>) {
     while !core.is_draining() {
         let (node, config, now) = (Arc::clone(&core.node), core.config(), core.rt.now());
         // A panic in it was logged, and the old certificates stay.
@@ -543,15 +536,15 @@ async fn renew(core: Rc<Core>) {
     }
 }
 
-fn start_tasks(core: &Rc<Core>) {
-    core.rt.spawn("sweep", background::sweep(Rc::clone(core))).detach();
+fn start_tasks(core: &Rc<ApiCore>) {
+    core.rt.spawn("sweep", conn::sweep(Rc::clone(&core.conns))).detach();
     let deadlines = Rc::clone(&core.deadlines).watch(core.rt.clone());
     core.rt.spawn("deadlines", deadlines).detach();
-    core.rt.spawn("housekeeping", background::housekeep(Rc::clone(core))).detach();
-    core.rt.spawn("compaction", background::compact(Rc::clone(core))).detach();
-    core.rt.spawn("availability", availability::watch(Rc::clone(core))).detach();
-    core.rt.spawn("in-sync sets", replicas::run(Rc::clone(core))).detach();
-    crate::broker::repair::start(core);
+    core.rt.spawn("housekeeping", background::housekeep(Rc::clone(&core.broker))).detach();
+    core.rt.spawn("compaction", background::compact(Rc::clone(&core.broker))).detach();
+    core.rt.spawn("availability", availability::watch(Rc::clone(&core.broker))).detach();
+    core.rt.spawn("in-sync sets", replicas::run(Rc::clone(&core.broker))).detach();
+    crate::broker::repair::start(&core.broker);
 }
 
 /// Reads what this node shows to others.

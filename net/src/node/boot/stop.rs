@@ -10,14 +10,16 @@ use futures_util::future::{Either, join_all, select};
 use futures_util::{StreamExt, stream};
 
 use super::{BootError, Roles};
+use crate::api::ApiCore;
 use crate::broker::checkpoint_files;
 use crate::calls::node::{ClosePartitions, DrainConnections};
-use crate::core::{Core, Serve};
+use crate::core::Floor;
+use crate::core::Serve;
 use crate::mesh::CallError;
 
 /// Takes the node down.
 pub(super) async fn in_order(
-    core: &Rc<Core>,
+    core: &Rc<ApiCore>,
     roles: &Roles,
     listeners: &[Listener],
 ) -> Result<(), BootError> {
@@ -26,7 +28,7 @@ pub(super) async fn in_order(
     if leaves_first {
         roles.broker.leave().await;
     }
-    core.start_draining();
+    core.conns.start_draining();
     listeners.iter().for_each(Listener::shutdown);
     let draining = pin!(ask_all(core, || DrainConnections));
     let left = match select(draining, pin!(core.rt.sleep(HANDOVER))).await {
@@ -58,7 +60,7 @@ pub(super) async fn in_order(
         unclean.push(error.to_string());
     }
     if unclean.is_empty()
-        && let Err(reason) = checkpoint_files::seal(core, roles.broker.epoch()).await
+        && let Err(reason) = checkpoint_files::seal(&core.broker, roles.broker.epoch()).await
     {
         unclean.push(reason);
     }
@@ -69,29 +71,29 @@ pub(super) async fn in_order(
 }
 
 /// Has another controller decide, if this node's does.
-async fn hand_over(core: &Core, roles: &Roles) {
-    if let Some(office) = core.controller.get() {
+async fn hand_over(core: &ApiCore, roles: &Roles) {
+    if let Some(office) = core.controller.active.get() {
         office.leave_office();
     }
     roles.replica.resign().await;
 }
 
-async fn ask_all<C: Serve>(
-    core: &Rc<Core>,
+async fn ask_all<C: Serve<ApiCore>>(
+    core: &Rc<ApiCore>,
     call: impl Fn() -> C,
 ) -> Vec<Result<C::Answer, CallError>> {
     let ids: Vec<CoreId> = core.mesh.cores().collect();
     join_all(ids.into_iter().map(|id| core.call(id, call()))).await
 }
 
-impl Serve for DrainConnections {
-    async fn serve(core: Rc<Core>, _: Self) -> usize {
-        core.start_draining();
+impl Serve<ApiCore> for DrainConnections {
+    async fn serve(core: Rc<ApiCore>, _: Self) -> usize {
+        core.conns.start_draining();
         let patience = core.node.config.odradek_drain_timeout_ms;
         let patience = Duration::from_millis(u64::try_from(patience).unwrap_or(0));
         let deadline = core.rt.now() + patience;
         loop {
-            let left = core.conns.borrow().len();
+            let left = core.conns.watches.borrow().len();
             if left == 0 || core.rt.now() >= deadline {
                 return left;
             }
@@ -100,12 +102,12 @@ impl Serve for DrainConnections {
     }
 }
 
-impl Serve for ClosePartitions {
-    async fn serve(core: Rc<Core>, _: Self) -> Vec<String> {
+impl Serve<ApiCore> for ClosePartitions {
+    async fn serve(core: Rc<ApiCore>, _: Self) -> Vec<String> {
         let _turn = core.partitions.change_lock.lock().await;
         core.partitions.are_closed.set(true);
-        core.groups.close();
-        core.transactions.close();
+        core.coordinator.groups.close();
+        core.coordinator.transactions.close();
         // What it holds of many logs is synced together; each would sync its own. Whoever seals the
         // directories is told of a failure.
         drop(join_all(core.dirs.iter().map(|dir| dir.close_journal())).await);

@@ -16,6 +16,7 @@ use wire::msg::fetch::{FetchRequest, ReplicaState};
 
 use super::session::{Named, Position, Positions, Session, forgotten_topics, topics};
 use super::{Fetcher, PAUSE_MIN, TOLD_FROM, Trouble};
+use crate::broker::BrokerCore;
 use crate::core::Core;
 use crate::core::replica_throttle::Side;
 use crate::peer::{Answer, Channel, ChannelOptions};
@@ -48,7 +49,7 @@ pub(super) struct Asked {
 
 impl Fetcher {
     /// Fetches for as long as the core lives; waits while there is nothing to follow.
-    pub(super) async fn live(&self, core: Rc<Core>) {
+    pub(super) async fn live(&self, core: Rc<BrokerCore>) {
         let (mut pause, mut abandoned_session) = (PAUSE_MIN, 0);
         loop {
             if self.parts.borrow().is_empty() {
@@ -83,7 +84,11 @@ impl Fetcher {
 
     /// Fetches by one connection until there is nothing to follow, or another connection is needed.
     /// `abandoned_session` carries the id of a session from a connection that failed to the next, which closes it.
-    async fn talk(&self, core: &Rc<Core>, abandoned_session: &mut i32) -> Result<(), Trouble> {
+    async fn talk(
+        &self,
+        core: &Rc<BrokerCore>,
+        abandoned_session: &mut i32,
+    ) -> Result<(), Trouble> {
         let mut talk = Talk {
             channel: self.connect(core).await?,
             session: Session::replacing(std::mem::take(abandoned_session)),
@@ -101,7 +106,7 @@ impl Fetcher {
         outcome
     }
 
-    async fn fetch(&self, core: &Rc<Core>, talk: &mut Talk) -> Result<(), Trouble> {
+    async fn fetch(&self, core: &Rc<BrokerCore>, talk: &mut Talk) -> Result<(), Trouble> {
         // The waits of the previous connection ended with it.
         self.parts.borrow().values().for_each(|part| part.is_awaited.set(false));
         while !self.parts.borrow().is_empty() {
@@ -146,9 +151,10 @@ impl Fetcher {
         Ok(())
     }
 
-    async fn connect(&self, core: &Core) -> Result<Channel, Trouble> {
+    async fn connect(&self, core: &BrokerCore) -> Result<Channel, Trouble> {
         let config = &core.node.config;
         let endpoint = core
+            .peers
             .broker_endpoint(self.leader)
             .ok_or_else(|| Trouble::NoAddress(config.inter_broker_listener().to_owned()))?;
         let options = ChannelOptions {
@@ -162,7 +168,7 @@ impl Fetcher {
     }
 
     /// What there is to ask for now. For what is not synced yet, `awaited` waits.
-    fn wanted(&self, core: &Core, talk: &Talk) -> Positions {
+    fn wanted(&self, core: &BrokerCore, talk: &Talk) -> Positions {
         let now = core.rt.now();
         let throttle = core.replica_throttle(Side::Follower);
         let pause = throttle.as_ref().map_or(Duration::ZERO, |throttle| throttle.wait(now));

@@ -10,11 +10,12 @@ use wire::msg::fetch::{FetchRequest, FetchResponse};
 use super::Trouble;
 use super::fetcher::{ANSWER_MAX, Talk, asking};
 use super::session::CLOSES;
+use crate::broker::BrokerCore;
 use crate::core::Core;
 
 impl Talk {
     /// Closes the session in the background, because a long poll may have to end first.
-    pub(super) fn leave(self, core: &Rc<Core>) {
+    pub(super) fn leave(self, core: &Rc<BrokerCore>) {
         let own = Rc::clone(core);
         let closing = async move {
             // After a failure the leader evicts the session in time.

@@ -35,7 +35,7 @@ use wire::client::ClientError;
 
 use self::pace::{Backlog, Pace};
 use self::truncations::Truncations;
-use crate::core::Core;
+use crate::broker::BrokerCore;
 use crate::peer::PeerError;
 
 /// Why there is nothing to be had from a leader now.
@@ -97,7 +97,7 @@ impl Followed {
     /// Follows the leader that `registered` names, if any.
     pub(crate) fn follow(
         &self,
-        core: &Rc<Core>,
+        core: &Rc<BrokerCore>,
         key: PartitionKey,
         partition: &Rc<Partition>,
         registered: &image::Partition,
@@ -125,7 +125,7 @@ impl Followed {
 }
 
 impl Fetcher {
-    fn start(core: &Rc<Core>, (leader, is_in_sync): (BrokerId, bool)) -> Rc<Self> {
+    fn start(core: &Rc<BrokerCore>, (leader, is_in_sync): (BrokerId, bool)) -> Rc<Self> {
         let (changed, to_look) = flume::bounded(1);
         let (parts, resumes_at, has_gained) = Default::default();
         let fetcher =

@@ -22,6 +22,7 @@ use super::pace::Backlog;
 use super::session::Position;
 use super::truncations::Truncations;
 use super::{Fetcher, PAUSE_MIN, TOLD_FROM, Trouble};
+use crate::broker::BrokerCore;
 use crate::core::Core;
 use crate::core::replica_throttle::Side;
 use crate::peer::Answer;
@@ -44,7 +45,7 @@ impl Fetcher {
     /// Takes in an answer: all partitions at the same time.
     pub(super) async fn take(
         &self,
-        core: &Rc<Core>,
+        core: &Rc<BrokerCore>,
         talk: &mut Talk,
         asked: &Asked,
         answer: &Answer,
@@ -126,7 +127,11 @@ impl Fetcher {
     }
 
     /// Has logs go on where the leader has something: those whose end lies outside of the leader's.
-    pub(super) async fn find_places(&self, core: &Rc<Core>, talk: &Talk) -> Result<(), Trouble> {
+    pub(super) async fn find_places(
+        &self,
+        core: &Rc<BrokerCore>,
+        talk: &Talk,
+    ) -> Result<(), Trouble> {
         let off = |(key, part): (&PartitionKey, &mut super::Part)| {
             let found = (*key, Rc::clone(&part.partition), part.epoch);
             std::mem::take(&mut part.is_off).then_some(found)

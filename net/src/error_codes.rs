@@ -13,8 +13,8 @@ use wire::error_code::ErrorCode;
 
 pub(crate) use crate::calls::Failure;
 use crate::calls::metadata::ProposeError;
+use crate::calls::no_host::NoHost;
 use crate::calls::sessions::SessionError;
-use crate::coordinator::no_host::NoHost;
 use crate::core::partitions::Unserved;
 use crate::mesh::CallError;
 

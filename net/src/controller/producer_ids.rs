@@ -1,11 +1,15 @@
 //! Ids for producers: a core hands them out from blocks that the controller gives.
 
 use std::cell::{Cell, RefCell};
+use std::rc::Rc;
 
 use futures_channel::oneshot;
+use futures_util::FutureExt;
 use futures_util::future::Shared;
 use replication::controller::producer_ids::ProducerIdBlock;
 
+use super::ControllerCore;
+use super::link::ControllerLink;
 use crate::calls::Failure;
 
 /// The rest of a core's block of ids.
@@ -14,7 +18,7 @@ pub(crate) struct ProducerIds {
     next: Cell<i64>,
     end: Cell<i64>,
     /// The request for the next block. There is one at a time.
-    pub(super) request: RefCell<Option<Request>>,
+    request: RefCell<Option<Request>>,
 }
 
 /// Resolves when the block has come, or will not.
@@ -29,13 +33,32 @@ impl ProducerIds {
         })
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    fn is_empty(&self) -> bool {
         self.next.get() >= self.end.get()
     }
 
-    pub(super) fn refill(&self, block: ProducerIdBlock) {
+    fn refill(&self, block: ProducerIdBlock) {
         self.next.set(block.first.0);
         self.end.set(block.first.0 + i64::from(block.len));
+    }
+}
+
+impl ControllerCore {
+    /// Requests a block if this core has no id left. The request goes on whether or not anyone waits for it.
+    pub(crate) fn request_producer_ids(self: &Rc<Self>) -> Option<Request> {
+        let ids = &self.producer_ids;
+        if ids.is_empty() && ids.request.borrow().is_none() {
+            let (done, request) = oneshot::channel();
+            ids.request.replace(Some(request.shared()));
+            let core = Rc::clone(self);
+            let allocate = async move {
+                let block = ControllerLink::of(&core).allocate_producer_ids().await;
+                core.producer_ids.request.take();
+                let _ = done.send(block.map(|block| core.producer_ids.refill(block)));
+            };
+            self.rt.spawn("producer ids", allocate).detach();
+        }
+        ids.request.borrow().clone()
     }
 }
 

@@ -12,26 +12,26 @@ use engine::partition::Partition;
 use replication::cores::PartitionKey;
 use wire::error_code::ErrorCode;
 
-use super::errors::Coded;
-use crate::core::Core;
+use super::BrokerCore;
 use crate::core::deadlines::millis;
+use crate::error_codes::Coded;
 
 /// Who sends a request, and what it knows about the partition.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Access {
+pub(crate) struct Access {
     /// The leader epoch in its metadata; −1 for any.
-    pub(super) current_epoch: LeaderEpoch,
+    pub(crate) current_epoch: LeaderEpoch,
     /// The leader epoch of records that it has read; −1 if it does not say.
-    pub(super) read_epoch: LeaderEpoch,
+    pub(crate) read_epoch: LeaderEpoch,
     /// A follower may serve it too.
-    pub(super) from_followers: bool,
+    pub(crate) from_followers: bool,
     /// It fetches as a replica. That is how a leader learns that it is not cut off.
-    pub(super) is_replica: bool,
+    pub(crate) is_replica: bool,
 }
 
 impl Access {
     /// A client that needs the leader, and names no epoch.
-    pub(super) const LEADER: Self = Self {
+    pub(crate) const LEADER: Self = Self {
         current_epoch: LeaderEpoch::NONE,
         read_epoch: LeaderEpoch::NONE,
         from_followers: false,
@@ -41,8 +41,8 @@ impl Access {
 
 /// The partition, if this broker may serve the request from it.
 #[inline]
-pub(super) fn open(
-    core: &Core,
+pub(crate) fn open(
+    core: &BrokerCore,
     key: PartitionKey,
     access: Access,
 ) -> Result<Rc<Partition>, ErrorCode> {
@@ -69,7 +69,7 @@ pub(super) fn open(
 /// Fails for a leader that has lost both its session and a follower in the ISR. One that has lost only the
 /// controllers goes on serving. An append needs no more than this, as it checks the role itself.
 #[inline]
-pub(super) fn check_not_cut_off(core: &Core, key: PartitionKey) -> Result<(), ErrorCode> {
+pub(crate) fn check_not_cut_off(core: &BrokerCore, key: PartitionKey) -> Result<(), ErrorCode> {
     match core.in_sync.is_cut_off(core, key) {
         true => Err(ErrorCode::NOT_LEADER_OR_FOLLOWER),
         false => Ok(()),
@@ -80,7 +80,7 @@ pub(super) fn check_not_cut_off(core: &Core, key: PartitionKey) -> Result<(), Er
 /// records were those of a deleted topic or another cluster, and the client must be told to reset. A leader
 /// that keeps its session for a whole session timeout after the first such request knows that it is the latter.
 #[cold]
-fn may_have_missed_an_epoch(core: &Core, key: PartitionKey) -> bool {
+fn may_have_missed_an_epoch(core: &BrokerCore, key: PartitionKey) -> bool {
     let has_other_replicas = core.in_sync.leader_epoch(key).is_some();
     if !has_other_replicas {
         return false;

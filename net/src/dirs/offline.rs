@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use engine::error::DirError;
 
-use super::error::BootError;
+use crate::boot_error::BootError;
 
 /// The directories that have failed so far, each with its error.
 #[derive(Default)]
@@ -39,6 +39,7 @@ impl Offline {
     pub(super) fn report(&self) -> bool {
         for (path, error) in &self.0 {
             tracing::error!(
+                target: "net::node::boot::offline",
                 "log directory {} is offline: {error}. The broker starts without it, and does not serve its \
                  partitions. Repair or replace the disk, or remove it from log.dirs, and restart the broker",
                 path.display()

@@ -7,6 +7,10 @@
 //! Nothing is changed before `take`, not even a lock file made; whatever is refused, is refused
 //! before. Formatting writes `meta.properties`, as Kafka's `kafka-storage format` does. A directory with I/O errors
 //! is left out ([`Offline`]).
+//!
+//! Log lines name a `target`, because users set their level by the loggers `net.node` and `net.boot`.
+
+mod offline;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -19,8 +23,8 @@ use engine::log::journal::OnDamage;
 use engine::rt::{FileLock, Rt};
 use wire::primitives::Uuid;
 
-use super::error::BootError;
-use super::offline::Offline;
+use self::offline::Offline;
+use crate::boot_error::BootError;
 
 /// The directories of a node, locked for as long as this lives.
 pub(crate) struct Dirs {
@@ -270,7 +274,7 @@ impl Root {
         }
         if self.state == DirState::Empty {
             let path = self.path.display();
-            tracing::info!(%path, cluster_id, "formatting a new log directory");
+            tracing::info!(target: "net::node::boot::dirs", %path, cluster_id, "formatting a new log directory");
         }
         let directory_id = Some(random_id(rt));
         let meta = MetaProperties { cluster_id: cluster_id.to_owned(), node_id, directory_id };

@@ -13,11 +13,10 @@ use engine::ids::BrokerId;
 use futures_util::future::{Either, join_all, select};
 use wire::msg::api_versions::ApiVersionsRequest;
 
-use super::Core;
-use super::probes::Step;
-use crate::peer::PeerError;
+use super::{PeerCore, PeerError};
+use crate::core::probes::Step;
 
-impl Core {
+impl PeerCore {
     /// Resolves when each of these leaders is alive, or is registered no more as it was, or takes too long.
     pub(crate) async fn feel_pulses(&self, leaders: BTreeSet<BrokerId>) {
         let others = leaders.into_iter().filter(|id| *id != self.node.id).take(LEADERS_MAX);

@@ -11,18 +11,19 @@ use wire::cursor::Cursor;
 use wire::error::DecodeFault;
 use wire::header::RequestHeader;
 
-use super::Conn;
-use super::budget::BudgetWait;
-use super::read::Frame;
-use super::reply::{Refusal, Reply};
-use super::watch::Kinds;
-use crate::api::throttle::Meter;
-use crate::api::{self, Cx, Order};
-use crate::core::Core;
+use super::ApiCore;
+use super::Cx;
+use super::throttle::Meter;
+use crate::conn::budget::BudgetWait;
+use crate::conn::read::Frame;
+use crate::conn::reply::{Refusal, Reply};
+use crate::conn::service::{Request, Service};
+use crate::conn::watch::Kinds;
+use crate::conn::{Conn, ConnCore, Order};
 
 /// A request that has not started.
 #[derive(Debug)]
-pub(super) struct Request {
+pub(crate) struct ApiRequest {
     cx: Cx,
     frame: Frame,
     /// In line for the frame's share of the core's memory.
@@ -31,14 +32,23 @@ pub(super) struct Request {
     large: bool,
 }
 
-impl Request {
+impl Service for ApiCore {
+    type Request = ApiRequest;
+
+    fn conns(&self) -> &Rc<ConnCore> {
+        &self.conns
+    }
+
+    #[inline]
+    fn read(self: &Rc<Self>, conn: &Rc<Conn>, frame: Frame) -> Result<ApiRequest, Refusal> {
+        ApiRequest::read(self, conn, frame)
+    }
+}
+
+impl ApiRequest {
     /// Reads the header. An API or version that is not served ends the connection, as in Kafka:
     /// the peer could not read an answer.
-    pub(super) fn read(
-        core: &Rc<Core>,
-        conn: &Rc<Conn>,
-        mut frame: Frame,
-    ) -> Result<Self, Refusal> {
+    fn read(core: &Rc<ApiCore>, conn: &Rc<Conn>, mut frame: Frame) -> Result<Self, Refusal> {
         core.metrics.bytes_received.add(frame.bytes.len() as u64);
         if conn.is_bare() {
             return Ok(Self::bare(core, conn, frame));
@@ -48,7 +58,7 @@ impl Request {
             DecodeFault::UnknownApiKey(key) => Refusal::UnknownApi(key),
             _ => Refusal::Malformed(error),
         })?;
-        let row = api::row(header.api, conn.for_controllers)
+        let row = super::row(header.api, conn.for_controllers)
             .ok_or(Refusal::UnknownApi(header.api.key()))?;
         if !row.accepts(header.api_version) {
             let (api, version) = (row.key.name(), header.api_version);
@@ -68,51 +78,47 @@ impl Request {
         let body = frame.bytes.subslice_of(cur.rest());
         frame.bytes = body;
         let large = frame.ticket.is_some();
-        let turn =
-            (!large).then(|| core.memory.serving.acquire(frame.bytes.len() + row.budget_bytes));
+        let turn = (!large)
+            .then(|| core.conns.memory.serving.acquire(frame.bytes.len() + row.budget_bytes));
         Ok(Self { cx, frame, turn, large })
     }
 
     /// A message of a login that comes without a header, as after SaslHandshake 0.
-    fn bare(core: &Rc<Core>, conn: &Rc<Conn>, frame: Frame) -> Self {
-        let row = api::row(ApiKey::SaslAuthenticate, conn.for_controllers).expect("it is served");
+    fn bare(core: &Rc<ApiCore>, conn: &Rc<Conn>, frame: Frame) -> Self {
+        let row = super::row(ApiKey::SaslAuthenticate, conn.for_controllers).expect("it is served");
         let cx = Cx {
             core: Rc::clone(core),
             conn: Rc::clone(conn),
             row,
-            version: api::BARE,
+            version: super::BARE,
             correlation_id: 0,
             client_id: conn.intern_client_id(""),
             started: core.rt.now(),
             claimed: Cell::new(None),
         };
-        let turn = core.memory.serving.acquire(frame.bytes.len() + row.budget_bytes);
+        let turn = core.conns.memory.serving.acquire(frame.bytes.len() + row.budget_bytes);
         Self { cx, frame, turn: Some(turn), large: false }
     }
+}
 
-    /// How it may pass others.
-    pub(super) fn order(&self) -> Order {
+impl Request for ApiRequest {
+    fn order(&self) -> Order {
         self.cx.row.order
     }
 
-    /// Whether to end earlier long polls so that this request can start. A small long poll waits
-    /// instead: otherwise a client that pipelines them would ask without pause.
-    pub(super) fn hurries(&self) -> bool {
+    fn hurries(&self) -> bool {
         self.large || self.order() != Order::Serial || self.cx.conn.of_replica.get()
     }
 
-    /// Whether it keeps much memory, which a quota must not have others wait for.
-    pub(super) fn is_large(&self) -> bool {
+    fn is_large(&self) -> bool {
         self.large
     }
 
-    /// The kind of memory that it keeps while it may not start.
-    pub(super) fn keeps(&self) -> Kinds {
+    fn keeps(&self) -> Kinds {
         Kinds { large: self.large, ..Kinds::default() }
     }
 
-    /// Ready once the frame is charged to the core's memory.
-    pub(super) fn poll_admission(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+    fn poll_admission(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let Some(turn) = &mut self.turn else { return Poll::Ready(()) };
         std::pin::Pin::new(turn).poll(cx).map(|ticket| {
             self.frame.ticket = Some(ticket);
@@ -120,15 +126,13 @@ impl Request {
         })
     }
 
-    /// Runs the handler, if the client may ask for anything now. By this time all before is answered
-    /// that it could have logged in by.
-    pub(super) async fn serve(self) -> Reply {
+    async fn serve(self) -> Reply {
         if let Err(refusal) = self.cx.admitted() {
             return Reply::Close(refusal);
         }
         let (core, row, started) = (Rc::clone(&self.cx.core), self.cx.row, self.cx.started);
         let mut meter = core.quotas.is_on().then(|| Meter::new(&self.cx, &self.frame));
-        let mut served = pin!(api::dispatch(self.cx, self.frame));
+        let mut served = pin!(super::dispatch(self.cx, self.frame));
         let reply = poll_fn(|task| match &mut meter {
             None => served.as_mut().poll(task),
             Some(meter) => {
@@ -139,7 +143,7 @@ impl Request {
             }
         })
         .await;
-        core.requests.answered(api::place(row), core.rt.now().since(started));
+        core.requests.answered(super::place(row), core.rt.now().since(started));
         reply
     }
 }

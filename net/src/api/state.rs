@@ -1,0 +1,87 @@
+//! The top floor of a core: the state of the handlers, and every floor that they use.
+
+use std::cell::RefCell;
+use std::ops::Deref;
+use std::rc::Rc;
+
+use super::fetch::session::cache::Sessions;
+use crate::broker::BrokerCore;
+use crate::conn::ConnCore;
+use crate::controller::ControllerCore;
+use crate::coordinator::CoordinatorCore;
+use crate::core::{Core, Floor};
+use crate::peer::PeerCore;
+use crate::quorum::QuorumCore;
+
+/// A core with all its floors.
+pub(crate) struct ApiCore {
+    base: Rc<Core>,
+    pub(crate) conns: Rc<ConnCore>,
+    pub(crate) peers: Rc<PeerCore>,
+    pub(crate) quorum: Rc<QuorumCore>,
+    pub(crate) controller: Rc<ControllerCore>,
+    pub(crate) broker: Rc<BrokerCore>,
+    pub(crate) coordinator: Rc<CoordinatorCore>,
+    /// The fetch sessions that this core opened.
+    pub(crate) sessions: RefCell<Sessions>,
+}
+
+impl ApiCore {
+    /// Builds every floor on top of `base`.
+    pub(crate) fn new(base: Rc<Core>) -> Rc<Self> {
+        let conns = ConnCore::new(&base);
+        let peers = PeerCore::new(&base);
+        let quorum = QuorumCore::new(&peers);
+        let controller = ControllerCore::new(&quorum);
+        let broker = BrokerCore::new(&peers, &controller);
+        let coordinator = CoordinatorCore::new(&broker);
+        let slots = base.node.config.max_incremental_fetch_session_cache_slots as usize;
+        let sessions = RefCell::new(Sessions::new(base.id(), base.cores(), slots));
+        Rc::new(Self { base, conns, peers, quorum, controller, broker, coordinator, sessions })
+    }
+}
+
+impl Deref for ApiCore {
+    type Target = Rc<Core>;
+
+    fn deref(&self) -> &Rc<Core> {
+        &self.base
+    }
+}
+
+impl Floor for ApiCore {}
+
+/// A floor that serves calls. The type of a call selects its floor at compile time.
+pub(crate) trait ServingFloor: Floor {
+    fn of(core: &Rc<ApiCore>) -> &Rc<Self>;
+}
+
+impl ServingFloor for QuorumCore {
+    fn of(core: &Rc<ApiCore>) -> &Rc<Self> {
+        &core.quorum
+    }
+}
+
+impl ServingFloor for ControllerCore {
+    fn of(core: &Rc<ApiCore>) -> &Rc<Self> {
+        &core.controller
+    }
+}
+
+impl ServingFloor for BrokerCore {
+    fn of(core: &Rc<ApiCore>) -> &Rc<Self> {
+        &core.broker
+    }
+}
+
+impl ServingFloor for CoordinatorCore {
+    fn of(core: &Rc<ApiCore>) -> &Rc<Self> {
+        &core.coordinator
+    }
+}
+
+impl ServingFloor for ApiCore {
+    fn of(core: &Rc<ApiCore>) -> &Rc<Self> {
+        core
+    }
+}

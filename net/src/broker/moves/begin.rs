@@ -1,0 +1,50 @@
+//! Starts moves between log directories, for AlterReplicaLogDirs and for moves that a restart interrupted.
+
+use std::rc::Rc;
+
+use futures_util::future::join_all;
+use replication::cores::PartitionKey;
+use wire::error_code::ErrorCode;
+
+use crate::broker::BrokerCore;
+use crate::calls::broker::{MovePartitions, MovesBegun};
+use crate::core::Serve;
+use crate::core::partitions::Unserved;
+use crate::error_codes::Coded;
+
+/// The owner's side.
+impl Serve<BrokerCore> for MovePartitions {
+    async fn serve(core: Rc<BrokerCore>, Self(parts): Self) -> MovesBegun {
+        join_all(parts.into_iter().map(|(key, dir)| alter(&core, key, dir))).await
+    }
+}
+
+async fn alter(core: &Rc<BrokerCore>, key: PartitionKey, dir: usize) -> Result<(), ErrorCode> {
+    let partition = core.partitions.open(key).map_err(|error| match error {
+        Unserved::NotHere => ErrorCode::REPLICA_NOT_AVAILABLE,
+        offline @ Unserved::Offline(_) => offline.code(),
+    })?;
+    let target = &core.dirs[dir];
+    // A directory that is offline might hold a copy of this very partition.
+    let lost = core.dirs.iter().any(|dir| dir.failure().is_some());
+    if lost && !Rc::ptr_eq(&partition.log_dir(), target) {
+        return Err(ErrorCode::KAFKA_STORAGE_ERROR);
+    }
+    match partition.begin_move(target).await {
+        Ok(None) => Ok(()),
+        Ok(Some(it)) => {
+            super::queue(core, key, it);
+            Ok(())
+        }
+        Err(error) => {
+            let (name, path) = (partition.name(), target.path().display());
+            tracing::error!(
+                target: "net::api::alter_replica_log_dirs",
+                partition = &*name,
+                to = %path,
+                "cannot be moved: {error}"
+            );
+            Err(ErrorCode::KAFKA_STORAGE_ERROR)
+        }
+    }
+}

@@ -1,0 +1,123 @@
+//! What one core holds of the broker: the state of its replicas beyond their logs.
+
+use std::cell::{OnceCell, RefCell};
+use std::collections::BTreeMap;
+use std::ops::Deref;
+use std::rc::{Rc, Weak};
+use std::time::Duration;
+
+use engine::partition::Partition;
+use engine::rt::Instant;
+use futures_util::lock::Mutex;
+use replication::cores::PartitionKey;
+use replication::image::Topic;
+
+use super::Broker;
+use super::availability::state::Availability;
+use super::departed::Departed;
+use super::moves::state::Moves;
+use super::repair::state::Repairs;
+use super::replicas::follow::Followed;
+use super::replicas::in_sync::InSyncSets;
+use crate::calls::broker::Published;
+use crate::controller::ControllerCore;
+use crate::core::metrics::ReplicationMetrics;
+use crate::core::{Core, Floor, Role};
+use crate::peer::PeerCore;
+
+/// A core with the state of its replicas.
+pub(crate) struct BrokerCore {
+    base: Rc<Core>,
+    pub(crate) peers: Rc<PeerCore>,
+    pub(crate) controller: Rc<ControllerCore>,
+    /// The broker's registration and lifecycle. Only core 0 has it.
+    pub(super) broker: Role<Broker>,
+    /// When the broker first published metadata, right after it registered.
+    pub(super) joined: OnceCell<Instant>,
+    /// Which of its replicas cannot serve.
+    pub(super) availability: Availability,
+    pub(crate) repairs: Repairs,
+    /// Who follows the partitions that this core leads.
+    pub(crate) in_sync: InSyncSets,
+    /// The partitions that this core fetches from their leaders.
+    pub(crate) followed: Followed,
+    /// Of logs that are due for compaction, bytes that were never compacted; as it looked last.
+    pub(crate) uncompacted: RefCell<BTreeMap<PartitionKey, u64>>,
+    /// Partitions on their way to other log directories.
+    pub(super) moves: Moves,
+    /// Whose turn it is to write the offset files, on core 0.
+    pub(super) offset_files: Mutex<()>,
+    pub(crate) replication: ReplicationMetrics,
+    /// Brokers that have just stopped serving.
+    pub(crate) departed: Departed,
+    /// Weak, because the coordinators hold this struct.
+    coordinators: OnceCell<Weak<dyn Coordinators>>,
+}
+
+/// The coordinators of a core, which lie on a higher floor. The broker notifies them of changes.
+pub(crate) trait Coordinators {
+    /// New metadata is about to take effect.
+    fn metadata_changed(&self, published: &Published);
+    /// A partition has become leader or follower, or has kept its role.
+    fn role_changed(self: Rc<Self>, partition: &Rc<Partition>);
+    /// The log directory of a partition has failed.
+    fn directory_failed(self: Rc<Self>, partition: &Rc<Partition>);
+    /// The topic's partitions are about to be deleted.
+    fn topic_deleted(&self, topic: &Topic);
+}
+
+impl BrokerCore {
+    pub(crate) fn new(peers: &Rc<PeerCore>, controller: &Rc<ControllerCore>) -> Rc<Self> {
+        Rc::new(Self {
+            base: Rc::<Core>::clone(peers),
+            peers: Rc::clone(peers),
+            controller: Rc::clone(controller),
+            broker: Role::default(),
+            joined: OnceCell::new(),
+            availability: Availability::default(),
+            repairs: Repairs::default(),
+            in_sync: InSyncSets::new(&peers.rt),
+            followed: Followed::default(),
+            uncompacted: RefCell::default(),
+            moves: Moves::default(),
+            offset_files: Mutex::new(()),
+            replication: ReplicationMetrics::default(),
+            departed: Departed::default(),
+            coordinators: OnceCell::new(),
+        })
+    }
+
+    /// Registers the coordinators, before any metadata is published.
+    pub(crate) fn set_coordinators(&self, coordinators: Weak<dyn Coordinators>) {
+        assert!(self.coordinators.set(coordinators).is_ok(), "a core has one set of coordinators");
+    }
+
+    /// Calls the coordinators, unless the core has ended and dropped them.
+    pub(super) fn notify_coordinators(&self, notify: impl FnOnce(Rc<dyn Coordinators>)) {
+        if let Some(coordinators) = self.coordinators.get().and_then(Weak::upgrade) {
+            notify(coordinators);
+        }
+    }
+
+    /// Puts new metadata into effect on every floor of this core.
+    pub(super) fn publish(&self, published: Published) {
+        self.notify_coordinators(|it| it.metadata_changed(&published));
+        self.departed.published(self.rt.now(), &self.image(), &published.image);
+        self.set_published(published);
+    }
+
+    /// Time since the broker joined its cluster.
+    pub(crate) fn uptime(&self) -> Duration {
+        self.joined.get().map_or(Duration::ZERO, |joined| self.rt.now().since(*joined))
+    }
+}
+
+impl Deref for BrokerCore {
+    type Target = Rc<Core>;
+
+    fn deref(&self) -> &Rc<Core> {
+        &self.base
+    }
+}
+
+impl Floor for BrokerCore {}

@@ -1,0 +1,42 @@
+//! What one core holds of the controller.
+
+use std::ops::Deref;
+use std::rc::Rc;
+
+use super::ActiveController;
+use super::producer_ids::ProducerIds;
+use crate::core::{Core, Floor, Role};
+use crate::peer::PeerCore;
+use crate::quorum::QuorumCore;
+
+/// A core with the node's controller, and with the producer ids that a controller gave to it.
+pub(crate) struct ControllerCore {
+    base: Rc<Core>,
+    pub(super) peers: Rc<PeerCore>,
+    pub(super) quorum: Rc<QuorumCore>,
+    /// Only core 0 has it, while this node leads the quorum.
+    pub(crate) active: Role<ActiveController>,
+    pub(crate) producer_ids: ProducerIds,
+}
+
+impl ControllerCore {
+    pub(crate) fn new(quorum: &Rc<QuorumCore>) -> Rc<Self> {
+        Rc::new(Self {
+            base: Rc::<Core>::clone(quorum),
+            peers: Rc::clone(&quorum.peers),
+            quorum: Rc::clone(quorum),
+            active: Role::default(),
+            producer_ids: ProducerIds::default(),
+        })
+    }
+}
+
+impl Deref for ControllerCore {
+    type Target = Rc<Core>;
+
+    fn deref(&self) -> &Rc<Core> {
+        &self.base
+    }
+}
+
+impl Floor for ControllerCore {}

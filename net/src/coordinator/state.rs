@@ -1,0 +1,66 @@
+//! The coordinators of one core, and how they follow the broker's partitions.
+
+use std::ops::Deref;
+use std::rc::Rc;
+
+use engine::partition::Partition;
+use replication::image::Topic;
+
+use super::{Groups, Transactions};
+use crate::broker::{BrokerCore, Coordinators};
+use crate::calls::broker::Published;
+use crate::core::{Core, Floor};
+
+/// A core with its group and transaction coordinators.
+pub(crate) struct CoordinatorCore {
+    base: Rc<Core>,
+    pub(super) broker: Rc<BrokerCore>,
+    /// The groups whose partitions of `__consumer_offsets` this core owns.
+    pub(crate) groups: Groups,
+    /// The transactional ids that this core coordinates.
+    pub(crate) transactions: Transactions,
+}
+
+impl CoordinatorCore {
+    pub(crate) fn new(broker: &Rc<BrokerCore>) -> Rc<Self> {
+        let node = &broker.node;
+        let core = Rc::new(Self {
+            base: Rc::<Core>::clone(broker),
+            broker: Rc::clone(broker),
+            groups: Groups::new(&node.config, node.cores),
+            transactions: Transactions::new(&node.config, node.cores),
+        });
+        broker.set_coordinators(Rc::<Self>::downgrade(&core));
+        core
+    }
+}
+
+impl Coordinators for CoordinatorCore {
+    fn metadata_changed(&self, published: &Published) {
+        self.groups.set_published(published);
+    }
+
+    fn role_changed(self: Rc<Self>, partition: &Rc<Partition>) {
+        self.groups.follow(&self, partition);
+        self.transactions.follow(&self, partition);
+    }
+
+    fn directory_failed(self: Rc<Self>, partition: &Rc<Partition>) {
+        self.groups.follow(&self, partition);
+    }
+
+    fn topic_deleted(&self, topic: &Topic) {
+        self.groups.topic_deleted(&topic.name, topic.id.0);
+        self.transactions.topic_deleted(&topic.name);
+    }
+}
+
+impl Deref for CoordinatorCore {
+    type Target = Rc<Core>;
+
+    fn deref(&self) -> &Rc<Core> {
+        &self.base
+    }
+}
+
+impl Floor for CoordinatorCore {}
