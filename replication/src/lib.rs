@@ -13,6 +13,7 @@
 //! - [`image`]: the cluster's state, an immutable function of the records.
 //! - [`quorum`]: who leads the metadata log, in which epoch, and what of it is committed.
 //! - [`isr`]: which replicas of a partition are in sync, as its leader keeps them.
+//! - [`fetcher`]: what a follower fetches from one leader, and when.
 //! - [`controller`]: turns requests into records, on the image as it will be once they commit.
 //! - [`features`]: the feature levels known here, and what they change.
 //! - [`cores`]: which core of this node owns which partition.
@@ -22,6 +23,7 @@ pub mod controller;
 pub mod cores;
 pub mod fact;
 pub mod features;
+pub mod fetcher;
 pub mod image;
 pub mod isr;
 pub mod quorum;

@@ -340,14 +340,14 @@ fn take_role(
 ) {
     integrity::forget_if_in_sync(core, key, registered);
     if registered.leader == Some(core.node.id) {
-        core.followed.forget(key);
+        core.followed.forget(core, key);
         return core.in_sync.lead(core, key, partition, registered);
     }
     core.in_sync.forget(key);
     core.followed.follow(core, key, partition, registered);
     if registered.directory_of(core.node.id) == Some(directory::LOST) {
         // Its leader would add it to the ISR again.
-        core.followed.forget(key);
+        core.followed.forget(core, key);
     }
 }
 
@@ -398,7 +398,7 @@ async fn delete(core: &Rc<BrokerCore>, topic: &Topic, partition: PartitionId) {
     let home = core.partitions.home(key);
     core.partitions.unsettle(key);
     core.in_sync.forget(key);
-    core.followed.forget(key);
+    core.followed.forget(core, key);
     let owned = core.partitions.remove(key);
     if owned.is_some() {
         availability::forget(core, key);

@@ -4,32 +4,32 @@
 use std::collections::BTreeMap;
 
 use engine::ids::{LeaderEpoch, Offset};
-use replication::cores::PartitionKey;
-use wire::msg::fetch::{FetchPartition, FetchTopic, ForgottenTopic};
+
+use crate::cores::PartitionKey;
 
 /// What a follower says of one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Position {
+pub struct Position {
     /// Epoch of the leader that it follows.
-    pub(super) epoch: LeaderEpoch,
+    pub epoch: LeaderEpoch,
     /// Where it reads on.
-    pub(super) from: Offset,
+    pub from: Offset,
     /// Everything below is on its disk. Only leaders of our kind understand that.
-    pub(super) synced: Offset,
+    pub synced: Offset,
     /// Epoch of its last record.
-    pub(super) last_epoch: Option<LeaderEpoch>,
+    pub last_epoch: Option<LeaderEpoch>,
     /// Its first offset.
-    pub(super) log_start: Offset,
+    pub log_start: Offset,
     /// How much it wants at a time.
-    pub(super) max_bytes: i32,
+    pub max_bytes: i32,
 }
 
 /// All that is to be fetched from one leader.
-pub(super) type Positions = BTreeMap<PartitionKey, Position>;
+pub type Positions = BTreeMap<PartitionKey, Position>;
 
 /// What the leader remembers.
 #[derive(Debug, Default)]
-pub(super) struct Session {
+pub struct Session {
     /// 0 without one. While the epoch is 0, an earlier session that the next request closes.
     id: i32,
     /// Of the next request; 0 asks for a new session.
@@ -39,22 +39,25 @@ pub(super) struct Session {
 
 /// The session's part of a request.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Named {
-    pub(super) id: i32,
-    pub(super) epoch: i32,
+pub struct SessionRequest {
+    /// The session id to send.
+    pub id: i32,
+    /// The session epoch to send.
+    pub epoch: i32,
     /// New or changed partitions.
-    pub(super) changed: Positions,
-    pub(super) forgotten: Vec<PartitionKey>,
+    pub changed: Positions,
+    /// Partitions to remove from the session.
+    pub forgotten: Vec<PartitionKey>,
 }
 
 impl Session {
     /// Whether the leader remembers anything: only then may a request follow before another is answered.
-    pub(super) fn is_open(&self) -> bool {
+    pub fn is_open(&self) -> bool {
         self.epoch != 0
     }
 
     /// The session that the leader may hold; 0 if none.
-    pub(super) fn id(&self) -> i32 {
+    pub fn id(&self) -> i32 {
         self.id
     }
 
@@ -64,21 +67,21 @@ impl Session {
     }
 
     /// What the next request names so that the leader knows `wanted`.
-    pub(super) fn ask(&mut self, wanted: &Positions) -> Named {
+    pub(super) fn next_request(&mut self, wanted: &Positions) -> SessionRequest {
         let changed = wanted.iter().filter(|(key, now)| self.known.get(key) != Some(now));
         let changed = changed.map(|(key, now)| (*key, *now)).collect();
         let gone = self.known.keys().filter(|key| !wanted.contains_key(key));
         let forgotten = gone.copied().collect();
-        let named = Named { id: self.id, epoch: self.epoch, changed, forgotten };
+        let request = SessionRequest { id: self.id, epoch: self.epoch, changed, forgotten };
         if self.is_open() {
             self.epoch = self.epoch.checked_add(1).unwrap_or(1);
             self.known.clone_from(wanted);
         }
-        named
+        request
     }
 
     /// The leader has answered the request that opened the session with `named`.
-    pub(super) fn opened(&mut self, id: i32, named: &Named) {
+    pub fn opened(&mut self, id: i32, named: &SessionRequest) {
         match (named.epoch, id) {
             // The leader has no free slot.
             (0, 0) => *self = Self::default(),
@@ -92,46 +95,6 @@ impl Session {
         *self = Self::replacing(self.id);
     }
 }
-
-/// Partitions of one topic, as a request has them.
-pub(super) fn topics(positions: &Positions, takes_synced: bool) -> Vec<FetchTopic<'static>> {
-    let mut topics: Vec<(wire::primitives::Uuid, Vec<FetchPartition>)> = Vec::new();
-    for (key, position) in positions {
-        let partition = FetchPartition {
-            partition: key.partition.0,
-            current_leader_epoch: position.epoch.0,
-            fetch_offset: position.from.0,
-            last_fetched_epoch: position.last_epoch.map_or(-1, |epoch| epoch.0),
-            log_start_offset: position.log_start.0,
-            partition_max_bytes: position.max_bytes,
-            synced_offset: if takes_synced { position.synced.0 } else { -1 },
-            ..FetchPartition::default()
-        };
-        match topics.last_mut() {
-            Some((topic, partitions)) if *topic == key.topic.0 => partitions.push(partition),
-            _ => topics.push((key.topic.0, vec![partition])),
-        }
-    }
-    let topic = |(topic_id, partitions): (_, Vec<_>)| FetchTopic {
-        topic_id,
-        partitions: partitions.into(),
-        ..FetchTopic::default()
-    };
-    topics.into_iter().map(topic).collect()
-}
-
-/// Partitions that the leader is to forget, as a request has them.
-pub(super) fn forgotten_topics(keys: &[PartitionKey]) -> Vec<ForgottenTopic<'static>> {
-    let topic = |key: &PartitionKey| ForgottenTopic {
-        topic_id: key.topic.0,
-        partitions: vec![key.partition.0].into(),
-        ..ForgottenTopic::default()
-    };
-    keys.iter().map(topic).collect()
-}
-
-/// The epoch of a request that closes its session.
-pub(super) const CLOSES: i32 = -1;
 
 #[cfg(test)]
 mod tests {
@@ -153,21 +116,25 @@ mod tests {
     fn a_session_names_what_is_new() {
         let mut session = Session::default();
         let both: Positions = [(key(0), at(5)), (key(1), at(7))].into();
-        let opening = session.ask(&both);
+        let opening = session.next_request(&both);
         assert_eq!((opening.id, opening.epoch, opening.changed.len()), (0, 0, 2));
         session.opened(0, &opening);
-        assert_eq!(session.ask(&both).changed.len(), 2, "the leader has no room for a session");
+        assert_eq!(
+            session.next_request(&both).changed.len(),
+            2,
+            "the leader has no room for a session"
+        );
         session.opened(9, &opening);
         let moved: Positions = [(key(0), at(5)), (key(1), at(8))].into();
-        let named = session.ask(&moved);
-        assert_eq!((named.id, named.epoch), (9, 1));
-        assert_eq!(named.changed, [(key(1), at(8))].into());
+        let request = session.next_request(&moved);
+        assert_eq!((request.id, request.epoch), (9, 1));
+        assert_eq!(request.changed, [(key(1), at(8))].into());
         let one: Positions = [(key(1), at(8))].into();
-        let named = session.ask(&one);
-        assert_eq!((named.epoch, named.changed.len()), (2, 0));
-        assert_eq!(named.forgotten, [key(0)]);
+        let request = session.next_request(&one);
+        assert_eq!((request.epoch, request.changed.len()), (2, 0));
+        assert_eq!(request.forgotten, [key(0)]);
         session.lost();
-        let named = session.ask(&one);
-        assert_eq!((named.id, named.epoch, named.changed.len()), (9, 0, 1));
+        let request = session.next_request(&one);
+        assert_eq!((request.id, request.epoch, request.changed.len()), (9, 0, 1));
     }
 }

@@ -7,24 +7,25 @@
 use engine::ids::Offset;
 
 /// The truncations of one log in the current leader epoch.
-#[derive(Clone, Copy, Default)]
-pub(super) struct Truncations {
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Truncations {
     lowest: Option<Offset>,
     /// How many of them did not go below all earlier ones.
     repeats: u8,
 }
 
+/// The leader has demanded the same truncation too often.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the leader reports its own records from offset {0} on as diverging, after {REPEATS_MAX} repeated \
      truncations; this replica truncates no more until the next election. Check the leader's \
      log with `odradek log verify`, and restart the leader"
 )]
-pub(super) struct Repeated(Offset);
+pub struct Repeated(Offset);
 
 impl Truncations {
     /// Whether the log may be truncated to `offset`.
-    pub(super) fn check(self, offset: Offset) -> Result<(), Repeated> {
+    pub fn check(self, offset: Offset) -> Result<(), Repeated> {
         match self.repeats >= REPEATS_MAX && self.is_repeat(offset) {
             true => Err(Repeated(offset)),
             false => Ok(()),

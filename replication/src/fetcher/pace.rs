@@ -12,7 +12,7 @@ use engine::rt::Instant;
 
 /// The turns of one core.
 #[derive(Debug)]
-pub(crate) struct Pace {
+pub struct Pace {
     /// Clients count as present until then.
     clients_until: Cell<Instant>,
     /// End of the last turn that was given out.
@@ -27,7 +27,7 @@ impl Default for Pace {
 
 impl Pace {
     /// This core has written records whose acknowledgement may wait for its disk.
-    pub(crate) fn note_clients(&self, now: Instant) {
+    pub fn note_clients(&self, now: Instant) {
         if now >= self.clients_until.replace(now + CLIENTS_FOR) {
             // Without clients nobody has waited for the turns that were given out.
             self.free_at.set(now);

@@ -1,0 +1,239 @@
+//! What a leader's answer means for the logs here.
+
+use std::rc::Rc;
+
+use engine::buf::Slice;
+use engine::error::FollowError;
+use engine::ids::{LeaderEpoch, Offset, PartitionId, TopicId};
+use engine::partition::{EpochEnd, LeaderLog, Partition};
+use engine::rt::Instant;
+use futures_util::FutureExt;
+use futures_util::future::join_all;
+use replication::cores::PartitionKey;
+use replication::fetcher::{Event, FetchOutcome, Position, RESPONSE_TIMEOUT, Truncations};
+use wire::error_code::ErrorCode;
+use wire::msg::fetch::{FetchResponse, PartitionData};
+use wire::msg::list_offsets::{
+    ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic,
+};
+use wire::primitives::Records;
+
+use super::logs::Log;
+use super::{FetchError, FetcherTask};
+use crate::broker::BrokerCore;
+use crate::core::Core;
+use crate::core::replica_throttle::Side;
+use crate::peer::{Answer, Channel};
+
+/// The outcome for one partition, or why it has failed.
+type Applied = Result<FetchOutcome, String>;
+
+impl FetcherTask {
+    /// Takes in an answer: all partitions at the same time.
+    pub(super) async fn apply(
+        &self,
+        core: &Rc<BrokerCore>,
+        answer: &Answer,
+    ) -> Result<(), FetchError> {
+        let response: FetchResponse<'_> = answer.read()?;
+        let session = match ErrorCode(response.error_code) {
+            ErrorCode::NONE => Some(response.session_id),
+            ErrorCode::FETCH_SESSION_ID_NOT_FOUND
+            | ErrorCode::INVALID_FETCH_SESSION_EPOCH
+            | ErrorCode::FETCH_SESSION_TOPIC_ID_ERROR => None,
+            code => return Err(FetchError::Rejected(code.name())),
+        };
+        let responded = Event::Responded { session, supports_synced_offset: response.takes_synced };
+        let now = core.rt.now();
+        let Some(request) = self.handle(now, responded).apply else { return Ok(()) };
+        let throttle = core.replica_throttle(Side::Follower);
+        let mut applying = Vec::new();
+        for topic in &response.responses {
+            for data in &topic.partitions {
+                let partition = PartitionId(data.partition_index);
+                let key = PartitionKey { topic: TopicId(topic.topic_id), partition };
+                let state = self.state.borrow();
+                if let (Some((Log(partition), truncations)), Some(sent)) =
+                    (state.log(key), request.positions.get(&key))
+                {
+                    let partition = Rc::clone(partition);
+                    let (sent, records) = (*sent, records_of(answer, &data));
+                    core.replication.bytes_fetched.add(records.len() as u64);
+                    if self.is_in_sync && !records.is_empty() {
+                        core.followed.pace.note_clients(now);
+                    }
+                    if let Some(throttle) = &throttle
+                        && throttle.names(&partition.config(), key.partition, core.node.id)
+                    {
+                        throttle.charge(now, records.len());
+                    }
+                    let applied = apply_partition(partition, sent, truncations, data, records);
+                    applying.push(applied.map(move |applied| (key, applied)));
+                }
+            }
+        }
+        let outcomes = join_all(applying).await;
+        let now = core.rt.now();
+        for (key, applied) in outcomes {
+            self.note(core, key, applied, request.sent_at, now);
+        }
+        Ok(())
+    }
+
+    /// Reports a partition's outcome to the state machine.
+    fn note(
+        &self,
+        core: &Core,
+        key: PartitionKey,
+        applied: Applied,
+        sent_at: Instant,
+        now: Instant,
+    ) {
+        let outcome = *applied.as_ref().unwrap_or(&FetchOutcome::Failed);
+        if self.handle(now, Event::Applied { key, outcome, sent_at }).warn
+            && let Err(reason) = applied
+            && let Some((Log(partition), _)) = self.state.borrow().log(key)
+            && let Some(unsaid) = core.log_limits.replicas.pass(now)
+        {
+            let (partition, leader) = (&*partition.name(), self.leader.0);
+            tracing::warn!(partition, leader, unsaid, "does not follow: {reason}");
+        }
+    }
+
+    /// Has logs go on where the leader has something: those whose end lies outside of the leader's.
+    pub(super) async fn reset_out_of_range(
+        &self,
+        core: &Core,
+        channel: &Channel,
+        logs: Vec<(PartitionKey, Log, LeaderEpoch)>,
+    ) -> Result<(), FetchError> {
+        for (key, Log(partition), epoch) in logs {
+            let from = partition.offsets().log_end;
+            let start = list_offset(core, channel, key, &partition, epoch, EARLIEST).await?;
+            let end = list_offset(core, channel, key, &partition, epoch, LATEST).await?;
+            let applied = match (start, end) {
+                // The partition has gone to the leader's other fetcher meanwhile, and that has mended the log.
+                _ if partition.offsets().log_end != from => Ok(FetchOutcome::Done),
+                (Ok(start), Ok(end)) => match partition.fit_range(epoch, start..end).await {
+                    // Without a backoff the next fetch would get the same error at once, again and again.
+                    Ok(to) if to == from => {
+                        Err(format!("the leader has {start} to {end}, and rejects offset {from}"))
+                    }
+                    Ok(to) => {
+                        let partition = &*partition.name();
+                        tracing::info!(
+                            partition,
+                            "goes on at {to}, not at {from}: the leader has {start} to {end}"
+                        );
+                        Ok(FetchOutcome::Done)
+                    }
+                    Err(error) => failed(&error),
+                },
+                (Err(code), _) | (_, Err(code)) => Err(code.name().to_owned()),
+            };
+            let now = core.rt.now();
+            self.note(core, key, applied, now, now);
+        }
+        Ok(())
+    }
+}
+
+/// Asks the leader where its log starts or ends.
+async fn list_offset(
+    core: &Core,
+    channel: &Channel,
+    key: PartitionKey,
+    partition: &Partition,
+    epoch: LeaderEpoch,
+    timestamp: i64,
+) -> Result<Result<Offset, ErrorCode>, FetchError> {
+    let (partition_index, current_leader_epoch) = (key.partition.0, epoch.0);
+    let sent = ListOffsetsPartition { partition_index, current_leader_epoch, timestamp };
+    let topic = ListOffsetsTopic { name: partition.topic(), partitions: vec![sent].into() };
+    let request = ListOffsetsRequest {
+        replica_id: core.node.id.0,
+        topics: vec![topic].into(),
+        ..ListOffsetsRequest::default()
+    };
+    let answer = channel.ask(&request, RESPONSE_TIMEOUT).await?;
+    let response: ListOffsetsResponse<'_> = answer.read()?;
+    let found = response.topics.first().and_then(|topic| topic.partitions.first());
+    Ok(match found {
+        Some(found) if found.error_code == ErrorCode::NONE.0 => Ok(Offset(found.offset)),
+        Some(found) => Err(ErrorCode(found.error_code)),
+        None => Err(ErrorCode::UNKNOWN_SERVER_ERROR),
+    })
+}
+
+fn records_of(answer: &Answer, data: &PartitionData<'_>) -> Slice {
+    match data.records {
+        Some(Records::Inline(bytes)) => answer.keep(bytes),
+        _ => Slice::empty(),
+    }
+}
+
+async fn apply_partition(
+    partition: Rc<Partition>,
+    sent: Position,
+    truncations: Truncations,
+    data: PartitionData<'_>,
+    records: Slice,
+) -> Applied {
+    match ErrorCode(data.error_code) {
+        ErrorCode::NONE => {}
+        ErrorCode::OFFSET_OUT_OF_RANGE => return Ok(FetchOutcome::OutOfRange),
+        code => return Err(format!("the leader answers {}", code.name())),
+    }
+    let end = &data.diverging_epoch;
+    if end.end_offset >= 0 {
+        let (from, end) = (
+            partition.offsets().log_end,
+            EpochEnd { epoch: LeaderEpoch(end.epoch), end: Offset(end.end_offset) },
+        );
+        if (from, partition.last_epoch()) != (sent.from, sent.last_epoch) {
+            // The answer is about an earlier state of this log, which another answer has mended.
+            return Ok(FetchOutcome::Done);
+        }
+        if let Err(reason) = truncations.check(partition.common_end(end)) {
+            return Err(reason.to_string());
+        }
+        return match partition.truncate_by_epoch(sent.epoch, end).await {
+            Ok(to) => {
+                let partition = &*partition.name();
+                tracing::info!(
+                    partition,
+                    "truncated from {from} to {to}, as its leader has other records there"
+                );
+                Ok(FetchOutcome::Truncated(to))
+            }
+            Err(error) => failed(&error),
+        };
+    }
+    let leader = LeaderLog {
+        epoch: sent.epoch,
+        high_watermark: Offset(data.high_watermark.max(0)),
+        log_start: Offset(data.log_start_offset.max(0)),
+    };
+    // Another answer may have brought the same.
+    let from = partition.offsets().log_end;
+    let records = if from == sent.from { records } else { Slice::empty() };
+    let high_watermark = leader.high_watermark;
+    match partition.append_as_follower(records, leader).await {
+        Ok(to) if to < high_watermark => Ok(FetchOutcome::Behind { from, to, high_watermark }),
+        Ok(_) => Ok(FetchOutcome::Done),
+        Err(error) => failed(&error),
+    }
+}
+
+fn failed(error: &FollowError) -> Applied {
+    match error {
+        // The partition has another leader, from which it is fetched.
+        FollowError::OtherRole { .. } => Ok(FetchOutcome::Done),
+        error => Err(error.to_string()),
+    }
+}
+
+/// ListOffsets: the first offset.
+const EARLIEST: i64 = -2;
+/// ListOffsets: the log's end, for a replica.
+const LATEST: i64 = -1;

@@ -1,0 +1,83 @@
+//! The logs of this core as the fetcher's state machine sees them.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use engine::partition::Partition;
+use engine::rt::Instant;
+use engine::rt::sim::Plant;
+use replication::cores::PartitionKey;
+use replication::fact::Fact;
+use replication::fetcher::{LogState, Logs, SyncId, SyncWait};
+
+use crate::core::Core;
+use crate::core::replica_throttle::{ReplicaThrottle, Side};
+
+/// An open log. A partition that was opened again is another log.
+#[derive(Clone)]
+pub(super) struct Log(pub(super) Rc<Partition>);
+
+impl PartialEq for Log {
+    fn eq(&self, other: &Self) -> bool {
+        Rc::ptr_eq(&self.0, &other.0)
+    }
+}
+
+/// The logs and the follower throttle at one moment.
+pub(super) struct LogView<'a> {
+    core: &'a Core,
+    /// The throttle and its wait, if its rate is exceeded.
+    throttle: Option<(ReplicaThrottle, Duration)>,
+}
+
+impl<'a> LogView<'a> {
+    pub(super) fn new(core: &'a Core, now: Instant) -> Self {
+        let throttle = core.replica_throttle(Side::Follower).and_then(|throttle| {
+            let wait = throttle.wait(now);
+            (!wait.is_zero()).then_some((throttle, wait))
+        });
+        Self { core, throttle }
+    }
+}
+
+impl Logs<Log> for LogView<'_> {
+    fn has_failed(&self, Log(partition): &Log) -> bool {
+        partition.failure().is_some()
+    }
+
+    fn throttled_for(&self, key: PartitionKey, Log(partition): &Log) -> Duration {
+        match &self.throttle {
+            Some((throttle, wait))
+                if throttle.names(&partition.config(), key.partition, self.core.node.id) =>
+            {
+                *wait
+            }
+            _ => Duration::ZERO,
+        }
+    }
+
+    fn state(&self, key: PartitionKey, Log(partition): &Log) -> LogState {
+        let (rt, offsets) = (&self.core.rt, partition.offsets());
+        rt.report(|| Fact::Synced { partition: key, end: partition.durable_end() });
+        LogState {
+            log_start: offsets.log_start,
+            log_end: offsets.log_end,
+            synced: match rt.planted(Plant::UnsyncedFetch) {
+                true => offsets.log_end,
+                false => partition.durable_end(),
+            },
+            last_epoch: partition.last_epoch(),
+            is_settled: partition.is_settled(),
+        }
+    }
+}
+
+/// Resolves when the wait has ended.
+pub(super) async fn await_sync(wait: SyncWait<Log>) -> SyncId {
+    let SyncWait { id, log: Log(partition), synced } = wait;
+    partition.settled().await;
+    if partition.durable_end() < partition.offsets().log_end {
+        partition.durable_past(synced).await;
+    }
+    id
+}

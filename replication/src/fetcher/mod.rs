@@ -1,0 +1,285 @@
+//! The replica fetcher: which partitions a follower fetches from one leader, from where, and when.
+//!
+//! A state machine without I/O. The shell reports what has happened, and asks what to do next:
+//!
+//! ```text
+//!  roles, connection, responses, syncs, timer ──▶ Fetcher::handle ────▶ Effects: apply, close, retry, warn
+//!  the logs' offsets, throttle and pace ────────▶ Fetcher::next_step ─▶ Step: send, wait, reset, disconnect
+//! ```
+//!
+//! `L` is the shell's handle of a log. The machine stores it, compares it and hands it back.
+
+mod connection;
+mod pace;
+mod plan;
+mod session;
+#[cfg(test)]
+mod tests;
+mod truncations;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use engine::ids::{LeaderEpoch, Offset};
+use engine::rt::Instant;
+
+use self::connection::Connection;
+pub use self::connection::{Closing, InFlightFetch, RESPONSE_TIMEOUT};
+use self::pace::Backlog;
+pub use self::pace::Pace;
+pub use self::plan::{LogState, Logs, Step, SyncId, SyncWait};
+pub use self::session::{Position, Positions, Session, SessionRequest};
+pub use self::truncations::{Repeated, Truncations};
+use crate::cores::PartitionKey;
+
+/// What holds for the life of a fetcher.
+#[derive(Clone, Copy, Debug)]
+pub struct FetcherSettings {
+    /// Whether this fetcher's partitions have this broker in their ISR.
+    pub is_in_sync: bool,
+    /// `replica.fetch.max.bytes`
+    pub partition_bytes_max: i32,
+    /// `replica.fetch.wait.max.ms`
+    pub wait_ms_max: i32,
+    /// `replica.fetch.backoff.ms`
+    pub backoff_max: Duration,
+}
+
+/// What happened.
+#[derive(Debug)]
+pub enum Event<L> {
+    /// The metadata makes this broker a follower of the leader, perhaps in the same epoch as before.
+    Follow { key: PartitionKey, epoch: LeaderEpoch, log: L },
+    /// The partition is not fetched from this leader any more.
+    Unfollow(PartitionKey),
+    /// A connection to the leader is open.
+    Connected,
+    /// The shell has stopped using the connection, after [`Step::Disconnect`].
+    Disconnected,
+    /// The connection has failed, or could not be opened. The attempt `began` before connecting.
+    ConnectionFailed { began: Instant },
+    /// The oldest request in flight has its response. `session` is none if the leader rejects the session.
+    Responded { session: Option<i32>, supports_synced_offset: bool },
+    /// The shell has applied one partition's part of the response to a request that was sent at `sent_at`.
+    Applied { key: PartitionKey, outcome: FetchOutcome, sent_at: Instant },
+    /// A [`SyncWait`] has ended.
+    Synced(SyncId),
+    /// The shell woke for a sync, or for [`Effects::wake`].
+    Woken,
+    /// The time of [`Step::Wait`] has come.
+    TimerFired,
+}
+
+/// What became of one partition's part of an answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FetchOutcome {
+    /// There is nothing to wait for but its sync.
+    Done,
+    /// The same, but the log went from `from` to `to`, and still ends below the leader's high watermark.
+    Behind { from: Offset, to: Offset, high_watermark: Offset },
+    /// The log diverged from the leader's, and was truncated to this offset.
+    Truncated(Offset),
+    /// The leader has nothing at this log's end.
+    OutOfRange,
+    /// It is tried again after a while.
+    Failed,
+}
+
+/// What the shell must do at once.
+#[derive(Debug, Default)]
+pub struct Effects {
+    /// The set of partitions has changed: wake the fetcher's task.
+    pub wake: bool,
+    /// Apply the response to the logs. It answers this request.
+    pub apply: Option<InFlightFetch>,
+    /// Close this fetch session at the leader.
+    pub close: Option<Closing>,
+    /// Connect again after this time, or when the set of partitions changes.
+    pub reconnect_after: Option<Duration>,
+    /// The leader has not responded in time: fail the connection.
+    pub timed_out: bool,
+    /// The failure has repeated often enough to be logged.
+    pub warn: bool,
+}
+
+/// The state machine.
+#[derive(Debug)]
+pub struct Fetcher<L> {
+    settings: FetcherSettings,
+    partitions: BTreeMap<PartitionKey, Followed<L>>,
+    /// How many partitions were ever added.
+    added: u64,
+    /// When the first partition that waits after an error, for a throttle or for its turn may be asked for.
+    resumes_at: Option<Instant>,
+    /// A partition was added since the last request.
+    has_gained: bool,
+    /// Without a connection it is in its initial state.
+    connection: Connection,
+    /// The pause after the next failed connection.
+    reconnect_pause: Duration,
+}
+
+/// One partition that is followed.
+#[derive(Debug)]
+struct Followed<L> {
+    log: L,
+    epoch: LeaderEpoch,
+    /// Distinguishes this entry from earlier ones of the partition, whose syncs may still end.
+    generation: u64,
+    /// After errors it is left in peace until then.
+    resume_at: Instant,
+    pause: Duration,
+    /// The leader has nothing at the log's end.
+    is_out_of_range: bool,
+    /// The log ends below the leader's high watermark. It does not read ahead of its sync then: a backlog would
+    /// fill the disk's queue and the core's write buffers, and hold up the partitions that are in sync.
+    is_behind: bool,
+    backlog: Backlog,
+    truncations: Truncations,
+    /// Somebody waits for its sync.
+    is_awaited: bool,
+}
+
+impl<L: Clone + PartialEq> Fetcher<L> {
+    /// A fetcher without partitions and without a connection.
+    #[must_use]
+    pub fn new(settings: FetcherSettings) -> Self {
+        Self {
+            settings: FetcherSettings {
+                backoff_max: settings.backoff_max.max(PAUSE_MIN),
+                ..settings
+            },
+            partitions: BTreeMap::new(),
+            added: 0,
+            resumes_at: None,
+            has_gained: false,
+            connection: Connection::new(Session::default()),
+            reconnect_pause: PAUSE_MIN,
+        }
+    }
+
+    /// Whether there is nothing to follow.
+    #[must_use]
+    pub fn is_idle(&self) -> bool {
+        self.partitions.is_empty()
+    }
+
+    /// The log of a followed partition, and its truncations in this leader epoch.
+    #[must_use]
+    pub fn log(&self, key: PartitionKey) -> Option<(&L, Truncations)> {
+        self.partitions.get(&key).map(|followed| (&followed.log, followed.truncations))
+    }
+
+    /// Takes an event.
+    pub fn handle(&mut self, now: Instant, event: Event<L>) -> Effects {
+        let mut effects = Effects::default();
+        match event {
+            Event::Follow { key, epoch, log } => effects.wake = self.follow(key, epoch, log),
+            Event::Unfollow(key) => effects.wake = self.partitions.remove(&key).is_some(),
+            Event::Connected => {
+                // The waits of the previous connection ended with it.
+                self.partitions.values_mut().for_each(|followed| followed.is_awaited = false);
+            }
+            Event::Disconnected => effects.close = Some(self.connection.close()),
+            Event::ConnectionFailed { began } => {
+                self.connection.abandon();
+                // A broker that has ended is replaced within a moment.
+                effects.warn = self.reconnect_pause >= LOGGED_FROM;
+                let pause =
+                    if now.since(began) > STABLE_AFTER { PAUSE_MIN } else { self.reconnect_pause };
+                effects.reconnect_after = Some(pause);
+                self.reconnect_pause = (pause * 2).min(self.settings.backoff_max);
+            }
+            Event::Responded { session, supports_synced_offset } => {
+                effects.apply = self.connection.responded(session, supports_synced_offset);
+            }
+            Event::Applied { key, outcome, sent_at } => {
+                effects.warn = self.applied(now, key, outcome, sent_at);
+            }
+            Event::Synced(SyncId { key, generation }) => {
+                self.connection.sync_waits -= 1;
+                let followed = self.partitions.get_mut(&key);
+                if let Some(followed) = followed.filter(|it| it.generation == generation) {
+                    followed.is_awaited = false;
+                }
+            }
+            Event::Woken => self.connection.has_news = true,
+            Event::TimerFired => {
+                effects.timed_out = self.connection.timeout_at().is_some_and(|at| now >= at);
+            }
+        }
+        effects
+    }
+
+    /// Returns whether the partition is new here, or has another epoch or log.
+    fn follow(&mut self, key: PartitionKey, epoch: LeaderEpoch, log: L) -> bool {
+        if self.partitions.get(&key).is_some_and(|it| it.epoch == epoch && it.log == log) {
+            return false;
+        }
+        self.added += 1;
+        let followed = Followed {
+            log,
+            epoch,
+            generation: self.added,
+            resume_at: Instant::ZERO,
+            pause: PAUSE_MIN,
+            is_out_of_range: false,
+            is_behind: false,
+            backlog: Backlog::NEW,
+            truncations: Truncations::default(),
+            is_awaited: false,
+        };
+        self.partitions.insert(key, followed);
+        self.has_gained = true;
+        true
+    }
+
+    /// Notes when a partition is to be asked for again.
+    ///
+    /// Returns whether a failure should be logged.
+    fn applied(
+        &mut self,
+        now: Instant,
+        key: PartitionKey,
+        outcome: FetchOutcome,
+        sent_at: Instant,
+    ) -> bool {
+        let Some(followed) = self.partitions.get_mut(&key) else { return false };
+        followed.is_behind = matches!(outcome, FetchOutcome::Behind { .. });
+        match outcome {
+            FetchOutcome::Behind { from, to, high_watermark } if !self.settings.is_in_sync => {
+                followed.backlog.copied(sent_at, from, to, high_watermark);
+            }
+            _ => followed.backlog = Backlog::NEW,
+        }
+        match outcome {
+            FetchOutcome::Done | FetchOutcome::Behind { .. } => followed.pause = PAUSE_MIN,
+            FetchOutcome::Truncated(to) => {
+                followed.truncations.note(to);
+                followed.pause = PAUSE_MIN;
+            }
+            FetchOutcome::OutOfRange => followed.is_out_of_range = true,
+            FetchOutcome::Failed => {
+                followed.resume_at = now + followed.pause;
+                resume_by(&mut self.resumes_at, followed.resume_at);
+                followed.pause = (followed.pause * 2).min(self.settings.backoff_max);
+                // A leader that has just been elected may not know it yet.
+                return followed.pause >= LOGGED_FROM;
+            }
+        }
+        false
+    }
+}
+
+/// Has the fetcher look at its partitions at this time, or sooner.
+fn resume_by(resumes_at: &mut Option<Instant>, at: Instant) {
+    *resumes_at = Some(resumes_at.map_or(at, |first| first.min(at)));
+}
+
+/// First pause after an error: a new leader may not know yet that it is one. Each further one is twice as
+/// long, up to `replica.fetch.backoff.ms`.
+const PAUSE_MIN: Duration = Duration::from_millis(5);
+/// Pauses from which on somebody should know.
+const LOGGED_FROM: Duration = Duration::from_millis(300);
+/// A connection that lasted so long was none of a row of failures.
+const STABLE_AFTER: Duration = Duration::from_secs(5);

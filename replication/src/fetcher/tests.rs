@@ -1,0 +1,261 @@
+//! The fetcher's decisions, with a log that is only a name and offsets.
+
+use engine::ids::{PartitionId, TopicId};
+use wire::primitives::Uuid;
+
+use super::*;
+
+/// A fetcher, a clock, and the state that all its logs are in.
+struct Rig {
+    fetcher: Fetcher<u8>,
+    now: Instant,
+    view: View,
+    waits: Vec<SyncId>,
+}
+
+#[derive(Clone, Copy)]
+struct View {
+    log_end: i64,
+    synced: i64,
+    throttled_for: Duration,
+}
+
+impl Logs<u8> for View {
+    fn has_failed(&self, _: &u8) -> bool {
+        false
+    }
+
+    fn throttled_for(&self, _: PartitionKey, _: &u8) -> Duration {
+        self.throttled_for
+    }
+
+    fn state(&self, _: PartitionKey, _: &u8) -> LogState {
+        let (log_end, synced) = (Offset(self.log_end), Offset(self.synced));
+        LogState { log_start: Offset(0), log_end, synced, last_epoch: None, is_settled: true }
+    }
+}
+
+/// A step, reduced to what the tests compare.
+#[derive(Debug, PartialEq, Eq)]
+enum Did {
+    Disconnect,
+    Reset(usize),
+    /// The session's id and epoch, the wait in milliseconds, and (offset, synced offset) of changed partitions.
+    Send((i32, i32), i32, Vec<(i64, i64)>),
+    Wait(Duration),
+}
+
+fn key(partition: i32) -> PartitionKey {
+    PartitionKey { topic: TopicId(Uuid([1; 16])), partition: PartitionId(partition) }
+}
+
+fn ms(millis: u64) -> Duration {
+    Duration::from_millis(millis)
+}
+
+impl Rig {
+    /// Connected, with one empty partition.
+    fn new(is_in_sync: bool) -> Self {
+        let fetcher = Fetcher::new(FetcherSettings {
+            is_in_sync,
+            partition_bytes_max: 1 << 20,
+            wait_ms_max: 500,
+            backoff_max: ms(1_000),
+        });
+        let view = View { log_end: 0, synced: 0, throttled_for: Duration::ZERO };
+        let mut rig = Self { fetcher, now: Instant::ZERO + ms(1_000), view, waits: Vec::new() };
+        assert!(rig.follow(0, 1));
+        rig.handle(Event::Connected);
+        rig
+    }
+
+    /// The leader has also opened session 9.
+    fn with_session(supports_synced_offset: bool) -> Self {
+        let mut rig = Self::new(true);
+        assert_eq!(rig.step(), Did::Send((0, 0), 0, vec![(0, 0)]), "the first does not wait");
+        let responded = Event::Responded { session: Some(9), supports_synced_offset };
+        assert!(rig.handle(responded).apply.is_some());
+        rig
+    }
+
+    fn handle(&mut self, event: Event<u8>) -> Effects {
+        self.fetcher.handle(self.now, event)
+    }
+
+    fn follow(&mut self, partition: i32, epoch: i32) -> bool {
+        self.handle(Event::Follow { key: key(partition), epoch: LeaderEpoch(epoch), log: 0 }).wake
+    }
+
+    fn applied(&mut self, outcome: FetchOutcome) -> bool {
+        self.handle(Event::Applied { key: key(0), outcome, sent_at: self.now }).warn
+    }
+
+    /// The oldest wait for a sync ends.
+    fn end_wait(&mut self) {
+        let id = self.waits.remove(0);
+        self.handle(Event::Synced(id));
+        self.handle(Event::Woken);
+    }
+
+    fn step(&mut self) -> Did {
+        let (view, waits) = (self.view, &mut self.waits);
+        match self.fetcher.next_step(self.now, &Pace::default(), || view, |it| waits.push(it.id)) {
+            Step::Disconnect => Did::Disconnect,
+            Step::ResetOutOfRange(logs) => Did::Reset(logs.len()),
+            Step::Send { session, max_wait_ms, .. } => {
+                let changed = session.changed.values().map(|it| (it.from.0, it.synced.0));
+                Did::Send((session.id, session.epoch), max_wait_ms, changed.collect())
+            }
+            Step::Wait { until, .. } => Did::Wait(until.since(self.now)),
+        }
+    }
+}
+
+#[test]
+fn a_follower_of_kafka_fetches_only_after_its_sync() {
+    let mut rig = Rig::with_session(false);
+    rig.view.log_end = 10;
+    assert_eq!(
+        [rig.step(), rig.step()],
+        [Did::Wait(RESPONSE_TIMEOUT), Did::Wait(RESPONSE_TIMEOUT)]
+    );
+    assert_eq!(rig.waits.len(), 1);
+    rig.view.synced = 10;
+    rig.end_wait();
+    assert_eq!(rig.step(), Did::Send((9, 1), 500, vec![(10, 10)]));
+}
+
+#[test]
+fn a_follower_reads_ahead_and_reports_its_sync_by_a_second_request() {
+    let mut rig = Rig::with_session(true);
+    rig.view.log_end = 10;
+    assert_eq!(rig.step(), Did::Send((9, 1), 500, vec![(10, 0)]));
+    assert_eq!(rig.step(), Did::Wait(RESPONSE_TIMEOUT));
+    rig.view.synced = 10;
+    rig.end_wait();
+    assert_eq!(rig.step(), Did::Wait(Duration::from_micros(300)), "records may be on their way");
+    rig.now += ms(1);
+    assert_eq!(rig.step(), Did::Send((9, 2), 500, vec![(10, 10)]));
+    rig.handle(Event::Woken);
+    assert!(matches!(rig.step(), Did::Wait(_)), "at most two requests are in flight");
+}
+
+#[test]
+fn a_log_below_the_high_watermark_does_not_read_ahead() {
+    let mut rig = Rig::with_session(true);
+    rig.view.log_end = 10;
+    rig.applied(FetchOutcome::Behind {
+        from: Offset(0),
+        to: Offset(10),
+        high_watermark: Offset(99),
+    });
+    assert_eq!(rig.step(), Did::Wait(RESPONSE_TIMEOUT));
+}
+
+#[test]
+fn a_new_partition_ends_a_long_poll_at_kafka_by_a_new_connection() {
+    let mut rig = Rig::with_session(false);
+    assert_eq!(rig.step(), Did::Send((9, 1), 500, vec![]));
+    assert!(!rig.follow(0, 1), "nothing has changed");
+    assert_eq!(rig.step(), Did::Wait(RESPONSE_TIMEOUT));
+    assert!(rig.follow(1, 1));
+    assert_eq!(rig.step(), Did::Disconnect);
+    let closing = rig.handle(Event::Disconnected).close.expect("a session to close");
+    assert_eq!((closing.session.id(), closing.in_flight.len()), (9, 1));
+    rig.handle(Event::Connected);
+    assert_eq!(rig.step(), Did::Send((0, 0), 0, vec![(0, 0), (0, 0)]));
+}
+
+#[test]
+fn a_fetcher_without_partitions_disconnects() {
+    let mut rig = Rig::with_session(true);
+    assert!(!rig.handle(Event::Unfollow(key(7))).wake);
+    assert!(rig.handle(Event::Unfollow(key(0))).wake);
+    assert_eq!(rig.step(), Did::Disconnect);
+}
+
+#[test]
+fn a_failed_partition_backs_off_and_is_logged_when_it_keeps_failing() {
+    let mut rig = Rig::with_session(true);
+    for pause in [5, 10, 20, 40, 80, 160, 320, 640, 1_000, 1_000] {
+        assert_eq!(rig.applied(FetchOutcome::Failed), pause >= 160);
+        assert_eq!(rig.step(), Did::Wait(ms(pause)));
+        rig.now += ms(pause);
+    }
+    assert!(matches!(rig.step(), Did::Send(..)));
+    rig.applied(FetchOutcome::Done);
+    assert!(!rig.applied(FetchOutcome::Failed), "a success resets the backoff");
+}
+
+#[test]
+fn reconnects_back_off_and_close_the_abandoned_session() {
+    let mut rig = Rig::with_session(true);
+    let began = rig.now;
+    for pause in [5, 10, 20, 40, 80, 160, 320] {
+        let effects = rig.handle(Event::ConnectionFailed { began });
+        assert_eq!((effects.reconnect_after, effects.warn), (Some(ms(pause)), pause >= 300));
+    }
+    rig.handle(Event::Connected);
+    assert_eq!(rig.step(), Did::Send((9, 0), 0, vec![(0, 0)]));
+    rig.now += ms(6_000);
+    assert_eq!(rig.handle(Event::ConnectionFailed { began }).reconnect_after, Some(ms(5)));
+}
+
+#[test]
+fn a_rejected_session_is_replaced_and_its_response_is_not_applied() {
+    let mut rig = Rig::with_session(true);
+    rig.step();
+    let rejected = Event::Responded { session: None, supports_synced_offset: true };
+    assert!(rig.handle(rejected).apply.is_none());
+    assert_eq!(rig.step(), Did::Send((9, 0), 500, vec![(0, 0)]));
+}
+
+#[test]
+fn only_a_request_in_flight_times_out() {
+    let mut rig = Rig::with_session(true);
+    rig.now += RESPONSE_TIMEOUT;
+    assert!(!rig.handle(Event::TimerFired).timed_out);
+    rig.step();
+    assert!(!rig.handle(Event::TimerFired).timed_out);
+    rig.now += RESPONSE_TIMEOUT;
+    assert!(rig.handle(Event::TimerFired).timed_out);
+}
+
+#[test]
+fn a_log_out_of_range_is_reset_once_when_no_request_is_in_flight() {
+    let mut rig = Rig::with_session(true);
+    rig.step();
+    rig.applied(FetchOutcome::OutOfRange);
+    assert!(matches!(rig.step(), Did::Wait(_)));
+    rig.handle(Event::Responded { session: Some(9), supports_synced_offset: true });
+    assert_eq!(rig.step(), Did::Reset(1));
+    assert!(matches!(rig.step(), Did::Send(..)));
+}
+
+#[test]
+fn the_throttle_holds_back_only_replicas_outside_the_isr() {
+    for is_in_sync in [false, true] {
+        let mut rig = Rig::new(is_in_sync);
+        rig.view.throttled_for = ms(70);
+        let expected =
+            if is_in_sync { Did::Send((0, 0), 0, vec![(0, 0)]) } else { Did::Wait(ms(70)) };
+        assert_eq!(rig.step(), expected);
+    }
+}
+
+#[test]
+fn the_sync_of_an_earlier_epoch_does_not_end_the_current_wait() {
+    let mut rig = Rig::with_session(true);
+    let behind =
+        FetchOutcome::Behind { from: Offset(0), to: Offset(10), high_watermark: Offset(99) };
+    rig.view.log_end = 10;
+    for epoch in [2, 3] {
+        assert!(rig.follow(0, epoch));
+        rig.applied(behind);
+        rig.step();
+    }
+    assert_eq!(rig.waits.len(), 2);
+    rig.end_wait();
+    rig.step();
+    assert_eq!(rig.waits.len(), 1, "the current wait is not begun a second time");
+}
