@@ -261,8 +261,8 @@ impl Coded for Refusal {
 }
 
 /// What a controller on another node meant by its code.
-pub(crate) fn refusal_of(code: ErrorCode) -> Refusal {
-    let kind = REFUSALS.iter().copied().find(|kind| {
+pub(crate) fn rejection_of(code: ErrorCode) -> Refusal {
+    let kind = REJECTIONS.iter().copied().find(|kind| {
         let refusal = Refusal { kind: *kind, message: None };
         refusal.code() == code
     });
@@ -271,7 +271,7 @@ pub(crate) fn refusal_of(code: ErrorCode) -> Refusal {
 }
 
 /// Everything that a controller refuses by.
-const REFUSALS: &[ErrorKind] = &[
+const REJECTIONS: &[ErrorKind] = &[
     ErrorKind::UnknownTopicOrPartition,
     ErrorKind::NotLeaderOrFollower,
     ErrorKind::InvalidTopic,
@@ -314,7 +314,7 @@ impl Coded for SessionError {
 
 /// What a Fetch of this version is told: clients of versions up to 5 do not know
 /// KAFKA_STORAGE_ERROR and would give up, where looking for another leader helps.
-pub(crate) fn told_to_fetch(code: ErrorCode, version: i16) -> ErrorCode {
+pub(crate) fn fetch_error_code(code: ErrorCode, version: i16) -> ErrorCode {
     match code {
         ErrorCode::KAFKA_STORAGE_ERROR if version <= 5 => ErrorCode::NOT_LEADER_OR_FOLLOWER,
         code => code,
@@ -333,7 +333,7 @@ pub(crate) fn check_codec(batch: &[u8], version: i16) -> Result<(), ErrorCode> {
 
 impl Failure {
     /// The code with the error's own words.
-    pub(crate) fn told(error: &(impl Coded + std::fmt::Display)) -> Self {
+    pub(crate) fn from_error(error: &(impl Coded + std::fmt::Display)) -> Self {
         Self::new(error.code(), error.to_string())
     }
 }
@@ -345,9 +345,9 @@ mod tests {
     #[test]
     fn old_fetches_are_told_what_they_know() {
         let storage = ErrorCode::KAFKA_STORAGE_ERROR;
-        assert_eq!(told_to_fetch(storage, 5), ErrorCode::NOT_LEADER_OR_FOLLOWER);
-        assert_eq!(told_to_fetch(storage, 6), storage);
+        assert_eq!(fetch_error_code(storage, 5), ErrorCode::NOT_LEADER_OR_FOLLOWER);
+        assert_eq!(fetch_error_code(storage, 6), storage);
         let other = ErrorCode::OFFSET_OUT_OF_RANGE;
-        assert_eq!(told_to_fetch(other, 4), other);
+        assert_eq!(fetch_error_code(other, 4), other);
     }
 }

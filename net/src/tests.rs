@@ -1,24 +1,24 @@
 //! A whole node, driven by its clients.
 
 mod acls;
-mod answers;
 mod configs;
 mod controllers;
+mod data_loss;
 mod deposed;
+mod dir_moves;
 mod fetchers;
 mod followers;
 mod groups;
 mod loads;
-mod losses;
-mod lost;
 mod metadata;
-mod moved;
+mod missing_partitions;
 mod offline_dirs;
 mod overtaking;
 mod permissions;
 mod quorums;
 mod quotas;
 mod replicas;
+mod responses;
 mod secured;
 mod sequences;
 mod transactions;

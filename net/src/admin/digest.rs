@@ -214,7 +214,7 @@ fn lags<'a>(
     for counts in counts {
         metrics.partitions_loading.add(level(counts.groups_loading as u64));
         metrics.partitions_unreadable.add(level(counts.groups_unreadable as u64));
-        metrics.lags_untold.add(level(counts.committed_unsaid as u64));
+        metrics.lags_untold.add(level(counts.committed_omitted as u64));
         for committed in &counts.committed {
             let Some(topic) = report.image.topics().named(&committed.topic) else { continue };
             let behind = committed.offsets.iter().filter_map(|(partition, offset)| {

@@ -17,7 +17,7 @@ use replication::image::Image;
 use super::families::{
     CacheMetrics, CoreMetrics, GroupMetrics, JournalMetrics, TransactionMetrics,
 };
-use super::{Ask, Phase, Report};
+use super::{Phase, Report, ReportRequest};
 use crate::api::ApiCore;
 use crate::calls::counts::{CommittedCounts, CoreReport, Counts, GatherCounts, PartitionCounts};
 use crate::coordinator::NoHost;
@@ -27,8 +27,12 @@ use crate::core::{Core, Serve};
 use crate::error_codes::name_of;
 
 /// Answers questions to core 0, for ever.
-pub(crate) async fn answer(core: Rc<ApiCore>, asks: Inbox<Ask>, serving: Rc<Cell<bool>>) {
-    while let Some(Ask { counts, answer }) = asks.recv().await {
+pub(crate) async fn serve_reports(
+    core: Rc<ApiCore>,
+    admin_requests: Inbox<ReportRequest>,
+    serving: Rc<Cell<bool>>,
+) {
+    while let Some(ReportRequest { counts, answer }) = admin_requests.recv().await {
         // A client that gave up needs no answer.
         if !answer.is_disconnected() {
             let report = report(&core, counts, serving.get()).await;
@@ -42,7 +46,7 @@ async fn report(core: &Rc<ApiCore>, counts: bool, serving: bool) -> Report {
     let calls = core.mesh.cores().map(|id| {
         let call = core.call(id, GatherCounts { counts, lags_max });
         async move {
-            match select(pin!(call), core.rt.sleep(ANSWER_LIMIT)).await {
+            match select(pin!(call), core.rt.sleep(RESPONSE_TIMEOUT)).await {
                 Either::Left((answer, _)) => answer.ok(),
                 Either::Right(_) => None,
             }
@@ -84,7 +88,10 @@ async fn count(core: &ApiCore, lags_max: usize) -> Counts {
         let (acks, readers) = partition.waiting();
         waiting = (waiting.0 + acks, waiting.1 + readers);
         let uncompacted_bytes = core.broker.uncompacted.borrow().get(&key).copied().unwrap_or(0);
-        held.push(PartitionCounts { uncompacted_bytes, ..look(&image, key, &partition) });
+        held.push(PartitionCounts {
+            uncompacted_bytes,
+            ..partition_counts(&image, key, &partition)
+        });
         if at % PARTITIONS_A_TURN == PARTITIONS_A_TURN - 1 {
             core.rt.yield_now().await;
         }
@@ -107,7 +114,7 @@ async fn count(core: &ApiCore, lags_max: usize) -> Counts {
         groups_unreadable: 0,
         committed: Vec::new(),
         offsets: 0,
-        committed_unsaid: 0,
+        committed_omitted: 0,
     };
     count_groups(core, lags_max, &mut counts).await;
     counts
@@ -117,11 +124,11 @@ fn replication(core: &ApiCore) -> &ReplicationMetrics {
     core.broker
         .replication
         .behind
-        .set(i64::try_from(core.broker.in_sync.behind(core)).unwrap_or(i64::MAX));
+        .set(i64::try_from(core.broker.isr.behind(core)).unwrap_or(i64::MAX));
     &core.broker.replication
 }
 
-fn look(image: &Image, key: PartitionKey, partition: &Partition) -> PartitionCounts {
+fn partition_counts(image: &Image, key: PartitionKey, partition: &Partition) -> PartitionCounts {
     let registered = image.topics().get(key.topic).and_then(|t| t.partition(key.partition));
     let (offsets, traffic, leads) =
         (partition.offsets(), partition.traffic(), partition.leadership());
@@ -167,22 +174,22 @@ fn add_committed<'a>(
     lags_max: usize,
     counts: &mut Counts,
 ) {
-    let mut unsaid = None;
-    let mut said = None;
+    let mut omitted = None;
+    let mut included = None;
     for (topic, partition, offset) in offsets {
-        if unsaid == Some(topic) {
+        if omitted == Some(topic) {
             continue;
         }
-        if said != Some(topic) {
+        if included != Some(topic) {
             if counts.offsets >= OFFSETS_MAX || counts.committed.len() >= lags_max {
-                counts.committed_unsaid += 1;
-                unsaid = Some(topic);
+                counts.committed_omitted += 1;
+                omitted = Some(topic);
                 continue;
             }
             let (group, topic) = (group.to_owned(), topic.to_owned());
             counts.committed.push(CommittedCounts { group, topic, offsets: Vec::new() });
         }
-        said = Some(topic);
+        included = Some(topic);
         let last = counts.committed.last_mut().expect("pushed for this topic");
         last.offsets.push((partition, offset));
         counts.offsets += 1;
@@ -268,6 +275,6 @@ fn level(of: usize) -> i64 {
 /// Offsets of groups that a core tells: some megabytes, some milliseconds.
 const OFFSETS_MAX: usize = 200_000;
 /// A core that has not answered by then does not serve anybody else either.
-pub(crate) const ANSWER_LIMIT: Duration = Duration::from_secs(5);
+pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Partitions that are looked at before others have their turn: some ten microseconds.
 const PARTITIONS_A_TURN: usize = 256;

@@ -144,9 +144,9 @@ impl Port {
 }
 
 async fn connect(stream: TcpStream, tls: Option<Arc<Certificates>>, routes: Router) {
-    let Some(tls) = tls else { return converse(Box::new(stream), routes).await };
+    let Some(tls) = tls else { return serve_connection(Box::new(stream), routes).await };
     match timeout(HEAD_LIMIT, TlsAcceptor::from(tls.current()).accept(stream)).await {
-        Ok(Ok(stream)) => converse(Box::new(stream), routes).await,
+        Ok(Ok(stream)) => serve_connection(Box::new(stream), routes).await,
         Ok(Err(error)) => tracing::debug!("the TLS handshake on the admin port failed: {error}"),
         Err(_) => tracing::debug!("a TLS handshake on the admin port took over {HEAD_LIMIT:?}"),
     }
@@ -157,7 +157,7 @@ trait Io: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> Io for T {}
 
-async fn converse(stream: Box<dyn Io>, routes: Router) {
+async fn serve_connection(stream: Box<dyn Io>, routes: Router) {
     let service = TowerToHyperService::new(routes);
     let served = http1::Builder::new()
         .timer(TokioTimer::new())

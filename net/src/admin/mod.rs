@@ -35,14 +35,14 @@ use replication::image::Image;
 use replication::quorum::QuorumDescription;
 
 pub use self::families::reference;
-pub(crate) use self::gather::answer;
+pub(crate) use self::gather::serve_reports;
 pub(crate) use self::guard::certificates;
 pub(crate) use self::http::{Port, bind};
 use crate::calls::counts::CoreReport;
 
 /// A question of the admin port to the node.
 #[derive(Debug)]
-pub(crate) struct Ask {
+pub(crate) struct ReportRequest {
     /// Not only whether all is well.
     pub(crate) counts: bool,
     pub(crate) answer: flume::Sender<Report>,
@@ -50,14 +50,14 @@ pub(crate) struct Ask {
 
 /// The admin port's channel to core 0.
 #[derive(Clone, Debug)]
-pub(crate) struct NodeChannel(pub(crate) InboxSender<Ask>);
+pub(crate) struct NodeChannel(pub(crate) InboxSender<ReportRequest>);
 
 impl NodeChannel {
     /// Asks core 0; the answer comes when every core has answered or has taken too long. None if
     /// core 0 has not taken the previous question yet, or has stopped.
     pub(crate) fn ask(&self, counts: bool) -> Option<flume::Receiver<Report>> {
         let (answer, report) = flume::bounded(1);
-        self.0.try_send(Ask { counts, answer }).ok().map(|()| report)
+        self.0.try_send(ReportRequest { counts, answer }).ok().map(|()| report)
     }
 }
 

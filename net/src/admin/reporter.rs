@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout};
 
 use super::NodeChannel;
 use super::digest::{self, Limits, Shown};
-use super::gather::ANSWER_LIMIT;
+use super::gather::RESPONSE_TIMEOUT;
 use super::text::Form;
 use super::{Report, health};
 use crate::calls::counts::CoreReport;
@@ -30,12 +30,12 @@ pub(super) struct Reporter {
     started_seconds: i64,
     /// The admin port's own certificate, which the node does not know.
     tls: Option<Arc<Certificates>>,
-    heard: Mutex<Heard>,
+    cached: Mutex<Cached>,
 }
 
 /// What was heard last.
 #[derive(Debug, Default)]
-struct Heard {
+struct Cached {
     /// The node has answered at least once.
     ever: bool,
     health: Option<(Instant, Option<Arc<Report>>)>,
@@ -46,7 +46,7 @@ struct Heard {
     shots: Vec<Option<CoreReport>>,
 }
 
-impl Heard {
+impl Cached {
     /// Takes for a core that does not answer what it said before: without it the sums over all
     /// cores would fall, and seem to begin anew when it answers again.
     fn fill_in(&mut self, report: &mut Report) {
@@ -70,29 +70,29 @@ impl Reporter {
             },
             started_seconds: i64::try_from(since.as_secs()).unwrap_or(i64::MAX),
             tls,
-            heard: Mutex::default(),
+            cached: Mutex::default(),
         }
     }
 
     /// The page of metrics; none where the node does not answer.
     pub(super) async fn page(&self, form: Form) -> Option<Bytes> {
-        let mut heard = self.heard.lock().await;
-        if let Some((at, page)) = &heard.pages[form as usize]
+        let mut cached = self.cached.lock().await;
+        if let Some((at, page)) = &cached.pages[form as usize]
             && at.elapsed() < PAGE_FRESH
         {
             return page.clone();
         }
         let page = self.ask(true).await.map(|mut report| {
-            heard.ever = true;
-            heard.fill_in(&mut report);
+            cached.ever = true;
+            cached.fill_in(&mut report);
             let own = self.tls.as_ref().and_then(|tls| tls.expiry.until());
             report.certificates.extend(own.map(|until| (ADMIN_LISTENER.to_owned(), until)));
             let process = digest::process(self.started_seconds);
-            let page = digest::page(&report, &process, &mut heard.shown, self.limits, form);
-            heard.shots = report.cores;
+            let page = digest::page(&report, &process, &mut cached.shown, self.limits, form);
+            cached.shots = report.cores;
             Bytes::from(page)
         });
-        heard.pages[form as usize] = Some((Instant::now(), page.clone()));
+        cached.pages[form as usize] = Some((Instant::now(), page.clone()));
         page
     }
 
@@ -100,11 +100,11 @@ impl Reporter {
     pub(super) async fn alive(&self) -> Verdict {
         let (report, ever) = self.health().await;
         match report {
-            None if ever => Err(told("dead", &[SILENT.to_owned()])),
+            None if ever => Err(describe("dead", &[SILENT.to_owned()])),
             None => Ok("alive: starting\n".to_owned()),
             Some(report) => match &*health::missing_for_life(&report) {
                 [] => Ok("alive\n".to_owned()),
-                missing => Err(told("dead", missing)),
+                missing => Err(describe("dead", missing)),
             },
         }
     }
@@ -119,30 +119,30 @@ impl Reporter {
         };
         match missing.is_empty() {
             true => Ok("ready\n".to_owned()),
-            false => Err(told("not ready", &missing)),
+            false => Err(describe("not ready", &missing)),
         }
     }
 
     async fn health(&self) -> (Option<Arc<Report>>, bool) {
-        let mut heard = self.heard.lock().await;
-        if let Some((at, report)) = &heard.health
+        let mut cached = self.cached.lock().await;
+        if let Some((at, report)) = &cached.health
             && at.elapsed() < HEALTH_FRESH
         {
-            return (report.clone(), heard.ever);
+            return (report.clone(), cached.ever);
         }
         let report = self.ask(false).await.map(Arc::new);
-        heard.ever |= report.is_some();
-        heard.health = Some((Instant::now(), report.clone()));
-        (report, heard.ever)
+        cached.ever |= report.is_some();
+        cached.health = Some((Instant::now(), report.clone()));
+        (report, cached.ever)
     }
 
     async fn ask(&self, counts: bool) -> Option<Report> {
         let report = self.node.ask(counts)?;
-        timeout(PATIENCE, report.recv_async()).await.ok()?.ok()
+        timeout(TIMEOUT, report.recv_async()).await.ok()?.ok()
     }
 }
 
-fn told(what: &str, missing: &[String]) -> String {
+fn describe(what: &str, missing: &[String]) -> String {
     format!("{what}:\n{}\n", missing.join("\n"))
 }
 
@@ -152,7 +152,7 @@ const PAGE_FRESH: Duration = Duration::from_secs(1);
 /// The same for how the node is, which costs a message to each core.
 const HEALTH_FRESH: Duration = Duration::from_millis(250);
 /// Core 0 itself gives the others up before.
-const PATIENCE: Duration = ANSWER_LIMIT.saturating_add(Duration::from_secs(1));
+const TIMEOUT: Duration = RESPONSE_TIMEOUT.saturating_add(Duration::from_secs(1));
 
 #[cfg(test)]
 mod tests {
@@ -172,13 +172,13 @@ mod tests {
             node: engine::ids::BrokerId(1),
             certificates: Vec::new(),
         };
-        let mut heard = Heard::default();
+        let mut cached = Cached::default();
         let mut first = report(vec![shot("a"), None]);
-        heard.fill_in(&mut first);
+        cached.fill_in(&mut first);
         assert!(first.cores[1].is_none(), "it has never said anything");
-        heard.shots = vec![shot("a"), shot("b")];
+        cached.shots = vec![shot("a"), shot("b")];
         let mut next = report(vec![shot("c"), None]);
-        heard.fill_in(&mut next);
+        cached.fill_in(&mut next);
         let dirs: Vec<_> =
             next.cores.iter().flatten().map(|shot| shot.failed_dirs[0].0.as_str()).collect();
         assert_eq!(dirs, ["c", "b"]);

@@ -123,14 +123,15 @@ async fn add(
 fn codes(
     topics: &Topics<'_>,
     told: AddedToTxn,
-    as_told: impl Fn(ErrorCode) -> ErrorCode,
+    producer_error_code: impl Fn(ErrorCode) -> ErrorCode,
 ) -> Vec<ErrorCode> {
     let count = topics.iter().map(|topic| topic.partitions.len()).sum();
     match told {
-        Ok(told) => {
-            told.into_iter().map(|told| told.map_or_else(&as_told, |()| ErrorCode::NONE)).collect()
-        }
-        Err(code) => vec![as_told(code); count],
+        Ok(told) => told
+            .into_iter()
+            .map(|told| told.map_or_else(&producer_error_code, |()| ErrorCode::NONE))
+            .collect(),
+        Err(code) => vec![producer_error_code(code); count],
     }
 }
 

@@ -19,9 +19,9 @@ pub(super) async fn handle(cx: &Cx, request: AddRaftVoterRequest<'_>) -> Reply {
     // Its levels it is asked for.
     let kraft_version = LevelRange { min: 0, max: 0 };
     let voter = Voter { directory, endpoints: endpoints.collect(), kraft_version };
-    let patience = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
-    let patience = request.ack_when_committed.then_some(patience);
-    let added = change_voters(cx, request.cluster_id, VoterChange::Add(key, voter), patience).await;
+    let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
+    let timeout = request.ack_when_committed.then_some(timeout);
+    let added = change_voters(cx, request.cluster_id, VoterChange::Add(key, voter), timeout).await;
     let (code, message) = match &added {
         Ok(()) => (0, None),
         Err(failure) => (failure.code.into(), failure.message.as_deref()),

@@ -13,7 +13,7 @@ use wire::msg::alter_configs::{
 
 use super::authz::{self, CLUSTER, Operation};
 use super::{Cx, forward};
-use crate::conn::reply::{Refusal, Reply};
+use crate::conn::reply::{Reply, RequestError};
 use crate::core::certificates;
 use crate::error_codes::Failure;
 
@@ -60,7 +60,7 @@ pub(super) async fn alter(
     cx: &Cx,
     resources: Vec<AlterResource>,
     validate_only: bool,
-) -> Result<Vec<Altered>, Refusal> {
+) -> Result<Vec<Altered>, RequestError> {
     let (mut altered, mut rest) = (Vec::new(), Vec::new());
     for asked in resources {
         match check_stores(cx, &asked).await {
@@ -71,7 +71,7 @@ pub(super) async fn alter(
     if rest.is_empty() {
         return Ok(altered);
     }
-    let forwarded = match forward::is_elsewhere(cx).await {
+    let forwarded = match forward::is_controller_remote(cx).await {
         true => remainder::forward(cx, &rest, validate_only).await?,
         false => None,
     };

@@ -18,7 +18,7 @@ use replication::features::{KRAFT_VERSION, SUPPORTED};
 
 pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
     if !ApiKey::ApiVersions.supports(cx.version) {
-        return answer(cx, 0, ErrorCode::UNSUPPORTED_VERSION);
+        return build_response(cx, 0, ErrorCode::UNSUPPORTED_VERSION);
     }
     let request: ApiVersionsRequest<'_> = match cx.decode(&frame).await {
         Ok(request) => request,
@@ -27,14 +27,14 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
     let (name, version) = (request.client_software_name, request.client_software_version);
     if cx.version >= 3 {
         if !is_valid(name) || !is_valid(version) {
-            return answer(cx, cx.version, ErrorCode::INVALID_REQUEST);
+            return build_response(cx, cx.version, ErrorCode::INVALID_REQUEST);
         }
         cx.conn.identity.borrow_mut().software = Some((name.to_owned(), version.to_owned()));
     }
-    answer(cx, cx.version, ErrorCode::NONE)
+    build_response(cx, cx.version, ErrorCode::NONE)
 }
 
-fn answer(cx: &Cx, version: i16, error: ErrorCode) -> Reply {
+fn build_response(cx: &Cx, version: i16, error: ErrorCode) -> Reply {
     let image = cx.image();
     // It is in the quorum's control records, not in the image.
     let kraft_version = Some((KRAFT_VERSION, cx.core.node.kraft_version.load(Ordering::Relaxed)));

@@ -9,7 +9,7 @@ use wire::error_code::ErrorCode;
 
 use super::Cx;
 use super::permission::Rule;
-use crate::core::authorizer::{Asker, Authorizer};
+use crate::core::authorizer::{Authorizer, Requester};
 pub(crate) use crate::core::authorizer::{CLUSTER, Operation, ResourceKind};
 use crate::error_codes::Failure;
 
@@ -29,11 +29,11 @@ impl Cx {
 
     /// Logs who was denied what, from where.
     pub(super) fn log_denial(&self, operation: Operation, kind: ResourceKind, name: &str) {
-        if let Some(unsaid) = self.core.log_limits.denials.pass(self.core.rt.now()) {
+        if let Some(suppressed) = self.core.log_limits.denials.pass(self.core.rt.now()) {
             let identity = self.conn.identity.borrow();
             let (principal, peer, api) = (&identity.principal, identity.peer, self.row.key.name());
             let name = &name[..name.floor_char_boundary(NAME_LEN_SHOWN)];
-            tracing::info!(%principal, %peer, api, unsaid, "denied: {operation:?} on {kind:?} {name:?}");
+            tracing::info!(%principal, %peer, api, suppressed, "denied: {operation:?} on {kind:?} {name:?}");
             if operation == Operation::ClusterAction {
                 tracing::warn!(
                     "{api} is a request between nodes. If {peer} is a node of this cluster, the ACLs lock it out: \
@@ -45,11 +45,11 @@ impl Cx {
 
     /// Logs who changes what, from where.
     pub(crate) fn note(&self, operation: Operation, kind: ResourceKind, name: &str) {
-        if let Some(unsaid) = self.core.log_limits.changes.pass(self.core.rt.now()) {
+        if let Some(suppressed) = self.core.log_limits.changes.pass(self.core.rt.now()) {
             let identity = self.conn.identity.borrow();
             let (principal, peer, api) = (&identity.principal, identity.peer, self.row.key.name());
             let name = &name[..name.floor_char_boundary(NAME_LEN_SHOWN)];
-            tracing::info!(%principal, %peer, api, unsaid, "allowed: {operation:?} on {kind:?} {name:?}");
+            tracing::info!(%principal, %peer, api, suppressed, "allowed: {operation:?} on {kind:?} {name:?}");
         }
     }
 
@@ -57,13 +57,15 @@ impl Cx {
     pub(crate) fn may(&self, operation: Operation, kind: ResourceKind, name: &str) -> bool {
         let (authorizer, last) = (&self.core.authorizer, &mut self.conn.last_grant.borrow_mut());
         authorizer.remembering(last, (operation, kind, name), || {
-            self.ask(|acls, asker| authorizer.allows(acls, asker, operation, kind, name))
+            self.ask(|acls, requester| authorizer.allows(acls, requester, operation, kind, name))
         })
     }
 
     /// Whether the principal may do `operation` to some resource of the kind.
     pub(crate) fn may_any(&self, operation: Operation, kind: ResourceKind) -> bool {
-        self.ask(|acls, asker| self.core.authorizer.allows_any(acls, asker, operation, kind))
+        self.ask(|acls, requester| {
+            self.core.authorizer.allows_any(acls, requester, operation, kind)
+        })
     }
 
     /// Whether the principal may do what nodes do: it has CLUSTER_ACTION. A denial is not logged.
@@ -74,9 +76,9 @@ impl Cx {
     /// The same by other ACLs than the published ones. If they replace lost ones, a missing ACL proves nothing.
     pub(super) fn is_node_by(&self, acls: &Acls, is_log_lost: bool) -> bool {
         let (operation, kind) = (Operation::ClusterAction, ResourceKind::Cluster);
-        self.ask(|_, asker| match is_log_lost {
-            true => Authorizer::allows_explicitly(acls, asker, operation, kind, CLUSTER),
-            false => self.core.authorizer.allows(acls, asker, operation, kind, CLUSTER),
+        self.ask(|_, requester| match is_log_lost {
+            true => Authorizer::allows_explicitly(acls, requester, operation, kind, CLUSTER),
+            false => self.core.authorizer.allows(acls, requester, operation, kind, CLUSTER),
         })
     }
 
@@ -85,11 +87,11 @@ impl Cx {
         self.row.permission.rule(self.conn.for_controllers, self.version)
     }
 
-    fn ask(&self, decide: impl FnOnce(&Acls, Asker<'_>) -> bool) -> bool {
+    fn ask(&self, decide: impl FnOnce(&Acls, Requester<'_>) -> bool) -> bool {
         let identity = self.conn.identity.borrow();
-        let asker =
-            Asker { principal: &identity.principal, host: identity.peer.ip().to_canonical() };
-        self.core.with_image(|image| decide(image.acls(), asker))
+        let requester =
+            Requester { principal: &identity.principal, host: identity.peer.ip().to_canonical() };
+        self.core.with_image(|image| decide(image.acls(), requester))
     }
 
     /// Without an authorizer nobody may look at ACLs or change them, as they would count for nothing.

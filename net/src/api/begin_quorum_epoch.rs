@@ -16,13 +16,13 @@ use crate::controller::voters::endpoint;
 pub(super) async fn handle(cx: &Cx, request: BeginQuorumEpochRequest<'_>) -> Reply {
     let topic = request.topics.first().filter(|topic| topic.topic_name == METADATA_TOPIC);
     let partition = topic.and_then(|topic| topic.partitions.first());
-    let refuse = |code: ErrorCode| {
+    let reject = |code: ErrorCode| {
         let error_code = code.into();
         cx.reply(&BeginQuorumEpochResponse { error_code, ..BeginQuorumEpochResponse::default() })
     };
     let asked = match check(cx, request.cluster_id, partition) {
         Ok(asked) => asked,
-        Err(code) => return refuse(code),
+        Err(code) => return reject(code),
     };
     let receiver = (request.voter_id >= 0).then_some(ReplicaKey {
         id: BrokerId(request.voter_id),
@@ -34,7 +34,7 @@ pub(super) async fn handle(cx: &Cx, request: BeginQuorumEpochRequest<'_>) -> Rep
     let said =
         match ask_as_leader(cx, Request::BeginEpoch { leader, epoch, receiver }, endpoints).await {
             Ok(said) => said,
-            Err(code) => return refuse(code),
+            Err(code) => return reject(code),
         };
     let result = PartitionResult {
         partition_index: 0,

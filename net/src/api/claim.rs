@@ -11,17 +11,20 @@ use wire::schema::{self, Message};
 
 use super::Cx;
 use crate::conn::read::Frame;
-use crate::conn::reply::Refusal;
+use crate::conn::reply::RequestError;
 
 impl Cx {
     /// Decodes the body of the request and waits for the memory that it will take. What follows the
     /// known fields is ignored, as in Kafka.
-    pub(crate) async fn decode<'a, M: Message<'a>>(&self, frame: &'a Frame) -> Result<M, Refusal> {
+    pub(crate) async fn decode<'a, M: Message<'a>>(
+        &self,
+        frame: &'a Frame,
+    ) -> Result<M, RequestError> {
         let (len, max) = (frame.bytes.len(), BYTES_MAX);
         // Produce passes slices of its frame on; what others name is copied.
         let copied = if self.row.key == ApiKey::Produce { 0 } else { len };
         if copied > max {
-            return Err(Refusal::TooLong { api: self.row.key.name(), len, max });
+            return Err(RequestError::TooLong { api: self.row.key.name(), len, max });
         }
         let counted = |elements_max| -> Result<(M, usize), DecodeError> {
             let mut cur = Cursor::with_elements_max(&frame.bytes, elements_max);

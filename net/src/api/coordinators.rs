@@ -17,7 +17,7 @@ pub(crate) fn home_of(core: &Core, topic: &str, key: &str) -> Option<(i32, CoreI
 }
 
 /// The other broker whose coordinator has a group or transactional id. None if this one has it, or nobody.
-pub(crate) fn coordinator_elsewhere(core: &Core, topic: &str, key: &str) -> Option<BrokerId> {
+pub(crate) fn remote_coordinator(core: &Core, topic: &str, key: &str) -> Option<BrokerId> {
     let image = core.image();
     let topic = image.topics().named(topic)?;
     let partition = PartitionId(partition_of(key, topic.partition_count()));

@@ -22,31 +22,31 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
         Some(name) => format!("{}:{name}", request.owner_principal_type.unwrap_or(USER)),
         None => requester.clone(),
     };
-    let refuse = |code: ErrorCode| {
+    let reject = |code: ErrorCode| {
         cx.reply(&CreateDelegationTokenResponse {
             error_code: code.into(),
             issue_timestamp_ms: -1,
             expiry_timestamp_ms: -1,
             max_timestamp_ms: -1,
-            ..told(cx, &owner, &requester)
+            ..empty_response(cx, &owner, &requester)
         })
     };
     if let Err(code) = check(cx, &request, &requester, &owner) {
-        return refuse(code);
+        return reject(code);
     }
     if let Some(reply) = forward::to_controller(cx, &frame).await {
         return reply;
     }
     let secret = match tokens::secret(cx) {
         Ok(secret) => secret,
-        Err(code) => return refuse(code),
+        Err(code) => return reject(code),
     };
     let change = wanted(cx, &request, &requester, &owner);
     let now_ms = change.now_ms;
     let made = cx.change(change).await;
     let made = match made.and_then(|made| made.map_err(Failure::from)) {
         Ok(made) => made,
-        Err(failure) => return refuse(failure.code),
+        Err(failure) => return reject(failure.code),
     };
     let hmac = security::token::hmac(secret.reveal(), &made.id);
     cx.reply(&CreateDelegationTokenResponse {
@@ -55,7 +55,7 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
         max_timestamp_ms: made.max_ms,
         token_id: &made.id,
         hmac: &hmac,
-        ..told(cx, &owner, &requester)
+        ..empty_response(cx, &owner, &requester)
     })
 }
 
@@ -95,7 +95,11 @@ fn wanted(
     }
 }
 
-fn told<'a>(cx: &Cx, owner: &'a str, requester: &'a str) -> CreateDelegationTokenResponse<'a> {
+fn empty_response<'a>(
+    cx: &Cx,
+    owner: &'a str,
+    requester: &'a str,
+) -> CreateDelegationTokenResponse<'a> {
     let (principal_type, principal_name) = principal(owner);
     let requester = if cx.version >= OWNERS { principal(requester) } else { ("", "") };
     CreateDelegationTokenResponse {

@@ -25,10 +25,10 @@ use crate::calls::Failure;
 use crate::calls::broker::Home;
 use crate::calls::login::Barred;
 use crate::calls::metadata::{Decided, Forward};
-use crate::calls::quorum::WhoLeads;
+use crate::calls::quorum::GetQuorumLeader;
 use crate::conn::Conn;
 use crate::conn::budget::Ticket;
-use crate::conn::reply::{Records, Refusal, Reply, Response};
+use crate::conn::reply::{Records, Reply, RequestError, Response};
 use crate::controller::ControllerCore;
 use crate::controller::link::{self, ControllerLink};
 use crate::coordinator::CONSUMER_OFFSETS;
@@ -106,7 +106,7 @@ impl Cx {
     }
 
     /// The same request once more, for what is left to do when it was served.
-    pub(super) fn twin(&self) -> Self {
+    pub(super) fn duplicate(&self) -> Self {
         Self {
             core: Rc::clone(&self.core),
             conn: Rc::clone(&self.conn),
@@ -127,23 +127,23 @@ impl Cx {
     }
 
     /// Whether the client has logged in, where it has to, or asks for what comes before.
-    pub(crate) fn admitted(&self) -> Result<(), Refusal> {
+    pub(crate) fn admitted(&self) -> Result<(), RequestError> {
         let identity = self.conn.identity.borrow();
         let Some(login) = &identity.login else { return Ok(()) };
         let admitted = login.admits(self.row.key, self.started);
         drop(identity);
         admitted.map_err(|barred| match barred {
-            Barred::Stranger => self.stranger(),
-            Barred::Expired => Refusal::Expired,
+            Barred::Unauthenticated => self.unauthenticated(),
+            Barred::Expired => RequestError::Expired,
         })
     }
 
     /// What to say of a client that does not log in.
-    pub(super) fn stranger(&self) -> Refusal {
+    pub(super) fn unauthenticated(&self) -> RequestError {
         let listener = self.listener();
         let mechanisms = listener.logins.iter().flat_map(|logins| &logins.mechanisms);
         let offered: Vec<&str> = mechanisms.map(|mechanism| mechanism.kind.name()).collect();
-        Refusal::Stranger {
+        RequestError::Unauthenticated {
             api: self.row.key.name(),
             protocol: listener.security.name(),
             offered: offered.join(", "),
@@ -167,7 +167,9 @@ impl Cx {
         C: Serve<ControllerCore, Answer = Decided<T>>,
     {
         match self.conn.for_controllers {
-            true if self.leads().await => link::decide_here(&self.core.controller, request).await,
+            true if self.leads().await => {
+                link::decide_locally(&self.core.controller, request).await
+            }
             true => Err(Failure::bare(ErrorCode::NOT_CONTROLLER)),
             false => ControllerLink::of(&self.core.controller).forward(request).await,
         }
@@ -175,7 +177,7 @@ impl Cx {
 
     /// Whether this node leads the metadata quorum.
     pub(crate) async fn leads(&self) -> bool {
-        self.call(link::CONTROLLER, WhoLeads).await == Ok(Some(self.core.node.id))
+        self.call(link::CONTROLLER, GetQuorumLeader).await == Ok(Some(self.core.node.id))
     }
 
     /// Asks the controller for a decision that it may refuse as a whole.
@@ -201,7 +203,7 @@ impl Cx {
                 let response = Response::new(writer.finish(), Records::default());
                 Reply::Send(response.charged(self.claimed.take(), None))
             }
-            Err(error) => Reply::Close(Refusal::Unanswerable(error)),
+            Err(error) => Reply::Close(RequestError::Unencodable(error)),
         }
     }
 
@@ -244,12 +246,12 @@ impl Cx {
         records: Records,
         pinned: Option<Ticket>,
     ) -> Reply {
-        self.answer(self.version, message, records, pinned)
+        self.build_response(self.version, message, records, pinned)
     }
 
     /// Answers in another version than the request's: ApiVersions alone does.
     pub(super) fn reply_in<'m>(&self, version: i16, message: &impl Message<'m>) -> Reply {
-        self.answer(version, message, Records::default(), None)
+        self.build_response(version, message, Records::default(), None)
     }
 
     /// Answers with these bytes alone: a message of a login.
@@ -259,11 +261,11 @@ impl Cx {
         writer.bytes(bytes);
         match writer.end_frame(frame) {
             Ok(_) => Reply::Send(Response::new(writer.finish(), Records::default())),
-            Err(error) => Reply::Close(Refusal::Unanswerable(error)),
+            Err(error) => Reply::Close(RequestError::Unencodable(error)),
         }
     }
 
-    fn answer<'m>(
+    fn build_response<'m>(
         &self,
         version: i16,
         message: &impl Message<'m>,
@@ -273,16 +275,16 @@ impl Cx {
         let mut writer = self.core.conns.writers.take();
         match self.encode(&mut writer, version, message) {
             Ok(()) => {
-                self.core.requests.failed(super::place(self.row), writer.errors());
+                self.core.requests.failed(super::row_index(self.row), writer.errors());
                 let response = Response::new(writer.finish(), records);
                 Reply::Send(response.charged(self.claimed.take(), pinned))
             }
             Err(error) => {
-                if let Some(unsaid) = self.core.log_limits.answers.pass(self.core.rt.now()) {
+                if let Some(suppressed) = self.core.log_limits.responses.pass(self.core.rt.now()) {
                     let api = self.row.key.name();
-                    tracing::error!(api, version, unsaid, "no answer possible: {error}");
+                    tracing::error!(api, version, suppressed, "no answer possible: {error}");
                 }
-                Reply::Close(Refusal::Unanswerable(error))
+                Reply::Close(RequestError::Unencodable(error))
             }
         }
     }

@@ -49,9 +49,9 @@ pub(super) async fn handle(cx: &Cx, request: DeleteRecordsRequest<'_>) -> Reply 
             });
         }
     }
-    let patience = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
-    let patience = patience.min(PATIENCE_MAX);
-    let call = |parts: Parts<_>| DeleteRecords { parts: parts.into_vec(), patience };
+    let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
+    let timeout = timeout.min(TIMEOUT_MAX);
+    let call = |parts: Parts<_>| DeleteRecords { parts: parts.into_vec(), timeout };
     for (slot, outcome) in scatter.ask(cx, call).await {
         starts[slot] = outcome.unwrap_or_else(|error| Err(error.code()));
     }
@@ -82,7 +82,7 @@ pub(crate) async fn delete_before(
     before: Offset,
 ) -> Result<(), String> {
     let Some(home) = core.partitions.home(key) else { return Err("not on this node".into()) };
-    let call = DeleteRecords { parts: vec![(key, before)], patience: PATIENCE_MAX };
+    let call = DeleteRecords { parts: vec![(key, before)], timeout: TIMEOUT_MAX };
     let outcome = core.call(home.core, call).await;
     match outcome.map_err(|error| error.code()).map(|mut starts| starts.pop()) {
         Ok(Some(Ok(_))) => Ok(()),
@@ -93,8 +93,8 @@ pub(crate) async fn delete_before(
 
 /// The owner's side.
 impl Serve<ApiCore> for DeleteRecords {
-    async fn serve(core: Rc<ApiCore>, Self { parts, patience }: Self) -> NewStarts {
-        let give_up = core.rt.now() + patience;
+    async fn serve(core: Rc<ApiCore>, Self { parts, timeout }: Self) -> NewStarts {
+        let give_up = core.rt.now() + timeout;
         join_all(parts.into_iter().map(|(key, before)| delete(&core, key, before, give_up))).await
     }
 }
@@ -115,18 +115,18 @@ async fn delete(
     let epoch = partition.leader_epoch();
     let start = partition.delete_records(before).await.map_err(|error| error.code())?;
     while partition.leadership().is_some_and(|leadership| leadership.epoch == epoch) {
-        if core.broker.in_sync.all_start_at(core, key, start) {
+        if core.broker.isr.all_start_at(core, key, start) {
             return Ok(start);
         }
         if core.rt.now() >= give_up {
             return Err(ErrorCode::REQUEST_TIMED_OUT);
         }
-        core.rt.sleep(LOOK_AGAIN).await;
+        core.rt.sleep(POLL_INTERVAL).await;
     }
     Err(ErrorCode::NOT_LEADER_OR_FOLLOWER)
 }
 
 /// Longest wait for the other replicas, whatever a client asks for.
-const PATIENCE_MAX: Duration = Duration::from_secs(60);
+const TIMEOUT_MAX: Duration = Duration::from_secs(60);
 /// Followers tell where they start with each fetch.
-const LOOK_AGAIN: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);

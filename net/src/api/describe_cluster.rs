@@ -10,7 +10,7 @@ use wire::msg::describe_cluster::{
 };
 
 use super::{Cx, ResourceKind};
-use crate::calls::quorum::WhoLeads;
+use crate::calls::quorum::GetQuorumLeader;
 use crate::conn::read::Frame;
 use crate::conn::reply::Reply;
 use crate::controller::link::CONTROLLER;
@@ -38,7 +38,7 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
     let image = cx.image();
     let listener = &*cx.listener().name;
     let controller = match for_controllers {
-        true => cx.call(CONTROLLER, WhoLeads).await.ok().flatten(),
+        true => cx.call(CONTROLLER, GetQuorumLeader).await.ok().flatten(),
         false => Some(cx.core.node.id),
     };
     cx.reply(&DescribeClusterResponse {

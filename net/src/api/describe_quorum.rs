@@ -16,11 +16,11 @@ use crate::conn::reply::Reply;
 
 pub(super) async fn handle(cx: &Cx, request: DescribeQuorumRequest<'_>) -> Reply {
     if !asks_for_the_quorum(&request) {
-        return refuse(cx, &request, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+        return reject(cx, &request, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
     }
     let state = match cx.change(DescribeQuorum).await {
         Ok(state) => state,
-        Err(failure) => return refuse(cx, &request, failure.code),
+        Err(failure) => return reject(cx, &request, failure.code),
     };
     let directories = cx.version >= NODES_NAMED;
     let replica = |known: &ReplicaDescription| ReplicaState {
@@ -67,7 +67,7 @@ fn asks_for_the_quorum(request: &DescribeQuorumRequest<'_>) -> bool {
     topic.topic_name == METADATA_TOPIC && partition.is_some_and(|asked| asked.partition_index == 0)
 }
 
-fn refuse(cx: &Cx, request: &DescribeQuorumRequest<'_>, code: ErrorCode) -> Reply {
+fn reject(cx: &Cx, request: &DescribeQuorumRequest<'_>, code: ErrorCode) -> Reply {
     let topics = request.topics.iter().map(|topic| TopicData {
         topic_name: topic.topic_name,
         partitions: topic

@@ -28,7 +28,7 @@ pub(super) async fn handle(cx: &Cx, request: DescribeTopicPartitionsRequest<'_>)
     if let Some(cursor) = &request.cursor
         && (cursor.partition_index < 0 || !(named.is_empty() || named.contains(from)))
     {
-        return refuse(cx, &request);
+        return reject(cx, &request);
     }
     let limit = cx.core.config().max_request_partition_size_limit as usize;
     let asked = usize::try_from(request.response_partition_limit).unwrap_or(0);
@@ -62,7 +62,7 @@ pub(super) async fn handle(cx: &Cx, request: DescribeTopicPartitionsRequest<'_>)
 }
 
 /// The answer to a cursor that points nowhere.
-fn refuse(cx: &Cx, request: &DescribeTopicPartitionsRequest<'_>) -> Reply {
+fn reject(cx: &Cx, request: &DescribeTopicPartitionsRequest<'_>) -> Reply {
     let topics = request.topics.iter().map(|topic| DescribeTopicPartitionsResponseTopic {
         error_code: ErrorCode::INVALID_REQUEST.into(),
         name: Some(topic.name),

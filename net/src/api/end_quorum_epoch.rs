@@ -16,13 +16,13 @@ use crate::conn::reply::Reply;
 pub(super) async fn handle(cx: &Cx, request: EndQuorumEpochRequest<'_>) -> Reply {
     let topic = request.topics.first().filter(|topic| topic.topic_name == METADATA_TOPIC);
     let partition = topic.and_then(|topic| topic.partitions.first());
-    let refuse = |code: ErrorCode| {
+    let reject = |code: ErrorCode| {
         let error_code = code.into();
         cx.reply(&EndQuorumEpochResponse { error_code, ..EndQuorumEpochResponse::default() })
     };
     let asked = match check(cx, request.cluster_id, partition) {
         Ok(asked) => asked,
-        Err(code) => return refuse(code),
+        Err(code) => return reject(code),
     };
     let successors = match cx.version >= DIRECTORIES {
         true => {
@@ -38,7 +38,7 @@ pub(super) async fn handle(cx: &Cx, request: EndQuorumEpochRequest<'_>) -> Reply
     let (leader, epoch) = (BrokerId(asked.leader_id), LeaderEpoch(asked.leader_epoch));
     let said = match ask(cx, Request::EndEpoch { leader, epoch, successors }).await {
         Ok(said) => said,
-        Err(code) => return refuse(code),
+        Err(code) => return reject(code),
     };
     let result = PartitionResult {
         partition_index: 0,

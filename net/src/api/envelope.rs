@@ -17,7 +17,7 @@ use crate::calls::acls::AclState;
 use crate::calls::connections::{Identity, Origin, Principal};
 use crate::conn::Conn;
 use crate::conn::read::Frame;
-use crate::conn::reply::{Refusal, Reply};
+use crate::conn::reply::{Reply, RequestError};
 
 pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
     let request: EnvelopeRequest<'_> = match cx.decode(&frame).await {
@@ -26,26 +26,26 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
     };
     if !cx.leads().await {
         // Said of the envelope, it has the broker look for the controller and ask again.
-        return refuse(cx, ErrorCode::NOT_CONTROLLER);
+        return reject(cx, ErrorCode::NOT_CONTROLLER);
     }
     let (inner, body) = match open(cx, &frame, &request) {
         Ok(opened) => opened,
-        Err(code) => return refuse(cx, code),
+        Err(code) => return reject(cx, code),
     };
     if !matches!(gate::acl_state(&inner).await, AclState::Loaded) {
         // The broker retries this, whereas the client would give up on a rejection.
-        return refuse(cx, ErrorCode::NOT_CONTROLLER);
+        return reject(cx, ErrorCode::NOT_CONTROLLER);
     }
     // Not as it is: an envelope is one of the requests that this may lead to.
     let serving: Pin<Box<dyn Future<Output = Reply>>> = Box::pin(super::dispatch(inner, body));
     let answer = match serving.await {
         Reply::Send(answer) => answer,
         // A login is none of the requests that are passed on.
-        Reply::Silent | Reply::Last(..) => return refuse(cx, ErrorCode::INVALID_REQUEST),
-        Reply::Close(Refusal::Unanswerable(_)) => {
-            return refuse(cx, ErrorCode::UNKNOWN_SERVER_ERROR);
+        Reply::Silent | Reply::Last(..) => return reject(cx, ErrorCode::INVALID_REQUEST),
+        Reply::Close(RequestError::Unencodable(_)) => {
+            return reject(cx, ErrorCode::UNKNOWN_SERVER_ERROR);
         }
-        Reply::Close(_) => return refuse(cx, ErrorCode::INVALID_REQUEST),
+        Reply::Close(_) => return reject(cx, ErrorCode::INVALID_REQUEST),
         panicked @ Reply::Panicked(_) => return panicked,
     };
     let mut bytes = Vec::with_capacity(answer.len());
@@ -57,7 +57,7 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
     })
 }
 
-fn refuse(cx: &Cx, code: ErrorCode) -> Reply {
+fn reject(cx: &Cx, code: ErrorCode) -> Reply {
     cx.reply(&EnvelopeResponse { response_data: None, error_code: code.into() })
 }
 

@@ -20,12 +20,12 @@ use crate::controller::link::CONTROLLER;
 
 pub(super) async fn handle(cx: &Cx, request: FetchSnapshotRequest<'_>) -> Reply {
     if request.cluster_id.is_some_and(|id| id != cx.core.node.cluster_id) {
-        return refuse(cx, ErrorCode::INCONSISTENT_CLUSTER_ID);
+        return reject(cx, ErrorCode::INCONSISTENT_CLUSTER_ID);
     }
     let topic = request.topics.first().filter(|topic| topic.name == METADATA_TOPIC);
     let partitions = topic.map(|topic| topic.partitions).unwrap_or_default();
     let Some(asked) = partitions.first().filter(|asked| asked.partition == 0) else {
-        return refuse(cx, ErrorCode::INVALID_REQUEST);
+        return reject(cx, ErrorCode::INVALID_REQUEST);
     };
     let (id, directory) = (BrokerId(request.replica_id), asked.replica_directory_id);
     let read = ReadSnapshot {
@@ -41,7 +41,7 @@ pub(super) async fn handle(cx: &Cx, request: FetchSnapshotRequest<'_>) -> Reply 
     };
     let Ok(Some(read)) = cx.call(CONTROLLER, read).await else {
         // The node starts or stops.
-        return refuse(cx, ErrorCode::BROKER_NOT_AVAILABLE);
+        return reject(cx, ErrorCode::BROKER_NOT_AVAILABLE);
     };
     let known = read.leader.known;
     let (code, size, bytes) = match &read.found {
@@ -75,7 +75,7 @@ pub(super) async fn handle(cx: &Cx, request: FetchSnapshotRequest<'_>) -> Reply 
     })
 }
 
-fn refuse(cx: &Cx, code: ErrorCode) -> Reply {
+fn reject(cx: &Cx, code: ErrorCode) -> Reply {
     cx.reply(&FetchSnapshotResponse {
         throttle_time_ms: cx.throttle_ms(),
         error_code: code.into(),

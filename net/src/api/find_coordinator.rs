@@ -52,7 +52,7 @@ pub(super) async fn handle(cx: &Cx, request: FindCoordinatorRequest<'_>) -> Repl
         Err(failure) => Err(failure.clone()),
         Ok((image, topic)) => {
             permits(key).map_err(Failure::bare)?;
-            place(cx, image, topic, key).map_err(Failure::bare)
+            coordinator_address(cx, image, topic, key).map_err(Failure::bare)
         }
     });
     let places: Vec<Result<NodeAddress, Failure>> = places.collect();
@@ -109,7 +109,12 @@ fn unsupported(kind: i8) -> Failure {
 }
 
 /// The leader of the key's partition of `topic`, at the address of the listener that the client came in by.
-fn place(cx: &Cx, image: &Image, topic: &str, key: &str) -> Result<NodeAddress, ErrorCode> {
+fn coordinator_address(
+    cx: &Cx,
+    image: &Image,
+    topic: &str,
+    key: &str,
+) -> Result<NodeAddress, ErrorCode> {
     let unknown = ErrorCode::COORDINATOR_NOT_AVAILABLE;
     let topic = image.topics().named(topic).ok_or(unknown)?;
     let partition = PartitionId(partition_of(key, topic.partition_count()));

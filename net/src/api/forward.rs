@@ -10,10 +10,10 @@ use super::{Cx, Forwarding};
 use crate::calls::connections::Principal;
 use crate::calls::metadata::Forward;
 use crate::conn::read::Frame;
-use crate::conn::reply::{Refusal, Reply};
+use crate::conn::reply::{Reply, RequestError};
 
 /// Whether the request is for a controller on another node.
-pub(super) async fn is_elsewhere(cx: &Cx) -> bool {
+pub(super) async fn is_controller_remote(cx: &Cx) -> bool {
     assert!(cx.row.forwarding != Forwarding::Never, "only the row has a request forwarded");
     let node = &cx.core.node;
     if cx.conn.for_controllers || node.decides_alone() {
@@ -24,7 +24,7 @@ pub(super) async fn is_elsewhere(cx: &Cx) -> bool {
 
 /// The controller's response; none if the request is for this node.
 pub(super) async fn to_controller(cx: &Cx, frame: &Frame) -> Option<Reply> {
-    if !is_elsewhere(cx).await {
+    if !is_controller_remote(cx).await {
         return None;
     }
     let response = send(cx, &frame.bytes).await.transpose()?;
@@ -33,7 +33,7 @@ pub(super) async fn to_controller(cx: &Cx, frame: &Frame) -> Option<Reply> {
 
 /// Forwards a body of the request's API and version. Returns the response with its header, or none if this
 /// node has become the active controller meanwhile.
-pub(super) async fn send(cx: &Cx, body: &[u8]) -> Result<Option<Vec<u8>>, Refusal> {
+pub(super) async fn send(cx: &Cx, body: &[u8]) -> Result<Option<Vec<u8>>, RequestError> {
     let header = RequestHeader {
         api: cx.row.key,
         api_version: cx.version,
@@ -41,7 +41,7 @@ pub(super) async fn send(cx: &Cx, body: &[u8]) -> Result<Option<Vec<u8>>, Refusa
         client_id: Some(&cx.client_id),
     };
     let mut writer = Writer::new();
-    header.encode(&mut writer).map_err(Refusal::Unanswerable)?;
+    header.encode(&mut writer).map_err(RequestError::Unencodable)?;
     writer.bytes(body);
     let (principal, host) = {
         let identity = cx.conn.identity.borrow();
@@ -53,7 +53,7 @@ pub(super) async fn send(cx: &Cx, body: &[u8]) -> Result<Option<Vec<u8>>, Refusa
         Ok(response) => Ok(Some(response)),
         Err(_) if cx.leads().await => Ok(None),
         // As in Kafka: the client tries again, maybe at another broker.
-        Err(failure) => Err(Refusal::NotForwarded(failure.to_string())),
+        Err(failure) => Err(RequestError::NotForwarded(failure.to_string())),
     }
 }
 

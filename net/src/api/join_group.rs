@@ -40,7 +40,7 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
             }
         }
     };
-    answer(cx, outcome).await
+    build_response(cx, outcome).await
 }
 
 fn read(cx: &Cx, request: &JoinGroupRequest<'_>) -> JoinRequest {
@@ -76,7 +76,7 @@ fn random_uuid(core: &Core) -> String {
     )
 }
 
-async fn answer(cx: &Cx, outcome: JoinOutcome) -> Reply {
+async fn build_response(cx: &Cx, outcome: JoinOutcome) -> Reply {
     let throttle_time_ms = cx.throttle_ms();
     let joined = match outcome {
         Ok(joined) => joined,

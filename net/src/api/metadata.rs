@@ -27,7 +27,7 @@ pub(super) async fn handle(cx: &Cx, request: MetadataRequest<'_>) -> Reply {
     // Versions 10 and 11 have the fields, but no way to answer for a topic without a name.
     let mut asked = request.topics.iter().flat_map(|topics| topics.iter());
     if cx.version < 12 && asked.any(|it| it.name.is_none() || !it.topic_id.is_zero()) {
-        return refuse(cx, &request);
+        return reject(cx, &request);
     }
     let refused = create_missing(cx, &request).await;
     // In version 0 an empty list asks for all, later null does.
@@ -36,7 +36,7 @@ pub(super) async fn handle(cx: &Cx, request: MetadataRequest<'_>) -> Reply {
         Some(topics) => cx.version == 0 && topics.is_empty(),
     };
     let leaders = leaders(&cx.image(), &request, all);
-    cx.core.peers.feel_pulses(leaders).await;
+    cx.core.peers.probe_brokers(leaders).await;
     let image = cx.image();
     let with_operations = request.include_topic_authorized_operations;
     let operations = |name: &str| match with_operations {
@@ -45,7 +45,7 @@ pub(super) async fn handle(cx: &Cx, request: MetadataRequest<'_>) -> Reply {
     };
     // A topic is far larger than its name: each is answered once, as in Kafka.
     let mut seen = BTreeSet::new();
-    let asked = request.topics.iter().flat_map(|topics| topics.iter()).map(Asked::of);
+    let asked = request.topics.iter().flat_map(|topics| topics.iter()).map(TopicRef::of);
     let asked: Vec<_> = asked.filter(|it| seen.insert(*it)).collect();
     cx.claim(if all {
         elements(image.topics().iter())
@@ -60,7 +60,7 @@ pub(super) async fn handle(cx: &Cx, request: MetadataRequest<'_>) -> Reply {
         known.map(|topic| known_topic(&image, topic, operations(&topic.name))).collect()
     } else {
         let asked = asked.into_iter();
-        let answer = |asked| asked_topic(&image, asked, &refused, &operations);
+        let answer = |asked| requested_topic(&image, asked, &refused, &operations);
         asked.map(|it| it.hidden(&image, is_allowed).unwrap_or_else(|| answer(it))).collect()
     };
     cx.reply(&MetadataResponse {
@@ -90,13 +90,13 @@ fn leaders(image: &Image, request: &MetadataRequest<'_>, all: bool) -> BTreeSet<
     if all {
         image.topics().iter().for_each(|topic| add(topic));
     }
-    let asked = request.topics.iter().flat_map(|topics| topics.iter()).map(Asked::of);
+    let asked = request.topics.iter().flat_map(|topics| topics.iter()).map(TopicRef::of);
     asked.for_each(|asked| asked.find(image).into_iter().for_each(|topic| add(topic)));
     leaders
 }
 
 /// As Kafka answers a request that asks by id before there was asking by id.
-fn refuse(cx: &Cx, request: &MetadataRequest<'_>) -> Reply {
+fn reject(cx: &Cx, request: &MetadataRequest<'_>) -> Reply {
     let topics = request.topics.iter().flat_map(|topics| topics.iter());
     let refused = topics.map(|topic| MetadataResponseTopic {
         error_code: ErrorCode::INVALID_REQUEST.into(),
@@ -132,16 +132,16 @@ fn brokers<'a, C: FromIterator<MetadataResponseBroker<'a>>>(cx: &Cx, image: &'a 
 async fn create_missing(cx: &Cx, request: &MetadataRequest<'_>) -> BTreeMap<String, ErrorCode> {
     let mut refused = BTreeMap::new();
     let image = cx.image();
-    let asked = request.topics.iter().flat_map(|topics| topics.iter()).map(Asked::of);
+    let asked = request.topics.iter().flat_map(|topics| topics.iter()).map(TopicRef::of);
     let missing: BTreeSet<_> = asked
         .filter_map(|asked| match asked {
-            Asked::Name(name)
+            TopicRef::Name(name)
                 if image.topics().named(name).is_none()
                     && cx.may(Operation::Describe, ResourceKind::Topic, name) =>
             {
                 Some(name.to_owned())
             }
-            Asked::Name(_) | Asked::Id(_) => None,
+            TopicRef::Name(_) | TopicRef::Id(_) => None,
         })
         .collect();
     let auto = request.allow_auto_topic_creation && cx.core.config().auto_create_topics_enable;
@@ -193,12 +193,12 @@ async fn create_missing(cx: &Cx, request: &MetadataRequest<'_>) -> BTreeMap<Stri
 
 /// How a request names a topic.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Asked<'a> {
+enum TopicRef<'a> {
     Id(Uuid),
     Name(&'a str),
 }
 
-impl<'a> Asked<'a> {
+impl<'a> TopicRef<'a> {
     /// An id that is not zero decides: some clients send no name beside it, Java's an empty one.
     fn of(topic: MetadataRequestTopic<'a>) -> Self {
         match topic.name {
@@ -241,9 +241,9 @@ impl<'a> Asked<'a> {
     }
 }
 
-fn asked_topic<'a>(
+fn requested_topic<'a>(
     image: &'a Image,
-    asked: Asked<'a>,
+    asked: TopicRef<'a>,
     refused: &BTreeMap<String, ErrorCode>,
     operations: &impl Fn(&str) -> i32,
 ) -> MetadataResponseTopic<'a> {
@@ -251,8 +251,8 @@ fn asked_topic<'a>(
         return known_topic(image, topic, operations(&topic.name));
     }
     let (error_code, name, topic_id) = match asked {
-        Asked::Id(id) => (ErrorCode::UNKNOWN_TOPIC_ID, None, id),
-        Asked::Name(name) => {
+        TopicRef::Id(id) => (ErrorCode::UNKNOWN_TOPIC_ID, None, id),
+        TopicRef::Name(name) => {
             let code = refused.get(name).copied();
             (code.unwrap_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION), Some(name), Uuid::ZERO)
         }

@@ -49,8 +49,6 @@ mod coordinators;
 mod cx;
 mod forward;
 mod gate;
-#[cfg(test)]
-mod hostile;
 mod leaders;
 mod permission;
 mod reject;
@@ -59,6 +57,8 @@ pub(crate) mod resources;
 mod scatter;
 mod scrub;
 mod state;
+#[cfg(test)]
+mod tests;
 pub(crate) mod throttle;
 mod tokens;
 
@@ -222,7 +222,7 @@ pub(crate) fn row(key: ApiKey, for_controllers: bool) -> Option<&'static Row> {
 }
 
 /// The place of a row in the table.
-pub(crate) fn place(row: &'static Row) -> usize {
+pub(crate) fn row_index(row: &'static Row) -> usize {
     TABLE.element_offset(row).expect("rows are of the table")
 }
 
@@ -359,40 +359,4 @@ apis! {
     RemoveRaftVoter: remove_raft_voter(RemoveRaftVoterRequest) ordered, on(Both), forwarded(ByDispatcher), needs(cluster(Alter)), budget(4 KiB);
     UpdateRaftVoter: update_raft_voter(UpdateRaftVoterRequest) ordered, on(Controllers), needs(cluster(ClusterAction)), budget(8 KiB);
     UnregisterController: unregister_controller(whole) ordered, on(Both), forwarded(ByDispatcher), needs(cluster(Alter)), budget(4 KiB);
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_table_is_in_order_of_key_and_without_gaps() {
-        assert!(TABLE.is_sorted_by_key(|row| row.key.key()));
-        for row in TABLE {
-            let found = super::row(row.key, row.on == On::Controllers).expect("found");
-            assert!(std::ptr::eq(found, row));
-            let elsewhere = super::row(row.key, row.on == On::Brokers);
-            assert_eq!(elsewhere.is_some(), row.on == On::Both, "{}", row.key.name());
-            assert!(std::ptr::eq(&TABLE[place(row)], row));
-        }
-    }
-
-    #[test]
-    fn a_small_request_is_cheap_to_move() {
-        fn len_of<F: Future>(_: impl Fn(Cx, Frame) -> F) -> usize {
-            size_of::<F>()
-        }
-        let len = len_of(dispatch);
-        assert!(len <= 3 << 10, "{len} bytes are copied for each request");
-    }
-
-    #[test]
-    fn few_requests_pass_others() {
-        let of = |order| TABLE.iter().filter(move |row| row.order == order).map(|row| row.key);
-        assert_eq!(
-            of(Order::Pipelined).collect::<Vec<_>>(),
-            [ApiKey::Produce, ApiKey::OffsetCommit]
-        );
-        assert_eq!(of(Order::Serial).collect::<Vec<_>>(), [ApiKey::Fetch]);
-    }
 }

@@ -62,7 +62,7 @@ pub(super) async fn handle(cx: &Cx, request: OffsetCommitRequest<'_>) -> Reply {
             Err(code) => vec![Err(code); count],
         },
     };
-    answer(cx, &request, groups::codes(codes, parts))
+    build_response(cx, &request, groups::codes(codes, parts))
 }
 
 /// A topic that may be committed to. From version `by_id` on the client gives its id instead of its name.
@@ -101,7 +101,7 @@ async fn commit(
     }
 }
 
-fn answer(
+fn build_response(
     cx: &Cx,
     request: &OffsetCommitRequest<'_>,
     mut codes: impl Iterator<Item = ErrorCode>,

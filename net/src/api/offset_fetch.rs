@@ -46,7 +46,7 @@ struct Topic<'a> {
 }
 
 /// A topic of the answer.
-struct Told {
+struct TopicResponse {
     name: String,
     id: Uuid,
     partitions: Vec<(i32, Result<Option<CommittedOffset>, ErrorCode>)>,
@@ -141,7 +141,12 @@ fn ask(shard: i32, group: &Group<'_>, stable_only: bool) -> FetchOffsetsOfGroup 
     FetchOffsetsOfGroup { shard, group: id, member, epoch, topics, stable_only }
 }
 
-fn answer(cx: &Cx, image: &Image, group: &Group<'_>, offsets: OffsetsOfGroup) -> Vec<Told> {
+fn answer(
+    cx: &Cx,
+    image: &Image,
+    group: &Group<'_>,
+    offsets: OffsetsOfGroup,
+) -> Vec<TopicResponse> {
     match offsets {
         OffsetsOfGroup::Asked(offsets) => {
             let mut offsets = offsets.into_iter();
@@ -152,12 +157,12 @@ fn answer(cx: &Cx, image: &Image, group: &Group<'_>, offsets: OffsetsOfGroup) ->
                 };
                 let partitions = topic.partitions.iter().map(|partition| told(*partition));
                 let partitions = partitions.collect();
-                Told { name: topic.name.to_owned(), id: topic.id, partitions }
+                TopicResponse { name: topic.name.to_owned(), id: topic.id, partitions }
             });
             topics.collect()
         }
         OffsetsOfGroup::All(offsets) => {
-            let mut topics: Vec<Told> = Vec::new();
+            let mut topics: Vec<TopicResponse> = Vec::new();
             for (name, partition, offset) in offsets {
                 if topics.last().is_none_or(|topic| topic.name != name) {
                     let known = image.topics().named(&name).map(|topic| topic.id.0);
@@ -167,7 +172,7 @@ fn answer(cx: &Cx, image: &Image, group: &Group<'_>, offsets: OffsetsOfGroup) ->
                         continue;
                     }
                     let id = known.unwrap_or_default();
-                    topics.push(Told { name, id, partitions: Vec::new() });
+                    topics.push(TopicResponse { name, id, partitions: Vec::new() });
                 }
                 let topic = topics.last_mut().expect("pushed just now, if it was not there");
                 let is_others = |offset: &CommittedOffset| {
@@ -193,13 +198,17 @@ fn parts(told: &Result<Option<CommittedOffset>, ErrorCode>) -> (i64, i32, &str, 
 }
 
 /// Version 1 has no place for an error of the group but in its partitions.
-fn reply_for_one(cx: &Cx, group: &Group<'_>, told: &Result<Vec<Told>, ErrorCode>) -> Reply {
+fn reply_for_one(
+    cx: &Cx,
+    group: &Group<'_>,
+    told: &Result<Vec<TopicResponse>, ErrorCode>,
+) -> Reply {
     let error = told.as_ref().err().copied();
-    let failed: Vec<Told> = match error {
+    let failed: Vec<TopicResponse> = match error {
         Some(code) if cx.version < 2 => {
             let topics = group.topics.iter().flatten();
             topics
-                .map(|topic| Told {
+                .map(|topic| TopicResponse {
                     name: topic.name.to_owned(),
                     id: Uuid::ZERO,
                     partitions: topic.partitions.iter().map(|index| (*index, Err(code))).collect(),
@@ -233,7 +242,7 @@ fn reply_for_one(cx: &Cx, group: &Group<'_>, told: &Result<Vec<Told>, ErrorCode>
     })
 }
 
-fn reply(cx: &Cx, groups: &[Group<'_>], told: &[Result<Vec<Told>, ErrorCode>]) -> Reply {
+fn reply(cx: &Cx, groups: &[Group<'_>], told: &[Result<Vec<TopicResponse>, ErrorCode>]) -> Reply {
     let groups = groups.iter().zip(told).map(|(group, told)| OffsetFetchResponseGroup {
         group_id: group.id,
         topics: told
@@ -270,11 +279,14 @@ fn partition(
 /// The owner's side.
 impl Serve<ApiCore> for FetchOffsets {
     async fn serve(core: Rc<ApiCore>, Self(asks): Self) -> OffsetsOfGroups {
-        asks.into_iter().map(|ask| look(&core, ask)).collect()
+        asks.into_iter().map(|ask| committed_offsets(&core, ask)).collect()
     }
 }
 
-fn look(core: &ApiCore, ask: FetchOffsetsOfGroup) -> Result<OffsetsOfGroup, ErrorCode> {
+fn committed_offsets(
+    core: &ApiCore,
+    ask: FetchOffsetsOfGroup,
+) -> Result<OffsetsOfGroup, ErrorCode> {
     let FetchOffsetsOfGroup { shard, group, member, epoch, topics, stable_only } = ask;
     let host = core.coordinator.groups.host(shard)?;
     let allowed = host.with(|shard, _| shard.check_fetch(&group, member.as_deref(), epoch));

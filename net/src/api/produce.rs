@@ -38,11 +38,11 @@ use super::leaders::Leaders;
 use super::scatter::Scatter;
 use super::txns;
 use crate::broker::leadership;
-use crate::calls::produce::{ProduceCall, ProducePart, ProduceRefusal, Produced};
+use crate::calls::produce::{ProduceCall, ProducePart, ProduceRejection, Produced};
 use crate::calls::transactions::ProducingTxn;
 use crate::calls::{Failure, Parts};
 use crate::conn::read::Frame;
-use crate::conn::reply::{Refusal, Reply};
+use crate::conn::reply::{Reply, RequestError};
 use crate::core::{Core, Serve};
 use crate::error_codes::{Coded, check_codec};
 
@@ -50,7 +50,7 @@ use crate::error_codes::{Coded, check_codec};
 struct Slot<'a> {
     index: i32,
     topic: &'a str,
-    outcome: Option<Result<Appended, ProduceRefusal>>,
+    outcome: Option<Result<Appended, ProduceRejection>>,
 }
 
 impl Slot<'_> {
@@ -85,7 +85,7 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
     if is_transactional && txn_id.is_none_or(|id| txns::permits(cx, id).is_err()) {
         let denied = || Failure::bare(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED).into();
         slots.iter_mut().for_each(|slot| slot.outcome = Some(Err(denied())));
-        return answer(cx, &request, &slots);
+        return build_response(cx, &request, &slots);
     }
     for (core, parts) in scatter.cores() {
         cx.conn.traffic.note(core, parts.iter().map(|part| part.records.len()).sum());
@@ -100,10 +100,10 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
     });
     let call = |parts| ProduceCall { acks, timeout, parts, txn: txn.clone() };
     for (slot, outcome) in scatter.ask(cx, call).await {
-        let outcome = outcome.unwrap_or_else(|error| Err(Failure::told(&error).into()));
+        let outcome = outcome.unwrap_or_else(|error| Err(Failure::from_error(&error).into()));
         slots[slot].outcome = Some(outcome);
     }
-    answer(cx, &request, &slots)
+    build_response(cx, &request, &slots)
 }
 
 /// Sorts the partitions of a request by owner.
@@ -160,7 +160,7 @@ impl<'a> Plan<'a> {
     }
 }
 
-fn answer(cx: &Cx, request: &ProduceRequest<'_>, slots: &[Slot<'_>]) -> Reply {
+fn build_response(cx: &Cx, request: &ProduceRequest<'_>, slots: &[Slot<'_>]) -> Reply {
     if request.acks == 0 {
         let failed = slots.iter().find_map(|slot| match &slot.outcome {
             Some(Err(refused)) => Some((slot, refused)),
@@ -172,7 +172,7 @@ fn answer(cx: &Cx, request: &ProduceRequest<'_>, slots: &[Slot<'_>]) -> Reply {
                 let Failure { code, message } = &refused.failure;
                 let message = message.as_deref().unwrap_or(code.message());
                 let told = format!("{}-{}: {code}: {message}", slot.topic, slot.index);
-                Reply::Close(Refusal::Unacknowledged(told))
+                Reply::Close(RequestError::Unacknowledged(told))
             }
         };
     }
@@ -280,7 +280,7 @@ impl Serve<ApiCore> for ProduceCall {
 }
 
 /// A begun append and its partition.
-type Begun = Result<(Appended, Rc<Partition>), ProduceRefusal>;
+type Begun = Result<(Appended, Rc<Partition>), ProduceRejection>;
 
 async fn append_all(core: &ApiCore, mut parts: Parts<ProducePart>, acks: Acks) -> Parts<Begun> {
     let options = options(acks, None);
@@ -311,7 +311,7 @@ async fn append(core: &ApiCore, part: ProducePart, options: AppendOptions) -> Be
 }
 
 fn writable(core: &ApiCore, key: PartitionKey) -> Result<Rc<Partition>, Failure> {
-    let partition = core.partitions.open(key).map_err(|error| Failure::told(&error))?;
+    let partition = core.partitions.open(key).map_err(|error| Failure::from_error(&error))?;
     leadership::check_not_cut_off(&core.broker, key).map_err(Failure::bare)?;
     Ok(partition)
 }
@@ -323,11 +323,11 @@ fn options(acks: Acks, txn_check: Option<TxnCheckId>) -> AppendOptions {
 fn begun(core: &Core, partition: Rc<Partition>, appended: Result<Appended, AppendError>) -> Begun {
     match appended {
         Ok(appended) => Ok((appended, partition)),
-        Err(error) => Err(refused(core, &partition, &error)),
+        Err(error) => Err(rejection(core, &partition, &error)),
     }
 }
 
-fn refused(core: &Core, partition: &Partition, error: &AppendError) -> ProduceRefusal {
+fn rejection(core: &Core, partition: &Partition, error: &AppendError) -> ProduceRejection {
     let records = match error {
         AppendError::Batch(error) => {
             error.record_errors(partition.topic(), partition.partition().0)
@@ -335,9 +335,9 @@ fn refused(core: &Core, partition: &Partition, error: &AppendError) -> ProduceRe
         _ => Vec::new(),
     };
     if let AppendError::Log(error) = error
-        && let Some(unsaid) = core.log_limits.storage.pass(core.rt.now())
+        && let Some(suppressed) = core.log_limits.storage.pass(core.rt.now())
     {
-        tracing::error!(unsaid, "append refused: {error}");
+        tracing::error!(suppressed, "append refused: {error}");
     }
     let failure = match error {
         AppendError::NotLeader => Failure::bare(error.code()),
@@ -345,9 +345,9 @@ fn refused(core: &Core, partition: &Partition, error: &AppendError) -> ProduceRe
             let text = invalid.describe(partition.topic(), partition.partition().0);
             Failure::new(error.code(), text)
         }
-        _ => Failure::told(error),
+        _ => Failure::from_error(error),
     };
-    ProduceRefusal { failure, records }
+    ProduceRejection { failure, records }
 }
 
 /// Client id of Kafka's administration tools.

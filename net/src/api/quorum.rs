@@ -6,7 +6,7 @@ use replication::quorum::{Answer, Request, VoterChange, VoterEndpoint};
 use wire::error_code::ErrorCode;
 
 use super::Cx;
-use crate::calls::quorum::{AskVoter, ChangeVoters, KnownLeader, NameLeader};
+use crate::calls::quorum::{ChangeVoters, DescribeLeader, KnownLeader, VoterRequest};
 use crate::controller::link::CONTROLLER;
 use crate::error_codes::Failure;
 
@@ -23,14 +23,14 @@ pub(super) fn check<P>(
 }
 
 /// What this voter says.
-pub(super) struct Said {
+pub(super) struct VoterStatus {
     pub(super) answer: Answer,
     /// Why it did not take the request.
     pub(super) code: ErrorCode,
     leader: KnownLeader,
 }
 
-impl Said {
+impl VoterStatus {
     pub(super) fn leader_id(&self) -> i32 {
         self.answer.known.leader.map_or(-1, |leader| leader.0)
     }
@@ -51,23 +51,23 @@ pub(super) async fn change_voters(
     cx: &Cx,
     cluster_id: Option<&str>,
     change: VoterChange,
-    patience: Option<Duration>,
+    timeout: Option<Duration>,
 ) -> Result<(), Failure> {
     if cluster_id.is_some_and(|id| id != cx.core.node.cluster_id) {
         return Err(Failure::bare(ErrorCode::INCONSISTENT_CLUSTER_ID));
     }
-    let changed = cx.call(CONTROLLER, ChangeVoters { change, patience }).await;
+    let changed = cx.call(CONTROLLER, ChangeVoters { change, timeout }).await;
     changed.unwrap_or_else(|_| Err(Failure::bare(ErrorCode::BROKER_NOT_AVAILABLE)))
 }
 
 /// The leader and epoch that this node knows; none while it starts or stops.
 pub(super) async fn known_leader(cx: &Cx) -> Option<KnownLeader> {
     let listener = cx.listener().name.as_str().into();
-    cx.call(CONTROLLER, NameLeader { listener }).await.ok()?
+    cx.call(CONTROLLER, DescribeLeader { listener }).await.ok()?
 }
 
 /// Asks this node's replica of the metadata log.
-pub(super) async fn ask(cx: &Cx, request: Request) -> Result<Said, ErrorCode> {
+pub(super) async fn ask(cx: &Cx, request: Request) -> Result<VoterStatus, ErrorCode> {
     ask_as_leader(cx, request, Vec::new()).await
 }
 
@@ -76,10 +76,10 @@ pub(super) async fn ask_as_leader(
     cx: &Cx,
     request: Request,
     leader_endpoints: Vec<VoterEndpoint>,
-) -> Result<Said, ErrorCode> {
+) -> Result<VoterStatus, ErrorCode> {
     let listener = cx.listener().name.as_str().into();
-    match cx.call(CONTROLLER, AskVoter { request, leader_endpoints, listener }).await {
-        Ok(Some((answer, code, leader))) => Ok(Said { answer, code, leader }),
+    match cx.call(CONTROLLER, VoterRequest { request, leader_endpoints, listener }).await {
+        Ok(Some((answer, code, leader))) => Ok(VoterStatus { answer, code, leader }),
         // The node starts or stops.
         Ok(None) | Err(_) => Err(ErrorCode::BROKER_NOT_AVAILABLE),
     }

@@ -10,7 +10,7 @@ use wire::msg;
 
 use super::Cx;
 use crate::conn::read::Frame;
-use crate::conn::reply::{Refusal, Reply};
+use crate::conn::reply::{Reply, RequestError};
 
 /// Responses that have one error code for the whole request. In braces: their other fields that are set.
 macro_rules! whole {
@@ -28,7 +28,7 @@ macro_rules! whole {
 }
 
 /// Rejects the request with `code`.
-pub(super) async fn reject(cx: &Cx, frame: &Frame, code: ErrorCode) -> Result<Reply, Refusal> {
+pub(super) async fn reject(cx: &Cx, frame: &Frame, code: ErrorCode) -> Result<Reply, RequestError> {
     if let Some(reply) = with_one_code(cx, code) {
         return Ok(reply);
     }

@@ -13,7 +13,7 @@ use crate::conn::reply::Reply;
 pub(super) async fn handle(cx: &Cx, request: RemoveRaftVoterRequest<'_>) -> Reply {
     let (id, directory) = (BrokerId(request.voter_id), request.voter_directory_id);
     let change = VoterChange::Remove(ReplicaKey { id, directory });
-    let removed = change_voters(cx, request.cluster_id, change, Some(PATIENCE)).await;
+    let removed = change_voters(cx, request.cluster_id, change, Some(TIMEOUT)).await;
     let (code, message) = match &removed {
         Ok(()) => (0, None),
         Err(failure) => (failure.code.into(), failure.message.as_deref()),
@@ -26,4 +26,4 @@ pub(super) async fn handle(cx: &Cx, request: RemoveRaftVoterRequest<'_>) -> Repl
 }
 
 /// The request names no time.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);

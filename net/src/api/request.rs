@@ -16,7 +16,7 @@ use super::Cx;
 use super::throttle::Meter;
 use crate::conn::budget::BudgetWait;
 use crate::conn::read::Frame;
-use crate::conn::reply::{Refusal, Reply};
+use crate::conn::reply::{Reply, RequestError};
 use crate::conn::service::{Request, Service};
 use crate::conn::watch::Kinds;
 use crate::conn::{Conn, ConnCore, Order};
@@ -40,7 +40,7 @@ impl Service for ApiCore {
     }
 
     #[inline]
-    fn read(self: &Rc<Self>, conn: &Rc<Conn>, frame: Frame) -> Result<ApiRequest, Refusal> {
+    fn read(self: &Rc<Self>, conn: &Rc<Conn>, frame: Frame) -> Result<ApiRequest, RequestError> {
         ApiRequest::read(self, conn, frame)
     }
 }
@@ -48,22 +48,22 @@ impl Service for ApiCore {
 impl ApiRequest {
     /// Reads the header. An API or version that is not served ends the connection, as in Kafka:
     /// the peer could not read an answer.
-    fn read(core: &Rc<ApiCore>, conn: &Rc<Conn>, mut frame: Frame) -> Result<Self, Refusal> {
+    fn read(core: &Rc<ApiCore>, conn: &Rc<Conn>, mut frame: Frame) -> Result<Self, RequestError> {
         core.metrics.bytes_received.add(frame.bytes.len() as u64);
         if conn.is_bare() {
             return Ok(Self::bare(core, conn, frame));
         }
         let mut cur = Cursor::new(&frame.bytes);
         let header = RequestHeader::decode(&mut cur).map_err(|error| match error.fault {
-            DecodeFault::UnknownApiKey(key) => Refusal::UnknownApi(key),
-            _ => Refusal::Malformed(error),
+            DecodeFault::UnknownApiKey(key) => RequestError::UnknownApi(key),
+            _ => RequestError::Malformed(error),
         })?;
         let row = super::row(header.api, conn.for_controllers)
-            .ok_or(Refusal::UnknownApi(header.api.key()))?;
+            .ok_or(RequestError::UnknownApi(header.api.key()))?;
         if !row.accepts(header.api_version) {
             let (api, version) = (row.key.name(), header.api_version);
             let (min, max) = (row.key.min_version(), row.key.max_version());
-            return Err(Refusal::UnsupportedVersion { api, version, min, max });
+            return Err(RequestError::UnsupportedVersion { api, version, min, max });
         }
         let cx = Cx {
             core: Rc::clone(core),
@@ -143,7 +143,7 @@ impl Request for ApiRequest {
             }
         })
         .await;
-        core.requests.answered(super::place(row), core.rt.now().since(started));
+        core.requests.answered(super::row_index(row), core.rt.now().since(started));
         reply
     }
 }

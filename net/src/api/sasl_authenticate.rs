@@ -16,18 +16,18 @@ use super::Cx;
 use crate::calls::connections::Principal;
 use crate::calls::login::{Exchange, Session};
 use crate::conn::read::Frame;
-use crate::conn::reply::{Refusal, Reply};
+use crate::conn::reply::{Reply, RequestError};
 
 /// What a client's message leads to.
 enum Step {
     /// The login goes on.
     Ask { exchange: Exchange, message: Vec<u8> },
     /// The client is known.
-    Done { known: Known, message: Vec<u8> },
+    Done { known: Authenticated, message: Vec<u8> },
 }
 
 /// Who a client is.
-struct Known {
+struct Authenticated {
     user: String,
     mechanism: Mechanism,
     /// How long what it has shown holds; none is for ever.
@@ -81,7 +81,7 @@ async fn authenticate(cx: &Cx, message: &[u8]) -> Reply {
             session_lifetime_ms,
             ..SaslAuthenticateResponse::default()
         }),
-        Err(failed) => refuse(cx, failed).await,
+        Err(failed) => reject(cx, failed).await,
     }
 }
 
@@ -92,17 +92,17 @@ fn out_of_turn(cx: &Cx) -> Reply {
         error_message: Some("SaslAuthenticate is for after SaslHandshake, on listeners with SASL"),
         ..SaslAuthenticateResponse::default()
     });
-    let is_stranger =
+    let is_unauthenticated =
         cx.conn.identity.borrow().login.as_ref().is_some_and(|login| login.session.is_none());
-    match is_stranger {
-        true => reply.and_close(cx.stranger()),
+    match is_unauthenticated {
+        true => reply.and_close(cx.unauthenticated()),
         false => reply,
     }
 }
 
 /// The client is known from here on; returns for how long, in milliseconds.
-fn begin_session(cx: &Cx, known: &Known) -> Result<i64, Failed> {
-    let Known { user, mechanism, rest, by_token } = known;
+fn begin_session(cx: &Cx, known: &Authenticated) -> Result<i64, Failed> {
+    let Authenticated { user, mechanism, rest, by_token } = known;
     let mut identity = cx.conn.identity.borrow_mut();
     let principal = Principal::user(user);
     let login = identity.login.as_ref().expect("it is under way");
@@ -132,12 +132,12 @@ fn begin_session(cx: &Cx, known: &Known) -> Result<i64, Failed> {
 }
 
 /// Answers a failed login, after a while, and closes the connection.
-async fn refuse(cx: &Cx, failed: Failed) -> Reply {
+async fn reject(cx: &Cx, failed: Failed) -> Reply {
     cx.core.metrics.logins_failed.inc();
     let delay = cx.core.config().connection_failed_authentication_delay_ms;
     cx.core.rt.sleep(Duration::from_millis(u64::try_from(delay).unwrap_or_default())).await;
     let mechanism = failed.mechanism.name();
-    let refusal = Refusal::LoginFailed { user: failed.user, mechanism, why: failed.why };
+    let refusal = RequestError::LoginFailed { user: failed.user, mechanism, why: failed.why };
     if cx.is_bare() {
         return Reply::Close(refusal);
     }

@@ -9,11 +9,11 @@ use wire::msg::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
 
 use super::Cx;
 use crate::calls::login::Exchange;
-use crate::conn::reply::{Refusal, Reply};
+use crate::conn::reply::{Reply, RequestError};
 
 pub(super) async fn handle(cx: &Cx, request: SaslHandshakeRequest<'_>) -> Reply {
     let Some(logins) = cx.listener().logins.clone() else {
-        return answer(cx, ErrorCode::ILLEGAL_SASL_STATE, &[]);
+        return build_response(cx, ErrorCode::ILLEGAL_SASL_STATE, &[]);
     };
     let mechanism = offered(&logins, request.mechanism);
     {
@@ -21,7 +21,7 @@ pub(super) async fn handle(cx: &Cx, request: SaslHandshakeRequest<'_>) -> Reply 
         let login = identity.login.as_mut().expect("a listener with logins has one");
         if !login.may_begin(cx.started) {
             drop(identity);
-            return answer(cx, ErrorCode::ILLEGAL_SASL_STATE, &[]);
+            return build_response(cx, ErrorCode::ILLEGAL_SASL_STATE, &[]);
         }
         if let Some(mechanism) = mechanism {
             login.exchange = Exchange::Chosen(mechanism);
@@ -30,13 +30,13 @@ pub(super) async fn handle(cx: &Cx, request: SaslHandshakeRequest<'_>) -> Reply 
     }
     let names: Vec<&str> = logins.mechanisms.iter().map(|it| it.kind.name()).collect();
     if mechanism.is_some() {
-        return answer(cx, ErrorCode::NONE, &names);
+        return build_response(cx, ErrorCode::NONE, &names);
     }
-    let refusal = Refusal::UnknownMechanism {
+    let refusal = RequestError::UnknownMechanism {
         asked: request.mechanism.chars().take(MECHANISM_LEN_MAX).collect(),
         offered: names.join(", "),
     };
-    answer(cx, ErrorCode::UNSUPPORTED_SASL_MECHANISM, &names).and_close(refusal)
+    build_response(cx, ErrorCode::UNSUPPORTED_SASL_MECHANISM, &names).and_close(refusal)
 }
 
 /// The mechanism of this name, if the listener offers it.
@@ -44,7 +44,7 @@ fn offered(logins: &Logins, name: &str) -> Option<Mechanism> {
     logins.mechanisms.iter().find(|mechanism| mechanism.kind.name() == name).copied()
 }
 
-fn answer(cx: &Cx, error: ErrorCode, mechanisms: &[&str]) -> Reply {
+fn build_response(cx: &Cx, error: ErrorCode, mechanisms: &[&str]) -> Reply {
     cx.reply(&SaslHandshakeResponse { error_code: error.into(), mechanisms: mechanisms.into() })
 }
 

@@ -26,7 +26,7 @@ impl Meter {
     pub(crate) fn new(cx: &Cx, frame: &Frame) -> Self {
         let turn = Turn { request_bytes: frame.bytes.len(), ..Turn::default() };
         let is_timed = !cx.is_exempt() && cx.limits().of(Quota::Time).is_some();
-        Self { cx: cx.twin(), turn, is_timed }
+        Self { cx: cx.duplicate(), turn, is_timed }
     }
 
     /// The request's handler is about to be polled.
@@ -111,9 +111,9 @@ impl Cx {
 
     /// What the request used is charged once, however often it is asked for.
     #[cold]
-    fn charge(&self, answer_bytes: usize) -> i32 {
+    fn charge(&self, response_bytes: usize) -> i32 {
         let mut turn = self.core.quotas.turn.get();
-        let told = turn.told.unwrap_or_else(|| self.reckon(turn, answer_bytes));
+        let told = turn.told.unwrap_or_else(|| self.throttle_time(turn, response_bytes));
         let millis = i32::try_from(told.as_millis()).unwrap_or(i32::MAX);
         if turn.told.is_none() && millis > 0 {
             self.conn.mute(self.core.rt.now() + told);
@@ -124,7 +124,7 @@ impl Cx {
         millis
     }
 
-    fn reckon(&self, turn: Turn, answer_bytes: usize) -> Duration {
+    fn throttle_time(&self, turn: Turn, response_bytes: usize) -> Duration {
         if self.is_exempt() {
             return turn.owed;
         }
@@ -139,7 +139,7 @@ impl Cx {
         };
         let bytes = match self.row.key {
             ApiKey::Produce => late(Quota::Produce, turn.request_bytes as f64),
-            ApiKey::Fetch => late(Quota::Fetch, answer_bytes as f64),
+            ApiKey::Fetch => late(Quota::Fetch, response_bytes as f64),
             _ => Duration::ZERO,
         };
         let time = turn.since.map_or(Duration::ZERO, |since| {
@@ -149,14 +149,14 @@ impl Cx {
         });
         let wait = bytes.max(time).max(turn.owed).min(WAIT_MAX);
         if !wait.is_zero()
-            && let Some(unsaid) = self.core.log_limits.throttles.pass(now)
+            && let Some(suppressed) = self.core.log_limits.throttles.pass(now)
         {
             let quota = if bytes >= time { "bytes" } else { Quota::Time.key() };
             let identity = self.conn.identity.borrow();
             let (principal, peer) = (&identity.principal, identity.peer);
             let (client_id, api) = (&*self.client_id, self.row.key.name());
             let wait_ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
-            tracing::debug!(%principal, %peer, client_id, api, quota, wait_ms, unsaid, "held back by a quota");
+            tracing::debug!(%principal, %peer, client_id, api, quota, wait_ms, suppressed, "held back by a quota");
         }
         wait
     }
@@ -164,9 +164,10 @@ impl Cx {
     /// What the cluster does for itself has no quota, and neither has who is not known yet.
     fn is_exempt(&self) -> bool {
         let identity = self.conn.identity.borrow();
-        let is_stranger = identity.login.as_ref().is_some_and(|login| login.session.is_none());
+        let is_unauthenticated =
+            identity.login.as_ref().is_some_and(|login| login.session.is_none());
         let is_clusters = matches!(self.rule(), Rule::Cluster(Operation::ClusterAction, _));
-        is_stranger || is_clusters || self.conn.of_replica.get()
+        is_unauthenticated || is_clusters || self.conn.of_replica.get()
     }
 
     fn limits(&self) -> Rc<Limits> {

@@ -12,9 +12,9 @@ use wire::error_code::ErrorCode;
 use super::ApiCore;
 use super::Cx;
 use super::authz::{Operation, ResourceKind};
-use super::coordinators::{coordinator_elsewhere, home_of};
+use super::coordinators::{home_of, remote_coordinator};
 use crate::calls::transactions::{AddToTxn, AddedToTxn, ProducingTxn, TxnProducer};
-use crate::coordinator::{TRANSACTION_STATE, add_partitions_elsewhere};
+use crate::coordinator::{TRANSACTION_STATE, add_partitions_remotely};
 use crate::core::Floor;
 use crate::error_codes::Coded;
 
@@ -80,9 +80,9 @@ pub(super) async fn confirm(
 ) -> AddedToTxn {
     let (id, protocol) = (txn.id.clone(), txn.protocol);
     let verify_only = protocol == Protocol::V1;
-    let told = match coordinator_elsewhere(core, TRANSACTION_STATE, &id) {
+    let told = match remote_coordinator(core, TRANSACTION_STATE, &id) {
         Some(broker) => {
-            add_partitions_elsewhere(
+            add_partitions_remotely(
                 &core.coordinator,
                 broker,
                 &id,
@@ -99,10 +99,10 @@ pub(super) async fn confirm(
             core.call(to, call).await.unwrap_or(Err(ErrorCode::COORDINATOR_NOT_AVAILABLE))
         }
     };
-    let as_told = |code: ErrorCode| match code {
+    let producer_error_code = |code: ErrorCode| match code {
         ErrorCode::TRANSACTION_ABORTABLE if !txn.knows_abortable => ErrorCode::INVALID_TXN_STATE,
         code => fenced(code, false),
     };
-    let told = told.map_err(as_told)?;
-    Ok(told.into_iter().map(|told| told.map_err(as_told)).collect())
+    let told = told.map_err(producer_error_code)?;
+    Ok(told.into_iter().map(|told| told.map_err(producer_error_code)).collect())
 }

@@ -51,7 +51,7 @@ async fn set_levels(cx: &Cx, change: UpdateFeatures) -> Result<(), Failure> {
         // The quorum's own level is not in the controller's records. It cannot go back, so everything
         // else is judged before.
         decide(cx, UpdateFeatures { validate_only: true, ..change.clone() }).await?;
-        let upgraded = change_voters(cx, None, VoterChange::Upgrade, Some(PATIENCE)).await;
+        let upgraded = change_voters(cx, None, VoterChange::Upgrade, Some(TIMEOUT)).await;
         upgraded.map_err(told)?;
     }
     decide(cx, change).await
@@ -66,6 +66,6 @@ fn told(mut failure: Failure) -> Failure {
     failure
 }
 
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 const FAILED: &str =
     "The update failed for all features since the following feature had an error: ";

@@ -47,10 +47,10 @@ async fn update(cx: &Cx, request: &UpdateRaftVoterRequest<'_>) -> ErrorCode {
         LevelRange { min: levels.min_supported_version, max: levels.max_supported_version };
     let voter = Voter { directory, endpoints: endpoints.collect(), kraft_version };
     let change = VoterChange::Update(key, voter);
-    match change_voters(cx, request.cluster_id, change, Some(PATIENCE)).await {
+    match change_voters(cx, request.cluster_id, change, Some(TIMEOUT)).await {
         Ok(()) => ErrorCode::NONE,
         Err(failure) => failure.code,
     }
 }
 
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);

@@ -15,12 +15,12 @@ use crate::conn::reply::Reply;
 pub(super) async fn handle(cx: &Cx, request: VoteRequest<'_>) -> Reply {
     let topic = request.topics.first().filter(|topic| topic.topic_name == METADATA_TOPIC);
     let partition = topic.and_then(|topic| topic.partitions.first());
-    let refuse = |code: ErrorCode| {
+    let reject = |code: ErrorCode| {
         cx.reply(&VoteResponse { error_code: code.into(), ..VoteResponse::default() })
     };
     let asked = match check(cx, request.cluster_id, partition) {
         Ok(asked) => asked,
-        Err(code) => return refuse(code),
+        Err(code) => return reject(code),
     };
     let candidate =
         ReplicaKey { id: BrokerId(asked.replica_id), directory: asked.replica_directory_id };
@@ -38,7 +38,7 @@ pub(super) async fn handle(cx: &Cx, request: VoteRequest<'_>) -> Reply {
     });
     let said = match ask(cx, vote).await {
         Ok(said) => said,
-        Err(code) => return refuse(code),
+        Err(code) => return reject(code),
     };
     let result = PartitionResult {
         partition_index: 0,

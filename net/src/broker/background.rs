@@ -24,8 +24,8 @@ pub(crate) async fn housekeep(core: Rc<BrokerCore>) {
     let mut open_at = core.rt.now() + OPEN_AGAIN;
     let mut failed_logs = 0;
     loop {
-        core.rt.sleep(LOOK).await;
-        dir_failure::look(&core, &mut failed_logs).await;
+        core.rt.sleep(POLL_INTERVAL).await;
+        dir_failure::check(&core, &mut failed_logs).await;
         for dir in core.dirs.iter().filter(|dir| dir.failure().is_none()) {
             dir.remove_due().await;
         }
@@ -49,9 +49,13 @@ pub(crate) async fn housekeep(core: Rc<BrokerCore>) {
         for (_, partition) in core.partitions.all_open() {
             if let Err(error) = partition.housekeep(core.rt.wall_ms()).await
                 && !core.is_draining()
-                && let Some(unsaid) = core.log_limits.storage.pass(core.rt.now())
+                && let Some(suppressed) = core.log_limits.storage.pass(core.rt.now())
             {
-                tracing::error!(partition = &*partition.name(), unsaid, "upkeep failed: {error}");
+                tracing::error!(
+                    partition = &*partition.name(),
+                    suppressed,
+                    "upkeep failed: {error}"
+                );
             }
             core.rt.yield_now().await;
         }
@@ -124,8 +128,8 @@ fn note_failure(core: &Core, partition: &Partition, error: &LogError) {
         // It was deleted, truncated or is being closed: the next look tells.
         return;
     }
-    if let Some(unsaid) = core.log_limits.storage.pass(core.rt.now()) {
-        tracing::error!(partition = &*partition.name(), unsaid, "compaction failed: {error}");
+    if let Some(suppressed) = core.log_limits.storage.pass(core.rt.now()) {
+        tracing::error!(partition = &*partition.name(), suppressed, "compaction failed: {error}");
     }
 }
 
@@ -150,4 +154,4 @@ const FIRST_CHECK: Duration = Duration::from_secs(30);
 /// How often partitions that lack room are tried again.
 const OPEN_AGAIN: Duration = Duration::from_secs(5);
 /// How late a delayed delete, or a change of the interval, may be noticed.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);

@@ -66,10 +66,10 @@ async fn write(core: &Rc<BrokerCore>, written: &mut Vec<DirPositions>) {
     }
     for (contents, found) in core.node.dirs.iter().zip(&found).filter(|(_, dir)| !dir.failed) {
         if let Err(error) = contents.write_positions(&core.rt, &found.positions).await
-            && let Some(unsaid) = core.log_limits.storage.pass(core.rt.now())
+            && let Some(suppressed) = core.log_limits.storage.pass(core.rt.now())
         {
             let path = contents.path.display();
-            tracing::error!(unsaid, "cannot write the offset files of {path}: {error}");
+            tracing::error!(suppressed, "cannot write the offset files of {path}: {error}");
         }
     }
     *written = found;

@@ -13,7 +13,7 @@ pub(super) struct ClockCheck {
 impl ClockCheck {
     /// How many milliseconds this node is ahead, once each time that the clocks have come apart. One look is not
     /// enough: a broker that was cut off applies old records first.
-    pub(super) fn look(&mut self, applied: Provenance, wall_ms: i64) -> Option<i64> {
+    pub(super) fn check(&mut self, applied: Provenance, wall_ms: i64) -> Option<i64> {
         if self.last.replace(applied) == Some(applied) {
             return None;
         }
@@ -39,7 +39,7 @@ mod tests {
             let look = |&(written_s, now_s): &(i64, i64)| {
                 let applied =
                     Provenance { timestamp_ms: written_s * 1000, ..Provenance::default() };
-                check.look(applied, now_s * 1000)
+                check.check(applied, now_s * 1000)
             };
             looks.iter().filter_map(look).collect::<Vec<_>>()
         };

@@ -26,7 +26,7 @@ use crate::core::partitions::{Owned, Reopen};
 
 /// Looks whether the directories of logs that failed since have failed too. `seen` is how many had
 /// failed the last time.
-pub(crate) async fn look(core: &Rc<BrokerCore>, seen: &mut u64) {
+pub(crate) async fn check(core: &Rc<BrokerCore>, seen: &mut u64) {
     let failed = core.engine.metrics.logs_failed.get();
     if failed == *seen {
         return;

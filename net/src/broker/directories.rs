@@ -22,7 +22,7 @@ use super::Broker;
 use super::BrokerCore;
 use crate::calls::Failure;
 use crate::calls::broker::{
-    Impairment, PartitionMoved, PlaceAnew, PreferDirectories, ReportImpaired,
+    ChooseNewDirectories, Impairment, PartitionMoved, PreferDirectories, ReportImpaired,
 };
 use crate::controller::link::ControllerLink;
 use crate::core::Serve;
@@ -153,7 +153,7 @@ impl Serve<BrokerCore> for PartitionMoved {
 }
 
 /// On core 0: chooses a directory for each partition whose own is gone.
-impl Serve<BrokerCore> for PlaceAnew {
+impl Serve<BrokerCore> for ChooseNewDirectories {
     async fn serve(core: Rc<BrokerCore>, Self(keys): Self) -> Vec<(PartitionKey, usize)> {
         let Some(broker) = core.broker.get() else { return Vec::new() };
         let mut homes = broker.homes.borrow_mut();

@@ -139,7 +139,7 @@ pub(super) async fn run(broker: Rc<Broker>) {
         }
         told = failed;
         let applied = broker.replica.committed(|loader| loader.image().provenance());
-        if let Some(ahead_ms) = clock.look(applied, broker.core.rt.wall_ms()) {
+        if let Some(ahead_ms) = clock.check(applied, broker.core.rt.wall_ms()) {
             tracing::warn!(
                 ahead_ms,
                 "this node's clock differs from the active controller's by more than a minute, so retention, \

@@ -15,7 +15,7 @@ use replication::controller::brokers::RegisterBroker;
 use replication::fact::Fact;
 use replication::image::{self, Image};
 
-use super::{Broker, directories, epoch_file, publish, unserved};
+use super::{Broker, directories, epoch_file, publish, unsupported};
 use crate::boot_error::BootError;
 use crate::calls::broker::Published;
 use crate::core::node::{endpoints, supported_features};
@@ -90,8 +90,8 @@ impl Broker {
         let noted = epoch_file::read(&self.core.rt, dirs, self.own(&image)).await;
         // A plain restart must not wait for a broker that hangs.
         if noted.is_none() || noted != registered {
-            unserved::check_groups(&self.core, &image).await?;
-            if registered.is_some_and(|epoch| epoch != whole_epoch(stops(dirs), noted)) {
+            unsupported::check_groups(&self.core, &image).await?;
+            if registered.is_some_and(|epoch| epoch != clean_shutdown_epoch(stops(dirs), noted)) {
                 self.is_old_copy.set(noted.is_some());
                 tracing::warn!(
                     registered,
@@ -102,7 +102,7 @@ impl Broker {
                 );
             }
         }
-        unserved::check_metadata(&image)
+        unsupported::check_metadata(&image)
     }
 
     /// This broker's last registration.
@@ -111,7 +111,7 @@ impl Broker {
     }
 
     async fn wait_for(&self, what: &str, so: impl Fn(&Image) -> bool) -> Result<(), BootError> {
-        match self.replica.until(so, NEWS_PATIENCE).await {
+        match self.replica.until(so, METADATA_TIMEOUT).await {
             true => Ok(()),
             false => Err(BootError::Cluster(format!(
                 "the controller has registered this broker, but the metadata does not show {what}"
@@ -121,7 +121,7 @@ impl Broker {
 
     /// Heartbeats until the controller lets the broker serve.
     async fn unfence(&self) -> Result<(), BootError> {
-        let deadline = self.core.rt.now() + NEWS_PATIENCE;
+        let deadline = self.core.rt.now() + METADATA_TIMEOUT;
         loop {
             // Replicas that cannot serve must not be elected.
             let reply = match self.send_assignments().await {
@@ -184,7 +184,7 @@ impl Broker {
         let mut own = published.image.topics().partitions_of(self.core.node.id);
         let is_replicated = own.any(|(.., partition)| partition.replicas.len() > 1)
             && !self.core.rt.planted(Plant::CleanAfterLoss);
-        whole_epoch(stops(dirs), known.filter(|_| !cached && !is_replicated))
+        clean_shutdown_epoch(stops(dirs), known.filter(|_| !cached && !is_replicated))
     }
 
     /// Finishes deletions of the previous process: directories of topics that the replayed log
@@ -227,22 +227,23 @@ fn stops(dirs: &Dirs) -> impl Iterator<Item = Option<i64>> {
 /// Epoch of the incarnation before, if that one lost nothing of what it had acknowledged: it marked
 /// every directory as it stopped in order, or everything it acknowledged was `synced`, whatever
 /// became of it. −1 otherwise.
-fn whole_epoch(mut stops: impl Iterator<Item = Option<i64>>, synced: Option<i64>) -> i64 {
+fn clean_shutdown_epoch(mut stops: impl Iterator<Item = Option<i64>>, synced: Option<i64>) -> i64 {
     let first = stops.next().flatten();
     first.filter(|_| stops.all(|other| other == first)).max(synced).unwrap_or(-1)
 }
 
 /// How long metadata may take to get here that the controller has committed.
-const NEWS_PATIENCE: Duration = Duration::from_secs(60);
+const METADATA_TIMEOUT: Duration = Duration::from_secs(60);
 const HEARTBEAT_PAUSE: Duration = Duration::from_millis(50);
 
 #[cfg(test)]
 mod tests {
-    use super::whole_epoch;
+    use super::clean_shutdown_epoch;
 
     #[test]
     fn who_may_have_lost_records_does_not_call_its_stop_clean() {
-        let epoch = |stops: &[Option<i64>], synced| whole_epoch(stops.iter().copied(), synced);
+        let epoch =
+            |stops: &[Option<i64>], synced| clean_shutdown_epoch(stops.iter().copied(), synced);
         assert_eq!(epoch(&[Some(7), Some(7)], None), 7, "stopped in order");
         assert_eq!(epoch(&[Some(7), None], None), -1, "one directory was not closed");
         assert_eq!(epoch(&[Some(7), Some(5)], None), -1);

@@ -70,7 +70,7 @@ pub(crate) fn open(
 /// controllers goes on serving. An append needs no more than this, as it checks the role itself.
 #[inline]
 pub(crate) fn check_not_cut_off(core: &BrokerCore, key: PartitionKey) -> Result<(), ErrorCode> {
-    match core.in_sync.is_cut_off(core, key) {
+    match core.isr.is_cut_off(core, key) {
         true => Err(ErrorCode::NOT_LEADER_OR_FOLLOWER),
         false => Ok(()),
     }
@@ -81,7 +81,7 @@ pub(crate) fn check_not_cut_off(core: &BrokerCore, key: PartitionKey) -> Result<
 /// that keeps its session for a whole session timeout after the first such request knows that it is the latter.
 #[cold]
 fn may_have_missed_an_epoch(core: &BrokerCore, key: PartitionKey) -> bool {
-    let has_other_replicas = core.in_sync.leader_epoch(key).is_some();
+    let has_other_replicas = core.isr.leader_epoch(key).is_some();
     if !has_other_replicas {
         return false;
     }

@@ -27,7 +27,7 @@ mod reopen;
 pub(crate) mod repair;
 pub(crate) mod replicas;
 mod state;
-mod unserved;
+mod unsupported;
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -40,13 +40,13 @@ use self::queues::{Assignments, Leaderless};
 pub(crate) use self::state::{BrokerCore, Coordinators};
 use crate::boot_error::BootError;
 use crate::dirs::Dirs;
-use crate::quorum::Replica;
+use crate::quorum::MetadataReplica;
 use crate::quorum::replay::Removed;
 
 /// The broker.
 pub(crate) struct Broker {
     core: Rc<BrokerCore>,
-    replica: Rc<Replica>,
+    replica: Rc<MetadataReplica>,
     homes: RefCell<Homes>,
     /// Held while the file of the cores is written.
     saving: Mutex<()>,
@@ -73,7 +73,7 @@ impl Broker {
     /// partitions. `removed` are topics that the metadata log deletes, `wanted` wakes for commits.
     pub(crate) async fn start(
         core: &Rc<BrokerCore>,
-        replica: &Rc<Replica>,
+        replica: &Rc<MetadataReplica>,
         dirs: &Dirs,
         removed: &Removed,
         wanted: flume::Receiver<()>,
@@ -89,9 +89,9 @@ impl Broker {
 
     /// Has every core know the metadata on a node that is no broker: it registers nowhere, and no
     /// partition is ever its own.
-    pub(crate) async fn look_on(
+    pub(crate) async fn start_controller_only(
         core: &Rc<BrokerCore>,
-        replica: &Rc<Replica>,
+        replica: &Rc<MetadataReplica>,
         dirs: &Dirs,
         wanted: flume::Receiver<()>,
         incarnation: Uuid,
@@ -105,7 +105,7 @@ impl Broker {
 
     async fn new(
         core: &Rc<BrokerCore>,
-        replica: &Rc<Replica>,
+        replica: &Rc<MetadataReplica>,
         dirs: &Dirs,
         incarnation: Uuid,
     ) -> Rc<Self> {

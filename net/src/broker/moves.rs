@@ -42,7 +42,7 @@ async fn run(core: Rc<BrokerCore>) {
         // A throttle may change while a large partition moves.
         let watch = async {
             loop {
-                core.rt.sleep(LOOK).await;
+                core.rt.sleep(POLL_INTERVAL).await;
                 throttle.set_rate(rate(&core));
             }
         };
@@ -140,4 +140,4 @@ impl Drop for Running {
 }
 
 /// How late a change of the throttle may be noticed.
-const LOOK: std::time::Duration = std::time::Duration::from_millis(100);
+const POLL_INTERVAL: std::time::Duration = std::time::Duration::from_millis(100);

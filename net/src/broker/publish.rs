@@ -75,7 +75,7 @@ impl Serve<BrokerCore> for ApplyChange {
         core.joined.get_or_init(|| core.rt.now());
         if !change.delta.brokers_changed.is_empty() {
             // Nobody waits for a follower that is fenced.
-            core.in_sync.tick(&core);
+            core.isr.tick(&core);
         }
         reconfigure(&core, image, &change.delta);
     }
@@ -190,7 +190,7 @@ struct Offline {
     is_untouched: bool,
 }
 
-fn refuse(core: &Core, key: PartitionKey, topic: &Topic, reason: &str, reopen: Reopen) -> Offline {
+fn reject(core: &Core, key: PartitionKey, topic: &Topic, reason: &str, reopen: Reopen) -> Offline {
     let offline = Owned::Offline { reason: reason.into(), reopen };
     if core.partitions.insert(key, offline).is_none() {
         tracing::error!(topic = &*topic.name, partition = key.partition.0, "offline: {reason}");
@@ -215,7 +215,7 @@ async fn open_log(
     config: Rc<TopicConfig>,
 ) -> Result<OpenedLog, Offline> {
     if let Some(reason) = twice_here(core, &topic, key) {
-        return Err(refuse(core, key, &topic, &reason, Reopen::Never));
+        return Err(reject(core, key, &topic, &reason, Reopen::Never));
     }
     let dir = match home.holder {
         Holder::Dir(dir) => dir,
@@ -224,12 +224,12 @@ async fn open_log(
                 "its log directory, of directory.id {id}, is none of log.dirs: put it back and restart the \
                  node; the log is created anew only when another replica has its records"
             );
-            return Err(refuse(core, key, &topic, &reason, Reopen::Empty));
+            return Err(reject(core, key, &topic, &reason, Reopen::Empty));
         }
     };
     if config.remote_storage_enable {
         core.dirs[dir].leave_untouched(&topic.name, key.topic, key.partition);
-        return Err(refuse(core, key, &topic, TIERED, Reopen::Never));
+        return Err(reject(core, key, &topic, TIERED, Reopen::Never));
     }
     let spec = || PartitionSpec {
         topic: topic.name.to_string(),
@@ -252,7 +252,7 @@ async fn open_log(
     if is_stray {
         match core.dirs[dir].set_aside(&topic.name, key.partition.0).await {
             Ok(_) => opened = Partition::open_one_of_many(&core.engine, spec()).await,
-            Err(error) => return Err(refuse(core, key, &topic, &error.to_string(), Reopen::Later)),
+            Err(error) => return Err(reject(core, key, &topic, &error.to_string(), Reopen::Later)),
         }
     }
     // A reassignment took the log away and brings it back, or somebody removed it.
@@ -267,11 +267,11 @@ async fn open_log(
         Ok((partition, is_new)) => {
             if let Err(error) = check_tail(&partition, &topic, key).await {
                 partition.give_up();
-                return Err(refuse(core, key, &topic, &error.to_string(), Reopen::Never));
+                return Err(reject(core, key, &topic, &error.to_string(), Reopen::Never));
             }
             Ok(OpenedLog { topic, partition, new_in: is_new.then_some(dir) })
         }
-        Err(error) => Err(refuse(core, key, &topic, &error.to_string(), reopen_after(&error))),
+        Err(error) => Err(reject(core, key, &topic, &error.to_string(), reopen_after(&error))),
     }
 }
 
@@ -301,7 +301,7 @@ fn serve_log(
     if let Some(Err(error)) = new_in.map(|dir| &kept[dir]) {
         partition.give_up();
         let reopen = reopen_after(&error.clone().into());
-        return Err(refuse(core, key, &topic, &error.to_string(), reopen));
+        return Err(reject(core, key, &topic, &error.to_string(), reopen));
     }
     let image = core.image();
     // The metadata may have moved on while a log was reopened.
@@ -341,9 +341,9 @@ fn take_role(
     integrity::forget_if_in_sync(core, key, registered);
     if registered.leader == Some(core.node.id) {
         core.followed.forget(core, key);
-        return core.in_sync.lead(core, key, partition, registered);
+        return core.isr.lead(core, key, partition, registered);
     }
-    core.in_sync.forget(key);
+    core.isr.forget(key);
     core.followed.follow(core, key, partition, registered);
     if registered.directory_of(core.node.id) == Some(directory::LOST) {
         // Its leader would add it to the ISR again.
@@ -397,7 +397,7 @@ async fn delete(core: &Rc<BrokerCore>, topic: &Topic, partition: PartitionId) {
     let key = PartitionKey { topic: topic.id, partition };
     let home = core.partitions.home(key);
     core.partitions.unsettle(key);
-    core.in_sync.forget(key);
+    core.isr.forget(key);
     core.followed.forget(core, key);
     let owned = core.partitions.remove(key);
     if owned.is_some() {

@@ -23,7 +23,7 @@ use super::{Broker, checkpoint_files};
 use crate::boot_error::BootError;
 use crate::calls::broker::{ApplyChange, Change, DeletePartitions, OpenPartitions, Published};
 use crate::core::Floor;
-use crate::quorum::Replica;
+use crate::quorum::MetadataReplica;
 
 /// Publishes for ever.
 pub(super) async fn run(broker: Rc<Broker>, wanted: flume::Receiver<()>) {
@@ -41,7 +41,7 @@ pub(super) async fn run(broker: Rc<Broker>, wanted: flume::Receiver<()>) {
 }
 
 /// Has nobody wait for a publisher that is no more.
-struct Ending(Rc<Replica>);
+struct Ending(Rc<MetadataReplica>);
 
 impl Drop for Ending {
     fn drop(&mut self) {
@@ -224,7 +224,7 @@ impl<'a> Pending<'a> {
     /// Runs `slow`, and gives the cores the newest leaders meanwhile.
     async fn during(&mut self, slow: impl Future<Output = ()>) {
         let (broker, mut slow, mut given) = (self.broker, pin!(slow), None);
-        while let Either::Right(_) = select(slow.as_mut(), broker.core.rt.sleep(PATIENCE)).await {
+        while let Either::Right(_) = select(slow.as_mut(), broker.core.rt.sleep(TIMEOUT)).await {
             let newest = broker.replica.image();
             if given == Some(newest.provenance()) || broker.displaced().is_some() {
                 continue;
@@ -253,4 +253,4 @@ impl<'a> Pending<'a> {
 }
 
 /// Longer than a healthy disk takes for a few partitions, and small beside a failover.
-const PATIENCE: Duration = Duration::from_millis(20);
+const TIMEOUT: Duration = Duration::from_millis(20);

@@ -7,7 +7,7 @@ use replication::cores::PartitionKey;
 
 use super::BrokerCore;
 use super::publish;
-use crate::calls::broker::{Holder, Home, PlaceAnew};
+use crate::calls::broker::{ChooseNewDirectories, Holder, Home};
 use crate::core::Floor;
 use crate::core::partitions::{Owned, Reopen};
 
@@ -26,7 +26,9 @@ pub(crate) async fn retry(core: &Rc<BrokerCore>) {
     };
     let homeless: Vec<_> = keys.iter().copied().filter(is_homeless).collect();
     if !homeless.is_empty() {
-        for (key, dir) in core.call(CoreId(0), PlaceAnew(homeless)).await.unwrap_or_default() {
+        for (key, dir) in
+            core.call(CoreId(0), ChooseNewDirectories(homeless)).await.unwrap_or_default()
+        {
             core.partitions.settle(key, Home { core: core.id(), holder: Holder::Dir(dir) });
         }
     }

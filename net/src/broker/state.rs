@@ -18,7 +18,7 @@ use super::departed::Departed;
 use super::moves::state::Moves;
 use super::repair::state::Repairs;
 use super::replicas::follow::Followed;
-use super::replicas::in_sync::InSyncSets;
+use super::replicas::in_sync::IsrTable;
 use crate::calls::broker::Published;
 use crate::controller::ControllerCore;
 use crate::core::metrics::ReplicationMetrics;
@@ -38,7 +38,7 @@ pub(crate) struct BrokerCore {
     pub(super) availability: Availability,
     pub(crate) repairs: Repairs,
     /// Who follows the partitions that this core leads.
-    pub(crate) in_sync: InSyncSets,
+    pub(crate) isr: IsrTable,
     /// The partitions that this core fetches from their leaders.
     pub(crate) followed: Followed,
     /// Of logs that are due for compaction, bytes that were never compacted; as it looked last.
@@ -76,7 +76,7 @@ impl BrokerCore {
             joined: OnceCell::new(),
             availability: Availability::default(),
             repairs: Repairs::default(),
-            in_sync: InSyncSets::new(&peers.rt),
+            isr: IsrTable::new(&peers.rt),
             followed: Followed::default(),
             uncompacted: RefCell::default(),
             moves: Moves::default(),

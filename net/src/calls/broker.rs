@@ -81,9 +81,9 @@ pub(crate) struct ReportImpaired {
 pub(crate) struct GatherLogEnds(pub(crate) Vec<PartitionKey>);
 
 /// To core 0: partitions whose log directory is gone. The response has the index of a new one for each.
-pub(crate) struct PlaceAnew(pub(crate) Vec<PartitionKey>);
+pub(crate) struct ChooseNewDirectories(pub(crate) Vec<PartitionKey>);
 
-/// See [`PlaceAnew`].
+/// See [`ChooseNewDirectories`].
 pub(crate) type Placed = Vec<(PartitionKey, usize)>;
 
 /// Puts a change into effect.

@@ -52,7 +52,7 @@ pub(crate) struct Counts {
     /// Offsets in it.
     pub(crate) offsets: usize,
     /// Pairs of group and topic that there was no room for in `committed`.
-    pub(crate) committed_unsaid: usize,
+    pub(crate) committed_omitted: usize,
 }
 
 /// A partition that is open.

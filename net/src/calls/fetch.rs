@@ -103,13 +103,13 @@ pub(crate) struct Found {
     /// Where the reader's log leaves this one: it has to go back there.
     pub(crate) diverging: Option<EpochEnd>,
     /// A replica that is nearer to the consumer, and has what it wants.
-    pub(crate) nearer: Option<BrokerId>,
+    pub(crate) preferred_read_replica: Option<BrokerId>,
 }
 
 impl Found {
     /// Whether the reader is to have records from here.
     pub(crate) fn is_readable(&self) -> bool {
-        self.diverging.is_none() && self.nearer.is_none()
+        self.diverging.is_none() && self.preferred_read_replica.is_none()
     }
 
     /// The end of what a reader may see.

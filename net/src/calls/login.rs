@@ -62,7 +62,7 @@ pub(crate) struct Session {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Barred {
     /// The client has not logged in.
-    Stranger,
+    Unauthenticated,
     /// Its login has ended.
     Expired,
 }
@@ -77,7 +77,7 @@ impl Login {
             Some(session) if session.ends.is_some_and(|ends| now >= ends) => Err(Barred::Expired),
             Some(_) => Ok(()),
             None if api == ApiKey::ApiVersions => Ok(()),
-            None => Err(Barred::Stranger),
+            None => Err(Barred::Unauthenticated),
         }
     }
 
@@ -103,7 +103,7 @@ mod tests {
         for api in [ApiKey::ApiVersions, ApiKey::SaslHandshake, ApiKey::SaslAuthenticate] {
             assert_eq!(login.admits(api, at(1)), Ok(()));
         }
-        assert_eq!(login.admits(ApiKey::Metadata, at(1)), Err(Barred::Stranger));
+        assert_eq!(login.admits(ApiKey::Metadata, at(1)), Err(Barred::Unauthenticated));
         let mechanism = MechanismKind::Plain;
         let ends = Some(at(5_000_000_000));
         login.session = Some(Session { mechanism, since: at(1), ends, by_token: false });

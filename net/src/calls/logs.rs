@@ -52,7 +52,7 @@ pub(crate) type Producers = Vec<Result<Vec<ActiveProducer>, ErrorCode>>;
 pub(crate) struct DeleteRecords {
     pub(crate) parts: Vec<(PartitionKey, Offset)>,
     /// How long to wait until the other replicas start there, too.
-    pub(crate) patience: Duration,
+    pub(crate) timeout: Duration,
 }
 
 /// Where the partitions start now, in their order.

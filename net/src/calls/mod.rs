@@ -39,8 +39,9 @@ use smallvec::SmallVec;
 
 use self::acls::GetAclState;
 use self::broker::{
-    ApplyChange, DeletePartitions, FailDirectory, GatherLogEnds, GatherPositions, MeasureLoads,
-    MovePartitions, OpenPartitions, PartitionMoved, PlaceAnew, PreferDirectories, ReportImpaired,
+    ApplyChange, ChooseNewDirectories, DeletePartitions, FailDirectory, GatherLogEnds,
+    GatherPositions, MeasureLoads, MovePartitions, OpenPartitions, PartitionMoved,
+    PreferDirectories, ReportImpaired,
 };
 use self::counts::GatherCounts;
 pub(crate) use self::failure::Failure;
@@ -59,7 +60,8 @@ use self::metadata::{
 use self::node::{ClosePartitions, DrainConnections};
 use self::produce::ProduceCall;
 use self::quorum::{
-    AskVoter, AwaitMetadataLog, ChangeVoters, NameLeader, ReadMetadataLog, ReadSnapshot, WhoLeads,
+    AwaitMetadataLog, ChangeVoters, DescribeLeader, GetQuorumLeader, ReadMetadataLog, ReadSnapshot,
+    VoterRequest,
 };
 use self::sessions::SessionCall;
 use self::transactions::{
@@ -96,7 +98,7 @@ macro_rules! every_call {
             PartitionMoved -> bool;
             ReportImpaired -> ();
             GatherLogEnds -> Vec<replication::controller::recovery::LogEnd>;
-            PlaceAnew -> broker::Placed;
+            ChooseNewDirectories -> broker::Placed;
             PreferDirectories -> ();
             GatherPositions -> broker::PositionsByDir;
             MeasureLoads -> broker::Loads;
@@ -140,12 +142,12 @@ macro_rules! every_call {
             Forward -> metadata::Forwarded;
             RegisterController -> metadata::Accepted;
             GetAclState -> acls::AclState;
-            WhoLeads -> quorum::Leader;
+            GetQuorumLeader -> quorum::Leader;
             ReadMetadataLog -> Option<quorum::MetadataLogRead>;
             AwaitMetadataLog -> (), cancellable;
             ReadSnapshot -> Option<quorum::SnapshotRead>;
-            AskVoter -> quorum::VoterAnswer;
-            NameLeader -> Option<quorum::KnownLeader>;
+            VoterRequest -> quorum::VoterResponse;
+            DescribeLeader -> Option<quorum::KnownLeader>;
             ChangeVoters -> quorum::VotersChanged;
             JoinGroup -> groups::JoinOutcome, cancellable;
             SyncGroup -> groups::SyncOutcome, cancellable;

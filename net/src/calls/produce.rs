@@ -26,16 +26,16 @@ pub(crate) struct ProducePart {
 }
 
 /// What became of the parts, in their order.
-pub(crate) type Produced = Parts<Result<Appended, ProduceRefusal>>;
+pub(crate) type Produced = Parts<Result<Appended, ProduceRejection>>;
 
 /// Why nothing was appended, or not acknowledged.
 #[derive(Debug)]
-pub(crate) struct ProduceRefusal {
+pub(crate) struct ProduceRejection {
     pub(crate) failure: Failure,
     pub(crate) records: Vec<RecordError>,
 }
 
-impl From<Failure> for ProduceRefusal {
+impl From<Failure> for ProduceRejection {
     fn from(failure: Failure) -> Self {
         Self { failure, records: Vec::new() }
     }

@@ -15,7 +15,7 @@ use wire::error_code::ErrorCode;
 use super::Failure;
 
 /// Which node's controller is in office, as far as this node knows.
-pub(crate) struct WhoLeads;
+pub(crate) struct GetQuorumLeader;
 
 /// Reads the metadata log for a replica, and notes how far it is.
 #[derive(Clone)]
@@ -87,7 +87,7 @@ pub(crate) struct SnapshotRead {
 pub(crate) type Leader = Option<BrokerId>;
 
 /// Asks who leads in which epoch, and where that node's listener of this name is.
-pub(crate) struct NameLeader {
+pub(crate) struct DescribeLeader {
     pub(crate) listener: Arc<str>,
 }
 
@@ -95,14 +95,14 @@ pub(crate) struct NameLeader {
 pub(crate) struct ChangeVoters {
     pub(crate) change: VoterChange,
     /// How long to wait for the commit; none for who wants to know only that the log has it.
-    pub(crate) patience: Option<Duration>,
+    pub(crate) timeout: Option<Duration>,
 }
 
 /// Why the voters stay as they are, by Kafka's code and in words.
 pub(crate) type VotersChanged = Result<(), Failure>;
 
 /// What another voter of the quorum asks of this one.
-pub(crate) struct AskVoter {
+pub(crate) struct VoterRequest {
     pub(crate) request: Request,
     /// Where the sender of a BeginQuorumEpoch listens; empty before version 1.
     pub(crate) leader_endpoints: Vec<VoterEndpoint>,
@@ -112,4 +112,4 @@ pub(crate) struct AskVoter {
 
 /// What this voter answers, why it did not take the request, and who leads. None while the node starts or
 /// stops, or when its vote cannot be written.
-pub(crate) type VoterAnswer = Option<(Answer, ErrorCode, KnownLeader)>;
+pub(crate) type VoterResponse = Option<(Answer, ErrorCode, KnownLeader)>;

@@ -15,7 +15,7 @@ pub(crate) enum TopicRef {
 
 /// One partition of a fetch.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Asked {
+pub(crate) struct RequestedPartition {
     pub(crate) topic: TopicRef,
     pub(crate) partition: i32,
     pub(crate) want: Want,
@@ -23,7 +23,7 @@ pub(crate) struct Asked {
 
 /// What an answer is about to say of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Said {
+pub(crate) struct PartitionStatus {
     pub(crate) high_watermark: i64,
     pub(crate) log_start: i64,
     /// Whether it carries records.
@@ -52,7 +52,7 @@ pub(crate) enum SessionError {
 pub(crate) struct Opening {
     pub(crate) of_replica: bool,
     pub(crate) by_id: bool,
-    pub(crate) parts: Vec<(Asked, Said)>,
+    pub(crate) parts: Vec<(RequestedPartition, PartitionStatus)>,
 }
 
 /// A request within a session.
@@ -61,7 +61,7 @@ pub(crate) struct Resuming {
     pub(crate) id: i32,
     pub(crate) epoch: i32,
     pub(crate) by_id: bool,
-    pub(crate) changed: Vec<Asked>,
+    pub(crate) changed: Vec<RequestedPartition>,
     pub(crate) forgotten: Vec<(TopicRef, i32)>,
 }
 
@@ -69,7 +69,7 @@ pub(crate) struct Resuming {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Resumed {
     /// These partitions, in this order.
-    Goes(Vec<Asked>),
+    Goes(Vec<RequestedPartition>),
     /// It forgot its last partition and is over.
     Ended,
 }
@@ -83,17 +83,17 @@ pub(crate) enum SessionCall {
     Settle {
         id: i32,
         epoch: i32,
-        said: Vec<Said>,
+        said: Vec<PartitionStatus>,
     },
 }
 
 /// The result.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum SessionAnswer {
+pub(crate) enum SessionResponse {
     Closed,
     Resumed(Resumed),
     /// For each partition, whether it goes into the answer.
     Settled(Vec<bool>),
 }
 
-pub(crate) type SessionOutcome = Result<SessionAnswer, SessionError>;
+pub(crate) type SessionOutcome = Result<SessionResponse, SessionError>;

@@ -181,7 +181,7 @@ impl Pinned {
 
     /// Waits in line for what an answer is known to take.
     pub(crate) fn acquire(&self, bytes: usize) -> BudgetWait {
-        if bytes <= SMALL_ANSWER { self.small.acquire(bytes) } else { self.large.acquire(bytes) }
+        if bytes <= SMALL_RESPONSE { self.small.acquire(bytes) } else { self.large.acquire(bytes) }
     }
 
     /// Bytes held now.
@@ -255,7 +255,7 @@ impl Future for BudgetWait {
             return Poll::Pending;
         };
         let mut line = this.budget.line.borrow_mut();
-        let place = place_of(&line, turn);
+        let place = index_of(&line, turn);
         match &mut line[place].state {
             State::Waiting(waker) => {
                 waker.clone_from(cx.waker());
@@ -275,7 +275,7 @@ impl Drop for BudgetWait {
         let Some(turn) = self.turn else { return };
         let left = {
             let mut line = self.budget.line.borrow_mut();
-            let place = place_of(&line, turn);
+            let place = index_of(&line, turn);
             line.remove(place).expect("the place was just found")
         };
         match left.state {
@@ -287,7 +287,7 @@ impl Drop for BudgetWait {
 }
 
 /// Turns are handed out in rising order and appended, so the line is sorted by them.
-fn place_of(line: &VecDeque<Waiting>, turn: u64) -> usize {
+fn index_of(line: &VecDeque<Waiting>, turn: u64) -> usize {
     line.binary_search_by_key(&turn, |waiting| waiting.turn)
         .expect("in line until taken or dropped")
 }
@@ -296,7 +296,7 @@ fn place_of(line: &VecDeque<Waiting>, turn: u64) -> usize {
 /// default of `message.max.bytes`.
 pub(crate) const PRESSED_BYTES: usize = 1 << 20;
 /// Answers up to this have a reserve: what a consumer of a quiet topic gets.
-const SMALL_ANSWER: usize = 64 << 10;
+const SMALL_RESPONSE: usize = 64 << 10;
 /// Requests up to this have a reserve: a hundred partitions, or so.
 const SMALL_WORK: usize = 64 << 10;
 /// The reserve's part of the whole.

@@ -3,7 +3,7 @@
 use std::io;
 
 use super::framing::BadPrefix;
-use super::reply::Refusal;
+use super::reply::RequestError;
 use super::socket::NoTls;
 
 /// Why a connection ended.
@@ -44,7 +44,7 @@ pub(crate) enum CloseReason {
     Nobody(String),
     /// A request that is answered by closing.
     #[error("{0}")]
-    Refused(#[from] Refusal),
+    Refused(#[from] RequestError),
     /// A handler panicked.
     #[error("a handler panicked: {0}")]
     Panicked(String),

@@ -325,7 +325,7 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
         let mut responses = SmallVec::<[Response; 8]>::new();
         let mut bytes = 0;
         let mut close = None;
-        while bytes < ANSWER_BYTES && close.is_none() {
+        while bytes < RESPONSE_BYTES && close.is_none() {
             match self.lane.pop() {
                 None => break,
                 Some(Reply::Silent) => {}
@@ -397,7 +397,7 @@ const SMALL_BYTES: usize = 4096;
 /// Answers of more bytes take the kernel longer to send than a core takes to look at its rings.
 const LARGE_BYTES: usize = 64 << 10;
 /// Answers are sent once this many bytes are ready, before more are gathered.
-const ANSWER_BYTES: usize = 1 << 20;
+const RESPONSE_BYTES: usize = 1 << 20;
 
 #[cfg(test)]
 mod tests {

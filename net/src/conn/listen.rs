@@ -36,9 +36,9 @@ pub(crate) async fn accept<S: Service>(service: Rc<S>, listener: Listener, index
             // It was shut down, as when a start fails.
             Err(error) if error.kind() == io::ErrorKind::InvalidInput => return,
             Err(error) => {
-                if let Some(unsaid) = core.log_limits.accepts.pass(core.rt.now()) {
+                if let Some(suppressed) = core.log_limits.accepts.pass(core.rt.now()) {
                     tracing::warn!(
-                        unsaid,
+                        suppressed,
                         "cannot accept connections: {error}; is the limit on open files (ulimit -n) reached?"
                     );
                 }
@@ -85,8 +85,8 @@ fn admit<S: Service>(service: &Rc<S>, listener: usize, stream: StreamHandoff, pe
         Ok(taken) => taken,
         Err(full) => {
             core.metrics.connections_over_limit.inc();
-            if let Some(unsaid) = core.log_limits.limits.pass(core.rt.now()) {
-                tracing::warn!(%peer, unsaid, "connection not accepted: {full}");
+            if let Some(suppressed) = core.log_limits.limits.pass(core.rt.now()) {
+                tracing::warn!(%peer, suppressed, "connection not accepted: {full}");
             }
             return;
         }
@@ -107,7 +107,7 @@ fn admit<S: Service>(service: &Rc<S>, listener: usize, stream: StreamHandoff, pe
     if to == core.id() {
         super::adopt(service, handover);
     } else {
-        core.tell(to, Notice::Adopt(Box::new(handover)));
+        core.notify(to, Notice::Adopt(Box::new(handover)));
     }
 }
 

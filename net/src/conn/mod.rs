@@ -78,9 +78,10 @@ impl Conn {
     /// A connection of this core; also one that stands for a client whose request a broker forwards.
     pub(crate) fn new(core: &ConnCore, identity: Identity) -> Rc<Self> {
         let most = core.memory.frame_bytes_max;
-        let is_stranger = identity.login.as_ref().is_some_and(|login| login.session.is_none());
+        let is_unauthenticated =
+            identity.login.as_ref().is_some_and(|login| login.session.is_none());
         let strangers = || core.node.config.sasl_server_max_receive_size;
-        let frame_bytes_max = match is_stranger {
+        let frame_bytes_max = match is_unauthenticated {
             true => usize::try_from(strangers()).unwrap_or(most).min(most),
             false => most,
         };
@@ -140,7 +141,7 @@ pub(crate) fn adopt<S: Service>(service: &Rc<S>, handover: Handover) {
         Ok(stream) => stream,
         Err(error) => {
             report(core, &identity, &CloseReason::Adoption(error));
-            return core.tell(CoreId(0), Notice::Closed(ConnectionClosed(identity.slot)));
+            return core.notify(CoreId(0), Notice::Closed(ConnectionClosed(identity.slot)));
         }
     };
     let conn = Conn::new(core, identity);
@@ -194,7 +195,7 @@ async fn serve<S: Service>(
             let identity = conn.identity.borrow();
             report(core, &identity, &reason);
             if let Some(broker) = identity.broker {
-                core.tell(CoreId(0), Notice::HungUp(BrokerHungUp(broker)));
+                core.notify(CoreId(0), Notice::HungUp(BrokerHungUp(broker)));
             }
         }
         Ending::Moved(to, handover) => {
@@ -202,8 +203,8 @@ async fn serve<S: Service>(
             let peer = conn.identity.borrow().peer;
             tracing::debug!(%peer, from = core.id().0, to = to.0, "connection moved");
             slot.keep();
-            core.tell(CoreId(0), Notice::Moved(ConnectionMoved(to)));
-            core.tell(to, Notice::Adopt(handover));
+            core.notify(CoreId(0), Notice::Moved(ConnectionMoved(to)));
+            core.notify(to, Notice::Adopt(handover));
         }
     }
 }
@@ -223,7 +224,7 @@ impl SlotReturn {
 impl Drop for SlotReturn {
     fn drop(&mut self) {
         if let Some(slot) = self.slot.take() {
-            self.core.tell(CoreId(0), Notice::Closed(ConnectionClosed(slot)));
+            self.core.notify(CoreId(0), Notice::Closed(ConnectionClosed(slot)));
         }
     }
 }
@@ -236,8 +237,8 @@ fn report(core: &Core, identity: &Identity, reason: &CloseReason) {
         Severity::Quiet => tracing::debug!(%peer, listener, "connection closed: {reason}"),
         Severity::Notable => {
             core.metrics.connections_refused.inc();
-            if let Some(unsaid) = core.log_limits.refusals.pass(core.rt.now()) {
-                tracing::warn!(%peer, listener, unsaid, "connection closed: the client {reason}");
+            if let Some(suppressed) = core.log_limits.rejections.pass(core.rt.now()) {
+                tracing::warn!(%peer, listener, suppressed, "connection closed: the client {reason}");
             }
         }
         Severity::Defect => tracing::error!(%peer, listener, "connection closed: {reason}"),

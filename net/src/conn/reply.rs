@@ -14,11 +14,11 @@ pub(crate) enum Reply {
     /// A frame to send.
     Send(Response),
     /// A frame to send, and the end of the connection behind it.
-    Last(Response, Refusal),
+    Last(Response, RequestError),
     /// No answer is expected (Produce with acks=0).
     Silent,
     /// The connection is closed after the answers before this one.
-    Close(Refusal),
+    Close(RequestError),
     /// The handler panicked with this message; the connection is closed.
     Panicked(String),
 }
@@ -26,7 +26,7 @@ pub(crate) enum Reply {
 /// Why a request gets no answer but the end of its connection, as Kafka does it.
 #[derive(Debug, PartialEq, thiserror::Error)]
 #[non_exhaustive]
-pub(crate) enum Refusal {
+pub(crate) enum RequestError {
     /// The header or the body is not what its key and version promise.
     #[error("sent a request that cannot be read: {0}")]
     Malformed(#[from] wire::error::DecodeError),
@@ -44,7 +44,7 @@ pub(crate) enum Refusal {
         "sent a {api} before it logged in; set security.protocol to {protocol} in the client, and \
          sasl.mechanism to one of {offered}"
     )]
-    Stranger { api: &'static str, protocol: &'static str, offered: String },
+    Unauthenticated { api: &'static str, protocol: &'static str, offered: String },
     /// A login has ended, and the client has not logged in again.
     #[error(
         "did not log in again before its login ended (connections.max.reauth.ms, or its token); newer clients do"
@@ -64,7 +64,7 @@ pub(crate) enum Refusal {
     NotForwarded(String),
     /// The answer does not fit its version: a defect of this program.
     #[error("could not be answered: {0}")]
-    Unanswerable(#[from] wire::error::EncodeError),
+    Unencodable(#[from] wire::error::EncodeError),
 }
 
 /// A response frame: the encoded head, and the slices that belong between its pieces.
@@ -88,7 +88,7 @@ pub(crate) struct Records {
 
 impl Reply {
     /// The same answer, and the end of the connection behind it.
-    pub(crate) fn and_close(self, refusal: Refusal) -> Self {
+    pub(crate) fn and_close(self, refusal: RequestError) -> Self {
         match self {
             Self::Send(response) => Self::Last(response, refusal),
             other => other,

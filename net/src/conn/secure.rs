@@ -67,10 +67,10 @@ async fn shake_hands(
 
 /// Closes the connection unless its client logs in soon. The timer ends when the result is dropped.
 pub(super) fn limit_login(core: &Core, conn: &Rc<Conn>) -> Option<flume::Sender<()>> {
-    let is_stranger = |conn: &Conn| {
+    let is_unauthenticated = |conn: &Conn| {
         conn.identity.borrow().login.as_ref().is_some_and(|login| login.session.is_none())
     };
-    if !is_stranger(conn) {
+    if !is_unauthenticated(conn) {
         return None;
     }
     let (guard, dropped) = flume::bounded(1);
@@ -78,7 +78,7 @@ pub(super) fn limit_login(core: &Core, conn: &Rc<Conn>) -> Option<flume::Sender<
     let timer = async move {
         let is_late =
             matches!(select(rt.sleep(LOGIN_LIMIT), dropped.recv_async()).await, Either::Left(_));
-        if is_late && is_stranger(&conn) {
+        if is_late && is_unauthenticated(&conn) {
             conn.watch.kill(CloseReason::SlowLogin(LOGIN_LIMIT.as_secs()));
         }
     };

@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::task::{Context, Poll};
 
 use super::read::Frame;
-use super::reply::{Refusal, Reply};
+use super::reply::{Reply, RequestError};
 use super::watch::Kinds;
 use super::{Conn, ConnCore, Order};
 
@@ -15,7 +15,7 @@ pub(crate) trait Service: 'static {
     fn conns(&self) -> &Rc<ConnCore>;
 
     /// Reads the header of a request. An error closes the connection.
-    fn read(self: &Rc<Self>, conn: &Rc<Conn>, frame: Frame) -> Result<Self::Request, Refusal>;
+    fn read(self: &Rc<Self>, conn: &Rc<Conn>, frame: Frame) -> Result<Self::Request, RequestError>;
 }
 
 /// A request that has arrived and has not started.

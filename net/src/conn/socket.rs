@@ -234,7 +234,7 @@ async fn shake(
     let mut chunk = vec![0; HANDSHAKE_CHUNK];
     let mut look = Some(look);
     loop {
-        say(stream, tls).await?;
+        send_tls_output(stream, tls).await?;
         if !tls.is_handshaking() {
             return Ok(());
         }
@@ -253,7 +253,7 @@ async fn shake(
         }
         if let Err(error) = outcome {
             // The other side is told why.
-            say(stream, tls).await?;
+            send_tls_output(stream, tls).await?;
             return Err(match error {
                 Error::AlertReceived(alert) => NoTls::Untrusted(alert),
                 error => NoTls::Refused(error),
@@ -263,7 +263,7 @@ async fn shake(
 }
 
 /// Sends what TLS has to say.
-async fn say(stream: &Stream, tls: &mut Connection) -> io::Result<()> {
+async fn send_tls_output(stream: &Stream, tls: &mut Connection) -> io::Result<()> {
     let mut said = Vec::new();
     while tls.wants_write() {
         tls.write_tls(&mut said)?;

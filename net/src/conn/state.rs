@@ -51,7 +51,7 @@ impl ConnCore {
             memory: Rc::new(memory),
             working: Working::new(part(WORKING_BYTES, node.cores)),
             pinned: Pinned::new(size(share.pinned), size(share.pinned_by_connection)),
-            pinned_by_replicas: Pinned::new(part(REPLICA_BYTES, node.cores), REPLICA_ANSWER_MAX),
+            pinned_by_replicas: Pinned::new(part(REPLICA_BYTES, node.cores), REPLICA_RESPONSE_MAX),
             writers: Writers::default(),
             watches: RefCell::default(),
             slots: ConnectionSlots::new(node.cores),
@@ -95,4 +95,4 @@ const WORKING_BYTES: usize = 48 << 20;
 /// Caches that answers to replicas keep; only where there are any.
 const REPLICA_BYTES: usize = 64 << 20;
 /// What one replica gets at a time: Kafka's `replica.fetch.response.max.bytes`.
-const REPLICA_ANSWER_MAX: usize = 10 << 20;
+const REPLICA_RESPONSE_MAX: usize = 10 << 20;

@@ -3,11 +3,11 @@
 use std::rc::Rc;
 
 use super::ConnCore;
-use super::watch::{Kinds, Patience, TICK};
+use super::watch::{Kinds, TICK, Timeouts};
 
 /// Judges every connection of the core once a tick, for ever.
 pub(crate) async fn sweep(core: Rc<ConnCore>) {
-    let patience = Patience::new(&core.node.config);
+    let timeouts = Timeouts::new(&core.node.config);
     loop {
         core.rt.sleep(TICK).await;
         let memory = &core.memory;
@@ -21,7 +21,7 @@ pub(crate) async fn sweep(core: Rc<ConnCore>) {
         gauge(&core);
         // Killing a connection wakes its task and no more, so the list stands still meanwhile.
         for (_, watch) in core.watches.borrow().iter() {
-            watch.tick(patience, wanted);
+            watch.tick(timeouts, wanted);
         }
     }
 }

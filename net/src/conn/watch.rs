@@ -37,7 +37,7 @@ pub(crate) enum Activity {
 
 /// The patience of one core.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Patience {
+pub(crate) struct Timeouts {
     /// `connections.max.idle.ms`; none means for ever.
     pub(crate) idle_ticks: Option<u32>,
     /// `odradek.request.progress.timeout.ms`.
@@ -46,7 +46,7 @@ pub(crate) struct Patience {
     pub(crate) response_ticks: u32,
 }
 
-impl Patience {
+impl Timeouts {
     /// As configured.
     pub(crate) fn new(settings: &Settings) -> Self {
         Self {
@@ -306,10 +306,10 @@ impl Watch {
     }
 
     /// One tick has passed: judges the connection.
-    pub(crate) fn tick(&self, patience: Patience, wanted: Kinds) {
+    pub(crate) fn tick(&self, timeouts: Timeouts, wanted: Kinds) {
         if let Some(sending) = self.sending.get() {
             // Nothing is received meanwhile.
-            return self.judge_sending(sending, patience, wanted);
+            return self.judge_sending(sending, timeouts, wanted);
         }
         let behind_polls = Kinds { pinned: false, ..wanted };
         if self.requests_in_flight.get() > 0 && behind_polls != Kinds::default() {
@@ -322,7 +322,7 @@ impl Watch {
         }
         let quiet = self.quiet_ticks.get().saturating_add(1);
         self.quiet_ticks.set(quiet);
-        let idle = patience.idle_ticks.is_some_and(|limit| quiet >= limit);
+        let idle = timeouts.idle_ticks.is_some_and(|limit| quiet >= limit);
         match activity {
             Activity::Paused | Activity::InLine => {}
             // A connection that waits for an answer is not idle.
@@ -331,22 +331,22 @@ impl Watch {
             }
             Activity::Idle if quiet == REST_TICKS => self.interrupt(),
             Activity::Idle => {}
-            Activity::InLineHolding if quiet >= patience.request_ticks => {
+            Activity::InLineHolding if quiet >= timeouts.request_ticks => {
                 self.kill(CloseReason::NoMemory);
             }
             Activity::InLineHolding => {}
             _ if idle => self.kill(CloseReason::StalledFrame),
-            Activity::Inline => self.judge_frame(patience, None),
+            Activity::Inline => self.judge_frame(timeouts, None),
             Activity::Filling => {
-                self.judge_frame(patience, wanted.filling.then_some(FILLING_WINDOW_BYTES));
+                self.judge_frame(timeouts, wanted.filling.then_some(FILLING_WINDOW_BYTES));
             }
             Activity::Probing => {
-                self.judge_frame(patience, wanted.probing.then_some(PROBING_WINDOW_BYTES));
+                self.judge_frame(timeouts, wanted.probing.then_some(PROBING_WINDOW_BYTES));
             }
             Activity::Large => {
                 let least = if wanted.large { LARGE_WINDOW_BYTES } else { 1 };
-                self.judge_frame(patience, Some(least));
-                if wanted.large && quiet > patience.request_ticks.div_ceil(4) {
+                self.judge_frame(timeouts, Some(least));
+                if wanted.large && quiet > timeouts.request_ticks.div_ceil(4) {
                     self.kill(CloseReason::StalledFrame);
                 }
             }
@@ -356,10 +356,10 @@ impl Watch {
     /// A frame under way must end or bring `least` bytes per request progress timeout where others
     /// wait for the memory that it holds. Where nobody does, a trickle is closed when it has not
     /// brought [`CALM_WINDOW_BYTES`] in the time in which an idle connection would be.
-    fn judge_frame(&self, patience: Patience, least: Option<usize>) {
+    fn judge_frame(&self, timeouts: Timeouts, least: Option<usize>) {
         let (least, window) = match least {
-            Some(least) => (least, patience.request_ticks),
-            None => (CALM_WINDOW_BYTES, patience.idle_ticks.unwrap_or(u32::MAX)),
+            Some(least) => (least, timeouts.request_ticks),
+            None => (CALM_WINDOW_BYTES, timeouts.idle_ticks.unwrap_or(u32::MAX)),
         };
         let ticks = self.window_ticks.get().saturating_add(1);
         if ticks < window {
@@ -375,16 +375,16 @@ impl Watch {
     /// A peer that takes nothing is closed in the end, and soon when others wait for memory that the
     /// connection keeps meanwhile. Then all must be taken within the time in which otherwise a piece
     /// must be: a trickle would keep large answers, and requests behind them, for hours.
-    fn judge_sending(&self, sending: Sending, patience: Patience, wanted: Kinds) {
+    fn judge_sending(&self, sending: Sending, timeouts: Timeouts, wanted: Kinds) {
         let quiet_ticks = sending.quiet_ticks.saturating_add(1);
         self.sending.set(Some(Sending { quiet_ticks, ..sending }));
         let is_wanted = sending.keeps.and(Kinds::of(self.activity.get())).meets(wanted);
         let limit = match is_wanted {
-            true => patience.response_ticks.div_ceil(WANTED_HASTE).max(2),
-            false => patience.response_ticks,
+            true => timeouts.response_ticks.div_ceil(WANTED_HASTE).max(2),
+            false => timeouts.response_ticks,
         };
         self.wanted_ticks.set(self.wanted_ticks.get() + u32::from(is_wanted));
-        if quiet_ticks >= limit || self.wanted_ticks.get() >= patience.response_ticks.max(2) {
+        if quiet_ticks >= limit || self.wanted_ticks.get() >= timeouts.response_ticks.max(2) {
             self.kill(CloseReason::SlowReader);
         }
     }
@@ -412,8 +412,8 @@ const WANTED_HASTE: u32 = 10;
 mod tests {
     use super::*;
 
-    const PATIENCE: Patience =
-        Patience { idle_ticks: Some(600), request_ticks: 10, response_ticks: 30 };
+    const TIMEOUTS: Timeouts =
+        Timeouts { idle_ticks: Some(600), request_ticks: 10, response_ticks: 30 };
     const CALM: Kinds =
         Kinds { filling: false, probing: false, large: false, working: false, pinned: false };
     const TIGHT: Kinds =
@@ -422,7 +422,7 @@ mod tests {
     fn after(activity: Activity, ticks: u32, pressure: Kinds) -> Option<CloseReason> {
         let watch = Watch::new();
         watch.enter(activity);
-        (0..ticks).for_each(|_| watch.tick(PATIENCE, pressure));
+        (0..ticks).for_each(|_| watch.tick(TIMEOUTS, pressure));
         watch.killed()
     }
 
@@ -434,7 +434,7 @@ mod tests {
             watch.received(bytes);
             watch.enter(Activity::Paused);
             watch.enter(activity);
-            watch.tick(PATIENCE, pressure);
+            watch.tick(TIMEOUTS, pressure);
         }
         watch.killed().is_some()
     }
@@ -495,7 +495,7 @@ mod tests {
             watch.enter(Activity::Filling);
             watch.received(100);
             watch.frame_ended();
-            watch.tick(PATIENCE, TIGHT);
+            watch.tick(TIMEOUTS, TIGHT);
         }
         assert!(watch.killed().is_none());
     }
@@ -508,7 +508,7 @@ mod tests {
             let watch = Watch::new();
             watch.enter(activity);
             watch.set_in_flight(1);
-            (0..1000).for_each(|_| watch.tick(PATIENCE, TIGHT));
+            (0..1000).for_each(|_| watch.tick(TIMEOUTS, TIGHT));
             assert_eq!(watch.killed().is_some(), killed, "{activity:?}");
         }
     }
@@ -521,12 +521,12 @@ mod tests {
         for (keeps, wanted, ticks) in cases {
             let watch = Watch::new();
             watch.begin_sending(keeps);
-            (1..ticks).for_each(|_| watch.tick(PATIENCE, wanted));
+            (1..ticks).for_each(|_| watch.tick(TIMEOUTS, wanted));
             assert!(watch.killed().is_none(), "{keeps:?} {wanted:?}");
             watch.sent_piece();
-            (1..ticks).for_each(|_| watch.tick(PATIENCE, wanted));
+            (1..ticks).for_each(|_| watch.tick(TIMEOUTS, wanted));
             assert!(watch.killed().is_none(), "{keeps:?} {wanted:?}");
-            watch.tick(PATIENCE, wanted);
+            watch.tick(TIMEOUTS, wanted);
             assert!(matches!(watch.killed(), Some(CloseReason::SlowReader)));
         }
     }
@@ -542,7 +542,7 @@ mod tests {
                 watch.begin_sending(keeps);
             }
             watch.sent_piece();
-            watch.tick(PATIENCE, wanted);
+            watch.tick(TIMEOUTS, wanted);
         }
         watch.killed().is_some()
     }
@@ -566,12 +566,12 @@ mod tests {
     #[test]
     fn long_polls_are_hurried_while_others_wait() {
         let watch = Watch::new();
-        watch.tick(PATIENCE, TIGHT);
+        watch.tick(TIMEOUTS, TIGHT);
         assert!(!watch.is_hurried(), "it has none");
         watch.set_in_flight(1);
-        watch.tick(PATIENCE, Kinds { pinned: true, ..CALM });
+        watch.tick(TIMEOUTS, Kinds { pinned: true, ..CALM });
         assert!(!watch.is_hurried(), "they keep nothing of that");
-        watch.tick(PATIENCE, Kinds { working: true, ..CALM });
+        watch.tick(TIMEOUTS, Kinds { working: true, ..CALM });
         assert!(watch.is_hurried());
         watch.calm();
         assert!(!watch.is_hurried());

@@ -47,8 +47,8 @@ pub(crate) async fn check(
         // It was the only voter once, and is told to join a cluster now.
         Ok(None) if !config.is_only_controller() => return Ok(follows),
         Ok(None) => {
-            found.refuse_orphans()?;
-            refuse_second_cluster(&files, &synced_end)?;
+            found.reject_orphans()?;
+            reject_second_cluster(&files, &synced_end)?;
             return check_alone(rt, config, listeners, found, None).await;
         }
         Err(error) => return Err(damage::with_remedy(error, &synced_end)),
@@ -96,7 +96,7 @@ async fn replay(
 }
 
 /// A controller without partitions has only this file to show that it had a cluster.
-fn refuse_second_cluster(files: &MetaFiles, synced_end: &SyncedEndFile) -> Result<(), BootError> {
+fn reject_second_cluster(files: &MetaFiles, synced_end: &SyncedEndFile) -> Result<(), BootError> {
     let Some(synced) = synced_end.newest() else { return Ok(()) };
     Err(BootError::DamagedMetadata(format!(
         "{} is gone, and held the metadata up to offset {}; restore it from a copy, or remove {} to begin with \

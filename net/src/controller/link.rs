@@ -3,7 +3,7 @@
 //!
 //! Requests and answers are plain data, and what fails is one of Kafka's error codes, so that nobody
 //! sees where the controller is: every request is a call to core 0, which decides it while this node
-//! leads the quorum, and else [asks](super::elsewhere) the node that does.
+//! leads the quorum, and else [asks](super::remote) the node that does.
 
 use std::rc::Rc;
 
@@ -68,7 +68,7 @@ impl<'a> ControllerLink<'a> {
     where
         C: Serve<ControllerCore, Answer = Decided<T>>,
     {
-        decide_here(self.0, request).await
+        decide_locally(self.0, request).await
     }
 
     async fn ask<C, T>(&self, request: C) -> Result<T, Failure>
@@ -80,14 +80,17 @@ impl<'a> ControllerLink<'a> {
 }
 
 /// Has this node's own controller decide, if it is the active one.
-pub(crate) async fn decide_here<C, T>(core: &Rc<ControllerCore>, request: C) -> Result<T, Failure>
+pub(crate) async fn decide_locally<C, T>(
+    core: &Rc<ControllerCore>,
+    request: C,
+) -> Result<T, Failure>
 where
     C: Serve<ControllerCore, Answer = Decided<T>>,
 {
     match core.call(CONTROLLER, request).await {
         Ok(Ok(outcome)) => Ok(outcome),
-        Ok(Err(error)) => Err(Failure::told(&error)),
-        Err(error) => Err(Failure::told(&error)),
+        Ok(Err(error)) => Err(Failure::from_error(&error)),
+        Err(error) => Err(Failure::from_error(&error)),
     }
 }
 

@@ -13,14 +13,14 @@
 //! in effect too, which is the broker's part: a slow data disk delays no commit. Who asks does so by
 //! the [`link`].
 
+mod auto_join;
 pub(crate) mod check;
-mod elsewhere;
-mod introduce;
+mod fast_fencing;
 pub(crate) mod link;
-mod lost;
-mod place;
 mod producer_ids;
 mod proposal;
+mod registration;
+mod remote;
 mod requests;
 mod state;
 pub(crate) mod term;
@@ -28,7 +28,7 @@ mod upkeep;
 pub(crate) mod voters;
 
 #[cfg(test)]
-mod trouble;
+mod tests;
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -41,18 +41,18 @@ use replication::controller::{Controller, ControllerOptions, Decision, Random, T
 use replication::features::FeatureError;
 use replication::record::MetadataRecord;
 
-use self::lost::Lost;
+use self::fast_fencing::FastFencing;
 use self::proposal::Queue;
 pub(crate) use self::state::ControllerCore;
 use self::term::Terms;
 use crate::boot_error::BootError;
 use crate::calls::metadata::ProposeError;
-use crate::quorum::{Replica, monotonic};
+use crate::quorum::{MetadataReplica, monotonic};
 
 /// The controller in office.
 pub(crate) struct ActiveController {
     core: Rc<ControllerCore>,
-    replica: Rc<Replica>,
+    replica: Rc<MetadataReplica>,
     /// The epoch of the quorum in which it took office. It writes in no other.
     epoch: LeaderEpoch,
     /// None while what it proposed last is not known to be in the log, or can't be.
@@ -61,21 +61,21 @@ pub(crate) struct ActiveController {
     /// Held while records are decided and written.
     writing: Mutex<()>,
     /// Brokers that may be gone.
-    lost: Rc<Lost>,
+    lost: Rc<FastFencing>,
     /// Whether it has left office.
     over: Cell<bool>,
 }
 
 impl ActiveController {
     /// Takes office on what is committed, and registers itself. From here on it can be asked.
-    pub(crate) async fn take_office(terms: &Terms) -> Result<Rc<Self>, BootError> {
+    pub(crate) async fn become_active(terms: &Terms) -> Result<Rc<Self>, BootError> {
         let Terms { core, replica, bootstrap, lost, .. } = terms;
         let core = Rc::clone(core);
         let epoch =
             replica.leader_epoch().ok_or(ProposeError::NotController).map_err(not_written)?;
         let (queue, jobs) = Queue::new();
         let state = RefCell::default();
-        let office = Rc::new(Self {
+        let active = Rc::new(Self {
             core,
             replica: Rc::clone(replica),
             epoch,
@@ -85,35 +85,35 @@ impl ActiveController {
             lost: Rc::clone(lost),
             over: Cell::new(false),
         });
-        let core = &office.core;
-        let first = office.activate(bootstrap)?;
-        office.write(first).await.map_err(not_written)?;
+        let core = &active.core;
+        let first = active.activate(bootstrap)?;
+        active.write(first).await.map_err(not_written)?;
         let request = terms.registration();
         // A cluster from before controllers registered themselves does without.
         let registered =
-            office.decide(|controller, _| controller.register_controller(&request).map(drop));
-        office
+            active.decide(|controller, _| controller.register_controller(&request).map(drop));
+        active
             .write(registered.expect("the controller is in office"))
             .await
             .map_err(not_written)?;
-        core.active.begin(&office);
-        core.rt.spawn("proposer", proposal::run(Rc::clone(&office), jobs)).detach();
-        Ok(office)
+        core.active.begin(&active);
+        core.rt.spawn("proposer", proposal::run(Rc::clone(&active), jobs)).detach();
+        Ok(active)
     }
 
     /// Begins with what it does by the clock. Not before this node's own broker has joined, which is
     /// silent while it recovers its logs.
-    pub(crate) fn keep_watch(self: &Rc<Self>) {
+    pub(crate) fn start_timers(self: &Rc<Self>) {
         let rt = &self.core.rt;
         rt.spawn("preferred-elections", upkeep::balance(Rc::clone(self))).detach();
         rt.spawn("unclean-elections", upkeep::elect_leaderless(Rc::clone(self))).detach();
         rt.spawn("metadata-watch", upkeep::watch(Rc::clone(self))).detach();
-        rt.spawn("metadata-idle", upkeep::move_on(Rc::clone(self))).detach();
+        rt.spawn("metadata-idle", upkeep::write_no_ops(Rc::clone(self))).detach();
         rt.spawn("delegation-tokens", upkeep::remove_tokens(Rc::clone(self))).detach();
     }
 
     /// Goes on where the controller before it ended, which was another node's.
-    fn go_on(self: &Rc<Self>) {
+    fn take_over(self: &Rc<Self>) {
         if let Some(controller) = &mut *self.state.borrow_mut() {
             let now = monotonic(&self.core);
             controller.keep_own_broker(now);
@@ -121,12 +121,12 @@ impl ActiveController {
                 controller.shorten_session(now, node, heard);
             }
         }
-        self.keep_watch();
-        self.seek_all();
+        self.start_timers();
+        self.probe_all();
     }
 
     /// Leaves office: nothing is decided any more, and what waits is refused.
-    pub(crate) fn leave_office(&self) {
+    pub(crate) fn resign(&self) {
         *self.state.borrow_mut() = None;
         self.over.set(true);
         self.queue.close();

@@ -17,12 +17,12 @@ type Decide = Box<dyn FnOnce(&mut Controller, &mut Turn<'_>) -> Decision<()>>;
 pub(crate) struct Job {
     decide: Decide,
     finish: Finish,
-    answer: Answer,
+    answer: RespondWhen,
 }
 
 /// When a change is answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Answer {
+enum RespondWhen {
     Committed,
     Published,
 }
@@ -49,7 +49,7 @@ impl ActiveController {
         &self,
         decide: impl FnOnce(&mut Controller, &mut Turn<'_>) -> Decision<T> + 'static,
     ) -> Result<T, ProposeError> {
-        self.ask(Answer::Published, decide).await
+        self.ask(RespondWhen::Published, decide).await
     }
 
     /// Has a change decided in its turn; answers when it is committed, for who needs no core to
@@ -58,7 +58,7 @@ impl ActiveController {
         &self,
         decide: impl FnOnce(&mut Controller, &mut Turn<'_>) -> Decision<T> + 'static,
     ) -> Result<T, ProposeError> {
-        self.ask(Answer::Committed, decide).await
+        self.ask(RespondWhen::Committed, decide).await
     }
 
     /// Looks at what the controller knows, and returns that once all of it is committed.
@@ -76,7 +76,7 @@ impl ActiveController {
 
     async fn ask<T: 'static>(
         &self,
-        answer: Answer,
+        answer: RespondWhen,
         decide: impl FnOnce(&mut Controller, &mut Turn<'_>) -> Decision<T> + 'static,
     ) -> Result<T, ProposeError> {
         let (done, answered) = flume::bounded(1);
@@ -143,14 +143,14 @@ impl ActiveController {
         };
         self.answer(waiting, &committed);
         match committed.err().map(|error| error.to_string()).or(failure) {
-            Some(reason) if self.replica.is_alone() => self.start_anew(&reason).await,
-            Some(reason) => self.give_way(&reason).await,
+            Some(reason) if self.replica.is_alone() => self.restart(&reason).await,
+            Some(reason) => self.resign_leadership(&reason).await,
             None => {}
         }
     }
 
     /// Leaves the office to another voter, whose disk may have room.
-    async fn give_way(&self, reason: &str) {
+    async fn resign_leadership(&self, reason: &str) {
         *self.state.borrow_mut() = None;
         if !self.is_over() && self.replica.leads_in(self.epoch) {
             tracing::warn!(
@@ -160,12 +160,16 @@ impl ActiveController {
         }
     }
 
-    fn answer(&self, waiting: Vec<(Proposal, Answer, Finish)>, round: &Result<(), ProposeError>) {
+    fn answer(
+        &self,
+        waiting: Vec<(Proposal, RespondWhen, Finish)>,
+        round: &Result<(), ProposeError>,
+    ) {
         let mut published = Vec::new();
         for (proposal, answer, finish) in waiting {
             match (self.replica.is_committed(proposal), answer, round) {
-                (true, Answer::Committed, _) => finish(Ok(())),
-                (true, Answer::Published, _) => published.push(finish),
+                (true, RespondWhen::Committed, _) => finish(Ok(())),
+                (true, RespondWhen::Published, _) => published.push(finish),
                 (false, _, Err(error)) if self.replica.is_alone() => finish(Err(error.clone())),
                 // Brokers and clients then ask the next controller.
                 (false, ..) => finish(Err(ProposeError::NotController)),
@@ -175,7 +179,7 @@ impl ActiveController {
     }
 
     /// Starts a new controller from the committed metadata, if the log can still be written.
-    async fn start_anew(&self, reason: &str) {
+    async fn restart(&self, reason: &str) {
         *self.state.borrow_mut() = None;
         if self.replica.has_failed() {
             tracing::error!("the metadata can't be changed until a restart: {reason}");
@@ -197,26 +201,26 @@ impl ActiveController {
 }
 
 /// Runs rounds for ever.
-pub(crate) async fn run(office: Rc<ActiveController>, jobs: flume::Receiver<Job>) {
-    let ending = Ending { office: Rc::clone(&office), jobs };
+pub(crate) async fn run(active: Rc<ActiveController>, jobs: flume::Receiver<Job>) {
+    let ending = Ending { active: Rc::clone(&active), jobs };
     while let Ok(first) = ending.jobs.recv_async().await {
         let mut jobs = vec![first];
         jobs.extend(ending.jobs.try_iter().take(ROUND_MAX - 1));
-        office.round(jobs).await;
+        active.round(jobs).await;
     }
 }
 
 /// Has nobody wait for a proposer that is no more.
 struct Ending {
-    office: Rc<ActiveController>,
+    active: Rc<ActiveController>,
     jobs: flume::Receiver<Job>,
 }
 
 impl Drop for Ending {
     fn drop(&mut self) {
         self.jobs.drain().for_each(drop);
-        if !self.office.is_over() {
-            self.office.replica.fail();
+        if !self.active.is_over() {
+            self.active.replica.fail();
         }
     }
 }

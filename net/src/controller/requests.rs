@@ -19,7 +19,7 @@ use replication::controller::reassign::AlterReassignments;
 use replication::controller::tokens::{ChangeToken, CreateToken};
 
 use super::ControllerCore;
-use super::elsewhere::{Elsewhere, in_office};
+use super::remote::{RemoteCall, active_controller};
 use super::voters::endpoint;
 use crate::calls::metadata::{
     Accepted, AclsCreated, AclsDeleted, AllocateProducerIds, ConfigsAltered, CredentialsAltered,
@@ -28,7 +28,7 @@ use crate::calls::metadata::{
     QuotasAltered, Reassignments, ReassignmentsAltered, Registered, TokenChanged, TokenCreated,
     TopicsCreated, TopicsDeleted, UnregisterBroker, UnregisterController,
 };
-use crate::calls::quorum::{Leader, WhoLeads};
+use crate::calls::quorum::{GetQuorumLeader, Leader};
 use crate::core::Serve;
 
 /// Declares how changes are decided: `Request => Answer = |controller, turn, request| decision`.
@@ -38,12 +38,12 @@ macro_rules! decided {
         $(impl Serve<ControllerCore> for $request {
             async fn serve(core: Rc<ControllerCore>, $ask: Self) -> $answer {
                 loop {
-                    if let Some(office) = in_office(&core) {
-                        return office.$propose(move |$controller, $turn| $decide).await;
+                    if let Some(active) = active_controller(&core) {
+                        return active.$propose(move |$controller, $turn| $decide).await;
                     }
-                    match Elsewhere::ask(&core, &$ask).await {
+                    match RemoteCall::ask(&core, &$ask).await {
                         // This node's controller came into office meanwhile.
-                        Err(ProposeError::NotController) if in_office(&core).is_some() => {}
+                        Err(ProposeError::NotController) if active_controller(&core).is_some() => {}
                         outcome => return outcome,
                     }
                 }
@@ -105,8 +105,8 @@ decided! { propose_only:
 /// Reads need no record, but see everything that was asked for before.
 impl Serve<ControllerCore> for ListReassignments {
     async fn serve(core: Rc<ControllerCore>, Self(partitions): Self) -> Reassignments {
-        let office = core.active.get().ok_or(ProposeError::NotController)?;
-        office
+        let active = core.active.get().ok_or(ProposeError::NotController)?;
+        active
             .read_committed(|controller| controller.list_reassignments(partitions.as_deref()))
             .await
     }
@@ -134,11 +134,11 @@ impl Serve<ControllerCore> for DescribeQuorum {
     }
 }
 
-impl Serve<ControllerCore> for WhoLeads {
+impl Serve<ControllerCore> for GetQuorumLeader {
     async fn serve(core: Rc<ControllerCore>, _: Self) -> Leader {
         let leader = core.quorum.replica.get()?.leader()?;
         // A node that has just been elected decides nothing until its controller is in office.
-        let decides = || core.active.get().is_some_and(|office| office.decides());
+        let decides = || core.active.get().is_some_and(|active| active.decides());
         (leader != core.node.id || decides()).then_some(leader)
     }
 }

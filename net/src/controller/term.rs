@@ -9,27 +9,27 @@ use replication::record::MetadataRecord;
 use wire::primitives::Uuid;
 
 use super::ControllerCore;
-use super::lost::{self, Lost};
-use super::{ActiveController, BootError, introduce, place};
+use super::fast_fencing::{self, FastFencing};
+use super::{ActiveController, BootError, auto_join, registration};
 use crate::core::node::{endpoints, supported_features};
 use crate::dirs::Dirs;
-use crate::quorum::{Replica, format};
+use crate::quorum::{MetadataReplica, format};
 
 /// What every term begins with.
 pub(crate) struct Terms {
     pub(super) core: Rc<ControllerCore>,
-    pub(super) replica: Rc<Replica>,
+    pub(super) replica: Rc<MetadataReplica>,
     /// The first records of a new cluster.
     pub(super) bootstrap: Vec<MetadataRecord>,
     pub(super) incarnation: Uuid,
-    pub(super) lost: Rc<Lost>,
+    pub(super) lost: Rc<FastFencing>,
 }
 
 impl Terms {
     /// No term has begun.
     pub(crate) async fn new(
         core: &Rc<ControllerCore>,
-        replica: &Rc<Replica>,
+        replica: &Rc<MetadataReplica>,
         dirs: &Dirs,
         incarnation: Uuid,
     ) -> Result<Self, BootError> {
@@ -40,8 +40,8 @@ impl Terms {
             }
             read => read?,
         };
-        let lost = Rc::<Lost>::default();
-        let reach = lost::reach(Rc::clone(replica), Rc::clone(&lost));
+        let lost = Rc::<FastFencing>::default();
+        let reach = fast_fencing::reach(Rc::clone(replica), Rc::clone(&lost));
         replica.core.rt.spawn("broker-addresses", reach).detach();
         Ok(Self {
             core: Rc::clone(core),
@@ -68,15 +68,15 @@ impl Terms {
 
     /// Serves the term that has begun, and all later ones.
     pub(crate) async fn serve(self, first: Option<Rc<ActiveController>>) {
-        let registering = introduce::run(Rc::clone(&self.replica), self.registration());
+        let registering = registration::run(Rc::clone(&self.replica), self.registration());
         let rt = &self.replica.core.rt;
         rt.spawn("controller-registration", registering).detach();
-        rt.spawn("voter-place", place::run(Rc::clone(&self.replica))).detach();
-        let mut office = first;
+        rt.spawn("voter-place", auto_join::run(Rc::clone(&self.replica))).detach();
+        let mut active = first;
         loop {
-            if let Some(office) = office.take() {
-                self.replica.deposed(office.epoch).await;
-                office.leave_office();
+            if let Some(active) = active.take() {
+                self.replica.deposed(active.epoch).await;
+                active.resign();
                 // A lone voter had nobody to follow.
                 self.replica.follow_others();
                 tracing::info!(
@@ -87,11 +87,11 @@ impl Terms {
             if self.replica.core.is_draining() {
                 return;
             }
-            match ActiveController::take_office(&self).await {
+            match ActiveController::become_active(&self).await {
                 Ok(taken) => {
                     tracing::info!("this node's controller took office");
-                    taken.go_on();
-                    office = Some(taken);
+                    taken.take_over();
+                    active = Some(taken);
                 }
                 // Another may lead by now; if not, it is tried again.
                 Err(error) => {

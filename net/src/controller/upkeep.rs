@@ -10,55 +10,55 @@ use super::ActiveController;
 use crate::quorum::monotonic;
 
 /// Gives partitions their preferred leaders back, for ever, unless `auto.leader.rebalance.enable` is off.
-pub(crate) async fn balance(office: Rc<ActiveController>) {
-    let config = &office.core.node.config;
+pub(crate) async fn balance(active: Rc<ActiveController>) {
+    let config = &active.core.node.config;
     if config.auto_leader_rebalance_enable {
         let seconds = config.leader_imbalance_check_interval_seconds.unsigned_abs();
         let interval = Duration::from_secs(seconds).min(INTERVAL_MAX);
-        elect_every(&office, interval, Controller::balance_leaders).await;
+        elect_every(&active, interval, Controller::balance_leaders).await;
     }
 }
 
 /// Holds unclean elections for the topics that allow them, for ever.
-pub(crate) async fn elect_leaderless(office: Rc<ActiveController>) {
-    elect_every(&office, UNCLEAN_INTERVAL, Controller::elect_leaderless).await;
+pub(crate) async fn elect_leaderless(active: Rc<ActiveController>) {
+    elect_every(&active, UNCLEAN_INTERVAL, Controller::elect_leaderless).await;
 }
 
 /// Elects in batches, so that other requests get their turn in between, until `elect` has no more to do.
 async fn elect_every(
-    office: &ActiveController,
+    active: &ActiveController,
     interval: Duration,
     elect: fn(&mut Controller, usize) -> Decision<bool>,
 ) {
     loop {
-        office.core.rt.sleep(interval).await;
-        if office.is_over() {
+        active.core.rt.sleep(interval).await;
+        if active.is_over() {
             return;
         }
         let batch =
             move |controller: &mut Controller, _: &mut Turn<'_>| elect(controller, ELECTIONS_MAX);
-        while !office.is_over() && office.propose_only(batch).await == Ok(true) {}
+        while !active.is_over() && active.propose_only(batch).await == Ok(true) {}
     }
 }
 
 /// Fences brokers that have been silent for too long, for ever.
-pub(crate) async fn watch(office: Rc<ActiveController>) {
+pub(crate) async fn watch(active: Rc<ActiveController>) {
     loop {
         // None while there is no controller, or nobody to watch.
-        let deadline = office.read(Controller::next_session_deadline).ok().flatten();
-        let left = deadline.map(|at| at.saturating_sub(monotonic(&office.core)));
-        office.core.rt.sleep(left.unwrap_or(HEARTBEAT) + PAST_DEADLINE).await;
-        if office.is_over() {
+        let deadline = active.read(Controller::next_session_deadline).ok().flatten();
+        let left = deadline.map(|at| at.saturating_sub(monotonic(&active.core)));
+        active.core.rt.sleep(left.unwrap_or(HEARTBEAT) + PAST_DEADLINE).await;
+        if active.is_over() {
             return;
         }
-        if deadline.is_none() || office.read(Controller::next_session_deadline) != Ok(deadline) {
+        if deadline.is_none() || active.read(Controller::next_session_deadline) != Ok(deadline) {
             continue;
         }
-        if office.core.rt.planted(Plant::EndlessSessions) {
+        if active.core.rt.planted(Plant::EndlessSessions) {
             return;
         }
         while let Ok(Some(silent)) =
-            office.propose_only(|controller, turn| controller.fence_stale_broker(turn.now)).await
+            active.propose_only(|controller, turn| controller.fence_stale_broker(turn.now)).await
         {
             tracing::warn!(broker = silent.0, "fenced: silent for too long");
         }
@@ -67,37 +67,37 @@ pub(crate) async fn watch(office: Rc<ActiveController>) {
 
 /// Has the log move on also when nothing changes, for ever: Kafka's brokers and tools judge by it
 /// who is up to date. Where something was written meanwhile, that does.
-pub(crate) async fn move_on(office: Rc<ActiveController>) {
-    let interval = office.core.node.config.metadata_max_idle_interval_ms;
+pub(crate) async fn write_no_ops(active: Rc<ActiveController>) {
+    let interval = active.core.node.config.metadata_max_idle_interval_ms;
     let interval = match u64::try_from(interval) {
         Ok(interval @ 1..) => Duration::from_millis(interval),
         _ => return,
     };
-    let mut seen = office.replica.end();
+    let mut seen = active.replica.end();
     loop {
-        office.core.rt.sleep(interval).await;
-        if office.is_over() {
+        active.core.rt.sleep(interval).await;
+        if active.is_over() {
             return;
         }
-        if office.replica.end() == seen {
+        if active.replica.end() == seen {
             // A failure is told where it happened.
-            let _ = office.propose_only(|controller, _| controller.no_op()).await;
+            let _ = active.propose_only(|controller, _| controller.no_op()).await;
         }
-        seen = office.replica.end();
+        seen = active.replica.end();
     }
 }
 
 /// Removes delegation tokens that have ended, for ever.
-pub(crate) async fn remove_tokens(office: Rc<ActiveController>) {
-    let interval = office.core.node.config.delegation_token_expiry_check_interval_ms;
+pub(crate) async fn remove_tokens(active: Rc<ActiveController>) {
+    let interval = active.core.node.config.delegation_token_expiry_check_interval_ms;
     let interval = Duration::from_millis(u64::try_from(interval).unwrap_or_default());
     loop {
-        office.core.rt.sleep(interval).await;
-        if office.is_over() {
+        active.core.rt.sleep(interval).await;
+        if active.is_over() {
             return;
         }
-        let now_ms = office.core.rt.wall_ms();
-        while let Ok(1..) = office
+        let now_ms = active.core.rt.wall_ms();
+        while let Ok(1..) = active
             .propose_only(move |controller, _| controller.remove_ended_tokens(now_ms, TOKENS_MAX))
             .await
         {}

@@ -13,7 +13,7 @@ use wire::msg::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
 
 use super::ActiveController;
 use super::ControllerCore;
-use super::elsewhere::in_office;
+use super::remote::active_controller;
 use crate::calls::Failure;
 use crate::calls::quorum::{ChangeVoters, VotersChanged};
 use crate::core::Serve;
@@ -21,12 +21,12 @@ use crate::peer::{Endpoint, PeerError};
 use crate::quorum::Proposal;
 
 impl Serve<ControllerCore> for ChangeVoters {
-    async fn serve(core: Rc<ControllerCore>, Self { change, patience }: Self) -> VotersChanged {
-        let Some(office) = in_office(&core) else {
+    async fn serve(core: Rc<ControllerCore>, Self { change, timeout }: Self) -> VotersChanged {
+        let Some(active) = active_controller(&core) else {
             return Err(Failure::bare(ErrorCode::NOT_LEADER_OR_FOLLOWER));
         };
         let change = match change {
-            VoterChange::Add(key, voter) => office.introduced(key, voter).await?,
+            VoterChange::Add(key, voter) => active.checked_addition(key, voter).await?,
             change => change,
         };
         let what = match &change {
@@ -35,10 +35,10 @@ impl Serve<ControllerCore> for ChangeVoters {
             VoterChange::Update(key, _) => format!("controller {} has moved", key.id.0),
             _ => "the log keeps the voters from now on".to_owned(),
         };
-        let Some(proposal) = office.change_voters(change).await? else { return Ok(()) };
+        let Some(proposal) = active.change_voters(change).await? else { return Ok(()) };
         tracing::info!("the metadata quorum changes: {what}");
-        let Some(patience) = patience else { return Ok(()) };
-        match select(pin!(office.replica.await_commit(proposal)), core.rt.sleep(patience)).await {
+        let Some(timeout) = timeout else { return Ok(()) };
+        match select(pin!(active.replica.await_commit(proposal)), core.rt.sleep(timeout)).await {
             Either::Left((Ok(()), _)) => Ok(()),
             Either::Left((Err(_), _)) => Err(Failure::bare(ErrorCode::NOT_LEADER_OR_FOLLOWER)),
             Either::Right(_) => Err(Failure::new(
@@ -54,7 +54,7 @@ impl ActiveController {
     /// to write.
     async fn change_voters(&self, change: VoterChange) -> Result<Option<Proposal>, Failure> {
         let _turn = self.writing.lock().await;
-        let written = self.replica.change_voters(self.epoch, change).await.map_err(refused)?;
+        let written = self.replica.change_voters(self.epoch, change).await.map_err(to_failure)?;
         if let (Some(_), Some(controller)) = (written, &mut *self.state.borrow_mut()) {
             controller.go_on_at(self.replica.end(), self.replica.kraft_version());
         }
@@ -63,8 +63,12 @@ impl ActiveController {
 
     /// Asks a new voter for the levels of `kraft.version` that it knows: who does not answer could not vote
     /// either, and would only make majorities larger.
-    async fn introduced(&self, key: ReplicaKey, voter: Voter) -> Result<VoterChange, Failure> {
-        self.replica.may_add(key).map_err(refused)?;
+    async fn checked_addition(
+        &self,
+        key: ReplicaKey,
+        voter: Voter,
+    ) -> Result<VoterChange, Failure> {
+        self.replica.may_add(key).map_err(to_failure)?;
         let Some(endpoint) = self.replica.listener_among(&voter.endpoints) else {
             let why = "a voter needs a listener by which the others reach it";
             return Err(Failure::new(ErrorCode::INVALID_REQUEST, why));
@@ -89,7 +93,7 @@ impl ActiveController {
             client_software_name: "odradek",
             client_software_version: env!("CARGO_PKG_VERSION"),
         };
-        let answer = self.core.peers.controllers.ask(endpoint, &request, PATIENCE).await?;
+        let answer = self.core.peers.controllers.ask(endpoint, &request, TIMEOUT).await?;
         let answer = answer.read::<ApiVersionsResponse<'_>>()?;
         let known = answer.supported_features.iter().find(|it| it.name == "kraft.version");
         // Who does not name the feature has it at 0.
@@ -101,7 +105,7 @@ impl ActiveController {
 }
 
 /// Why the voters stay as they are, by Kafka's codes.
-pub(crate) fn refused(refusal: VoterRefusal) -> Failure {
+pub(crate) fn to_failure(refusal: VoterRefusal) -> Failure {
     let code = match refusal {
         VoterRefusal::NotLeader => ErrorCode::NOT_LEADER_OR_FOLLOWER,
         VoterRefusal::Busy | VoterRefusal::Behind => ErrorCode::REQUEST_TIMED_OUT,
@@ -120,4 +124,4 @@ pub(crate) fn endpoint(name: &str, host: &str, port: u16) -> VoterEndpoint {
 }
 
 /// For the answer of a new voter.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);

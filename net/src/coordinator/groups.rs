@@ -10,7 +10,7 @@ use super::host::{Host, Hosted};
 use super::load;
 use super::topics::Topics;
 use crate::calls::connections::Principal;
-use crate::core::authorizer::{Asker, Operation, ResourceKind};
+use crate::core::authorizer::{Operation, Requester, ResourceKind};
 
 impl Hosted for Shard {
     const WHAT: &'static str = "groups";
@@ -28,17 +28,17 @@ impl Hosted for Shard {
     ///
     /// Topics that the member may not describe are left out, as in Kafka: a client that is assigned one
     /// cannot look up its name, and then consumes nothing at all.
-    async fn find_out(host: Rc<Host<Self>>, question: Resolve) {
+    async fn fulfill(host: Rc<Host<Self>>, question: Resolve) {
         let Resolve { group, patterns, user, client_host } = question;
         let image = host.outside.image();
         let (authorizer, principal) = (host.outside.authorizer(), Principal::user(&user));
         let ip = client_host.trim_start_matches('/').parse();
         let may_describe = |topic: &str| {
             ip.as_ref().is_ok_and(|ip| {
-                let asker = Asker { principal: &principal, host: *ip };
+                let requester = Requester { principal: &principal, host: *ip };
                 authorizer.allows(
                     image.acls(),
-                    asker,
+                    requester,
                     Operation::Describe,
                     ResourceKind::Topic,
                     topic,

@@ -40,7 +40,7 @@ pub(crate) trait Hosted: Coordinator + Sized + 'static {
     }
 
     /// Finds the answer to a question, and tells it to the coordinator.
-    fn find_out(host: Rc<Host<Self>>, question: Self::Ask) -> impl Future<Output = ()> + 'static;
+    fn fulfill(host: Rc<Host<Self>>, question: Self::Ask) -> impl Future<Output = ()> + 'static;
 }
 
 /// How to host.
@@ -342,7 +342,7 @@ impl<S: Hosted> Host<S> {
                 Some(Effect::Append(_)) => {}
                 Some(Effect::Ask(question)) => {
                     if let Some(me) = self.me.upgrade() {
-                        self.rt.spawn("coordinator-question", S::find_out(me, question)).detach();
+                        self.rt.spawn("coordinator-question", S::fulfill(me, question)).detach();
                     }
                 }
             }

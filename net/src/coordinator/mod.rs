@@ -44,7 +44,7 @@ use self::hosts::Hosts;
 pub(crate) use self::state::CoordinatorCore;
 pub(crate) use self::topic::{CONSUMER_OFFSETS, TRANSACTION_STATE, new_topic, partition_of};
 use self::topics::Topics;
-pub(crate) use self::txns::{Transactions, add_partitions_elsewhere};
+pub(crate) use self::txns::{Transactions, add_partitions_remotely};
 use crate::calls::broker::Published;
 pub(crate) use crate::calls::no_host::NoHost;
 
@@ -159,7 +159,7 @@ fn host_settings(core: &Rc<CoordinatorCore>, partition: &Partition) -> HostSetti
 fn cut_off_check(core: &Rc<CoordinatorCore>, partition: &Partition) -> Box<dyn Fn() -> bool> {
     let key = PartitionKey { topic: partition.topic_id(), partition: partition.partition() };
     let core = Rc::downgrade(&core.broker);
-    Box::new(move || core.upgrade().is_some_and(|core| core.in_sync.is_cut_off(&core, key)))
+    Box::new(move || core.upgrade().is_some_and(|core| core.isr.is_cut_off(&core, key)))
 }
 
 /// The bug that a simulation has planted in groups.

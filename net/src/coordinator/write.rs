@@ -202,7 +202,7 @@ impl<S: Hosted> Host<S> {
             Err(error @ (AppendError::NotLeader | AppendError::OtherEpoch { .. })) => {
                 Err(error.to_string())
             }
-            Err(error) => Ok(Done::Refused(refusal(&error))),
+            Err(error) => Ok(Done::Refused(append_failure(&error))),
         }
     }
 }
@@ -219,7 +219,7 @@ pub(super) async fn committed(partition: &Rc<Partition>, end: AppendEnd) -> Resu
     }
 }
 
-fn refusal(error: &AppendError) -> AppendFailure {
+fn append_failure(error: &AppendError) -> AppendFailure {
     match error {
         AppendError::Batch(
             ValidateError::MessageTooLarge { .. } | ValidateError::RecordListTooLarge { .. },

@@ -86,7 +86,7 @@ struct Rules {
 
 /// Who asks, and from where.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Asker<'a> {
+pub(crate) struct Requester<'a> {
     pub(crate) principal: &'a Principal,
     pub(crate) host: IpAddr,
 }
@@ -135,12 +135,12 @@ impl Authorizer {
     /// Whether an ACL allows it, whatever `allow.everyone.if.no.acl.found` says.
     pub(crate) fn allows_explicitly(
         acls: &Acls,
-        asker: Asker<'_>,
+        requester: Requester<'_>,
         operation: Operation,
         kind: ResourceKind,
         name: &str,
     ) -> bool {
-        matches!(acls.decide(&question(asker, operation, kind, name)), Verdict::Allowed)
+        matches!(acls.decide(&question(requester, operation, kind, name)), Verdict::Allowed)
     }
 
     /// Whether the ACLs do not matter for this principal.
@@ -183,7 +183,7 @@ impl Authorizer {
     pub(crate) fn allows(
         &self,
         acls: &Acls,
-        asker: Asker<'_>,
+        requester: Requester<'_>,
         operation: Operation,
         kind: ResourceKind,
         name: &str,
@@ -193,10 +193,10 @@ impl Authorizer {
             return false;
         }
         let Some(rules) = &self.rules else { return true };
-        if rules.super_users.contains(asker.principal) {
+        if rules.super_users.contains(requester.principal) {
             return true;
         }
-        match acls.decide(&question(asker, operation, kind, name)) {
+        match acls.decide(&question(requester, operation, kind, name)) {
             Verdict::Allowed => true,
             Verdict::Denied | Verdict::Silent => false,
             Verdict::Unruled => rules.open,
@@ -207,26 +207,26 @@ impl Authorizer {
     pub(crate) fn allows_any(
         &self,
         acls: &Acls,
-        asker: Asker<'_>,
+        requester: Requester<'_>,
         operation: Operation,
         kind: ResourceKind,
     ) -> bool {
         let Some(rules) = &self.rules else { return true };
-        rules.super_users.contains(asker.principal)
+        rules.super_users.contains(requester.principal)
             || rules.open
-            || acls.allow_any(&question(asker, operation, kind, ""))
+            || acls.allow_any(&question(requester, operation, kind, ""))
     }
 }
 
 fn question<'a>(
-    asker: Asker<'a>,
+    requester: Requester<'a>,
     operation: Operation,
     kind: ResourceKind,
     resource_name: &'a str,
 ) -> AccessQuestion<'a> {
     AccessQuestion {
-        user: &asker.principal.name,
-        host: asker.host,
+        user: &requester.principal.name,
+        host: requester.host,
         operation: operation as i8,
         resource_type: kind as i8,
         resource_name,

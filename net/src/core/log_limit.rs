@@ -9,21 +9,21 @@ use engine::rt::Instant;
 #[derive(Debug, Default)]
 pub(crate) struct LogLimit {
     window_start: Cell<Instant>,
-    said: Cell<u32>,
-    unsaid: Cell<u64>,
+    logged: Cell<u32>,
+    suppressed: Cell<u64>,
 }
 
 /// The kinds of line that are limited.
 #[derive(Debug, Default)]
 pub(crate) struct LogLimits {
     /// Connections closed for what the peer did.
-    pub(crate) refusals: LogLimit,
+    pub(crate) rejections: LogLimit,
     /// Connections that were not accepted.
     pub(crate) limits: LogLimit,
     /// Failures of the accept loop.
     pub(crate) accepts: LogLimit,
     /// Answers that cannot be said in the version asked for.
-    pub(crate) answers: LogLimit,
+    pub(crate) responses: LogLimit,
     /// Requests for what the principal may not do.
     pub(crate) denials: LogLimit,
     /// Requests that change the cluster.
@@ -42,14 +42,14 @@ impl LogLimit {
         if now.since(self.window_start.get()) >= WINDOW || self.window_start.get() == Instant::ZERO
         {
             self.window_start.set(now);
-            self.said.set(0);
+            self.logged.set(0);
         }
-        if self.said.get() == LINES_PER_WINDOW {
-            self.unsaid.set(self.unsaid.get() + 1);
+        if self.logged.get() == LINES_PER_WINDOW {
+            self.suppressed.set(self.suppressed.get() + 1);
             return None;
         }
-        self.said.set(self.said.get() + 1);
-        Some(self.unsaid.take())
+        self.logged.set(self.logged.get() + 1);
+        Some(self.suppressed.take())
     }
 }
 
@@ -65,8 +65,8 @@ mod tests {
     fn a_flood_becomes_a_few_lines_and_a_count() {
         let limit = LogLimit::default();
         let at = |s: u64| Instant::from_nanos(1 + s * 1_000_000_000);
-        let said = (0..1000).filter(|_| limit.pass(at(0)).is_some()).count();
-        assert_eq!(said, 10);
+        let logged = (0..1000).filter(|_| limit.pass(at(0)).is_some()).count();
+        assert_eq!(logged, 10);
         assert_eq!(limit.pass(at(9)), None);
         assert_eq!(limit.pass(at(10)), Some(991));
         assert_eq!(limit.pass(at(10)), Some(0));

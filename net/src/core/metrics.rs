@@ -75,25 +75,25 @@ impl Requests {
 
     /// A request of the API at this place was answered.
     #[inline]
-    pub(crate) fn answered(&self, place: usize, took: Duration) {
-        let metrics = &self.by_api[place];
+    pub(crate) fn answered(&self, index: usize, took: Duration) {
+        let metrics = &self.by_api[index];
         metrics.requests.inc();
         metrics.request_time.record(took);
     }
 
     /// Its answer holds these error codes, so often each.
     #[inline]
-    pub(crate) fn failed(&self, place: usize, errors: &[(i16, u32)]) {
+    pub(crate) fn failed(&self, index: usize, errors: &[(i16, u32)]) {
         if !errors.is_empty() {
-            self.count_errors(place, errors);
+            self.count_errors(index, errors);
         }
     }
 
     #[cold]
-    fn count_errors(&self, place: usize, errors: &[(i16, u32)]) {
+    fn count_errors(&self, index: usize, errors: &[(i16, u32)]) {
         let mut known = self.errors.borrow_mut();
         for (code, times) in errors {
-            let metrics = known.entry((place, *code)).or_default();
+            let metrics = known.entry((index, *code)).or_default();
             metrics.errors.add(u64::from(*times));
         }
     }
@@ -112,8 +112,8 @@ impl Requests {
     /// The count of each error, by API and code.
     pub(crate) fn error_snapshots(&self) -> Vec<((&'static str, i16), Snapshot)> {
         let errors = self.errors.borrow();
-        let named = errors.iter().map(|((place, code), metrics)| {
-            ((self.apis[*place].name(), *code), metrics.snapshot())
+        let named = errors.iter().map(|((index, code), metrics)| {
+            ((self.apis[*index].name(), *code), metrics.snapshot())
         });
         named.collect()
     }

@@ -57,8 +57,8 @@ pub(crate) enum Notice {
 
 impl Core {
     /// Tells core `to` something that has no answer.
-    pub(crate) fn tell(self: &Rc<Self>, to: CoreId, notice: Notice) {
-        mesh::tell(self, to, notice);
+    pub(crate) fn notify(self: &Rc<Self>, to: CoreId, notice: Notice) {
+        mesh::notify(self, to, notice);
     }
 }
 

@@ -1,7 +1,7 @@
 //! The log directories at start: looked at, locked, and formatted where they are new.
 //!
 //! ```text
-//! Found::look ─ the check of the metadata (crate::quorum::check) ─ Found::take ─▶ Dirs
+//! Found::inspect ─ the check of the metadata (crate::quorum::check) ─ Found::take ─▶ Dirs
 //! ```
 //!
 //! Nothing is changed before `take`, not even a lock file made; whatever is refused, is refused
@@ -67,7 +67,7 @@ struct Root {
 impl Found {
     /// Inspects every configured directory, and locks those that can be locked without leaving a
     /// trace.
-    pub(crate) async fn look(rt: &Rt, config: &Config) -> Result<Self, BootError> {
+    pub(crate) async fn inspect(rt: &Rt, config: &Config) -> Result<Self, BootError> {
         let (mut inspected, mut offline) = (Vec::new(), Offline::default());
         // Only a node with others has anybody to fetch the journal's records from.
         let on_journal_damage =
@@ -147,7 +147,7 @@ impl Found {
     /// A cluster is only made where there is no data: topics without the metadata that names them
     /// would be set aside. A format that was cut short leaves the metadata log's directory with
     /// nothing in it; that is none.
-    pub(crate) fn refuse_orphans(&self) -> Result<(), BootError> {
+    pub(crate) fn reject_orphans(&self) -> Result<(), BootError> {
         let is_data = |(topic, _): &(String, i32)| topic != METADATA_TOPIC;
         let with_data = self.roots.iter().find(|root| root.partitions().any(is_data));
         with_data.map_or(Ok(()), |root| {

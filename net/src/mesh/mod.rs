@@ -291,14 +291,14 @@ pub(crate) fn ask<H: Host>(
     to: CoreId,
     request: H::Request,
     cancellable: bool,
-) -> Answer<H> {
+) -> PendingReply<H> {
     let ticket = host.mesh().open_ticket(to);
     Mesh::send(host, to, Msg::Request { ticket, request });
-    Answer { host: Rc::clone(host), to, ticket: Some(ticket), cancellable }
+    PendingReply { host: Rc::clone(host), to, ticket: Some(ticket), cancellable }
 }
 
 /// Sends a message that has no answer.
-pub(crate) fn tell<H: Host>(host: &Rc<H>, to: CoreId, notice: H::Notice) {
+pub(crate) fn notify<H: Host>(host: &Rc<H>, to: CoreId, notice: H::Notice) {
     Mesh::send(host, to, Msg::Notice(notice));
 }
 
@@ -397,7 +397,7 @@ where
 }
 
 /// The caller's side of a request to another core.
-pub(crate) struct Answer<H: Host> {
+pub(crate) struct PendingReply<H: Host> {
     host: Rc<H>,
     to: CoreId,
     /// None once answered.
@@ -405,9 +405,9 @@ pub(crate) struct Answer<H: Host> {
     cancellable: bool,
 }
 
-impl<H: Host> Unpin for Answer<H> {}
+impl<H: Host> Unpin for PendingReply<H> {}
 
-impl<H: Host> Future for Answer<H> {
+impl<H: Host> Future for PendingReply<H> {
     type Output = Result<H::Reply, CallError>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
@@ -418,7 +418,7 @@ impl<H: Host> Future for Answer<H> {
     }
 }
 
-impl<H: Host> Drop for Answer<H> {
+impl<H: Host> Drop for PendingReply<H> {
     fn drop(&mut self) {
         let Some(ticket) = self.ticket else { return };
         let abandoned = self.host.mesh().waiting.borrow_mut().try_remove(ticket.slot as usize);

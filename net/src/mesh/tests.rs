@@ -44,7 +44,7 @@ fn calls_to_a_core_that_has_stopped_fail() {
 fn a_panic_over_one_message_costs_that_message() {
     let shell = Shell::start(2, 2, &[]);
     let caller = Rc::clone(&shell.cores[0]);
-    caller.tell(CoreId(1), Notice::Begin(Arc::clone(&caller.node)));
+    caller.notify(CoreId(1), Notice::Begin(Arc::clone(&caller.node)));
     let answered = Rc::new(Cell::new(false));
     let told = Rc::clone(&answered);
     let closing = caller.call(CoreId(1), ClosePartitions);

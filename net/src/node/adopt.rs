@@ -72,7 +72,7 @@ pub struct AdoptedPartition {
 /// # Errors
 /// Why not; nothing of the source is ever changed.
 pub fn adopt(config: &Config, adoption: Adoption) -> Result<(), crate::node::serve::ServeError> {
-    crate::node::serve::run_errand(config, adoption)
+    crate::node::serve::run_adoption(config, adoption)
 }
 
 /// The errand itself, on core 0 of a node that has started.

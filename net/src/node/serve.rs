@@ -95,7 +95,7 @@ fn pinned(config: &Config, cpus: &[usize]) -> usize {
 }
 
 /// Starts a node to take partitions in, until that is done.
-pub(crate) fn run_errand(config: &Config, adoption: Adoption) -> Result<(), ServeError> {
+pub(crate) fn run_adoption(config: &Config, adoption: Adoption) -> Result<(), ServeError> {
     let available = thread::available_parallelism().map_or(1, usize::from);
     let cores = config.core_count(available);
     run_cores(config, boot::core_starts_to_adopt(config.clone(), cores, adoption), config.cpus())

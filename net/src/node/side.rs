@@ -33,7 +33,7 @@ async fn watch(handle: Handle, mut signals: Signals) {
     loop {
         let asked = signals.next().await;
         match stopping.on_signal(Instant::now()) {
-            Step::StopInOrder => {
+            Step::CleanShutdown => {
                 tracing::info!(signal = asked.name(), "stopping; a second signal stops at once");
                 handle.stop();
             }
@@ -54,7 +54,7 @@ struct Stopping {
 
 #[derive(Debug, PartialEq, Eq)]
 enum Step {
-    StopInOrder,
+    CleanShutdown,
     /// The signal belongs to the one before.
     Nothing,
     EndAtOnce,
@@ -65,7 +65,7 @@ impl Stopping {
         match self.first {
             None => {
                 self.first = Some(now);
-                Step::StopInOrder
+                Step::CleanShutdown
             }
             Some(first) if now.duration_since(first) < ONE_REQUEST => Step::Nothing,
             Some(_) => Step::EndAtOnce,
@@ -95,7 +95,7 @@ impl Signals {
         Ok(Self { terminate: signal(terminate)?, interrupt: signal(interrupt)?, hangup })
     }
 
-    async fn next(&mut self) -> Asked {
+    async fn next(&mut self) -> StopSignal {
         let hangup = async {
             match &mut self.hangup {
                 Some(hangup) => hangup.recv().await,
@@ -103,9 +103,9 @@ impl Signals {
             }
         };
         tokio::select! {
-            _ = self.terminate.recv() => Asked::Terminate,
-            _ = self.interrupt.recv() => Asked::Interrupt,
-            _ = hangup => Asked::Hangup,
+            _ = self.terminate.recv() => StopSignal::Terminate,
+            _ = self.interrupt.recv() => StopSignal::Interrupt,
+            _ = hangup => StopSignal::Hangup,
         }
     }
 }
@@ -121,13 +121,13 @@ fn is_ignored(signal: i32) -> bool {
 }
 
 #[derive(Clone, Copy)]
-enum Asked {
+enum StopSignal {
     Terminate,
     Interrupt,
     Hangup,
 }
 
-impl Asked {
+impl StopSignal {
     fn name(self) -> &'static str {
         match self {
             Self::Terminate => "SIGTERM",
@@ -153,7 +153,7 @@ mod tests {
     fn two_signals_within_a_moment_are_one_request() {
         let (mut stopping, first) = (Stopping::default(), Instant::now());
         let mut after = |ms| stopping.on_signal(first + Duration::from_millis(ms));
-        assert_eq!(after(0), Step::StopInOrder);
+        assert_eq!(after(0), Step::CleanShutdown);
         assert_eq!(after(1), Step::Nothing);
         assert_eq!(after(499), Step::Nothing);
         assert_eq!(after(500), Step::EndAtOnce);

@@ -28,7 +28,7 @@ pub(crate) struct ChannelOptions {
     /// What the other side may call this one in its logs.
     pub(crate) client_id: Rc<str>,
     /// Longest answer that is taken.
-    pub(crate) answer_bytes_max: usize,
+    pub(crate) response_bytes_max: usize,
     /// Memory for answers.
     pub(crate) pool: FramePool,
     /// How the other side wants to be spoken to.
@@ -48,7 +48,7 @@ pub(crate) struct Channel {
     sending: Mutex<()>,
     inbound: Mutex<Inbound>,
     /// Responses that arrived during a login, to requests from before it.
-    early: RefCell<VecDeque<Answer>>,
+    early: RefCell<VecDeque<PeerResponse>>,
     pub(super) login: Cell<Login>,
     broken: Cell<bool>,
 }
@@ -64,7 +64,7 @@ struct Inbound {
 }
 
 /// An answer, as it came.
-pub(crate) struct Answer {
+pub(crate) struct PeerResponse {
     frame: Slice,
     sent: Sent,
     endpoint: Endpoint,
@@ -108,7 +108,7 @@ impl PeerError {
     }
 }
 
-impl Answer {
+impl PeerResponse {
     /// Reads it.
     ///
     /// # Errors
@@ -136,17 +136,17 @@ impl Channel {
     /// Connects, and asks for the versions that the other side serves.
     ///
     /// # Errors
-    /// When that takes longer than `patience`, or fails.
+    /// When that takes longer than `timeout`, or fails.
     pub(crate) async fn open(
         rt: &Rt,
         endpoint: &Endpoint,
         options: &ChannelOptions,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Self, PeerError> {
-        let deadline = rt.now() + patience;
+        let deadline = rt.now() + timeout;
         let silent = || PeerError::Silent { endpoint: endpoint.clone() };
         let tls = options.way.current().tls;
-        let connected = within(rt, patience, connect(rt, endpoint, tls)).await;
+        let connected = within(rt, timeout, connect(rt, endpoint, tls)).await;
         let stream = connected.ok_or_else(silent)??;
         let channel = Self {
             rt: rt.clone(),
@@ -203,13 +203,13 @@ impl Channel {
     pub(crate) async fn ask<'q, Q: Message<'q>>(
         &self,
         request: &Q,
-        patience: Duration,
-    ) -> Result<Answer, PeerError> {
+        timeout: Duration,
+    ) -> Result<PeerResponse, PeerError> {
         let exchange = async {
             self.send(request).await?;
             self.receive().await
         };
-        self.in_time(patience, exchange).await
+        self.in_time(timeout, exchange).await
     }
 
     /// One step of a login. Responses to earlier requests are kept for [`Self::receive`].
@@ -217,7 +217,7 @@ impl Channel {
         &self,
         request: &Q,
         timeout: Duration,
-    ) -> Result<Answer, PeerError> {
+    ) -> Result<PeerResponse, PeerError> {
         let exchange = async {
             self.send_newest(request).await?;
             loop {
@@ -234,8 +234,8 @@ impl Channel {
     async fn in_time(
         &self,
         timeout: Duration,
-        exchange: impl Future<Output = Result<Answer, PeerError>>,
-    ) -> Result<Answer, PeerError> {
+        exchange: impl Future<Output = Result<PeerResponse, PeerError>>,
+    ) -> Result<PeerResponse, PeerError> {
         match within(&self.rt, timeout, exchange).await {
             Some(outcome) => outcome,
             None => {
@@ -297,7 +297,7 @@ impl Channel {
     ///
     /// # Errors
     /// When the connection is broken, or what comes is no answer.
-    pub(crate) async fn receive(&self) -> Result<Answer, PeerError> {
+    pub(crate) async fn receive(&self) -> Result<PeerResponse, PeerError> {
         let early = self.early.borrow_mut().pop_front();
         match early {
             Some(response) => Ok(response),
@@ -305,7 +305,7 @@ impl Channel {
         }
     }
 
-    async fn read_response(&self) -> Result<Answer, PeerError> {
+    async fn read_response(&self) -> Result<PeerResponse, PeerError> {
         let mut inbound = self.inbound.lock().await;
         let received = self.fill(&mut inbound).await;
         self.broken.set(self.broken.get() || received.is_err());
@@ -317,7 +317,7 @@ impl Channel {
         })?;
         // A number that is not the request's shows that answers are out of step.
         sent.open(&frame).map_err(|error| self.failed(error))?;
-        Ok(Answer { frame, sent, endpoint: self.endpoint.clone() })
+        Ok(PeerResponse { frame, sent, endpoint: self.endpoint.clone() })
     }
 
     /// Receives the rest of a frame.
@@ -326,7 +326,7 @@ impl Channel {
             let room = &mut inbound.prefix[inbound.filled..];
             inbound.filled += self.arrived(self.stream.recv(room).await)?;
             if inbound.filled == inbound.prefix.len() {
-                let length = answer_length(inbound.prefix, self.options.answer_bytes_max);
+                let length = answer_length(inbound.prefix, self.options.response_bytes_max);
                 inbound.length = length.map_err(|error| self.protocol(error))?;
                 inbound.frame = Some(self.options.pool.take(inbound.length));
                 inbound.filled = 0;
@@ -371,8 +371,8 @@ impl Channel {
 }
 
 /// What comes of `task`, if it ends in time.
-async fn within<T>(rt: &Rt, patience: Duration, task: impl Future<Output = T>) -> Option<T> {
-    match select(pin!(task), pin!(rt.sleep(patience))).await {
+async fn within<T>(rt: &Rt, timeout: Duration, task: impl Future<Output = T>) -> Option<T> {
+    match select(pin!(task), pin!(rt.sleep(timeout))).await {
         Either::Left((outcome, _)) => Some(outcome),
         Either::Right(_) => None,
     }

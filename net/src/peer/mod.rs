@@ -25,7 +25,7 @@ use engine::buf::FramePool;
 use engine::rt::{Instant, Rt};
 use wire::schema::Message;
 
-pub(crate) use self::channel::{Answer, Channel, ChannelOptions, PeerError};
+pub(crate) use self::channel::{Channel, ChannelOptions, PeerError, PeerResponse};
 pub(crate) use self::state::PeerCore;
 use crate::core::certificates::Outgoing;
 
@@ -34,12 +34,12 @@ use crate::core::certificates::Outgoing;
 pub(crate) struct Peers {
     rt: Rt,
     options: ChannelOptions,
-    known: RefCell<BTreeMap<Endpoint, Known>>,
+    known: RefCell<BTreeMap<Endpoint, Pool>>,
 }
 
 /// What is known of another node.
 #[derive(Default)]
-struct Known {
+struct Pool {
     /// Connections that nobody uses, the one used last at the end, and since when.
     idle: Vec<(Rc<Channel>, Instant)>,
     /// Connections in use.
@@ -53,7 +53,7 @@ impl Peers {
     pub(crate) fn new(rt: &Rt, client_id: impl Into<Rc<str>>, way: &Arc<Outgoing>) -> Self {
         let options = ChannelOptions {
             client_id: client_id.into(),
-            answer_bytes_max: ANSWER_BYTES_MAX,
+            response_bytes_max: RESPONSE_BYTES_MAX,
             pool: FramePool::new(POOL_BYTES),
             way: Arc::clone(way),
         };
@@ -61,7 +61,7 @@ impl Peers {
     }
 
     /// Sends a request in the newest version that both sides know, and waits for its answer: for
-    /// `patience` at most, connecting included.
+    /// `timeout` at most, connecting included.
     ///
     /// # Errors
     /// Also when the request may have been carried out and its answer was lost.
@@ -69,9 +69,9 @@ impl Peers {
         &self,
         endpoint: &Endpoint,
         request: &Q,
-        patience: Duration,
-    ) -> Result<Answer, PeerError> {
-        let deadline = self.rt.now() + patience;
+        timeout: Duration,
+    ) -> Result<PeerResponse, PeerError> {
+        let deadline = self.rt.now() + timeout;
         let lent = self.take(endpoint, deadline).await?;
         let answer = lent.channel.ask(request, until(&self.rt, deadline)).await;
         match &answer {
@@ -91,9 +91,9 @@ impl Peers {
     pub(crate) async fn open(
         &self,
         endpoint: &Endpoint,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Channel, PeerError> {
-        Channel::open(&self.rt, endpoint, &self.options, patience).await
+        Channel::open(&self.rt, endpoint, &self.options, timeout).await
     }
 
     async fn take(&self, endpoint: &Endpoint, deadline: Instant) -> Result<Lent<'_>, PeerError> {
@@ -112,7 +112,7 @@ impl Peers {
                 }
                 match known.pause {
                     Some((until, _)) if until > now => Some(until),
-                    _ if known.busy >= CONNECTIONS_MAX => Some(now + LOOK_AGAIN),
+                    _ if known.busy >= CONNECTIONS_MAX => Some(now + POLL_INTERVAL),
                     _ => {
                         known.busy += 1;
                         None
@@ -128,7 +128,7 @@ impl Peers {
 
     /// Connects in a place that is counted as busy.
     async fn connect(&self, endpoint: &Endpoint, deadline: Instant) -> Result<Lent<'_>, PeerError> {
-        let mut place = Place { peers: self, endpoint, kept: false };
+        let mut place = BusySlot { peers: self, endpoint, kept: false };
         let opened =
             Channel::open(&self.rt, endpoint, &self.options, until(&self.rt, deadline)).await;
         let mut all = self.known.borrow_mut();
@@ -157,13 +157,13 @@ impl Peers {
 }
 
 /// A place among the busy connections, given back unless a connection has taken it.
-struct Place<'a> {
+struct BusySlot<'a> {
     peers: &'a Peers,
     endpoint: &'a Endpoint,
     kept: bool,
 }
 
-impl Drop for Place<'_> {
+impl Drop for BusySlot<'_> {
     fn drop(&mut self) {
         if !self.kept {
             self.peers.release(self.endpoint);
@@ -193,7 +193,7 @@ impl Drop for Lent<'_> {
 }
 
 /// Closes connections before the other side does, and forgets who is asked no more.
-fn forget_idle(all: &mut BTreeMap<Endpoint, Known>, now: Instant) {
+fn forget_idle(all: &mut BTreeMap<Endpoint, Pool>, now: Instant) {
     all.retain(|_, known| {
         known.idle.retain(|(_, since)| now.since(*since) < IDLE_MAX);
         let pausing = known.pause.is_some_and(|(until, pause)| until + pause > now);
@@ -207,13 +207,13 @@ fn until(rt: &Rt, deadline: Instant) -> Duration {
 }
 
 /// Largest answer to a small request: the effective configuration of many topics.
-const ANSWER_BYTES_MAX: usize = 64 << 20;
+const RESPONSE_BYTES_MAX: usize = 64 << 20;
 /// Memory of buffers that are kept for the next answers.
 const POOL_BYTES: usize = 1 << 20;
 /// Connections to one node; more requests wait in line.
 const CONNECTIONS_MAX: usize = 16;
 /// How often who waits in line looks for a free connection.
-const LOOK_AGAIN: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// A connection that nobody needed for so long is closed. Brokers close theirs after ten minutes.
 const IDLE_MAX: Duration = Duration::from_secs(60);
 /// Waits between attempts to connect: short ones, as a node that was started again is missed at once.

@@ -18,15 +18,15 @@ use crate::core::probes::Step;
 
 impl PeerCore {
     /// Resolves when each of these leaders is alive, or is registered no more as it was, or takes too long.
-    pub(crate) async fn feel_pulses(&self, leaders: BTreeSet<BrokerId>) {
+    pub(crate) async fn probe_brokers(&self, leaders: BTreeSet<BrokerId>) {
         let others = leaders.into_iter().filter(|id| *id != self.node.id).take(LEADERS_MAX);
-        join_all(others.map(|id| self.feel_pulse(id))).await;
+        join_all(others.map(|id| self.probe_broker(id))).await;
     }
 
-    async fn feel_pulse(&self, id: BrokerId) {
+    async fn probe_broker(&self, id: BrokerId) {
         let Some(epoch) = self.serving_epoch(id) else { return };
         let probes = &self.node.probes;
-        match probes.step(id, self.rt.now(), PATIENCE) {
+        match probes.step(id, self.rt.now(), TIMEOUT) {
             Step::Nothing => {}
             Step::Join(ended, limit) => {
                 select(pin!(ended.recv_async()), self.rt.sleep_until(limit)).await;
@@ -46,14 +46,14 @@ impl PeerCore {
     async fn probe(&self, id: BrokerId, epoch: i64) {
         let alive = async {
             while let Err(PeerError::Closed { .. } | PeerError::Unreachable { refused: true, .. }) =
-                self.ask_for_life(id).await
+                self.send_probe(id).await
             {
-                self.rt.sleep(LOOK).await;
+                self.rt.sleep(POLL_INTERVAL).await;
             }
         };
         let began = self.rt.now();
         let (alive, replaced) = (pin!(alive), pin!(self.replaced(id, epoch)));
-        let outcome = select(replaced, select(alive, self.rt.sleep(PATIENCE))).await;
+        let outcome = select(replaced, select(alive, self.rt.sleep(TIMEOUT))).await;
         let ended_epoch = matches!(outcome, Either::Left(_)).then_some(epoch);
         // One that hangs, or cannot be reached from here, holds up responses once in a while.
         let is_slow = self.rt.now().since(began) >= SLOW;
@@ -63,17 +63,17 @@ impl PeerCore {
     /// Resolves when this core's metadata shows that the registration no longer serves.
     async fn replaced(&self, id: BrokerId, epoch: i64) {
         while self.serving_epoch(id) == Some(epoch) {
-            self.rt.sleep(LOOK).await;
+            self.rt.sleep(POLL_INTERVAL).await;
         }
     }
 
-    async fn ask_for_life(&self, id: BrokerId) -> Result<(), PeerError> {
+    async fn send_probe(&self, id: BrokerId) -> Result<(), PeerError> {
         let Some(endpoint) = self.broker_endpoint(id) else { return Ok(()) };
         let request = ApiVersionsRequest {
             client_software_name: "odradek",
             client_software_version: env!("CARGO_PKG_VERSION"),
         };
-        self.brokers.ask(&endpoint, &request, ANSWER_MAX).await.map(drop)
+        self.brokers.ask(&endpoint, &request, RESPONSE_TIMEOUT).await.map(drop)
     }
 
     /// The epoch of a broker's registration while it serves.
@@ -90,11 +90,11 @@ const FRESH: Duration = Duration::from_millis(2);
 const REST: Duration = Duration::from_secs(1);
 const SLOW: Duration = Duration::from_millis(200);
 /// Time for one answer, and for all that is waited for.
-const ANSWER_MAX: Duration = Duration::from_millis(200);
-const PATIENCE: Duration = Duration::from_millis(500);
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(200);
+const TIMEOUT: Duration = Duration::from_millis(500);
 /// How long a core waits for metadata that another core already has.
 const IMAGE_LAG: Duration = Duration::from_millis(50);
 /// Between two looks at the metadata.
-const LOOK: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Leaders that are looked after for one answer.
 const LEADERS_MAX: usize = 32;

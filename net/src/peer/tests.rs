@@ -16,7 +16,7 @@ use crate::testing::Shell;
 
 const GREETING: ApiVersionsRequest<'_> =
     ApiVersionsRequest { client_software_name: "odradek", client_software_version: "1" };
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 fn endpoint(addr: SocketAddr) -> Endpoint {
     Endpoint { host: addr.ip().to_string(), port: addr.port() }
@@ -29,13 +29,13 @@ fn requests_share_what_connections_there_are() {
         let peers = Peers::new(&rt, "1", &Arc::default());
         let to = endpoint(addr);
         for _ in 0..5 {
-            let answer = peers.ask(&to, &GREETING, PATIENCE).await.expect("answered");
+            let answer = peers.ask(&to, &GREETING, TIMEOUT).await.expect("answered");
             let versions = answer.read::<ApiVersionsResponse<'_>>().expect("what was asked for");
             assert!(!versions.api_keys.is_empty());
         }
-        let unknown = peers.ask(&to, &VoteRequest::default(), PATIENCE).await.err();
+        let unknown = peers.ask(&to, &VoteRequest::default(), TIMEOUT).await.err();
         assert!(matches!(unknown, Some(PeerError::Protocol { .. })), "{unknown:?}");
-        let asked = (0..40).map(|_| peers.ask(&to, &GREETING, PATIENCE));
+        let asked = (0..40).map(|_| peers.ask(&to, &GREETING, TIMEOUT));
         let answered = futures_util::future::join_all(asked).await;
         assert!(answered.iter().all(Result::is_ok));
         let known = peers.known.borrow();
@@ -49,7 +49,7 @@ fn a_channel_has_several_requests_on_their_way() {
     let shell = Shell::start(2, 1, &[]);
     shell.run(Duration::from_secs(60), |rt, addr| async move {
         let peers = Peers::new(&rt, "1", &Arc::default());
-        let channel = peers.open(&endpoint(addr), PATIENCE).await.expect("it listens");
+        let channel = peers.open(&endpoint(addr), TIMEOUT).await.expect("it listens");
         for version in [4, 3, 0] {
             channel.send_in(version, &GREETING).await.expect("sent");
         }
@@ -79,8 +79,8 @@ fn against<F: Future<Output = ()> + 'static>(answer: fn(Rt, Stream) -> F) -> Pee
     let asked = async move {
         let peers = Peers::new(&rt, "1", &Arc::default());
         let began = rt.now();
-        let answer = peers.ask(&endpoint(addr), &GREETING, PATIENCE).await;
-        assert!(rt.now().since(began) <= PATIENCE + Duration::from_millis(1));
+        let answer = peers.ask(&endpoint(addr), &GREETING, TIMEOUT).await;
+        assert!(rt.now().since(began) <= TIMEOUT + Duration::from_millis(1));
         answer.map(drop).expect_err("no answer")
     };
     world.block_on(Duration::from_secs(60), asked).expect("it ends")
@@ -119,7 +119,7 @@ fn a_port_that_refuses_is_told_from_one_that_is_silent() {
     let rt = world.client_rt();
     let asked = async move {
         let peers = Peers::new(&rt, "1", &Arc::default());
-        let ask = async || peers.ask(&endpoint(addr), &GREETING, PATIENCE).await.map(drop);
+        let ask = async || peers.ask(&endpoint(addr), &GREETING, TIMEOUT).await.map(drop);
         let began = rt.now();
         for _ in 0..4 {
             let error = ask().await.expect_err("nobody listens");
@@ -143,8 +143,8 @@ fn a_silent_address_does_not_hide_the_others() {
         let peers = Peers::new(&rt, "1", &Arc::default());
         let to = |host: &str| Endpoint { host: host.to_owned(), port: addr.port() };
         for _ in 0..10 {
-            peers.open(&to("broker"), PATIENCE).await.expect("one address accepts");
-            let error = peers.open(&to("cut-off"), 10 * PATIENCE).await.err();
+            peers.open(&to("broker"), TIMEOUT).await.expect("one address accepts");
+            let error = peers.open(&to("cut-off"), 10 * TIMEOUT).await.err();
             let may_be_alive = matches!(error, Some(PeerError::Unreachable { refused: false, .. }));
             assert!(may_be_alive, "{error:?}");
         }
@@ -170,7 +170,7 @@ fn a_channel_logs_in_again_before_its_session_ends() {
         let way = Outgoing::load(config.build().expect("valid").to_brokers()).expect("no files");
         shell.run(Duration::from_secs(60), |rt, addr| async move {
             let peers = Peers::new(&rt, "1", &Arc::new(way));
-            let channel = peers.open(&endpoint(addr), PATIENCE).await.expect("it logs in");
+            let channel = peers.open(&endpoint(addr), TIMEOUT).await.expect("it logs in");
             let end = rt.now() + Duration::from_secs(10);
             // One request is in flight at each login, and its response comes first.
             channel.send_in(0, &GREETING).await.expect("sent");

@@ -10,11 +10,11 @@ use engine::ids::BrokerId;
 use engine::rt::sim::Plant;
 use replication::quorum::{Known, VoterEndpoint};
 
-use super::Replica;
+use super::MetadataReplica;
 use super::leader_address::LeaderAddress;
 use crate::peer::Endpoint;
 
-impl Replica {
+impl MetadataReplica {
     /// Where the leader of the quorum is, if it is another node and known.
     pub(crate) fn active_controller(&self) -> Option<Endpoint> {
         let leader = self.quorum.borrow().leader()?;
@@ -58,7 +58,7 @@ impl Replica {
 
     /// Takes in where a request or response says that the leader is.
     pub(super) fn note_leader_address(&self, leader: BrokerId, address: LeaderAddress) {
-        let mut known = self.others.addresses.0.borrow_mut();
+        let mut known = self.follower_state.addresses.0.borrow_mut();
         if self.core.rt.planted(Plant::StaleAddresses) {
             return known.extend((!address.is_first_hand).then_some((leader, address)));
         }
@@ -78,7 +78,7 @@ impl Replica {
     }
 
     pub(super) fn address_as_leader(&self, controller: BrokerId) -> Option<Endpoint> {
-        let known = self.others.addresses.0.borrow();
+        let known = self.follower_state.addresses.0.borrow();
         let address = known.get(&controller)?;
         let leads = self.quorum.borrow().known()
             == Known { epoch: address.epoch, leader: Some(controller) };

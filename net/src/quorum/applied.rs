@@ -10,14 +10,14 @@ pub(crate) type Finish = Box<dyn FnOnce(Result<(), ProposeError>)>;
 pub(crate) type Answers = Vec<Finish>;
 
 /// One entry for each request in flight at most.
-pub(crate) struct Waiting {
+pub(crate) struct EffectWaiters {
     /// None once nobody puts commits into effect any more.
     answers: RefCell<Option<Answers>>,
     /// Holds one signal at most.
     wake: flume::Sender<()>,
 }
 
-impl Waiting {
+impl EffectWaiters {
     /// Nobody, and what wakes who puts commits into effect.
     pub(super) fn new() -> (Self, flume::Receiver<()>) {
         let (wake, wanted) = flume::bounded(1);

@@ -12,9 +12,9 @@ use replication::record::{self, Content};
 
 use super::replay::{Removed, note_removal};
 use super::uncommitted::Batch;
-use super::{Replica, monotonic};
+use super::{MetadataReplica, monotonic};
 
-impl Replica {
+impl MetadataReplica {
     /// Takes what is committed below `high_watermark` into the image: what this node's controller decided
     /// as it was decided, everything else from the log.
     pub(super) async fn apply_through(&self, high_watermark: Offset) -> Result<(), String> {
@@ -43,7 +43,7 @@ impl Replica {
             }
             self.core.rt.yield_now().await;
         }
-        self.moved.note();
+        self.progress.note();
         // What is decided here has been checked, and who waits for it asks for its effect.
         if news {
             features::check(self.image().features()).map_err(|error| error.to_string())?;
@@ -93,32 +93,32 @@ impl Replica {
         self.removed.borrow_mut().take().unwrap_or_default()
     }
 
-    /// Waits until the committed metadata is `so`; false if that takes longer than `patience`.
-    pub(crate) async fn until(&self, so: impl Fn(&Image) -> bool, patience: Duration) -> bool {
-        let deadline = self.core.rt.now() + patience;
+    /// Waits until the committed metadata is `so`; false if that takes longer than `timeout`.
+    pub(crate) async fn until(&self, so: impl Fn(&Image) -> bool, timeout: Duration) -> bool {
+        let deadline = self.core.rt.now() + timeout;
         while !self.committed(|loader| so(loader.image())) {
             if self.core.rt.now() >= deadline {
                 return false;
             }
-            self.core.rt.sleep(LOOK).await;
+            self.core.rt.sleep(POLL_INTERVAL).await;
         }
         true
     }
 }
 
-impl Replica {
+impl MetadataReplica {
     /// Waits until `part` of the committed metadata differs from what it `was`.
     pub(crate) async fn differs<T: PartialEq>(&self, was: &T, part: impl Fn(&Image) -> T) {
         loop {
-            let turn = self.moved.turn();
+            let turn = self.progress.turn();
             if self.committed(|loader| part(loader.image())) != *was {
                 return;
             }
-            self.moved.since(turn).await;
+            self.progress.since(turn).await;
         }
     }
 }
 
 const READ_BYTES: usize = 1 << 20;
 /// How often who waits for a change looks for it.
-const LOOK: Duration = Duration::from_millis(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);

@@ -9,15 +9,15 @@ use std::time::Duration;
 use futures_util::future::select;
 use replication::quorum::{Event, Timer};
 
-use super::moved::Moved;
-use super::{Replica, monotonic};
+use super::progress::Progress;
+use super::{MetadataReplica, monotonic};
 
 /// When each timer that is set runs out.
 #[derive(Default)]
 pub(super) struct Clock {
     timers: RefCell<BTreeMap<Timer, Duration>>,
     /// Notes that one was set which runs out before the others.
-    earlier: Moved,
+    earlier: Progress,
 }
 
 impl Clock {
@@ -38,7 +38,7 @@ impl Clock {
 }
 
 /// Tells the quorum of every timer that has run out, for ever.
-pub(super) async fn run(replica: Rc<Replica>) {
+pub(super) async fn run(replica: Rc<MetadataReplica>) {
     loop {
         if replica.core.is_draining() {
             return;

@@ -13,11 +13,11 @@ use replication::image::BatchInfo;
 use replication::quorum::Event;
 use replication::record::BatchPlace;
 
-use super::Replica;
+use super::MetadataReplica;
 use super::uncommitted::{Batch, Proposal};
 use crate::calls::metadata::ProposeError;
 
-impl Replica {
+impl MetadataReplica {
     /// Appends the records of a decision that the controller of `epoch` has made, in memory only: see
     /// [`Self::commit`]. A decision without records still rests on all before it. If one of several batches
     /// cannot be appended, those before it stay.
@@ -41,7 +41,7 @@ impl Replica {
         }
         // The other voters write it while this node does.
         if !self.is_alone() {
-            self.moved.note();
+            self.progress.note();
         }
         self.appended(epoch)
     }
@@ -69,12 +69,12 @@ impl Replica {
     /// As [`Self::commit`] for records that are synced. It writes nothing, so it may be dropped at any time.
     pub(crate) async fn await_commit(&self, proposal: Proposal) -> Result<(), ProposeError> {
         loop {
-            let turn = self.moved.turn();
+            let turn = self.progress.turn();
             if self.is_committed(proposal) {
                 return Ok(());
             }
             self.check_leads(proposal.epoch)?;
-            self.moved.since(turn).await;
+            self.progress.since(turn).await;
         }
     }
 
@@ -102,6 +102,6 @@ impl Replica {
     async fn sync(self: &Rc<Self>, epoch: LeaderEpoch, end: Offset) -> Result<(), String> {
         self.log.durable(epoch).await?;
         self.log.record_synced(|| self.leads_in(epoch).then(|| self.synced_end(end, epoch))).await;
-        self.tell(Event::Durable { epoch, end }).await.map(drop)
+        self.handle_event(Event::Durable { epoch, end }).await.map(drop)
     }
 }

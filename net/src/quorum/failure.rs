@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use replication::quorum::{Effect, Event};
 
-use super::Replica;
-use super::follow::Trouble;
+use super::MetadataReplica;
+use super::follow::FollowError;
 
-impl Replica {
+impl MetadataReplica {
     /// The quorum's state is ahead of the disk, or the log takes no more records. So this node stops, and the others
     /// go on without it. It hands over first, as its broker may need a controller to shut down.
     pub(super) fn break_down(self: &Rc<Self>, reason: &str) {
@@ -16,12 +16,12 @@ impl Replica {
             return;
         }
         // A shutdown closes the log while an election may be under way. That is no failure.
-        let has_failed = !self.others.ended.get();
+        let has_failed = !self.follower_state.ended.get();
         if has_failed {
             tracing::error!(
                 "this node leaves the quorum and stops, because its metadata log failed: {reason}"
             );
-            self.others.trouble.replace(Some(Trouble::Defect(reason.to_owned())));
+            self.follower_state.error.replace(Some(FollowError::Defect(reason.to_owned())));
         }
         // A resignation needs no write.
         for effect in self.handle(Event::Shutdown) {
@@ -52,7 +52,7 @@ impl Replica {
         let mut warns_at = rt.now() + BLANK_WARNING;
         loop {
             rt.sleep(INTERVAL).await;
-            if self.others.ended.get() {
+            if self.follower_state.ended.get() {
                 return;
             }
             if let Some(failure) = self.log.partition().failure().filter(|_| !self.is_alone()) {

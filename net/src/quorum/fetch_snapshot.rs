@@ -12,14 +12,14 @@ use wire::msg::fetch_snapshot::{
     TopicSnapshot,
 };
 
-use super::Replica;
+use super::MetadataReplica;
 use super::files::SNAPSHOT_MAX;
-use super::follow::{Trouble, defect};
+use super::follow::{FollowError, defect};
 use crate::core::deadlines::millis;
 use crate::dirs::METADATA_TOPIC;
 use crate::peer::Channel;
 
-impl Replica {
+impl MetadataReplica {
     /// Fetches the snapshot, keeps it, and begins the log anew behind it. The file comes first: a start
     /// that finds a log that ends before its snapshot begins it anew, too.
     pub(super) async fn restart_from_snapshot(
@@ -28,17 +28,17 @@ impl Replica {
         leader: BrokerId,
         epoch: LeaderEpoch,
         id: SnapshotId,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), FollowError> {
         let bytes = self.download(channel, leader, epoch, id).await?;
         let _turn = self.turn.lock().await;
         if !self.follows(leader, epoch) {
             return Ok(());
         }
         let snapshot = snapshot::decode(id, &bytes).map_err(|error| match error.is_damage() {
-            true => Trouble::Damaged(error.to_string()),
+            true => FollowError::Damaged(error.to_string()),
             false => defect(error),
         })?;
-        self.log.prepare_cut(id.end).await.map_err(Trouble::Defect)?;
+        self.log.prepare_cut(id.end).await.map_err(FollowError::Defect)?;
         self.log.files.write_snapshot(id, &bytes).await.map_err(defect)?;
         self.log.restart_at(epoch, id).await.map_err(defect)?;
         {
@@ -47,7 +47,7 @@ impl Replica {
             snapshot.voters.iter().for_each(|voters| quorum.observe(at, voters));
         }
         let last_epoch = LeaderEpoch(id.epoch);
-        self.tell_in_turn(Event::Restarted { end: id.end, last_epoch }).await?;
+        self.handle_event_locked(Event::Restarted { end: id.end, last_epoch }).await?;
         self.record_synced().await;
         // A snapshot holds only what is committed.
         *self.loader.borrow_mut() = Loader::new(snapshot.image);
@@ -64,9 +64,9 @@ impl Replica {
         leader: BrokerId,
         epoch: LeaderEpoch,
         id: SnapshotId,
-    ) -> Result<Vec<u8>, Trouble> {
+    ) -> Result<Vec<u8>, FollowError> {
         let config = &self.core.node.config;
-        let patience = millis(config.controller_quorum_request_timeout_ms);
+        let timeout = millis(config.controller_quorum_request_timeout_ms);
         let mut bytes = Vec::new();
         loop {
             let part = PartitionSnapshot {
@@ -83,9 +83,10 @@ impl Replica {
                 max_bytes: config.controller_quorum_fetch_snapshot_max_bytes as i32,
                 topics: vec![topic].into(),
             };
-            let answer = channel.ask(&request, patience).await?;
+            let answer = channel.ask(&request, timeout).await?;
             let response = answer.read::<FetchSnapshotResponse<'_>>()?;
-            let refused = |code| Trouble::Refused { endpoint: channel.endpoint().clone(), code };
+            let refused =
+                |code| FollowError::Refused { endpoint: channel.endpoint().clone(), code };
             let part = response.topics.first().and_then(|topic| topic.partitions.first());
             let part = part.ok_or_else(|| refused(ErrorCode(response.error_code)))?;
             let error = match response.error_code {
@@ -100,7 +101,7 @@ impl Replica {
             bytes.extend_from_slice(piece);
             // The leader is alive, so a long download must not lead to an election.
             let responded = Event::FetchAnswered { leader, epoch, high_watermark: Offset::ZERO };
-            self.tell(responded).await.map_err(Trouble::Defect)?;
+            self.handle_event(responded).await.map_err(FollowError::Defect)?;
             if bytes.len() >= size {
                 return Ok(bytes);
             }

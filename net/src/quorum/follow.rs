@@ -26,18 +26,18 @@ use wire::msg::fetch::{
 use wire::primitives::Uuid;
 
 use super::leader_address::{LeaderAddress, LeaderAddresses};
-use super::{Replica, monotonic};
+use super::{MetadataReplica, monotonic};
 use crate::boot_error::BootError;
 use crate::core::deadlines::millis;
 use crate::dirs::METADATA_TOPIC;
-use crate::peer::{Answer, Channel, Endpoint, PeerError, Peers};
+use crate::peer::{Channel, Endpoint, PeerError, PeerResponse, Peers};
 
 /// What a node knows of those that it follows.
 #[derive(Default)]
-pub(super) struct Others {
+pub(super) struct FollowerState {
     pub(super) addresses: LeaderAddresses,
     /// Why nothing could be fetched last, if so.
-    pub(super) trouble: RefCell<Option<Trouble>>,
+    pub(super) error: RefCell<Option<FollowError>>,
     /// The newest high watermark that a leader told; −1 for none.
     committed: Cell<i64>,
     /// The controller that answered last, and when.
@@ -54,7 +54,7 @@ pub(super) struct Others {
 
 /// Why the log does not go on.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum Trouble {
+pub(super) enum FollowError {
     #[error(transparent)]
     Peer(#[from] PeerError),
     #[error("{endpoint} answers {}{}", .code.name(), remedy(*.code))]
@@ -93,13 +93,13 @@ fn remedy(code: ErrorCode) -> &'static str {
     }
 }
 
-impl Replica {
+impl MetadataReplica {
     /// Follows whoever leads, from now on.
     pub(crate) fn follow_others(self: &Rc<Self>) {
-        if self.others.begun.replace(true) {
+        if self.follower_state.begun.replace(true) {
             return;
         }
-        self.others.committed.set(-1);
+        self.follower_state.committed.set(-1);
         self.core.rt.spawn("metadata-follower", run(Rc::clone(self))).detach();
     }
 
@@ -112,33 +112,33 @@ impl Replica {
         let timeout = self.core.node.config.initial_broker_registration_timeout_ms;
         let deadline = self.core.rt.now() + millis(timeout);
         loop {
-            let committed = self.others.committed.get();
+            let committed = self.follower_state.committed.get();
             if self.leads.get().is_some() || committed >= 0 && self.applied.get().0 >= committed {
                 return Ok(());
             }
             if self.core.gives_up() {
                 return Err(BootError::Stopped);
             }
-            let trouble = self.others.trouble.borrow().clone();
+            let trouble = self.follower_state.error.borrow().clone();
             match trouble {
-                Some(trouble @ Trouble::OtherCluster { .. }) => {
+                Some(trouble @ FollowError::OtherCluster { .. }) => {
                     return Err(BootError::Mismatch(trouble.to_string()));
                 }
-                Some(Trouble::Defect(reason)) => return Err(BootError::Metadata(reason)),
+                Some(FollowError::Defect(reason)) => return Err(BootError::Metadata(reason)),
                 trouble if self.core.rt.now() >= deadline => {
                     let last = trouble.map_or("it is slow".to_owned(), |last| last.to_string());
                     return Err(BootError::Cluster(format!(
                         "the metadata could not be had from a controller within {timeout} ms: {last}"
                     )));
                 }
-                _ => self.core.rt.sleep(LOOK).await,
+                _ => self.core.rt.sleep(POLL_INTERVAL).await,
             }
         }
     }
 }
 
 /// Fetches until the node stops.
-async fn run(replica: Rc<Replica>) {
+async fn run(replica: Rc<MetadataReplica>) {
     let config = replica.core.node.config.clone();
     let least = millis(config.controller_quorum_retry_backoff_ms).max(PAUSE_MIN);
     let peers = Peers::new(
@@ -154,18 +154,18 @@ async fn run(replica: Rc<Replica>) {
         let known = follower.replica.quorum.borrow().known();
         let outcome = follower.round().await;
         match &outcome {
-            Err(Trouble::Peer(error)) => follower.lost_touch(error).await,
-            Err(Trouble::NoLeader { endpoint }) => follower.not_led_by(endpoint).await,
+            Err(FollowError::Peer(error)) => follower.connection_lost(error).await,
+            Err(FollowError::NoLeader { endpoint }) => follower.not_led_by(endpoint).await,
             _ => {}
         }
         let replica = &follower.replica;
-        if replica.others.ended.get() {
+        if replica.follower_state.ended.get() {
             return;
         }
         if outcome == Ok(Round::News) {
             continue;
         }
-        let before = replica.others.trouble.replace(outcome.as_ref().err().cloned());
+        let before = replica.follower_state.error.replace(outcome.as_ref().err().cloned());
         match outcome {
             Ok(_) => {
                 if before.is_some() {
@@ -174,7 +174,7 @@ async fn run(replica: Rc<Replica>) {
                 pause = least;
                 continue;
             }
-            Err(Trouble::Defect(reason)) => {
+            Err(FollowError::Defect(reason)) => {
                 tracing::error!("the metadata log cannot be followed any more: {reason}");
                 return replica.fail();
             }
@@ -200,16 +200,16 @@ async fn run(replica: Rc<Replica>) {
     }
 }
 
-impl Replica {
+impl MetadataReplica {
     /// Resolves when there is somebody to follow: while this node leads, or has just led, there is not.
     async fn others_lead(&self) {
         loop {
-            let turn = self.moved.turn();
+            let turn = self.progress.turn();
             let leads = matches!(self.quorum.borrow().state(), State::Leader(_) | State::Resigned);
-            if !leads || self.others.ended.get() {
+            if !leads || self.follower_state.ended.get() {
                 return;
             }
-            self.moved.since(turn).await;
+            self.progress.since(turn).await;
         }
     }
 
@@ -223,25 +223,28 @@ impl Replica {
         self.quorum.borrow().known() == Known { epoch, leader: Some(leader) }
     }
 
-    /// As [`Replica::tell`], for who has the turn.
-    pub(super) async fn tell_in_turn(self: &Rc<Self>, event: Event) -> Result<(), Trouble> {
+    /// As [`MetadataReplica::handle_event`], for who has the turn.
+    pub(super) async fn handle_event_locked(
+        self: &Rc<Self>,
+        event: Event,
+    ) -> Result<(), FollowError> {
         let effects = self.handle(event);
-        self.execute(effects).await.map(drop).map_err(Trouble::Defect)
+        self.execute(effects).await.map(drop).map_err(FollowError::Defect)
     }
 
     /// Resolves when this node knows something else of epochs and leaders.
     async fn knows_other(&self, known: Known) {
         loop {
-            let turn = self.moved.turn();
+            let turn = self.progress.turn();
             if self.quorum.borrow().known() != known {
                 return;
             }
-            self.moved.since(turn).await;
+            self.progress.since(turn).await;
         }
     }
 }
 
-impl Replica {
+impl MetadataReplica {
     /// The outcome, unless this node learns something else of epochs and leaders first.
     async fn unless_moved<T>(&self, known: Known, work: impl Future<Output = T>) -> Option<T> {
         match select(pin!(work), pin!(self.knows_other(known))).await {
@@ -268,7 +271,7 @@ enum Round {
 }
 
 struct Follower {
-    replica: Rc<Replica>,
+    replica: Rc<MetadataReplica>,
     peers: Peers,
     channel: Option<Rc<Channel>>,
     /// How many bootstrap servers were asked.
@@ -279,8 +282,8 @@ struct Follower {
 
 impl Follower {
     /// One request, and what its answer leads to.
-    async fn round(&mut self) -> Result<Round, Trouble> {
-        let endpoint = self.whom().ok_or(Trouble::Nobody)?;
+    async fn round(&mut self) -> Result<Round, FollowError> {
+        let endpoint = self.target().ok_or(FollowError::Nobody)?;
         let replica = Rc::clone(&self.replica);
         // A node that hangs takes connections, and says nothing on them.
         let known = replica.quorum.borrow().known();
@@ -321,12 +324,10 @@ impl Follower {
             topics: vec![topic].into(),
             ..FetchRequest::default()
         };
-        let patience =
-            millis(node.config.controller_quorum_request_timeout_ms + i64::from(WAIT_MS));
+        let timeout = millis(node.config.controller_quorum_request_timeout_ms + i64::from(WAIT_MS));
         // An answer that comes from a leader of yesterday is not waited for.
         let known = replica.quorum.borrow().known();
-        let Some(answer) = replica.unless_moved(known, channel.ask(&request, patience)).await
-        else {
+        let Some(answer) = replica.unless_moved(known, channel.ask(&request, timeout)).await else {
             self.channel = None;
             return Ok(Round::News);
         };
@@ -335,7 +336,7 @@ impl Follower {
 
     /// A controller does not answer. If it leads, and its port refuses connections, its process has ended:
     /// then another may be elected at once.
-    async fn lost_touch(&self, error: &PeerError) {
+    async fn connection_lost(&self, error: &PeerError) {
         let replica = Rc::clone(&self.replica);
         let known = replica.quorum.borrow().known();
         let (Some(leader), Some(endpoint)) = (known.leader, replica.active_controller()) else {
@@ -346,7 +347,7 @@ impl Follower {
         }
         for wait in [Duration::ZERO, BETWEEN_REFUSALS] {
             replica.core.rt.sleep(wait).await;
-            match replica.unless_moved(known, self.peers.open(&endpoint, PATIENCE)).await {
+            match replica.unless_moved(known, self.peers.open(&endpoint, TIMEOUT)).await {
                 Some(Err(PeerError::Unreachable { refused: true, .. })) => {}
                 _ => return,
             }
@@ -367,7 +368,7 @@ impl Follower {
 
     /// Another may be elected at once.
     async fn leader_gone(&self, leader: BrokerId, epoch: LeaderEpoch) {
-        if self.replica.others.gone.replace(Some(epoch)) != Some(epoch) {
+        if self.replica.follower_state.gone.replace(Some(epoch)) != Some(epoch) {
             tracing::info!(controller = leader.0, "the active controller's process has ended");
         }
         if let Err(trouble) = self.report(Event::LeaderGone { leader, epoch }).await {
@@ -375,7 +376,7 @@ impl Follower {
         }
     }
 
-    fn whom(&mut self) -> Option<Endpoint> {
+    fn target(&mut self) -> Option<Endpoint> {
         if !self.doubts
             && let Some(leader) = self.replica.active_controller()
         {
@@ -387,7 +388,7 @@ impl Follower {
         server
     }
 
-    async fn channel_to(&mut self, endpoint: &Endpoint) -> Result<Rc<Channel>, Trouble> {
+    async fn channel_to(&mut self, endpoint: &Endpoint) -> Result<Rc<Channel>, FollowError> {
         let known = self.channel.take();
         let known = known.filter(|known| known.endpoint() == endpoint && !known.is_broken());
         let channel = match known {
@@ -407,16 +408,16 @@ impl Follower {
         endpoint: &Endpoint,
         epoch: LeaderEpoch,
         channel: &Channel,
-        answer: Answer,
-    ) -> Result<Round, Trouble> {
-        let refused = |code| Trouble::Refused { endpoint: endpoint.clone(), code };
+        answer: PeerResponse,
+    ) -> Result<Round, FollowError> {
+        let refused = |code| FollowError::Refused { endpoint: endpoint.clone(), code };
         let replica = &self.replica;
         let response = answer.read::<FetchResponse<'_>>()?;
         match ErrorCode(response.error_code) {
             ErrorCode::NONE => {}
             ErrorCode::INCONSISTENT_CLUSTER_ID => {
                 let cluster_id = replica.core.node.cluster_id.clone();
-                return Err(Trouble::OtherCluster { endpoint: endpoint.clone(), cluster_id });
+                return Err(FollowError::OtherCluster { endpoint: endpoint.clone(), cluster_id });
             }
             code => return Err(refused(code)),
         }
@@ -455,7 +456,7 @@ impl Follower {
                 return Ok(Round::News);
             }
             ErrorCode::NONE | ErrorCode::NOT_LEADER_OR_FOLLOWER => {
-                return Err(Trouble::NoLeader { endpoint: endpoint.clone() });
+                return Err(FollowError::NoLeader { endpoint: endpoint.clone() });
             }
             code => return Err(refused(code)),
         }
@@ -471,9 +472,9 @@ impl Follower {
         leader: BrokerId,
         epoch: LeaderEpoch,
         channel: &Channel,
-        answer: &Answer,
+        answer: &PeerResponse,
         part: &PartitionData<'_>,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), FollowError> {
         let partition = self.replica.log.partition();
         let (leaves, snapshot) = (&part.diverging_epoch, &part.snapshot_id);
         if snapshot.end_offset >= 0 {
@@ -493,21 +494,21 @@ impl Follower {
             // Checked before the cut: this may be the last copy of those records.
             let end = partition.common_end(leaves).max(partition.offsets().log_start);
             if !self.replica.quorum.borrow().may_truncate(end) {
-                return Err(Trouble::Defect(format!(
+                return Err(FollowError::Defect(format!(
                     "the leader has other records than this node below what was committed, at {end}; \
                      stop the node and remove {}",
                     self.replica.log.files.dir.display()
                 )));
             }
-            self.replica.log.prepare_cut(end).await.map_err(Trouble::Defect)?;
+            self.replica.log.prepare_cut(end).await.map_err(FollowError::Defect)?;
             let end = partition.truncate_uncommitted(epoch, leaves).await.map_err(defect)?;
             let restarted = Event::Restarted { end, last_epoch: self.replica.log.last_epoch() };
-            self.replica.tell_in_turn(restarted).await?;
+            self.replica.handle_event_locked(restarted).await?;
             self.replica.record_synced().await;
             return Ok(());
         }
         let records = part.records.and_then(|records| records.inline()).unwrap_or_default();
-        let (whole, control) = look_through(records, self.replica.log.end(), epoch)?;
+        let (whole, control) = scan_batches(records, self.replica.log.end(), epoch)?;
         let high_watermark = Offset(part.high_watermark.max(0));
         let log_start = self.replica.log.wanted_start();
         let log = LeaderLog { epoch, high_watermark, log_start };
@@ -515,36 +516,38 @@ impl Follower {
         if !whole.is_empty() {
             if self.replica.log.on_disk().await.is_none() {
                 let failure = partition.failure().map(|error| error.to_string());
-                return Err(Trouble::Defect(failure.unwrap_or_default()));
+                return Err(FollowError::Defect(failure.unwrap_or_default()));
             }
             for (at, record) in control {
                 self.replica.quorum.borrow_mut().observe(at, &record);
             }
             self.replica.note_voters();
             let replicated = Event::Replicated { end, last_epoch: self.replica.log.last_epoch() };
-            self.replica.tell_in_turn(replicated).await?;
+            self.replica.handle_event_locked(replicated).await?;
             // The next Fetch tells the leader that these records are on disk.
             self.replica.record_synced().await;
         }
-        self.replica.tell_in_turn(Event::FetchAnswered { leader, epoch, high_watermark }).await?;
-        self.replica.others.committed.set(part.high_watermark);
-        self.replica.others.heard.set(Some((leader, monotonic(&self.replica.core))));
+        self.replica
+            .handle_event_locked(Event::FetchAnswered { leader, epoch, high_watermark })
+            .await?;
+        self.replica.follower_state.committed.set(part.high_watermark);
+        self.replica.follower_state.heard.set(Some((leader, monotonic(&self.replica.core))));
         Ok(())
     }
 
-    async fn report(&self, event: Event) -> Result<(), Trouble> {
-        self.replica.tell(event).await.map(drop).map_err(Trouble::Defect)
+    async fn report(&self, event: Event) -> Result<(), FollowError> {
+        self.replica.handle_event(event).await.map(drop).map_err(FollowError::Defect)
     }
 }
 
 type ControlRecords = Vec<(Offset, ControlRecord)>;
 
 /// The whole batches that the leader of `epoch` sent for a log that ends at `next`, and their control records.
-fn look_through(
+fn scan_batches(
     records: &[u8],
     mut next: Offset,
     epoch: LeaderEpoch,
-) -> Result<(&[u8], ControlRecords), Trouble> {
+) -> Result<(&[u8], ControlRecords), FollowError> {
     let mut batches = Batches::new(records);
     let mut control = Vec::new();
     loop {
@@ -554,10 +557,10 @@ fn look_through(
             None | Some(Err(BatchError::Truncated { .. })) => {
                 return Ok((&records[..end], control));
             }
-            Some(Err(error)) => return Err(Trouble::Damaged(error.to_string())),
+            Some(Err(error)) => return Err(FollowError::Damaged(error.to_string())),
             // No checksum covers these two fields.
             Some(Ok(batch)) if batch.base_offset != next || batch.leader_epoch > epoch => {
-                return Err(Trouble::Damaged(format!(
+                return Err(FollowError::Damaged(format!(
                     "a batch has offset {} and epoch {}, where offset {next} and at most epoch {epoch} must follow",
                     batch.base_offset, batch.leader_epoch
                 )));
@@ -565,7 +568,7 @@ fn look_through(
             Some(Ok(batch)) => {
                 next = batch.next_offset();
                 let opened = record::open(&batch).map_err(|error| match error {
-                    OpenError::Checksum(_) => Trouble::Damaged(error.to_string()),
+                    OpenError::Checksum(_) => FollowError::Damaged(error.to_string()),
                     error => defect(error),
                 })?;
                 if let Content::Control(records) = opened.content {
@@ -576,16 +579,16 @@ fn look_through(
     }
 }
 
-pub(super) fn defect(error: impl std::fmt::Display) -> Trouble {
-    Trouble::Defect(error.to_string())
+pub(super) fn defect(error: impl std::fmt::Display) -> FollowError {
+    FollowError::Defect(error.to_string())
 }
 
 /// How long a leader may wait for news before it answers, as Kafka's nodes have it.
 const WAIT_MS: i32 = 500;
 /// Between two refusals that show that a process has ended.
 const BETWEEN_REFUSALS: Duration = Duration::from_millis(50);
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 /// How often a start looks whether it can go on.
-const LOOK: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);

@@ -195,12 +195,12 @@ impl MetaLog {
 
     /// Waits until a follower's log starts there: the next answers of the leader see to it.
     async fn started_at(&self, start: Offset) -> Result<(), String> {
-        for _ in 0..START_LOOKS {
+        for _ in 0..START_POLLS {
             if self.partition.offsets().log_start >= start {
                 let kept = self.partition.housekeep(self.files.rt.wall_ms()).await;
                 return kept.map_err(|error| error.to_string());
             }
-            self.files.rt.sleep(START_LOOK).await;
+            self.files.rt.sleep(START_POLL_INTERVAL).await;
         }
         Err(format!("the log does not start at {start} yet"))
     }
@@ -245,7 +245,7 @@ pub(super) fn topic_config(config: &Config) -> TopicConfig {
 /// Name of the listener by which other controllers would reach this one.
 const CONTROLLER_LISTENER: &str = "CONTROLLER";
 /// How often, and for how long between, a follower looks whether its log's start has moved.
-const START_LOOKS: usize = 100;
-const START_LOOK: Duration = Duration::from_millis(50);
+const START_POLLS: usize = 100;
+const START_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Kafka's limit on a batch of the metadata log.
 const BATCH_BYTES_MAX: usize = 8 << 20;

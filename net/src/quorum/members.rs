@@ -5,9 +5,9 @@ use std::rc::Rc;
 use engine::ids::{BrokerId, LeaderEpoch};
 use replication::quorum::{Place, ReplicaKey, Voter, VoterChange, VoterRefusal};
 
-use super::{Proposal, Replica, monotonic};
+use super::{MetadataReplica, Proposal, monotonic};
 
-impl Replica {
+impl MetadataReplica {
     /// The quorum's epoch.
     pub(crate) fn epoch(&self) -> LeaderEpoch {
         self.quorum.borrow().epoch()
@@ -34,9 +34,9 @@ impl Replica {
     }
 
     /// Tells of a candidate that is none of the static voters.
-    pub(super) fn warn_of_stranger(&self, id: BrokerId) {
+    pub(super) fn warn_of_unknown_candidate(&self, id: BrokerId) {
         if self.quorum.borrow().is_stranger(id)
-            && self.others.stranger.replace(Some(id)) != Some(id)
+            && self.follower_state.stranger.replace(Some(id)) != Some(id)
         {
             tracing::warn!(
                 controller = id.0,

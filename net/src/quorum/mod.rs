@@ -22,12 +22,12 @@ pub(crate) mod format;
 mod leader_address;
 mod log;
 mod members;
-mod moved;
 mod open;
+mod progress;
 pub(crate) mod replay;
+mod rpc;
 pub(crate) mod serve;
 mod snapshots;
-mod speak;
 mod state;
 mod synced_end;
 mod uncommitted;
@@ -48,15 +48,15 @@ use replication::quorum::{
 };
 use replication::record::{self, BatchPlace, ControlRecord};
 
+use self::applied::EffectWaiters;
 pub(crate) use self::applied::Finish;
-use self::applied::Waiting;
 use self::clock::Clock;
 pub(crate) use self::files::{BlankMark, MetaFiles};
-use self::follow::Others;
+use self::follow::FollowerState;
 use self::log::MetaLog;
 pub(crate) use self::log::quorum_config;
-use self::moved::Moved;
 pub(crate) use self::open::classify;
+use self::progress::Progress;
 use self::replay::{Checked, Removed, none_removed};
 use self::snapshots::Snapshots;
 pub(crate) use self::state::QuorumCore;
@@ -71,7 +71,7 @@ use crate::core::deadlines::millis;
 use crate::dirs::Dirs;
 
 /// The replica, on core 0.
-pub(crate) struct Replica {
+pub(crate) struct MetadataReplica {
     pub(crate) core: Rc<QuorumCore>,
     log: MetaLog,
     quorum: RefCell<Quorum>,
@@ -82,8 +82,8 @@ pub(crate) struct Replica {
     uncommitted: Uncommitted,
     snapshots: RefCell<Snapshots>,
     /// Who waits until what is committed is in effect.
-    pub(crate) waiting: Waiting,
-    moved: Moved,
+    pub(crate) waiting: EffectWaiters,
+    progress: Progress,
     /// End of what the image has.
     applied: Cell<Offset>,
     /// Topics that were deleted since the start, until somebody has asked for them.
@@ -94,7 +94,7 @@ pub(crate) struct Replica {
     committed_as_leader: Cell<Option<(LeaderEpoch, Offset)>>,
     clock: Clock,
     /// The controllers that this node follows.
-    others: Others,
+    follower_state: FollowerState,
     /// Requests to other voters on their way.
     sending: Cell<usize>,
     /// Whether the disk says that this voter has no vote yet.
@@ -105,7 +105,7 @@ pub(crate) struct Replica {
     failed: (flume::Sender<BootError>, flume::Receiver<BootError>),
 }
 
-impl Replica {
+impl MetadataReplica {
     /// Opens and replays the log, and takes the lead. Also returns the topics that the log removes,
     /// and what wakes whoever puts commits into effect.
     pub(crate) async fn start(
@@ -146,7 +146,7 @@ impl Replica {
             false => (replayed.committed, newest, 0),
         };
         let snapshots = Snapshots::new(&core.node.config, now, newest, bytes);
-        let (waiting, wanted) = Waiting::new();
+        let (waiting, wanted) = EffectWaiters::new();
         let replica = Rc::new(Self {
             core: Rc::clone(core),
             log,
@@ -156,13 +156,13 @@ impl Replica {
             uncommitted: Uncommitted::default(),
             snapshots: RefCell::new(snapshots),
             waiting,
-            moved: Moved::default(),
+            progress: Progress::default(),
             applied: Cell::new(applied),
             removed: RefCell::new(Some(none_removed())),
             leads: Cell::default(),
             committed_as_leader: Cell::default(),
             clock: Clock::default(),
-            others: Others::default(),
+            follower_state: FollowerState::default(),
             sending: Cell::default(),
             is_marked_blank: Cell::new(replayed.quorum.was_blank || replayed.quorum.loss.is_some()),
             is_broken: Cell::default(),
@@ -233,13 +233,13 @@ impl Replica {
 
     /// Gives the lead up.
     pub(crate) async fn resign(self: &Rc<Self>) {
-        if let Err(reason) = self.tell(Event::Shutdown).await {
+        if let Err(reason) = self.handle_event(Event::Shutdown).await {
             tracing::warn!("could not resign as the quorum's leader in order: {reason}");
         }
         // The others are told, so that one of them stands for election at once.
         let give_up = self.core.rt.now() + FAREWELL;
         while self.sending.get() > 0 && self.core.rt.now() < give_up {
-            self.core.rt.sleep(LOOK_AGAIN).await;
+            self.core.rt.sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -263,40 +263,43 @@ impl Replica {
     /// Resolves when this node leads the quorum, and has everything before in its image.
     pub(crate) async fn elected(&self) {
         loop {
-            let turn = self.moved.turn();
+            let turn = self.progress.turn();
             if self.leads.get().is_some() && self.applied.get() == self.log.end() {
                 return;
             }
-            self.moved.since(turn).await;
+            self.progress.since(turn).await;
         }
     }
 
     /// Resolves when this node does not lead in `epoch` any more.
     pub(crate) async fn deposed(&self, epoch: LeaderEpoch) {
         loop {
-            let turn = self.moved.turn();
+            let turn = self.progress.turn();
             if !self.leads_in(epoch) {
                 return;
             }
-            self.moved.since(turn).await;
+            self.progress.since(turn).await;
         }
     }
 
     /// Closes the log.
     pub(crate) async fn close(&self) -> Result<(), BootError> {
-        self.others.ended.set(true);
-        self.moved.note();
+        self.follower_state.ended.set(true);
+        self.progress.note();
         self.log.close().await
     }
 
     /// The other controller that led the quorum last, and when it was heard last.
     pub(crate) fn last_heard(&self) -> Option<(BrokerId, Duration)> {
-        self.others.heard.get()
+        self.follower_state.heard.get()
     }
 
     /// Tells the quorum what happened, and does what it asks for in its order, before anything else
     /// happens to it: so a vote is on disk before it is answered. The answer, if the event was a request.
-    pub(super) async fn tell(self: &Rc<Self>, event: Event) -> Result<Option<Answer>, String> {
+    pub(super) async fn handle_event(
+        self: &Rc<Self>,
+        event: Event,
+    ) -> Result<Option<Answer>, String> {
         let _turn = self.turn.lock().await;
         let has_resigned = || matches!(self.quorum.borrow().state(), State::Resigned);
         let had_resigned = has_resigned();
@@ -304,7 +307,7 @@ impl Replica {
         let answer = self.execute(effects).await;
         // The fetch loop rests during a resignation. No leader calls a removed voter, so it has to look for one.
         if had_resigned && !has_resigned() {
-            self.moved.note();
+            self.progress.note();
         }
         answer
     }
@@ -323,7 +326,7 @@ impl Replica {
     /// After an effect has failed, the quorum's state is ahead of the disk: it may hold a vote that was never
     /// synced, or a lead whose first record is missing. So a node among others stops, and they go on without it.
     async fn execute(self: &Rc<Self>, effects: Vec<Effect>) -> Result<Option<Answer>, String> {
-        self.check_whole()?;
+        self.check_intact()?;
         let outcome = self.execute_in_order(effects).await;
         if let Err(reason) = &outcome
             && !self.is_alone()
@@ -333,7 +336,7 @@ impl Replica {
         outcome
     }
 
-    fn check_whole(&self) -> Result<(), String> {
+    fn check_intact(&self) -> Result<(), String> {
         match self.is_broken.get() {
             true => Err("this node stops, because it could not write the metadata".to_owned()),
             false => Ok(()),
@@ -347,7 +350,7 @@ impl Replica {
         let mut effects = VecDeque::from(effects);
         let mut answered = None;
         while let Some(effect) = effects.pop_front() {
-            self.check_whole()?;
+            self.check_intact()?;
             match effect {
                 Effect::Persist { .. } if self.core.rt.planted(Plant::ForgottenVotes) => {}
                 Effect::Persist { state, version } => {
@@ -371,10 +374,10 @@ impl Replica {
                 }
                 Effect::Follow { epoch, .. } => {
                     self.log.follow(epoch).await;
-                    self.moved.note();
+                    self.progress.note();
                 }
                 // The follower asks whoever knows one.
-                Effect::FindLeader => self.moved.note(),
+                Effect::FindLeader => self.progress.note(),
                 Effect::Send { to, request } => self.send(to, request),
                 Effect::Answer { answer, .. } => answered = Some(answer),
                 Effect::SetTimer { timer, at } => self.clock.set(timer, at),
@@ -416,7 +419,7 @@ impl Replica {
         let bytes = batch.len();
         let appended = self.log.append(batch).await?;
         if !self.is_alone() {
-            self.moved.note();
+            self.progress.note();
         }
         let end = appended.last.plus(1);
         self.log.durable(epoch).await?;
@@ -433,7 +436,7 @@ impl Replica {
             // What becomes of it is read from the log.
             self.uncommitted.clear();
         }
-        self.moved.note();
+        self.progress.note();
     }
 
     fn note_committed(&self) {
@@ -480,7 +483,7 @@ fn options(core: &Core) -> QuorumOptions {
 }
 
 /// Lets the log roll and index its segments, for ever.
-async fn housekeep(replica: Rc<Replica>) {
+async fn housekeep(replica: Rc<MetadataReplica>) {
     loop {
         replica.core.rt.sleep(HOUSEKEEPING).await;
         if replica.core.is_draining() {
@@ -499,7 +502,7 @@ pub(crate) fn monotonic(core: &Core) -> Duration {
 
 /// How long a leader that stops waits for the others to hear of it.
 const FAREWELL: Duration = Duration::from_millis(500);
-const LOOK_AGAIN: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 const HOUSEKEEPING: Duration = Duration::from_secs(300);
 
 #[cfg(test)]

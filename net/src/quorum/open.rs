@@ -86,7 +86,7 @@ impl Opening<'_> {
     }
 
     async fn among_others(&mut self, checked: Checked) -> Result<Opened, BootError> {
-        let what = match self.open_if_whole(checked).await {
+        let what = match self.open_if_intact(checked).await {
             Err(BootError::DamagedMetadata(what)) => what,
             outcome => return outcome,
         };
@@ -98,7 +98,7 @@ impl Opening<'_> {
         Ok((partition, replayed))
     }
 
-    async fn open_if_whole(&self, checked: Checked) -> Result<Opened, BootError> {
+    async fn open_if_intact(&self, checked: Checked) -> Result<Opened, BootError> {
         let files = &self.files;
         let lacks_votes = damage::lacks_votes(files, self.is_controller).await?;
         self.check_presence().await?;

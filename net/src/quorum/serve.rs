@@ -13,13 +13,13 @@ use replication::fact::{Fact, MetadataFetch};
 use replication::quorum::{Answer, Event, Fault, Known, Request, RequestId, SnapshotId};
 use wire::error_code::ErrorCode;
 
+use super::MetadataReplica;
 use super::QuorumCore;
-use super::Replica;
 use super::leader_address::LeaderAddress;
 use crate::boot_error::BootError;
 use crate::calls::quorum::{
-    AskVoter, AwaitMetadataLog, KnownLeader, MetadataFound, MetadataLogRead, NameLeader,
-    ReadMetadataLog, ReadSnapshot, SnapshotRead, VoterAnswer,
+    AwaitMetadataLog, DescribeLeader, KnownLeader, MetadataFound, MetadataLogRead, ReadMetadataLog,
+    ReadSnapshot, SnapshotRead, VoterRequest, VoterResponse,
 };
 use crate::core::Serve;
 use crate::peer::Endpoint;
@@ -34,21 +34,21 @@ impl Serve<QuorumCore> for ReadMetadataLog {
 impl Serve<QuorumCore> for AwaitMetadataLog {
     async fn serve(core: Rc<QuorumCore>, Self(turn): Self) {
         if let Some(replica) = core.replica.get() {
-            replica.moved.since(turn).await;
+            replica.progress.since(turn).await;
         }
     }
 }
 
-impl Serve<QuorumCore> for AskVoter {
+impl Serve<QuorumCore> for VoterRequest {
     async fn serve(
         core: Rc<QuorumCore>,
         Self { request, listener, leader_endpoints }: Self,
-    ) -> VoterAnswer {
+    ) -> VoterResponse {
         let replica = core.replica.get()?;
         let mut candidate = None;
         match &request {
             Request::Vote(asked) => {
-                replica.warn_of_stranger(asked.candidate.id);
+                replica.warn_of_unknown_candidate(asked.candidate.id);
                 candidate = Some(asked.candidate.id);
             }
             &Request::BeginEpoch { leader, epoch, .. } => {
@@ -71,7 +71,7 @@ impl Serve<QuorumCore> for AskVoter {
     }
 }
 
-impl Serve<QuorumCore> for NameLeader {
+impl Serve<QuorumCore> for DescribeLeader {
     async fn serve(core: Rc<QuorumCore>, Self { listener }: Self) -> Option<KnownLeader> {
         Some(core.replica.get()?.known_leader(&listener, None))
     }
@@ -90,7 +90,7 @@ impl Serve<QuorumCore> for ReadSnapshot {
     }
 }
 
-impl Replica {
+impl MetadataReplica {
     /// The leader of the quorum, if this node knows one.
     pub(crate) fn leader(&self) -> Option<BrokerId> {
         self.quorum.borrow().leader()
@@ -133,7 +133,7 @@ impl Replica {
     }
 
     async fn read_for(self: &Rc<Self>, asked: &ReadMetadataLog) -> MetadataLogRead {
-        let turn = self.moved.turn();
+        let turn = self.progress.turn();
         let found = self.find(asked).await;
         // The lead may have ended during the read. A Kafka node stops at a success that names no leader.
         let found = self.check_fetch(asked.epoch).and(found);
@@ -278,7 +278,7 @@ impl Replica {
     }
 
     pub(super) async fn note(self: &Rc<Self>, event: Event) -> Option<Answer> {
-        let told = self.tell(event).await;
+        let told = self.handle_event(event).await;
         told.inspect_err(|reason| tracing::error!("the metadata quorum: {reason}")).ok()?
     }
 }

@@ -8,7 +8,7 @@ use engine::ids::Offset;
 use replication::quorum::retention::{self, RetentionPolicy};
 use replication::quorum::snapshot::{self, SinceSnapshot, SnapshotId, SnapshotPolicy};
 
-use super::{Replica, monotonic};
+use super::{MetadataReplica, monotonic};
 
 /// Committed batches since the newest snapshot.
 #[derive(Debug)]
@@ -45,7 +45,7 @@ impl Snapshots {
     }
 }
 
-impl Replica {
+impl MetadataReplica {
     /// Writes a snapshot of everything committed if it is time for one. A failure is told, and
     /// tried again when as much has come again: the log still has it all.
     pub(crate) async fn snapshot_if_due(&self) {

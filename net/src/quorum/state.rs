@@ -3,7 +3,7 @@
 use std::ops::Deref;
 use std::rc::Rc;
 
-use super::Replica;
+use super::MetadataReplica;
 use crate::core::{Core, Floor, Role};
 use crate::peer::PeerCore;
 
@@ -12,7 +12,7 @@ pub(crate) struct QuorumCore {
     base: Rc<Core>,
     pub(crate) peers: Rc<PeerCore>,
     /// Only core 0 has it.
-    pub(crate) replica: Role<Replica>,
+    pub(crate) replica: Role<MetadataReplica>,
 }
 
 impl QuorumCore {

@@ -8,9 +8,9 @@ use wire::primitives::Uuid;
 use crate::testing::{Client, Whole};
 
 /// Code, id and name of a topic.
-type Told = (ErrorCode, Uuid, Option<String>);
+type FetchResult = (ErrorCode, Uuid, Option<String>);
 
-async fn metadata(client: &mut Client, topic_id: Uuid, name: Option<&str>) -> Told {
+async fn metadata(client: &mut Client, topic_id: Uuid, name: Option<&str>) -> FetchResult {
     let topic = MetadataRequestTopic { topic_id, name };
     let request = MetadataRequest {
         topics: Some(vec![topic].into()),

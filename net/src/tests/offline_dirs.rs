@@ -66,7 +66,7 @@ fn the_partitions_of_an_unusable_directory_are_offline_until_it_is_back() {
         let offline = node.run(|rt, addr| async move {
             let mut client = Client::connect(&rt, addr).await;
             assert_eq!(client.create("u", 4, &[]).await, ErrorCode::NONE);
-            super::lost::offline_partitions(&mut client).await
+            super::missing_partitions::offline_partitions(&mut client).await
         });
         assert_eq!(offline, on_b);
         assert_eq!(append(&node, "u"), [Some(0); 4]);

@@ -145,7 +145,7 @@ pub(super) struct Replica {
 
 /// What a leader answers: code, high watermark, bytes of records, diverging epoch and its end.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Told(ErrorCode, i64, usize, (i32, i64));
+pub(super) struct FetchResult(ErrorCode, i64, usize, (i32, i64));
 
 impl Replica {
     fn request(&self, from: i64, last_epoch: i32, wait_ms: i32) -> FetchRequest<'static> {
@@ -171,11 +171,11 @@ impl Replica {
         }
     }
 
-    pub(super) async fn fetch(&mut self, from: i64, last_epoch: i32) -> Told {
+    pub(super) async fn fetch(&mut self, from: i64, last_epoch: i32) -> FetchResult {
         self.fetch_within(from, last_epoch, 0).await
     }
 
-    async fn fetch_within(&mut self, from: i64, last_epoch: i32, wait_ms: i32) -> Told {
+    async fn fetch_within(&mut self, from: i64, last_epoch: i32, wait_ms: i32) -> FetchResult {
         let request = self.request(from, last_epoch, wait_ms);
         let told = self.client.ask(ApiKey::Fetch, 17, &request, |cur| {
             let response = FetchResponse::decode(cur, 17).expect("a response");
@@ -183,7 +183,7 @@ impl Replica {
             let data = topic.partitions.first().expect("one partition");
             let Some(Records::Inline(bytes)) = data.records else { panic!("records come inline") };
             let end = (data.diverging_epoch.epoch, data.diverging_epoch.end_offset);
-            Told(ErrorCode(data.error_code), data.high_watermark, bytes.len(), end)
+            FetchResult(ErrorCode(data.error_code), data.high_watermark, bytes.len(), end)
         });
         told.await.expect("answered")
     }
@@ -222,17 +222,17 @@ fn a_record_is_acknowledged_when_the_replica_asks_for_the_next() {
         let mut client = Client::connect(&rt, addr).await;
         assert_eq!(in_sync(&mut client).await, (vec![1, 2], 1));
         let mut replica = replica(&rt, addr, epoch, topic).await;
-        assert_eq!(replica.fetch(0, -1).await, Told(ErrorCode::NONE, 0, 0, (-1, -1)));
+        assert_eq!(replica.fetch(0, -1).await, FetchResult(ErrorCode::NONE, 0, 0, (-1, -1)));
         let producing = rt.spawn("produce", async move {
             let produced = produce(&mut client, "t", 0, &["a"]).await;
             (produced, client)
         });
-        let Told(code, high_watermark, bytes, _) = replica.fetch_within(0, -1, 5_000).await;
+        let FetchResult(code, high_watermark, bytes, _) = replica.fetch_within(0, -1, 5_000).await;
         assert_eq!((code, high_watermark), (ErrorCode::NONE, 0));
         assert!(bytes > 0, "a replica reads what is not acknowledged");
         rt.sleep(Duration::from_secs(2)).await;
         let now = rt.now();
-        let Told(_, high_watermark, ..) = replica.fetch(1, 0).await;
+        let FetchResult(_, high_watermark, ..) = replica.fetch(1, 0).await;
         assert_eq!(high_watermark, 1);
         let (produced, _) = producing.await.expect("answered");
         assert_eq!(produced, (ErrorCode::NONE, 0));
@@ -306,7 +306,7 @@ fn who_is_no_replica_or_has_other_records_is_told() {
     let (node, epoch, topic) = led_here(2, &[], &[]);
     node.run(|rt, addr| async move {
         let mut replica = replica(&rt, addr, epoch, topic).await;
-        let code = |told: Told| told.0;
+        let code = |told: FetchResult| told.0;
         replica.id = 3;
         assert_eq!(code(replica.fetch(0, -1).await), ErrorCode::UNKNOWN_LEADER_EPOCH);
         (replica.id, replica.epoch) = (2, epoch - 1);
@@ -314,7 +314,7 @@ fn who_is_no_replica_or_has_other_records_is_told() {
         replica.epoch = epoch;
         assert_eq!(code(replica.fetch(5, -1).await), ErrorCode::OFFSET_OUT_OF_RANGE);
         // It has five records of the epoch, of which the leader has none.
-        assert_eq!(replica.fetch(5, 0).await, Told(ErrorCode::NONE, 0, 0, (0, 0)));
+        assert_eq!(replica.fetch(5, 0).await, FetchResult(ErrorCode::NONE, 0, 0, (0, 0)));
     });
 }
 
@@ -355,7 +355,7 @@ fn a_replica_that_is_throttled_gets_no_more_than_its_rate_until_it_is_in_sync() 
         rt.spawn("produce", async move { produce(&mut producer, "t", 0, &["a"]).await }).detach();
         rt.sleep(Duration::from_secs(5)).await;
         assert_eq!(in_sync(&mut client).await, (vec![1], 1));
-        let Told(_, _, bytes, _) = replica.fetch(0, -1).await;
+        let FetchResult(_, _, bytes, _) = replica.fetch(0, -1).await;
         assert!(bytes > 60, "{bytes} bytes take over three seconds, of which one is let through");
         assert_eq!(replica.fetch(0, -1).await.2, 0);
         rt.sleep(Duration::from_secs(5)).await;

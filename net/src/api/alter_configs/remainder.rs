@@ -15,7 +15,7 @@ use wire::writer::Writer;
 use super::Altered;
 use crate::api::Cx;
 use crate::api::forward::send;
-use crate::conn::reply::Refusal;
+use crate::conn::reply::RequestError;
 use crate::error_codes::Failure;
 
 /// What the controller made of the resources; none if this node has become the active controller meanwhile.
@@ -23,11 +23,11 @@ pub(super) async fn forward(
     cx: &Cx,
     resources: &[AlterResource],
     validate_only: bool,
-) -> Result<Option<Vec<Altered>>, Refusal> {
-    let body = encode(cx, resources, validate_only).map_err(Refusal::Unanswerable)?;
+) -> Result<Option<Vec<Altered>>, RequestError> {
+    let body = encode(cx, resources, validate_only).map_err(RequestError::Unencodable)?;
     let Some(response) = send(cx, &body).await? else { return Ok(None) };
     decode(cx, &response).map(Some).map_err(|error| {
-        Refusal::NotForwarded(format!("the controller's response is malformed: {error}"))
+        RequestError::NotForwarded(format!("the controller's response is malformed: {error}"))
     })
 }
 

@@ -24,10 +24,10 @@
 //! moves the high watermark, and lets it join the in-sync set (`broker::replicas`). Its answers have memory
 //! of their own.
 
-mod answer;
 mod owner;
 mod plan;
 mod quorum;
+mod response;
 pub(crate) mod session;
 mod wait;
 
@@ -53,7 +53,7 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
             let (found, memory) = plan.fetch(cx).await;
             plan.answer(cx, found, memory).await
         }
-        Err(code) => answer::refusal(cx, code),
+        Err(code) => response::error_response(cx, code),
     }
 }
 
@@ -65,7 +65,7 @@ impl Plan {
         loop {
             let over = cx.core.rt.now() >= deadline || cx.is_hurried();
             let charge = self.pinned(cx).try_acquire(self.max_bytes);
-            let found = self.look(cx, over, charge.as_ref().map(Ticket::bytes)).await;
+            let found = self.locate(cx, over, charge.as_ref().map(Ticket::bytes)).await;
             if over || self.is_enough(&found) {
                 return self.read(cx, found, charge).await;
             }

@@ -32,7 +32,7 @@ impl Serve<ApiCore> for FetchCall {
         };
         let has_to_wait = !throttle.wait(now).is_zero();
         let waits = |part: &FetchPart| {
-            has_to_wait && is_named(part) && !core.broker.in_sync.has_member(part.key, replica.id)
+            has_to_wait && is_named(part) && !core.broker.isr.has_member(part.key, replica.id)
         };
         let parts = call.parts.clone();
         let found = serve(&core, call, waits).await;
@@ -46,7 +46,7 @@ impl Serve<ApiCore> for FetchCall {
 /// Looks, and reads where that is asked for. Partitions for which `waits` holds have nothing now.
 async fn serve(core: &Rc<ApiCore>, call: FetchCall, waits: impl Fn(&FetchPart) -> bool) -> Fetched {
     let look = |part: &FetchPart| {
-        let mut found = look(core, part, &call)?;
+        let mut found = locate_and_track_follower(core, part, &call)?;
         if waits(part) {
             found.available = 0;
         }
@@ -90,7 +90,11 @@ async fn serve(core: &Rc<ApiCore>, call: FetchCall, waits: impl Fn(&FetchPart) -
 }
 
 /// Looks up the available records without any I/O.
-fn look(core: &ApiCore, part: &FetchPart, call: &FetchCall) -> Result<Found, ErrorCode> {
+fn locate_and_track_follower(
+    core: &ApiCore,
+    part: &FetchPart,
+    call: &FetchCall,
+) -> Result<Found, ErrorCode> {
     let access = Access {
         current_epoch: compared(core, part.want.epoch),
         read_epoch: part.want.last_epoch,
@@ -100,7 +104,7 @@ fn look(core: &ApiCore, part: &FetchPart, call: &FetchCall) -> Result<Found, Err
     let partition = leadership::open(&core.broker, part.key, access)?;
     let replica = call.replica.map(|replica| (replica, core.image()));
     if let Some((replica, image)) = &replica
-        && !core.broker.in_sync.knows(part, *replica, image)
+        && !core.broker.isr.knows(part, *replica, image)
     {
         return Err(match part.want.epoch {
             LeaderEpoch::NONE => ErrorCode::NOT_LEADER_OR_FOLLOWER,
@@ -117,7 +121,7 @@ fn look(core: &ApiCore, part: &FetchPart, call: &FetchCall) -> Result<Found, Err
         }
     }
     if let Some((replica, image)) = replica.filter(|(replica, _)| replica.is_news) {
-        core.broker.in_sync.fetched(&core.broker, part, replica, &partition, &image);
+        core.broker.isr.fetched(&core.broker, part, replica, &partition, &image);
         found.offsets = Some(partition.offsets());
     }
     if call.from_followers && !partition.is_leader() && part.want.from > partition.offsets().log_end
@@ -126,8 +130,8 @@ fn look(core: &ApiCore, part: &FetchPart, call: &FetchCall) -> Result<Found, Err
         return Err(ErrorCode::OFFSET_NOT_AVAILABLE);
     }
     if let Some(rack) = &call.rack {
-        found.nearer = core.broker.in_sync.nearer(core, part, rack);
-        if found.nearer.is_some() {
+        found.preferred_read_replica = core.broker.isr.preferred_read_replica(core, part, rack);
+        if found.preferred_read_replica.is_some() {
             return Ok(found);
         }
     }
@@ -153,13 +157,13 @@ fn read(core: &Core, outcome: Result<ReadResult, ReadError>) -> Result<Found, Er
             offsets: Some(read.offsets),
             aborted: read.aborted,
             diverging: None,
-            nearer: None,
+            preferred_read_replica: None,
         }),
         Err(error) => {
             if let ReadError::Log(error) = &error
-                && let Some(unsaid) = core.log_limits.storage.pass(core.rt.now())
+                && let Some(suppressed) = core.log_limits.storage.pass(core.rt.now())
             {
-                tracing::error!(unsaid, "read refused: {error}");
+                tracing::error!(suppressed, "read refused: {error}");
             }
             Err(error.code())
         }

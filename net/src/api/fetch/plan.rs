@@ -21,10 +21,12 @@ use crate::calls::Parts;
 use crate::calls::fetch::{
     FetchCall, FetchLimits, FetchPart, FetchStep, Fetched, FetchingReplica, Found, Grant, Want,
 };
-use crate::calls::sessions::{Asked, Resumed, Resuming, SessionAnswer, SessionCall, TopicRef};
+use crate::calls::sessions::{
+    RequestedPartition, Resumed, Resuming, SessionCall, SessionResponse, TopicRef,
+};
 use crate::conn::budget::{PRESSED_BYTES, Pinned, Ticket};
 use crate::conn::read::Frame;
-use crate::conn::reply::Refusal;
+use crate::conn::reply::RequestError;
 use crate::error_codes::Coded;
 
 /// The parts of a request that outlive its buffer.
@@ -32,7 +34,7 @@ pub(super) struct Request {
     session_id: i32,
     session_epoch: i32,
     by_id: bool,
-    asked: Parts<Asked>,
+    asked: Parts<RequestedPartition>,
     forgotten: Vec<(TopicRef, i32)>,
     terms: Terms,
     /// Whether it has a follower's or the debugging replica id, and its principal CLUSTER_ACTION.
@@ -67,7 +69,7 @@ pub(super) struct Plan {
 
 /// One partition of the request, and where it is.
 pub(super) struct Slot {
-    pub(super) asked: Asked,
+    pub(super) asked: RequestedPartition,
     pub(super) place: Result<(CoreId, FetchPart), ErrorCode>,
 }
 
@@ -83,7 +85,7 @@ pub(super) enum SessionUse {
 }
 
 impl Request {
-    pub(super) async fn read(cx: &Cx, frame: &Frame) -> Result<Self, Refusal> {
+    pub(super) async fn read(cx: &Cx, frame: &Frame) -> Result<Self, RequestError> {
         let request: FetchRequest<'_> = cx.decode(frame).await?;
         let size = |bytes: i32| usize::try_from(bytes).unwrap_or(0);
         let (id, epoch) = match cx.version < 15 {
@@ -142,11 +144,11 @@ fn rack(cx: &Cx, replica: Option<FetchingReplica>, rack: &str) -> Option<Arc<str
     (selects && replica.is_none() && !rack.is_empty()).then(|| Arc::from(rack))
 }
 
-fn asked(topics: &List<'_, FetchTopic<'_>>, by_id: bool) -> Parts<Asked> {
+fn asked(topics: &List<'_, FetchTopic<'_>>, by_id: bool) -> Parts<RequestedPartition> {
     let mut asked = Parts::new();
     for topic in topics {
         let named = topic_ref(topic.topic, topic.topic_id, by_id);
-        asked.extend(topic.partitions.iter().map(|partition| Asked {
+        asked.extend(topic.partitions.iter().map(|partition| RequestedPartition {
             topic: named.clone(),
             partition: partition.partition,
             want: Want {
@@ -191,7 +193,7 @@ impl Plan {
                 let id = session_id;
                 let resuming = Resuming { id, epoch, by_id, changed: asked.into_vec(), forgotten };
                 match session::ask(&cx.core, id, SessionCall::Resume(resuming)).await {
-                    Ok(SessionAnswer::Resumed(Resumed::Goes(asked))) => {
+                    Ok(SessionResponse::Resumed(Resumed::Goes(asked))) => {
                         // The session names what the request does not.
                         cx.claim(asked.len()).await;
                         (asked.into(), SessionUse::Goes { id, epoch })
@@ -227,7 +229,7 @@ impl Plan {
     /// Looks up the available records. Reads them as well if one core has all partitions and
     /// `min_bytes`, or if there is no time to wait for more. `may_read` is the limit, if reading is
     /// allowed.
-    pub(super) async fn look(&self, cx: &Cx, over: bool, may_read: Option<usize>) -> Fetched {
+    pub(super) async fn locate(&self, cx: &Cx, over: bool, may_read: Option<usize>) -> Fetched {
         let min_bytes = if over { 0 } else { self.min_bytes };
         let mut scatter = Scatter::new();
         for (slot, core, part) in self.parts() {
@@ -336,7 +338,12 @@ fn pinned(cx: &Cx, replica: Option<FetchingReplica>) -> &Pinned {
 
 /// Finds the partitions. A consumer has to be allowed to read each topic; a replica, which sees more than
 /// consumers do and moves the high watermark, to act for the cluster. Either will do for the debugging id.
-fn slots(cx: &Cx, asked: Parts<Asked>, is_replica: bool, is_node: bool) -> Parts<Slot> {
+fn slots(
+    cx: &Cx,
+    asked: Parts<RequestedPartition>,
+    is_replica: bool,
+    is_node: bool,
+) -> Parts<Slot> {
     let mut last: Option<(TopicRef, Result<_, ErrorCode>)> = None;
     let slots = asked.into_iter().map(|asked| {
         let id = match &last {

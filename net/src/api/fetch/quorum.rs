@@ -16,7 +16,7 @@ use wire::msg::fetch::{
 };
 use wire::primitives::{self, Uuid};
 
-use super::answer::refusal;
+use super::response::error_response;
 use crate::api::Cx;
 use crate::calls::quorum::{AwaitMetadataLog, MetadataFound, MetadataLogRead, ReadMetadataLog};
 use crate::conn::read::Frame;
@@ -24,7 +24,7 @@ use crate::conn::reply::{Records, Reply};
 use crate::controller::link::CONTROLLER;
 
 /// What a replica asks for.
-struct Asked {
+struct ReplicaFetch {
     read: ReadMetadataLog,
     /// What it knows to be committed.
     high_watermark: Offset,
@@ -38,7 +38,7 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
     };
     let asked = match asked(cx, &request) {
         Ok(asked) => asked,
-        Err(code) => return refusal(cx, code),
+        Err(code) => return error_response(cx, code),
     };
     drop(request);
     drop(frame);
@@ -47,10 +47,10 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
         let over = cx.core.rt.now() >= deadline || cx.is_hurried();
         let Ok(Some(read)) = cx.call(CONTROLLER, asked.read.clone()).await else {
             // The node starts or stops.
-            return refusal(cx, ErrorCode::BROKER_NOT_AVAILABLE);
+            return error_response(cx, ErrorCode::BROKER_NOT_AVAILABLE);
         };
         if over || is_news(&read, asked.high_watermark) {
-            return answer(cx, read);
+            return build_response(cx, read);
         }
         let news = pin!(cx.call(CONTROLLER, AwaitMetadataLog(read.turn)));
         let over = select(Box::pin(cx.hurried()), cx.core.rt.sleep_until(deadline));
@@ -58,7 +58,7 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
     }
 }
 
-fn asked(cx: &Cx, request: &FetchRequest<'_>) -> Result<Asked, ErrorCode> {
+fn asked(cx: &Cx, request: &FetchRequest<'_>) -> Result<ReplicaFetch, ErrorCode> {
     if request.cluster_id.is_some_and(|id| id != cx.core.node.cluster_id) {
         return Err(ErrorCode::INCONSISTENT_CLUSTER_ID);
     }
@@ -78,7 +78,7 @@ fn asked(cx: &Cx, request: &FetchRequest<'_>) -> Result<Asked, ErrorCode> {
     // The limit for the partition is 0 in what Kafka's replicas send.
     let max_bytes = usize::try_from(request.max_bytes).unwrap_or(0).clamp(1, BYTES_MAX);
     let max_wait = u64::try_from(request.max_wait_ms).unwrap_or(0);
-    Ok(Asked {
+    Ok(ReplicaFetch {
         read: ReadMetadataLog {
             replica: (id >= 0).then_some(key),
             epoch: LeaderEpoch(asked.current_leader_epoch),
@@ -102,7 +102,7 @@ fn is_news(read: &MetadataLogRead, known: Offset) -> bool {
     }
 }
 
-fn answer(cx: &Cx, read: MetadataLogRead) -> Reply {
+fn build_response(cx: &Cx, read: MetadataLogRead) -> Reply {
     let MetadataLogRead { leader, high_watermark, log_start, found, .. } = read;
     let mut records = Records::default();
     let mut partition = PartitionData {

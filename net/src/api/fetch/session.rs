@@ -12,7 +12,7 @@ use std::rc::Rc;
 use engine::ids::CoreId;
 
 use crate::api::ApiCore;
-use crate::calls::sessions::{SessionAnswer, SessionCall, SessionError, SessionOutcome};
+use crate::calls::sessions::{SessionCall, SessionError, SessionOutcome, SessionResponse};
 use crate::core::Floor;
 use crate::core::Serve;
 
@@ -31,11 +31,11 @@ impl Serve<ApiCore> for SessionCall {
         match call {
             Self::Close(id) => {
                 sessions.close(id);
-                Ok(SessionAnswer::Closed)
+                Ok(SessionResponse::Closed)
             }
-            Self::Resume(resuming) => sessions.resume(now, resuming).map(SessionAnswer::Resumed),
+            Self::Resume(resuming) => sessions.resume(now, resuming).map(SessionResponse::Resumed),
             Self::Settle { id, epoch, said } => {
-                sessions.settle(id, epoch, &said).map(SessionAnswer::Settled)
+                sessions.settle(id, epoch, &said).map(SessionResponse::Settled)
             }
         }
     }

@@ -16,7 +16,7 @@ use wire::error_code::ErrorCode;
 
 use super::Begun;
 use crate::api::ApiCore;
-use crate::calls::produce::{ProduceRefusal, Produced};
+use crate::calls::produce::{ProduceRejection, Produced};
 use crate::calls::{Failure, Parts};
 
 /// Waits until each append is committed in the epoch in which it was made, or has failed.
@@ -41,12 +41,12 @@ pub(super) async fn wait(core: &ApiCore, appends: Parts<Begun>, timeout: Duratio
             outcomes.extend(Box::pin(watch_all(core, rest, deadline)).await);
             break;
         };
-        outcomes.push(acked.map(|()| appended).map_err(|error| Failure::told(&error).into()));
+        outcomes.push(acked.map(|()| appended).map_err(|error| Failure::from_error(&error).into()));
     }
     outcomes
 }
 
-type Outcome = Result<Appended, ProduceRefusal>;
+type Outcome = Result<Appended, ProduceRejection>;
 
 async fn watch_all(core: &ApiCore, appends: Vec<Begun>, deadline: Instant) -> Vec<Outcome> {
     let waits = appends.into_iter().map(|append| watch(core, append, deadline));
@@ -70,12 +70,12 @@ async fn watch(core: &ApiCore, append: Begun, deadline: Instant) -> Outcome {
     loop {
         let timer = core.deadlines.at(deadline.min(core.rt.now() + CHECK_INTERVAL));
         if let Either::Left((acked, _)) = select(&mut acked, timer).await {
-            return acked.map(|()| appended).map_err(|error| Failure::told(&error).into());
+            return acked.map(|()| appended).map_err(|error| Failure::from_error(&error).into());
         }
         if core.rt.now() >= deadline {
             return Err(Failure::bare(ErrorCode::REQUEST_TIMED_OUT).into());
         }
-        if core.broker.in_sync.is_cut_off(core, key) {
+        if core.broker.isr.is_cut_off(core, key) {
             return Err(Failure::bare(ErrorCode::NOT_LEADER_OR_FOLLOWER).into());
         }
     }

@@ -93,14 +93,14 @@ async fn check(
     for (at, slot) in slots.into_iter().enumerate() {
         let told = told.as_ref().map_err(|code| *code).and_then(|told| told[at]);
         if let Err(code) = told {
-            checks[slot] = Err(Failure::bare(as_told(code, txn.protocol)));
+            checks[slot] = Err(Failure::bare(producer_error_code(code, txn.protocol)));
         }
     }
     checks
 }
 
 /// What a producer is told: it knows no coordinators in answers about partitions.
-fn as_told(code: ErrorCode, protocol: Protocol) -> ErrorCode {
+fn producer_error_code(code: ErrorCode, protocol: Protocol) -> ErrorCode {
     match code {
         ErrorCode::COORDINATOR_LOAD_IN_PROGRESS
         | ErrorCode::COORDINATOR_NOT_AVAILABLE

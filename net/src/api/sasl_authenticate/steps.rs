@@ -7,7 +7,7 @@ use security::oauth::{Bearer, Claims, OAuthError};
 use security::plain::{Credentials, PlainError};
 use security::scram::{Challenge, ClientFirst, Credential, Hash, ScramError};
 
-use super::{Failed, Known, Step};
+use super::{Authenticated, Failed, Step};
 use crate::api::Cx;
 use crate::api::tokens::principal;
 use crate::calls::login::{Delegated, Exchange};
@@ -31,10 +31,10 @@ pub(super) async fn step(
             let failed = |error: ScramError| Failed::new(user.clone(), mechanism, &error);
             let message = challenge.answer(message).map_err(failed)?;
             let known = match token {
-                None => Known { user, mechanism, rest: None, by_token: false },
+                None => Authenticated { user, mechanism, rest: None, by_token: false },
                 Some(token) => {
                     let rest = rest(token.expires_ms, cx.core.rt.wall_ms());
-                    Known { user: token.owner, mechanism, rest: Some(rest), by_token: true }
+                    Authenticated { user: token.owner, mechanism, rest: Some(rest), by_token: true }
                 }
             };
             Ok(Step::Done { known, message })
@@ -68,7 +68,7 @@ fn bearer(cx: &Cx, logins: &Logins, mechanism: Mechanism, message: &[u8]) -> Res
     match bearer.check(&keys.current(), &claims, now_ms / 1000) {
         Ok(proven) => {
             let rest = Some(rest(proven.until_s.saturating_mul(1000), now_ms));
-            let known = Known { user: proven.user, mechanism, rest, by_token: false };
+            let known = Authenticated { user: proven.user, mechanism, rest, by_token: false };
             Ok(Step::Done { known, message: Vec::new() })
         }
         Err(error) => {
@@ -87,7 +87,7 @@ fn plain(logins: &Logins, mechanism: Mechanism, message: &[u8]) -> Result<Step, 
     let user = credentials.user;
     let password = logins.users.get(user).map(|password| password.reveal());
     credentials.check(password).map_err(|error| failed(user, error))?;
-    let known = Known { user: user.to_owned(), mechanism, rest: None, by_token: false };
+    let known = Authenticated { user: user.to_owned(), mechanism, rest: None, by_token: false };
     Ok(Step::Done { known, message: Vec::new() })
 }
 

@@ -112,7 +112,8 @@ async fn attempt(
     let remaining = partition.damaged_ranges();
     if !found.is_empty() && remaining.is_empty() && replicas.bytes() > 0 {
         let ms = u64::try_from(now.since(repair.began).as_millis()).unwrap_or(u64::MAX);
-        let (offsets, bytes, brokers) = (in_words(&found), replicas.bytes(), replicas.sources());
+        let (offsets, bytes, brokers) =
+            (format_ranges(&found), replicas.bytes(), replicas.sources());
         let partition = &*name;
         tracing::warn!(
             partition,
@@ -157,20 +158,20 @@ fn log_beyond_repair(partition: &Partition, ranges: &[Range<Offset>], replicas: 
         "offsets {} are damaged and not served, and {}. Start the missing brokers, or stop this one and \
          restore the segment from a backup, or give the records up with `odradek scrub {topic} --partition \
          {index} --discard-damaged`",
-        in_words(ranges),
+        format_ranges(ranges),
         replicas.why_not()
     );
 }
 
 fn log_discarded(partition: &Partition, ranges: &[Range<Offset>]) {
     if !ranges.is_empty() {
-        let (partition, offsets) = (&*partition.name(), in_words(ranges));
+        let (partition, offsets) = (&*partition.name(), format_ranges(ranges));
         tracing::error!(partition, offsets, "gave up damaged records as an operator requested");
     }
 }
 
 /// Such as `5 to 9, 20 to 20`.
-fn in_words(ranges: &[Range<Offset>]) -> String {
+fn format_ranges(ranges: &[Range<Offset>]) -> String {
     let shown = ranges.iter().take(RANGES_LOGGED_MAX);
     let mut words: Vec<_> = shown.map(|it| format!("{} to {}", it.start, it.end.0 - 1)).collect();
     words.extend((ranges.len() > RANGES_LOGGED_MAX).then(|| "and more".to_owned()));

@@ -199,7 +199,7 @@ impl<'a> Replicas<'a> {
             core.peers.broker_endpoint(replica.id).filter(|_| is_unfenced).ok_or("is down")?;
         let options = ChannelOptions {
             client_id: format!("broker-{}-repair-{}", core.node.id.0, core.id().0).into(),
-            answer_bytes_max: usize::try_from(core.node.config.socket_request_max_bytes)
+            response_bytes_max: usize::try_from(core.node.config.socket_request_max_bytes)
                 .unwrap_or(usize::MAX),
             pool: FramePool::new(0),
             way: Arc::clone(&core.node.to_brokers),

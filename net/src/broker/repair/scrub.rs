@@ -29,7 +29,7 @@ async fn by_schedule(core: Rc<BrokerCore>, dir: Rc<LogDir>, throttle: Rc<Throttl
     }
     loop {
         // The first pause lets the logs open, and clients come first.
-        core.rt.sleep(if is_due { AFTER_START } else { LOOK }).await;
+        core.rt.sleep(if is_due { AFTER_START } else { POLL_INTERVAL }).await;
         if core.is_draining() || dir.failure().is_some() {
             return;
         }
@@ -96,4 +96,4 @@ fn rate(core: &Core) -> f64 {
 
 const AFTER_START: Duration = Duration::from_secs(1);
 /// How late a change of the interval is noticed.
-const LOOK: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_secs(10);

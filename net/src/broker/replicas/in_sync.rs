@@ -22,7 +22,7 @@ use crate::core::Core;
 use crate::core::deadlines::millis;
 
 /// The sets of one core, and the changes of them that the controller is to be asked for.
-pub(crate) struct InSyncSets {
+pub(crate) struct IsrTable {
     by_partition: RefCell<Map<PartitionKey, Isr>>,
     pub(super) outbox: RefCell<Outbox>,
     /// Holds one signal at most: something was proposed.
@@ -30,7 +30,7 @@ pub(crate) struct InSyncSets {
     pub(super) to_propose: flume::Receiver<()>,
 }
 
-impl InSyncSets {
+impl IsrTable {
     /// None yet.
     pub(crate) fn new(rt: &Rt) -> Self {
         let (proposed, to_propose) = flume::bounded(1);
@@ -50,7 +50,7 @@ impl InSyncSets {
         let known = self.by_partition.borrow().get(&key).map(Isr::leader_epoch);
         if known == Some(epoch) {
             let event = Event::Published { partition: registered, min_insync };
-            return self.tell(core, key, partition, &core.image(), event);
+            return self.handle_event(core, key, partition, &core.image(), event);
         }
         let is_alone = registered.replicas.len() == 1 && registered.isr.len() == 1;
         let isr = (!is_alone).then(|| {
@@ -109,7 +109,12 @@ impl InSyncSets {
 
     /// A replica in sync that stands in this rack and has what a consumer wants next, if this broker leads
     /// and stands elsewhere.
-    pub(crate) fn nearer(&self, core: &Core, part: &FetchPart, rack: &str) -> Option<BrokerId> {
+    pub(crate) fn preferred_read_replica(
+        &self,
+        core: &Core,
+        part: &FetchPart,
+        rack: &str,
+    ) -> Option<BrokerId> {
         if core.node.config.broker_rack.as_deref() == Some(rack) {
             return None;
         }
@@ -138,7 +143,7 @@ impl InSyncSets {
             synced: Some(part.want.synced).filter(|synced| synced.0 >= 0),
             log_start: part.want.log_start,
         };
-        self.tell(core, part.key, partition, image, Event::Fetched(fetch));
+        self.handle_event(core, part.key, partition, image, Event::Fetched(fetch));
     }
 
     /// Tells every set that time has passed, or that brokers have come or gone.
@@ -148,13 +153,13 @@ impl InSyncSets {
         keys.sort_unstable();
         for key in keys {
             if let Ok(partition) = core.partitions.open(key) {
-                self.tell(core, key, &partition, &image, Event::Tick);
+                self.handle_event(core, key, &partition, &image, Event::Tick);
             }
         }
     }
 
     /// Tells one set what happened, and does what it says.
-    pub(super) fn tell(
+    pub(super) fn handle_event(
         &self,
         core: &BrokerCore,
         key: PartitionKey,
@@ -241,10 +246,10 @@ fn warn_if_unreachable(core: &BrokerCore, isr: &Isr, image: &Image) {
     };
     if let Some((follower, _)) = isr.followers().find(is_silent)
         && let Some(address) = core.peers.broker_endpoint(core.node.id)
-        && let Some(unsaid) = core.log_limits.replicas.pass(core.rt.now())
+        && let Some(suppressed) = core.log_limits.replicas.pass(core.rt.now())
     {
         tracing::warn!(
-            unsaid,
+            suppressed,
             "broker {follower} is alive but has not fetched from this broker, and leaves the ISR; check that \
              it can reach {address}, or correct advertised.listeners here"
         );

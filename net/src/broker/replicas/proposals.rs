@@ -17,7 +17,7 @@ use crate::controller::link::ControllerLink;
 
 /// Looks after the in-sync sets of one core, for ever.
 pub(crate) async fn run(core: Rc<BrokerCore>) {
-    let sets = &core.in_sync;
+    let sets = &core.isr;
     let every = (lag_max(&core) / 2).max(TICK_MIN);
     let mut tick_at = core.rt.now() + every;
     loop {
@@ -29,7 +29,7 @@ pub(crate) async fn run(core: Rc<BrokerCore>) {
         let step = sets.outbox.borrow_mut().next(monotonic(now));
         let wake_at = match step {
             Step::Send(changes) => {
-                ask(&core, changes).await;
+                send(&core, changes).await;
                 continue;
             }
             Step::At(at) => tick_at.min(now + at.saturating_sub(monotonic(now))),
@@ -40,30 +40,33 @@ pub(crate) async fn run(core: Rc<BrokerCore>) {
     }
 }
 
-async fn ask(core: &Rc<BrokerCore>, partitions: Vec<AlterIsr>) {
+async fn send(core: &Rc<BrokerCore>, partitions: Vec<AlterIsr>) {
     let broker = core.node.id;
     let epoch = core.image().brokers().get(broker).map_or(-1, |known| known.epoch);
     let request = AlterPartition { broker, epoch, partitions };
     let outcomes = ControllerLink::of(&core.controller).alter_partition(request).await;
     if let Err(failure) = &outcomes
-        && let Some(unsaid) = core.log_limits.replicas.pass(core.rt.now())
+        && let Some(suppressed) = core.log_limits.replicas.pass(core.rt.now())
     {
-        tracing::warn!(unsaid, "in-sync replicas stay as they are, asked again soon: {failure}");
+        tracing::warn!(
+            suppressed,
+            "in-sync replicas stay as they are, asked again soon: {failure}"
+        );
     }
     let outcomes = outcomes.unwrap_or_default();
-    let asked = core.in_sync.outbox.borrow_mut().answered();
+    let asked = core.isr.outbox.borrow_mut().answered();
     for change in asked {
         let of_it = |outcome: &&AlterIsrOutcome| {
             (outcome.topic, outcome.partition) == (change.topic, change.partition)
         };
-        tell(core, &change, outcomes.iter().find(of_it));
+        apply_outcome(core, &change, outcomes.iter().find(of_it));
     }
 }
 
-fn tell(core: &Rc<BrokerCore>, asked: &AlterIsr, outcome: Option<&AlterIsrOutcome>) {
+fn apply_outcome(core: &Rc<BrokerCore>, asked: &AlterIsr, outcome: Option<&AlterIsrOutcome>) {
     let key = PartitionKey { topic: asked.topic, partition: asked.partition };
     // What an earlier leadership asked for is void.
-    if core.in_sync.leader_epoch(key) != Some(asked.leader_epoch) {
+    if core.isr.leader_epoch(key) != Some(asked.leader_epoch) {
         return;
     }
     let Ok(partition) = core.partitions.open(key) else { return };
@@ -78,7 +81,7 @@ fn tell(core: &Rc<BrokerCore>, asked: &AlterIsr, outcome: Option<&AlterIsrOutcom
         },
     };
     let event = Event::Answered { partition_epoch: asked.partition_epoch, answer };
-    core.in_sync.tell(core, key, &partition, &core.image(), event);
+    core.isr.handle_event(core, key, &partition, &core.image(), event);
 }
 
 /// Least time between two looks at who lags.

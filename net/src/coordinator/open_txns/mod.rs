@@ -110,7 +110,7 @@ async fn write(core: &Rc<CoordinatorCore>, batches: Vec<(PartitionKey, Vec<u8>)>
 
 impl Serve<CoordinatorCore> for FindOpenTransactions {
     async fn serve(core: Rc<CoordinatorCore>, _: Self) -> Vec<Open> {
-        look(&core)
+        open_transactions(&core)
     }
 }
 
@@ -121,7 +121,7 @@ impl Serve<CoordinatorCore> for EndTransactions {
 }
 
 /// What this core's partitions know.
-fn look(core: &Rc<CoordinatorCore>) -> Vec<Open> {
+fn open_transactions(core: &Rc<CoordinatorCore>) -> Vec<Open> {
     let mut found = Vec::new();
     for (key, partition) in core.partitions.all_open() {
         if partition.is_leader() && partition.has_open_transactions() {

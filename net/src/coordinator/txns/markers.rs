@@ -16,7 +16,7 @@ use futures_util::future::join_all;
 use replication::cores::PartitionKey;
 use wire::error_code::ErrorCode;
 
-use super::elsewhere;
+use super::remote;
 use crate::calls::transactions::{MarkPartitions, MarkerPart};
 use crate::coordinator::CoordinatorCore;
 use crate::core::Floor;
@@ -30,7 +30,7 @@ pub(super) async fn send(
     request: WriteMarkers,
 ) -> Option<Vec<Vec<MarkerOutcome>>> {
     if request.broker != core.node.id.0 {
-        return elsewhere::write_markers(core, &request).await;
+        return remote::write_markers(core, &request).await;
     }
     let image = core.image();
     let mut by_core = BTreeMap::<CoreId, (Vec<Slot>, Vec<MarkerPart>)>::new();

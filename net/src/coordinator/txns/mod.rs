@@ -3,16 +3,16 @@
 //!
 //! | file | |
 //! |---|---|
-//! | `surroundings` | what a coordinator knows of the cluster |
+//! | `cluster_view` | what a coordinator knows of the cluster |
 //! | `load` | its state from its partition |
 //! | `markers` | the ends of transactions, on their way to the partitions' leaders |
-//! | `elsewhere` | coordinators and partitions of other brokers |
+//! | `remote` | coordinators and partitions of other brokers |
 //! | `turns` | appends of one producer wait for each other while the coordinator is asked |
 
-mod elsewhere;
+mod cluster_view;
 mod load;
 mod markers;
-mod surroundings;
+mod remote;
 mod turns;
 
 use std::rc::{Rc, Weak};
@@ -27,8 +27,8 @@ use engine::partition::Partition;
 use engine::rt::Rt;
 use engine::rt::sim::Plant;
 
-pub(crate) use self::elsewhere::add_partitions as add_partitions_elsewhere;
-use self::surroundings::Surroundings;
+use self::cluster_view::ClusterView;
+pub(crate) use self::remote::add_partitions as add_partitions_remotely;
 use self::turns::Turns;
 use super::host::{Host, HostSettings, Hosted};
 use super::hosts::Hosts;
@@ -79,7 +79,7 @@ impl Transactions {
                 partition.leader_epoch().0,
                 settings(&config, partition, planted(&core.rt)),
                 &self.memory,
-                Rc::new(Surroundings::of(core)),
+                Rc::new(ClusterView::of(core)),
             );
             let settings = HostSettings {
                 compression: Compression::new(Codec::None),
@@ -125,7 +125,7 @@ impl Hosted for Shard {
         self.violation()
     }
 
-    async fn find_out(host: Rc<Host<Self>>, request: WriteMarkers) {
+    async fn fulfill(host: Rc<Host<Self>>, request: WriteMarkers) {
         let id = request.id;
         let answer = match host.outside.upgrade() {
             Some(core) => markers::send(&core, request).await,
@@ -140,7 +140,7 @@ fn settings(config: &Config, partition: &Partition, plant: Option<PlantedBug>) -
         timeout_ms_max: i32::try_from(config.transaction_max_timeout_ms).unwrap_or(i32::MAX),
         expiration_ms: config.transactional_id_expiration_ms,
         append_bytes_max: write::bytes_max(partition),
-        patience: PATIENCE,
+        patience: TIMEOUT,
         plant,
     })
 }
@@ -154,4 +154,4 @@ fn planted(rt: &Rt) -> Option<PlantedBug> {
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a request waits for the transaction before it to end. Markers are written within
 /// milliseconds, unless a partition has no leader; then the client tries again.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use futures_util::future::{Either, select};
 
-use crate::quorum::Replica;
+use crate::quorum::MetadataReplica;
 
 /// Tells the authorizer, now or later. The node has taken up its roles.
-pub(super) fn mark_when_loaded(replica: &Rc<Replica>) {
+pub(super) fn mark_when_loaded(replica: &Rc<MetadataReplica>) {
     let core = &replica.core;
     // A broker has published its own registration, and a lone voter its whole log.
     if core.node.config.roles().broker || core.node.decides_alone() || !core.authorizer.is_on() {
@@ -26,7 +26,7 @@ pub(super) fn mark_when_loaded(replica: &Rc<Replica>) {
     core.rt.spawn("acls", loading).detach();
 }
 
-async fn has_caught_up(replica: &Rc<Replica>) -> bool {
+async fn has_caught_up(replica: &Rc<MetadataReplica>) -> bool {
     if replica.catch_up().await.is_err() {
         return false;
     }

@@ -11,7 +11,7 @@
 //! on disk is changed, and named with its remedy.
 
 mod acls;
-mod enter;
+mod cluster_id;
 pub(crate) mod stop;
 
 use std::cell::Cell;
@@ -30,7 +30,7 @@ use engine::ids::{BrokerId, CoreId};
 use engine::rt::{Inbox, InboxSender, Listener, MeshPort, Rt, inbox, mesh};
 use futures_util::future::{Either, select};
 
-use crate::admin::{self, Ask, NodeChannel};
+use crate::admin::{self, NodeChannel, ReportRequest};
 use crate::api;
 use crate::api::ApiCore;
 pub use crate::boot_error::{AdoptError, BootError, ExitCode};
@@ -49,7 +49,7 @@ use crate::mesh::Msg;
 use crate::node::adopt;
 use crate::node::adopt::Adoption;
 use crate::node::dispatch;
-use crate::quorum::Replica;
+use crate::quorum::MetadataReplica;
 use crate::quorum::replay::Checked;
 
 /// A question to a running node from outside.
@@ -85,15 +85,15 @@ enum Role {
     /// Core 0.
     First {
         config: Config,
-        errand: Errand,
+        purpose: Purpose,
         /// What the admin port asks.
-        asks: Inbox<Ask>,
+        admin_requests: Inbox<ReportRequest>,
     },
     Other,
 }
 
 /// What a node is started for.
-enum Errand {
+enum Purpose {
     /// To serve until it is told to stop.
     Serve {
         control: Inbox<Control>,
@@ -107,7 +107,7 @@ enum Errand {
     Adopt(Adoption),
 }
 
-impl Errand {
+impl Purpose {
     fn loggers(&self) -> Option<Arc<dyn Loggers>> {
         match self {
             Self::Serve { loggers, .. } => loggers.clone(),
@@ -116,7 +116,7 @@ impl Errand {
     }
 
     /// Returns when the node is asked to stop.
-    async fn asked_to_stop(&self) {
+    async fn stop_requested(&self) {
         match self {
             Self::Serve { control, .. } if control.recv().await.is_some() => {}
             _ => std::future::pending().await,
@@ -162,14 +162,14 @@ pub fn core_starts_with(
     ready: impl FnOnce(Ready) + Send + 'static,
 ) -> (Vec<CoreStart>, Handle) {
     let (sender, control) = inbox(CONTROL_CAPACITY);
-    let errand = Errand::Serve {
+    let purpose = Purpose::Serve {
         control,
         loggers,
         ready: Box::new(ready),
         #[cfg(test)]
         probe: None,
     };
-    with_handle(config, cores, errand, sender)
+    with_handle(config, cores, purpose, sender)
 }
 
 /// As [`core_starts_with`], with a test's hand inside.
@@ -182,18 +182,21 @@ pub(crate) fn core_starts_probed(
     probe: Option<Probe>,
 ) -> (Vec<CoreStart>, Handle) {
     let (sender, control) = inbox(CONTROL_CAPACITY);
-    let errand = Errand::Serve { control, loggers, ready: Box::new(ready), probe };
-    with_handle(config, cores, errand, sender)
+    let purpose = Purpose::Serve { control, loggers, ready: Box::new(ready), probe };
+    with_handle(config, cores, purpose, sender)
 }
 
 fn with_handle(
     config: Config,
     cores: usize,
-    errand: Errand,
+    purpose: Purpose,
     control: InboxSender<Control>,
 ) -> (Vec<CoreStart>, Handle) {
-    let (sender, asks) = inbox(ASKS_CAPACITY);
-    (core_starts_for(config, cores, errand, asks), Handle { control, admin: NodeChannel(sender) })
+    let (sender, admin_requests) = inbox(ADMIN_REQUESTS_CAPACITY);
+    (
+        core_starts_for(config, cores, purpose, admin_requests),
+        Handle { control, admin: NodeChannel(sender) },
+    )
 }
 
 /// The same for a node that takes partitions in, and ends.
@@ -203,17 +206,17 @@ pub(crate) fn core_starts_to_adopt(
     adoption: Adoption,
 ) -> Vec<CoreStart> {
     // Nobody asks: the other end is dropped.
-    let (_, asks) = inbox(ASKS_CAPACITY);
-    core_starts_for(config, cores, Errand::Adopt(adoption), asks)
+    let (_, admin_requests) = inbox(ADMIN_REQUESTS_CAPACITY);
+    core_starts_for(config, cores, Purpose::Adopt(adoption), admin_requests)
 }
 
 fn core_starts_for(
     config: Config,
     cores: usize,
-    errand: Errand,
-    asks: Inbox<Ask>,
+    purpose: Purpose,
+    admin_requests: Inbox<ReportRequest>,
 ) -> Vec<CoreStart> {
-    let first = Role::First { config, errand, asks };
+    let first = Role::First { config, purpose, admin_requests };
     let roles = std::iter::once(first).chain(std::iter::repeat_with(|| Role::Other));
     let ports = mesh(cores, MESH_CAPACITY);
     ports.into_iter().zip(roles).map(|(port, role)| CoreStart { port, role }).collect()
@@ -227,10 +230,10 @@ pub async fn run(rt: Rt, start: CoreStart) -> Result<(), BootError> {
     let CoreStart { port, role } = start;
     match role {
         Role::Other => follow(rt, port).await,
-        Role::First { config, errand, asks } => {
+        Role::First { config, purpose, admin_requests } => {
             let port = Rc::new(port);
             let others = 1..port.cores();
-            let outcome = lead(rt, &port, config, errand, asks).await;
+            let outcome = lead(rt, &port, config, purpose, admin_requests).await;
             for core in others {
                 let core = CoreId(u16::try_from(core).expect("cores are numbered by a u16"));
                 // A core that has ended already needs no telling.
@@ -252,7 +255,7 @@ async fn follow(rt: Rt, port: MeshPort<Msg<Core>>) -> Result<(), BootError> {
 
 /// What core 0 does for the whole node.
 pub(crate) struct Roles {
-    pub(crate) replica: Rc<Replica>,
+    pub(crate) replica: Rc<MetadataReplica>,
     pub(crate) broker: Rc<Broker>,
 }
 
@@ -261,7 +264,8 @@ impl Roles {
     /// returns, every core serves its partitions.
     async fn begin(core: &Rc<ApiCore>, dirs: &Dirs, checked: Checked) -> Result<Self, BootError> {
         let incarnation = random_id(&core.rt);
-        let (replica, removed, wanted) = Replica::start(&core.quorum, dirs, checked).await?;
+        let (replica, removed, wanted) =
+            MetadataReplica::start(&core.quorum, dirs, checked).await?;
         core.quorum.replica.begin(&replica);
         let roles = core.node.config.roles();
         let mut terms = match roles.controller {
@@ -272,7 +276,7 @@ impl Roles {
         if replica.is_alone()
             && let Some(terms) = &terms
         {
-            first = Some(ActiveController::take_office(terms).await?);
+            first = Some(ActiveController::become_active(terms).await?);
         } else {
             replica.follow_others();
             // Another may lead, and this node's broker needs whoever does.
@@ -281,9 +285,11 @@ impl Roles {
             }
         }
         if !roles.broker {
-            let broker = Broker::look_on(&core.broker, &replica, dirs, wanted, incarnation).await;
+            let broker =
+                Broker::start_controller_only(&core.broker, &replica, dirs, wanted, incarnation)
+                    .await;
             if let Some(terms) = terms {
-                first.iter().for_each(ActiveController::keep_watch);
+                first.iter().for_each(ActiveController::start_timers);
                 core.rt.spawn("controller", terms.serve(first)).detach();
             }
             return Ok(Self { replica, broker });
@@ -297,7 +303,7 @@ impl Roles {
             Either::Right((why, _)) => return Err(why),
         };
         if let Some(terms) = terms {
-            first.iter().for_each(ActiveController::keep_watch);
+            first.iter().for_each(ActiveController::start_timers);
             core.rt.spawn("controller", terms.serve(first)).detach();
         }
         Ok(Self { replica, broker })
@@ -309,16 +315,16 @@ async fn lead(
     rt: Rt,
     port: &Rc<MeshPort<Msg<Core>>>,
     config: Config,
-    errand: Errand,
-    asks: Inbox<Ask>,
+    purpose: Purpose,
+    admin_requests: Inbox<ReportRequest>,
 ) -> Result<(), BootError> {
     let started = rt.now();
     // Ports first: a start that a busy port refuses must not have formatted anything.
-    let listeners = match &errand {
-        Errand::Serve { .. } => bind(&rt, &config).await?,
-        Errand::Adopt(_) => Vec::new(),
+    let listeners = match &purpose {
+        Purpose::Serve { .. } => bind(&rt, &config).await?,
+        Purpose::Adopt(_) => Vec::new(),
     };
-    let prepared = prepare(&rt, config, &errand, &listeners, port.cores()).await;
+    let prepared = prepare(&rt, config, &purpose, &listeners, port.cores()).await;
     let Some((node, dirs, checked)) = unless_stopped(prepared)? else { return Ok(()) };
     begin_others(port, &node).await;
     let core = ApiCore::new(Core::new(rt.clone(), node, Rc::clone(port)));
@@ -326,17 +332,18 @@ async fn lead(
     rt.spawn("mesh", dispatch::run(Rc::clone(&core))).detach();
     // Questions are also answered while logs are recovered.
     let serving = Rc::new(Cell::new(false));
-    rt.spawn("admin", admin::answer(Rc::clone(&core), asks, Rc::clone(&serving))).detach();
+    rt.spawn("admin", admin::serve_reports(Rc::clone(&core), admin_requests, Rc::clone(&serving)))
+        .detach();
     // Controllers elect one before a broker can join.
     open(&core.node.config, &listeners[core.node.listeners.len().min(listeners.len())..])?;
     accept_controllers(&core, &listeners);
-    let (begun, is_to_stop) = begin_unless_stopped(&core, &dirs, checked, &errand).await;
+    let (begun, is_to_stop) = begin_unless_stopped(&core, &dirs, checked, &purpose).await;
     let Some(roles) = unless_stopped(begun)? else { return Ok(()) };
     acls::mark_when_loaded(&roles.replica);
     open(&core.node.config, &listeners)?;
     crate::node::report::unapplied(&core.config(), &core.image());
-    let done = match errand {
-        Errand::Serve {
+    let done = match purpose {
+        Purpose::Serve {
             control,
             loggers: _,
             ready,
@@ -353,11 +360,11 @@ async fn lead(
                 false => serve(&core, &roles, &listeners, control).await,
             }
         }
-        Errand::Adopt(adoption) => {
+        Purpose::Adopt(adoption) => {
             adopt::run(&core, &roles, &dirs, adoption).await.map_err(BootError::from)
         }
     };
-    let stopped = stop::in_order(&core, &roles, &listeners).await;
+    let stopped = stop::clean_shutdown(&core, &roles, &listeners).await;
     // The locks go last.
     drop(dirs);
     done?;
@@ -381,10 +388,10 @@ async fn begin_unless_stopped(
     core: &Rc<ApiCore>,
     dirs: &Dirs,
     checked: Checked,
-    errand: &Errand,
+    purpose: &Purpose,
 ) -> (Result<Roles, BootError>, bool) {
     let beginning = pin!(Roles::begin(core, dirs, checked));
-    match select(beginning, pin!(errand.asked_to_stop())).await {
+    match select(beginning, pin!(purpose.stop_requested())).await {
         Either::Left((begun, _)) => (begun, false),
         Either::Right(((), beginning)) => {
             core.give_up();
@@ -397,7 +404,7 @@ async fn begin_unless_stopped(
 async fn prepare(
     rt: &Rt,
     config: Config,
-    errand: &Errand,
+    purpose: &Purpose,
     listeners: &[Listener],
     cores: usize,
 ) -> Result<(Arc<Node>, Dirs, Checked), BootError> {
@@ -409,7 +416,7 @@ async fn prepare(
     let to_brokers = outgoing(rt, config.to_brokers(), "other brokers").await?;
     let to_controllers = outgoing(rt, config.to_controllers(), "controllers").await?;
     let (dirs, checked) =
-        take_directories(rt, &config, errand, &listening, &to_controllers, cores).await?;
+        take_directories(rt, &config, purpose, &listening, &to_controllers, cores).await?;
     let node = Arc::new(Node {
         id: BrokerId(config.node_id),
         cluster_id: dirs.cluster_id.clone(),
@@ -420,7 +427,7 @@ async fn prepare(
         cores,
         listeners: listening,
         controller_listeners,
-        loggers: errand.loggers(),
+        loggers: purpose.loggers(),
         dirs: dirs.contents.clone(),
         metadata_dir: dirs.metadata,
         to_brokers,
@@ -436,17 +443,17 @@ async fn prepare(
 async fn take_directories(
     rt: &Rt,
     config: &Config,
-    errand: &Errand,
+    purpose: &Purpose,
     listening: &[Listening],
     to_controllers: &Arc<Outgoing>,
     cores: usize,
 ) -> Result<(Dirs, Checked), BootError> {
-    let mut found = Found::look(rt, config).await?;
+    let mut found = Found::inspect(rt, config).await?;
     let checked = check::check(rt, config, listening, &found).await?;
     let is_voter = config.roles().controller && !config.voters().is_empty();
     if !checked.is_alone && found.is_new() && (!is_voter || found.cluster_id().is_none()) {
-        let asking = pin!(enter::cluster_id(rt, config, to_controllers, is_voter));
-        match select(asking, pin!(errand.asked_to_stop())).await {
+        let asking = pin!(cluster_id::cluster_id(rt, config, to_controllers, is_voter));
+        match select(asking, pin!(purpose.stop_requested())).await {
             Either::Left((cluster_id, _)) => found.join(cluster_id?)?,
             Either::Right(_) => return Err(BootError::Stopped),
         }
@@ -596,7 +603,7 @@ fn open(config: &Config, bound: &[Listener]) -> Result<(), BootError> {
 /// Binds an address, patiently: the kernel takes io_uring down after the process, so a node that
 /// was just killed may hold its port for some milliseconds more.
 async fn listen_on(rt: &Rt, addr: SocketAddr, backlog: u32) -> io::Result<Listener> {
-    let give_up = rt.now() + BIND_PATIENCE;
+    let give_up = rt.now() + BIND_TIMEOUT;
     loop {
         match rt.bind(addr, backlog) {
             Err(error) if error.kind() == io::ErrorKind::AddrInUse && rt.now() < give_up => {
@@ -659,16 +666,14 @@ async fn keys_of_tokens(
     Ok(Some(Arc::new(loaded.map_err(failed)?)))
 }
 
-const BIND_PATIENCE: Duration = Duration::from_secs(2);
+const BIND_TIMEOUT: Duration = Duration::from_secs(2);
 const BIND_RETRY: Duration = Duration::from_millis(10);
 /// Asked to stop more often than this before it looks: once is enough.
 const CONTROL_CAPACITY: usize = 4;
 /// The admin port asks one question at a time, but may give one up.
-const ASKS_CAPACITY: usize = 2;
+const ADMIN_REQUESTS_CAPACITY: usize = 2;
 /// Messages between two looks of a busy core.
 const MESH_CAPACITY: usize = 1024;
 
-#[cfg(test)]
-mod refusals;
 #[cfg(test)]
 mod tests;

@@ -18,7 +18,7 @@ use crate::core::Serve;
 use crate::mesh::CallError;
 
 /// Takes the node down.
-pub(super) async fn in_order(
+pub(super) async fn clean_shutdown(
     core: &Rc<ApiCore>,
     roles: &Roles,
     listeners: &[Listener],
@@ -30,7 +30,7 @@ pub(super) async fn in_order(
     }
     core.conns.start_draining();
     listeners.iter().for_each(Listener::shutdown);
-    let draining = pin!(ask_all(core, || DrainConnections));
+    let draining = pin!(call_all(core, || DrainConnections));
     let left = match select(draining, pin!(core.rt.sleep(HANDOVER))).await {
         Either::Left((left, _)) => left,
         Either::Right(((), draining)) => {
@@ -50,7 +50,7 @@ pub(super) async fn in_order(
     }
     hand_over(core, roles).await;
     let mut unclean = Vec::new();
-    for (core, closed) in ask_all(core, || ClosePartitions).await.into_iter().enumerate() {
+    for (core, closed) in call_all(core, || ClosePartitions).await.into_iter().enumerate() {
         match closed {
             Ok(failures) => unclean.extend(failures),
             Err(error) => unclean.push(format!("core {core}: {error}")),
@@ -72,13 +72,13 @@ pub(super) async fn in_order(
 
 /// Has another controller decide, if this node's does.
 async fn hand_over(core: &ApiCore, roles: &Roles) {
-    if let Some(office) = core.controller.active.get() {
-        office.leave_office();
+    if let Some(active) = core.controller.active.get() {
+        active.resign();
     }
     roles.replica.resign().await;
 }
 
-async fn ask_all<C: Serve<ApiCore>>(
+async fn call_all<C: Serve<ApiCore>>(
     core: &Rc<ApiCore>,
     call: impl Fn() -> C,
 ) -> Vec<Result<C::Answer, CallError>> {
@@ -89,15 +89,15 @@ async fn ask_all<C: Serve<ApiCore>>(
 impl Serve<ApiCore> for DrainConnections {
     async fn serve(core: Rc<ApiCore>, _: Self) -> usize {
         core.conns.start_draining();
-        let patience = core.node.config.odradek_drain_timeout_ms;
-        let patience = Duration::from_millis(u64::try_from(patience).unwrap_or(0));
-        let deadline = core.rt.now() + patience;
+        let timeout = core.node.config.odradek_drain_timeout_ms;
+        let timeout = Duration::from_millis(u64::try_from(timeout).unwrap_or(0));
+        let deadline = core.rt.now() + timeout;
         loop {
             let left = core.conns.watches.borrow().len();
             if left == 0 || core.rt.now() >= deadline {
                 return left;
             }
-            core.rt.sleep(LOOK_AGAIN).await;
+            core.rt.sleep(POLL_INTERVAL).await;
         }
     }
 }
@@ -126,6 +126,6 @@ impl Serve<ApiCore> for ClosePartitions {
 
 /// How long requests may take to end before the node gives up the lead of the metadata.
 const HANDOVER: Duration = Duration::from_millis(500);
-const LOOK_AGAIN: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Partitions closed at a time on one core: each may have files open.
 const CLOSING_MAX: usize = 32;

@@ -1,5 +1,7 @@
 //! First starts that are cut short, directories of others, and refusals.
 
+mod rejected_dirs;
+
 use std::path::Path;
 
 use engine::batch::header::Batches;

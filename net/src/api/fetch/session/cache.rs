@@ -12,7 +12,9 @@ use std::time::Duration;
 use engine::ids::CoreId;
 use engine::rt::Instant;
 
-use crate::calls::sessions::{Asked, Opening, Resumed, Resuming, Said, SessionError, TopicRef};
+use crate::calls::sessions::{
+    Opening, PartitionStatus, RequestedPartition, Resumed, Resuming, SessionError, TopicRef,
+};
 
 /// The sessions of one core.
 #[derive(Debug)]
@@ -53,7 +55,7 @@ struct Session {
 
 #[derive(Clone, Debug)]
 struct Cached {
-    asked: Asked,
+    asked: RequestedPartition,
     /// As said last; −1 so that the next answer says it.
     high_watermark: i64,
     log_start: i64,
@@ -160,14 +162,15 @@ impl Sessions {
         &mut self,
         id: i32,
         epoch: i32,
-        said: &[Said],
+        said: &[PartitionStatus],
     ) -> Result<Vec<bool>, SessionError> {
         let session = self.by_id.get_mut(&id).ok_or(SessionError::NotFound)?;
         if session.epoch != next_epoch(epoch) || session.order.len() != said.len() {
             return Err(SessionError::Epoch { current: session.epoch });
         }
         let places: Vec<u64> = session.order.keys().copied().collect();
-        let news = places.into_iter().zip(said).map(|(place, said)| session.say(place, *said));
+        let news =
+            places.into_iter().zip(said).map(|(place, said)| session.update_status(place, *said));
         Ok(news.collect())
     }
 
@@ -236,7 +239,7 @@ impl Session {
     }
 
     /// Adds a partition, or changes its parameters.
-    fn put(&mut self, asked: Asked, said: Option<Said>) {
+    fn put(&mut self, asked: RequestedPartition, said: Option<PartitionStatus>) {
         let key = (asked.topic.clone(), asked.partition);
         if let Some(place) = self.places.get(&key) {
             let cached = self.order.get_mut(place).expect("a place is taken");
@@ -263,7 +266,7 @@ impl Session {
     }
 
     /// Whether `said` is news of the partition at `place`.
-    fn say(&mut self, place: u64, said: Said) -> bool {
+    fn update_status(&mut self, place: u64, said: PartitionStatus) -> bool {
         let cached = self.order.get_mut(&place).expect("the caller listed the places");
         let news = said.records
             || said.urgent

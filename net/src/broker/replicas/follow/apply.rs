@@ -23,7 +23,7 @@ use super::{FetchError, FetcherTask};
 use crate::broker::BrokerCore;
 use crate::core::Core;
 use crate::core::replica_throttle::Side;
-use crate::peer::{Answer, Channel};
+use crate::peer::{Channel, PeerResponse};
 
 /// The outcome for one partition, or why it has failed.
 type Applied = Result<FetchOutcome, String>;
@@ -33,7 +33,7 @@ impl FetcherTask {
     pub(super) async fn apply(
         &self,
         core: &Rc<BrokerCore>,
-        answer: &Answer,
+        answer: &PeerResponse,
     ) -> Result<(), FetchError> {
         let response: FetchResponse<'_> = answer.read()?;
         let session = match ErrorCode(response.error_code) {
@@ -93,10 +93,10 @@ impl FetcherTask {
         if self.handle(now, Event::Applied { key, outcome, sent_at }).warn
             && let Err(reason) = applied
             && let Some((Log(partition), _)) = self.state.borrow().log(key)
-            && let Some(unsaid) = core.log_limits.replicas.pass(now)
+            && let Some(suppressed) = core.log_limits.replicas.pass(now)
         {
             let (partition, leader) = (&*partition.name(), self.leader.0);
-            tracing::warn!(partition, leader, unsaid, "does not follow: {reason}");
+            tracing::warn!(partition, leader, suppressed, "does not follow: {reason}");
         }
     }
 
@@ -165,7 +165,7 @@ async fn list_offset(
     })
 }
 
-fn records_of(answer: &Answer, data: &PartitionData<'_>) -> Slice {
+fn records_of(answer: &PeerResponse, data: &PartitionData<'_>) -> Slice {
     match data.records {
         Some(Records::Inline(bytes)) => answer.keep(bytes),
         _ => Slice::empty(),

@@ -23,7 +23,7 @@ use super::request::fetch_request;
 use super::{FetchError, FetcherTask};
 use crate::broker::BrokerCore;
 use crate::core::Core;
-use crate::peer::{Answer, Channel, ChannelOptions};
+use crate::peer::{Channel, ChannelOptions, PeerResponse};
 
 /// The I/O that belongs to one connection to the leader.
 struct LeaderConnection {
@@ -42,7 +42,7 @@ enum Action {
 
 /// What has ended a wait.
 enum Wakeup {
-    Response(Answer),
+    Response(PeerResponse),
     /// Something is synced, or the partitions are others.
     Change,
     Timer,
@@ -68,9 +68,9 @@ impl FetcherTask {
                 let effects = self.handle(core.rt.now(), Event::ConnectionFailed { began });
                 let leader = self.leader.0;
                 if effects.warn
-                    && let Some(unsaid) = core.log_limits.replicas.pass(core.rt.now())
+                    && let Some(suppressed) = core.log_limits.replicas.pass(core.rt.now())
                 {
-                    tracing::warn!(leader, unsaid, "cannot fetch, tried again: {trouble}");
+                    tracing::warn!(leader, suppressed, "cannot fetch, tried again: {trouble}");
                 }
                 if let Some(pause) = effects.reconnect_after {
                     let changed = pin!(self.wakeups.recv_async());
@@ -119,7 +119,7 @@ impl FetcherTask {
             .ok_or_else(|| FetchError::NoAddress(config.inter_broker_listener().to_owned()))?;
         let options = ChannelOptions {
             client_id: format!("broker-{}-fetcher-{}", core.node.id.0, core.id().0).into(),
-            answer_bytes_max: usize::try_from(config.socket_request_max_bytes)
+            response_bytes_max: usize::try_from(config.socket_request_max_bytes)
                 .unwrap_or(usize::MAX),
             pool: FramePool::new(FRAMES_KEPT),
             way: Arc::clone(&core.node.to_brokers),

@@ -5,7 +5,7 @@ use engine::ids::{LeaderEpoch, Offset};
 use super::*;
 use crate::calls::fetch::Want;
 
-fn asked(topic: &str, partition: i32) -> Asked {
+fn asked(topic: &str, partition: i32) -> RequestedPartition {
     let topic = TopicRef::Name(Arc::from(topic));
     let (epoch, last_epoch) = (LeaderEpoch::NONE, LeaderEpoch::NONE);
     let want = Want {
@@ -16,15 +16,15 @@ fn asked(topic: &str, partition: i32) -> Asked {
         synced: Offset(-1),
         max_bytes: 1,
     };
-    Asked { topic, partition, want }
+    RequestedPartition { topic, partition, want }
 }
 
-fn said(high_watermark: i64) -> Said {
-    Said { high_watermark, log_start: 0, records: false, urgent: false, failed: false }
+fn status_of(high_watermark: i64) -> PartitionStatus {
+    PartitionStatus { high_watermark, log_start: 0, records: false, urgent: false, failed: false }
 }
 
 fn of(partitions: i32) -> Opening {
-    let parts = (0..partitions).map(|partition| (asked("t", partition), said(0))).collect();
+    let parts = (0..partitions).map(|partition| (asked("t", partition), status_of(0))).collect();
     Opening { of_replica: false, by_id: false, parts }
 }
 
@@ -65,20 +65,28 @@ fn only_news_is_said_again() {
     let id = sessions.open(at(0), of(3), random).expect("room");
     let goes = sessions.resume(at(1), request(id, 1));
     assert_eq!(goes, Ok(Resumed::Goes(vec![asked("t", 0), asked("t", 1), asked("t", 2)])));
-    let records = Said { records: true, ..said(7) };
-    assert_eq!(sessions.settle(id, 1, &[records, said(0), said(5)]), Ok(vec![true, false, true]));
+    let records = PartitionStatus { records: true, ..status_of(7) };
+    assert_eq!(
+        sessions.settle(id, 1, &[records, status_of(0), status_of(5)]),
+        Ok(vec![true, false, true])
+    );
     // What got records is served last.
     let goes = sessions.resume(at(2), request(id, 2));
     assert_eq!(goes, Ok(Resumed::Goes(vec![asked("t", 1), asked("t", 2), asked("t", 0)])));
-    assert_eq!(sessions.settle(id, 2, &[said(0), said(5), said(7)]), Ok(vec![false; 3]));
+    assert_eq!(
+        sessions.settle(id, 2, &[status_of(0), status_of(5), status_of(7)]),
+        Ok(vec![false; 3])
+    );
 }
 
 #[test]
 fn after_an_error_a_partition_is_said_again() {
     let (mut sessions, random) = sessions(3);
     let id = sessions.open(at(0), of(1), random).expect("room");
-    let failed = Said { failed: true, urgent: true, ..said(-1) };
-    for (epoch, (said, news)) in (1..).zip([(failed, true), (said(0), true), (said(0), false)]) {
+    let failed = PartitionStatus { failed: true, urgent: true, ..status_of(-1) };
+    for (epoch, (said, news)) in
+        (1..).zip([(failed, true), (status_of(0), true), (status_of(0), false)])
+    {
         sessions.resume(at(1), request(id, epoch)).expect("goes on");
         assert_eq!(sessions.settle(id, epoch, &[said]), Ok(vec![news]), "epoch {epoch}");
     }
@@ -95,7 +103,7 @@ fn requests_change_what_is_read() {
     let resumed = sessions.resume(at(1), Resuming { changed, forgotten, ..request(id, 1) });
     assert_eq!(resumed, Ok(Resumed::Goes(vec![moved, asked("u", 5)])));
     // The new one is said whatever there is to say.
-    assert_eq!(sessions.settle(id, 1, &[said(0), said(0)]), Ok(vec![false, true]));
+    assert_eq!(sessions.settle(id, 1, &[status_of(0), status_of(0)]), Ok(vec![false, true]));
     let forgotten = vec![(asked("t", 0).topic, 1), (asked("u", 0).topic, 5)];
     let resumed = sessions.resume(at(2), Resuming { forgotten, ..request(id, 2) });
     assert_eq!(resumed, Ok(Resumed::Ended));
@@ -114,7 +122,7 @@ fn requests_out_of_step_are_refused() {
     sessions.resume(at(1), request(id, 1)).expect("goes on");
     assert_eq!(sessions.resume(at(1), request(id, 1)), Err(SessionError::Epoch { current: 2 }));
     sessions.close(id);
-    assert_eq!(sessions.settle(id, 1, &[said(0)]), Err(SessionError::NotFound));
+    assert_eq!(sessions.settle(id, 1, &[status_of(0)]), Err(SessionError::NotFound));
     assert_eq!(next_epoch(i32::MAX), 1);
 }
 

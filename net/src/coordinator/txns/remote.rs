@@ -20,7 +20,7 @@ use wire::schema::Message;
 use super::markers;
 use crate::calls::transactions::AddedToTxn;
 use crate::coordinator::CoordinatorCore;
-use crate::peer::{Answer, PeerError};
+use crate::peer::{PeerError, PeerResponse};
 
 /// Has another broker write markers into partitions that it leads. None if it does not answer: the
 /// coordinator then sends them again, to whoever leads the partitions by then.
@@ -119,21 +119,21 @@ async fn ask<'q, Q: Message<'q>>(
     broker: BrokerId,
     question: &Q,
     patience: Duration,
-) -> Option<Answer> {
+) -> Option<PeerResponse> {
     let Some(endpoint) = core.broker.peers.broker_endpoint(broker) else {
         tracing::debug!(broker = broker.0, "the broker has no address for other brokers");
         return None;
     };
     let answer = core.broker.peers.brokers.ask(&endpoint, question, patience).await;
-    answer.inspect_err(tell).ok()
+    answer.inspect_err(log_failure).ok()
 }
 
-fn read<'a, R: Message<'a>>(answer: &'a Answer) -> Option<R> {
-    answer.read::<R>().inspect_err(tell).ok()
+fn read<'a, R: Message<'a>>(answer: &'a PeerResponse) -> Option<R> {
+    answer.read::<R>().inspect_err(log_failure).ok()
 }
 
 /// It is tried again, and a broker that is gone is reported by those who lose it.
-fn tell(error: &PeerError) {
+fn log_failure(error: &PeerError) {
     tracing::debug!(%error, "a broker does not answer a transaction coordinator");
 }
 

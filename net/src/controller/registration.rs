@@ -11,10 +11,10 @@ use wire::msg::controller_registration::{
 };
 
 use crate::peer::PeerError;
-use crate::quorum::Replica;
+use crate::quorum::MetadataReplica;
 
 /// Registers until the metadata has this incarnation, for ever.
-pub(super) async fn run(replica: Rc<Replica>, own: RegisterController) {
+pub(super) async fn run(replica: Rc<MetadataReplica>, own: RegisterController) {
     let core = &replica.core;
     while !core.is_draining() {
         core.rt.sleep(INTERVAL).await;
@@ -37,7 +37,10 @@ pub(super) async fn run(replica: Rc<Replica>, own: RegisterController) {
     }
 }
 
-async fn register(replica: &Replica, own: &RegisterController) -> Result<ErrorCode, PeerError> {
+async fn register(
+    replica: &MetadataReplica,
+    own: &RegisterController,
+) -> Result<ErrorCode, PeerError> {
     // The active controller registers itself.
     let Some(endpoint) = replica.active_controller() else { return Ok(ErrorCode::NONE) };
     let listeners = own.endpoints.iter().map(|endpoint| Listener {
@@ -58,10 +61,10 @@ async fn register(replica: &Replica, own: &RegisterController) -> Result<ErrorCo
         listeners: listeners.collect(),
         features: features.collect(),
     };
-    let answer = replica.core.peers.controllers.ask(&endpoint, &request, PATIENCE).await?;
+    let answer = replica.core.peers.controllers.ask(&endpoint, &request, TIMEOUT).await?;
     let answer = answer.read::<ControllerRegistrationResponse<'_>>()?;
     Ok(ErrorCode(answer.error_code))
 }
 
 const INTERVAL: Duration = Duration::from_secs(1);
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);

@@ -58,7 +58,7 @@ pub(super) async fn cluster_id(
 
 async fn ask(peers: &Peers, server: &Endpoint) -> Result<String, String> {
     let request = DescribeClusterRequest { endpoint_type: CONTROLLERS, ..Default::default() };
-    let answer = peers.ask(server, &request, PATIENCE).await.map_err(|error| error.to_string())?;
+    let answer = peers.ask(server, &request, TIMEOUT).await.map_err(|error| error.to_string())?;
     let said = answer.read::<DescribeClusterResponse<'_>>().map_err(|error| error.to_string())?;
     match ErrorCode(said.error_code) {
         ErrorCode::NONE if !said.cluster_id.is_empty() => Ok(said.cluster_id.to_owned()),
@@ -76,5 +76,5 @@ async fn ask(peers: &Peers, server: &Endpoint) -> Result<String, String> {
 const CONTROLLERS: i8 = 2;
 /// How long a voter without an id asks the others.
 const VOTER_MS: i64 = 3000;
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 const AGAIN: Duration = Duration::from_millis(200);

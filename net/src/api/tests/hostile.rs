@@ -13,10 +13,10 @@ use wire::schema::At;
 use wire::writer::Writer;
 
 use self::well_formed::Rng;
-use super::{Row, TABLE};
+use crate::api::{Row, TABLE};
 use crate::testing::{Client, Lines, Whole, frame};
 
-#[path = "../../wire/tests/support/mod.rs"]
+#[path = "../../../wire/tests/support/mod.rs"]
 mod well_formed;
 
 /// Well-formed bodies, all their beginnings, and themselves with one or two bits the other way.

@@ -7,12 +7,12 @@ use std::task::{Poll, Waker};
 
 /// Counts the log's moves.
 #[derive(Default)]
-pub(crate) struct Moved {
+pub(crate) struct Progress {
     turn: Cell<u64>,
     waiting: RefCell<Vec<Waker>>,
 }
 
-impl Moved {
+impl Progress {
     /// Number of moves until now.
     pub(crate) fn turn(&self) -> u64 {
         self.turn.get()

@@ -12,11 +12,11 @@ use wire::msg::begin_quorum_epoch::{self as begin, BeginQuorumEpochRequest};
 use wire::msg::end_quorum_epoch::{self as end, EndQuorumEpochRequest};
 use wire::msg::vote::{self, VoteRequest};
 
-use super::Replica;
+use super::MetadataReplica;
 use crate::core::node::Node;
 use crate::peer::{Endpoint, PeerError, Peers};
 
-impl Replica {
+impl MetadataReplica {
     /// Sends a request to another voter; its answer comes as an event. Who does not answer is asked again
     /// when the quorum says so.
     pub(super) fn send(self: &Rc<Self>, to: BrokerId, request: Request) {
@@ -99,12 +99,12 @@ impl Voter<'_> {
             voter_id: self.id.0,
             topics: vec![topic].into(),
         };
-        let answer = self.peers.ask(self.endpoint, &request, PATIENCE).await?;
+        let answer = self.peers.ask(self.endpoint, &request, TIMEOUT).await?;
         let answer = answer.read::<vote::VoteResponse<'_>>()?;
         let said = answer.topics.first().and_then(|topic| topic.partitions.first());
         Ok(said.map(|said| Answer {
             vote: Some(Vote { pre_vote: asked.pre_vote, granted: said.vote_granted }),
-            ..answered(said.error_code, said.leader_id, said.leader_epoch)
+            ..to_response(said.error_code, said.leader_id, said.leader_epoch)
         }))
     }
 
@@ -132,10 +132,10 @@ impl Voter<'_> {
             topics: vec![topic].into(),
             leader_endpoints: endpoints.collect(),
         };
-        let answer = self.peers.ask(self.endpoint, &request, PATIENCE).await?;
+        let answer = self.peers.ask(self.endpoint, &request, TIMEOUT).await?;
         let answer = answer.read::<begin::BeginQuorumEpochResponse<'_>>()?;
         let said = answer.topics.first().and_then(|topic| topic.partitions.first());
-        Ok(said.map(|said| answered(said.error_code, said.leader_id, said.leader_epoch)))
+        Ok(said.map(|said| to_response(said.error_code, said.leader_id, said.leader_epoch)))
     }
 
     async fn end_epoch(
@@ -167,14 +167,14 @@ impl Voter<'_> {
             topics: vec![topic].into(),
             leader_endpoints: endpoints.collect(),
         };
-        let answer = self.peers.ask(self.endpoint, &request, PATIENCE).await?;
+        let answer = self.peers.ask(self.endpoint, &request, TIMEOUT).await?;
         let answer = answer.read::<end::EndQuorumEpochResponse<'_>>()?;
         let said = answer.topics.first().and_then(|topic| topic.partitions.first());
-        Ok(said.map(|said| answered(said.error_code, said.leader_id, said.leader_epoch)))
+        Ok(said.map(|said| to_response(said.error_code, said.leader_id, said.leader_epoch)))
     }
 }
 
-fn answered(code: i16, leader: i32, epoch: i32) -> Answer {
+fn to_response(code: i16, leader: i32, epoch: i32) -> Answer {
     let leader = (leader >= 0).then_some(BrokerId(leader));
     let fault = match ErrorCode(code) {
         ErrorCode::NONE => None,
@@ -189,4 +189,4 @@ fn answered(code: i16, leader: i32, epoch: i32) -> Answer {
 
 const TOPIC: &str = "__cluster_metadata";
 /// `controller.quorum.request.timeout.ms` by default.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);

@@ -11,15 +11,15 @@ use crate::coordinator::CoordinatorCore;
 use crate::coordinator::TRANSACTION_STATE;
 
 /// The core's metadata and producer ids.
-pub(super) struct Surroundings(Weak<CoordinatorCore>);
+pub(super) struct ClusterView(Weak<CoordinatorCore>);
 
-impl Surroundings {
+impl ClusterView {
     pub(super) fn of(core: &Rc<CoordinatorCore>) -> Self {
         Self(Rc::downgrade(core))
     }
 }
 
-impl Cluster for Surroundings {
+impl Cluster for ClusterView {
     fn next_producer_id(&self) -> Option<i64> {
         let core = self.0.upgrade()?;
         let id = core.broker.controller.producer_ids.take();
@@ -50,7 +50,7 @@ impl Cluster for Surroundings {
     }
 }
 
-impl fmt::Debug for Surroundings {
+impl fmt::Debug for ClusterView {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Surroundings")
     }

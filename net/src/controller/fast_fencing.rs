@@ -24,12 +24,12 @@ use replication::image::Image;
 use super::ActiveController;
 use super::ControllerCore;
 use crate::calls::connections::BrokerOf;
-use crate::quorum::{Replica, monotonic};
+use crate::quorum::{MetadataReplica, monotonic};
 
 /// What this node knows of brokers that may be gone, whether its controller is in office or not: a broker
 /// may go together with the controller before.
 #[derive(Default)]
-pub(crate) struct Lost {
+pub(crate) struct FastFencing {
     /// Where unfenced brokers were reached.
     reached: RefCell<BTreeMap<BrokerOf, SocketAddr>>,
     /// Brokers that are being looked for, and when they hung up last.
@@ -38,7 +38,7 @@ pub(crate) struct Lost {
     lately: RefCell<Vec<(Duration, BrokerOf)>>,
 }
 
-impl Lost {
+impl FastFencing {
     /// Notes whose port refuses. Who only hung up may have had no use for the connection any more.
     /// A broker that dies twice counts once.
     fn note(&self, now: Duration, broker: BrokerOf) {
@@ -59,35 +59,35 @@ impl Lost {
 impl ControllerCore {
     /// A broker has closed the connection on which it sent heartbeats: checks whether it is gone.
     pub(crate) fn broker_hung_up(&self, broker: BrokerOf) {
-        let Some(office) = self.active.get().filter(|office| !office.is_over()) else { return };
+        let Some(active) = self.active.get().filter(|active| !active.is_over()) else { return };
         tracing::debug!(broker = broker.id.0, epoch = broker.epoch, "hung up");
-        if unfenced(&office.replica).contains(&broker) {
-            office.seek(broker);
+        if unfenced(&active.replica).contains(&broker) {
+            active.probe(broker);
         }
     }
 }
 
 impl ActiveController {
     /// Looks for every broker: some may have died with the controller before this one.
-    pub(super) fn seek_all(self: &Rc<Self>) {
-        unfenced(&self.replica).into_iter().for_each(|broker| self.seek(broker));
+    pub(super) fn probe_all(self: &Rc<Self>) {
+        unfenced(&self.replica).into_iter().for_each(|broker| self.probe(broker));
     }
 
-    fn seek(self: &Rc<Self>, broker: BrokerOf) {
+    fn probe(self: &Rc<Self>, broker: BrokerOf) {
         let address = self.lost.reached.borrow().get(&broker).copied();
         tracing::debug!(broker = broker.id.0, ?address, "looked for");
         let hung_up = monotonic(&self.core);
         if let Some(address) = address
             && self.lost.sought.borrow_mut().insert(broker, hung_up).is_none()
         {
-            let office = Rc::clone(self);
-            self.core.rt.spawn("broker-lost", seek(office, broker, address)).detach();
+            let active = Rc::clone(self);
+            self.core.rt.spawn("broker-lost", probe(active, broker, address)).detach();
         }
     }
 }
 
 /// Other brokers that serve.
-fn unfenced(replica: &Replica) -> Vec<BrokerOf> {
+fn unfenced(replica: &MetadataReplica) -> Vec<BrokerOf> {
     let own = replica.core.node.id;
     replica.committed(|loader| {
         let brokers = loader.image().brokers().iter();
@@ -97,33 +97,33 @@ fn unfenced(replica: &Replica) -> Vec<BrokerOf> {
 }
 
 /// Looks for a broker that hung up, and has it fenced if its process is gone.
-async fn seek(office: Rc<ActiveController>, broker: BrokerOf, address: SocketAddr) {
-    let begins = || office.lost.note(monotonic(&office.core), broker);
+async fn probe(active: Rc<ActiveController>, broker: BrokerOf, address: SocketAddr) {
+    let begins = || active.lost.note(monotonic(&active.core), broker);
     // It may close one connection, serve on, and die while it is still looked for.
     let is_sought = || {
-        let hung_up = office.lost.sought.borrow().get(&broker).copied().unwrap_or_default();
-        monotonic(&office.core) < hung_up + PATIENCE
+        let hung_up = active.lost.sought.borrow().get(&broker).copied().unwrap_or_default();
+        monotonic(&active.core) < hung_up + TIMEOUT
     };
-    let is_gone = refuses(&office.core.rt, address, is_sought, begins).await;
-    office.lost.sought.borrow_mut().remove(&broker);
+    let is_gone = refuses(&active.core.rt, address, is_sought, begins).await;
+    active.lost.sought.borrow_mut().remove(&broker);
     if !is_gone {
         return;
     }
-    let unfenced = unfenced(&office.replica);
-    let together = office.lost.together(monotonic(&office.core), &unfenced);
+    let unfenced = unfenced(&active.replica);
+    let together = active.lost.together(monotonic(&active.core), &unfenced);
     if together > (unfenced.len() / 3).max(1) {
         tracing::warn!(
             broker = broker.id.0,
             together,
             "a broker's port refuses connections, but several brokers went at once: its session decides"
         );
-        if let Some(controller) = &mut *office.state.borrow_mut() {
+        if let Some(controller) = &mut *active.state.borrow_mut() {
             controller.doubt_broker(broker.id, broker.epoch);
         }
         return;
     }
     let BrokerOf { id, epoch } = broker;
-    let fenced = office
+    let fenced = active
         .propose_only(move |controller, turn| controller.fence_ended_broker(turn.now, id, epoch));
     if fenced.await == Ok(true) {
         tracing::warn!(broker = id.0, "fenced: its process has ended");
@@ -162,7 +162,7 @@ async fn refuses(
 }
 
 async fn connect(rt: &Rt, address: SocketAddr) -> io::Result<()> {
-    match select(pin!(rt.connect(address)), pin!(rt.sleep(PATIENCE))).await {
+    match select(pin!(rt.connect(address)), pin!(rt.sleep(TIMEOUT))).await {
         Either::Left((Ok(stream), _)) => {
             stream.shutdown().await;
             Ok(())
@@ -174,7 +174,7 @@ async fn connect(rt: &Rt, address: SocketAddr) -> io::Result<()> {
 
 /// Tries the address of every registered broker until it is reached once, for ever. A broker may die as soon
 /// as it has begun to serve, so it is reached before.
-pub(crate) async fn reach(replica: Rc<Replica>, lost: Rc<Lost>) {
+pub(crate) async fn reach(replica: Rc<MetadataReplica>, lost: Rc<FastFencing>) {
     let core = &replica.core;
     let others = |image: &Image| {
         let others = image.brokers().iter().filter(|broker| broker.id != core.node.id);
@@ -213,7 +213,7 @@ pub(crate) async fn reach(replica: Rc<Replica>, lost: Rc<Lost>) {
 }
 
 /// The first address of a broker's registration that takes a connection.
-async fn reached(replica: &Replica, id: BrokerId) -> Option<SocketAddr> {
+async fn reached(replica: &MetadataReplica, id: BrokerId) -> Option<SocketAddr> {
     let endpoints = replica.committed(|loader| {
         let broker = loader.image().brokers().get(id)?;
         let endpoints = broker.endpoints.iter();
@@ -236,7 +236,7 @@ const REACH_MAX: Duration = Duration::from_millis(500);
 /// Between two refusals that count.
 const BETWEEN: Duration = Duration::from_millis(50);
 /// How long a broker is looked for, and one connection waited for.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 /// Ports that begin to refuse within this time do so together.
 const TOGETHER: Duration = Duration::from_secs(1);
 
@@ -247,7 +247,7 @@ mod tests {
     #[test]
     fn who_serves_again_is_not_gone_with_others() {
         let broker = |id, epoch| BrokerOf { id: BrokerId(id), epoch };
-        let (lost, now) = (Lost::default(), Duration::from_secs(5));
+        let (lost, now) = (FastFencing::default(), Duration::from_secs(5));
         lost.note(now, broker(2, 7));
         lost.note(now, broker(3, 8));
         lost.note(now, broker(3, 8));

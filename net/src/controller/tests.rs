@@ -51,12 +51,12 @@ fn topics(count: usize) -> CreateTopics {
 fn what_no_batch_holds_is_refused_alone() {
     let mut node = Whole::new(1, 1, &[]);
     let found = node.probe(|core| async move {
-        let office = core.controller.active.get().expect("core 0");
+        let active = core.controller.active.get().expect("core 0");
         let large = topics(5_000);
-        let large = office.propose(move |controller, turn| controller.create_topics(turn, &large));
+        let large = active.propose(move |controller, turn| controller.create_topics(turn, &large));
         // In the same round, and of a name that the other has, too.
         let small = topics(1);
-        let small = office.propose(move |controller, turn| controller.create_topics(turn, &small));
+        let small = active.propose(move |controller, turn| controller.create_topics(turn, &small));
         let (large, small) = join(large, small).await;
         let created = small.map(|outcomes| outcomes[0].result.is_ok());
         (large.err(), created, core.image().topics().iter().count())
@@ -73,19 +73,19 @@ fn what_no_batch_holds_is_refused_alone() {
 fn a_panic_of_the_controller_costs_its_request() {
     let mut node = Whole::new(2, 2, &[]);
     let found = node.probe(|core| async move {
-        let office = core.controller.active.get().expect("core 0");
+        let active = core.controller.active.get().expect("core 0");
         let before = topics(1);
         let before =
-            office.propose(move |controller, turn| controller.create_topics(turn, &before));
+            active.propose(move |controller, turn| controller.create_topics(turn, &before));
         let panics =
-            office.propose_only(|controller, _| -> replication::controller::Decision<()> {
+            active.propose_only(|controller, _| -> replication::controller::Decision<()> {
                 drop(controller.no_op());
                 panic!("planted")
             });
         let (before, panicked) = join(before, panics).await;
         let after = topics(2);
         let after =
-            office.propose(move |controller, turn| controller.create_topics(turn, &after)).await;
+            active.propose(move |controller, turn| controller.create_topics(turn, &after)).await;
         let told = |outcomes: Vec<replication::controller::create::TopicOutcome>| {
             outcomes.iter().map(|outcome| outcome.result.is_ok()).collect::<Vec<_>>()
         };
@@ -104,15 +104,15 @@ fn a_panic_of_the_controller_costs_its_request() {
 fn a_proposal_succeeds_only_if_it_is_committed_in_its_epoch() {
     let mut node = Whole::new(12, 1, &["metadata.max.idle.interval.ms=0"]);
     let found = node.probe(|core| async move {
-        let office = core.controller.active.get().expect("core 0");
-        let (replica, _turn) = (&office.replica, office.writing.lock().await);
-        let no_op = || office.decide(|controller, _| controller.no_op()).expect("in office");
-        let committed = replica.append(office.epoch, no_op()).await.expect("it leads");
+        let active = core.controller.active.get().expect("core 0");
+        let (replica, _turn) = (&active.replica, active.writing.lock().await);
+        let no_op = || active.decide(|controller, _| controller.no_op()).expect("in office");
+        let committed = replica.append(active.epoch, no_op()).await.expect("it leads");
         replica.commit(committed).await.expect("it leads");
-        let waiting = replica.append(office.epoch, no_op()).await.expect("it leads");
+        let waiting = replica.append(active.epoch, no_op()).await.expect("it leads");
         let late = no_op();
         replica.resign().await;
-        let late = replica.append(office.epoch, late).await.map(drop);
+        let late = replica.append(active.epoch, late).await.map(drop);
         [replica.commit(committed).await, replica.commit(waiting).await, late]
     });
     node.boot();
@@ -133,11 +133,11 @@ impl Drop for Bomb {
 fn a_proposer_that_is_no_more_stops_the_node() {
     let mut node = Whole::new(3, 2, &[]);
     let found = node.probe(|core| async move {
-        let office = core.controller.active.get().expect("core 0");
-        let bomb = office.propose_only(|controller, _| controller.no_op().map(|()| Bomb));
+        let active = core.controller.active.get().expect("core 0");
+        let bomb = active.propose_only(|controller, _| controller.no_op().map(|()| Bomb));
         assert!(bomb.now_or_never().is_none(), "queued, and given up");
         // Nobody may wait for ever.
-        office.propose(|controller, _| controller.no_op()).await
+        active.propose(|controller, _| controller.no_op()).await
     });
     node.boot();
     assert_eq!(node.taken(&found), Err(ProposeError::NotController));

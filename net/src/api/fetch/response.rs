@@ -18,13 +18,13 @@ use crate::api::fetch::session;
 use crate::api::leaders::Leaders;
 use crate::calls::Parts;
 use crate::calls::fetch::{Fetched, Found};
-use crate::calls::sessions::{Opening, Said, SessionAnswer, SessionCall, TopicRef};
+use crate::calls::sessions::{Opening, PartitionStatus, SessionCall, SessionResponse, TopicRef};
 use crate::conn::budget::Ticket;
 use crate::conn::reply::{Records, Reply};
-use crate::error_codes::{Coded, told_to_fetch};
+use crate::error_codes::{Coded, fetch_error_code};
 
 /// An answer that is nothing but an error of the session.
-pub(super) fn refusal(cx: &Cx, code: ErrorCode) -> Reply {
+pub(super) fn error_response(cx: &Cx, code: ErrorCode) -> Reply {
     let throttle_time_ms = cx.throttle_ms();
     let error_code = code.into();
     cx.reply(&FetchResponse { throttle_time_ms, error_code, ..FetchResponse::default() })
@@ -41,7 +41,7 @@ impl Plan {
         self.note_traffic(cx, &found);
         let (session_id, news) = match self.in_session(cx, &found).await {
             Ok(session) => session,
-            Err(code) => return refusal(cx, code),
+            Err(code) => return error_response(cx, code),
         };
         let image = cx.image();
         let mut answer = Assembly {
@@ -97,7 +97,8 @@ impl Plan {
             SessionUse::None => Ok((0, None)),
             SessionUse::Open { by_id } => {
                 let slots = self.slots.iter().zip(found);
-                let parts = slots.map(|(slot, found)| (slot.asked.clone(), said(found))).collect();
+                let parts =
+                    slots.map(|(slot, found)| (slot.asked.clone(), status_of(found))).collect();
                 let of_replica = self.replica.is_some();
                 let opening = Opening { of_replica, by_id, parts };
                 let mut sessions = cx.core.sessions.borrow_mut();
@@ -106,9 +107,9 @@ impl Plan {
                 Ok((id.unwrap_or(0), None))
             }
             SessionUse::Goes { id, epoch } => {
-                let said = found.iter().map(said).collect();
+                let said = found.iter().map(status_of).collect();
                 match session::ask(&cx.core, id, SessionCall::Settle { id, epoch, said }).await {
-                    Ok(SessionAnswer::Settled(news)) => Ok((id, Some(news))),
+                    Ok(SessionResponse::Settled(news)) => Ok((id, Some(news))),
                     Ok(_) => unreachable!("settling is answered in kind"),
                     Err(error) => Err(error.code()),
                 }
@@ -129,12 +130,12 @@ impl Plan {
     }
 }
 
-fn said(found: &Result<Found, ErrorCode>) -> Said {
+fn status_of(found: &Result<Found, ErrorCode>) -> PartitionStatus {
     match found {
         Ok(found) => {
             // A follower that has to truncate ignores the offsets, so the next answer must repeat them.
             let offsets = found.offsets.as_ref().filter(|_| found.diverging.is_none());
-            Said {
+            PartitionStatus {
                 high_watermark: offsets.map_or(-1, |offsets| offsets.high_watermark.0),
                 log_start: offsets.map_or(-1, |offsets| offsets.log_start.0),
                 records: found.bytes > 0,
@@ -142,9 +143,13 @@ fn said(found: &Result<Found, ErrorCode>) -> Said {
                 failed: false,
             }
         }
-        Err(_) => {
-            Said { high_watermark: -1, log_start: -1, records: false, urgent: true, failed: true }
-        }
+        Err(_) => PartitionStatus {
+            high_watermark: -1,
+            log_start: -1,
+            records: false,
+            urgent: true,
+            failed: true,
+        },
     }
 }
 
@@ -181,7 +186,7 @@ impl<'a> Assembly<'a> {
         match found {
             Ok(found) => self.records(blank, found),
             Err(code) => {
-                let code = told_to_fetch(code, self.cx.version);
+                let code = fetch_error_code(code, self.cx.version);
                 let current_leader = self.current_leader(slot, code);
                 PartitionData { error_code: code.into(), current_leader, ..blank }
             }
@@ -208,7 +213,7 @@ impl<'a> Assembly<'a> {
             diverging_epoch: found.diverging.map_or_else(EpochEndOffset::default, |end| {
                 EpochEndOffset { epoch: end.epoch.0, end_offset: end.end.0 }
             }),
-            preferred_read_replica: found.nearer.map_or(-1, |replica| replica.0),
+            preferred_read_replica: found.preferred_read_replica.map_or(-1, |replica| replica.0),
             aborted_transactions: self.read_committed.then(|| aborted.collect()),
             records,
             ..blank

@@ -61,7 +61,7 @@ async fn groups_of(core: &BrokerCore, broker: &image::Broker) -> Result<Vec<Stri
     let found = found.ok_or_else(|| format!("it has no listener {listener}"))?;
     let endpoint = Endpoint { host: found.host.to_string(), port: found.port };
     let request = ListGroupsRequest { types_filter: (&TYPES).into(), ..Default::default() };
-    let answer = core.peers.brokers.ask(&endpoint, &request, PATIENCE).await;
+    let answer = core.peers.brokers.ask(&endpoint, &request, TIMEOUT).await;
     let answer = answer.map_err(|error| error.to_string())?;
     let listed = answer.read::<ListGroupsResponse<'_>>().map_err(|error| error.to_string())?;
     if listed.error_code != 0 {
@@ -76,4 +76,4 @@ async fn groups_of(core: &BrokerCore, broker: &image::Broker) -> Result<Vec<Stri
 const SHARE_GROUP_STATE: &str = "__share_group_state";
 const TYPES: [&str; 2] = ["share", "streams"];
 const NAMED_MAX: usize = 20;
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);

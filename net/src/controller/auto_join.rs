@@ -13,10 +13,10 @@ use wire::msg::update_raft_voter::{
 };
 
 use crate::peer::{Endpoint, PeerError};
-use crate::quorum::Replica;
+use crate::quorum::MetadataReplica;
 
 /// Looks after this controller's place, for ever.
-pub(super) async fn run(replica: Rc<Replica>) {
+pub(super) async fn run(replica: Rc<MetadataReplica>) {
     let (mut told, mut last) = (None, None);
     while !replica.core.is_draining() {
         replica.core.rt.sleep(INTERVAL).await;
@@ -28,7 +28,7 @@ pub(super) async fn run(replica: Rc<Replica>) {
             // A static voter tells every leader once.
             Place::Differs if told == Some(epoch) => continue,
             Place::Differs => {
-                let outcome = tell(&replica, &leader).await;
+                let outcome = update_voter(&replica, &leader).await;
                 if outcome == Ok(ErrorCode::NONE) {
                     told = Some(epoch);
                 }
@@ -61,7 +61,7 @@ pub(super) async fn run(replica: Rc<Replica>) {
 
 /// Whether the configuration makes this node a voter: by its name in the list, or by joining whatever
 /// the list.
-fn is_to_vote(replica: &Replica) -> bool {
+fn is_to_vote(replica: &MetadataReplica) -> bool {
     let config = &replica.core.node.config;
     config.controller_quorum_auto_join_enable
         || config.voters().iter().any(|voter| voter.id == config.node_id)
@@ -69,12 +69,15 @@ fn is_to_vote(replica: &Replica) -> bool {
 
 /// With two voters the quorum stops when either does, which is worse than with one. So a lone voter gets two
 /// more in direct succession, once both are there.
-fn would_be_second(replica: &Replica) -> bool {
+fn would_be_second(replica: &MetadataReplica) -> bool {
     replica.voters() == 1
         && replica.committed(|loader| loader.image().controllers().iter().count()) < 3
 }
 
-async fn tell(replica: &Replica, leader: &Endpoint) -> Result<ErrorCode, PeerError> {
+async fn update_voter(
+    replica: &MetadataReplica,
+    leader: &Endpoint,
+) -> Result<ErrorCode, PeerError> {
     let own = replica.own_voter();
     let listeners = own.endpoints.iter().map(|it| update::Listener {
         name: &it.name,
@@ -92,13 +95,13 @@ async fn tell(replica: &Replica, leader: &Endpoint) -> Result<ErrorCode, PeerErr
             max_supported_version: own.kraft_version.max,
         },
     };
-    let answer = replica.core.peers.controllers.ask(leader, &request, PATIENCE).await?;
+    let answer = replica.core.peers.controllers.ask(leader, &request, TIMEOUT).await?;
     Ok(ErrorCode(answer.read::<UpdateRaftVoterResponse<'_>>()?.error_code))
 }
 
 /// A voter of this id whose disk is gone makes room.
 async fn remove(
-    replica: &Replica,
+    replica: &MetadataReplica,
     leader: &Endpoint,
     former: ReplicaKey,
 ) -> Result<ErrorCode, PeerError> {
@@ -107,26 +110,26 @@ async fn remove(
         voter_id: former.id.0,
         voter_directory_id: former.directory,
     };
-    let answer = replica.core.peers.controllers.ask(leader, &request, PATIENCE).await?;
+    let answer = replica.core.peers.controllers.ask(leader, &request, TIMEOUT).await?;
     Ok(ErrorCode(answer.read::<RemoveRaftVoterResponse<'_>>()?.error_code))
 }
 
-async fn join(replica: &Replica, leader: &Endpoint) -> Result<ErrorCode, PeerError> {
+async fn join(replica: &MetadataReplica, leader: &Endpoint) -> Result<ErrorCode, PeerError> {
     let Voter { directory, endpoints, .. } = replica.own_voter();
     let listeners =
         endpoints.iter().map(|it| add::Listener { name: &it.name, host: &it.host, port: it.port });
     let request = AddRaftVoterRequest {
         cluster_id: Some(&replica.core.node.cluster_id),
-        timeout_ms: PATIENCE.as_millis() as i32,
+        timeout_ms: TIMEOUT.as_millis() as i32,
         voter_id: replica.core.node.id.0,
         voter_directory_id: directory,
         listeners: listeners.collect(),
         // It commits with this node's own help, which waits for the answer.
         ack_when_committed: false,
     };
-    let answer = replica.core.peers.controllers.ask(leader, &request, PATIENCE).await?;
+    let answer = replica.core.peers.controllers.ask(leader, &request, TIMEOUT).await?;
     Ok(ErrorCode(answer.read::<AddRaftVoterResponse<'_>>()?.error_code))
 }
 
 const INTERVAL: Duration = Duration::from_millis(500);
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);

@@ -52,11 +52,11 @@ use crate::calls::metadata::{
     UnregisterBroker, UnregisterController,
 };
 use crate::core::{Core, Serve};
-use crate::error_codes::refusal_of;
-use crate::peer::{Answer, PeerError, Peers};
+use crate::error_codes::rejection_of;
+use crate::peer::{PeerError, PeerResponse, Peers};
 
 /// A request that may have to go to a controller on another node.
-pub(super) trait Elsewhere: Call {
+pub(super) trait RemoteCall: Call {
     /// Asks there; on core 0. Ends with [`ProposeError::NotController`] once this node's own controller is in
     /// office.
     fn ask(core: &Rc<ControllerCore>, call: &Self) -> impl Future<Output = Self::Answer>;
@@ -64,7 +64,7 @@ pub(super) trait Elsewhere: Call {
 
 /// How long to wait for an answer, and for a controller that gives one.
 #[derive(Clone, Copy)]
-struct Patience {
+struct Timeouts {
     each: Duration,
     all: Duration,
 }
@@ -73,32 +73,32 @@ struct Patience {
 type Said<T> = Result<(i16, T), PeerError>;
 
 /// This node's own controller, while it is the active one.
-pub(super) fn in_office(core: &ControllerCore) -> Option<Rc<ActiveController>> {
-    core.active.get().filter(|office| office.decides())
+pub(super) fn active_controller(core: &ControllerCore) -> Option<Rc<ActiveController>> {
+    core.active.get().filter(|active| active.decides())
 }
 
 /// Asks the active controller until it has answered.
 async fn exchange<'q, Q: Message<'q>, T>(
     core: &ControllerCore,
     peers: &Peers,
-    patience: Patience,
+    timeouts: Timeouts,
     request: &Q,
-    read: impl Fn(&Answer) -> Said<T>,
+    read: impl Fn(&PeerResponse) -> Said<T>,
 ) -> Result<T, ProposeError> {
     // The quorum is this node's alone, and its controller is not in office.
     if core.node.decides_alone() {
         return Err(ProposeError::NotController);
     }
-    let deadline = core.rt.now() + patience.all;
+    let deadline = core.rt.now() + timeouts.all;
     loop {
-        if in_office(core).is_some() {
+        if active_controller(core).is_some() {
             return Err(ProposeError::NotController);
         }
         let controller = core.quorum.replica.get().and_then(|replica| replica.active_controller());
         let why = match controller {
             None => "no active controller is known".to_owned(),
             Some(endpoint) => {
-                let answer = peers.ask(&endpoint, request, patience.each).await;
+                let answer = peers.ask(&endpoint, request, timeouts.each).await;
                 match answer.and_then(|answer| read(&answer)) {
                     Ok((code, said)) if code == ErrorCode::NONE.0 => return Ok(said),
                     Ok((code, _)) if code == ErrorCode::NOT_CONTROLLER.0 => {
@@ -116,7 +116,7 @@ async fn exchange<'q, Q: Message<'q>, T>(
     }
 }
 
-impl Elsewhere for RegisterBroker {
+impl RemoteCall for RegisterBroker {
     async fn ask(core: &Rc<ControllerCore>, call: &Self) -> Registered {
         let listeners = call.endpoints.iter().map(|endpoint| Listener {
             name: &endpoint.name,
@@ -140,7 +140,7 @@ impl Elsewhere for RegisterBroker {
             previous_broker_epoch: call.previous_epoch,
             ..BrokerRegistrationRequest::default()
         };
-        let read = |answer: &Answer| {
+        let read = |answer: &PeerResponse| {
             let said = answer.read::<BrokerRegistrationResponse>()?;
             Ok((said.error_code, said.broker_epoch))
         };
@@ -148,7 +148,7 @@ impl Elsewhere for RegisterBroker {
     }
 }
 
-impl Elsewhere for Heartbeat {
+impl RemoteCall for Heartbeat {
     async fn ask(core: &Rc<ControllerCore>, call: &Self) -> HeartbeatTaken {
         let request = BrokerHeartbeatRequest {
             broker_id: call.broker.0,
@@ -160,7 +160,7 @@ impl Elsewhere for Heartbeat {
             cordoned_log_dirs: call.cordoned_directories.as_ref().map(Into::into),
             log_ends: call.log_ends.as_ref().map(|logs| logs.iter().map(log_end).collect()),
         };
-        let read = |answer: &Answer| {
+        let read = |answer: &PeerResponse| {
             let said = answer.read::<BrokerHeartbeatResponse>()?;
             let reply = HeartbeatReply {
                 is_caught_up: said.is_caught_up,
@@ -184,7 +184,7 @@ fn log_end(log: &LogEnd) -> broker_heartbeat::LogEnd {
     }
 }
 
-impl Elsewhere for AlterPartition {
+impl RemoteCall for AlterPartition {
     async fn ask(core: &Rc<ControllerCore>, call: &Self) -> IsrsAltered {
         let mut topics: BTreeMap<TopicId, Vec<alter_partition::PartitionData<'_>>> =
             BTreeMap::new();
@@ -200,7 +200,7 @@ impl Elsewhere for AlterPartition {
             broker_epoch: call.epoch,
             topics: topics.collect(),
         };
-        let read = |answer: &Answer| {
+        let read = |answer: &PeerResponse| {
             let said = answer.read::<AlterPartitionResponse<'_>>()?;
             let topics = said.topics.iter();
             let outcomes = topics.flat_map(|topic| {
@@ -250,12 +250,12 @@ fn outcome(
     };
     let result = match part.error_code {
         0 => Ok(state()),
-        code => Err(refusal_of(ErrorCode(code))),
+        code => Err(rejection_of(ErrorCode(code))),
     };
     AlterIsrOutcome { topic, partition, result }
 }
 
-impl Elsewhere for AssignDirectories {
+impl RemoteCall for AssignDirectories {
     async fn ask(core: &Rc<ControllerCore>, call: &Self) -> DirectoriesAssigned {
         let mut sorted: BTreeMap<_, BTreeMap<TopicId, Vec<PartitionData>>> = BTreeMap::new();
         for (topic, partition, dir) in &call.assignments {
@@ -274,7 +274,7 @@ impl Elsewhere for AssignDirectories {
             broker_epoch: call.epoch,
             directories: directories.collect(),
         };
-        let read = |answer: &Answer| {
+        let read = |answer: &PeerResponse| {
             let said = answer.read::<AssignReplicasToDirsResponse<'_>>()?;
             let mut outcomes = Vec::new();
             for dir in said.directories.iter() {
@@ -285,7 +285,7 @@ impl Elsewhere for AssignDirectories {
                         directory: dir.id,
                         result: match part.error_code {
                             0 => Ok(()),
-                            code => Err(refusal_of(ErrorCode(code))),
+                            code => Err(rejection_of(ErrorCode(code))),
                         },
                     }));
                 }
@@ -296,11 +296,11 @@ impl Elsewhere for AssignDirectories {
     }
 }
 
-impl Elsewhere for AllocateProducerIds {
+impl RemoteCall for AllocateProducerIds {
     async fn ask(core: &Rc<ControllerCore>, call: &Self) -> ProducerIds {
         let request =
             AllocateProducerIdsRequest { broker_id: call.broker.0, broker_epoch: call.epoch };
-        let read = |answer: &Answer| {
+        let read = |answer: &PeerResponse| {
             let said = answer.read::<AllocateProducerIdsResponse>()?;
             let first = ProducerId(said.producer_id_start);
             Ok((said.error_code, ProducerIdBlock { first, len: said.producer_id_len }))
@@ -310,14 +310,14 @@ impl Elsewhere for AllocateProducerIds {
 }
 
 /// Topics that the broker makes itself: those that clients write to, and the coordinators'.
-impl Elsewhere for CreateTopics {
+impl RemoteCall for CreateTopics {
     async fn ask(core: &Rc<ControllerCore>, call: &Self) -> TopicsCreated {
         let request = CreateTopicsRequest {
             topics: call.topics.iter().map(new_topic).collect(),
             validate_only: call.validate_only,
             ..CreateTopicsRequest::default()
         };
-        let read = |answer: &Answer| {
+        let read = |answer: &PeerResponse| {
             let said = answer.read::<CreateTopicsResponse<'_>>()?;
             let outcomes = said.topics.iter().map(|topic| TopicOutcome {
                 name: topic.name.to_owned(),
@@ -328,7 +328,7 @@ impl Elsewhere for CreateTopics {
                         replication_factor: topic.replication_factor,
                         configs: BTreeMap::new(),
                     }),
-                    code => Err(refusal_of(ErrorCode(code))),
+                    code => Err(rejection_of(ErrorCode(code))),
                 },
             });
             let outcomes: Vec<_> = outcomes.collect();
@@ -374,7 +374,7 @@ impl Serve<ControllerCore> for Forward {
             request_principal: Some(&call.principal),
             client_host_address: &call.host,
         };
-        let read = |answer: &Answer| {
+        let read = |answer: &PeerResponse| {
             let said = answer.read::<EnvelopeResponse<'_>>()?;
             Ok((said.error_code, said.response_data.unwrap_or_default().to_vec()))
         };
@@ -385,7 +385,7 @@ impl Serve<ControllerCore> for Forward {
 /// Requests of clients, which are [forwarded](Forward) before they become these.
 macro_rules! forwarded {
     ($($request:ty),*) => {
-        $(impl Elsewhere for $request {
+        $(impl RemoteCall for $request {
             async fn ask(_: &Rc<ControllerCore>, _: &Self) -> <Self as Call>::Answer {
                 Err(ProposeError::NotController)
             }
@@ -414,8 +414,8 @@ forwarded!(
 /// Wait before a question is asked again.
 const AGAIN: Duration = Duration::from_millis(20);
 /// For what a controller decides at once.
-const SHORT: Patience = Patience { each: Duration::from_secs(2), all: Duration::from_secs(4) };
+const SHORT: Timeouts = Timeouts { each: Duration::from_secs(2), all: Duration::from_secs(4) };
 /// For what clients ask, who wait for half a minute by default.
-const LONG: Patience = Patience { each: Duration::from_secs(20), all: Duration::from_secs(25) };
+const LONG: Timeouts = Timeouts { each: Duration::from_secs(20), all: Duration::from_secs(25) };
 /// How long a committed change may take to get here.
 const SOON: Duration = Duration::from_secs(2);
