@@ -17,8 +17,10 @@
 //! - [`controller`]: turns requests into records, on the image as it will be once they commit.
 //! - [`features`]: the feature levels known here, and what they change.
 //! - [`cores`]: which core of this node owns which partition.
+//! - [`backoff`]: growing pauses between retries.
 //! - [`fact`]: what nodes report to the simulator's invariants.
 
+pub mod backoff;
 pub mod controller;
 pub mod cores;
 pub mod fact;

@@ -1,7 +1,5 @@
 //! AddRaftVoter (80), v0–1: an observer of the metadata quorum gets a vote (KIP-853).
 
-use std::time::Duration;
-
 use engine::ids::BrokerId;
 use replication::image::LevelRange;
 use replication::quorum::{ReplicaKey, Voter, VoterChange};
@@ -11,6 +9,7 @@ use super::Cx;
 use super::quorum::change_voters;
 use crate::conn::reply::Reply;
 use crate::controller::voters::endpoint;
+use crate::core::deadlines::millis;
 
 pub(super) async fn handle(cx: &Cx, request: AddRaftVoterRequest<'_>) -> Reply {
     let directory = request.voter_directory_id;
@@ -19,7 +18,7 @@ pub(super) async fn handle(cx: &Cx, request: AddRaftVoterRequest<'_>) -> Reply {
     // Its levels it is asked for.
     let kraft_version = LevelRange { min: 0, max: 0 };
     let voter = Voter { directory, endpoints: endpoints.collect(), kraft_version };
-    let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
+    let timeout = millis(request.timeout_ms.into());
     let timeout = request.ack_when_committed.then_some(timeout);
     let added = change_voters(cx, request.cluster_id, VoterChange::Add(key, voter), timeout).await;
     let (code, message) = match &added {

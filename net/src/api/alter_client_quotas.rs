@@ -2,7 +2,6 @@
 //! controller.
 
 use replication::controller::quotas::{AlterQuotas, QuotaChange};
-use wire::error_code::ErrorCode;
 use wire::msg::alter_client_quotas::{
     AlterClientQuotasRequest, AlterClientQuotasResponse, EntryData, EntryResult,
 };
@@ -23,8 +22,8 @@ pub(super) async fn handle(cx: &Cx, request: AlterClientQuotasRequest<'_>) -> Re
         }
     };
     let entries = request.entries.iter().zip(&failures).map(|(entry, failure)| EntryResult {
-        error_code: failure.as_ref().map_or(ErrorCode::NONE, |failure| failure.code).into(),
-        error_message: failure.as_ref().and_then(|failure| failure.message.as_deref()),
+        error_code: Failure::code_of(failure.as_ref()),
+        error_message: Failure::message_of(failure.as_ref()),
         entity: entry.entity,
     });
     let entries = entries.collect();

@@ -168,6 +168,6 @@ impl Altered {
     }
 
     pub(super) fn message(&self) -> Option<&str> {
-        self.failure.as_ref().and_then(|failure| failure.message.as_deref())
+        Failure::message_of(self.failure.as_ref())
     }
 }

@@ -2,7 +2,6 @@
 
 use engine::ids::{BrokerId, PartitionId};
 use replication::controller::reassign::{AlterReassignments, Reassign};
-use wire::error_code::ErrorCode;
 use wire::msg::alter_partition_reassignments::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
     ReassignablePartitionResponse, ReassignableTopicResponse,
@@ -41,8 +40,8 @@ pub(super) async fn handle(cx: &Cx, request: AlterPartitionReassignmentsRequest<
                 let failure = rest.next().and_then(Option::as_ref).or(failed.as_ref());
                 ReassignablePartitionResponse {
                     partition_index: asked.partition_index,
-                    error_code: failure.map_or(ErrorCode::NONE, |failure| failure.code).into(),
-                    error_message: failure.and_then(|failure| failure.message.as_deref()),
+                    error_code: Failure::code_of(failure),
+                    error_message: Failure::message_of(failure),
                 }
             })
             .collect(),
@@ -52,8 +51,8 @@ pub(super) async fn handle(cx: &Cx, request: AlterPartitionReassignmentsRequest<
     cx.reply(&AlterPartitionReassignmentsResponse {
         throttle_time_ms: cx.throttle_ms(),
         allow_replication_factor_change,
-        error_code: failed.map_or(ErrorCode::NONE, |failure| failure.code).into(),
-        error_message: failed.and_then(|failure| failure.message.as_deref()),
+        error_code: Failure::code_of(failed),
+        error_message: Failure::message_of(failed),
         responses,
     })
 }

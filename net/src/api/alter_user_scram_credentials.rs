@@ -7,7 +7,6 @@
 use replication::controller::credentials::{AlterCredentials, CredentialChange};
 use replication::image::ScramCredential;
 use security::scram::{Credential, Hash};
-use wire::error_code::ErrorCode;
 use wire::msg::alter_user_scram_credentials::{
     AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
     AlterUserScramCredentialsResult, ScramCredentialUpsertion,
@@ -40,8 +39,8 @@ pub(super) async fn handle(cx: &Cx, request: AlterUserScramCredentialsRequest<'_
     };
     let results = results.iter().map(|(user, failure)| AlterUserScramCredentialsResult {
         user,
-        error_code: failure.as_ref().map_or(ErrorCode::NONE, |failure| failure.code).into(),
-        error_message: failure.as_ref().and_then(|failure| failure.message.as_deref()),
+        error_code: Failure::code_of(failure.as_ref()),
+        error_message: Failure::message_of(failure.as_ref()),
     });
     let results = results.collect();
     cx.reply(&AlterUserScramCredentialsResponse { throttle_time_ms: cx.throttle_ms(), results })

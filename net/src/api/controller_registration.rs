@@ -4,12 +4,12 @@
 use engine::ids::BrokerId;
 use replication::controller::activate::RegisterController;
 use replication::image::{Endpoint, LevelRange};
-use wire::error_code::ErrorCode;
 use wire::msg::controller_registration::{
     ControllerRegistrationRequest, ControllerRegistrationResponse,
 };
 
 use super::Cx;
+use crate::calls::Failure;
 use crate::conn::reply::Reply;
 
 pub(super) async fn handle(cx: &Cx, request: ControllerRegistrationRequest<'_>) -> Reply {
@@ -33,7 +33,7 @@ pub(super) async fn handle(cx: &Cx, request: ControllerRegistrationRequest<'_>) 
     let failure = cx.decide(registration).await.err();
     cx.reply(&ControllerRegistrationResponse {
         throttle_time_ms: cx.throttle_ms(),
-        error_code: failure.as_ref().map_or(ErrorCode::NONE, |failure| failure.code).into(),
-        error_message: failure.as_ref().and_then(|failure| failure.message.as_deref()),
+        error_code: Failure::code_of(failure.as_ref()),
+        error_message: Failure::message_of(failure.as_ref()),
     })
 }

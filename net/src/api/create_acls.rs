@@ -1,7 +1,6 @@
 //! CreateAcls (30), v1–3: access control entries are added, decided by the controller.
 
 use replication::controller::acls::{CreateAcls, NewAcl};
-use wire::error_code::ErrorCode;
 use wire::msg::create_acls::{AclCreationResult, CreateAclsRequest, CreateAclsResponse};
 
 use super::Cx;
@@ -32,8 +31,8 @@ pub(super) async fn handle(cx: &Cx, request: CreateAclsRequest<'_>) -> Reply {
         }
     };
     let results = outcomes.iter().map(|failure| AclCreationResult {
-        error_code: failure.as_ref().map_or(ErrorCode::NONE, |failure| failure.code).into(),
-        error_message: failure.as_ref().and_then(|failure| failure.message.as_deref()),
+        error_code: Failure::code_of(failure.as_ref()),
+        error_message: Failure::message_of(failure.as_ref()),
     });
     let results = results.collect();
     cx.reply(&CreateAclsResponse { throttle_time_ms: cx.throttle_ms(), results })

@@ -38,8 +38,8 @@ pub(super) async fn handle(cx: &Cx, request: CreatePartitionsRequest<'_>) -> Rep
     }
     let results = results.iter().map(|(name, failure)| CreatePartitionsTopicResult {
         name,
-        error_code: failure.as_ref().map_or(ErrorCode::NONE, |failure| failure.code).into(),
-        error_message: failure.as_ref().and_then(|failure| failure.message.as_deref()),
+        error_code: Failure::code_of(failure.as_ref()),
+        error_message: Failure::message_of(failure.as_ref()),
     });
     let results = results.collect();
     cx.reply(&CreatePartitionsResponse { throttle_time_ms: cx.throttle_ms(), results })

@@ -23,8 +23,8 @@ pub(super) async fn handle(cx: &Cx, request: DeleteAclsRequest<'_>) -> Reply {
         Ok(outcomes) => outcomes.into_iter().map(|it| it.map_err(Failure::from)).collect(),
     };
     let results = outcomes.iter().map(|outcome| DeleteAclsFilterResult {
-        error_code: outcome.as_ref().err().map_or(ErrorCode::NONE, |failure| failure.code).into(),
-        error_message: outcome.as_ref().err().and_then(|failure| failure.message.as_deref()),
+        error_code: Failure::code_of(outcome.as_ref().err()),
+        error_message: Failure::message_of(outcome.as_ref().err()),
         matching_acls: outcome
             .iter()
             .flatten()

@@ -28,6 +28,7 @@ use crate::calls::logs::{DeleteRecords, NewStarts};
 use crate::conn::reply::Reply;
 use crate::core::Floor;
 use crate::core::Serve;
+use crate::core::deadlines::millis;
 use crate::error_codes::Coded;
 
 pub(super) async fn handle(cx: &Cx, request: DeleteRecordsRequest<'_>) -> Reply {
@@ -49,7 +50,7 @@ pub(super) async fn handle(cx: &Cx, request: DeleteRecordsRequest<'_>) -> Reply 
             });
         }
     }
-    let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
+    let timeout = millis(request.timeout_ms.into());
     let timeout = timeout.min(TIMEOUT_MAX);
     let call = |parts: Parts<_>| DeleteRecords { parts: parts.into_vec(), timeout };
     for (slot, outcome) in scatter.ask(cx, call).await {

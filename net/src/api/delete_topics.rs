@@ -39,7 +39,7 @@ pub(super) async fn handle(cx: &Cx, request: DeleteTopicsRequest<'_>) -> Reply {
     }
     let responses = results.iter().map(|(topic, failure)| {
         let code = failure.as_ref().map_or(ErrorCode::NONE, |failure| failure.code);
-        let message = failure.as_ref().and_then(|failure| failure.message.as_deref());
+        let message = Failure::message_of(failure.as_ref());
         DeletableTopicResult {
             // Up to v5 a topic is always asked for by its name.
             name: topic.name.as_deref().or((cx.version < 6).then_some("")),

@@ -45,8 +45,8 @@ pub(super) async fn handle(cx: &Cx, request: ElectLeadersRequest<'_>) -> Reply {
     for (topic, partition, failure) in &results {
         topics.entry(topic).or_default().push(PartitionResult {
             partition_id: partition.0,
-            error_code: failure.as_ref().map_or(ErrorCode::NONE, |failure| failure.code).into(),
-            error_message: failure.as_ref().and_then(|failure| failure.message.as_deref()),
+            error_code: Failure::code_of(failure.as_ref()),
+            error_message: Failure::message_of(failure.as_ref()),
         });
     }
     let topics = topics.into_iter().map(|(topic, partitions)| ReplicaElectionResult {

@@ -13,7 +13,6 @@ mod commit;
 mod in_txn;
 
 use std::rc::Rc;
-use std::time::Duration;
 
 use engine::batch::BatchHeader;
 use engine::batch::validate::Origin;
@@ -43,6 +42,7 @@ use crate::calls::transactions::ProducingTxn;
 use crate::calls::{Failure, Parts};
 use crate::conn::read::Frame;
 use crate::conn::reply::{Reply, RequestError};
+use crate::core::deadlines::millis;
 use crate::core::{Core, Serve};
 use crate::error_codes::{Coded, check_codec};
 
@@ -72,7 +72,7 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
         -1 => Ok(Acks::All),
         _ => Err(ErrorCode::INVALID_REQUIRED_ACKS),
     };
-    let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
+    let timeout = millis(request.timeout_ms.into());
     let (slots, scatter) = (Parts::new(), Scatter::new());
     let mut plan = Plan { cx, frame: &frame, slots, scatter, is_transactional: false };
     for topic in &request.topic_data {

@@ -17,6 +17,7 @@ use crate::calls::connections::Principal;
 use crate::calls::login::{Exchange, Session};
 use crate::conn::read::Frame;
 use crate::conn::reply::{Reply, RequestError};
+use crate::core::deadlines::millis;
 
 /// What a client's message leads to.
 enum Step {
@@ -135,7 +136,7 @@ fn begin_session(cx: &Cx, known: &Authenticated) -> Result<i64, Failed> {
 async fn reject(cx: &Cx, failed: Failed) -> Reply {
     cx.core.metrics.logins_failed.inc();
     let delay = cx.core.config().connection_failed_authentication_delay_ms;
-    cx.core.rt.sleep(Duration::from_millis(u64::try_from(delay).unwrap_or_default())).await;
+    cx.core.rt.sleep(millis(delay)).await;
     let mechanism = failed.mechanism.name();
     let refusal = RequestError::LoginFailed { user: failed.user, mechanism, why: failed.why };
     if cx.is_bare() {

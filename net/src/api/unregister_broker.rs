@@ -1,10 +1,10 @@
 //! UnregisterBroker (64), v0: forgets a broker that is gone for good, decided by the controller.
 
 use engine::ids::BrokerId;
-use wire::error_code::ErrorCode;
 use wire::msg::unregister_broker::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 
 use super::Cx;
+use crate::calls::Failure;
 use crate::calls::metadata::UnregisterBroker;
 use crate::conn::read::Frame;
 use crate::conn::reply::Reply;
@@ -18,7 +18,7 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
     let failure = outcome.err();
     cx.reply(&UnregisterBrokerResponse {
         throttle_time_ms: cx.throttle_ms(),
-        error_code: failure.as_ref().map_or(ErrorCode::NONE, |failure| failure.code).into(),
-        error_message: failure.as_ref().and_then(|failure| failure.message.as_deref()),
+        error_code: Failure::code_of(failure.as_ref()),
+        error_message: Failure::message_of(failure.as_ref()),
     })
 }

@@ -1,10 +1,10 @@
 //! UnregisterController (94), v0: forgets a controller that is gone for good, which holds up new feature levels.
 
 use engine::ids::BrokerId;
-use wire::error_code::ErrorCode;
 use wire::msg::unregister_controller::{UnregisterControllerRequest, UnregisterControllerResponse};
 
 use super::Cx;
+use crate::calls::Failure;
 use crate::calls::metadata::UnregisterController;
 use crate::conn::read::Frame;
 use crate::conn::reply::Reply;
@@ -18,7 +18,7 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
     let failure = outcome.err();
     cx.reply(&UnregisterControllerResponse {
         throttle_time_ms: cx.throttle_ms(),
-        error_code: failure.as_ref().map_or(ErrorCode::NONE, |failure| failure.code).into(),
-        error_message: failure.as_ref().and_then(|failure| failure.message.as_deref()),
+        error_code: Failure::code_of(failure.as_ref()),
+        error_message: Failure::message_of(failure.as_ref()),
     })
 }

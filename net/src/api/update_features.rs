@@ -39,8 +39,8 @@ pub(super) async fn handle(cx: &Cx, request: UpdateFeaturesRequest<'_>) -> Reply
     });
     cx.reply(&UpdateFeaturesResponse {
         throttle_time_ms: cx.throttle_ms(),
-        error_code: failure.as_ref().map_or(ErrorCode::NONE, |failure| failure.code).into(),
-        error_message: failure.as_ref().and_then(|failure| failure.message.as_deref()),
+        error_code: Failure::code_of(failure.as_ref()),
+        error_message: Failure::message_of(failure.as_ref()),
         results: each.collect(),
     })
 }

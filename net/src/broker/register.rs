@@ -9,6 +9,7 @@ use super::Broker;
 use crate::boot_error::BootError;
 use crate::calls::Failure;
 use crate::controller::link::ControllerLink;
+use crate::core::deadlines::millis;
 
 impl Broker {
     /// Registers; returns the epoch. A controller on another node is asked until it agrees, for
@@ -17,7 +18,7 @@ impl Broker {
         let (core, link) = (&self.core, ControllerLink::of(&self.core.controller));
         let config = &core.node.config;
         let timeout = config.initial_broker_registration_timeout_ms;
-        let deadline = core.rt.now() + Duration::from_millis(u64::try_from(timeout).unwrap_or(0));
+        let deadline = core.rt.now() + millis(timeout);
         let mut told = None;
         loop {
             let failure = match link.register(request.clone()).await {

@@ -28,6 +28,16 @@ impl Failure {
     pub(crate) fn bare(code: ErrorCode) -> Self {
         Self { code, message: None }
     }
+
+    /// The `error_code` of a response. Without a failure it is NONE.
+    pub(crate) fn code_of(failure: Option<&Self>) -> i16 {
+        failure.map_or(ErrorCode::NONE, |failure| failure.code).into()
+    }
+
+    /// The `error_message` of a response. Without a failure, or with a bare code, it is null.
+    pub(crate) fn message_of(failure: Option<&Self>) -> Option<&str> {
+        failure?.message.as_deref()
+    }
 }
 
 impl fmt::Display for Failure {

@@ -19,6 +19,7 @@ use std::time::Duration;
 use engine::ids::BrokerId;
 use engine::rt::Rt;
 use futures_util::future::{Either, select};
+use replication::backoff::Backoff;
 use replication::image::Image;
 
 use super::ActiveController;
@@ -184,7 +185,7 @@ pub(crate) async fn reach(replica: Rc<MetadataReplica>, lost: Rc<FastFencing>) {
     let watched = |image: &Image| {
         (others(image), image.brokers().iter().map(|broker| broker.fenced).collect::<Vec<_>>())
     };
-    let mut pause = REACH_MIN;
+    let mut backoff = Backoff::new(REACH_MIN, REACH_MAX);
     while !core.is_draining() {
         let seen = replica.committed(|loader| watched(loader.image()));
         let registered = &seen.0;
@@ -202,13 +203,13 @@ pub(crate) async fn reach(replica: Rc<MetadataReplica>, lost: Rc<FastFencing>) {
         let changed = replica.differs(&seen, watched);
         if is_done {
             changed.await;
-            pause = REACH_MIN;
+            backoff.reset();
             continue;
         }
-        pause = match select(pin!(changed), pin!(core.rt.sleep(pause))).await {
-            Either::Left(_) => REACH_MIN,
-            Either::Right(_) => (pause * 2).min(REACH_MAX),
-        };
+        match select(pin!(changed), pin!(core.rt.sleep(backoff.pause()))).await {
+            Either::Left(_) => backoff.reset(),
+            Either::Right(_) => backoff.grow(),
+        }
     }
 }
 

@@ -47,6 +47,7 @@ pub(crate) use self::state::ControllerCore;
 use self::term::Terms;
 use crate::boot_error::BootError;
 use crate::calls::metadata::ProposeError;
+use crate::core::deadlines::millis;
 use crate::quorum::{MetadataReplica, monotonic};
 
 /// The controller in office.
@@ -191,5 +192,5 @@ fn not_written(error: ProposeError) -> BootError {
 
 /// `broker.session.timeout.ms`.
 fn session_timeout(config: &Config) -> Duration {
-    Duration::from_millis(u64::try_from(config.broker_session_timeout_ms).unwrap_or(0))
+    millis(config.broker_session_timeout_ms)
 }

@@ -70,7 +70,7 @@ struct Timeouts {
 }
 
 /// What an answer says: its error code, and the rest.
-type Said<T> = Result<(i16, T), PeerError>;
+type Decoded<T> = Result<(i16, T), PeerError>;
 
 /// This node's own controller, while it is the active one.
 pub(super) fn active_controller(core: &ControllerCore) -> Option<Rc<ActiveController>> {
@@ -83,7 +83,7 @@ async fn exchange<'q, Q: Message<'q>, T>(
     peers: &Peers,
     timeouts: Timeouts,
     request: &Q,
-    read: impl Fn(&PeerResponse) -> Said<T>,
+    read: impl Fn(&PeerResponse) -> Decoded<T>,
 ) -> Result<T, ProposeError> {
     // The quorum is this node's alone, and its controller is not in office.
     if core.node.decides_alone() {

@@ -7,6 +7,7 @@ use engine::rt::sim::Plant;
 use replication::controller::{Controller, Decision, Turn};
 
 use super::ActiveController;
+use crate::core::deadlines::millis;
 use crate::quorum::monotonic;
 
 /// Gives partitions their preferred leaders back, for ever, unless `auto.leader.rebalance.enable` is off.
@@ -90,7 +91,7 @@ pub(crate) async fn write_no_ops(active: Rc<ActiveController>) {
 /// Removes delegation tokens that have ended, for ever.
 pub(crate) async fn remove_tokens(active: Rc<ActiveController>) {
     let interval = active.core.node.config.delegation_token_expiry_check_interval_ms;
-    let interval = Duration::from_millis(u64::try_from(interval).unwrap_or_default());
+    let interval = millis(interval);
     loop {
         active.core.rt.sleep(interval).await;
         if active.is_over() {

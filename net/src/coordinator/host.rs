@@ -13,6 +13,7 @@ use engine::partition::Partition;
 use engine::rt::{Instant, Rt};
 use futures_channel::oneshot;
 use futures_util::future::{Either, select};
+use replication::backoff::Backoff;
 use wire::primitives::Uuid;
 
 use crate::calls::no_host::NoHost;
@@ -141,7 +142,7 @@ impl<S: Hosted> Host<S> {
     /// Loads the log, however often it takes: what could not be read once may be read the next
     /// time, and until then nobody can serve it. Ends early when the host does.
     async fn load_at_last(&self, look: &flume::Receiver<()>) {
-        let (mut pause, mut told) = (LOAD_AGAIN_MIN, String::new());
+        let (mut backoff, mut told) = (Backoff::new(LOAD_AGAIN_MIN, LOAD_AGAIN_MAX), String::new());
         while let Err(reason) = S::load(self).await {
             if self.is_gone() {
                 return;
@@ -159,11 +160,11 @@ impl<S: Hosted> Host<S> {
             // The next time begins anew.
             self.with(|shard, _| shard.unload());
             let ended = std::pin::pin!(look.recv_async());
-            select(self.rt.sleep(pause), ended).await;
+            select(self.rt.sleep(backoff.pause()), ended).await;
             if self.is_gone() {
                 return;
             }
-            pause = (pause * 2).min(LOAD_AGAIN_MAX);
+            backoff.grow();
         }
     }
 

@@ -47,6 +47,7 @@ use self::topics::Topics;
 pub(crate) use self::txns::{Transactions, add_partitions_remotely};
 use crate::calls::broker::Published;
 pub(crate) use crate::calls::no_host::NoHost;
+use crate::core::deadlines::millis;
 
 /// The groups of one core.
 pub(crate) struct Groups {
@@ -144,7 +145,6 @@ impl Groups {
 
 fn host_settings(core: &Rc<CoordinatorCore>, partition: &Partition) -> HostSettings {
     let config = &core.node.config;
-    let millis = |ms: i64| std::time::Duration::from_millis(u64::try_from(ms).unwrap_or(0));
     let codec = u8::try_from(config.offsets_topic_compression_codec).ok();
     HostSettings {
         compression: Compression::new(codec.and_then(Codec::from_id).unwrap_or(Codec::None)),
@@ -178,7 +178,6 @@ fn settings(
     plant: Option<PlantedBug>,
 ) -> Rc<GroupSettings> {
     let timeout = |ms: i64| i32::try_from(ms).unwrap_or(i32::MAX);
-    let millis = |ms: i64| std::time::Duration::from_millis(u64::try_from(ms).unwrap_or(0));
     let assignors = config.group_consumer_assignors.iter();
     Rc::new(GroupSettings {
         session_timeout_ms_min: timeout(config.group_min_session_timeout_ms),

@@ -2,7 +2,6 @@
 
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
-use std::time::Duration;
 
 use config::{Config, GroupConfig};
 use coordinator::group::{GroupTimings, TopicSource};
@@ -12,6 +11,7 @@ use wire::primitives::Uuid;
 
 use crate::calls::broker::Published;
 use crate::core::authorizer::Authorizer;
+use crate::core::deadlines::millis;
 
 /// The metadata of this core, which changes.
 #[derive(Debug, Default)]
@@ -90,7 +90,7 @@ pub(super) fn timings_of(config: &Config) -> GroupTimings {
 /// Converts the configuration for the group's state machine.
 fn timings(session_ms: i64, heartbeat_ms: i64, assignment_interval_ms: i64) -> GroupTimings {
     GroupTimings {
-        session_timeout: Duration::from_millis(u64::try_from(session_ms).unwrap_or(0)),
+        session_timeout: millis(session_ms),
         heartbeat_interval_ms: i32::try_from(heartbeat_ms).unwrap_or(i32::MAX),
         assignment_interval_ms,
     }

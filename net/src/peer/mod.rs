@@ -23,6 +23,7 @@ use std::time::Duration;
 pub(crate) use config::listener::HostPort as Endpoint;
 use engine::buf::FramePool;
 use engine::rt::{Instant, Rt};
+use replication::backoff::Backoff;
 use wire::schema::Message;
 
 pub(crate) use self::channel::{Channel, ChannelOptions, PeerError, PeerResponse};
@@ -45,7 +46,7 @@ struct Pool {
     /// Connections in use.
     busy: usize,
     /// After failures to connect: until when it is left alone, and how long that was.
-    pause: Option<(Instant, Duration)>,
+    pause: Option<(Instant, Backoff)>,
 }
 
 impl Peers {
@@ -140,9 +141,12 @@ impl Peers {
                 Ok(Lent { peers: self, channel: Rc::new(channel) })
             }
             Err(error) => {
-                let before = known.pause.map_or(PAUSE_MIN / 2, |(_, pause)| pause);
-                let pause = (before * 2).min(PAUSE_MAX);
-                known.pause = Some((self.rt.now() + pause, pause));
+                let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
+                if let Some((_, last)) = known.pause {
+                    backoff = last;
+                    backoff.grow();
+                }
+                known.pause = Some((self.rt.now() + backoff.pause(), backoff));
                 drop(all);
                 Err(error)
             }
@@ -196,7 +200,7 @@ impl Drop for Lent<'_> {
 fn forget_idle(all: &mut BTreeMap<Endpoint, Pool>, now: Instant) {
     all.retain(|_, known| {
         known.idle.retain(|(_, since)| now.since(*since) < IDLE_MAX);
-        let pausing = known.pause.is_some_and(|(until, pause)| until + pause > now);
+        let pausing = known.pause.is_some_and(|(until, backoff)| until + backoff.pause() > now);
         known.busy > 0 || !known.idle.is_empty() || pausing
     });
 }

@@ -17,6 +17,7 @@ use engine::ids::{BrokerId, LeaderEpoch, Offset};
 use engine::log::EpochEnd;
 use engine::partition::LeaderLog;
 use futures_util::future::{Either, select};
+use replication::backoff::Backoff;
 use replication::quorum::{Event, Known, State};
 use replication::record::{self, Content, ControlRecord, OpenError};
 use wire::error_code::ErrorCode;
@@ -148,7 +149,7 @@ async fn run(replica: Rc<MetadataReplica>) {
     );
     let (channel, asked, doubts) = (None, 0, false);
     let mut follower = Follower { replica, peers, channel, asked, doubts };
-    let mut pause = least;
+    let mut backoff = Backoff::new(least, PAUSE_MAX);
     loop {
         follower.replica.others_lead().await;
         let known = follower.replica.quorum.borrow().known();
@@ -171,7 +172,7 @@ async fn run(replica: Rc<MetadataReplica>) {
                 if before.is_some() {
                     tracing::info!("the metadata log goes on");
                 }
-                pause = least;
+                backoff.reset();
                 continue;
             }
             Err(FollowError::Defect(reason)) => {
@@ -185,16 +186,16 @@ async fn run(replica: Rc<MetadataReplica>) {
         }
         // A controller that is elected meanwhile is asked at once.
         let elected = pin!(replica.knows_other(known));
-        follower.doubts = match select(elected, replica.core.rt.sleep(pause)).await {
+        follower.doubts = match select(elected, replica.core.rt.sleep(backoff.pause())).await {
             Either::Left(_) => false,
             Either::Right(_) => true,
         };
         // The pause grows only when every controller was asked: the next in turn may be the new leader.
         let has_asked_all = follower.asked.is_multiple_of(replica.controllers().len().max(1));
         if !follower.doubts {
-            pause = least;
+            backoff.reset();
         } else if has_asked_all {
-            pause = (pause * 2).min(PAUSE_MAX);
+            backoff.grow();
         }
         follower.channel = None;
     }

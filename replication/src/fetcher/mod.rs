@@ -30,6 +30,7 @@ pub use self::pace::Pace;
 pub use self::plan::{LogState, Logs, Step, SyncId, SyncWait};
 pub use self::session::{Position, Positions, Session, SessionRequest};
 pub use self::truncations::{Repeated, Truncations};
+use crate::backoff::Backoff;
 use crate::cores::PartitionKey;
 
 /// What holds for the life of a fetcher.
@@ -43,6 +44,12 @@ pub struct FetcherSettings {
     pub wait_ms_max: i32,
     /// `replica.fetch.backoff.ms`
     pub backoff_max: Duration,
+}
+
+impl FetcherSettings {
+    fn backoff(self) -> Backoff {
+        Backoff::new(PAUSE_MIN, self.backoff_max.max(PAUSE_MIN))
+    }
 }
 
 /// What happened.
@@ -116,7 +123,7 @@ pub struct Fetcher<L> {
     /// Without a connection it is in its initial state.
     connection: Connection,
     /// The pause after the next failed connection.
-    reconnect_pause: Duration,
+    backoff: Backoff,
 }
 
 /// One partition that is followed.
@@ -128,7 +135,7 @@ struct Followed<L> {
     generation: u64,
     /// After errors it is left in peace until then.
     resume_at: Instant,
-    pause: Duration,
+    backoff: Backoff,
     /// The leader has nothing at the log's end.
     is_out_of_range: bool,
     /// The log ends below the leader's high watermark. It does not read ahead of its sync then: a backlog would
@@ -145,16 +152,13 @@ impl<L: Clone + PartialEq> Fetcher<L> {
     #[must_use]
     pub fn new(settings: FetcherSettings) -> Self {
         Self {
-            settings: FetcherSettings {
-                backoff_max: settings.backoff_max.max(PAUSE_MIN),
-                ..settings
-            },
+            settings,
             partitions: BTreeMap::new(),
             added: 0,
             resumes_at: None,
             has_gained: false,
             connection: Connection::new(Session::default()),
-            reconnect_pause: PAUSE_MIN,
+            backoff: settings.backoff(),
         }
     }
 
@@ -184,11 +188,12 @@ impl<L: Clone + PartialEq> Fetcher<L> {
             Event::ConnectionFailed { began } => {
                 self.connection.abandon();
                 // A broker that has ended is replaced within a moment.
-                effects.warn = self.reconnect_pause >= LOGGED_FROM;
-                let pause =
-                    if now.since(began) > STABLE_AFTER { PAUSE_MIN } else { self.reconnect_pause };
-                effects.reconnect_after = Some(pause);
-                self.reconnect_pause = (pause * 2).min(self.settings.backoff_max);
+                effects.warn = self.backoff.pause() >= LOGGED_FROM;
+                if now.since(began) > STABLE_AFTER {
+                    self.backoff.reset();
+                }
+                effects.reconnect_after = Some(self.backoff.pause());
+                self.backoff.grow();
             }
             Event::Responded { session, supports_synced_offset } => {
                 effects.apply = self.connection.responded(session, supports_synced_offset);
@@ -222,7 +227,7 @@ impl<L: Clone + PartialEq> Fetcher<L> {
             epoch,
             generation: self.added,
             resume_at: Instant::ZERO,
-            pause: PAUSE_MIN,
+            backoff: self.settings.backoff(),
             is_out_of_range: false,
             is_behind: false,
             backlog: Backlog::NEW,
@@ -253,18 +258,18 @@ impl<L: Clone + PartialEq> Fetcher<L> {
             _ => followed.backlog = Backlog::NEW,
         }
         match outcome {
-            FetchOutcome::Done | FetchOutcome::Behind { .. } => followed.pause = PAUSE_MIN,
+            FetchOutcome::Done | FetchOutcome::Behind { .. } => followed.backoff.reset(),
             FetchOutcome::Truncated(to) => {
                 followed.truncations.note(to);
-                followed.pause = PAUSE_MIN;
+                followed.backoff.reset();
             }
             FetchOutcome::OutOfRange => followed.is_out_of_range = true,
             FetchOutcome::Failed => {
-                followed.resume_at = now + followed.pause;
+                followed.resume_at = now + followed.backoff.pause();
                 resume_by(&mut self.resumes_at, followed.resume_at);
-                followed.pause = (followed.pause * 2).min(self.settings.backoff_max);
+                followed.backoff.grow();
                 // A leader that has just been elected may not know it yet.
-                return followed.pause >= LOGGED_FROM;
+                return followed.backoff.pause() >= LOGGED_FROM;
             }
         }
         false

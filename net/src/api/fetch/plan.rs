@@ -27,6 +27,7 @@ use crate::calls::sessions::{
 use crate::conn::budget::{PRESSED_BYTES, Pinned, Ticket};
 use crate::conn::read::Frame;
 use crate::conn::reply::RequestError;
+use crate::core::deadlines::millis;
 use crate::error_codes::Coded;
 
 /// The parts of a request that outlive its buffer.
@@ -121,8 +122,7 @@ impl Request {
             rack,
             min_bytes: size(request.min_bytes).min(max_bytes),
             max_bytes,
-            max_wait: Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0))
-                .min(MAX_WAIT),
+            max_wait: millis(request.max_wait_ms.into()).min(MAX_WAIT),
         };
         let by_id = cx.version >= BY_ID;
         Ok(Self {

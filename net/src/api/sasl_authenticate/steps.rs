@@ -11,6 +11,7 @@ use super::{Authenticated, Failed, Step};
 use crate::api::Cx;
 use crate::api::tokens::principal;
 use crate::calls::login::{Delegated, Exchange};
+use crate::core::deadlines::millis;
 
 /// Takes the client's next message.
 pub(super) async fn step(
@@ -47,7 +48,7 @@ pub(super) async fn step(
 
 /// From now until then, both in Unix milliseconds.
 fn rest(until_ms: i64, now_ms: i64) -> Duration {
-    Duration::from_millis(u64::try_from(until_ms.saturating_sub(now_ms)).unwrap_or_default())
+    millis(until_ms.saturating_sub(now_ms))
 }
 
 /// The client shows a token that somebody else has signed.

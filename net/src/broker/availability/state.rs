@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use engine::rt::Instant;
+use replication::backoff::Backoff;
 use replication::controller::recovery::Integrity;
 use replication::cores::PartitionKey;
 
@@ -14,7 +15,7 @@ pub(crate) struct Availability {
     /// Logs whose disk rejected an append.
     pub(crate) unwritable: RefCell<BTreeSet<PartitionKey>>,
     /// Retries of those, and of logs that could not be opened.
-    backoffs: RefCell<BTreeMap<PartitionKey, Backoff>>,
+    backoffs: RefCell<BTreeMap<PartitionKey, Retry>>,
     /// What the start found, until the replica is in sync again. Without an entry: [`Integrity::Crashed`].
     pub(crate) integrity: RefCell<BTreeMap<PartitionKey, Integrity>>,
     /// Whether the last report named any replica.
@@ -24,9 +25,9 @@ pub(crate) struct Availability {
 }
 
 #[derive(Clone, Copy)]
-struct Backoff {
+struct Retry {
     until: Instant,
-    pause: Duration,
+    backoff: Backoff,
 }
 
 impl Availability {
@@ -39,17 +40,21 @@ impl Availability {
     pub(crate) fn back_off(&self, key: PartitionKey, now: Instant) {
         let mut backoffs = self.backoffs.borrow_mut();
         let recent = backoffs.get(&key).filter(|last| now < last.until + PAUSE_MAX);
-        let pause = recent.map_or(PAUSE_MIN, |last| (last.pause * 2).min(PAUSE_MAX));
-        backoffs.insert(key, Backoff { until: now + pause, pause });
+        let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
+        if let Some(last) = recent {
+            backoff = last.backoff;
+            backoff.grow();
+        }
+        backoffs.insert(key, Retry { until: now + backoff.pause(), backoff });
     }
 
     pub(crate) fn is_due(&self, key: PartitionKey, now: Instant) -> bool {
-        self.backoffs.borrow().get(&key).is_none_or(|backoff| backoff.until <= now)
+        self.backoffs.borrow().get(&key).is_none_or(|retry| retry.until <= now)
     }
 
     /// Whether the third retry has failed, some seconds after the first attempt.
     pub(crate) fn has_failed_long(&self, key: PartitionKey) -> bool {
-        self.backoffs.borrow().get(&key).is_some_and(|backoff| backoff.pause >= 4 * PAUSE_MIN)
+        self.backoffs.borrow().get(&key).is_some_and(|it| it.backoff.pause() >= 4 * PAUSE_MIN)
     }
 
     pub(crate) fn forget_backoff(&self, key: PartitionKey) {

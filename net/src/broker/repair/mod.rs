@@ -28,7 +28,7 @@ use replication::cores::PartitionKey;
 pub(super) use self::elections::note_opened;
 use self::replicas::Replicas;
 use crate::broker::BrokerCore;
-use crate::broker::repair::state::{LOGGED_FROM, PAUSE_MAX, Unfinished};
+use crate::broker::repair::state::{LOGGED_FROM, Unfinished};
 
 /// Starts this core's scrubs and its repair task.
 pub(crate) fn start(core: &Rc<BrokerCore>) {
@@ -130,18 +130,18 @@ async fn attempt(
         unfinished.remove(&key);
         return;
     }
-    repair.retry_at = if repair.discards { now } else { now + repair.pause };
-    repair.pause = (repair.pause * 2).min(PAUSE_MAX);
+    repair.retry_at = if repair.discards { now } else { now + repair.backoff.pause() };
+    repair.backoff.grow();
     if replicas.count() == 0 && result.is_ok() && !remaining.is_empty() {
-        repair.pause = PAUSE_MAX;
+        repair.backoff.saturate();
     }
     let error = result.err().map(|error| error.to_string());
-    if repair.pause < LOGGED_FROM {
+    if repair.backoff.pause() < LOGGED_FROM {
         repair.error = error;
         return;
     }
     if let Some(error) =
-        error.as_ref().filter(|_| error != repair.error || repair.pause == LOGGED_FROM)
+        error.as_ref().filter(|_| error != repair.error || repair.backoff.pause() == LOGGED_FROM)
     {
         tracing::error!(partition = &*name, "cannot repair this replica, will retry: {error}");
     } else if error.is_none() && !remaining.is_empty() && remaining != repair.logged {

@@ -8,6 +8,7 @@ use std::time::Duration;
 use engine::ids::Offset;
 use engine::partition::Partition;
 use engine::rt::Instant;
+use replication::backoff::Backoff;
 use replication::cores::PartitionKey;
 
 use crate::calls::logs::DamageReport;
@@ -31,7 +32,7 @@ pub(crate) struct Repairs {
 pub(crate) struct Unfinished {
     pub(crate) began: Instant,
     pub(crate) retry_at: Instant,
-    pub(crate) pause: Duration,
+    pub(crate) backoff: Backoff,
     /// The ranges that were last logged as beyond repair.
     pub(crate) logged: Vec<Range<Offset>>,
     pub(crate) error: Option<String>,
@@ -71,7 +72,8 @@ impl Repairs {
     pub(crate) fn report(&self, key: PartitionKey, partition: &Partition) -> Option<DamageReport> {
         let repair = self.unfinished.borrow().get(&key).cloned();
         let error = repair.as_ref().and_then(|repair| repair.error.clone());
-        let has_failed = repair.as_ref().is_some_and(|it| it.pause >= LOGGED_FROM && !it.discards);
+        let has_failed =
+            repair.as_ref().is_some_and(|it| it.backoff.pause() >= LOGGED_FROM && !it.discards);
         let is_repairing = repair.is_some() || partition.needs_repair();
         let report = DamageReport {
             topic: partition.topic().to_owned(),
@@ -92,7 +94,7 @@ impl Unfinished {
         Self {
             began: now,
             retry_at: now,
-            pause: PAUSE_MIN,
+            backoff: Backoff::new(PAUSE_MIN, PAUSE_MAX),
             logged,
             error,
             discards: false,
@@ -102,6 +104,6 @@ impl Unfinished {
 }
 
 const PAUSE_MIN: Duration = Duration::from_millis(50);
-pub(crate) const PAUSE_MAX: Duration = Duration::from_secs(10);
+const PAUSE_MAX: Duration = Duration::from_secs(10);
 /// After three seconds of attempts. Until then the other brokers may just be starting.
 pub(crate) const LOGGED_FROM: Duration = Duration::from_millis(3_200);

@@ -10,6 +10,7 @@ use wire::msg::describe_cluster::{DescribeClusterRequest, DescribeClusterRespons
 
 use crate::boot_error::BootError;
 use crate::core::certificates::Outgoing;
+use crate::core::deadlines::millis;
 use crate::peer::{Endpoint, Peers};
 
 /// The id of the cluster that the configured controllers are of, for a node without one: any of them
@@ -21,7 +22,7 @@ pub(super) async fn cluster_id(
     is_voter: bool,
 ) -> Result<String, BootError> {
     let timeout = if is_voter { VOTER_MS } else { config.initial_broker_registration_timeout_ms };
-    let deadline = rt.now() + Duration::from_millis(u64::try_from(timeout).unwrap_or(0));
+    let deadline = rt.now() + millis(timeout);
     let peers = Peers::new(rt, config.node_id.to_string(), way);
     let mut told = None;
     let is_own = |server: &Endpoint| {

@@ -15,6 +15,7 @@ use crate::broker::checkpoint_files;
 use crate::calls::node::{ClosePartitions, DrainConnections};
 use crate::core::Floor;
 use crate::core::Serve;
+use crate::core::deadlines::millis;
 use crate::mesh::CallError;
 
 /// Takes the node down.
@@ -90,7 +91,7 @@ impl Serve<ApiCore> for DrainConnections {
     async fn serve(core: Rc<ApiCore>, _: Self) -> usize {
         core.conns.start_draining();
         let timeout = core.node.config.odradek_drain_timeout_ms;
-        let timeout = Duration::from_millis(u64::try_from(timeout).unwrap_or(0));
+        let timeout = millis(timeout);
         let deadline = core.rt.now() + timeout;
         loop {
             let left = core.conns.watches.borrow().len();
