@@ -150,7 +150,11 @@ macro_rules! declare_struct {
                             cur, at, || scope::default_of!($ty $(, $default)?)
                         )?,
                     )* };
-                    if at.flexible {
+                    if const { !scope::Spec::any_tagged(Fields::ALL) } {
+                        if at.flexible {
+                            scope::skip_tagged(cur)?;
+                        }
+                    } else if at.flexible {
                         scope::read_tagged(cur, |_tag, _value| {
                             // A constant: of fields without a tag nothing is generated.
                             $( if const { Fields::$field.tag.is_some() }
@@ -174,10 +178,15 @@ macro_rules! declare_struct {
                         w, at, &self.$field, || scope::default_of!($ty $(, $default)?)
                     )?; )*
                     if at.flexible {
-                        w.uvarint(0 $( + Fields::$field.tagged(
-                            at, &self.$field, || scope::default_of!($ty $(, $default)?)
-                        ) )*);
-                        $( if const { Fields::$field.tag.is_some() } {
+                        let count = 0 $( + if const { Fields::$field.tag.is_some() } {
+                            Fields::$field.tagged(
+                                at, &self.$field, || scope::default_of!($ty $(, $default)?)
+                            )
+                        } else {
+                            0
+                        } )*;
+                        w.uvarint(count);
+                        $( if const { Fields::$field.tag.is_some() } && count > 0 {
                             Fields::$field.write_tagged(
                                 w, at, &self.$field, || scope::default_of!($ty $(, $default)?)
                             )?;
@@ -333,7 +342,7 @@ pub(crate) mod scope {
     pub(crate) use crate::error::{DecodeError, EncodeError};
     pub(crate) use crate::schema::{
         At, Message, Nullable, Shape, Spec, StructShape, Value, decode, encode, read_nullable,
-        read_nullable_tagged, read_tagged,
+        read_nullable_tagged, read_tagged, skip_tagged,
     };
     pub(crate) use crate::writer::Writer;
 
