@@ -17,16 +17,22 @@ use replication::image::Image;
 use super::families::{
     CacheMetrics, CoreMetrics, GroupMetrics, JournalMetrics, TransactionMetrics,
 };
-use super::{Ask, Phase, Report};
-use crate::api::errors::name_of;
+use super::{Phase, Report, ReportRequest};
+use crate::api::ApiCore;
 use crate::calls::counts::{CommittedCounts, CoreReport, Counts, GatherCounts, PartitionCounts};
 use crate::coordinator::NoHost;
+use crate::core::Floor;
 use crate::core::metrics::ReplicationMetrics;
 use crate::core::{Core, Serve};
+use crate::error_codes::name_of;
 
 /// Answers questions to core 0, for ever.
-pub(crate) async fn answer(core: Rc<Core>, asks: Inbox<Ask>, serving: Rc<Cell<bool>>) {
-    while let Some(Ask { counts, answer }) = asks.recv().await {
+pub(crate) async fn serve_reports(
+    core: Rc<ApiCore>,
+    admin_requests: Inbox<ReportRequest>,
+    serving: Rc<Cell<bool>>,
+) {
+    while let Some(ReportRequest { counts, answer }) = admin_requests.recv().await {
         // A client that gave up needs no answer.
         if !answer.is_disconnected() {
             let report = report(&core, counts, serving.get()).await;
@@ -35,12 +41,12 @@ pub(crate) async fn answer(core: Rc<Core>, asks: Inbox<Ask>, serving: Rc<Cell<bo
     }
 }
 
-async fn report(core: &Rc<Core>, counts: bool, serving: bool) -> Report {
+async fn report(core: &Rc<ApiCore>, counts: bool, serving: bool) -> Report {
     let lags_max = core.node.config.odradek_metrics_lags_max as usize;
     let calls = core.mesh.cores().map(|id| {
         let call = core.call(id, GatherCounts { counts, lags_max });
         async move {
-            match select(pin!(call), core.rt.sleep(ANSWER_LIMIT)).await {
+            match select(pin!(call), core.rt.sleep(RESPONSE_TIMEOUT)).await {
                 Either::Left((answer, _)) => answer.ok(),
                 Either::Right(_) => None,
             }
@@ -55,14 +61,14 @@ async fn report(core: &Rc<Core>, counts: bool, serving: bool) -> Report {
         },
         cores,
         image: core.image(),
-        quorum: core.replica.get().and_then(|replica| replica.describe().ok()),
+        quorum: core.quorum.replica.get().and_then(|replica| replica.describe().ok()),
         node: core.node.id,
         certificates: core.node.certificate_expiries(),
     }
 }
 
-impl Serve for GatherCounts {
-    async fn serve(core: Rc<Core>, asked: Self) -> CoreReport {
+impl Serve<ApiCore> for GatherCounts {
+    async fn serve(core: Rc<ApiCore>, asked: Self) -> CoreReport {
         let offline = core.dirs.iter().filter_map(|dir| Some((dir, dir.failure()?)));
         let failed_dirs =
             offline.map(|(dir, why)| (dir.path().display().to_string(), why)).collect();
@@ -74,15 +80,18 @@ impl Serve for GatherCounts {
     }
 }
 
-async fn count(core: &Core, lags_max: usize) -> Counts {
+async fn count(core: &ApiCore, lags_max: usize) -> Counts {
     let partitions = core.partitions.all_open();
     let image = core.published().image;
     let (mut held, mut waiting) = (Vec::with_capacity(partitions.len()), (0, 0));
     for (at, (key, partition)) in partitions.into_iter().enumerate() {
         let (acks, readers) = partition.waiting();
         waiting = (waiting.0 + acks, waiting.1 + readers);
-        let uncompacted_bytes = core.uncompacted.borrow().get(&key).copied().unwrap_or(0);
-        held.push(PartitionCounts { uncompacted_bytes, ..look(&image, key, &partition) });
+        let uncompacted_bytes = core.broker.uncompacted.borrow().get(&key).copied().unwrap_or(0);
+        held.push(PartitionCounts {
+            uncompacted_bytes,
+            ..partition_counts(&image, key, &partition)
+        });
         if at % PARTITIONS_A_TURN == PARTITIONS_A_TURN - 1 {
             core.rt.yield_now().await;
         }
@@ -105,18 +114,21 @@ async fn count(core: &Core, lags_max: usize) -> Counts {
         groups_unreadable: 0,
         committed: Vec::new(),
         offsets: 0,
-        committed_unsaid: 0,
+        committed_omitted: 0,
     };
     count_groups(core, lags_max, &mut counts).await;
     counts
 }
 
-fn replication(core: &Core) -> &ReplicationMetrics {
-    core.replication.behind.set(i64::try_from(core.in_sync.behind(core)).unwrap_or(i64::MAX));
-    &core.replication
+fn replication(core: &ApiCore) -> &ReplicationMetrics {
+    core.broker
+        .replication
+        .behind
+        .set(i64::try_from(core.broker.isr.behind(core)).unwrap_or(i64::MAX));
+    &core.broker.replication
 }
 
-fn look(image: &Image, key: PartitionKey, partition: &Partition) -> PartitionCounts {
+fn partition_counts(image: &Image, key: PartitionKey, partition: &Partition) -> PartitionCounts {
     let registered = image.topics().get(key.topic).and_then(|t| t.partition(key.partition));
     let (offsets, traffic, leads) =
         (partition.offsets(), partition.traffic(), partition.leadership());
@@ -139,8 +151,8 @@ fn look(image: &Image, key: PartitionKey, partition: &Partition) -> PartitionCou
     }
 }
 
-async fn count_groups(core: &Core, lags_max: usize, counts: &mut Counts) {
-    for host in core.groups.all() {
+async fn count_groups(core: &ApiCore, lags_max: usize, counts: &mut Counts) {
+    for host in core.coordinator.groups.all() {
         match host.check_serving() {
             Err(NoHost::Loading) => counts.groups_loading += 1,
             Err(NoHost::Elsewhere) => counts.groups_unreadable += usize::from(!host.is_gone()),
@@ -162,22 +174,22 @@ fn add_committed<'a>(
     lags_max: usize,
     counts: &mut Counts,
 ) {
-    let mut unsaid = None;
-    let mut said = None;
+    let mut omitted = None;
+    let mut included = None;
     for (topic, partition, offset) in offsets {
-        if unsaid == Some(topic) {
+        if omitted == Some(topic) {
             continue;
         }
-        if said != Some(topic) {
+        if included != Some(topic) {
             if counts.offsets >= OFFSETS_MAX || counts.committed.len() >= lags_max {
-                counts.committed_unsaid += 1;
-                unsaid = Some(topic);
+                counts.committed_omitted += 1;
+                omitted = Some(topic);
                 continue;
             }
             let (group, topic) = (group.to_owned(), topic.to_owned());
             counts.committed.push(CommittedCounts { group, topic, offsets: Vec::new() });
         }
-        said = Some(topic);
+        included = Some(topic);
         let last = counts.committed.last_mut().expect("pushed for this topic");
         last.offsets.push((partition, offset));
         counts.offsets += 1;
@@ -206,19 +218,19 @@ fn journal(core: &Core) -> JournalMetrics {
     metrics
 }
 
-fn groups(core: &Core) -> GroupMetrics {
-    let (memory, metrics) = (core.groups.memory(), GroupMetrics::default());
-    metrics.rebalances.add(core.groups.rebalances());
+fn groups(core: &ApiCore) -> GroupMetrics {
+    let (memory, metrics) = (core.coordinator.groups.memory(), GroupMetrics::default());
+    metrics.rebalances.add(core.coordinator.groups.rebalances());
     metrics.memory_bytes.set(level(memory.used()));
     metrics.memory_max_bytes.set(level(memory.max()));
     metrics
 }
 
-fn transactions(core: &Core) -> TransactionMetrics {
-    let (memory, metrics) = (core.transactions.memory(), TransactionMetrics::default());
+fn transactions(core: &ApiCore) -> TransactionMetrics {
+    let (memory, metrics) = (core.coordinator.transactions.memory(), TransactionMetrics::default());
     metrics.memory_bytes.set(level(memory.used()));
     metrics.memory_max_bytes.set(level(memory.max()));
-    for host in core.transactions.all() {
+    for host in core.coordinator.transactions.all() {
         match host.check_serving() {
             Err(NoHost::Loading) => metrics.partitions_loading.inc(),
             Err(NoHost::Elsewhere) => {
@@ -263,6 +275,6 @@ fn level(of: usize) -> i64 {
 /// Offsets of groups that a core tells: some megabytes, some milliseconds.
 const OFFSETS_MAX: usize = 200_000;
 /// A core that has not answered by then does not serve anybody else either.
-pub(crate) const ANSWER_LIMIT: Duration = Duration::from_secs(5);
+pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Partitions that are looked at before others have their turn: some ten microseconds.
 const PARTITIONS_A_TURN: usize = 256;

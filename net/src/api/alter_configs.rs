@@ -12,10 +12,10 @@ use wire::msg::alter_configs::{
 };
 
 use super::authz::{self, CLUSTER, Operation};
-use super::errors::Failure;
 use super::{Cx, forward};
-use crate::conn::reply::{Refusal, Reply};
+use crate::conn::reply::{Reply, RequestError};
 use crate::core::certificates;
+use crate::error_codes::Failure;
 
 mod remainder;
 
@@ -60,7 +60,7 @@ pub(super) async fn alter(
     cx: &Cx,
     resources: Vec<AlterResource>,
     validate_only: bool,
-) -> Result<Vec<Altered>, Refusal> {
+) -> Result<Vec<Altered>, RequestError> {
     let (mut altered, mut rest) = (Vec::new(), Vec::new());
     for asked in resources {
         match check_stores(cx, &asked).await {
@@ -71,7 +71,7 @@ pub(super) async fn alter(
     if rest.is_empty() {
         return Ok(altered);
     }
-    let forwarded = match forward::is_elsewhere(cx).await {
+    let forwarded = match forward::is_controller_remote(cx).await {
         true => remainder::forward(cx, &rest, validate_only).await?,
         false => None,
     };
@@ -168,6 +168,6 @@ impl Altered {
     }
 
     pub(super) fn message(&self) -> Option<&str> {
-        self.failure.as_ref().and_then(|failure| failure.message.as_deref())
+        Failure::message_of(self.failure.as_ref())
     }
 }

@@ -17,26 +17,29 @@ use wire::primitives::Uuid;
 use wire::schema::{self, Message};
 use wire::writer::Writer;
 
+use super::ApiCore;
+use super::ServingFloor;
 use super::coordinators::home_of;
 use super::{BARE, Row};
 use crate::calls::Failure;
 use crate::calls::broker::Home;
 use crate::calls::login::Barred;
 use crate::calls::metadata::{Decided, Forward};
-use crate::calls::quorum::WhoLeads;
+use crate::calls::quorum::GetQuorumLeader;
 use crate::conn::Conn;
 use crate::conn::budget::Ticket;
-use crate::conn::reply::{Records, Refusal, Reply, Response};
+use crate::conn::reply::{Records, Reply, RequestError, Response};
+use crate::controller::ControllerCore;
 use crate::controller::link::{self, ControllerLink};
 use crate::coordinator::CONSUMER_OFFSETS;
+use crate::core::Serve;
 use crate::core::node::Listening;
-use crate::core::{Core, Serve};
 use crate::mesh::CallError;
 
 /// One request in service.
 pub(crate) struct Cx {
     /// The core that serves the connection.
-    pub(crate) core: Rc<Core>,
+    pub(crate) core: Rc<ApiCore>,
     /// The connection: peer, principal, listener.
     pub(crate) conn: Rc<Conn>,
     /// The API's row in the table.
@@ -103,7 +106,7 @@ impl Cx {
     }
 
     /// The same request once more, for what is left to do when it was served.
-    pub(super) fn twin(&self) -> Self {
+    pub(super) fn duplicate(&self) -> Self {
         Self {
             core: Rc::clone(&self.core),
             conn: Rc::clone(&self.conn),
@@ -124,36 +127,36 @@ impl Cx {
     }
 
     /// Whether the client has logged in, where it has to, or asks for what comes before.
-    pub(crate) fn admitted(&self) -> Result<(), Refusal> {
+    pub(crate) fn admitted(&self) -> Result<(), RequestError> {
         let identity = self.conn.identity.borrow();
         let Some(login) = &identity.login else { return Ok(()) };
         let admitted = login.admits(self.row.key, self.started);
         drop(identity);
         admitted.map_err(|barred| match barred {
-            Barred::Stranger => self.stranger(),
-            Barred::Expired => Refusal::Expired,
+            Barred::Unauthenticated => self.unauthenticated(),
+            Barred::Expired => RequestError::Expired,
         })
     }
 
     /// What to say of a client that does not log in.
-    pub(super) fn stranger(&self) -> Refusal {
+    pub(super) fn unauthenticated(&self) -> RequestError {
         let listener = self.listener();
         let mechanisms = listener.logins.iter().flat_map(|logins| &logins.mechanisms);
         let offered: Vec<&str> = mechanisms.map(|mechanism| mechanism.kind.name()).collect();
-        Refusal::Stranger {
+        RequestError::Unauthenticated {
             api: self.row.key.name(),
             protocol: listener.security.name(),
             offered: offered.join(", "),
         }
     }
 
-    /// Asks core `to`; see [`Core::call`].
-    pub(crate) fn call<C: Serve>(
+    /// Asks core `to`; see [`Floor::call`](crate::core::Floor::call).
+    pub(crate) fn call<C: Serve<F>, F: ServingFloor>(
         &self,
         to: CoreId,
         call: C,
-    ) -> impl Future<Output = Result<C::Answer, CallError>> + use<C> {
-        self.core.call(to, call)
+    ) -> impl Future<Output = Result<C::Answer, CallError>> + use<C, F> {
+        F::of(&self.core).call(to, call)
     }
 
     /// Forwards what the client asks to the controller. A change is answered when it is committed and
@@ -161,36 +164,38 @@ impl Cx {
     /// for the active one itself.
     pub(crate) async fn change<C, T>(&self, request: C) -> Result<T, Failure>
     where
-        C: Serve<Answer = Decided<T>>,
+        C: Serve<ControllerCore, Answer = Decided<T>>,
     {
         match self.conn.for_controllers {
-            true if self.leads().await => link::decide_here(&self.core, request).await,
+            true if self.leads().await => {
+                link::decide_locally(&self.core.controller, request).await
+            }
             true => Err(Failure::bare(ErrorCode::NOT_CONTROLLER)),
-            false => ControllerLink::of(&self.core).forward(request).await,
+            false => ControllerLink::of(&self.core.controller).forward(request).await,
         }
     }
 
     /// Whether this node leads the metadata quorum.
     pub(crate) async fn leads(&self) -> bool {
-        self.call(link::CONTROLLER, WhoLeads).await == Ok(Some(self.core.node.id))
+        self.call(link::CONTROLLER, GetQuorumLeader).await == Ok(Some(self.core.node.id))
     }
 
     /// Asks the controller for a decision that it may refuse as a whole.
     pub(crate) async fn decide<C, T>(&self, request: C) -> Result<T, Failure>
     where
-        C: Serve<Answer = Decided<Result<T, replication::controller::Refusal>>>,
+        C: Serve<ControllerCore, Answer = Decided<Result<T, replication::controller::Refusal>>>,
     {
         self.change(request).await?.map_err(Failure::from)
     }
 
     /// Has the controller on another node answer the client's request.
     pub(super) async fn forward(&self, request: Forward) -> Result<Vec<u8>, Failure> {
-        ControllerLink::of(&self.core).forward(request).await
+        ControllerLink::of(&self.core.controller).forward(request).await
     }
 
     /// Answers with a whole answer, header included, that another node has given.
     pub(super) fn pass_on(&self, answer: &[u8]) -> Reply {
-        let mut writer = self.core.writers.take();
+        let mut writer = self.core.conns.writers.take();
         let frame = writer.begin_frame();
         writer.bytes(answer);
         match writer.end_frame(frame) {
@@ -198,7 +203,7 @@ impl Cx {
                 let response = Response::new(writer.finish(), Records::default());
                 Reply::Send(response.charged(self.claimed.take(), None))
             }
-            Err(error) => Reply::Close(Refusal::Unanswerable(error)),
+            Err(error) => Reply::Close(RequestError::Unencodable(error)),
         }
     }
 
@@ -241,45 +246,45 @@ impl Cx {
         records: Records,
         pinned: Option<Ticket>,
     ) -> Reply {
-        self.answer(self.version, message, records, pinned)
+        self.build_response(self.version, message, records, pinned)
     }
 
     /// Answers in another version than the request's: ApiVersions alone does.
     pub(super) fn reply_in<'m>(&self, version: i16, message: &impl Message<'m>) -> Reply {
-        self.answer(version, message, Records::default(), None)
+        self.build_response(version, message, Records::default(), None)
     }
 
     /// Answers with these bytes alone: a message of a login.
     pub(super) fn reply_bare(&self, bytes: &[u8]) -> Reply {
-        let mut writer = self.core.writers.take();
+        let mut writer = self.core.conns.writers.take();
         let frame = writer.begin_frame();
         writer.bytes(bytes);
         match writer.end_frame(frame) {
             Ok(_) => Reply::Send(Response::new(writer.finish(), Records::default())),
-            Err(error) => Reply::Close(Refusal::Unanswerable(error)),
+            Err(error) => Reply::Close(RequestError::Unencodable(error)),
         }
     }
 
-    fn answer<'m>(
+    fn build_response<'m>(
         &self,
         version: i16,
         message: &impl Message<'m>,
         records: Records,
         pinned: Option<Ticket>,
     ) -> Reply {
-        let mut writer = self.core.writers.take();
+        let mut writer = self.core.conns.writers.take();
         match self.encode(&mut writer, version, message) {
             Ok(()) => {
-                self.core.requests.failed(super::place(self.row), writer.errors());
+                self.core.requests.failed(super::row_index(self.row), writer.errors());
                 let response = Response::new(writer.finish(), records);
                 Reply::Send(response.charged(self.claimed.take(), pinned))
             }
             Err(error) => {
-                if let Some(unsaid) = self.core.log_limits.answers.pass(self.core.rt.now()) {
+                if let Some(suppressed) = self.core.log_limits.responses.pass(self.core.rt.now()) {
                     let api = self.row.key.name();
-                    tracing::error!(api, version, unsaid, "no answer possible: {error}");
+                    tracing::error!(api, version, suppressed, "no answer possible: {error}");
                 }
-                Reply::Close(Refusal::Unanswerable(error))
+                Reply::Close(RequestError::Unencodable(error))
             }
         }
     }

@@ -16,9 +16,9 @@ use wire::msg::find_coordinator::{Coordinator, FindCoordinatorRequest, FindCoord
 
 use super::Cx;
 use super::authz::{Operation, ResourceKind};
-use super::errors::{Coded, Failure};
 use crate::conn::reply::Reply;
 use crate::coordinator::{CONSUMER_OFFSETS, TRANSACTION_STATE, new_topic, partition_of};
+use crate::error_codes::{Coded, Failure};
 
 /// A coordinator's broker: id, host and port.
 type NodeAddress = (i32, String, i32);
@@ -52,7 +52,7 @@ pub(super) async fn handle(cx: &Cx, request: FindCoordinatorRequest<'_>) -> Repl
         Err(failure) => Err(failure.clone()),
         Ok((image, topic)) => {
             permits(key).map_err(Failure::bare)?;
-            place(cx, image, topic, key).map_err(Failure::bare)
+            coordinator_address(cx, image, topic, key).map_err(Failure::bare)
         }
     });
     let places: Vec<Result<NodeAddress, Failure>> = places.collect();
@@ -109,7 +109,12 @@ fn unsupported(kind: i8) -> Failure {
 }
 
 /// The leader of the key's partition of `topic`, at the address of the listener that the client came in by.
-fn place(cx: &Cx, image: &Image, topic: &str, key: &str) -> Result<NodeAddress, ErrorCode> {
+fn coordinator_address(
+    cx: &Cx,
+    image: &Image,
+    topic: &str,
+    key: &str,
+) -> Result<NodeAddress, ErrorCode> {
     let unknown = ErrorCode::COORDINATOR_NOT_AVAILABLE;
     let topic = image.topics().named(topic).ok_or(unknown)?;
     let partition = PartitionId(partition_of(key, topic.partition_count()));
@@ -128,7 +133,7 @@ pub(super) async fn image_with_topic(cx: &Cx, topic: &str) -> Result<Arc<Image>,
         return Ok(image);
     }
     let topics =
-        new_topic(topic, &cx.core.config(), &image, cx.core.uptime()).into_iter().collect();
+        new_topic(topic, &cx.core.config(), &image, cx.core.broker.uptime()).into_iter().collect();
     let outcomes = cx.change(CreateTopics { topics, validate_only: false }).await;
     let unavailable = |code: ErrorCode, why: Option<&str>| {
         let why = why.map_or_else(|| code.message().to_owned(), str::to_owned);

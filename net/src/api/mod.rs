@@ -19,7 +19,7 @@
 //!    `forwarded(ByDispatcher)` has brokers forward it. The dispatcher checks a permission on the cluster
 //!    before the handler runs, and responds from [`reject`]: add a line there. `tests/permissions/kafka.rs`
 //!    lists what Kafka demands, and a test compares every row with it.
-//! 4. Errors of the engine and of the controller become Kafka's codes in [`errors`], only there.
+//! 4. Errors of the engine and of the controller become Kafka's codes in [`crate::error_codes`], only there.
 //!
 //! **Order.** `ordered` handlers run alone on their connection: everything before is answered.
 //! `pipelined` ones (Produce) run beside each other, but are first polled in order; `serial` ones
@@ -47,18 +47,18 @@ pub(crate) mod authz;
 mod claim;
 mod coordinators;
 mod cx;
-pub(crate) mod errors;
 mod forward;
 mod gate;
-#[cfg(test)]
-mod hostile;
 mod leaders;
-mod leadership;
 mod permission;
 mod reject;
+mod request;
 pub(crate) mod resources;
 mod scatter;
 mod scrub;
+mod state;
+#[cfg(test)]
+mod tests;
 pub(crate) mod throttle;
 mod tokens;
 
@@ -151,6 +151,8 @@ use self::authz::ResourceKind::{Cluster, Group, Topic, TransactionalId};
 use self::authz::{Operation, ResourceKind};
 pub(crate) use self::cx::Cx;
 use self::permission::{NOTHING, OWN_LOGIN, Permission, cluster, each, either};
+pub(crate) use self::state::{ApiCore, ServingFloor};
+use crate::conn::Order;
 use crate::conn::read::Frame;
 use crate::conn::reply::Reply;
 
@@ -194,18 +196,6 @@ enum Forwarding {
     ByHandler,
 }
 
-/// How requests of one connection may pass each other.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Order {
-    /// Served beside others of this class; answers leave in order.
-    Pipelined,
-    /// Likewise beside those, but one at a time of its own kind: what a client that does not read
-    /// keeps of the caches is one answer, and the requests of a session come in order.
-    Serial,
-    /// Starts when all before it are answered; nothing starts before it is.
-    Ordered,
-}
-
 impl Row {
     /// Whether a request of this version is served. ApiVersions takes any: its answer is how a
     /// client learns which ones there are.
@@ -232,7 +222,7 @@ pub(crate) fn row(key: ApiKey, for_controllers: bool) -> Option<&'static Row> {
 }
 
 /// The place of a row in the table.
-pub(crate) fn place(row: &'static Row) -> usize {
+pub(crate) fn row_index(row: &'static Row) -> usize {
     TABLE.element_offset(row).expect("rows are of the table")
 }
 
@@ -369,40 +359,4 @@ apis! {
     RemoveRaftVoter: remove_raft_voter(RemoveRaftVoterRequest) ordered, on(Both), forwarded(ByDispatcher), needs(cluster(Alter)), budget(4 KiB);
     UpdateRaftVoter: update_raft_voter(UpdateRaftVoterRequest) ordered, on(Controllers), needs(cluster(ClusterAction)), budget(8 KiB);
     UnregisterController: unregister_controller(whole) ordered, on(Both), forwarded(ByDispatcher), needs(cluster(Alter)), budget(4 KiB);
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_table_is_in_order_of_key_and_without_gaps() {
-        assert!(TABLE.is_sorted_by_key(|row| row.key.key()));
-        for row in TABLE {
-            let found = super::row(row.key, row.on == On::Controllers).expect("found");
-            assert!(std::ptr::eq(found, row));
-            let elsewhere = super::row(row.key, row.on == On::Brokers);
-            assert_eq!(elsewhere.is_some(), row.on == On::Both, "{}", row.key.name());
-            assert!(std::ptr::eq(&TABLE[place(row)], row));
-        }
-    }
-
-    #[test]
-    fn a_small_request_is_cheap_to_move() {
-        fn len_of<F: Future>(_: impl Fn(Cx, Frame) -> F) -> usize {
-            size_of::<F>()
-        }
-        let len = len_of(dispatch);
-        assert!(len <= 3 << 10, "{len} bytes are copied for each request");
-    }
-
-    #[test]
-    fn few_requests_pass_others() {
-        let of = |order| TABLE.iter().filter(move |row| row.order == order).map(|row| row.key);
-        assert_eq!(
-            of(Order::Pipelined).collect::<Vec<_>>(),
-            [ApiKey::Produce, ApiKey::OffsetCommit]
-        );
-        assert_eq!(of(Order::Serial).collect::<Vec<_>>(), [ApiKey::Fetch]);
-    }
 }

@@ -13,7 +13,6 @@ mod commit;
 mod in_txn;
 
 use std::rc::Rc;
-use std::time::Duration;
 
 use engine::batch::BatchHeader;
 use engine::batch::validate::Origin;
@@ -32,23 +31,26 @@ use wire::msg::produce::{
 };
 use wire::primitives::Records;
 
+use super::ApiCore;
 use super::Cx;
-use super::errors::{Coded, check_codec};
 use super::leaders::Leaders;
 use super::scatter::Scatter;
-use super::{leadership, txns};
-use crate::calls::produce::{ProduceCall, ProducePart, ProduceRefusal, Produced};
+use super::txns;
+use crate::broker::leadership;
+use crate::calls::produce::{ProduceCall, ProducePart, ProduceRejection, Produced};
 use crate::calls::transactions::ProducingTxn;
 use crate::calls::{Failure, Parts};
 use crate::conn::read::Frame;
-use crate::conn::reply::{Refusal, Reply};
+use crate::conn::reply::{Reply, RequestError};
+use crate::core::deadlines::millis;
 use crate::core::{Core, Serve};
+use crate::error_codes::{Coded, check_codec};
 
 /// A partition of the request, and what became of it.
 struct Slot<'a> {
     index: i32,
     topic: &'a str,
-    outcome: Option<Result<Appended, ProduceRefusal>>,
+    outcome: Option<Result<Appended, ProduceRejection>>,
 }
 
 impl Slot<'_> {
@@ -70,7 +72,7 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
         -1 => Ok(Acks::All),
         _ => Err(ErrorCode::INVALID_REQUIRED_ACKS),
     };
-    let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
+    let timeout = millis(request.timeout_ms.into());
     let (slots, scatter) = (Parts::new(), Scatter::new());
     let mut plan = Plan { cx, frame: &frame, slots, scatter, is_transactional: false };
     for topic in &request.topic_data {
@@ -83,7 +85,7 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
     if is_transactional && txn_id.is_none_or(|id| txns::permits(cx, id).is_err()) {
         let denied = || Failure::bare(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED).into();
         slots.iter_mut().for_each(|slot| slot.outcome = Some(Err(denied())));
-        return answer(cx, &request, &slots);
+        return build_response(cx, &request, &slots);
     }
     for (core, parts) in scatter.cores() {
         cx.conn.traffic.note(core, parts.iter().map(|part| part.records.len()).sum());
@@ -98,10 +100,10 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
     });
     let call = |parts| ProduceCall { acks, timeout, parts, txn: txn.clone() };
     for (slot, outcome) in scatter.ask(cx, call).await {
-        let outcome = outcome.unwrap_or_else(|error| Err(Failure::told(&error).into()));
+        let outcome = outcome.unwrap_or_else(|error| Err(Failure::from_error(&error).into()));
         slots[slot].outcome = Some(outcome);
     }
-    answer(cx, &request, &slots)
+    build_response(cx, &request, &slots)
 }
 
 /// Sorts the partitions of a request by owner.
@@ -158,7 +160,7 @@ impl<'a> Plan<'a> {
     }
 }
 
-fn answer(cx: &Cx, request: &ProduceRequest<'_>, slots: &[Slot<'_>]) -> Reply {
+fn build_response(cx: &Cx, request: &ProduceRequest<'_>, slots: &[Slot<'_>]) -> Reply {
     if request.acks == 0 {
         let failed = slots.iter().find_map(|slot| match &slot.outcome {
             Some(Err(refused)) => Some((slot, refused)),
@@ -170,7 +172,7 @@ fn answer(cx: &Cx, request: &ProduceRequest<'_>, slots: &[Slot<'_>]) -> Reply {
                 let Failure { code, message } = &refused.failure;
                 let message = message.as_deref().unwrap_or(code.message());
                 let told = format!("{}-{}: {code}: {message}", slot.topic, slot.index);
-                Reply::Close(Refusal::Unacknowledged(told))
+                Reply::Close(RequestError::Unacknowledged(told))
             }
         };
     }
@@ -260,8 +262,8 @@ fn partition_response<'a>(slot: &'a Slot<'_>) -> PartitionProduceResponse<'a> {
 }
 
 /// The owner's side: appends every part, and for acks=all waits until consumers may see it.
-impl Serve for ProduceCall {
-    async fn serve(core: Rc<Core>, call: Self) -> Produced {
+impl Serve<ApiCore> for ProduceCall {
+    async fn serve(core: Rc<ApiCore>, call: Self) -> Produced {
         let Self { acks, timeout, parts, txn } = call;
         let appends = match txn {
             None => append_all(&core, parts, acks).await,
@@ -278,9 +280,9 @@ impl Serve for ProduceCall {
 }
 
 /// A begun append and its partition.
-type Begun = Result<(Appended, Rc<Partition>), ProduceRefusal>;
+type Begun = Result<(Appended, Rc<Partition>), ProduceRejection>;
 
-async fn append_all(core: &Core, mut parts: Parts<ProducePart>, acks: Acks) -> Parts<Begun> {
+async fn append_all(core: &ApiCore, mut parts: Parts<ProducePart>, acks: Acks) -> Parts<Begun> {
     let options = options(acks, None);
     let mut appends = Parts::with_capacity(parts.len());
     appends.extend(parts.iter().map_while(|part| append_now(core, part, options)));
@@ -293,7 +295,7 @@ async fn append_all(core: &Core, mut parts: Parts<ProducePart>, acks: Acks) -> P
 }
 
 /// Appends without waiting; `None` where that is not possible.
-fn append_now(core: &Core, part: &ProducePart, options: AppendOptions) -> Option<Begun> {
+fn append_now(core: &ApiCore, part: &ProducePart, options: AppendOptions) -> Option<Begun> {
     let partition = match writable(core, part.key) {
         Ok(partition) => partition,
         Err(failure) => return Some(Err(failure.into())),
@@ -302,15 +304,15 @@ fn append_now(core: &Core, part: &ProducePart, options: AppendOptions) -> Option
     Some(begun(core, partition, appended))
 }
 
-async fn append(core: &Core, part: ProducePart, options: AppendOptions) -> Begun {
+async fn append(core: &ApiCore, part: ProducePart, options: AppendOptions) -> Begun {
     let partition = writable(core, part.key)?;
     let appended = partition.append_as_leader(part.records, options).await;
     begun(core, partition, appended)
 }
 
-fn writable(core: &Core, key: PartitionKey) -> Result<Rc<Partition>, Failure> {
-    let partition = core.partitions.open(key).map_err(|error| Failure::told(&error))?;
-    leadership::check_not_cut_off(core, key).map_err(Failure::bare)?;
+fn writable(core: &ApiCore, key: PartitionKey) -> Result<Rc<Partition>, Failure> {
+    let partition = core.partitions.open(key).map_err(|error| Failure::from_error(&error))?;
+    leadership::check_not_cut_off(&core.broker, key).map_err(Failure::bare)?;
     Ok(partition)
 }
 
@@ -321,11 +323,11 @@ fn options(acks: Acks, txn_check: Option<TxnCheckId>) -> AppendOptions {
 fn begun(core: &Core, partition: Rc<Partition>, appended: Result<Appended, AppendError>) -> Begun {
     match appended {
         Ok(appended) => Ok((appended, partition)),
-        Err(error) => Err(refused(core, &partition, &error)),
+        Err(error) => Err(rejection(core, &partition, &error)),
     }
 }
 
-fn refused(core: &Core, partition: &Partition, error: &AppendError) -> ProduceRefusal {
+fn rejection(core: &Core, partition: &Partition, error: &AppendError) -> ProduceRejection {
     let records = match error {
         AppendError::Batch(error) => {
             error.record_errors(partition.topic(), partition.partition().0)
@@ -333,9 +335,9 @@ fn refused(core: &Core, partition: &Partition, error: &AppendError) -> ProduceRe
         _ => Vec::new(),
     };
     if let AppendError::Log(error) = error
-        && let Some(unsaid) = core.log_limits.storage.pass(core.rt.now())
+        && let Some(suppressed) = core.log_limits.storage.pass(core.rt.now())
     {
-        tracing::error!(unsaid, "append refused: {error}");
+        tracing::error!(suppressed, "append refused: {error}");
     }
     let failure = match error {
         AppendError::NotLeader => Failure::bare(error.code()),
@@ -343,9 +345,9 @@ fn refused(core: &Core, partition: &Partition, error: &AppendError) -> ProduceRe
             let text = invalid.describe(partition.topic(), partition.partition().0);
             Failure::new(error.code(), text)
         }
-        _ => Failure::told(error),
+        _ => Failure::from_error(error),
     };
-    ProduceRefusal { failure, records }
+    ProduceRejection { failure, records }
 }
 
 /// Client id of Kafka's administration tools.

@@ -12,9 +12,9 @@ use wire::msg::update_features::{
 };
 
 use super::Cx;
-use super::errors::Failure;
 use super::quorum::change_voters;
 use crate::conn::reply::Reply;
+use crate::error_codes::Failure;
 
 pub(super) async fn handle(cx: &Cx, request: UpdateFeaturesRequest<'_>) -> Reply {
     let update = |asked: FeatureUpdateKey<'_>| {
@@ -39,8 +39,8 @@ pub(super) async fn handle(cx: &Cx, request: UpdateFeaturesRequest<'_>) -> Reply
     });
     cx.reply(&UpdateFeaturesResponse {
         throttle_time_ms: cx.throttle_ms(),
-        error_code: failure.as_ref().map_or(ErrorCode::NONE, |failure| failure.code).into(),
-        error_message: failure.as_ref().and_then(|failure| failure.message.as_deref()),
+        error_code: Failure::code_of(failure.as_ref()),
+        error_message: Failure::message_of(failure.as_ref()),
         results: each.collect(),
     })
 }
@@ -51,7 +51,7 @@ async fn set_levels(cx: &Cx, change: UpdateFeatures) -> Result<(), Failure> {
         // The quorum's own level is not in the controller's records. It cannot go back, so everything
         // else is judged before.
         decide(cx, UpdateFeatures { validate_only: true, ..change.clone() }).await?;
-        let upgraded = change_voters(cx, None, VoterChange::Upgrade, Some(PATIENCE)).await;
+        let upgraded = change_voters(cx, None, VoterChange::Upgrade, Some(TIMEOUT)).await;
         upgraded.map_err(told)?;
     }
     decide(cx, change).await
@@ -66,6 +66,6 @@ fn told(mut failure: Failure) -> Failure {
     failure
 }
 
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 const FAILED: &str =
     "The update failed for all features since the following feature had an error: ";

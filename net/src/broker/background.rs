@@ -9,44 +9,13 @@ use engine::log::{Cleaned, Cleaner, CleanerLimits, DirtyLog};
 use engine::partition::Partition;
 use replication::cores::PartitionKey;
 
+use super::BrokerCore;
 use crate::broker::{dir_failure, reopen};
-use crate::conn::watch::{Kinds, Patience, TICK};
 use crate::core::Core;
 use crate::core::deadlines::millis;
 
-/// Judges every connection of the core once a tick, for ever.
-pub(crate) async fn sweep(core: Rc<Core>) {
-    let patience = Patience::new(&core.node.config);
-    loop {
-        core.rt.sleep(TICK).await;
-        let memory = &core.memory;
-        let wanted = Kinds {
-            filling: memory.filling.contended(),
-            probing: memory.probing.contended(),
-            large: memory.large.contended(),
-            working: core.working.contended(),
-            pinned: core.pinned.contended() || core.pinned_by_replicas.contended(),
-        };
-        gauge(&core);
-        // Killing a connection wakes its task and no more, so the list stands still meanwhile.
-        for (_, watch) in core.conns.borrow().iter() {
-            watch.tick(patience, wanted);
-        }
-    }
-}
-
-fn gauge(core: &Core) {
-    let memory = &core.memory;
-    let budgets = [&memory.filling, &memory.serving, &memory.probing, &memory.large];
-    let level = |bytes: usize| i64::try_from(bytes).unwrap_or(i64::MAX);
-    core.metrics.frame_bytes.set(level(budgets.iter().map(|budget| budget.used()).sum()));
-    core.metrics.working_bytes.set(level(core.working.used()));
-    core.metrics.pinned_bytes.set(level(core.pinned.used() + core.pinned_by_replicas.used()));
-    core.metrics.calls_waiting.set(level(core.mesh.calls_waiting()));
-}
-
 /// Lets every partition of the core roll and delete old segments and producers, for ever.
-pub(crate) async fn housekeep(core: Rc<Core>) {
+pub(crate) async fn housekeep(core: Rc<BrokerCore>) {
     // As in Kafka the first look at retention does not wait for the interval: a disk may be full, and a
     // broker that is restarted often would never delete.
     let mut due = core.rt.now() + check_interval(&core).min(FIRST_CHECK);
@@ -55,8 +24,8 @@ pub(crate) async fn housekeep(core: Rc<Core>) {
     let mut open_at = core.rt.now() + OPEN_AGAIN;
     let mut failed_logs = 0;
     loop {
-        core.rt.sleep(LOOK).await;
-        dir_failure::look(&core, &mut failed_logs).await;
+        core.rt.sleep(POLL_INTERVAL).await;
+        dir_failure::check(&core, &mut failed_logs).await;
         for dir in core.dirs.iter().filter(|dir| dir.failure().is_none()) {
             dir.remove_due().await;
         }
@@ -80,9 +49,13 @@ pub(crate) async fn housekeep(core: Rc<Core>) {
         for (_, partition) in core.partitions.all_open() {
             if let Err(error) = partition.housekeep(core.rt.wall_ms()).await
                 && !core.is_draining()
-                && let Some(unsaid) = core.log_limits.storage.pass(core.rt.now())
+                && let Some(suppressed) = core.log_limits.storage.pass(core.rt.now())
             {
-                tracing::error!(partition = &*partition.name(), unsaid, "upkeep failed: {error}");
+                tracing::error!(
+                    partition = &*partition.name(),
+                    suppressed,
+                    "upkeep failed: {error}"
+                );
             }
             core.rt.yield_now().await;
         }
@@ -90,7 +63,7 @@ pub(crate) async fn housekeep(core: Rc<Core>) {
 }
 
 /// Compacts the partitions of the core that need it, the one with most to gain first, for ever.
-pub(crate) async fn compact(core: Rc<Core>) {
+pub(crate) async fn compact(core: Rc<BrokerCore>) {
     let cleaner = Cleaner::new(&core.rt, cleaner_limits(&core));
     loop {
         core.rt.sleep(millis(core.config().log_cleaner_backoff_ms).max(LEAST)).await;
@@ -125,7 +98,7 @@ pub(crate) async fn compact(core: Rc<Core>) {
 
 /// Of the partitions that are due for compaction, the one with the highest dirty ratio.
 async fn dirtiest(
-    core: &Core,
+    core: &BrokerCore,
     failed: &BTreeSet<PartitionKey>,
 ) -> Option<(PartitionKey, Rc<Partition>, DirtyLog)> {
     let mut worst: Option<(PartitionKey, Rc<Partition>, DirtyLog)> = None;
@@ -155,8 +128,8 @@ fn note_failure(core: &Core, partition: &Partition, error: &LogError) {
         // It was deleted, truncated or is being closed: the next look tells.
         return;
     }
-    if let Some(unsaid) = core.log_limits.storage.pass(core.rt.now()) {
-        tracing::error!(partition = &*partition.name(), unsaid, "compaction failed: {error}");
+    if let Some(suppressed) = core.log_limits.storage.pass(core.rt.now()) {
+        tracing::error!(partition = &*partition.name(), suppressed, "compaction failed: {error}");
     }
 }
 
@@ -181,4 +154,4 @@ const FIRST_CHECK: Duration = Duration::from_secs(30);
 /// How often partitions that lack room are tried again.
 const OPEN_AGAIN: Duration = Duration::from_secs(5);
 /// How late a delayed delete, or a change of the interval, may be noticed.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);

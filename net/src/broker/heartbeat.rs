@@ -34,7 +34,7 @@ impl Broker {
             cordoned_directories: Some(Vec::new()),
             log_ends,
         };
-        ControllerLink::of(&self.core).heartbeat(beat).await
+        ControllerLink::of(&self.core.controller).heartbeat(beat).await
     }
 
     /// Has the next heartbeat sent without waiting for its time, because an election may depend on it.
@@ -139,7 +139,7 @@ pub(super) async fn run(broker: Rc<Broker>) {
         }
         told = failed;
         let applied = broker.replica.committed(|loader| loader.image().provenance());
-        if let Some(ahead_ms) = clock.look(applied, broker.core.rt.wall_ms()) {
+        if let Some(ahead_ms) = clock.check(applied, broker.core.rt.wall_ms()) {
             tracing::warn!(
                 ahead_ms,
                 "this node's clock differs from the active controller's by more than a minute, so retention, \

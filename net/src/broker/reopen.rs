@@ -5,13 +5,14 @@ use std::rc::Rc;
 use engine::ids::CoreId;
 use replication::cores::PartitionKey;
 
+use super::BrokerCore;
 use super::publish;
-use crate::calls::broker::{Holder, Home, PlaceAnew};
-use crate::core::Core;
+use crate::calls::broker::{ChooseNewDirectories, Holder, Home};
+use crate::core::Floor;
 use crate::core::partitions::{Owned, Reopen};
 
 /// Retries the offline partitions of this core that are due.
-pub(crate) async fn retry(core: &Rc<Core>) {
+pub(crate) async fn retry(core: &Rc<BrokerCore>) {
     if due(core).is_empty() {
         return;
     }
@@ -25,7 +26,9 @@ pub(crate) async fn retry(core: &Rc<Core>) {
     };
     let homeless: Vec<_> = keys.iter().copied().filter(is_homeless).collect();
     if !homeless.is_empty() {
-        for (key, dir) in core.call(CoreId(0), PlaceAnew(homeless)).await.unwrap_or_default() {
+        for (key, dir) in
+            core.call(CoreId(0), ChooseNewDirectories(homeless)).await.unwrap_or_default()
+        {
             core.partitions.settle(key, Home { core: core.id(), holder: Holder::Dir(dir) });
         }
     }
@@ -43,7 +46,7 @@ pub(crate) async fn retry(core: &Rc<Core>) {
     core.availability.note_change();
 }
 
-fn due(core: &Core) -> Vec<PartitionKey> {
+fn due(core: &BrokerCore) -> Vec<PartitionKey> {
     let (image, now) = (core.image(), core.rt.now());
     let due = core.partitions.select(|key, owned| {
         let Owned::Offline { reopen, .. } = owned else { return None };

@@ -18,7 +18,8 @@ use replication::controller::quotas::AlterQuotas;
 use replication::controller::reassign::AlterReassignments;
 use replication::controller::tokens::{ChangeToken, CreateToken};
 
-use super::elsewhere::{Elsewhere, in_office};
+use super::ControllerCore;
+use super::remote::{RemoteCall, active_controller};
 use super::voters::endpoint;
 use crate::calls::metadata::{
     Accepted, AclsCreated, AclsDeleted, AllocateProducerIds, ConfigsAltered, CredentialsAltered,
@@ -27,21 +28,22 @@ use crate::calls::metadata::{
     QuotasAltered, Reassignments, ReassignmentsAltered, Registered, TokenChanged, TokenCreated,
     TopicsCreated, TopicsDeleted, UnregisterBroker, UnregisterController,
 };
-use crate::core::{Core, Serve};
+use crate::calls::quorum::{GetQuorumLeader, Leader};
+use crate::core::Serve;
 
 /// Declares how changes are decided: `Request => Answer = |controller, turn, request| decision`.
 /// `propose` answers when every core has the change, `propose_only` when it is committed.
 macro_rules! decided {
     ($propose:ident: $($request:ty => $answer:ty = |$controller:ident, $turn:ident, $ask:ident| $decide:expr;)*) => {
-        $(impl Serve for $request {
-            async fn serve(core: Rc<Core>, $ask: Self) -> $answer {
+        $(impl Serve<ControllerCore> for $request {
+            async fn serve(core: Rc<ControllerCore>, $ask: Self) -> $answer {
                 loop {
-                    if let Some(office) = in_office(&core) {
-                        return office.$propose(move |$controller, $turn| $decide).await;
+                    if let Some(active) = active_controller(&core) {
+                        return active.$propose(move |$controller, $turn| $decide).await;
                     }
-                    match Elsewhere::ask(&core, &$ask).await {
+                    match RemoteCall::ask(&core, &$ask).await {
                         // This node's controller came into office meanwhile.
-                        Err(ProposeError::NotController) if in_office(&core).is_some() => {}
+                        Err(ProposeError::NotController) if active_controller(&core).is_some() => {}
                         outcome => return outcome,
                     }
                 }
@@ -101,19 +103,19 @@ decided! { propose_only:
 }
 
 /// Reads need no record, but see everything that was asked for before.
-impl Serve for ListReassignments {
-    async fn serve(core: Rc<Core>, Self(partitions): Self) -> Reassignments {
-        let office = core.controller.get().ok_or(ProposeError::NotController)?;
-        office
+impl Serve<ControllerCore> for ListReassignments {
+    async fn serve(core: Rc<ControllerCore>, Self(partitions): Self) -> Reassignments {
+        let active = core.active.get().ok_or(ProposeError::NotController)?;
+        active
             .read_committed(|controller| controller.list_reassignments(partitions.as_deref()))
             .await
     }
 }
 
 /// Tells who leads the metadata log, and how far everybody is.
-impl Serve for DescribeQuorum {
-    async fn serve(core: Rc<Core>, _: Self) -> Quorum {
-        let replica = core.replica.get().ok_or(ProposeError::NotController)?;
+impl Serve<ControllerCore> for DescribeQuorum {
+    async fn serve(core: Rc<ControllerCore>, _: Self) -> Quorum {
+        let replica = core.quorum.replica.get().ok_or(ProposeError::NotController)?;
         let mut described = replica.describe()?;
         // Who may be added is found where it says that it listens.
         replica.committed(|loader| {
@@ -129,5 +131,14 @@ impl Serve for DescribeQuorum {
             }
         });
         Ok(described)
+    }
+}
+
+impl Serve<ControllerCore> for GetQuorumLeader {
+    async fn serve(core: Rc<ControllerCore>, _: Self) -> Leader {
+        let leader = core.quorum.replica.get()?.leader()?;
+        // A node that has just been elected decides nothing until its controller is in office.
+        let decides = || core.active.get().is_some_and(|active| active.decides());
+        (leader != core.node.id || decides()).then_some(leader)
     }
 }

@@ -13,9 +13,10 @@ use engine::partition::Partition;
 use engine::rt::{Instant, Rt};
 use futures_channel::oneshot;
 use futures_util::future::{Either, select};
+use replication::backoff::Backoff;
 use wire::primitives::Uuid;
 
-use super::no_host::NoHost;
+use crate::calls::no_host::NoHost;
 
 /// A coordinator, and what it needs beyond its log.
 pub(crate) trait Hosted: Coordinator + Sized + 'static {
@@ -40,7 +41,7 @@ pub(crate) trait Hosted: Coordinator + Sized + 'static {
     }
 
     /// Finds the answer to a question, and tells it to the coordinator.
-    fn find_out(host: Rc<Host<Self>>, question: Self::Ask) -> impl Future<Output = ()> + 'static;
+    fn fulfill(host: Rc<Host<Self>>, question: Self::Ask) -> impl Future<Output = ()> + 'static;
 }
 
 /// How to host.
@@ -141,7 +142,7 @@ impl<S: Hosted> Host<S> {
     /// Loads the log, however often it takes: what could not be read once may be read the next
     /// time, and until then nobody can serve it. Ends early when the host does.
     async fn load_at_last(&self, look: &flume::Receiver<()>) {
-        let (mut pause, mut told) = (LOAD_AGAIN_MIN, String::new());
+        let (mut backoff, mut told) = (Backoff::new(LOAD_AGAIN_MIN, LOAD_AGAIN_MAX), String::new());
         while let Err(reason) = S::load(self).await {
             if self.is_gone() {
                 return;
@@ -159,11 +160,11 @@ impl<S: Hosted> Host<S> {
             // The next time begins anew.
             self.with(|shard, _| shard.unload());
             let ended = std::pin::pin!(look.recv_async());
-            select(self.rt.sleep(pause), ended).await;
+            select(self.rt.sleep(backoff.pause()), ended).await;
             if self.is_gone() {
                 return;
             }
-            pause = (pause * 2).min(LOAD_AGAIN_MAX);
+            backoff.grow();
         }
     }
 
@@ -342,7 +343,7 @@ impl<S: Hosted> Host<S> {
                 Some(Effect::Append(_)) => {}
                 Some(Effect::Ask(question)) => {
                     if let Some(me) = self.me.upgrade() {
-                        self.rt.spawn("coordinator-question", S::find_out(me, question)).detach();
+                        self.rt.spawn("coordinator-question", S::fulfill(me, question)).detach();
                     }
                 }
             }

@@ -47,9 +47,13 @@ pub(crate) trait Host: Sized + 'static {
 
     fn rt(&self) -> &Rt;
     fn mesh(&self) -> &Mesh<Self>;
+}
+
+/// Handles what arrives at a core. It is not the [`Host`], which must not know the floors that serve.
+pub(crate) trait Receiver<H: Host> {
     /// Takes a request of core `from`, to be passed to [`serve`] as a future.
-    fn take_request(host: &Rc<Self>, from: CoreId, ticket: Ticket, request: Self::Request);
-    fn take_notice(host: &Rc<Self>, from: CoreId, notice: Self::Notice);
+    fn take_request(&self, from: CoreId, ticket: Ticket, request: H::Request);
+    fn take_notice(&self, from: CoreId, notice: H::Notice);
 }
 
 /// One message between two cores.
@@ -287,25 +291,25 @@ pub(crate) fn ask<H: Host>(
     to: CoreId,
     request: H::Request,
     cancellable: bool,
-) -> Answer<H> {
+) -> PendingReply<H> {
     let ticket = host.mesh().open_ticket(to);
     Mesh::send(host, to, Msg::Request { ticket, request });
-    Answer { host: Rc::clone(host), to, ticket: Some(ticket), cancellable }
+    PendingReply { host: Rc::clone(host), to, ticket: Some(ticket), cancellable }
 }
 
 /// Sends a message that has no answer.
-pub(crate) fn tell<H: Host>(host: &Rc<H>, to: CoreId, notice: H::Notice) {
+pub(crate) fn notify<H: Host>(host: &Rc<H>, to: CoreId, notice: H::Notice) {
     Mesh::send(host, to, Msg::Notice(notice));
 }
 
 /// The receiving side of a core: runs until the node's mesh is taken down. A panic over one message
 /// is a defect that costs that message, not all that are to come.
-pub(crate) async fn run<H: Host>(host: Rc<H>) {
+pub(crate) async fn run<H: Host>(host: Rc<H>, receiver: impl Receiver<H>) {
     let take = |from: CoreId, msg| {
         if matches!(msg, Msg::End) {
             return ControlFlow::Break(());
         }
-        if catch_unwind(AssertUnwindSafe(|| take(&host, from, msg))).is_err() {
+        if catch_unwind(AssertUnwindSafe(|| take(&host, &receiver, from, msg))).is_err() {
             tracing::error!(from = from.0, "a message of another core could not be taken");
         }
         ControlFlow::Continue(())
@@ -336,9 +340,9 @@ async fn take_all<M: Send>(
 /// here.
 const MESSAGES_A_TURN: usize = 64;
 
-fn take<H: Host>(host: &Rc<H>, from: CoreId, msg: Msg<H>) {
+fn take<H: Host>(host: &Rc<H>, receiver: &impl Receiver<H>, from: CoreId, msg: Msg<H>) {
     match msg {
-        Msg::Request { ticket, request } => H::take_request(host, from, ticket, request),
+        Msg::Request { ticket, request } => receiver.take_request(from, ticket, request),
         Msg::Reply { ticket, reply } => {
             host.mesh().settle(ticket, reply.map_err(|Panicked| CallError::Panicked));
         }
@@ -348,7 +352,7 @@ fn take<H: Host>(host: &Rc<H>, from: CoreId, msg: Msg<H>) {
                 handle.abort();
             }
         }
-        Msg::Notice(notice) => H::take_notice(host, from, notice),
+        Msg::Notice(notice) => receiver.take_notice(from, notice),
         Msg::End => unreachable!("the loop ends there"),
     }
 }
@@ -393,7 +397,7 @@ where
 }
 
 /// The caller's side of a request to another core.
-pub(crate) struct Answer<H: Host> {
+pub(crate) struct PendingReply<H: Host> {
     host: Rc<H>,
     to: CoreId,
     /// None once answered.
@@ -401,9 +405,9 @@ pub(crate) struct Answer<H: Host> {
     cancellable: bool,
 }
 
-impl<H: Host> Unpin for Answer<H> {}
+impl<H: Host> Unpin for PendingReply<H> {}
 
-impl<H: Host> Future for Answer<H> {
+impl<H: Host> Future for PendingReply<H> {
     type Output = Result<H::Reply, CallError>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
@@ -414,7 +418,7 @@ impl<H: Host> Future for Answer<H> {
     }
 }
 
-impl<H: Host> Drop for Answer<H> {
+impl<H: Host> Drop for PendingReply<H> {
     fn drop(&mut self) {
         let Some(ticket) = self.ticket else { return };
         let abandoned = self.host.mesh().waiting.borrow_mut().try_remove(ticket.slot as usize);

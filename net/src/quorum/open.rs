@@ -14,9 +14,9 @@ use super::log::{MetaLog, topic_config};
 use super::replay::{Checked, Replayed, Scan};
 use super::synced_end::SyncedEndFile;
 use super::{damage, format};
+use crate::boot_error::BootError;
 use crate::core::Core;
-use crate::node::boot::dirs::{Dirs, METADATA_TOPIC};
-use crate::node::boot::error::BootError;
+use crate::dirs::{Dirs, METADATA_TOPIC};
 
 /// Opens the log. The replay of the check is reused, unless the journal or recovery has changed the log's end.
 pub(super) async fn open(
@@ -86,7 +86,7 @@ impl Opening<'_> {
     }
 
     async fn among_others(&mut self, checked: Checked) -> Result<Opened, BootError> {
-        let what = match self.open_if_whole(checked).await {
+        let what = match self.open_if_intact(checked).await {
             Err(BootError::DamagedMetadata(what)) => what,
             outcome => return outcome,
         };
@@ -98,7 +98,7 @@ impl Opening<'_> {
         Ok((partition, replayed))
     }
 
-    async fn open_if_whole(&self, checked: Checked) -> Result<Opened, BootError> {
+    async fn open_if_intact(&self, checked: Checked) -> Result<Opened, BootError> {
         let files = &self.files;
         let lacks_votes = damage::lacks_votes(files, self.is_controller).await?;
         self.check_presence().await?;

@@ -12,6 +12,7 @@
 mod elections;
 mod replicas;
 mod scrub;
+pub(super) mod state;
 
 use std::ops::Range;
 use std::pin::pin;
@@ -26,16 +27,16 @@ use replication::cores::PartitionKey;
 
 pub(super) use self::elections::note_opened;
 use self::replicas::Replicas;
-use crate::core::Core;
-use crate::core::repairs::{LOGGED_FROM, PAUSE_MAX, Unfinished};
+use crate::broker::BrokerCore;
+use crate::broker::repair::state::{LOGGED_FROM, Unfinished};
 
 /// Starts this core's scrubs and its repair task.
-pub(crate) fn start(core: &Rc<Core>) {
+pub(crate) fn start(core: &Rc<BrokerCore>) {
     scrub::start(core);
     core.rt.spawn("repair", run(Rc::clone(core))).detach();
 }
 
-async fn run(core: Rc<Core>) {
+async fn run(core: Rc<BrokerCore>) {
     let throttle = Throttle::new(&core.rt, f64::MAX);
     let repairs = &core.repairs;
     while !core.is_draining() {
@@ -62,7 +63,7 @@ async fn run(core: Rc<Core>) {
 }
 
 /// The replicas to work on now. Forgets those that are gone.
-fn due(core: &Core) -> Vec<(PartitionKey, Rc<Partition>)> {
+fn due(core: &BrokerCore) -> Vec<(PartitionKey, Rc<Partition>)> {
     let (repairs, now) = (&core.repairs, core.rt.now());
     let is_open = |key: &PartitionKey| core.partitions.open(*key).is_ok();
     let mut unfinished = repairs.unfinished.borrow_mut();
@@ -83,7 +84,7 @@ fn due(core: &Core) -> Vec<(PartitionKey, Rc<Partition>)> {
 }
 
 async fn attempt(
-    core: &Rc<Core>,
+    core: &Rc<BrokerCore>,
     key: PartitionKey,
     partition: &Rc<Partition>,
     throttle: &Throttle,
@@ -111,7 +112,8 @@ async fn attempt(
     let remaining = partition.damaged_ranges();
     if !found.is_empty() && remaining.is_empty() && replicas.bytes() > 0 {
         let ms = u64::try_from(now.since(repair.began).as_millis()).unwrap_or(u64::MAX);
-        let (offsets, bytes, brokers) = (in_words(&found), replicas.bytes(), replicas.sources());
+        let (offsets, bytes, brokers) =
+            (format_ranges(&found), replicas.bytes(), replicas.sources());
         let partition = &*name;
         tracing::warn!(
             partition,
@@ -128,18 +130,18 @@ async fn attempt(
         unfinished.remove(&key);
         return;
     }
-    repair.retry_at = if repair.discards { now } else { now + repair.pause };
-    repair.pause = (repair.pause * 2).min(PAUSE_MAX);
+    repair.retry_at = if repair.discards { now } else { now + repair.backoff.pause() };
+    repair.backoff.grow();
     if replicas.count() == 0 && result.is_ok() && !remaining.is_empty() {
-        repair.pause = PAUSE_MAX;
+        repair.backoff.saturate();
     }
     let error = result.err().map(|error| error.to_string());
-    if repair.pause < LOGGED_FROM {
+    if repair.backoff.pause() < LOGGED_FROM {
         repair.error = error;
         return;
     }
     if let Some(error) =
-        error.as_ref().filter(|_| error != repair.error || repair.pause == LOGGED_FROM)
+        error.as_ref().filter(|_| error != repair.error || repair.backoff.pause() == LOGGED_FROM)
     {
         tracing::error!(partition = &*name, "cannot repair this replica, will retry: {error}");
     } else if error.is_none() && !remaining.is_empty() && remaining != repair.logged {
@@ -156,20 +158,20 @@ fn log_beyond_repair(partition: &Partition, ranges: &[Range<Offset>], replicas: 
         "offsets {} are damaged and not served, and {}. Start the missing brokers, or stop this one and \
          restore the segment from a backup, or give the records up with `odradek scrub {topic} --partition \
          {index} --discard-damaged`",
-        in_words(ranges),
+        format_ranges(ranges),
         replicas.why_not()
     );
 }
 
 fn log_discarded(partition: &Partition, ranges: &[Range<Offset>]) {
     if !ranges.is_empty() {
-        let (partition, offsets) = (&*partition.name(), in_words(ranges));
+        let (partition, offsets) = (&*partition.name(), format_ranges(ranges));
         tracing::error!(partition, offsets, "gave up damaged records as an operator requested");
     }
 }
 
 /// Such as `5 to 9, 20 to 20`.
-fn in_words(ranges: &[Range<Offset>]) -> String {
+fn format_ranges(ranges: &[Range<Offset>]) -> String {
     let shown = ranges.iter().take(RANGES_LOGGED_MAX);
     let mut words: Vec<_> = shown.map(|it| format!("{} to {}", it.start, it.end.0 - 1)).collect();
     words.extend((ranges.len() > RANGES_LOGGED_MAX).then(|| "and more".to_owned()));

@@ -11,10 +11,7 @@
 //! on disk is changed, and named with its remedy.
 
 mod acls;
-pub(crate) mod dirs;
-mod enter;
-pub(crate) mod error;
-mod offline;
+mod cluster_id;
 pub(crate) mod stop;
 
 use std::cell::Cell;
@@ -33,24 +30,26 @@ use engine::ids::{BrokerId, CoreId};
 use engine::rt::{Inbox, InboxSender, Listener, MeshPort, Rt, inbox, mesh};
 use futures_util::future::{Either, select};
 
-pub(crate) use self::dirs::{Dirs, Found, random_id};
-pub use self::error::{AdoptError, BootError, ExitCode};
-use crate::admin::{self, Ask, Report};
+use crate::admin::{self, NodeChannel, ReportRequest};
 use crate::api;
+use crate::api::ApiCore;
+pub use crate::boot_error::{AdoptError, BootError, ExitCode};
 use crate::broker::Broker;
 use crate::broker::{availability, background, checkpoint_files, moves, replicas};
-use crate::conn::listen;
+use crate::conn::{self, listen};
 use crate::controller::term::Terms;
 use crate::controller::{ActiveController, check};
 use crate::core::certificates::{self, Certificates, Outgoing};
 use crate::core::node::{Listening, Node};
 use crate::core::token_keys::TokenKeys;
 use crate::core::{Core, Notice};
+use crate::dirs::{Dirs, Found, random_id};
 use crate::loggers::Loggers;
 use crate::mesh::Msg;
 use crate::node::adopt;
 use crate::node::adopt::Adoption;
-use crate::quorum::Replica;
+use crate::node::dispatch;
+use crate::quorum::MetadataReplica;
 use crate::quorum::replay::Checked;
 
 /// A question to a running node from outside.
@@ -86,15 +85,15 @@ enum Role {
     /// Core 0.
     First {
         config: Config,
-        errand: Errand,
+        purpose: Purpose,
         /// What the admin port asks.
-        asks: Inbox<Ask>,
+        admin_requests: Inbox<ReportRequest>,
     },
     Other,
 }
 
 /// What a node is started for.
-enum Errand {
+enum Purpose {
     /// To serve until it is told to stop.
     Serve {
         control: Inbox<Control>,
@@ -108,7 +107,7 @@ enum Errand {
     Adopt(Adoption),
 }
 
-impl Errand {
+impl Purpose {
     fn loggers(&self) -> Option<Arc<dyn Loggers>> {
         match self {
             Self::Serve { loggers, .. } => loggers.clone(),
@@ -117,7 +116,7 @@ impl Errand {
     }
 
     /// Returns when the node is asked to stop.
-    async fn asked_to_stop(&self) {
+    async fn stop_requested(&self) {
         match self {
             Self::Serve { control, .. } if control.recv().await.is_some() => {}
             _ => std::future::pending().await,
@@ -127,13 +126,13 @@ impl Errand {
 
 /// Runs on core 0 when the node serves.
 #[cfg(test)]
-pub(crate) type Probe = Box<dyn FnOnce(Rc<Core>) + Send>;
+pub(crate) type Probe = Box<dyn FnOnce(Rc<ApiCore>) + Send>;
 
 /// Stops a running node from any thread, and asks it how it is.
 #[derive(Clone, Debug)]
 pub struct Handle {
     control: InboxSender<Control>,
-    asks: InboxSender<Ask>,
+    pub(crate) admin: NodeChannel,
 }
 
 impl Handle {
@@ -141,13 +140,6 @@ impl Handle {
     pub fn stop(&self) {
         // Full means that it was asked before, closed that it has stopped.
         drop(self.control.try_send(Control::Stop));
-    }
-
-    /// Asks core 0; the answer comes when every core has answered or has taken too long. None if
-    /// core 0 has not taken the previous question yet, or has stopped.
-    pub(crate) fn ask(&self, counts: bool) -> Option<flume::Receiver<Report>> {
-        let (answer, report) = flume::bounded(1);
-        self.asks.try_send(Ask { counts, answer }).ok().map(|()| report)
     }
 }
 
@@ -170,14 +162,14 @@ pub fn core_starts_with(
     ready: impl FnOnce(Ready) + Send + 'static,
 ) -> (Vec<CoreStart>, Handle) {
     let (sender, control) = inbox(CONTROL_CAPACITY);
-    let errand = Errand::Serve {
+    let purpose = Purpose::Serve {
         control,
         loggers,
         ready: Box::new(ready),
         #[cfg(test)]
         probe: None,
     };
-    with_handle(config, cores, errand, sender)
+    with_handle(config, cores, purpose, sender)
 }
 
 /// As [`core_starts_with`], with a test's hand inside.
@@ -190,18 +182,21 @@ pub(crate) fn core_starts_probed(
     probe: Option<Probe>,
 ) -> (Vec<CoreStart>, Handle) {
     let (sender, control) = inbox(CONTROL_CAPACITY);
-    let errand = Errand::Serve { control, loggers, ready: Box::new(ready), probe };
-    with_handle(config, cores, errand, sender)
+    let purpose = Purpose::Serve { control, loggers, ready: Box::new(ready), probe };
+    with_handle(config, cores, purpose, sender)
 }
 
 fn with_handle(
     config: Config,
     cores: usize,
-    errand: Errand,
+    purpose: Purpose,
     control: InboxSender<Control>,
 ) -> (Vec<CoreStart>, Handle) {
-    let (sender, asks) = inbox(ASKS_CAPACITY);
-    (core_starts_for(config, cores, errand, asks), Handle { control, asks: sender })
+    let (sender, admin_requests) = inbox(ADMIN_REQUESTS_CAPACITY);
+    (
+        core_starts_for(config, cores, purpose, admin_requests),
+        Handle { control, admin: NodeChannel(sender) },
+    )
 }
 
 /// The same for a node that takes partitions in, and ends.
@@ -211,17 +206,17 @@ pub(crate) fn core_starts_to_adopt(
     adoption: Adoption,
 ) -> Vec<CoreStart> {
     // Nobody asks: the other end is dropped.
-    let (_, asks) = inbox(ASKS_CAPACITY);
-    core_starts_for(config, cores, Errand::Adopt(adoption), asks)
+    let (_, admin_requests) = inbox(ADMIN_REQUESTS_CAPACITY);
+    core_starts_for(config, cores, Purpose::Adopt(adoption), admin_requests)
 }
 
 fn core_starts_for(
     config: Config,
     cores: usize,
-    errand: Errand,
-    asks: Inbox<Ask>,
+    purpose: Purpose,
+    admin_requests: Inbox<ReportRequest>,
 ) -> Vec<CoreStart> {
-    let first = Role::First { config, errand, asks };
+    let first = Role::First { config, purpose, admin_requests };
     let roles = std::iter::once(first).chain(std::iter::repeat_with(|| Role::Other));
     let ports = mesh(cores, MESH_CAPACITY);
     ports.into_iter().zip(roles).map(|(port, role)| CoreStart { port, role }).collect()
@@ -235,10 +230,10 @@ pub async fn run(rt: Rt, start: CoreStart) -> Result<(), BootError> {
     let CoreStart { port, role } = start;
     match role {
         Role::Other => follow(rt, port).await,
-        Role::First { config, errand, asks } => {
+        Role::First { config, purpose, admin_requests } => {
             let port = Rc::new(port);
             let others = 1..port.cores();
-            let outcome = lead(rt, &port, config, errand, asks).await;
+            let outcome = lead(rt, &port, config, purpose, admin_requests).await;
             for core in others {
                 let core = CoreId(u16::try_from(core).expect("cores are numbered by a u16"));
                 // A core that has ended already needs no telling.
@@ -252,35 +247,36 @@ pub async fn run(rt: Rt, start: CoreStart) -> Result<(), BootError> {
 /// The life of a core other than the first.
 async fn follow(rt: Rt, port: MeshPort<Msg<Core>>) -> Result<(), BootError> {
     let Some((_, Msg::Notice(Notice::Begin(node)))) = port.recv().await else { return Ok(()) };
-    let core = Core::new(rt, node, Rc::new(port));
+    let core = ApiCore::new(Core::new(rt, node, Rc::new(port)));
     start_tasks(&core);
-    crate::mesh::run(core).await;
+    dispatch::run(core).await;
     Ok(())
 }
 
 /// What core 0 does for the whole node.
 pub(crate) struct Roles {
-    pub(crate) replica: Rc<Replica>,
+    pub(crate) replica: Rc<MetadataReplica>,
     pub(crate) broker: Rc<Broker>,
 }
 
 impl Roles {
     /// Takes up the metadata log, leads or follows it, and joins the cluster as a broker: when this
     /// returns, every core serves its partitions.
-    async fn begin(core: &Rc<Core>, dirs: &Dirs, checked: Checked) -> Result<Self, BootError> {
+    async fn begin(core: &Rc<ApiCore>, dirs: &Dirs, checked: Checked) -> Result<Self, BootError> {
         let incarnation = random_id(&core.rt);
-        let (replica, removed, wanted) = Replica::start(core, dirs, checked).await?;
-        core.replica.begin(&replica);
+        let (replica, removed, wanted) =
+            MetadataReplica::start(&core.quorum, dirs, checked).await?;
+        core.quorum.replica.begin(&replica);
         let roles = core.node.config.roles();
         let mut terms = match roles.controller {
-            true => Some(Terms::new(&replica, dirs, incarnation).await?),
+            true => Some(Terms::new(&core.controller, &replica, dirs, incarnation).await?),
             false => None,
         };
         let mut first = None;
         if replica.is_alone()
             && let Some(terms) = &terms
         {
-            first = Some(ActiveController::take_office(terms).await?);
+            first = Some(ActiveController::become_active(terms).await?);
         } else {
             replica.follow_others();
             // Another may lead, and this node's broker needs whoever does.
@@ -289,9 +285,11 @@ impl Roles {
             }
         }
         if !roles.broker {
-            let broker = Broker::look_on(&replica, dirs, wanted, incarnation).await;
+            let broker =
+                Broker::start_controller_only(&core.broker, &replica, dirs, wanted, incarnation)
+                    .await;
             if let Some(terms) = terms {
-                first.iter().for_each(ActiveController::keep_watch);
+                first.iter().for_each(ActiveController::start_timers);
                 core.rt.spawn("controller", terms.serve(first)).detach();
             }
             return Ok(Self { replica, broker });
@@ -299,13 +297,13 @@ impl Roles {
         if first.is_none() {
             replica.catch_up().await?;
         }
-        let starting = Broker::start(&replica, dirs, &removed, wanted, incarnation);
+        let starting = Broker::start(&core.broker, &replica, dirs, &removed, wanted, incarnation);
         let broker = match select(pin!(starting), pin!(replica.failed())).await {
             Either::Left((broker, _)) => broker?,
             Either::Right((why, _)) => return Err(why),
         };
         if let Some(terms) = terms {
-            first.iter().for_each(ActiveController::keep_watch);
+            first.iter().for_each(ActiveController::start_timers);
             core.rt.spawn("controller", terms.serve(first)).detach();
         }
         Ok(Self { replica, broker })
@@ -317,34 +315,35 @@ async fn lead(
     rt: Rt,
     port: &Rc<MeshPort<Msg<Core>>>,
     config: Config,
-    errand: Errand,
-    asks: Inbox<Ask>,
+    purpose: Purpose,
+    admin_requests: Inbox<ReportRequest>,
 ) -> Result<(), BootError> {
     let started = rt.now();
     // Ports first: a start that a busy port refuses must not have formatted anything.
-    let listeners = match &errand {
-        Errand::Serve { .. } => bind(&rt, &config).await?,
-        Errand::Adopt(_) => Vec::new(),
+    let listeners = match &purpose {
+        Purpose::Serve { .. } => bind(&rt, &config).await?,
+        Purpose::Adopt(_) => Vec::new(),
     };
-    let prepared = prepare(&rt, config, &errand, &listeners, port.cores()).await;
+    let prepared = prepare(&rt, config, &purpose, &listeners, port.cores()).await;
     let Some((node, dirs, checked)) = unless_stopped(prepared)? else { return Ok(()) };
     begin_others(port, &node).await;
-    let core = Core::new(rt.clone(), node, Rc::clone(port));
+    let core = ApiCore::new(Core::new(rt.clone(), node, Rc::clone(port)));
     start_tasks(&core);
-    rt.spawn("mesh", crate::mesh::run(Rc::clone(&core))).detach();
+    rt.spawn("mesh", dispatch::run(Rc::clone(&core))).detach();
     // Questions are also answered while logs are recovered.
     let serving = Rc::new(Cell::new(false));
-    rt.spawn("admin", admin::answer(Rc::clone(&core), asks, Rc::clone(&serving))).detach();
+    rt.spawn("admin", admin::serve_reports(Rc::clone(&core), admin_requests, Rc::clone(&serving)))
+        .detach();
     // Controllers elect one before a broker can join.
     open(&core.node.config, &listeners[core.node.listeners.len().min(listeners.len())..])?;
     accept_controllers(&core, &listeners);
-    let (begun, is_to_stop) = begin_unless_stopped(&core, &dirs, checked, &errand).await;
+    let (begun, is_to_stop) = begin_unless_stopped(&core, &dirs, checked, &purpose).await;
     let Some(roles) = unless_stopped(begun)? else { return Ok(()) };
     acls::mark_when_loaded(&roles.replica);
     open(&core.node.config, &listeners)?;
     crate::node::report::unapplied(&core.config(), &core.image());
-    let done = match errand {
-        Errand::Serve {
+    let done = match purpose {
+        Purpose::Serve {
             control,
             loggers: _,
             ready,
@@ -353,7 +352,7 @@ async fn lead(
         } => {
             #[cfg(test)]
             probe.into_iter().for_each(|probe| probe(Rc::clone(&core)));
-            moves::resume(&core).await;
+            moves::resume(&core.broker).await;
             serving.set(true);
             ready(readiness(&core, &roles, &listeners, rt.now().since(started)));
             match is_to_stop {
@@ -361,11 +360,11 @@ async fn lead(
                 false => serve(&core, &roles, &listeners, control).await,
             }
         }
-        Errand::Adopt(adoption) => {
+        Purpose::Adopt(adoption) => {
             adopt::run(&core, &roles, &dirs, adoption).await.map_err(BootError::from)
         }
     };
-    let stopped = stop::in_order(&core, &roles, &listeners).await;
+    let stopped = stop::clean_shutdown(&core, &roles, &listeners).await;
     // The locks go last.
     drop(dirs);
     done?;
@@ -386,13 +385,13 @@ fn unless_stopped<T>(outcome: Result<T, BootError>) -> Result<Option<T>, BootErr
 /// Has the node take up its roles. Whether it was asked to stop meanwhile is told as well: then it waits for
 /// no other node any more.
 async fn begin_unless_stopped(
-    core: &Rc<Core>,
+    core: &Rc<ApiCore>,
     dirs: &Dirs,
     checked: Checked,
-    errand: &Errand,
+    purpose: &Purpose,
 ) -> (Result<Roles, BootError>, bool) {
     let beginning = pin!(Roles::begin(core, dirs, checked));
-    match select(beginning, pin!(errand.asked_to_stop())).await {
+    match select(beginning, pin!(purpose.stop_requested())).await {
         Either::Left((begun, _)) => (begun, false),
         Either::Right(((), beginning)) => {
             core.give_up();
@@ -405,7 +404,7 @@ async fn begin_unless_stopped(
 async fn prepare(
     rt: &Rt,
     config: Config,
-    errand: &Errand,
+    purpose: &Purpose,
     listeners: &[Listener],
     cores: usize,
 ) -> Result<(Arc<Node>, Dirs, Checked), BootError> {
@@ -417,7 +416,7 @@ async fn prepare(
     let to_brokers = outgoing(rt, config.to_brokers(), "other brokers").await?;
     let to_controllers = outgoing(rt, config.to_controllers(), "controllers").await?;
     let (dirs, checked) =
-        take_directories(rt, &config, errand, &listening, &to_controllers, cores).await?;
+        take_directories(rt, &config, purpose, &listening, &to_controllers, cores).await?;
     let node = Arc::new(Node {
         id: BrokerId(config.node_id),
         cluster_id: dirs.cluster_id.clone(),
@@ -428,7 +427,7 @@ async fn prepare(
         cores,
         listeners: listening,
         controller_listeners,
-        loggers: errand.loggers(),
+        loggers: purpose.loggers(),
         dirs: dirs.contents.clone(),
         metadata_dir: dirs.metadata,
         to_brokers,
@@ -444,17 +443,17 @@ async fn prepare(
 async fn take_directories(
     rt: &Rt,
     config: &Config,
-    errand: &Errand,
+    purpose: &Purpose,
     listening: &[Listening],
     to_controllers: &Arc<Outgoing>,
     cores: usize,
 ) -> Result<(Dirs, Checked), BootError> {
-    let mut found = Found::look(rt, config).await?;
+    let mut found = Found::inspect(rt, config).await?;
     let checked = check::check(rt, config, listening, &found).await?;
     let is_voter = config.roles().controller && !config.voters().is_empty();
     if !checked.is_alone && found.is_new() && (!is_voter || found.cluster_id().is_none()) {
-        let asking = pin!(enter::cluster_id(rt, config, to_controllers, is_voter));
-        match select(asking, pin!(errand.asked_to_stop())).await {
+        let asking = pin!(cluster_id::cluster_id(rt, config, to_controllers, is_voter));
+        match select(asking, pin!(purpose.stop_requested())).await {
             Either::Left((cluster_id, _)) => found.join(cluster_id?)?,
             Either::Right(_) => return Err(BootError::Stopped),
         }
@@ -471,7 +470,7 @@ async fn begin_others(port: &MeshPort<Msg<Core>>, node: &Arc<Node>) {
     }
 }
 
-fn accept_controllers(core: &Rc<Core>, listeners: &[Listener]) {
+fn accept_controllers(core: &Rc<ApiCore>, listeners: &[Listener]) {
     for (index, listener) in listeners.iter().enumerate().skip(core.node.listeners.len()) {
         let accept = listen::accept(Rc::clone(core), listener.clone(), index);
         core.rt.spawn("accept", accept).detach();
@@ -499,13 +498,14 @@ fn readiness(core: &Core, roles: &Roles, listeners: &[Listener], took: Duration)
 
 /// Accepts connections until asked to stop, or unable to go on.
 async fn serve(
-    core: &Rc<Core>,
+    core: &Rc<ApiCore>,
     roles: &Roles,
     listeners: &[Listener],
     control: Inbox<Control>,
 ) -> Result<(), BootError> {
     let (stop, stopped) = flume::bounded(0);
-    let keeper = core.rt.spawn("positions", checkpoint_files::keep(Rc::clone(core), stopped));
+    let keeper =
+        core.rt.spawn("positions", checkpoint_files::keep(Rc::clone(&core.broker), stopped));
     for (index, listener) in listeners.iter().enumerate().take(core.node.listeners.len()) {
         let accept = listen::accept(Rc::clone(core), listener.clone(), index);
         core.rt.spawn("accept", accept).detach();
@@ -534,7 +534,7 @@ async fn serve(
 }
 
 /// Looks for new certificates until the node stops.
-async fn renew(core: Rc<Core>) {
+async fn renew(core: Rc<ApiCore>) {
     while !core.is_draining() {
         let (node, config, now) = (Arc::clone(&core.node), core.config(), core.rt.now());
         // A panic in it was logged, and the old certificates stay.
@@ -543,15 +543,15 @@ async fn renew(core: Rc<Core>) {
     }
 }
 
-fn start_tasks(core: &Rc<Core>) {
-    core.rt.spawn("sweep", background::sweep(Rc::clone(core))).detach();
+fn start_tasks(core: &Rc<ApiCore>) {
+    core.rt.spawn("sweep", conn::sweep(Rc::clone(&core.conns))).detach();
     let deadlines = Rc::clone(&core.deadlines).watch(core.rt.clone());
     core.rt.spawn("deadlines", deadlines).detach();
-    core.rt.spawn("housekeeping", background::housekeep(Rc::clone(core))).detach();
-    core.rt.spawn("compaction", background::compact(Rc::clone(core))).detach();
-    core.rt.spawn("availability", availability::watch(Rc::clone(core))).detach();
-    core.rt.spawn("in-sync sets", replicas::run(Rc::clone(core))).detach();
-    crate::broker::repair::start(core);
+    core.rt.spawn("housekeeping", background::housekeep(Rc::clone(&core.broker))).detach();
+    core.rt.spawn("compaction", background::compact(Rc::clone(&core.broker))).detach();
+    core.rt.spawn("availability", availability::watch(Rc::clone(&core.broker))).detach();
+    core.rt.spawn("in-sync sets", replicas::run(Rc::clone(&core.broker))).detach();
+    crate::broker::repair::start(&core.broker);
 }
 
 /// Reads what this node shows to others.
@@ -603,7 +603,7 @@ fn open(config: &Config, bound: &[Listener]) -> Result<(), BootError> {
 /// Binds an address, patiently: the kernel takes io_uring down after the process, so a node that
 /// was just killed may hold its port for some milliseconds more.
 async fn listen_on(rt: &Rt, addr: SocketAddr, backlog: u32) -> io::Result<Listener> {
-    let give_up = rt.now() + BIND_PATIENCE;
+    let give_up = rt.now() + BIND_TIMEOUT;
     loop {
         match rt.bind(addr, backlog) {
             Err(error) if error.kind() == io::ErrorKind::AddrInUse && rt.now() < give_up => {
@@ -666,16 +666,14 @@ async fn keys_of_tokens(
     Ok(Some(Arc::new(loaded.map_err(failed)?)))
 }
 
-const BIND_PATIENCE: Duration = Duration::from_secs(2);
+const BIND_TIMEOUT: Duration = Duration::from_secs(2);
 const BIND_RETRY: Duration = Duration::from_millis(10);
 /// Asked to stop more often than this before it looks: once is enough.
 const CONTROL_CAPACITY: usize = 4;
 /// The admin port asks one question at a time, but may give one up.
-const ASKS_CAPACITY: usize = 2;
+const ADMIN_REQUESTS_CAPACITY: usize = 2;
 /// Messages between two looks of a busy core.
 const MESH_CAPACITY: usize = 1024;
 
-#[cfg(test)]
-mod refusals;
 #[cfg(test)]
 mod tests;

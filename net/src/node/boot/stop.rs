@@ -10,14 +10,17 @@ use futures_util::future::{Either, join_all, select};
 use futures_util::{StreamExt, stream};
 
 use super::{BootError, Roles};
+use crate::api::ApiCore;
 use crate::broker::checkpoint_files;
 use crate::calls::node::{ClosePartitions, DrainConnections};
-use crate::core::{Core, Serve};
+use crate::core::Floor;
+use crate::core::Serve;
+use crate::core::deadlines::millis;
 use crate::mesh::CallError;
 
 /// Takes the node down.
-pub(super) async fn in_order(
-    core: &Rc<Core>,
+pub(super) async fn clean_shutdown(
+    core: &Rc<ApiCore>,
     roles: &Roles,
     listeners: &[Listener],
 ) -> Result<(), BootError> {
@@ -26,9 +29,9 @@ pub(super) async fn in_order(
     if leaves_first {
         roles.broker.leave().await;
     }
-    core.start_draining();
+    core.conns.start_draining();
     listeners.iter().for_each(Listener::shutdown);
-    let draining = pin!(ask_all(core, || DrainConnections));
+    let draining = pin!(call_all(core, || DrainConnections));
     let left = match select(draining, pin!(core.rt.sleep(HANDOVER))).await {
         Either::Left((left, _)) => left,
         Either::Right(((), draining)) => {
@@ -48,7 +51,7 @@ pub(super) async fn in_order(
     }
     hand_over(core, roles).await;
     let mut unclean = Vec::new();
-    for (core, closed) in ask_all(core, || ClosePartitions).await.into_iter().enumerate() {
+    for (core, closed) in call_all(core, || ClosePartitions).await.into_iter().enumerate() {
         match closed {
             Ok(failures) => unclean.extend(failures),
             Err(error) => unclean.push(format!("core {core}: {error}")),
@@ -58,7 +61,7 @@ pub(super) async fn in_order(
         unclean.push(error.to_string());
     }
     if unclean.is_empty()
-        && let Err(reason) = checkpoint_files::seal(core, roles.broker.epoch()).await
+        && let Err(reason) = checkpoint_files::seal(&core.broker, roles.broker.epoch()).await
     {
         unclean.push(reason);
     }
@@ -69,43 +72,43 @@ pub(super) async fn in_order(
 }
 
 /// Has another controller decide, if this node's does.
-async fn hand_over(core: &Core, roles: &Roles) {
-    if let Some(office) = core.controller.get() {
-        office.leave_office();
+async fn hand_over(core: &ApiCore, roles: &Roles) {
+    if let Some(active) = core.controller.active.get() {
+        active.resign();
     }
     roles.replica.resign().await;
 }
 
-async fn ask_all<C: Serve>(
-    core: &Rc<Core>,
+async fn call_all<C: Serve<ApiCore>>(
+    core: &Rc<ApiCore>,
     call: impl Fn() -> C,
 ) -> Vec<Result<C::Answer, CallError>> {
     let ids: Vec<CoreId> = core.mesh.cores().collect();
     join_all(ids.into_iter().map(|id| core.call(id, call()))).await
 }
 
-impl Serve for DrainConnections {
-    async fn serve(core: Rc<Core>, _: Self) -> usize {
-        core.start_draining();
-        let patience = core.node.config.odradek_drain_timeout_ms;
-        let patience = Duration::from_millis(u64::try_from(patience).unwrap_or(0));
-        let deadline = core.rt.now() + patience;
+impl Serve<ApiCore> for DrainConnections {
+    async fn serve(core: Rc<ApiCore>, _: Self) -> usize {
+        core.conns.start_draining();
+        let timeout = core.node.config.odradek_drain_timeout_ms;
+        let timeout = millis(timeout);
+        let deadline = core.rt.now() + timeout;
         loop {
-            let left = core.conns.borrow().len();
+            let left = core.conns.watches.borrow().len();
             if left == 0 || core.rt.now() >= deadline {
                 return left;
             }
-            core.rt.sleep(LOOK_AGAIN).await;
+            core.rt.sleep(POLL_INTERVAL).await;
         }
     }
 }
 
-impl Serve for ClosePartitions {
-    async fn serve(core: Rc<Core>, _: Self) -> Vec<String> {
+impl Serve<ApiCore> for ClosePartitions {
+    async fn serve(core: Rc<ApiCore>, _: Self) -> Vec<String> {
         let _turn = core.partitions.change_lock.lock().await;
         core.partitions.are_closed.set(true);
-        core.groups.close();
-        core.transactions.close();
+        core.coordinator.groups.close();
+        core.coordinator.transactions.close();
         // What it holds of many logs is synced together; each would sync its own. Whoever seals the
         // directories is told of a failure.
         drop(join_all(core.dirs.iter().map(|dir| dir.close_journal())).await);
@@ -124,6 +127,6 @@ impl Serve for ClosePartitions {
 
 /// How long requests may take to end before the node gives up the lead of the metadata.
 const HANDOVER: Duration = Duration::from_millis(500);
-const LOOK_AGAIN: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Partitions closed at a time on one core: each may have files open.
 const CLOSING_MAX: usize = 32;

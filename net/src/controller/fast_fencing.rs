@@ -1,0 +1,261 @@
+//! A broker whose process has ended is fenced at once, not when its session times out.
+//!
+//! ```text
+//! unfenced ─▶ reached once at its address          connection closed ─▶ port refuses, twice ─▶ fenced
+//! ```
+//!
+//! Only a refusal counts, and only at an address that this controller has reached while this
+//! registration holds: an address that never worked from here, or a machine that is cut off, says
+//! nothing. If several ports begin to refuse together the fault may be on this side, and their sessions decide.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::io;
+use std::net::SocketAddr;
+use std::pin::pin;
+use std::rc::Rc;
+use std::time::Duration;
+
+use engine::ids::BrokerId;
+use engine::rt::Rt;
+use futures_util::future::{Either, select};
+use replication::backoff::Backoff;
+use replication::image::Image;
+
+use super::ActiveController;
+use super::ControllerCore;
+use crate::calls::connections::BrokerOf;
+use crate::quorum::{MetadataReplica, monotonic};
+
+/// What this node knows of brokers that may be gone, whether its controller is in office or not: a broker
+/// may go together with the controller before.
+#[derive(Default)]
+pub(crate) struct FastFencing {
+    /// Where unfenced brokers were reached.
+    reached: RefCell<BTreeMap<BrokerOf, SocketAddr>>,
+    /// Brokers that are being looked for, and when they hung up last.
+    sought: RefCell<BTreeMap<BrokerOf, Duration>>,
+    /// Whose port has begun to refuse connections lately, and when.
+    lately: RefCell<Vec<(Duration, BrokerOf)>>,
+}
+
+impl FastFencing {
+    /// Notes whose port refuses. Who only hung up may have had no use for the connection any more.
+    /// A broker that dies twice counts once.
+    fn note(&self, now: Duration, broker: BrokerOf) {
+        self.lately.borrow_mut().retain(|&(_, known)| known.id != broker.id);
+        self.lately.borrow_mut().push((now, broker));
+    }
+
+    /// How many did so within the last moment, without those that serve again.
+    fn together(&self, now: Duration, unfenced: &[BrokerOf]) -> usize {
+        let mut lately = self.lately.borrow_mut();
+        let is_back =
+            |of: &BrokerOf| unfenced.iter().any(|it| it.id == of.id && it.epoch > of.epoch);
+        lately.retain(|(at, broker)| *at + TOGETHER > now && !is_back(broker));
+        lately.len()
+    }
+}
+
+impl ControllerCore {
+    /// A broker has closed the connection on which it sent heartbeats: checks whether it is gone.
+    pub(crate) fn broker_hung_up(&self, broker: BrokerOf) {
+        let Some(active) = self.active.get().filter(|active| !active.is_over()) else { return };
+        tracing::debug!(broker = broker.id.0, epoch = broker.epoch, "hung up");
+        if unfenced(&active.replica).contains(&broker) {
+            active.probe(broker);
+        }
+    }
+}
+
+impl ActiveController {
+    /// Looks for every broker: some may have died with the controller before this one.
+    pub(super) fn probe_all(self: &Rc<Self>) {
+        unfenced(&self.replica).into_iter().for_each(|broker| self.probe(broker));
+    }
+
+    fn probe(self: &Rc<Self>, broker: BrokerOf) {
+        let address = self.lost.reached.borrow().get(&broker).copied();
+        tracing::debug!(broker = broker.id.0, ?address, "looked for");
+        let hung_up = monotonic(&self.core);
+        if let Some(address) = address
+            && self.lost.sought.borrow_mut().insert(broker, hung_up).is_none()
+        {
+            let active = Rc::clone(self);
+            self.core.rt.spawn("broker-lost", probe(active, broker, address)).detach();
+        }
+    }
+}
+
+/// Other brokers that serve.
+fn unfenced(replica: &MetadataReplica) -> Vec<BrokerOf> {
+    let own = replica.core.node.id;
+    replica.committed(|loader| {
+        let brokers = loader.image().brokers().iter();
+        let brokers = brokers.filter(|broker| !broker.fenced && broker.id != own);
+        brokers.map(|broker| BrokerOf { id: broker.id, epoch: broker.epoch }).collect()
+    })
+}
+
+/// Looks for a broker that hung up, and has it fenced if its process is gone.
+async fn probe(active: Rc<ActiveController>, broker: BrokerOf, address: SocketAddr) {
+    let begins = || active.lost.note(monotonic(&active.core), broker);
+    // It may close one connection, serve on, and die while it is still looked for.
+    let is_sought = || {
+        let hung_up = active.lost.sought.borrow().get(&broker).copied().unwrap_or_default();
+        monotonic(&active.core) < hung_up + TIMEOUT
+    };
+    let is_gone = refuses(&active.core.rt, address, is_sought, begins).await;
+    active.lost.sought.borrow_mut().remove(&broker);
+    if !is_gone {
+        return;
+    }
+    let unfenced = unfenced(&active.replica);
+    let together = active.lost.together(monotonic(&active.core), &unfenced);
+    if together > (unfenced.len() / 3).max(1) {
+        tracing::warn!(
+            broker = broker.id.0,
+            together,
+            "a broker's port refuses connections, but several brokers went at once: its session decides"
+        );
+        if let Some(controller) = &mut *active.state.borrow_mut() {
+            controller.doubt_broker(broker.id, broker.epoch);
+        }
+        return;
+    }
+    let BrokerOf { id, epoch } = broker;
+    let fenced = active
+        .propose_only(move |controller, turn| controller.fence_ended_broker(turn.now, id, epoch));
+    if fenced.await == Ok(true) {
+        tracing::warn!(broker = id.0, "fenced: its process has ended");
+    }
+}
+
+/// Whether the port refuses connections, twice in a row; `begins` is called at the first. A process that was
+/// just killed may hold its port for some milliseconds more.
+async fn refuses(
+    rt: &Rt,
+    address: SocketAddr,
+    is_sought: impl Fn() -> bool,
+    begins: impl Fn(),
+) -> bool {
+    let mut refused = 0;
+    while is_sought() {
+        match connect(rt, address).await {
+            Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
+                refused += 1;
+                begins();
+            }
+            // Taken by a process that was ending.
+            Err(error) if error.kind() == io::ErrorKind::ConnectionReset => refused = 0,
+            Err(error) => {
+                tracing::debug!(%address, %error, "cannot be told from a network that is cut");
+                return false;
+            }
+            Ok(()) => refused = 0,
+        }
+        if refused == 2 {
+            return true;
+        }
+        rt.sleep(BETWEEN).await;
+    }
+    false
+}
+
+async fn connect(rt: &Rt, address: SocketAddr) -> io::Result<()> {
+    match select(pin!(rt.connect(address)), pin!(rt.sleep(TIMEOUT))).await {
+        Either::Left((Ok(stream), _)) => {
+            stream.shutdown().await;
+            Ok(())
+        }
+        Either::Left((Err(error), _)) => Err(error),
+        Either::Right(_) => Err(io::ErrorKind::TimedOut.into()),
+    }
+}
+
+/// Tries the address of every registered broker until it is reached once, for ever. A broker may die as soon
+/// as it has begun to serve, so it is reached before.
+pub(crate) async fn reach(replica: Rc<MetadataReplica>, lost: Rc<FastFencing>) {
+    let core = &replica.core;
+    let others = |image: &Image| {
+        let others = image.brokers().iter().filter(|broker| broker.id != core.node.id);
+        others.map(|broker| BrokerOf { id: broker.id, epoch: broker.epoch }).collect::<Vec<_>>()
+    };
+    // A broker opens its port when it is unfenced. After a long recovery the pause is long, so it begins anew.
+    let watched = |image: &Image| {
+        (others(image), image.brokers().iter().map(|broker| broker.fenced).collect::<Vec<_>>())
+    };
+    let mut backoff = Backoff::new(REACH_MIN, REACH_MAX);
+    while !core.is_draining() {
+        let seen = replica.committed(|loader| watched(loader.image()));
+        let registered = &seen.0;
+        lost.reached.borrow_mut().retain(|broker, _| registered.contains(broker));
+        let mut is_done = true;
+        for &broker in registered {
+            if lost.reached.borrow().contains_key(&broker) {
+                continue;
+            }
+            match reached(&replica, broker.id).await {
+                Some(address) => drop(lost.reached.borrow_mut().insert(broker, address)),
+                None => is_done = false,
+            }
+        }
+        let changed = replica.differs(&seen, watched);
+        if is_done {
+            changed.await;
+            backoff.reset();
+            continue;
+        }
+        match select(pin!(changed), pin!(core.rt.sleep(backoff.pause()))).await {
+            Either::Left(_) => backoff.reset(),
+            Either::Right(_) => backoff.grow(),
+        }
+    }
+}
+
+/// The first address of a broker's registration that takes a connection.
+async fn reached(replica: &MetadataReplica, id: BrokerId) -> Option<SocketAddr> {
+    let endpoints = replica.committed(|loader| {
+        let broker = loader.image().brokers().get(id)?;
+        let endpoints = broker.endpoints.iter();
+        Some(endpoints.map(|end| (end.host.to_string(), end.port)).collect::<Vec<_>>())
+    });
+    let rt = &replica.core.rt;
+    for (host, port) in endpoints? {
+        for address in rt.resolve(&host, port).await.unwrap_or_default() {
+            if connect(rt, address).await.is_ok() {
+                return Some(address);
+            }
+        }
+    }
+    None
+}
+
+/// Between two looks for brokers whose address was not reached yet.
+const REACH_MIN: Duration = Duration::from_millis(25);
+const REACH_MAX: Duration = Duration::from_millis(500);
+/// Between two refusals that count.
+const BETWEEN: Duration = Duration::from_millis(50);
+/// How long a broker is looked for, and one connection waited for.
+const TIMEOUT: Duration = Duration::from_secs(1);
+/// Ports that begin to refuse within this time do so together.
+const TOGETHER: Duration = Duration::from_secs(1);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn who_serves_again_is_not_gone_with_others() {
+        let broker = |id, epoch| BrokerOf { id: BrokerId(id), epoch };
+        let (lost, now) = (FastFencing::default(), Duration::from_secs(5));
+        lost.note(now, broker(2, 7));
+        lost.note(now, broker(3, 8));
+        lost.note(now, broker(3, 8));
+        assert_eq!(lost.together(now, &[broker(1, 5), broker(2, 7), broker(3, 8)]), 2);
+        assert_eq!(lost.together(now, &[broker(1, 5), broker(2, 9), broker(3, 8)]), 1);
+        lost.note(now, broker(3, 10));
+        assert_eq!(lost.together(now, &[]), 1, "it died twice");
+        assert_eq!(lost.together(now + TOGETHER, &[]), 0);
+    }
+}

@@ -1,0 +1,395 @@
+//! The log directories at start: looked at, locked, and formatted where they are new.
+//!
+//! ```text
+//! Found::inspect ─ the check of the metadata (crate::quorum::check) ─ Found::take ─▶ Dirs
+//! ```
+//!
+//! Nothing is changed before `take`, not even a lock file made; whatever is refused, is refused
+//! before. Formatting writes `meta.properties`, as Kafka's `kafka-storage format` does. A directory with I/O errors
+//! is left out ([`Offline`]).
+//!
+//! Log lines name a `target`, because users set their level by the loggers `net.node` and `net.boot`.
+
+mod offline;
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use config::Config;
+use engine::error::DirError;
+use engine::ids::{Offset, PartitionId};
+use engine::log::dir::{DirContents, DirState, MetaProperties};
+use engine::log::journal::OnDamage;
+use engine::rt::{FileLock, Rt};
+use wire::primitives::Uuid;
+
+use self::offline::Offline;
+use crate::boot_error::BootError;
+
+/// The directories of a node, locked for as long as this lives.
+pub(crate) struct Dirs {
+    pub(crate) cluster_id: String,
+    /// In the order of `log.dirs`, without those that are offline.
+    pub(crate) contents: Vec<Arc<DirContents>>,
+    /// Index of the directory that holds the metadata log, or will.
+    pub(crate) metadata: usize,
+    /// A directory of `log.dirs` is offline. Partitions that are in none of the others may be there.
+    pub(crate) has_offline: bool,
+    _locks: Vec<FileLock>,
+}
+
+impl Dirs {
+    /// Where the metadata log is.
+    pub(crate) fn metadata_dir(&self) -> &Arc<DirContents> {
+        &self.contents[self.metadata]
+    }
+}
+
+/// The directories as they were found, without any change yet.
+pub(crate) struct Found {
+    cluster_id: Option<String>,
+    /// In the order of `log.dirs`.
+    roots: Vec<Root>,
+    metadata: usize,
+    offline: Offline,
+}
+
+struct Root {
+    on_journal_damage: OnDamage,
+    path: PathBuf,
+    state: DirState,
+    /// Of a formatted one.
+    contents: Option<DirContents>,
+    /// A lock file that existed before.
+    lock: Option<FileLock>,
+}
+
+impl Found {
+    /// Inspects every configured directory, and locks those that can be locked without leaving a
+    /// trace.
+    pub(crate) async fn inspect(rt: &Rt, config: &Config) -> Result<Self, BootError> {
+        let (mut inspected, mut offline) = (Vec::new(), Offline::default());
+        // Only a node with others has anybody to fetch the journal's records from.
+        let on_journal_damage =
+            if config.is_only_controller() { OnDamage::Fail } else { OnDamage::Salvage };
+        for path in config.log_dirs() {
+            let path = absolute(path);
+            let state = DirContents::inspect(rt, &path).await.map_err(BootError::from);
+            if let Some(state) = offline.unless_failed(&path, state)? {
+                inspected.push(Root { path, state, contents: None, lock: None, on_journal_damage });
+            }
+        }
+        let cluster_id = agree(config, &inspected)?;
+        let mut roots = Vec::new();
+        for mut root in inspected {
+            let read = root.read(rt).await;
+            roots.extend(offline.unless_failed(&root.path, read)?.map(|()| root));
+        }
+        let metadata = metadata_root(&roots)?;
+        // An offline directory may hold the metadata log, and a second one would forget votes or the whole cluster.
+        if metadata.is_none() {
+            offline.reject()?;
+        }
+        Ok(Self { cluster_id, roots, metadata: metadata.unwrap_or(0), offline })
+    }
+
+    /// Whether no directory belongs to a cluster yet.
+    pub(crate) fn is_new(&self) -> bool {
+        self.roots.iter().all(|root| root.state == DirState::Empty)
+    }
+
+    /// The cluster that the directories are of, or will be by `cluster.id`.
+    pub(crate) fn cluster_id(&self) -> Option<&str> {
+        self.cluster_id.as_deref()
+    }
+
+    /// New directories will be of the cluster that the controllers are of, unless `cluster.id` names
+    /// another.
+    pub(crate) fn join(&mut self, cluster_id: String) -> Result<(), BootError> {
+        match &self.cluster_id {
+            Some(own) if *own != cluster_id => Err(BootError::Mismatch(format!(
+                "the controllers are of the cluster {cluster_id}, but cluster.id says {own}; correct it, or \
+                 leave it out"
+            ))),
+            _ => {
+                self.cluster_id = Some(cluster_id);
+                Ok(())
+            }
+        }
+    }
+
+    /// Path of the directory that holds the metadata log, or will.
+    pub(crate) fn metadata_root(&self) -> &Path {
+        &self.roots[self.metadata].path
+    }
+
+    /// Id of that directory; zero if it has none yet.
+    pub(crate) fn metadata_directory(&self) -> Uuid {
+        self.roots[self.metadata].id().unwrap_or(Uuid::ZERO)
+    }
+
+    /// Ids of all directories, with random ones for new directories.
+    pub(crate) fn directories(&self, rt: &Rt) -> Vec<Uuid> {
+        self.roots.iter().map(|root| root.id().unwrap_or_else(|| random_id(rt))).collect()
+    }
+
+    /// Offset below which a log in the metadata directory is known to be synced; where it was
+    /// closed in order, all of it.
+    pub(crate) fn synced(&self, topic: &str, partition: PartitionId) -> Offset {
+        let Some(contents) = &self.roots[self.metadata].contents else { return Offset::ZERO };
+        if contents.clean.is_some() {
+            return Offset(i64::MAX);
+        }
+        let noted = contents.recovery_points.get(&(topic.to_owned(), partition.0));
+        noted.map_or(Offset::ZERO, |offset| Offset(*offset))
+    }
+
+    /// A cluster is only made where there is no data: topics without the metadata that names them
+    /// would be set aside. A format that was cut short leaves the metadata log's directory with
+    /// nothing in it; that is none.
+    pub(crate) fn reject_orphans(&self) -> Result<(), BootError> {
+        let is_data = |(topic, _): &(String, i32)| topic != METADATA_TOPIC;
+        let with_data = self.roots.iter().find(|root| root.partitions().any(is_data));
+        with_data.map_or(Ok(()), |root| {
+            Err(BootError::Mismatch(format!(
+                "{} holds partitions, but no log directory holds {METADATA_TOPIC}-0: restore it, \
+                 or add the directory that has it to log.dirs",
+                root.path.display()
+            )))
+        })
+    }
+
+    /// Locks every directory, formats new ones, and begins a run with `cores` cores on all.
+    pub(crate) async fn take(
+        mut self,
+        rt: &Rt,
+        config: &Config,
+        cores: usize,
+    ) -> Result<Dirs, BootError> {
+        let journals = if config.odradek_journal_bytes > 0 { cores } else { 0 };
+        let metadata_path = self.metadata_root().to_owned();
+        let is_first_start = metadata_root(&self.roots)?.is_none();
+        let mut offline = self.offline;
+        let mut is_usable = |path: &Path, outcome: Result<(), BootError>| {
+            if is_first_start || path == metadata_path {
+                return outcome.map(|()| true);
+            }
+            offline.unless_failed(path, outcome).map(|done| done.is_some())
+        };
+        let mut locked = Vec::new();
+        for mut root in std::mem::take(&mut self.roots) {
+            let outcome = root.lock(rt).await;
+            locked.extend(is_usable(&root.path, outcome)?.then_some(root));
+        }
+        let cluster_id = self.cluster_id.unwrap_or_else(|| random_id(rt).to_string());
+        let mut formatted = Vec::new();
+        for mut root in locked {
+            let outcome = root.format(rt, &cluster_id, config.node_id).await;
+            formatted.extend(is_usable(&root.path, outcome)?.then_some(root));
+        }
+        let (mut contents, mut locks) = (Vec::new(), Vec::new());
+        for mut root in formatted {
+            let outcome = root.begin(rt, journals).await;
+            if is_usable(&root.path, outcome)? {
+                contents.extend(root.contents);
+            }
+            locks.extend(root.lock);
+        }
+        DirContents::finish_moves(rt, &mut contents).await?;
+        let metadata = contents.iter().position(|dir| dir.path == metadata_path);
+        Ok(Dirs {
+            cluster_id,
+            contents: contents.into_iter().map(Arc::new).collect(),
+            metadata: metadata.expect("its errors end the start"),
+            has_offline: offline.report(),
+            _locks: locks,
+        })
+    }
+}
+
+impl Root {
+    fn id(&self) -> Option<Uuid> {
+        match &self.state {
+            DirState::Formatted(meta) => meta.directory_id,
+            DirState::Empty => None,
+        }
+    }
+
+    fn partitions(&self) -> impl Iterator<Item = &(String, i32)> {
+        self.contents.iter().flat_map(|contents| &contents.partitions)
+    }
+
+    /// Locks the directory if that leaves no trace, and reads it if it is formatted.
+    async fn read(&mut self, rt: &Rt) -> Result<(), BootError> {
+        self.lock = DirContents::lock_again(rt, &self.path).await?;
+        if let DirState::Formatted(_) = self.state {
+            self.contents = Some(read_contents(rt, &self.path, self.on_journal_damage).await?);
+        }
+        Ok(())
+    }
+
+    /// Begins a run on the directory, which is locked and formatted.
+    async fn begin(&mut self, rt: &Rt, journals: usize) -> Result<(), BootError> {
+        let mut dir = match self.contents.take() {
+            Some(contents) => contents,
+            None => read_contents(rt, &self.path, self.on_journal_damage).await?,
+        };
+        if dir.clean.is_none() {
+            sync_name(rt, &dir.path).await?;
+        }
+        dir.replay_journals(rt, journals).await?;
+        dir.begin(rt).await?;
+        self.contents = Some(dir);
+        Ok(())
+    }
+
+    /// Locks a directory that nobody ever had locked. Somebody may have come and gone since it was
+    /// looked at.
+    async fn lock(&mut self, rt: &Rt) -> Result<(), BootError> {
+        if self.lock.is_some() {
+            return Ok(());
+        }
+        let path = &self.path;
+        rt.create_dir_all(path).await.map_err(|error| DirError::Io {
+            action: "create",
+            path: path.clone(),
+            message: error.to_string(),
+        })?;
+        self.lock = Some(DirContents::lock(rt, path)?);
+        if DirContents::inspect(rt, path).await? != self.state {
+            let path = path.display();
+            return Err(BootError::Mismatch(format!(
+                "{path} was changed by another process just now; start again"
+            )));
+        }
+        self.contents = None;
+        Ok(())
+    }
+
+    /// Makes a new directory this node's. Kafka before 3.7 wrote no directory id; today's gives
+    /// such a directory one.
+    async fn format(&mut self, rt: &Rt, cluster_id: &str, node_id: i32) -> Result<(), BootError> {
+        if self.id().is_some() {
+            return Ok(());
+        }
+        if self.state == DirState::Empty {
+            let path = self.path.display();
+            tracing::info!(target: "net::node::boot::dirs", %path, cluster_id, "formatting a new log directory");
+        }
+        let directory_id = Some(random_id(rt));
+        let meta = MetaProperties { cluster_id: cluster_id.to_owned(), node_id, directory_id };
+        DirContents::format(rt, &self.path, &meta).await?;
+        self.contents = None;
+        Ok(())
+    }
+}
+
+async fn read_contents(rt: &Rt, path: &Path, on_damage: OnDamage) -> Result<DirContents, DirError> {
+    let mut contents = DirContents::read(rt, path).await?;
+    contents.on_journal_damage = on_damage;
+    contents.check_journals(rt).await?;
+    Ok(contents)
+}
+
+/// The path from the root on and without a slash at its end, as Kafka's tools show it and ask for it.
+fn absolute(path: &Path) -> PathBuf {
+    // Fails for a process whose working directory was deleted: then the path is as good as any.
+    let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    path.components().collect()
+}
+
+/// Makes a directory's own name durable: a first start that was cut short may have left it undone,
+/// and with it a power loss would take the whole directory.
+async fn sync_name(rt: &Rt, path: &Path) -> Result<(), BootError> {
+    let Some(parent) = path.parent().filter(|parent| !parent.as_os_str().is_empty()) else {
+        return Ok(());
+    };
+    match rt.sync_dir(parent).await {
+        // Without permission to read the parent directory, this process cannot have created the
+        // directory.
+        Err(error) if error.kind() != std::io::ErrorKind::PermissionDenied => {
+            let (path, message) = (parent.to_owned(), error.to_string());
+            Err(DirError::Io { action: "sync", path, message }.into())
+        }
+        _ => Ok(()),
+    }
+}
+
+/// The cluster that formatted directories and configuration agree on, if any names one.
+fn agree(config: &Config, roots: &[Root]) -> Result<Option<String>, BootError> {
+    let mut agreed: Option<(String, String)> =
+        config.cluster_id.as_ref().map(|id| (id.clone(), "cluster.id".to_owned()));
+    for Root { path, state, .. } in roots {
+        let DirState::Formatted(meta) = state else { continue };
+        let here = path.display().to_string();
+        if meta.node_id != config.node_id {
+            return Err(BootError::Mismatch(format!(
+                "{here} belongs to node {} (meta.properties), this is node {}; start with --set node.id={0}, or with \
+                 another directory",
+                meta.node_id, config.node_id
+            )));
+        }
+        match &agreed {
+            Some((id, from)) if *id != meta.cluster_id => {
+                return Err(BootError::Mismatch(format!(
+                    "{here} belongs to cluster {} (meta.properties), but {from} says {id}; use the directories of one \
+                     cluster only",
+                    meta.cluster_id
+                )));
+            }
+            Some(_) => {}
+            None => agreed = Some((meta.cluster_id.clone(), here)),
+        }
+    }
+    Ok(agreed.map(|(id, _)| id))
+}
+
+/// The directory with the metadata log, if any has one yet.
+fn metadata_root(roots: &[Root]) -> Result<Option<usize>, BootError> {
+    let is_metadata = |(topic, partition): &(String, i32)| {
+        topic == METADATA_TOPIC && *partition == METADATA_PARTITION
+    };
+    let mut holders = (0..).zip(roots).filter(|(_, root)| root.partitions().any(is_metadata));
+    match (holders.next(), holders.next()) {
+        (Some((_, one)), Some((_, other))) => Err(BootError::Mismatch(format!(
+            "{} and {} both hold a metadata log; keep one",
+            one.path.display(),
+            other.path.display()
+        ))),
+        (holder, _) => Ok(holder.map(|(index, _)| index)),
+    }
+}
+
+/// A random id that Kafka takes: not one of its reserved ones, and without a leading dash, which
+/// its command line tools would take for an option.
+pub(crate) fn random_id(rt: &Rt) -> Uuid {
+    loop {
+        let mut bytes = [0; 16];
+        rt.fill_random(&mut bytes);
+        // Version 4, variant 1, as Java's.
+        bytes[6] = bytes[6] & 0x0f | 0x40;
+        bytes[8] = bytes[8] & 0x3f | 0x80;
+        let id = Uuid(bytes);
+        if !id.to_string().starts_with('-') {
+            return id;
+        }
+    }
+}
+
+/// The topic whose only partition is the metadata log.
+pub(crate) const METADATA_TOPIC: &str = "__cluster_metadata";
+const METADATA_PARTITION: i32 = 0;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn paths_are_told_from_the_root_on() {
+        let told = |path: &str| absolute(Path::new(path)).display().to_string();
+        let here = std::env::current_dir().expect("tests run somewhere").display().to_string();
+        assert_eq!(told("./rel/"), format!("{here}/rel"));
+        assert_eq!(told("rel"), format!("{here}/rel"));
+        assert_eq!(told("/a/./b//"), "/a/b");
+    }
+}

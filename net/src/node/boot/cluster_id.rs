@@ -1,0 +1,81 @@
+//! A broker whose controllers are on other nodes: what it asks before it has anything of its own.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use config::Config;
+use engine::rt::Rt;
+use wire::error_code::ErrorCode;
+use wire::msg::describe_cluster::{DescribeClusterRequest, DescribeClusterResponse};
+
+use crate::boot_error::BootError;
+use crate::core::certificates::Outgoing;
+use crate::core::deadlines::millis;
+use crate::peer::{Endpoint, Peers};
+
+/// The id of the cluster that the configured controllers are of, for a node without one: any of them
+/// tells it. A voter may be about to begin the cluster with the others, so it does not ask for long.
+pub(super) async fn cluster_id(
+    rt: &Rt,
+    config: &Config,
+    way: &Arc<Outgoing>,
+    is_voter: bool,
+) -> Result<String, BootError> {
+    let timeout = if is_voter { VOTER_MS } else { config.initial_broker_registration_timeout_ms };
+    let deadline = rt.now() + millis(timeout);
+    let peers = Peers::new(rt, config.node_id.to_string(), way);
+    let mut told = None;
+    let is_own = |server: &Endpoint| {
+        let voters = config.voters().iter();
+        voters.filter(|voter| voter.id == config.node_id).any(|own| own.address == *server)
+    };
+    let servers = config.bootstrap_servers().iter().filter(|server| !is_own(server));
+    for server in servers.cycle() {
+        let why = match ask(&peers, server).await {
+            Ok(id) => return Ok(id),
+            Err(why) => why,
+        };
+        if rt.now() >= deadline && is_voter {
+            return Err(BootError::Cluster(format!(
+                "cluster.id is missing, and no other controller has told it ({why}): several controllers begin \
+                 a cluster together by one id; make one up (kafka-storage random-uuid) and set it on each of \
+                 them"
+            )));
+        }
+        if rt.now() >= deadline {
+            return Err(BootError::Cluster(format!(
+                "no controller has told the cluster's id within {timeout} ms: {why}; correct \
+                 controller.quorum.voters or controller.quorum.bootstrap.servers, or set cluster.id"
+            )));
+        }
+        if told.as_ref() != Some(&why) {
+            tracing::warn!("waiting for a controller that tells the cluster's id: {why}");
+            told = Some(why);
+        }
+        rt.sleep(AGAIN).await;
+    }
+    Err(BootError::Cluster("no controller is configured".to_owned()))
+}
+
+async fn ask(peers: &Peers, server: &Endpoint) -> Result<String, String> {
+    let request = DescribeClusterRequest { endpoint_type: CONTROLLERS, ..Default::default() };
+    let answer = peers.ask(server, &request, TIMEOUT).await.map_err(|error| error.to_string())?;
+    let said = answer.read::<DescribeClusterResponse<'_>>().map_err(|error| error.to_string())?;
+    match ErrorCode(said.error_code) {
+        ErrorCode::NONE if !said.cluster_id.is_empty() => Ok(said.cluster_id.to_owned()),
+        ErrorCode::MISMATCHED_ENDPOINT_TYPE => {
+            Err(format!("{server} is a listener for clients, not for controllers"))
+        }
+        ErrorCode::CLUSTER_AUTHORIZATION_FAILED => Err(format!(
+            "{server} denies the request; add the user that this node logs in as to super.users on every \
+             node. The controller's log names that user"
+        )),
+        code => Err(format!("{server} answers {}", code.name())),
+    }
+}
+
+const CONTROLLERS: i8 = 2;
+/// How long a voter without an id asks the others.
+const VOTER_MS: i64 = 3000;
+const TIMEOUT: Duration = Duration::from_secs(2);
+const AGAIN: Duration = Duration::from_millis(200);
