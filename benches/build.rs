@@ -1,5 +1,5 @@
-//! Notes the compiler, which instruction counts depend on, and links the runtime that users run; see
-//! `engine/ring`.
+//! Records the compiler version, on which instruction counts depend, and passes the linker flags
+//! that `engine/ring` needs.
 
 use std::process::Command;
 use std::{env, io};

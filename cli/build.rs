@@ -1,4 +1,4 @@
-//! Links the runtime that users run; see `engine/ring`.
+//! Passes the linker flags that `engine/ring` needs, so that the binary has the production runtime.
 
 include!("../engine/ring/link.rs");
 

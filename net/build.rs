@@ -1,4 +1,4 @@
-//! Links the runtime that users run; see `engine/ring`.
+//! Links the same runtime as the released binary; see `engine/ring`.
 
 include!("../engine/ring/link.rs");
 

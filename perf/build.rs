@@ -1,4 +1,4 @@
-//! Packs `workloads/*.toml` into the program, so that a file put there is a workload at once.
+//! Embeds `workloads/*.toml` in the program, so that every file there is a built-in workload.
 
 use std::path::{Path, PathBuf};
 use std::{env, fs, io};

@@ -1,4 +1,4 @@
-//! Links the runtime that users run; see `engine/ring`.
+//! Passes the linker flags that the real runtime needs; see `engine/ring`.
 
 include!("../engine/ring/link.rs");
 

@@ -1,7 +1,7 @@
 //! Appends to a partition on a real core and a real disk (the build directory's).
 //!
-//! `memory`: taken into the log's memory, while the device writes behind; `acked`: one after the
-//! other, each waits for its sync, so this is the disk; `acked/32`: as many share a sync.
+//! `memory` only appends to the log's memory, while the disk writes in the background. `acked`
+//! waits for each append's sync, so it measures the disk. In `acked/32`, 32 appends share a sync.
 
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ fn append(c: &mut Criterion) {
     group.finish();
 }
 
-/// Times `together` appends, and their acknowledgement where it is waited for.
+/// Times `together` appends, including their acknowledgement if `acked` is set.
 fn bench(
     group: &mut BenchmarkGroup<'_, WallTime>,
     name: &str,
@@ -59,7 +59,7 @@ fn bench(
     group.bench_function(name, |b| b.iter_custom(|repeats| cores.time(repeats)));
 }
 
-/// Whatever a benchmark appends, the disk holds little of it.
+/// A topic configuration with short retention, so that a benchmark does not fill the disk.
 fn little_kept() -> TopicConfig {
     TopicConfig {
         segment_bytes: 64 << 20,

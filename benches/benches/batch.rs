@@ -1,4 +1,4 @@
-//! Batches validated, and producers' sequences checked.
+//! Benchmarks of batch validation and of producer sequence checks.
 
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
 use engine::compress::Codec;

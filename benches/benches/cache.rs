@@ -1,5 +1,5 @@
-//! Reads of a partition on a real core, by where the bytes are: in the log's tail, in a window that
-//! was read before, or on the disk of the build directory.
+//! Benchmarks partition reads on a real core from three sources: the log's in-memory tail, a cached
+//! window of an earlier read, and the disk of the build directory.
 //!
 //! Nothing is copied: cached records are handed out as slices. So the throughput is what a core
 //! could serve if it did nothing else with the bytes.
@@ -62,8 +62,8 @@ async fn filled(rt: &Rt, root: &Path) -> Rc<Partition> {
 
 const BATCHES: i64 = 8192;
 
-/// Offsets to read from, by where their bytes are: the last 4 MiB, 4 MiB that windows can hold, and
-/// so much that a window is gone before it is asked for again.
+/// The offset range for each source: the last 4 MiB, 4 MiB that fit into cached windows, and a
+/// range so large that a window is evicted before it is read again.
 const PLACES: [(&str, i64, i64); 3] =
     [("tail", BATCHES - 256, BATCHES - 128), ("window", 0, 192), ("disk", 0, 6144)];
 

@@ -1,4 +1,4 @@
-//! Requests decoded, responses encoded.
+//! Benchmarks of request decoding and response encoding.
 
 use criterion::{Criterion, criterion_group, criterion_main};
 use odradek_benches::ops::codec;

@@ -1,8 +1,8 @@
 //! Compaction of a partition on a real core and a real disk (the build directory's).
 //!
-//! Each pass finds 64 MiB of new records of 100 bytes, with 100 000 distinct keys, beside what the
-//! pass before left. In `alone` nothing else runs on the core, but compaction still leaves at least
-//! half of it free.
+//! Each pass compacts 64 MiB of new 100-byte records with 100 000 distinct keys, plus what the
+//! previous pass left. In `alone` nothing else runs on the core, but compaction still leaves at
+//! least half of it free.
 
 use std::time::{Duration, Instant};
 
@@ -73,7 +73,7 @@ fn batch(codec: Codec, keys: &mut u64) -> Vec<u8> {
     builder.build(&mut Codecs::default())
 }
 
-/// The next number of a fixed order.
+/// The next number of a fixed pseudo-random sequence.
 fn random(state: &mut u64) -> u32 {
     *state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
     (*state >> 32) as u32

@@ -1,4 +1,4 @@
-//! Answers to Fetch requests, put together from memory.
+//! Benchmarks the assembly of Fetch responses from memory.
 
 use criterion::{Criterion, criterion_group, criterion_main};
 use odradek_benches::ops;

@@ -1,12 +1,12 @@
-//! What the runtime alone costs: servers that take requests of a fixed length and answer them, and do
-//! nothing else that a broker does. What a broker's request costs beyond is the broker's.
+//! Measures the cost of the runtime alone, with servers that only receive fixed-length requests and
+//! respond. Whatever a request costs a broker beyond this is the broker's own work.
 //!
 //! ```text
 //! cargo bench -p odradek-benches --bench floor
 //! ```
 //!
-//! The requests come from threads of this process, on the same CPUs; counted is the time of the
-//! cores' threads and of the kernel's workers for their files.
+//! The clients are threads of this process, on the same CPUs. Only the CPU time of the cores'
+//! threads and of the kernel's I/O workers is counted.
 
 use std::cell::{Cell, RefCell};
 use std::fs;
@@ -24,16 +24,16 @@ use std::time::{Duration, Instant};
 use engine::rt::real::{self, CoreSpec};
 use engine::rt::{File, OpenMode, Rt, Stream};
 
-/// What one server does with what its clients send.
+/// One scenario: the sizes of requests and responses, and the clients' concurrency.
 #[derive(Clone, Copy)]
 struct Case {
     what: &'static str,
     request: usize,
     answer: usize,
     connections: usize,
-    /// Requests of a connection that are on their way.
+    /// Requests in flight per connection.
     depth: usize,
-    /// Whether requests are on the disk before they are answered.
+    /// Whether requests are synced to disk before the response.
     durable: bool,
 }
 
@@ -80,13 +80,13 @@ const CASES: [Case; 5] = [
     },
 ];
 
-/// A core's file, to which all that waits is written at once.
+/// A core's file, to which all pending bytes are written at once.
 struct Journal {
     file: File,
     rt: Rt,
-    /// Waits to be written.
+    /// The bytes that wait to be written.
     bytes: RefCell<Vec<u8>>,
-    /// Rounds of writing that were begun, and that ended.
+    /// The number of writes begun, and of writes completed.
     begun: Cell<u64>,
     ended: Cell<u64>,
     writing: Cell<bool>,
@@ -152,7 +152,7 @@ async fn serve(stream: Stream, case: Case, journal: Option<Rc<Journal>>) {
     }
 }
 
-/// One core: accepts for itself until the process ends.
+/// Runs one core, which accepts its own connections until the process ends.
 async fn core(rt: Rt, case: Case, dir: Arc<std::path::PathBuf>, up: mpsc::Sender<SocketAddr>) {
     let journal = match case.durable {
         true => {
@@ -197,8 +197,7 @@ fn client(address: SocketAddr, case: Case, stop: &AtomicBool, answered: &AtomicU
         let whole = have / case.answer;
         have -= whole * case.answer;
         answered.fetch_add(whole as u64, Ordering::Relaxed);
-        // Requests that arrive while the server works are sent at once, as a pipelining client
-        // does.
+        // Send a new request for each response at once, as a pipelining client does.
         stream.write_all(&requests[..whole * case.request]).expect("a server");
     }
 }
@@ -217,7 +216,7 @@ fn cpu_ns() -> u64 {
 }
 
 fn main() {
-    // `cargo test --benches` only wants to know that it builds.
+    // `cargo test --benches` only checks that this builds.
     if !std::env::args().any(|argument| argument == "--bench") {
         return;
     }
@@ -230,7 +229,7 @@ fn main() {
             let (dir, up) = (dir.clone(), up.clone());
             (CoreSpec::default(), move |rt| core(rt, case, dir, up))
         });
-        // They serve until the process ends; those of earlier cases sleep.
+        // The cores run until the process ends; those of earlier cases are idle.
         std::mem::forget(real::start(mains.collect()).expect("a machine for it"));
         let addresses: Vec<_> = addresses.iter().take(CORES).collect();
         let (stop, answered) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));

@@ -1,7 +1,8 @@
-//! Hops between two cores: what their mailboxes compute, and what waking the other core takes.
+//! Benchmarks messages between two cores: the CPU cost of the mailboxes, and the cost of waking the
+//! other core.
 //!
-//! A core that has nothing to do sleeps, and waking it is the operating system's; with many
-//! messages under way it seldom sleeps. Needs two CPUs that are idle otherwise.
+//! An idle core sleeps, and the operating system must wake it. With many messages in flight it
+//! seldom sleeps. Needs two otherwise idle CPUs.
 
 use std::time::Duration;
 

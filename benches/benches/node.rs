@@ -1,5 +1,5 @@
-//! A whole node on one real core, asked over loopback by a client that waits for each answer: a
-//! request's way from socket to socket, and the wake-ups on it.
+//! Benchmarks a whole node on one real core, over loopback, with a client that waits for each
+//! response. This covers a request's path from socket to socket, including the wake-ups.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -78,7 +78,7 @@ impl Node {
     }
 }
 
-/// A client that knows no frame but by its length.
+/// A client that only reads frames by their length and does not decode them.
 struct Client {
     stream: TcpStream,
     buf: Vec<u8>,
@@ -91,7 +91,7 @@ impl Client {
         Self { stream, buf: Vec::new() }
     }
 
-    /// Sends a frame; the answer's length.
+    /// Sends a request frame and returns the length of the response.
     fn ask(&mut self, frame: &[u8]) -> usize {
         self.stream.write_all(frame).expect("sends");
         let mut prefix = [0; 4];
@@ -128,7 +128,7 @@ fn produce(partitions: i32) -> Vec<u8> {
     frame(ApiKey::Produce, 9, &request)
 }
 
-/// Asks for the first batch of each partition.
+/// A Fetch request for the first batch of each partition.
 fn fetch(partitions: i32) -> Vec<u8> {
     let part = |partition| FetchPartition {
         partition,
@@ -154,7 +154,7 @@ fn frame<'q>(api: ApiKey, api_version: i16, request: &impl Message<'q>) -> Vec<u
 
 const TOPIC: &str = "t";
 
-/// Of each partition's batch.
+/// The number of records in each partition's batch.
 const RECORDS: usize = 10;
 const VALUE_BYTES: usize = 100;
 

@@ -9,10 +9,10 @@ use wire::msg::produce::{PartitionProduceData, ProduceRequest, TopicProduceData}
 use wire::primitives::{Records, Uuid};
 use wire::writer::Writer;
 
-/// Version of the Produce requests: topics by id.
+/// The version of the Produce requests, which identifies topics by id.
 pub const PRODUCE_VERSION: i16 = 13;
 
-/// Version of the Fetch requests: what Kafka 4's consumers send.
+/// The version of the Fetch requests, as Kafka 4's consumers send them.
 pub const FETCH_VERSION: i16 = 17;
 
 /// A batch of `count` records of `value_bytes` each, as a producer sends it.
@@ -24,7 +24,7 @@ pub fn batch(count: usize, value_bytes: usize) -> Vec<u8> {
 /// As [`batch`], with these options.
 #[must_use]
 pub fn batch_with(options: BatchOptions, count: usize, value_bytes: usize) -> Vec<u8> {
-    // A quarter is noise, so that a codec has something to do and something to find.
+    // A quarter of the bytes are random, so that values compress, but not trivially.
     let mut noise = 1_u64;
     let mut value = vec![0; value_bytes];
     let mut builder = BatchBuilder::new(options);

@@ -1,4 +1,4 @@
-//! A partition to benchmark, in a directory of its own, on either form of the runtime.
+//! A partition to benchmark, in its own directory, on the real or the simulated runtime.
 
 use std::path::Path;
 use std::rc::Rc;
@@ -12,7 +12,7 @@ use engine::partition::{LeaderSpec, Partition, PartitionSpec};
 use engine::rt::Rt;
 use wire::primitives::Uuid;
 
-/// Opens a partition in the new directory `root`, and leads it alone.
+/// Opens a partition in the new directory `root`, as the leader and only replica.
 ///
 /// # Panics
 /// When the directory cannot be used.

@@ -1,7 +1,7 @@
-//! Real cores that repeat an operation when they are told to, for criterion to time.
+//! Real cores that repeat an operation on request, so that criterion can time it.
 //!
-//! Criterion measures on its own thread and knows no futures; a core has nothing but futures. So a
-//! core times a run of repetitions itself, and says how long it took.
+//! Criterion measures synchronous code on its own thread, but a core runs only futures. So the core
+//! times the repetitions itself and reports the duration.
 
 use std::fmt;
 use std::future::Future;
@@ -12,18 +12,18 @@ use std::time::{Duration, Instant};
 use engine::rt::real::{CoreSpec, RunningCores, start};
 use engine::rt::{Inbox, InboxSender, Rt, inbox};
 
-/// What a core does.
+/// The main function of a core.
 type Main = Box<dyn FnOnce(Rt) -> Pin<Box<dyn Future<Output = ()>>> + Send>;
 
-/// One or two cores of this process, not pinned. They end with the value.
+/// One or two unpinned cores in this process. They stop when this is dropped.
 pub struct Cores {
-    /// `None` while they end.
+    /// `None` while the cores are being stopped.
     jobs: Option<InboxSender<u64>>,
     took: Receiver<Duration>,
     running: Option<RunningCores>,
 }
 
-/// On a core: what it is told.
+/// The core's end of the channels: it receives repetition counts and returns durations.
 pub struct Jobs {
     rt: Rt,
     repeats: Inbox<u64>,
@@ -34,7 +34,7 @@ impl Cores {
     /// Starts a core.
     ///
     /// # Panics
-    /// When this machine has no io_uring to give.
+    /// If io_uring is not available.
     pub fn one<F, Fut>(main: F) -> Self
     where
         F: FnOnce(Rt, Jobs) -> Fut + Send + 'static,
@@ -46,7 +46,7 @@ impl Cores {
     /// Starts a core, and another one that runs `other` until that returns.
     ///
     /// # Panics
-    /// As [`Cores::one`].
+    /// If io_uring is not available.
     pub fn two<F, Fut, G, Gut>(main: F, other: G) -> Self
     where
         F: FnOnce(Rt, Jobs) -> Fut + Send + 'static,
@@ -73,10 +73,10 @@ impl Cores {
         Self { jobs: Some(jobs), took, running: Some(running.expect("cores start")) }
     }
 
-    /// How long the operation takes `repeats` times.
+    /// Runs the operation `repeats` times and returns the duration.
     ///
     /// # Panics
-    /// When the core did.
+    /// If the core has panicked.
     pub fn time(&self, repeats: u64) -> Duration {
         let jobs = self.jobs.as_ref().expect("the cores run");
         jobs.send(repeats).expect("the core runs");
@@ -96,12 +96,12 @@ impl Jobs {
             }
             let took = began.elapsed();
             between().await;
-            // Fails when nobody waits for it any more.
+            // Sending fails if the receiver is gone.
             let _ = self.took.send(took);
         }
     }
 
-    /// As [`Jobs::each`], of an operation that says itself how long the part took that counts.
+    /// Like [`Jobs::each`], for an operation that returns the duration of its measured part.
     pub async fn parts(self, mut op: impl AsyncFnMut() -> Duration) {
         while let Some(repeats) = self.repeats.recv().await {
             let mut took = Duration::ZERO;
@@ -109,7 +109,7 @@ impl Jobs {
                 took += op().await;
                 self.rt.yield_now().await;
             }
-            // Fails when nobody waits for it any more.
+            // Sending fails if the receiver is gone.
             let _ = self.took.send(took);
         }
     }

@@ -1,30 +1,30 @@
-//! Characters that are hard to type in a shell, as `\t` for a tab.
+//! Backslash escapes for characters that are hard to type in a shell, such as `\t` for a tab.
 
 use std::str::Chars;
 
 use anyhow::{Result, bail};
 
-/// The byte that is meant by what follows a backslash.
+/// Parses the rest of an escape after its backslash.
 pub(crate) fn after_backslash(letters: &mut Chars<'_>) -> Result<u8> {
     Ok(match letters.next() {
         Some('n') => b'\n',
         Some('t') => b'\t',
         Some('r') => b'\r',
         Some('0') => 0,
-        // Alone at the end it can mean nothing else.
+        // A backslash at the very end stands for itself.
         Some('\\') | None => b'\\',
         Some('x') => {
             let digits: String = letters.take(2).collect();
             match u8::from_str_radix(&digits, 16) {
                 Ok(byte) if digits.bytes().all(|digit| digit.is_ascii_hexdigit()) => byte,
-                _ => bail!("\\x{digits} has not two hexadecimal digits"),
+                _ => bail!("\\x{digits} needs two hexadecimal digits"),
             }
         }
         Some(other) => bail!("\\{other} is not one of \\n \\t \\r \\0 \\xHH \\\\"),
     })
 }
 
-/// The bytes of a text with escapes.
+/// Replaces the escapes in a text with their bytes.
 pub(crate) fn unescape(text: &str) -> Result<Vec<u8>> {
     let mut bytes = Vec::new();
     let mut letters = text.chars();

@@ -7,14 +7,14 @@ use serde_json::json;
 
 use crate::escape::after_backslash;
 
-/// One record with where it came from.
+/// A record with its topic, partition and offset.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct RecordView<'a> {
     pub(crate) topic: &'a str,
     pub(crate) partition: i32,
     pub(crate) offset: i64,
     pub(crate) timestamp_ms: i64,
-    /// Whether the broker set the timestamp, when it appended the record.
+    /// Whether the timestamp type is LogAppendTime.
     pub(crate) appended: bool,
     pub(crate) leader_epoch: i32,
     pub(crate) key: Option<&'a [u8]>,
@@ -163,7 +163,7 @@ fn bytes_json(bytes: Option<&[u8]>) -> serde_json::Value {
     }
 }
 
-/// Bytes as Kafka's JSON has them.
+/// Encodes bytes in base64, as Kafka's JSON does.
 pub(crate) fn base64(bytes: &[u8]) -> String {
     use base64::Engine as _;
     base64::engine::general_purpose::STANDARD.encode(bytes)
@@ -179,7 +179,8 @@ pub(crate) fn java_float(number: f32) -> String {
     java_number(number.abs().into(), format!("{number:?}"), format!("{number:e}"))
 }
 
-/// Plain between a thousandth and ten millions, else with an exponent; always with a point.
+/// Java's format: plain from 0.001 up to 10 000 000, otherwise with an exponent, and always with a
+/// decimal point.
 fn java_number(size: f64, plain: String, exponent: String) -> String {
     if size.is_infinite() {
         return if plain.starts_with('-') { "-Infinity" } else { "Infinity" }.to_owned();

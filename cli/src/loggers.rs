@@ -1,7 +1,8 @@
 //! Log levels, and how they change while the program runs.
 //!
-//! The levels begin as `log.level` or, where it is set, `ODRADEK_LOG` says (as `warn,net::meta=debug`).
-//! What administrators set goes over that, and is gone with the process, as in Kafka.
+//! The initial levels come from `ODRADEK_LOG` (such as `warn,net::meta=debug`) if it is set,
+//! otherwise from `log.level`. Levels that administrators set override them, and are lost on
+//! restart, as in Kafka.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,16 +13,16 @@ use config::{LogFormat, LogLevel};
 use net::loggers::{self, Loggers, ROOT, Severity};
 use tracing_subscriber::EnvFilter;
 
-/// The levels in force.
+/// The current log levels.
 pub(crate) struct Levels {
-    /// What the process was started with.
+    /// The filter directives that the process started with.
     base: String,
     /// Levels set by administrators, by logger.
     set: Mutex<BTreeMap<String, Severity>>,
     apply: Apply,
 }
 
-/// Puts a filter into force.
+/// Installs a new filter in the subscriber.
 type Apply = Box<dyn Fn(EnvFilter) + Send + Sync>;
 
 impl Levels {
@@ -49,7 +50,7 @@ impl Levels {
             .log_internal_errors(false);
         let apply: Apply = match format {
             LogFormat::Json => {
-                // Last: the filter's type names all that is around it.
+                // Reloading comes last, because the handle's type includes the format.
                 let builder = builder.json().with_filter_reloading();
                 let handle = builder.reload_handle();
                 builder.init();
@@ -64,12 +65,12 @@ impl Levels {
             }
         };
         if let Some(why) = refused {
-            tracing::warn!("ODRADEK_LOG={asked} is not used: {why}; log.level holds");
+            tracing::warn!("ODRADEK_LOG={asked} is not used: {why}; using log.level instead");
         }
         Self { base, set: Mutex::default(), apply }
     }
 
-    /// What the filter is made of: of one target the later directive counts.
+    /// The directives of the filter. For the same target, the later directive wins.
     fn directives(base: &str, set: &BTreeMap<String, Severity>) -> String {
         let mut text = with_modules_of_today(base);
         for (logger, level) in set {
@@ -112,7 +113,8 @@ impl fmt::Debug for Levels {
     }
 }
 
-/// Adds to what `ODRADEK_LOG` says of modules that have another name now the same of that name.
+/// For each directive of `ODRADEK_LOG` that uses an old module name, adds the same directive for
+/// the current names.
 fn with_modules_of_today(directives: &str) -> String {
     let mut text = String::new();
     for part in directives.split(',').filter(|part| !part.contains(['[', '{', '}', ']'])) {
@@ -126,11 +128,11 @@ fn with_modules_of_today(directives: &str) -> String {
             text.extend(modules.iter().map(directive));
         }
     }
-    // Directives for today's names win, so they come last.
+    // Directives that use the current names take precedence, so they come last.
     text + directives
 }
 
-/// What the lines of a logger say that they are of.
+/// The `tracing` target of a logger's lines.
 fn target(logger: &str) -> String {
     logger.replace('.', "::")
 }
@@ -144,7 +146,7 @@ fn effective(directives: &str, target: &str) -> Severity {
             Some((prefix, level)) => (prefix, severity(level)),
             None => match severity(part) {
                 Some(level) => ("", Some(level)),
-                // A target alone is one whose every line is written.
+                // A target without a level enables all levels.
                 None => (part, Some(Severity::Trace)),
             },
         };
@@ -155,7 +157,7 @@ fn effective(directives: &str, target: &str) -> Severity {
             best = Some((prefix.len(), level));
         }
     }
-    // What no directive is about is not written.
+    // A target that no directive matches is not logged.
     best.map_or(Severity::Fatal, |(_, level)| level)
 }
 

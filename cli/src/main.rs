@@ -15,8 +15,8 @@ use clap::{CommandFactory, Parser};
 
 use args::{Cli, Command};
 
-/// Requests that keep something for others (commits of offsets) allocate, on the cores' own threads:
-/// with the C library's allocator that was a fifth of their time.
+/// Requests that store state, such as offset commits, allocate on the cores' threads. With the C
+/// library's allocator that took a fifth of their time.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -69,8 +69,8 @@ fn main() -> ExitCode {
     }
 }
 
-/// Rust ignores SIGPIPE, so that a print into a closed pipe panics. A command whose reader has
-/// seen enough (`odradek topic list | head -1`) should end without a word, as others do.
+/// Restores the default action of SIGPIPE. Rust ignores it, so printing to a closed pipe would
+/// panic. A command such as `odradek topic list | head -1` should exit silently instead.
 fn die_with_the_pipe() {
     // SAFETY: sets a signal's disposition to the default one; no handler, no memory involved.
     unsafe {

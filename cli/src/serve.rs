@@ -1,4 +1,4 @@
-//! `odradek serve`: a broker until a signal stops it; and how a node is configured.
+//! `odradek serve`: builds a node's configuration, and runs the broker until a signal stops it.
 
 use std::io::{self, Write as _};
 use std::net::ToSocketAddrs;
@@ -12,7 +12,7 @@ use net::boot::Ready;
 use crate::args::ServeArgs;
 use crate::loggers::Levels;
 
-/// Runs the broker. Errors are printed here: each kind has its exit code.
+/// Runs the broker. Errors are printed here, because each kind has its own exit code.
 pub(crate) fn run(args: &ServeArgs) -> ExitCode {
     let (file, data) = (args.config.as_deref(), args.data.as_deref());
     let settings = Settings { config: file, data, set: &args.set };
@@ -35,21 +35,22 @@ pub(crate) fn run(args: &ServeArgs) -> ExitCode {
 
 /// Sources of a node's configuration, except for flags that only one command has.
 pub(crate) struct Settings<'a> {
-    /// `--config`.
+    /// The file given with `--config`.
     pub(crate) config: Option<&'a Path>,
-    /// `--data`.
+    /// The directory given with `--data`.
     pub(crate) data: Option<&'a Path>,
-    /// `--set`, each `KEY=VALUE`.
+    /// The `KEY=VALUE` pairs given with `--set`.
     pub(crate) set: &'a [String],
 }
 
-/// What is said later wins: file, environment, `--data` and `--listen`, `--set`.
+/// Builds the configuration. Later sources override earlier ones: file, environment, `--data` and
+/// `--listen`, `--set`.
 pub(crate) fn configure(settings: &Settings<'_>, listen: Option<&str>) -> Result<Config, String> {
     let mut builder = Config::builder().host_name(host_name);
     if let Some(file) = settings.config {
         builder = builder.file(file);
     }
-    // No key is named by a variable that is not UTF-8, nor has it such a value.
+    // Skip variables that are not UTF-8: no key has such a name or value.
     builder =
         builder.environment(std::env::vars_os().filter_map(|(name, value)| {
             Some((name.into_string().ok()?, value.into_string().ok()?))
@@ -68,24 +69,24 @@ pub(crate) fn configure(settings: &Settings<'_>, listen: Option<&str>) -> Result
     builder.build().map_err(|errors| errors.to_string())
 }
 
-/// The name that this machine's address has, as Java finds it for Kafka.
+/// This machine's canonical host name, found as Java does for Kafka.
 fn host_name() -> Option<String> {
     let name = dns_lookup::get_hostname().ok()?;
     let address = (name.as_str(), 0).to_socket_addrs().ok()?.next()?;
     Some(dns_lookup::lookup_addr(&address.ip()).unwrap_or(name))
 }
 
-/// Writes why the command failed. Unlike `eprintln!` it keeps the exit code where standard error
-/// is closed or its disk is full.
+/// Prints why the command failed. Unlike `eprintln!` it does not panic, and so keeps the exit code,
+/// if standard error is closed or its disk is full.
 pub(crate) fn tell(message: &dyn std::fmt::Display) {
     let _ = writeln!(io::stderr(), "odradek: {message}");
 }
 
-/// The line that scripts wait for, on standard output; the log goes to standard error.
+/// Prints the line that scripts wait for. It goes to standard output, the log to standard error.
 fn announce(ready: &Ready) {
     let addresses: Vec<_> = ready.listeners.iter().map(|(_, addr)| addr.to_string()).collect();
     let mut out = io::stdout().lock();
-    // Nobody may be reading.
+    // Ignore write errors: standard output may be closed.
     let _ = writeln!(out, "odradek ready on {}", addresses.join(", "));
     if let Some(admin) = ready.admin {
         let _ = writeln!(out, "odradek admin on {admin}");

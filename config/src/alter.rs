@@ -1,5 +1,5 @@
-//! IncrementalAlterConfigs as a pure function: from the present overrides and the operations to the
-//! new overrides.
+//! IncrementalAlterConfigs as a pure function that computes the new overrides from the current ones
+//! and the operations.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,11 +12,11 @@ use crate::table::{Key, Kind};
 pub enum Op {
     /// Set the value.
     Set,
-    /// Forget the value.
+    /// Remove the value.
     Delete,
-    /// Add the parts of a list that are not in it.
+    /// Add elements to a list, skipping those that it already contains.
     Append,
-    /// Take parts out of a list.
+    /// Remove elements from a list.
     Subtract,
 }
 
@@ -25,9 +25,9 @@ pub enum Op {
 pub struct Alteration<'a> {
     /// Key as sent.
     pub key: &'a str,
-    /// What to do with it.
+    /// The operation to apply to the key.
     pub op: Op,
-    /// The operand; not looked at by [`Op::Delete`].
+    /// The operand, which [`Op::Delete`] ignores.
     pub value: Option<&'a str>,
 }
 
@@ -45,7 +45,7 @@ pub enum Resource {
 }
 
 impl Op {
-    /// The operation that the protocol numbers so.
+    /// The operation with this protocol id.
     #[must_use]
     pub fn from_id(id: i8) -> Option<Self> {
         match id {
@@ -58,10 +58,10 @@ impl Op {
     }
 }
 
-/// Applies `alterations` to the present overrides; the result is still to be validated.
+/// Applies `alterations` to the current overrides. The caller must still validate the result.
 ///
-/// Append and subtract start from the value set on this resource or, without one, from the key's
-/// default, as in Kafka; not from the value in force.
+/// As in Kafka, append and subtract start from the value set on this resource, or else from the
+/// key's default. They do not start from the effective value.
 pub fn apply(
     resource: Resource,
     current: &BTreeMap<String, String>,
@@ -103,7 +103,7 @@ pub fn apply(
     Ok(result)
 }
 
-/// The parts that an append or subtract starts from.
+/// The list that an append or subtract starts from.
 fn list(
     resource: Resource,
     current: &BTreeMap<String, String>,
@@ -113,7 +113,8 @@ fn list(
     let key: Option<&Key> = match resource {
         Resource::Topic => keys::topic_key(name),
         Resource::Broker => keys::broker_key(name),
-        // As in Kafka, although a subscription's patterns are a list.
+        // As in Kafka, these resources allow no list operations, although a subscription's patterns
+        // are a list.
         Resource::Group | Resource::Subscription => None,
     };
     if key.is_none() && resource == Resource::Broker {
@@ -128,7 +129,8 @@ fn list(
     Ok(parts.filter(|part| !part.is_empty()).collect())
 }
 
-/// An operand without text stays a part, which validation refuses as Kafka does.
+/// Splits a list. An empty operand yields one empty element, which validation rejects as Kafka
+/// does.
 fn split(text: &str) -> impl Iterator<Item = String> {
     text.split(',').map(|part| part.trim().to_owned())
 }
@@ -154,7 +156,7 @@ mod tests {
     fn lists_grow_and_shrink() {
         let policy = |text| Ok(set(&[("cleanup.policy", text)]));
         let key = "cleanup.policy";
-        // From the default, not from nothing.
+        // Append starts from the default value, not from an empty list.
         assert_eq!(one(&[], Op::Append, key, Some("compact")), policy("delete,compact"));
         assert_eq!(one(&[(key, "")], Op::Append, key, Some("compact")), policy("compact"));
         assert_eq!(
@@ -177,7 +179,7 @@ mod tests {
             Ok(set(&[("retention.ms", "6")]))
         );
         assert_eq!(one(&old, Op::Delete, "retention.ms", None), Ok(set(&[])));
-        // A key nobody knows any more can always be removed.
+        // A key that is no longer known can always be removed.
         assert_eq!(one(&[("gone", "1")], Op::Delete, "gone", None), Ok(set(&[])));
         assert_eq!(
             one(&old, Op::Set, "retention.ms", None).map_err(|error| error.to_string()),

@@ -1,4 +1,4 @@
-//! Keys whose value is one of a few words.
+//! Enums for keys that accept one of a few fixed values.
 
 use std::fmt;
 
@@ -11,10 +11,10 @@ macro_rules! choice {
         pub enum $name { $( $(#[$doc])* $variant, )+ }
 
         impl $name {
-            /// The words, in the order in which Kafka's messages list them.
+            /// The valid values, in the order in which Kafka's messages list them.
             pub const NAMES: &'static [&'static str] = &[$($text),+];
 
-            /// The word that is configured.
+            /// The value as written in the configuration.
             #[must_use]
             pub fn name(self) -> &'static str {
                 match self { $( Self::$variant => $text, )+ }
@@ -41,7 +41,7 @@ macro_rules! choice {
 }
 
 choice! {
-    /// `compression.type`: what a batch's records are stored as.
+    /// `compression.type`: the codec that batches are stored with.
     CompressionType {
         /// Not compressed, whatever the producer sent.
         Uncompressed = "uncompressed",
@@ -53,15 +53,15 @@ choice! {
         Snappy = "snappy",
         /// Gzip.
         Gzip = "gzip",
-        /// As the producer sent it.
+        /// Keep the producer's codec.
         Producer = "producer",
     }
 
-    /// `message.timestamp.type`: whose clock a record's timestamp is from.
+    /// `message.timestamp.type`: which clock a record's timestamp comes from.
     TimestampType {
-        /// The producer's.
+        /// The producer sets the timestamp.
         CreateTime = "CreateTime",
-        /// The broker's, at the append.
+        /// The broker sets the timestamp when it appends the record.
         LogAppendTime = "LogAppendTime",
     }
 
@@ -73,7 +73,7 @@ choice! {
         WriteCache = "write-cache",
     }
 
-    /// `odradek.batch.validation`: how far a compressed batch is opened before it is stored.
+    /// `odradek.batch.validation`: how much of a compressed batch is validated before it is stored.
     BatchValidation {
         /// Its header and checksum only.
         Header = "header",
@@ -83,28 +83,29 @@ choice! {
 
     /// `log.format`: how Odradek writes its own log lines.
     LogFormat {
-        /// For people.
+        /// Human-readable text.
         Text = "text",
-        /// One JSON object a line.
+        /// One JSON object per line.
         Json = "json",
     }
 
-    /// `log.level`: the least severe log lines that are written.
+    /// `log.level`: the lowest severity that is logged.
     LogLevel {
         /// Failures.
         Error = "error",
-        /// And what may become one.
+        /// Also conditions that may lead to a failure.
         Warn = "warn",
-        /// And what happens.
+        /// Also normal events.
         Info = "info",
-        /// And why.
+        /// Also the reasons for events.
         Debug = "debug",
-        /// And every step.
+        /// Also every single step.
         Trace = "trace",
     }
 }
 
-/// `cleanup.policy`: what removes old records. With neither, records stay for ever (KIP-1161).
+/// `cleanup.policy`: how old records are removed. With neither policy, records are kept forever
+/// (KIP-1161).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct CleanupPolicy {
     /// Segments past `retention.ms` or `retention.bytes` are deleted.
@@ -114,7 +115,7 @@ pub struct CleanupPolicy {
 }
 
 impl CleanupPolicy {
-    /// The words of the list, in the order in which Kafka's messages list them.
+    /// The valid list elements, in the order in which Kafka's messages list them.
     pub const NAMES: &'static [&'static str] = &["compact", "delete"];
 }
 

@@ -1,4 +1,4 @@
-//! How a client is to reach brokers: the security settings among Kafka's client properties.
+//! The security settings in Kafka's client properties, used to connect to brokers.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -9,29 +9,29 @@ use crate::oauth;
 use crate::secret::redact;
 use crate::tls::StoreAt;
 
-/// What `security.protocol` and the properties beside it ask for.
+/// A client's security settings: `security.protocol` and the related properties.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClientSecurity {
-    /// With SSL and SASL_SSL.
+    /// TLS settings, present with SSL and SASL_SSL.
     pub tls: Option<ClientTls>,
-    /// With SASL_PLAINTEXT and SASL_SSL.
+    /// SASL settings, present with SASL_PLAINTEXT and SASL_SSL.
     pub login: Option<ClientLogin>,
 }
 
-/// TLS, the client's side.
+/// A client's TLS settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientTls {
-    /// Whose certificates are believed; without one, those that the system trusts.
+    /// The trust store. If there is none, the system's CA certificates are used.
     pub trusted: Option<StoreAt>,
     /// The client's own key and certificate.
     pub identity: Option<StoreAt>,
     /// The key's password, if it has one of its own.
     pub key_password: Option<Secret>,
-    /// Whether a broker's certificate must have the name that was connected to.
+    /// Whether a broker's certificate must match the host name that the client connected to.
     pub checks_names: bool,
 }
 
-/// Who logs in, and how.
+/// A client's SASL mechanism and credentials.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClientLogin {
     /// `sasl.mechanism`.
@@ -46,10 +46,10 @@ pub struct ClientLogin {
     pub is_delegated: bool,
 }
 
-/// Reads the properties; `get` has their values, without blanks around them.
+/// Reads the security properties. `get` returns the trimmed value of a property.
 ///
 /// # Errors
-/// What is wrong or missing, by name and without secrets.
+/// A message that names the wrong or missing property and contains no secrets.
 pub fn read(mut get: impl FnMut(&'static str) -> Option<String>) -> Result<ClientSecurity, String> {
     let protocol = get("security.protocol").unwrap_or_default().to_ascii_uppercase();
     let (has_tls, has_login) = match protocol.as_str() {
@@ -98,7 +98,7 @@ fn store(
     get: &mut impl FnMut(&'static str) -> Option<String>,
     (inline, location, password, kind): StoreKeys,
 ) -> Result<Option<StoreAt>, String> {
-    // Stores are told apart by their content.
+    // A store's type is detected from its content, so this property is read and ignored.
     get(kind);
     let parts: Vec<String> = inline.iter().filter_map(|key| get(key)).collect();
     let (path, password) = (get(location), get(password).map(Secret::from));
@@ -115,18 +115,20 @@ fn login(get: &mut impl FnMut(&'static str) -> Option<String>) -> Result<ClientL
     let mechanism =
         mechanism(&name).map_err(|why| format!("sasl.mechanism = {}: {why}", redact(&name)))?;
     if mechanism == MechanismKind::OAuthBearer {
-        // Its login module says nothing.
+        // The OAUTHBEARER login module holds nothing that we need, so it is read and ignored.
         get(JAAS);
         let token = get(TOKEN).as_deref().and_then(oauth::path_of).ok_or_else(|| {
             format!(
-                "{TOKEN} is missing, or no file; it says where the token is, as file:///run/token"
+                "{TOKEN} is missing or is not a file URL; set it to the token's location, such \
+                 as file:///run/token"
             )
         })?;
         return Ok(ClientLogin { mechanism, token: Some(token), ..ClientLogin::default() });
     }
     let line = get(JAAS).ok_or_else(|| {
         format!(
-            "{JAAS} is missing; it says who logs in: {} required username=\"…\" password=\"…\";",
+            "{JAAS} is missing; set it to the credentials: {} required username=\"…\" \
+             password=\"…\";",
             module_of(mechanism)
         )
     })?;
@@ -136,16 +138,16 @@ fn login(get: &mut impl FnMut(&'static str) -> Option<String>) -> Result<ClientL
 /// The mechanism of that name.
 ///
 /// # Errors
-/// If it is not built.
+/// Fails if the mechanism is not supported.
 pub fn mechanism(name: &str) -> Result<MechanismKind, String> {
     let known = MechanismKind::ALL.into_iter().find(|kind| kind.name().eq_ignore_ascii_case(name));
     known.ok_or_else(|| {
         let names = MechanismKind::ALL.map(MechanismKind::name);
-        format!("of the mechanisms there are {}", names.join(", "))
+        format!("the supported mechanisms are {}", names.join(", "))
     })
 }
 
-/// User and password of a login module's line.
+/// Reads the user and password from a `sasl.jaas.config` value.
 pub(crate) fn from_jaas(mechanism: MechanismKind, line: &str) -> Result<ClientLogin, Mistake> {
     let module = jaas::parse(line)?;
     let options = &module.of_class(module_of(mechanism))?.options;
@@ -158,7 +160,7 @@ pub(crate) fn from_jaas(mechanism: MechanismKind, line: &str) -> Result<ClientLo
     Ok(ClientLogin { mechanism, user, password, token: None, is_delegated })
 }
 
-/// The Java class whose line holds user and password.
+/// The Java class name of the login module for this mechanism.
 #[must_use]
 pub fn module_of(mechanism: MechanismKind) -> &'static str {
     match mechanism {
@@ -172,7 +174,7 @@ pub fn module_of(mechanism: MechanismKind) -> &'static str {
     }
 }
 
-/// As `security.protocol` has it.
+/// Formats as the value of `security.protocol`.
 impl fmt::Display for ClientSecurity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match (&self.tls, &self.login) {

@@ -1,16 +1,16 @@
-//! Limits on the connections of single listeners and addresses.
+//! Connection limits for individual listeners and IP addresses.
 
 use std::net::IpAddr;
 
 use crate::keys::Settings;
 use crate::logins::OfListeners;
 
-/// What `listener.name.<listener>.` limits. The broker's own limits hold as well.
+/// The limits set under `listener.name.<listener>.`. The broker-wide limits apply as well.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ListenerLimits {
-    /// Most connections at a time.
+    /// Maximum number of open connections.
     pub connections: Option<u32>,
-    /// Most new connections in a second.
+    /// Maximum number of new connections per second.
     pub creation_rate: Option<u32>,
 }
 
@@ -25,7 +25,7 @@ impl ListenerLimits {
 }
 
 impl Settings {
-    /// Most connections at a time from `ip`.
+    /// The maximum number of open connections from `ip`.
     #[must_use]
     pub fn max_connections_from(&self, ip: IpAddr) -> u32 {
         let mut overrides =

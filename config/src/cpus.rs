@@ -1,6 +1,7 @@
 //! Lists of CPUs as Linux writes them: `0-3,8`.
 
-/// The CPUs of a list, in the order named; none if it is malformed, too long or names one twice.
+/// Parses a CPU list, keeping its order. Returns `None` if it is malformed, too long or repeats a
+/// CPU.
 #[must_use]
 pub fn parse(list: &str) -> Option<Vec<usize>> {
     /// More than any machine has; keeps a typing error from filling memory.
@@ -24,7 +25,7 @@ pub fn parse(list: &str) -> Option<Vec<usize>> {
     Some(cpus)
 }
 
-/// The list that names these CPUs.
+/// Formats CPUs as a list such as `0-3,8`.
 #[must_use]
 pub fn list(cpus: &[usize]) -> String {
     let runs = cpus.chunk_by(|one, next| *next == one + 1).map(|run| match run {

@@ -1,5 +1,5 @@
-//! What DescribeConfigs answers: every key with its value, where that is from, and what else is
-//! set behind it.
+//! The content of a DescribeConfigs response: every key with its value, its source and its
+//! synonyms.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -17,7 +17,7 @@ use crate::value::Value;
 pub struct Described {
     /// Kafka's name.
     pub name: Cow<'static, str>,
-    /// The value in force; `None` is null, also in place of a secret.
+    /// The effective value. `None` is null, which also replaces a secret.
     pub value: Option<String>,
     /// The layer that the value is from.
     pub source: Source,
@@ -27,18 +27,18 @@ pub struct Described {
     pub sensitive: bool,
     /// Kafka's type.
     pub kind: Kind,
-    /// Everything that is set for the key, itself or by synonyms, the value in force first.
+    /// All values set for the key or its synonyms, starting with the effective one.
     pub synonyms: Vec<DescribedSynonym>,
     /// What the key does.
     pub doc: &'static str,
 }
 
-/// One of the values behind a key.
+/// One entry in a key's list of synonyms.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DescribedSynonym {
     /// The key that is set.
     pub name: &'static str,
-    /// Its value, in its own unit; `None` is null, also in place of a secret.
+    /// The value in this synonym's unit. `None` is null, which also replaces a secret.
     pub value: Option<String>,
     /// The layer that it is set in.
     pub source: Source,
@@ -51,7 +51,7 @@ impl Config {
         let all = keys::broker_keys().map(|key| {
             let mut described = self.describe(key);
             if key.name == "advertised.listeners" && described.value.is_none() {
-                // As in Kafka, which tells what holds.
+                // As in Kafka, report the effective value, which is `listeners`.
                 described.value = Some(self.listeners.join(","));
             }
             described
@@ -66,8 +66,7 @@ impl Config {
         all.chain(of_listeners).collect()
     }
 
-    /// The keys that are set for all brokers of the cluster: what the broker with the empty name
-    /// answers.
+    /// The cluster-wide defaults, which DescribeConfigs returns for the broker with the empty name.
     #[must_use]
     pub fn describe_cluster(&self) -> Vec<Described> {
         let set = |key: &&'static Key| self.layers().cluster.contains_key(key.name);
@@ -114,7 +113,8 @@ impl Config {
     ) -> Vec<Described> {
         let described = keys.map(|key| {
             let mut described = self.describe(key);
-            // As if Kafka's broker key were there and nobody had set it.
+            // Report Kafka's broker key as an unset synonym, although Odradek does not have that
+            // key.
             described.synonyms.extend(key.stands_for.map(|name| DescribedSynonym {
                 name,
                 value: shown(key, &key.default_value()),
@@ -130,7 +130,7 @@ impl Config {
 
     fn describe(&self, key: &'static Key) -> Described {
         let found = self.layers().values(key);
-        // As Kafka, `log.retention.ms` is null while only `log.retention.hours` is set.
+        // As in Kafka, `log.retention.ms` is null if only `log.retention.hours` is set.
         let of_broker = matches!(key.scope, Scope::Fixed | Scope::PerBroker | Scope::ClusterWide);
         let own = |found: &Found| !of_broker || found.key.name == key.name;
         let first = found.iter().position(own);
@@ -160,7 +160,7 @@ impl Config {
 }
 
 impl Described {
-    /// The thing itself sets the key.
+    /// Applies an override that is set on the topic, group or subscription itself.
     fn set(&mut self, key: &Key, value: &Value, source: Source) {
         let value = shown(key, value);
         self.value.clone_from(&value);

@@ -55,7 +55,7 @@ fn foreign_keys(page: &mut String, shown: fn(Effect) -> bool) {
     }
 }
 
-/// Keys of things that follow broker keys where they do not say otherwise.
+/// Renders the tables of topic, group or subscription keys, whose defaults come from broker keys.
 fn set_on(page: &mut String, keys: impl Iterator<Item = &'static Key>) {
     for (group, keys) in grouped(keys) {
         page.push_str(&format!(
@@ -97,7 +97,7 @@ pub fn example() -> String {
     file
 }
 
-/// Runs of keys under one heading, in the table's order.
+/// Groups consecutive keys by heading, in the table's order.
 fn grouped(keys: impl Iterator<Item = &'static Key>) -> Vec<(&'static str, Vec<&'static Key>)> {
     let mut groups: Vec<(&str, Vec<&Key>)> = Vec::new();
     for key in keys {
@@ -111,7 +111,7 @@ fn grouped(keys: impl Iterator<Item = &'static Key>) -> Vec<(&'static str, Vec<&
 
 fn line(page: &mut String, cells: &[&str]) {
     for cell in cells {
-        // A bar would end the cell.
+        // An unescaped `|` would end the table cell.
         write!(page, "| {} ", cell.replace('|', "\\|")).expect("a String takes all");
     }
     page.push_str("|\n");
@@ -169,11 +169,12 @@ fn standing(key: &Key) -> Option<String> {
     match key.standing {
         Standing::Honoured => None,
         Standing::Inert(why) => Some(format!("changes nothing: {why}")),
-        Standing::DefaultOnly(why) => Some(format!("nothing but the default: {why}")),
+        Standing::DefaultOnly(why) => Some(format!("only the default is accepted: {why}")),
     }
 }
 
-/// What the key does, without a look elsewhere: the default of a topic key tells what that does.
+/// A self-contained description of the key. A broker key that is the default of a topic key also
+/// gets that topic key's description.
 fn explained(key: &Key) -> String {
     let topics = keys::topic_keys();
     let mut heirs =
@@ -184,7 +185,7 @@ fn explained(key: &Key) -> String {
     }
 }
 
-/// What may be set, when, and to what end.
+/// Notes on a key: its allowed values, whether it is dynamic, and whether it has an effect.
 fn noted(key: &Key) -> String {
     let mut notes = vec![allowed(key)];
     if !key.read_only() {
@@ -199,7 +200,7 @@ fn capital(text: &str) -> String {
     chars.next().map(|first| first.to_uppercase().chain(chars).collect()).unwrap_or_default()
 }
 
-/// A number that is hard to read, in the largest unit that divides it.
+/// Formats a large number in the largest unit that divides it, such as `7 d` or `1 GiB`.
 fn in_words(unit: Unit, n: i64) -> Option<String> {
     let units: &[(i64, &str)] = match unit {
         _ if n == i64::MAX => return Some("no limit".to_owned()),
@@ -212,7 +213,8 @@ fn in_words(unit: Unit, n: i64) -> Option<String> {
     Some(format!("{} {name}", n / size))
 }
 
-/// The key as TOML: in quotes if another key begins with it, which would make it a table.
+/// The key's name in TOML. It is quoted if it is a prefix of another key, because TOML would
+/// otherwise treat it as a table.
 fn toml_key(name: &str) -> String {
     let begins = |key: &Key| key.name.strip_prefix(name).is_some_and(|rest| rest.starts_with('.'));
     if keys::broker_keys().any(begins) { format!("\"{name}\"") } else { name.to_owned() }
@@ -252,39 +254,38 @@ fn wrapped(text: &str, width: usize) -> Vec<String> {
 
 const EXAMPLE_WIDTH: usize = 100;
 
-const INTRODUCTION: &str = "\
-# Configuration reference
+const INTRODUCTION: &str = "# Configuration reference
 
 *Rendered from the table in `config/src/keys`; `odradek config reference` prints this page.*
 
-Nothing has to be configured: `odradek serve` starts with the defaults below. What is set is read
-from, the later over the earlier:
+Nothing has to be configured: `odradek serve` starts with the defaults below. Settings are read
+from the following sources, where later ones override earlier ones:
 
 1. the defaults,
 2. the file of `--config FILE`: TOML ([odradek.toml](../../../config/odradek.toml) holds every key) or, where its name
    ends in `.properties`, Kafka's `server.properties` as it is,
 3. environment variables, named as for Apache Kafka's container image: `KAFKA_LOG_RETENTION_HOURS=48`
    is `log.retention.hours=48` (`_` for a dot, `__` for an underscore, `___` for a dash). Others, such
-   as `KAFKA_HEAP_OPTS`, change nothing and are listed in the log. Beside one of them `CLUSTER_ID` is `cluster.id`, and where
-   only `KAFKA_ADVERTISED_LISTENERS` is set, the broker listens on its ports on every address. The names of Bitnami's
-   image count too, where the same key is not set by the other name: `KAFKA_CFG_…`, `KAFKA_KRAFT_CLUSTER_ID`,
+   as `KAFKA_HEAP_OPTS`, change nothing and are listed in the log. If a variable sets a key, `CLUSTER_ID` is also read, as `cluster.id`. If
+   only `KAFKA_ADVERTISED_LISTENERS` is set, the broker listens on the advertised ports on all addresses. The names of Bitnami's
+   image also work, unless Apache Kafka's name sets the same key: `KAFKA_CFG_…`, `KAFKA_KRAFT_CLUSTER_ID`,
    `KAFKA_TLS_CLIENT_AUTH` and `KAFKA_TLS_<LISTENER>_CLIENT_AUTH`,
 4. `--data`, `--listen` and `--set KEY=VALUE`,
-5. what Kafka's tools set for all brokers while they run
+5. dynamic configs for all brokers
    (`kafka-configs --entity-type brokers --entity-default --alter …`),
-6. what they set for one broker (`--entity-name 1`),
-7. for a topic, what is set on it (`--entity-type topics`).
+6. dynamic configs for one broker (`--entity-name 1`),
+7. for a topic, its own configs (`--entity-type topics`).
 
 Names, types and values are Apache Kafka 4.3's; keys under `cores.` and `odradek.`, `log.format` and
 `log.level` are Odradek's own. In TOML a dotted key and nested tables are the same
-(`log.segment.bytes = …`, or `segment.bytes = …` under `[log]`); a key that another one begins with
+(`log.segment.bytes = …`, or `segment.bytes = …` under `[log]`); a key that is a prefix of another key
 is written in quotes, as `\"max.connections\" = 100`. Lists are arrays or comma-separated text.
 
-Keys and values that are not known are refused, never ignored. Those that Odradek takes although
-they change nothing here say so, and are listed in the log at start. A properties file is Java's: in
-UTF-8 or ISO-8859-1, and of a key that comes twice the later value counts.
+Unknown keys and values are rejected, never ignored. Keys that Odradek accepts although
+they have no effect are marked below, and are logged at startup. Properties files follow Java's rules:
+they are in UTF-8 or ISO-8859-1, and if a key appears twice, the later value wins.
 
-*changes*: \"at start\" is layers 1 to 4 only (read-only in Kafka's words); \"any time\" is all.
+In the column *changes*, \"at start\" means sources 1 to 4 only (Kafka's read-only), and \"any time\" means all sources.
 ";
 
 const TOPICS: &str = "
@@ -298,7 +299,7 @@ const GROUPS: &str = "
 ## Groups
 
 Set on a group (`kafka-configs --entity-type groups --entity-name GROUP --alter …`), which need not
-exist yet; in force from its members' next heartbeats. A group that does not set a key follows the
+exist yet; changes apply from its members' next heartbeats. A group that does not set a key follows the
 broker key named under *default from*.
 ";
 
@@ -310,19 +311,19 @@ client-metrics`).
 ";
 
 const IDLE: &str = "
-## Keys of Kafka's that are taken at start
+## Kafka keys that are accepted at startup
 
-So that a `server.properties` works as it is. Those that have no other name here change nothing. A `*`
-stands for any rest.
+These keys are accepted so that a `server.properties` works unchanged. Except for aliases, they have no effect. A `*`
+matches any suffix.
 
 | keys | why |
 |---|---|
 ";
 
 const REFUSED: &str = "
-## Keys of Kafka's that are refused
+## Kafka keys that are rejected
 
-They ask for what would be missing. Kafka's own default is taken as a value, as it asks for nothing.
+These keys request features that Odradek does not have. Kafka's default value is accepted, because it requests nothing.
 
 | keys | why |
 |---|---|

@@ -7,8 +7,8 @@
 //! KAFKA_CFG_NODE_ID=1                         node.id, as Bitnami's image names it
 //! ```
 //!
-//! Variables that name no key are not ours: `KAFKA_HEAP_OPTS`, or `KAFKA_PORT`, which Kubernetes sets
-//! in every container where a service is called `kafka`.
+//! Variables that match no key are ignored, such as `KAFKA_HEAP_OPTS`, or `KAFKA_PORT`, which
+//! Kubernetes sets in every container if a service is named `kafka`.
 
 use crate::keys::foreign;
 
@@ -20,8 +20,9 @@ pub(crate) struct Setting {
     pub(crate) value: String,
 }
 
-/// What the variables set, and those that look as if they did; each in the order of their names,
-/// except that Bitnami's come first: where both are set, the name of Kafka's own image wins.
+/// Returns the settings from the variables, and the `KAFKA_` variables that match no key. Both are
+/// sorted by name, except that Bitnami's variables come first, so that the name from Kafka's own
+/// image wins if both are set.
 pub(crate) fn settings(
     variables: impl IntoIterator<Item = (String, String)>,
 ) -> (Vec<Setting>, Vec<String>) {
@@ -44,8 +45,8 @@ pub(crate) fn settings(
     (settings, strangers)
 }
 
-/// The key that a variable names. Of Odradek's own only those whose names are nobody else's:
-/// `KAFKA_LOG_LEVEL` is often meant for a client.
+/// The key that a variable sets. Odradek's own keys match only if their names are unambiguous:
+/// `KAFKA_LOG_LEVEL`, for example, is often meant for a client.
 fn key(variable: &str) -> Option<String> {
     let name =
         bitnami_name(variable).or_else(|| variable.strip_prefix(PREFIX).map(str::to_owned))?;
@@ -53,13 +54,13 @@ fn key(variable: &str) -> Option<String> {
     let name = name.replace("...", "-").replace("..", "_");
     let is_ours =
         name == "cluster.id" || name.starts_with("odradek.") || name.starts_with("cores.");
-    // These two belong to Kafka's authorizer, and are in none of its tables.
+    // These two keys belong to Kafka's authorizer, so they are not in Kafka's table of broker keys.
     let is_ours = is_ours || name == "super.users" || name == "allow.everyone.if.no.acl.found";
     (is_ours || foreign::is_kafkas(&name)).then_some(name)
 }
 
-/// What stands behind `KAFKA_` in Kafka's image for a variable of Bitnami's. To ignore these would leave
-/// a broker open that is meant to demand logins or certificates.
+/// Translates a Bitnami variable to its name in Kafka's image, without the `KAFKA_` prefix.
+/// Ignoring these variables would leave a broker open that is meant to require authentication.
 fn bitnami_name(variable: &str) -> Option<String> {
     match variable.strip_prefix(PREFIX)? {
         "KRAFT_CLUSTER_ID" => Some("CLUSTER_ID".to_owned()),
@@ -73,8 +74,8 @@ fn bitnami_name(variable: &str) -> Option<String> {
 
 const PREFIX: &str = "KAFKA_";
 
-/// The value of `listeners` where only `advertised.listeners` is set: as in the image, a container
-/// listens on all of its addresses, on the ports that it advertises.
+/// Derives `listeners` when only `advertised.listeners` is set. As in Kafka's image, the container
+/// listens on all its addresses, on the advertised ports.
 pub(crate) fn listeners_for(advertised: &str) -> Option<String> {
     let everywhere = |address: &str| {
         let (name, host_port) = address.trim().split_once("://")?;

@@ -1,7 +1,7 @@
-//! Why a setting was refused.
+//! The errors for rejected settings.
 //!
-//! [`ConfigError`] is about a request of a client and carries the text that Kafka sends;
-//! [`LoadError`] is about the file or the command line and says where to look.
+//! [`ConfigError`] is for client requests and carries the text that Kafka sends. [`LoadError`] is
+//! for the file or the command line and includes the location of the mistake.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -10,13 +10,13 @@ use crate::table::Kind;
 
 /// A key or value that a client may not set.
 ///
-/// The texts are Kafka's; where Odradek knows more, it is added behind. On a topic Kafka answers
-/// INVALID_CONFIG unless a variant says otherwise; on a broker INVALID_REQUEST, but INVALID_CONFIG
-/// for [`ConfigError::UnknownBrokerKey`], [`ConfigError::NotAList`] and the two about ELR.
+/// The texts are Kafka's, sometimes with a hint appended. For a topic, Kafka returns INVALID_CONFIG
+/// unless a variant says otherwise. For a broker it returns INVALID_REQUEST, but INVALID_CONFIG for
+/// [`ConfigError::UnknownBrokerKey`], [`ConfigError::NotAList`] and the two ELR variants.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConfigError {
-    /// No topic has such a key.
+    /// The key is not a topic key.
     #[error("Unknown topic config name: {key}{}", in_parens(.hint))]
     UnknownTopicKey {
         /// The key as sent.
@@ -24,7 +24,7 @@ pub enum ConfigError {
         /// A key that was probably meant, or why the key is not known.
         hint: Option<String>,
     },
-    /// No broker has such a key. Kafka accepts and forgets these.
+    /// The key is not a broker key. Kafka accepts and ignores such keys.
     #[error("Unknown config name: {key}{}", in_parens(.hint))]
     UnknownBrokerKey {
         /// The key as sent.
@@ -32,19 +32,19 @@ pub enum ConfigError {
         /// A key that was probably meant, or why the key is not known.
         hint: Option<String>,
     },
-    /// No group has such a key.
+    /// The key is not a group key.
     #[error("Unknown group config name: {key}")]
     UnknownGroupKey {
         /// The key as sent.
         key: String,
     },
-    /// No telemetry subscription has such a key. INVALID_REQUEST.
+    /// The key is not a telemetry subscription key. INVALID_REQUEST.
     #[error("Unknown client metrics configuration: {key}")]
     UnknownSubscriptionKey {
         /// The key as sent.
         key: String,
     },
-    /// Clients cannot be asked that often or that seldom. INVALID_REQUEST.
+    /// The push interval of a subscription is out of range. INVALID_REQUEST.
     #[error(
         "Invalid value {value} for interval.ms, interval must be between 100 and 3600000 (1 hour)"
     )]
@@ -59,7 +59,7 @@ pub enum ConfigError {
         key: &'static str,
         /// The value as sent.
         value: String,
-        /// The fault.
+        /// What is wrong with the value.
         problem: Problem,
     },
     /// The value is valid in Kafka and not built here yet.
@@ -72,13 +72,13 @@ pub enum ConfigError {
         /// Which feature is missing, and what can be set until it is built.
         why: &'static str,
     },
-    /// Keys that are read once at start.
+    /// The keys are read-only and cannot be updated dynamically.
     #[error("Cannot update these configs dynamically: [{}]", .keys.join(", "))]
     NotDynamic {
         /// The keys.
         keys: Vec<&'static str>,
     },
-    /// Keys that make sense for one broker only.
+    /// The keys can be set only per broker, not as a cluster-wide default.
     #[error(
         "Cannot update these configs at default cluster level, broker id must be specified: [{}]",
         .keys.join(", ")
@@ -87,7 +87,7 @@ pub enum ConfigError {
         /// The keys.
         keys: Vec<&'static str>,
     },
-    /// APPEND or SUBTRACT on a key that is no list.
+    /// APPEND or SUBTRACT on a key that is not a list.
     #[error("Can't {op} to key {key} because its type is not LIST.")]
     NotAList {
         /// The key as sent.
@@ -95,7 +95,7 @@ pub enum ConfigError {
         /// `APPEND` or `SUBTRACT`.
         op: &'static str,
     },
-    /// A list has a part without text.
+    /// A list has an empty element.
     #[error("Configuration '{key}' values must not be empty.")]
     EmptyPart {
         /// The key.
@@ -107,7 +107,7 @@ pub enum ConfigError {
         /// The key as sent.
         key: String,
     },
-    /// A key of a topic is set to null where it is created.
+    /// A key is set to null when a topic is created.
     #[error("Null value not supported for topic configs: {key}")]
     NullOnTopic {
         /// The key as sent.
@@ -116,18 +116,18 @@ pub enum ConfigError {
     /// A request names a key more than once. INVALID_REQUEST also on a topic.
     #[error("Error due to duplicate config keys")]
     DuplicateKeys,
-    /// Values that are valid alone contradict each other.
+    /// Values that are each valid contradict each other.
     #[error("{0}")]
     Conflict(String),
-    /// With eligible leader replicas only the cluster-wide value may exist.
+    /// With ELR enabled, `min.insync.replicas` cannot be set for a single broker.
     #[error("Broker-level min.insync.replicas cannot be altered while ELR is enabled.")]
     MinIsrOfBrokerWithElr,
-    /// With eligible leader replicas the cluster-wide value must exist.
+    /// With ELR enabled, the cluster-wide `min.insync.replicas` cannot be removed.
     #[error("Cluster-level min.insync.replicas cannot be removed while ELR is enabled.")]
     MinIsrRemovedWithElr,
 }
 
-/// A fault in a value, in Kafka's words.
+/// What is wrong with a value, in Kafka's wording.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub enum Problem {
@@ -135,27 +135,27 @@ pub enum Problem {
     NotABool,
     /// Not a number, or wider than its type.
     NotANumber(Kind),
-    /// Below the least value.
+    /// Below the minimum.
     AtLeast(i64),
-    /// Above the greatest value.
+    /// Above the maximum.
     AtMost(i64),
-    /// Outside a range and not the one value allowed beside it.
+    /// Neither within the range nor equal to the one extra value that is allowed.
     BetweenOr {
-        /// Least value.
+        /// The minimum.
         min: i64,
-        /// Greatest value.
+        /// The maximum.
         max: i64,
-        /// The one value allowed outside.
+        /// The one value allowed outside the range.
         or: i64,
     },
-    /// None of the words.
+    /// Not one of the allowed values.
     OneOf {
-        /// The words.
+        /// The allowed values.
         names: &'static [&'static str],
-        /// The part of a list that is none of them.
+        /// For a list, the element that is not allowed.
         part: Option<String>,
     },
-    /// A list has a part without text.
+    /// A list has an empty element.
     EmptyPart,
     /// Anything else.
     Text(String),
@@ -165,13 +165,13 @@ pub enum Problem {
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 #[error("{origin}: {message}")]
 pub struct LoadError {
-    /// Where it was said.
+    /// Where the setting came from.
     pub origin: Origin,
     /// Names the key, the value and the allowed values.
     pub message: String,
 }
 
-/// Everything wrong with a start's configuration, one line each.
+/// All errors in the startup configuration, displayed one per line.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LoadErrors(pub Vec<LoadError>);
 
@@ -181,9 +181,9 @@ pub struct LoadErrors(pub Vec<LoadError>);
 pub enum Origin {
     /// In a file.
     File {
-        /// As given.
+        /// The file's path as the user gave it.
         path: PathBuf,
-        /// From 1.
+        /// The line number, starting at 1.
         line: usize,
     },
     /// By the environment variable of this name.
@@ -192,12 +192,12 @@ pub enum Origin {
     Set,
     /// By the option named, such as `--listen`.
     Flag(&'static str),
-    /// By nobody: it follows from defaults.
+    /// Not set anywhere: the value follows from defaults.
     Default,
 }
 
 impl Problem {
-    /// Names the part of a list that is at fault.
+    /// Records which list element caused the problem.
     pub(crate) fn of_part(self, part: &str) -> Self {
         match self {
             Self::OneOf { names, .. } => Self::OneOf { names, part: Some(part.to_owned()) },

@@ -1,6 +1,7 @@
-//! The configuration file: TOML, or Kafka's `server.properties` where the name ends so.
+//! Reads the configuration file: TOML, or Kafka's `server.properties` format if the name ends in
+//! `.properties`.
 //!
-//! In TOML nested tables and dotted keys are the same thing, Kafka's dotted names.
+//! In TOML, nested tables and dotted keys both map to Kafka's dotted names.
 
 use std::path::Path;
 
@@ -28,7 +29,7 @@ impl Entry {
     }
 }
 
-/// Every entry of a file of either kind, in its order.
+/// Reads all entries of a TOML or properties file, in order.
 pub(crate) fn read(path: &Path, bytes: &[u8]) -> Result<Vec<Entry>, Vec<LoadError>> {
     let fail = |line: usize, message: String| {
         vec![LoadError { origin: Origin::File { path: path.to_owned(), line }, message }]
@@ -36,7 +37,7 @@ pub(crate) fn read(path: &Path, bytes: &[u8]) -> Result<Vec<Entry>, Vec<LoadErro
     let entries = if is_properties(path) {
         let found =
             properties::parse(bytes).map_err(|error| fail(error.line, error.to_string()))?;
-        // A JAAS line has its texts in quotes, and they are not to be shown.
+        // JAAS lines are exempt, because their values are quoted and must not appear in a message.
         let is_jaas = |it: &properties::Property| it.key.ends_with(".jaas.config");
         if let Some(it) = found.iter().find(|it| it.like_comment && !is_jaas(it)) {
             let why = "a comment needs a line of its own; write \\# if it belongs to the value";
@@ -67,7 +68,7 @@ fn is_properties(path: &Path) -> bool {
     path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("properties"))
 }
 
-/// A key that is set to one value by its own name and to another one by an old name.
+/// Returns an error if a key and its old alias are set to different values.
 fn one_key_two_values(entries: &[Entry]) -> Option<LoadError> {
     entries.iter().find_map(|entry| {
         let Effect::StandsFor(key) = foreign::rule(&entry.key)?.effect else { return None };
@@ -96,7 +97,8 @@ pub(crate) fn toml(path: &Path, text: &str) -> Result<Vec<Entry>, Vec<LoadError>
                 );
             } else if path.extension().is_none_or(|extension| extension != "toml") {
                 message.push_str(
-                    "; this is read as TOML, and Kafka's own format where a name ends in .properties",
+                    "; this file is read as TOML; for Kafka's format, the file name must end in \
+                     .properties",
                 );
             }
             reader.fail(at, message);
@@ -106,7 +108,7 @@ pub(crate) fn toml(path: &Path, text: &str) -> Result<Vec<Entry>, Vec<LoadError>
     entries.sort_by_key(|(at, _)| *at);
     let entries: Vec<Entry> = entries.into_iter().map(|(_, entry)| entry).collect();
     for (i, entry) in entries.iter().enumerate() {
-        // TOML refuses a key twice, but not "a.b" beside a.b.
+        // TOML rejects duplicate keys, but does not see `"a.b"` and `a.b` as duplicates.
         if entries[..i].iter().any(|other| other.key == entry.key) {
             let message = format!("{} is set twice", entry.key);
             errors.push(LoadError { origin: entry.origin.clone(), message });
@@ -118,7 +120,7 @@ pub(crate) fn toml(path: &Path, text: &str) -> Result<Vec<Entry>, Vec<LoadError>
 struct Reader<'a> {
     path: &'a Path,
     text: &'a str,
-    /// With the position of the value in the text.
+    /// Each entry with the position of its value in the text.
     entries: Vec<(usize, Entry)>,
     errors: Vec<LoadError>,
 }
@@ -148,7 +150,7 @@ impl Reader<'_> {
             }
             None => {
                 let kind = value.get_ref().type_str();
-                self.fail(at, format!("{key}: {kind} where text, a number, a truth value or a list of these belongs"));
+                self.fail(at, format!("{key}: found {kind}, expected a string, a number, a boolean or a list of these"));
             }
         }
     }
@@ -164,7 +166,7 @@ impl Reader<'_> {
     }
 }
 
-/// A value that is no table and no array, as Kafka would write it.
+/// Formats a TOML scalar as Kafka would write it. Returns `None` for tables, arrays and dates.
 fn scalar(value: &DeValue<'_>) -> Option<String> {
     match value {
         DeValue::String(text) => Some(text.to_string()),
@@ -195,7 +197,7 @@ mod tests {
     #[test]
     fn tables_and_dots_are_one() {
         let text = "node.id = 3\nlog.dirs = [\"/a\", '/b']\n\n[log]\nsegment.bytes = 0x10_0000\n[log.retention]\nms = -1\n";
-        // `log` is opened by a dotted key first, so TOML forbids the header after it.
+        // A dotted key has already defined the table `log`, so TOML forbids a later header for it.
         assert!(read(text).is_err());
         let text = &text.replace("log.dirs", "\"log.dirs\"");
         let expected = [

@@ -1,4 +1,4 @@
-//! The configuration of one group, and of one telemetry subscription: its own overrides over the
+//! The configuration of a group or a telemetry subscription: its own overrides on top of the
 //! broker's values.
 
 use std::collections::BTreeMap;
@@ -11,19 +11,19 @@ use crate::table::Key;
 use crate::value::Value;
 
 impl GroupConfig {
-    /// The configuration in force for a group with these overrides. An override that cannot be read
-    /// is ignored.
+    /// The effective configuration of a group with these overrides. An override that cannot be
+    /// parsed is ignored.
     #[must_use]
     pub fn effective(config: &Config, overrides: &BTreeMap<String, String>) -> Self {
         Self::read(|key| set(key, overrides).unwrap_or_else(|| config.layers().effective(key)))
     }
 }
 
-/// Checks a change of a group's overrides, from all that was set to all that will be, on a node
-/// with this configuration, whose `group.*.min.*` and `group.*.max.*` hold for every group.
+/// Validates a change of a group's overrides. `before` and `after` are the complete sets. The
+/// `group.*.min.*` and `group.*.max.*` keys of `config` are the limits for every group.
 ///
-/// Only keys whose value changes are looked at: what a Kafka cluster once accepted must not stand
-/// in the way.
+/// Only changed keys are validated, so that a value that a Kafka cluster once accepted does not
+/// block other changes.
 pub fn validate_group_change(
     config: &Config,
     before: &BTreeMap<String, String>,
@@ -66,8 +66,8 @@ pub fn validate_group_change(
     Ok(())
 }
 
-/// Checks that what a broker gives to groups is within what it allows them: the key that is not, and
-/// why.
+/// Checks that the broker's defaults for groups are within its own limits. The error holds the
+/// offending key and a message.
 pub(crate) fn check_defaults(layers: &Layers) -> Result<(), (&'static str, String)> {
     let value = |key: &'static Key| layers.effective(key).number();
     for key in keys::group::CONSUMER {
@@ -106,12 +106,12 @@ pub fn validate_subscription(after: &BTreeMap<String, String>) -> Result<(), Con
     Ok(())
 }
 
-/// The value that the group or subscription itself sets, if it can be read.
+/// The override set on the group or subscription itself, if it can be parsed.
 pub(crate) fn set(key: &Key, overrides: &BTreeMap<String, String>) -> Option<Value> {
     key.parse(overrides.get(key.name)?).ok()
 }
 
-/// Whether it is the name of something known of a client, and a pattern for it.
+/// Whether the text has the form `selector=regex`, with a known client selector and a valid regex.
 fn is_match(pattern: &str) -> bool {
     let mut parts = pattern.split('=');
     let (Some(name), Some(value), None) = (parts.next(), parts.next(), parts.next()) else {
@@ -121,11 +121,11 @@ fn is_match(pattern: &str) -> bool {
     KNOWN_OF_CLIENTS.contains(&name.trim()) && !value.is_empty() && regex::Regex::new(value).is_ok()
 }
 
-/// What a broker allows to all groups, by `group.*.min.*` and `group.*.max.*`.
+/// The broker's limits for a group key, from `group.*.min.*` and `group.*.max.*`.
 struct Limit {
     key: &'static str,
-    /// The least and the most where Odradek does not have the broker's keys: Kafka's defaults. None
-    /// where Kafka has no such key.
+    /// The minimum and maximum to use if Odradek lacks the broker key for the limit: Kafka's
+    /// defaults. `None` if Kafka has no such limit.
     least: Option<i64>,
     most: Option<i64>,
 }
@@ -139,7 +139,7 @@ impl Limit {
         Self { key, least: Some(least), most: Some(most) }
     }
 
-    /// The fault in setting `key` to this value, if there is one.
+    /// The error message if `value` is outside the limits for `key`.
     fn fault(&self, key: &str, value: i64, layers: &Layers) -> Option<String> {
         let limit = |bound: &str, fixed| {
             let name = self.broker_key(bound);
@@ -155,14 +155,15 @@ impl Limit {
         Some(format!("{key} must be less than or equal to {name}"))
     }
 
-    /// `share.session.timeout.ms` and `min` are in `group.share.min.session.timeout.ms`.
+    /// The broker key for a limit. For example, `share.session.timeout.ms` and `min` give
+    /// `group.share.min.session.timeout.ms`.
     fn broker_key(&self, bound: &str) -> String {
         let (kind, what) = self.key.split_once('.').expect("keys of groups begin with the kind");
         format!("group.{kind}.{bound}.{}", what.strip_prefix("num.").unwrap_or(what))
     }
 }
 
-/// In Kafka's order.
+/// The limits of group keys, in the order in which Kafka checks them.
 const LIMITS: &[Limit] = &[
     Limit::between("consumer.heartbeat.interval.ms", 5_000, 15_000),
     Limit::between("consumer.session.timeout.ms", 45_000, 60_000),
@@ -205,7 +206,7 @@ mod tests {
         }
     }
 
-    /// What Kafka 4.3.1 answered to the same.
+    /// The expected texts are Kafka 4.3.1's responses to the same requests.
     #[test]
     fn groups_are_refused_in_kafkas_words() {
         let session = "consumer.session.timeout.ms";
@@ -340,7 +341,7 @@ mod tests {
         assert_eq!((own.session_timeout_ms, own.heartbeat_interval_ms), (46_000, 5_000));
     }
 
-    /// What Kafka 4.3.1 answered to the same.
+    /// The expected texts are Kafka 4.3.1's responses to the same requests.
     #[test]
     fn subscriptions_are_refused_in_kafkas_words() {
         for (key, value, said) in [

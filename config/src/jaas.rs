@@ -1,24 +1,25 @@
-//! JAAS lines, in which Kafka's users have their login modules, with names and passwords.
+//! Parses JAAS configuration, which holds login modules with user names and passwords.
 //!
 //! ```text
 //! org.apache.kafka.common.security.plain.PlainLoginModule required username="admin" user_alice='…';
 //! ```
 //!
-//! One module, a flag, options, a semicolon. Values that hold more than letters, digits and `_-.$` are
-//! in quotes, where a backslash takes the next character as it is, but for `\n` and the like.
-//! `//`, `/*` and a lone `/` begin comments.
+//! A line consists of a module, a flag, options and a semicolon. Values with characters other than
+//! letters, digits and `_-.$` are quoted. Inside quotes a backslash escapes the next character, and
+//! `\n` and the like have their usual meaning. `//`, `/*` and a lone `/` begin comments.
 //!
-//! After a slip any word may be a password, so a [`Mistake`] has a position and no text of the line.
+//! After a typo any word could be a password, so a [`Mistake`] holds a position and no text from
+//! the line.
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::iter::Peekable;
 use std::str::Chars;
 
-/// What is wrong with a line or file. It is `Copy` and borrows nothing, so it cannot quote them.
+/// An error in a JAAS line or file. It is `Copy` and borrows nothing, so it cannot quote the input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mistake {
-    /// The token at this line and column, both from 1, does not fit.
+    /// An unexpected token at this line and column, both starting at 1.
     Syntax { what: &'static str, line: usize, column: usize },
     /// The login module is not this class.
     OtherModule { expected: &'static str },
@@ -44,12 +45,12 @@ impl fmt::Display for Mistake {
     }
 }
 
-/// What a line says.
+/// A parsed login module.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct LoginModule {
     /// The Java class.
     class: String,
-    /// Of equal keys the last one counts.
+    /// The options. If a key is repeated, the last value wins.
     pub(crate) options: BTreeMap<String, String>,
 }
 
@@ -74,12 +75,12 @@ impl LoginModule {
 pub(crate) fn parse(text: &str) -> Result<LoginModule, Mistake> {
     read(text, |tokens| {
         let Some(Token::Word(class)) = tokens.next()? else {
-            return Err("it begins with the name of a login module");
+            return Err("a JAAS line begins with the name of a login module");
         };
         let module = module(class, tokens)?;
         match tokens.next()? {
             None => Ok(module),
-            Some(_) => Err("only one login module is expected, and nothing behind its ;"),
+            Some(_) => Err("only one login module is expected, and nothing after its ;"),
         }
     })
 }
@@ -168,7 +169,7 @@ enum Token {
 
 struct Tokens<'a> {
     rest: Peekable<Chars<'a>>,
-    /// The text from the last token on.
+    /// The remaining text, starting at the most recent token.
     last: Peekable<Chars<'a>>,
 }
 

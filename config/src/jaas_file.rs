@@ -1,7 +1,7 @@
 //! The JAAS file that Kafka's JVM is given in `KAFKA_OPTS`, as `-Djava.security.auth.login.config=FILE`.
 //!
-//! A listener takes the section `<listener>.KafkaServer`, or else `KafkaServer`. As in Kafka, a
-//! `sasl.jaas.config` of the listener and mechanism comes before the file.
+//! A listener uses the section `<listener>.KafkaServer`, or else `KafkaServer`. As in Kafka, a
+//! `sasl.jaas.config` for the listener and mechanism takes precedence over the file.
 
 use std::fs;
 
@@ -13,10 +13,10 @@ use crate::{jaas, text};
 
 /// The environment variable with the JVM's options.
 pub(crate) const VARIABLE: &str = "KAFKA_OPTS";
-/// Why the variable has no effect, where the node starts without the file.
+/// The reason logged for ignoring the variable when the node starts without the JAAS file.
 pub(crate) const UNREAD: &str = "the JAAS file that it names cannot be read";
 
-/// The file that the JVM's options name.
+/// The path of the JAAS file in the JVM options.
 pub(crate) fn path_in(options: &str) -> Option<String> {
     let mut options = options.split_whitespace().rev();
     let path = options.find_map(|it| it.strip_prefix("-Djava.security.auth.login.config="))?;
@@ -25,8 +25,9 @@ pub(crate) fn path_in(options: &str) -> Option<String> {
     Some(path.strip_prefix("file:").unwrap_or(path).to_owned())
 }
 
-/// Gives each listener with SASL the modules of its section. Without such a listener the file is not read.
-/// Returns why the file cannot be read, if so: the node may not need it.
+/// Gives each SASL listener the login modules of its section. Without a SASL listener the file is
+/// not read. If the file cannot be read, returns the reason instead of failing, because the node
+/// may not need the file.
 pub(crate) fn apply<'a>(
     path: Option<&str>,
     listeners: impl Iterator<Item = &'a Listener>,

@@ -1,7 +1,7 @@
-//! THE TABLE: every key, one row each.
+//! The key table: one row for every config key.
 //!
-//! To add a key, add a row to the table of its kind and run
-//! `UPDATE_DOCS=1 cargo test -p odradek-config docs`; nothing else has to learn of it. A row reads
+//! To add a key, add a row to the matching table and run `UPDATE_DOCS=1 cargo test -p
+//! odradek-config docs`. No other code needs to change. A row looks like this:
 //!
 //! ```text
 //! "kafka.name" rust_field: Column = default, what may be set, who may set it, "What it does.";
@@ -18,7 +18,7 @@
 //! | [`group::OTHER`], [`group::SUBSCRIPTION`] | nothing | set on a group or a telemetry subscription in Kafka, without effect here |
 //! | [`foreign`] | refusals | keys of Kafka's that Odradek does not have, and why |
 //!
-//! Columns are the types of the module `value`; what follows the default are the `const` methods of
+//! Columns are the types in the module `value`. The words after the default are `const` methods of
 //! [`Key`].
 
 pub mod broker;
@@ -35,7 +35,7 @@ pub use topic::TopicConfig;
 
 use crate::table::Key;
 
-/// Writes a table of keys, and the struct that holds their values where a name is given for it.
+/// Defines a table of keys and, if a struct name is given, a struct that holds their values.
 macro_rules! keys {
     (
         $(#[$table_doc:meta])* table $TABLE:ident;
@@ -64,7 +64,7 @@ macro_rules! keys {
             pub(crate) fn read(
                 mut value: impl FnMut(&'static $crate::table::Key) -> $crate::value::Value,
             ) -> Self {
-                // A struct expression evaluates its fields as written: in the order of the rows.
+                // Struct fields are evaluated in the order written, which is the order of the rows.
                 let mut rows = $TABLE.iter();
                 let mut next = || value(rows.next().expect("each field is one row"));
                 Self { $( $(
@@ -91,7 +91,7 @@ macro_rules! keys {
 }
 use keys;
 
-/// Kafka's type and the unit behind a column.
+/// Maps a column type to Kafka's config type and a unit.
 macro_rules! column {
     (Bool, $name:expr) => { $crate::keys::column!(@ Bool, None, $name) };
     (Int, $name:expr) => { $crate::keys::column!(@ Int, None, $name) };
@@ -115,7 +115,7 @@ macro_rules! column {
 }
 use column;
 
-/// The default of a row, by its column.
+/// Wraps a row's default in the variant that matches its column type.
 macro_rules! default {
     (Bool, $value:literal) => {
         $crate::table::DefaultValue::Bool($value)
@@ -159,7 +159,7 @@ macro_rules! default {
 }
 use default;
 
-/// What a row may name as its column.
+/// The column types that a row can use.
 mod columns {
     pub(super) use crate::choice::{
         BatchValidation, CleanupPolicy, CompressionType, Durability, LogFormat, LogLevel,
@@ -171,8 +171,8 @@ mod columns {
     };
 }
 
-/// Every key of a broker: keys that its code reads, keys that topics inherit, and keys that change
-/// nothing here.
+/// All broker keys: those that its code reads, those that topics inherit, and those without effect
+/// here.
 pub fn broker_keys() -> impl Iterator<Item = &'static Key> {
     broker::BROKER.iter().chain(defaults::DEFAULTS).chain(tls::TLS).chain(inert::INERT)
 }
@@ -216,17 +216,18 @@ pub fn topic_key(name: &str) -> Option<&'static Key> {
     topic_keys().find(|key| key.name == name)
 }
 
-/// Why `name` is not among `keys`, for the person who typed it: a key of Kafka's that Odradek does
-/// not have, or a near miss.
+/// A hint for a user who typed an unknown key: why Odradek does not have this Kafka key, or the
+/// most similar name in `keys`.
 pub(crate) fn hint(name: &str, keys: impl Iterator<Item = &'static Key>) -> Option<String> {
     if let Some(why) = foreign::why(name) {
         return Some(why.to_owned());
     }
-    // No slip of a finger is that long, and comparing takes the product of the lengths.
+    // A name this long is not a typo, and comparing costs the product of the two lengths.
     if name.len() > HINTED_LEN_MAX {
         return None;
     }
-    // A third of the name may differ: enough for a slip or a missing word, not for another key.
+    // Up to a third of the name may differ: enough for a typo or a missing word, but not for an
+    // unrelated key.
     let most = name.len().div_ceil(3);
     keys.map(|key| (distance(name, key.name), key.name))
         .filter(|(distance, _)| *distance <= most)

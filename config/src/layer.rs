@@ -1,4 +1,5 @@
-//! Where a value comes from: one layer over the other, each remembered.
+//! The layers that config values come from. Each layer is kept, so that a value's source can be
+//! reported.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,7 +20,7 @@ pub enum Source {
     DynamicDefaultBroker,
     /// In the file or on the command line.
     StaticBroker,
-    /// Set by nobody.
+    /// Not set anywhere.
     Default,
     /// Set on the logger.
     DynamicLogger,
@@ -61,10 +62,10 @@ impl Source {
     }
 }
 
-/// A value with its layer and, among synonyms, the key that was set.
+/// A value with its layer and the key or synonym under which it was set.
 #[derive(Clone, Debug)]
 pub(crate) struct Found {
-    /// The key as set: the key asked for or one of its synonyms.
+    /// The key that was set: the requested key or one of its synonyms.
     pub(crate) key: &'static Key,
     /// The value in the unit of `key`.
     pub(crate) value: Value,
@@ -103,8 +104,8 @@ impl Layers {
         }
     }
 
-    /// Every value that `key` has on a broker, itself and through its synonyms, in Kafka's order:
-    /// by layer, and within one by precedence of the synonyms.
+    /// All values that `key` and its synonyms have on a broker, in Kafka's order: by layer, and
+    /// within a layer by the precedence of the synonyms.
     pub(crate) fn values(&self, key: &'static Key) -> Vec<Found> {
         let chain = chain(key);
         let layers = [
@@ -122,11 +123,11 @@ impl Layers {
         found.collect()
     }
 
-    /// The value in force for a broker key, or the default that topics inherit; null if there is
+    /// The effective value of a broker key, or the default that topics inherit. Null if there is
     /// none.
     pub(crate) fn effective(&self, key: &'static Key) -> Value {
-        // Only the first of a chain of synonyms can be dynamic, so the highest layer wins as well
-        // by name as by layer.
+        // Only the first key in a chain of synonyms can be dynamic, so ordering by layer gives the
+        // same result as ordering by synonym.
         match self.values(key).into_iter().next() {
             Some(found) => found.value.scaled(found.scale),
             None => key.default_value(),

@@ -1,9 +1,9 @@
-//! Every key that can be set: its name, type, default, range and reason.
+//! All config keys, with their names, types, defaults, ranges and descriptions.
 //!
-//! One row of a table in [`keys`] is all there is to a key. From the rows come the typed structs
-//! that the rest of Odradek reads ([`Settings`], [`TopicConfig`]), the checks with Kafka's wording
-//! ([`ConfigError`]), what DescribeConfigs answers ([`Described`]), the reference page and the
-//! example file ([`docs`]).
+//! A key is defined entirely by one table row in [`keys`]. The rows generate the typed structs that
+//! the rest of Odradek reads ([`Settings`], [`TopicConfig`]), validation with Kafka's messages
+//! ([`ConfigError`]), DescribeConfigs responses ([`Described`]), and the reference page and example
+//! file ([`docs`]).
 //!
 //! ```text
 //! rows ── defaults < file < environment < options ──> Config ── < cluster default < per broker ──> Config

@@ -1,4 +1,4 @@
-//! Addresses: what a broker listens on and what it tells clients to connect to.
+//! The addresses that a broker listens on and advertises to clients.
 //!
 //! ```text
 //! NAME://HOST:PORT    in `listeners` and `advertised.listeners`; IPv6 in brackets
@@ -14,11 +14,12 @@ use crate::keys::Settings;
 /// An address that a broker listens on.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Listener {
-    /// Name that `advertised.listeners` and the cluster's metadata know it by; upper case.
+    /// The listener's name in upper case, as used in `advertised.listeners` and the cluster
+    /// metadata.
     pub name: String,
-    /// Host name or address without brackets; empty is every address of the machine.
+    /// Host name or address without brackets. Empty means all addresses of the machine.
     pub host: String,
-    /// 0 is any free port.
+    /// The port. 0 means any free port.
     pub port: u16,
     /// How connections are secured.
     pub security: ListenerSecurity,
@@ -30,15 +31,15 @@ pub struct Listener {
 pub enum ListenerSecurity {
     /// Neither encrypted nor authenticated; every client is `User:ANONYMOUS`.
     Plaintext,
-    /// TLS; who has a client certificate is known by it.
+    /// TLS. A client certificate, if there is one, identifies the client.
     Ssl,
-    /// Clients log in; what they send can be read on its way.
+    /// SASL authentication without encryption.
     SaslPlaintext,
-    /// TLS, inside which clients log in.
+    /// SASL authentication over TLS.
     SaslSsl,
 }
 
-/// An address that clients are told to connect to.
+/// An address that is advertised to clients.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Advertised {
     /// Name of the listener.
@@ -47,7 +48,7 @@ pub struct Advertised {
     pub host: String,
     /// 0 stands for the port that the listener has bound.
     pub port: u16,
-    /// As the listener's.
+    /// The listener's security protocol.
     pub security: ListenerSecurity,
 }
 
@@ -60,7 +61,7 @@ pub struct HostPort {
     pub port: u16,
 }
 
-/// `NAME://HOST:PORT` taken apart.
+/// A parsed `NAME://HOST:PORT`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Address {
     name: String,
@@ -75,7 +76,7 @@ impl Listener {
         is_wildcard(&self.host)
     }
 
-    /// The host as something to bind: a wildcard is spelled out, a name is left to be resolved.
+    /// The host to bind to. An empty host becomes `0.0.0.0`, and a name is returned unresolved.
     #[must_use]
     pub fn bind_host(&self) -> &str {
         if self.host.is_empty() { "0.0.0.0" } else { &self.host }
@@ -83,7 +84,7 @@ impl Listener {
 }
 
 impl ListenerSecurity {
-    /// `SecurityProtocol` as metadata records number it.
+    /// The id of Kafka's `SecurityProtocol`, as used in metadata records.
     #[must_use]
     pub fn id(self) -> i16 {
         match self {
@@ -119,7 +120,7 @@ impl ListenerSecurity {
 }
 
 impl Advertised {
-    /// The port to advertise, where the listener has bound `bound`.
+    /// The port to advertise. `bound` is the port that the listener actually bound.
     #[must_use]
     pub fn port_or(&self, bound: u16) -> u16 {
         if self.port == 0 { bound } else { self.port }
@@ -144,8 +145,8 @@ impl fmt::Display for Advertised {
     }
 }
 
-/// The value of `listeners` for an argument `HOST:PORT`, as of `--listen`. A whole
-/// `NAME://HOST:PORT` is taken as it is.
+/// Converts a `HOST:PORT` argument, such as that of `--listen`, to a value for `listeners`. A full
+/// `NAME://HOST:PORT` is returned unchanged.
 pub fn from_host_port(argument: &str) -> Result<String, String> {
     if argument.contains("://") {
         return parse_addresses(&[argument.to_owned()]).map(|_| argument.to_owned());
@@ -156,7 +157,7 @@ pub fn from_host_port(argument: &str) -> Result<String, String> {
     Ok(format!("PLAINTEXT://{}", host_port(&host, port)))
 }
 
-/// Takes `HOST:PORT` apart, the host without its brackets.
+/// Parses `HOST:PORT`. The host is returned without brackets.
 pub fn parse_host_port(text: &str) -> Result<(String, u16), &'static str> {
     let (host, port) = match text.strip_prefix('[') {
         Some(rest) => {
@@ -172,7 +173,7 @@ pub fn parse_host_port(text: &str) -> Result<(String, u16), &'static str> {
     if host.contains(['/', '@', ' ', ']']) {
         return Err("not a host name");
     }
-    // Not "+1", which u16 would read.
+    // Reject a sign as in "+1", which `u16` would parse.
     if !port.bytes().all(|b| b.is_ascii_digit()) {
         return Err("the port is not a number");
     }
@@ -180,8 +181,8 @@ pub fn parse_host_port(text: &str) -> Result<(String, u16), &'static str> {
     Ok((host.to_owned(), port))
 }
 
-/// Takes apart an address to connect to: `HOST:PORT`, also with the name of its listener before it,
-/// as `PLAINTEXT://HOST:PORT`.
+/// Parses an address to connect to: `HOST:PORT`, optionally with a listener name, as in
+/// `PLAINTEXT://HOST:PORT`.
 pub fn parse_server(text: &str) -> Result<(String, u16), String> {
     let wrong = |why: &str| format!("{text}: {why}; write HOST:PORT, as localhost:9092");
     let (_, address) = text.split_once("://").unwrap_or(("", text));
@@ -192,7 +193,7 @@ pub fn parse_server(text: &str) -> Result<(String, u16), String> {
     }
 }
 
-/// `host:port`, an IPv6 address in brackets.
+/// Formats `host:port`, with brackets around an IPv6 address.
 #[must_use]
 pub fn host_port(host: &str, port: u16) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
@@ -227,10 +228,11 @@ pub(crate) fn parse_addresses(parts: &[String]) -> Result<Vec<Address>, String> 
     Ok(addresses)
 }
 
-/// Names of listeners, each with its protocol or why that cannot be used.
+/// Listener names, each with its protocol or the reason why that protocol cannot be used.
 pub(crate) type ProtocolMap = Vec<(String, Result<ListenerSecurity, String>)>;
 
-/// `listener.security.protocol.map`: a protocol that is not built is refused where a listener uses it.
+/// Parses `listener.security.protocol.map`. An unsupported protocol is rejected only if a listener
+/// uses it.
 pub(crate) fn parse_protocol_map(text: &str) -> Result<ProtocolMap, String> {
     let entry = |entry: &str| {
         let (name, protocol) = entry
@@ -243,7 +245,7 @@ pub(crate) fn parse_protocol_map(text: &str) -> Result<ProtocolMap, String> {
             "SASL_SSL" => Ok(ListenerSecurity::SaslSsl),
             _ => {
                 let known = "PLAINTEXT, SSL, SASL_PLAINTEXT, SASL_SSL";
-                return Err(format!("{entry}: no such security protocol; there are {known}"));
+                return Err(format!("{entry}: no such security protocol; use one of {known}"));
             }
         };
         Ok((name.trim().to_ascii_uppercase(), security))
@@ -251,10 +253,10 @@ pub(crate) fn parse_protocol_map(text: &str) -> Result<ProtocolMap, String> {
     text.split(',').map(str::trim).filter(|part| !part.is_empty()).map(entry).collect()
 }
 
-/// A key at fault, and the message.
+/// The offending key and the error message.
 pub(crate) type Fault = (&'static str, String);
 
-/// This machine's name, looked up when it is needed first.
+/// This machine's name, looked up on first use.
 pub(crate) struct HostName {
     find: Option<fn() -> Option<String>>,
     found: OnceCell<Option<String>>,
@@ -270,15 +272,15 @@ impl HostName {
     }
 }
 
-/// All addresses of a broker; the values have been checked one by one.
+/// All addresses of a broker. Each value has already been validated individually.
 pub(crate) struct Listeners {
-    /// For clients, at least one.
+    /// The listeners for clients. A broker has at least one.
     pub(crate) listeners: Vec<Listener>,
-    /// What clients are told: one address for each listener, in the same order.
+    /// The advertised address of each listener, in the same order.
     pub(crate) advertised: Vec<Advertised>,
-    /// For controllers, and for what brokers ask of them.
+    /// The controller listeners, used by other controllers and by brokers.
     pub(crate) controllers: Vec<Listener>,
-    /// What others are told: one address for each of those.
+    /// The advertised address of each controller listener.
     pub(crate) controllers_advertised: Vec<Advertised>,
 }
 
@@ -321,7 +323,7 @@ pub(crate) fn read(settings: &Settings, host: &HostName) -> Result<Listeners, Fa
     Ok(Listeners { listeners, advertised, controllers, controllers_advertised })
 }
 
-/// The listeners of a node that is no broker: all are for controllers.
+/// The listeners of a controller-only node, which must all be controller listeners.
 fn read_of_controller(
     settings: &Settings,
     others: &[Listener],
@@ -330,8 +332,8 @@ fn read_of_controller(
 ) -> Result<Listeners, String> {
     if let Some(other) = others.first() {
         return Err(format!(
-            "{other} is for clients, and this node is no broker; name it in controller.listener.names, or \
-             leave it out of listeners"
+            "{other} is for clients, but this node is not a broker; name it in \
+             controller.listener.names, or leave it out of listeners"
         ));
     }
     if controllers.is_empty() {
@@ -342,8 +344,8 @@ fn read_of_controller(
     Ok(Listeners { listeners, advertised, controllers, controllers_advertised })
 }
 
-/// As in Kafka, a controller's listener need not be advertised, and this machine's name stands in for
-/// a wildcard.
+/// The advertised addresses of the controller listeners. As in Kafka, they need not be in
+/// `advertised.listeners`, and this machine's name replaces a wildcard.
 fn advertise_controllers(
     settings: &Settings,
     controllers: &[Listener],
@@ -365,8 +367,8 @@ fn advertise_controllers(
     Ok(controllers.iter().map(advertise).collect())
 }
 
-/// The host that `controller.quorum.voters` has for a listener with TLS. Other nodes check the
-/// certificate against the host that they are told, and it need not name the address that is bound.
+/// This node's host in `controller.quorum.voters`, if the listener uses TLS. Other nodes check the
+/// certificate against the advertised host, and the certificate may not contain the bound address.
 fn host_as_voter(settings: &Settings, listener: &Listener) -> Option<String> {
     let own = format!("{}@", settings.node_id);
     let address = settings.controller_quorum_voters.iter().find_map(|it| it.strip_prefix(&own))?;
@@ -374,7 +376,8 @@ fn host_as_voter(settings: &Settings, listener: &Listener) -> Option<String> {
     (listener.security.is_tls() && port == listener.port).then_some(host)
 }
 
-/// The listener by which controllers are reached: this node's own, or as a broker has it in its map.
+/// The listener used to reach controllers: this node's own controller listener or, on a broker, one
+/// derived from `listener.security.protocol.map`.
 pub(crate) fn of_controllers(settings: &Settings, own: &[Listener]) -> Result<Listener, Fault> {
     let name = settings.controller_listener_names.first().map_or("CONTROLLER", String::as_str);
     let named = own.iter().find(|listener| listener.name.eq_ignore_ascii_case(name));
@@ -432,7 +435,8 @@ fn read_advertised(
         let (host, port) = match addresses.iter().find(|address| address.name == listener.name) {
             Some(address) => (&*address.host, address.port),
             None if addresses.is_empty() => {
-                // As in Kafka: no host is this machine's name, a wildcard is a mistake.
+                // As in Kafka, an empty host means this machine's name, and an explicit wildcard is
+                // an error.
                 let named = machine.get().filter(|_| listener.host.is_empty());
                 (named.unwrap_or(&listener.host), listener.port)
             }
@@ -454,7 +458,7 @@ fn read_advertised(
 }
 
 impl Listener {
-    /// Whether binding both is bound to fail. Names are not resolved.
+    /// Whether binding both listeners is certain to fail. Host names are not resolved.
     fn collides(&self, other: &Self) -> bool {
         let v6 = |listener: &Self| listener.host.contains(':');
         let overlap = self.host == other.host || self.is_wildcard() || other.is_wildcard();

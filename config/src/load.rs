@@ -1,4 +1,5 @@
-//! How a configuration is put together at start: defaults, file, environment, options.
+//! Builds the configuration at startup from defaults, the file, the environment and command line
+//! options.
 
 use std::fmt;
 use std::path::Path;
@@ -12,7 +13,8 @@ use crate::table::Key;
 use crate::value::{self, Value};
 use crate::{environment, file, jaas_file, keys, secret};
 
-/// Collects what file, environment and options say; what is said later wins.
+/// Collects settings from the file, the environment and options. Later settings override earlier
+/// ones.
 #[derive(Default)]
 pub struct ConfigBuilder {
     /// Checked at the end, because a value may refer to a provider that is declared later.
@@ -22,7 +24,7 @@ pub struct ConfigBuilder {
 }
 
 impl fmt::Debug for ConfigBuilder {
-    /// Without entries and variables, which hold passwords.
+    /// Omits entries and variables, because they hold passwords.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ConfigBuilder").finish_non_exhaustive()
     }
@@ -56,8 +58,8 @@ impl ConfigBuilder {
         self
     }
 
-    /// Takes environment variables as Apache Kafka's container image does, `KAFKA_NODE_ID` for
-    /// `node.id`; those that name no key are passed over.
+    /// Reads environment variables as Apache Kafka's container image does, such as `KAFKA_NODE_ID`
+    /// for `node.id`. Variables that match no key are skipped.
     #[must_use]
     pub fn environment(mut self, variables: impl IntoIterator<Item = (String, String)>) -> Self {
         self.variables = variables.into_iter().collect();
@@ -65,7 +67,7 @@ impl ConfigBuilder {
         let options = self.variables.get(jaas_file::VARIABLE);
         self.start.jaas_file = options.and_then(|options| jaas_file::path_in(options));
         strangers.retain(|it| it != jaas_file::VARIABLE || self.start.jaas_file.is_none());
-        let nameless = "they name no key of Kafka's";
+        let nameless = "they match no Kafka config key";
         self.start.idle.extend(strangers.into_iter().map(|variable| (variable, nameless)));
         let advertised = settings.iter().rfind(|setting| setting.key == "advertised.listeners");
         let listeners = advertised.and_then(|it| {
@@ -81,7 +83,7 @@ impl ConfigBuilder {
         }
     }
 
-    /// Takes the argument of `--set`: `KEY=VALUE`.
+    /// Adds the argument of `--set`: `KEY=VALUE`.
     #[must_use]
     pub fn set(mut self, argument: &str) -> Self {
         match argument.split_once('=') {
@@ -94,22 +96,22 @@ impl ConfigBuilder {
         }
     }
 
-    /// Takes a value that an option of its own gives, such as `--data` for `log.dirs`.
+    /// Adds a value from a dedicated option, such as `--data` for `log.dirs`.
     #[must_use]
     pub fn put(mut self, name: &str, text: &str, origin: Origin) -> Self {
         self.entries.push(Ok(file::Entry::new(name.to_owned(), text.to_owned(), origin)));
         self
     }
 
-    /// How this machine's name is found, where `listeners` names no host and clients have to be told
-    /// one. Without it such a configuration is refused.
+    /// Sets the function that looks up this machine's name, which is advertised if `listeners` has
+    /// no host. Without the function, such a configuration is rejected.
     #[must_use]
     pub fn host_name(mut self, find: fn() -> Option<String>) -> Self {
         self.start.host_name = Some(find);
         self
     }
 
-    /// Fails with everything that is wrong; what must fit together is checked last.
+    /// Builds the configuration, or returns all errors. Consistency between keys is checked last.
     pub fn build(mut self) -> Result<Config, LoadErrors> {
         let providers = Providers::declared_in(&self.entries).map_err(|it| LoadErrors(vec![it]))?;
         let outcomes = self.entries.into_iter().map(|entry| {
@@ -140,8 +142,8 @@ fn resolve(
     if (name != entry.key || secret::is_known(name))
         && secret::is_swallowed(&entry.key, &entry.value)
     {
-        let why = "its value includes the setting of a secret; give that a line of its own, and \
-                   remove the backslash at the end of this one";
+        let why = "its value includes the setting of a secret; put the secret on its own line, \
+                   and remove the backslash at the end of this line";
         return Err(format!("{}: {why}", key()));
     }
     providers.resolve(&entry.value, variables).map_err(|why| format!("{}: {why}", key()))
@@ -170,20 +172,21 @@ fn take(start: &mut Start, entry: &file::Entry, text: &str) -> Result<(), String
     Ok(())
 }
 
-/// Why a key of TLS or SASL behind a listener's name changes nothing, if it changes nothing without the name.
+/// The reason why a per-listener TLS or SASL key has no effect, if the same key without the
+/// listener prefix has none.
 fn idle_of_listener(name: &str) -> Option<&'static str> {
     let key = &name[name.find(".ssl.").or_else(|| name.find(".sasl."))? + 1..];
     let rule = foreign::rule(key).filter(|_| keys::broker_key(key).is_none())?;
     (rule.effect == Effect::None).then_some(rule.why)
 }
 
-/// What becomes of a key that is set at start.
+/// How a key that is set at startup is handled.
 enum Accepted {
-    /// It is in force.
+    /// The value takes effect.
     Value(&'static Key, Value),
-    /// It is Kafka's and changes nothing here, for this reason.
+    /// It is a Kafka key that has no effect here, for the given reason.
     Idle(&'static str),
-    /// It says what holds anyway.
+    /// The value is Kafka's default, so it changes nothing.
     Default,
 }
 
@@ -204,7 +207,8 @@ fn accept(name: &str, text: &str) -> Result<Accepted, String> {
     Ok(Accepted::Value(key, value))
 }
 
-/// A key that has no row: Kafka's, a topic's, or a slip.
+/// Handles a key that is not in the broker's table: an unsupported Kafka key, a topic key, or a
+/// typo.
 fn accept_foreign(name: &str, text: &str) -> Result<Accepted, String> {
     let Some(rule) = foreign::rule(name) else { return Err(unknown(name)) };
     match rule.effect {

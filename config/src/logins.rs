@@ -1,6 +1,7 @@
-//! How clients log in on each listener with SASL.
+//! The SASL settings of each listener.
 //!
-//! Keys can be set for one listener, and some for one of its mechanisms. The most specific counts:
+//! Keys can be set for one listener, and some for one of its mechanisms. The most specific setting
+//! wins:
 //!
 //! ```text
 //! listener.name.<listener>.<mechanism>.KEY  →  listener.name.<listener>.KEY  →  KEY  →  default
@@ -19,23 +20,22 @@ use crate::secret;
 use crate::tls;
 use crate::value::Value;
 
-/// How clients log in on one listener.
+/// The SASL settings of one listener.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Logins {
-    /// Offered to clients, at least one.
+    /// The mechanisms offered to clients, at least one.
     pub mechanisms: Vec<Mechanism>,
     /// Users of PLAIN with their passwords.
     pub users: BTreeMap<String, Secret>,
-    /// How tokens are checked, where OAUTHBEARER is offered.
+    /// How tokens are validated, if OAUTHBEARER is offered.
     pub oauth: Option<OAuth>,
 }
 
-/// A way to log in, as one listener offers it.
+/// A SASL mechanism with its settings on one listener.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Mechanism {
-    /// Which.
     pub kind: MechanismKind,
-    /// How long a login holds, milliseconds; 0 is for ever.
+    /// The session lifetime in milliseconds. 0 means no limit.
     pub session_max_ms: i64,
 }
 
@@ -43,23 +43,23 @@ pub struct Mechanism {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum MechanismKind {
-    /// Name and password as they are (RFC 4616).
+    /// User name and password in clear text (RFC 4616).
     #[default]
     Plain,
     /// SCRAM with SHA-256 (RFC 7677).
     ScramSha256,
     /// SCRAM with SHA-512.
     ScramSha512,
-    /// Tokens that somebody else has signed (RFC 7628).
+    /// Tokens signed by an external issuer (RFC 7628).
     OAuthBearer,
 }
 
 impl MechanismKind {
-    /// All that are built.
+    /// All supported mechanisms.
     pub const ALL: [Self; 4] =
         [Self::Plain, Self::ScramSha256, Self::ScramSha512, Self::OAuthBearer];
 
-    /// As clients name it.
+    /// The mechanism's name in the protocol.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -95,29 +95,30 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// What is set for single listeners.
+/// The per-listener settings (`listener.name.…`).
 #[derive(Debug, Default)]
 pub(crate) struct OfListeners(BTreeMap<Place, (Secret, Origin)>);
 
-/// What a key is set for.
+/// Identifies a per-listener setting by listener, mechanism and key.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Place {
-    /// Upper case.
+    /// The listener's name in upper case.
     listener: String,
-    /// Lower case; empty for all of them.
+    /// The mechanism's name in lower case, or empty for all mechanisms.
     mechanism: String,
     key: &'static str,
 }
 
 impl OfListeners {
-    /// Takes the key of one listener, `listener.name.` left out. The error does not show the value.
+    /// Adds a per-listener key, given without the `listener.name.` prefix. The error does not show
+    /// the value.
     pub(crate) fn put(&mut self, name: &str, text: &str, origin: Origin) -> Result<(), String> {
         let named = |key: &&&'static str| {
             name.strip_suffix(**key).is_some_and(|rest| rest.len() > 1 && rest.ends_with('.'))
         };
         let Some(key) = KEYS.iter().chain(tls::KEYS).chain(oauth::KEYS).find(named) else {
             return Err(format!(
-                "listener.name.{} cannot be set: of the keys for one listener there are {}",
+                "listener.name.{} cannot be set: the supported per-listener keys are {}",
                 secret::redact(name),
                 [KEYS, tls::KEYS, oauth::KEYS].concat().join(", ")
             ));
@@ -135,8 +136,8 @@ impl OfListeners {
         }
         if *key == CALLBACK && !text.trim().ends_with(VALIDATOR) {
             return Err(format!(
-                "listener.name.{name}: Java classes cannot be loaded; {VALIDATOR} stands for what is \
-                 built in"
+                "listener.name.{name}: Java classes cannot be loaded; only {VALIDATOR} is \
+                 accepted, which selects the built-in validator"
             ));
         }
         if let Some(row) = keys::broker_key(key) {
@@ -149,7 +150,7 @@ impl OfListeners {
         Ok(())
     }
 
-    /// What is set for the mechanism of the listener, or for the listener.
+    /// The value set for this mechanism of the listener, or else for the whole listener.
     pub(crate) fn find(
         &self,
         listener: &str,
@@ -163,7 +164,7 @@ impl OfListeners {
         at(mechanism).or_else(|| at(""))
     }
 
-    /// How clients log in on each listener; nothing for those without SASL.
+    /// The SASL settings by listener name. Listeners without SASL have no entry.
     pub(crate) fn logins(
         &self,
         settings: &Settings,
@@ -228,7 +229,8 @@ impl OfListeners {
         Ok(logins)
     }
 
-    /// As whom this node logs in at the same listener of others; none if nothing says so.
+    /// The credentials that this node uses to connect to the same listener on other nodes, if any
+    /// are configured.
     pub(crate) fn own_login(
         &self,
         listener: &str,
@@ -236,8 +238,8 @@ impl OfListeners {
     ) -> Result<Option<ClientLogin>, LoadError> {
         if mechanism == MechanismKind::OAuthBearer.name() {
             let message = format!(
-                "nodes do not log in at the listener {listener} of others by {mechanism}; use PLAIN, whose \
-                 user is in the configuration, or SCRAM"
+                "nodes cannot authenticate to each other with {mechanism} on the listener \
+                 {listener}; use PLAIN, whose user is in the configuration, or SCRAM"
             );
             return Err(LoadError { origin: Origin::Default, message });
         }
@@ -246,7 +248,8 @@ impl OfListeners {
         let login = client::from_jaas(kind, line.reveal()).map_err(|why| LoadError {
             origin: origin.clone(),
             message: format!(
-                "listener.name.{}.{}.{JAAS}, by which this broker logs in at others: {why}",
+                "listener.name.{}.{}.{JAAS}, which this broker uses to authenticate to other \
+                 nodes: {why}",
                 listener.to_ascii_lowercase(),
                 kind.name().to_ascii_lowercase()
             ),
@@ -284,13 +287,13 @@ fn users_in(line: &Secret) -> Result<BTreeMap<String, Secret>, Mistake> {
 pub(crate) const JAAS: &str = "sasl.jaas.config";
 const ENABLED: &str = "sasl.enabled.mechanisms";
 const REAUTH: &str = "connections.max.reauth.ms";
-/// What can be set for one listener.
+/// Keys that can be set for one listener.
 const KEYS: &[&str] =
     &[JAAS, ENABLED, REAUTH, CALLBACK, "max.connections", "max.connection.creation.rate"];
 const CALLBACK: &str = "sasl.server.callback.handler.class";
-/// Kafka's check of tokens, in whichever package a release has it.
+/// The class name of Kafka's token validator, without the package, which differs between releases.
 const VALIDATOR: &str = "OAuthBearerValidatorCallbackHandler";
-/// Also those that are not built: their lines are in many configurations.
+/// Includes unsupported mechanisms, because many configurations have lines for them.
 const MECHANISMS: [&str; 5] = ["plain", "scram-sha-256", "scram-sha-512", "oauthbearer", "gssapi"];
 const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
 
@@ -341,7 +344,7 @@ mod tests {
             (vec![plain.to_owned(), of("plain.sasl.jaas.config=a.B required;")], "must be org.a"),
             (vec![of("sasl.jaas.config=secret")], "the mechanism is missing"),
             (vec![of("connections.max.reauth.ms=-1")], "at least 0"),
-            (vec![of("num.network.threads=3")], "of the keys for one listener there are"),
+            (vec![of("num.network.threads=3")], "the supported per-listener keys are"),
             (vec!["listener.name.other.sasl.enabled.mechanisms=PLAIN".to_owned()], "no OTHER"),
             (vec!["sasl.jaas.config=secret".to_owned()], "name the listener and the mechanism"),
         ] {

@@ -1,25 +1,25 @@
-//! How the memory that is configured is divided among cores and uses.
+//! Divides the configured memory among cores and purposes.
 
 use crate::node::Config;
 
-/// One core's budgets, in bytes. All are ceilings: taken as needed.
+/// One core's memory budgets in bytes. They are upper limits: memory is allocated on demand.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CoreMemory {
     /// For idle buffers of device I/O that are kept for reuse; a power of two.
     pub io: u64,
     /// For the newest records of the core's partitions.
     pub cache: u64,
-    /// For requests above 64 KiB that are arriving or waiting. A request above this takes all of
-    /// it, and so comes alone.
+    /// For requests above 64 KiB that are being received or are queued. A request larger than this
+    /// budget uses all of it, and so runs alone.
     pub requests: u64,
-    /// For records in responses that clients have not taken yet, over the core's connections.
+    /// For records in responses that clients have not read yet, across the core's connections.
     pub pinned: u64,
     /// The part of [`CoreMemory::pinned`] that one connection may hold.
     pub pinned_by_connection: u64,
 }
 
 impl CoreMemory {
-    /// The least that `cores.memory.bytes` may be.
+    /// The minimum of `cores.memory.bytes`.
     pub const TOTAL_MIN: u64 = 32 << 20;
 
     pub(crate) fn divide(config: &Config, cores: usize) -> Self {
@@ -48,11 +48,12 @@ fn power_of_two_within(bytes: u64) -> u64 {
     1 << bytes.ilog2()
 }
 
-/// Room for one batch of the default `message.max.bytes` and its surroundings: with less a core
-/// could not do its work.
+/// Room for one batch of the default `message.max.bytes` plus overhead. A core cannot work with
+/// less.
 const SHARE_MIN: u64 = 2 << 20;
 
-/// Idle buffers count towards an idle node's 64 MiB until they are given back.
+/// Kept small because idle buffers count towards the 64 MiB that an idle node may use, until they
+/// are released.
 const IO_TOTAL: u64 = 32 << 20;
 const IO_MIN: u64 = 1 << 20;
 const IO_MAX: u64 = 16 << 20;

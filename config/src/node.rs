@@ -40,20 +40,20 @@ struct Inner {
 }
 
 impl fmt::Debug for Inner {
-    /// Without the layers, which hold passwords.
+    /// Omits the layers, because they hold passwords.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { settings, start, .. } = self;
         f.debug_struct("Config").field("settings", settings).field("start", start).finish()
     }
 }
 
-/// What follows from values that are read once.
+/// Values derived from keys that are read only at startup.
 #[derive(Debug)]
 struct AtStart {
     listeners: Vec<Listener>,
     advertised: Vec<Advertised>,
     controller_listeners: Vec<Listener>,
-    /// By listener, of those with SASL.
+    /// The SASL settings by listener name, for listeners with SASL.
     logins: BTreeMap<String, Logins>,
     controller_advertised: Vec<Advertised>,
     members: Members,
@@ -64,11 +64,12 @@ struct AtStart {
     log_dirs: Vec<PathBuf>,
     cpus: Vec<usize>,
     interrupt_cpus: Vec<usize>,
-    /// Keys of Kafka's without a row that were set, each with why it changes nothing.
+    /// Kafka keys that were set but are not in the table, each with the reason why it has no
+    /// effect.
     idle: BTreeMap<String, &'static str>,
 }
 
-/// What file, environment and options say.
+/// The settings from the file, the environment and options.
 #[derive(Debug, Default)]
 pub(crate) struct Start {
     pub(crate) fixed: BTreeMap<&'static str, Static>,
@@ -84,9 +85,9 @@ pub(crate) struct Start {
 /// Which brokers a dynamic key is set for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BrokerScope {
-    /// All of the cluster: the resource with the empty name.
+    /// All brokers of the cluster: the config resource with the empty name.
     ClusterDefault,
-    /// One, by its id.
+    /// One broker, identified by its id.
     Broker,
 }
 
@@ -97,7 +98,8 @@ impl Config {
         ConfigBuilder::default()
     }
 
-    /// Checks what must fit together; each value alone has been checked.
+    /// Builds the configuration and checks consistency between keys. Each value has already been
+    /// validated individually.
     pub(crate) fn from_start(start: Start) -> Result<Self, LoadError> {
         let Start { fixed, mut of_listeners, jaas_file, mut idle, host_name } = start;
         let layers = Layers { fixed: Arc::new(fixed), ..Layers::default() };
@@ -110,7 +112,7 @@ impl Config {
         let host = HostName::new(host_name);
         let Listeners { listeners, advertised, controllers, controllers_advertised } =
             listener::read(&settings, &host).map_err(fault)?;
-        // What a listener lacks is told where the listener is set.
+        // A missing setting of a listener is reported at the place where `listeners` is set.
         let of_listener = |error: LoadError| match (&error.origin, layers.fixed.get("listeners")) {
             (Origin::Default, Some(set)) => LoadError { origin: set.origin.clone(), ..error },
             _ => error,
@@ -165,10 +167,10 @@ impl Config {
         Ok(Self { inner: Arc::new(inner) })
     }
 
-    /// The same broker after a change of the dynamic keys in the cluster's metadata.
+    /// Returns this configuration with the dynamic configs from the cluster metadata applied.
     ///
-    /// A key or value that does not pass is left out, as if it were not set, and reported: the
-    /// metadata may come from a Kafka cluster or a newer Odradek.
+    /// An invalid key or value is reported and otherwise treated as not set, because the metadata
+    /// may come from a Kafka cluster or a newer Odradek.
     #[must_use]
     pub fn with_dynamic(
         &self,
@@ -193,7 +195,7 @@ impl Config {
             broker: layer(BrokerScope::Broker, broker),
         };
         while let Err((key, fault)) = group::check_defaults(&layers) {
-            // What was set at start is within the limits, so that the value is a dynamic one.
+            // Static values were validated at startup, so the offending value must be dynamic.
             let set = layers.broker.remove(key).or_else(|| layers.cluster.remove(key));
             errors.push(ConfigError::Conflict(fault));
             if set.is_none() {
@@ -210,13 +212,13 @@ impl Config {
         (Self { inner: Arc::new(inner) }, errors)
     }
 
-    /// The same, with another value for `cores.memory.bytes`.
+    /// A copy with a different `cores.memory.bytes`.
     #[must_use]
     pub fn with_memory_budget(&self, bytes: u64) -> Self {
         self.with_bytes("cores.memory.bytes", bytes.max(CoreMemory::TOTAL_MIN))
     }
 
-    /// The same, with another value for `odradek.fetch.pinned.bytes`.
+    /// A copy with a different `odradek.fetch.pinned.bytes`.
     #[must_use]
     pub fn with_fetch_budget(&self, bytes: u64) -> Self {
         self.with_bytes("odradek.fetch.pinned.bytes", bytes)
@@ -237,25 +239,25 @@ impl Config {
         Self { inner: Arc::new(inner) }
     }
 
-    /// What to listen on, at least one.
+    /// The listeners for clients. A broker has at least one.
     #[must_use]
     pub fn listeners(&self) -> &[Listener] {
         &self.inner.start.listeners
     }
 
-    /// What clients are told to connect to: one for each listener, in the same order.
+    /// The advertised address of each listener, in the same order.
     #[must_use]
     pub fn advertised(&self) -> &[Advertised] {
         &self.inner.start.advertised
     }
 
-    /// How clients log in on the listener of this name; none where they don't.
+    /// The SASL settings of the named listener, or `None` if it has no SASL.
     #[must_use]
     pub fn logins(&self, listener: &str) -> Option<&Logins> {
         self.inner.start.logins.get(listener)
     }
 
-    /// How the listener of this name is secured; none without TLS.
+    /// The TLS settings of the named listener, or `None` if it has no TLS.
     #[must_use]
     pub fn tls(&self, listener: &str) -> Option<&Tls> {
         self.inner.stores.listeners.get(listener)
@@ -267,19 +269,20 @@ impl Config {
         self.inner.start.limits.get(listener).copied().unwrap_or_default()
     }
 
-    /// `log.dirs`, at least one, no two alike.
+    /// `log.dirs`: at least one directory, without duplicates.
     #[must_use]
     pub fn log_dirs(&self) -> &[PathBuf] {
         &self.inner.start.log_dirs
     }
 
-    /// `cores.cpus`: the CPU of each core in turn; empty leaves the threads to the scheduler.
+    /// `cores.cpus`: the CPU of each core, in order. Empty if threads are not pinned.
     #[must_use]
     pub fn cpus(&self) -> &[usize] {
         &self.inner.start.cpus
     }
 
-    /// `cores.interrupts.cpus`: where devices' interrupts are sent; empty leaves them alone.
+    /// `cores.interrupts.cpus`: the CPUs that device interrupts are routed to. Empty leaves the
+    /// routing unchanged.
     #[must_use]
     pub fn interrupt_cpus(&self) -> &[usize] {
         &self.inner.start.interrupt_cpus
@@ -297,7 +300,7 @@ impl Config {
         }
     }
 
-    /// One core's share of the memory, of `cores`.
+    /// One core's share of the memory when `cores` cores run.
     #[must_use]
     pub fn core_memory(&self, cores: usize) -> CoreMemory {
         CoreMemory::divide(self, cores)
@@ -309,48 +312,49 @@ impl Config {
         self.inner.start.members.roles
     }
 
-    /// Whether this node is a controller that is told of no other. On empty log directories it begins a
-    /// cluster; the quorum may have other voters all the same.
+    /// Whether this node is a controller whose configuration names no other controller. Such a node
+    /// bootstraps a cluster if its log directories are empty. The quorum may still have other
+    /// voters.
     #[must_use]
     pub fn is_only_controller(&self) -> bool {
         self.inner.start.members.is_only
     }
 
-    /// `controller.quorum.voters`; none where the quorum keeps them itself.
+    /// `controller.quorum.voters`. Empty for a dynamic quorum, which stores its voters itself.
     #[must_use]
     pub fn voters(&self) -> &[Voter] {
         &self.inner.start.members.voters
     }
 
-    /// Where to ask for the metadata as long as no leader is known: the voters, or
-    /// `controller.quorum.bootstrap.servers`. None on a node that is its cluster's only controller and
-    /// was not told so.
+    /// The controllers to contact while no leader is known: the voters, or
+    /// `controller.quorum.bootstrap.servers`. Empty on a single-node cluster that sets neither key.
     #[must_use]
     pub fn bootstrap_servers(&self) -> &[HostPort] {
         &self.inner.start.members.servers
     }
 
-    /// Listeners of `controller.listener.names` that this node opens: none on a broker alone.
+    /// The listeners in `controller.listener.names` that this node opens. Empty on a broker-only
+    /// node.
     #[must_use]
     pub fn controller_listeners(&self) -> &[Listener] {
         &self.inner.start.controller_listeners
     }
 
-    /// What others are told to connect to for [`Self::controller_listeners`], in the same order.
+    /// The advertised addresses of [`Self::controller_listeners`], in the same order.
     #[must_use]
     pub fn controller_advertised(&self) -> &[Advertised] {
         &self.inner.start.controller_advertised
     }
 
-    /// The first of `controller.listener.names`: by it a broker finds a controller's address among
-    /// several.
+    /// The first of `controller.listener.names`. A broker uses it to choose among a controller's
+    /// addresses.
     #[must_use]
     pub fn controller_listener_name(&self) -> &str {
         self.controller_listener_names.first().map_or("CONTROLLER", String::as_str)
     }
 
-    /// Name of the listener that brokers reach each other by: `inter.broker.listener.name`, else
-    /// the one named as `security.inter.broker.protocol`, else the first.
+    /// The name of the inter-broker listener: `inter.broker.listener.name`, else the listener named
+    /// after `security.inter.broker.protocol`, else the first listener.
     #[must_use]
     pub fn inter_broker_listener(&self) -> &str {
         let found = between(self, self.listeners());
@@ -369,7 +373,7 @@ impl Config {
         &self.inner.stores.to_controllers.1
     }
 
-    /// `delegation.token.secret.key`; none where there are no delegation tokens.
+    /// `delegation.token.secret.key`, or `None` if delegation tokens are disabled.
     #[must_use]
     pub fn token_secret(&self) -> Option<&Secret> {
         self.inner.start.token_secret.as_ref()
@@ -381,7 +385,7 @@ impl Config {
         self.inner.start.admin_token.as_ref()
     }
 
-    /// Kafka's keys that were set although they change nothing here, by the reason; to be logged.
+    /// Kafka keys that were set but have no effect here, grouped by reason, for logging.
     #[must_use]
     pub fn inert(&self) -> BTreeMap<&'static str, Vec<&str>> {
         let mut reasons: BTreeMap<_, Vec<&str>> = BTreeMap::new();
@@ -429,18 +433,18 @@ impl Deref for Config {
 }
 
 impl Default for Config {
-    /// Nothing set.
+    /// The configuration in which no key is set.
     fn default() -> Self {
         Self::builder().build().expect("the table test builds the defaults")
     }
 }
 
-/// Checks a change of a broker's dynamic keys, from all that was set to all that will be; `config` is
-/// what is in force.
+/// Validates a change of a broker's dynamic configs. `before` and `after` are the complete sets,
+/// and `config` is the current configuration.
 ///
-/// Only keys whose value changes are looked at: what a Kafka cluster once accepted must not stand
-/// in the way. `elr` says whether the cluster has eligible leader replicas (KIP-966), which fix
-/// where `min.insync.replicas` may be set.
+/// Only changed keys are validated, so that a value that a Kafka cluster once accepted does not
+/// block other changes. `elr` says whether the cluster has eligible leader replicas (KIP-966),
+/// which restrict where `min.insync.replicas` may be set.
 pub fn validate_broker_dynamic(
     config: &Config,
     scope: BrokerScope,
@@ -492,8 +496,9 @@ fn check_store_key(scope: BrokerScope, name: &str, key: &Key) -> Result<(), Conf
     match scope {
         BrokerScope::ClusterDefault => Err(ConfigError::NotClusterWide { keys: vec![key.name] }),
         BrokerScope::Broker if key.sensitive() => Err(ConfigError::Conflict(format!(
-            "{name} would be stored in clear text in the metadata log. Give the new store the password that \
-             the broker has, or change the password in the broker's file and restart it."
+            "{name} would be stored in clear text in the metadata log. Give the new store the \
+             password that the broker already uses, or change the password in the broker's file \
+             and restart it."
         ))),
         BrokerScope::Broker => Ok(()),
     }
@@ -504,7 +509,7 @@ fn secret(layers: &Layers, key: &str) -> Option<Secret> {
     layers.effective(row).text().filter(|text| !text.is_empty()).map(Secret::from)
 }
 
-/// The CPUs of the cores and those of interrupts.
+/// The CPUs for the cores and the CPUs for interrupts.
 fn cpus(settings: &Settings) -> Result<(Vec<usize>, Vec<usize>), Fault> {
     let list = |text: &str| crate::cpus::parse(text).expect("checked when it was set");
     let cpus = list(&settings.cores_cpus);
@@ -523,13 +528,13 @@ fn topic_defaults(layers: &Layers) -> Vec<Value> {
     keys::topic_keys().map(|key| layers.effective(key)).collect()
 }
 
-/// The value of a key that may be of any scope, or Kafka's complaint.
+/// Parses the value of a key of any scope. Errors have Kafka's wording.
 pub(crate) fn parse(key: &'static Key, text: &str) -> Result<Value, ConfigError> {
     key.parse(text).map_err(|problem| {
         if problem == Problem::EmptyPart {
             return ConfigError::EmptyPart { key: key.name };
         }
-        // Kafka shows a whole list in brackets, but a part of it bare.
+        // Kafka prints a whole list in brackets, but a single element without them.
         let value = match (&problem, value::parse(key.kind, text)) {
             (Problem::Text(_), Ok(Value::List(parts))) => format!("[{}]", parts.join(", ")),
             _ => text.to_owned(),
@@ -538,7 +543,7 @@ pub(crate) fn parse(key: &'static Key, text: &str) -> Result<Value, ConfigError>
     })
 }
 
-/// Refuses valid values whose feature is not built.
+/// Rejects valid values whose feature is not built.
 pub(crate) fn supported(key: &'static Key, text: &str, value: &Value) -> Result<(), ConfigError> {
     key.supports(value).map_err(|why| ConfigError::NotBuilt {
         key: key.name,
@@ -563,7 +568,7 @@ fn dynamic_key(scope: BrokerScope, name: &str) -> Result<&'static Key, ConfigErr
     }
 }
 
-/// The listener that brokers reach each other by.
+/// The inter-broker listener.
 fn between<'a>(settings: &Settings, listeners: &'a [Listener]) -> Option<&'a Listener> {
     let name = settings.inter_broker_listener_name.as_ref();
     let wanted = name.unwrap_or(&settings.security_inter_broker_protocol);

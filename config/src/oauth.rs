@@ -1,5 +1,5 @@
-//! How tokens of OAUTHBEARER are checked on one listener: Kafka's keys that begin with `sasl.oauthbearer.`.
-//! Each can also be set for the listener, or for its mechanism, as
+//! The settings for validating OAUTHBEARER tokens on one listener: Kafka's keys that begin with
+//! `sasl.oauthbearer.`. Each can also be set for the listener or for its mechanism, as in
 //! `listener.name.<listener>.oauthbearer.sasl.oauthbearer.expected.audience`.
 
 use std::path::PathBuf;
@@ -12,18 +12,18 @@ use crate::logins::{JAAS, OfListeners, Secret};
 use crate::tls::StoreAt;
 use crate::value::{self, Value};
 
-/// What a token has to be.
+/// The settings for validating tokens.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OAuth {
     /// Where the issuer publishes the keys that its tokens are signed with.
     pub keys: KeysAt,
-    /// How often they are fetched.
+    /// How often the signing keys are fetched.
     pub refresh: Duration,
-    /// Tokens have to be for one of these. Where there are none, they must name nobody.
+    /// A token must name one of these audiences. If the list is empty, it must name no audience.
     pub audiences: Vec<String>,
     /// The issuer that a token must name.
     pub issuer: Option<String>,
-    /// By how much clocks may differ, seconds.
+    /// The allowed clock skew in seconds.
     pub skew_s: i64,
     /// The claim with the user's name.
     pub user_claim: String,
@@ -31,16 +31,17 @@ pub struct OAuth {
     pub scope_claim: String,
 }
 
-/// Where a set of keys (JWKS) is.
+/// The location of a key set (JWKS).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KeysAt {
     /// In a file.
     File(PathBuf),
-    /// Behind an address.
+    /// At an HTTP or HTTPS URL.
     Url {
         /// As configured: `http://…` or `https://…`.
         url: String,
-        /// The certificates that the server there is checked against; without them, the system's.
+        /// The trust store for the server's certificate. If there is none, the system's CA
+        /// certificates are used.
         trusted: Option<StoreAt>,
     },
 }
@@ -52,7 +53,7 @@ pub(crate) fn path_of(url: &str) -> Option<PathBuf> {
     path.starts_with('/').then(|| path.into())
 }
 
-/// How this listener checks tokens.
+/// Reads the token validation settings of this listener.
 pub(crate) fn read(
     settings: &Settings,
     of_listeners: &OfListeners,
@@ -67,8 +68,9 @@ pub(crate) fn read(
     let fail = |message| LoadError { origin: Origin::Default, message };
     let url = text(URL, &settings.sasl_oauthbearer_jwks_endpoint_url).ok_or_else(|| {
         fail(format!(
-            "the listener {listener} offers OAUTHBEARER, but has no keys to check tokens by: set {URL} to \
-             the address of a JWKS, as https://login.example.com/keys or file:///etc/odradek/keys.json"
+            "the listener {listener} offers OAUTHBEARER, but has no keys to verify tokens with: \
+             set {URL} to the URL of a JWKS, such as https://login.example.com/keys or \
+             file:///etc/odradek/keys.json"
         ))
     })?;
     let keys = match path_of(&url) {
@@ -95,7 +97,7 @@ pub(crate) fn read(
     })
 }
 
-/// As in Kafka, an option of the login module names the trust store for the address of the keys.
+/// The trust store for the JWKS URL. As in Kafka, it is set by an option of the login module.
 fn trusted(of_listeners: &OfListeners, listener: &str) -> Option<StoreAt> {
     let (line, _) = of_listeners.find(listener, "oauthbearer", JAAS)?;
     let mut options = jaas::parse(line.reveal()).ok()?.options;

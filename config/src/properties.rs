@@ -8,32 +8,32 @@
 //! tab=\t        escapes: \t \n \r \f \uXXXX; a backslash before anything else is left out
 //! ```
 //!
-//! The text is UTF-8 or ISO-8859-1. Of a key that comes twice the later value counts.
+//! The text is UTF-8 or ISO-8859-1. If a key appears twice, the later value wins.
 
 use crate::{secret, text};
 
 /// One `key=value`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Property {
-    /// Without escapes.
+    /// The key, with escapes resolved.
     pub key: String,
-    /// Without escapes; blanks at its end belong to it.
+    /// The value, with escapes resolved. Trailing blanks are part of it.
     pub value: String,
-    /// Where it begins, from 1.
+    /// The line on which the property begins, starting at 1.
     pub line: usize,
-    /// Whether a blank and `#` are in the value, as if a comment could stand behind it. Java takes
-    /// them for a part of the value; who means that writes `\#`.
+    /// Whether the value contains a blank followed by `#`, which looks like a trailing comment.
+    /// Java treats it as part of the value. A user who intends that writes `\#`.
     pub like_comment: bool,
-    /// Whether it may be the rest of a secret whose line lacks the backslash: no known key stands
-    /// between the two. Messages must not show even its key.
+    /// Whether this line could be the continuation of a secret whose backslash is missing, because
+    /// no known key lies between the two. Messages must not show even its key.
     pub may_continue_secret: bool,
 }
 
-/// An escape that says no character.
+/// A malformed `\u` escape.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("\\u is not followed by four hexadecimal digits; write \\\\ for a backslash")]
 pub struct WrongEscape {
-    /// Where the property begins, from 1.
+    /// The line on which the property begins, starting at 1.
     pub line: usize,
 }
 
@@ -67,12 +67,12 @@ pub fn parse(bytes: &[u8]) -> Result<Vec<Property>, WrongEscape> {
     Ok(properties)
 }
 
-/// Whether the line's last backslash is not itself escaped.
+/// Whether the line continues on the next one, because it ends in an unescaped backslash.
 fn goes_on(line: &str) -> bool {
     line.bytes().rev().take_while(|byte| *byte == b'\\').count() % 2 == 1
 }
 
-/// At the first `=`, `:` or blank that is not escaped.
+/// Splits a line into key and value at the first unescaped `=`, `:` or blank.
 fn split(line: &str) -> (&str, &str) {
     let mut escaped = false;
     let end = line.find(|letter| {
@@ -96,7 +96,7 @@ fn unescape(text: &str) -> Option<String> {
                 Some('u') => {
                     let digits = letters.as_str().get(..4)?;
                     let is_hex = digits.bytes().all(|digit| digit.is_ascii_hexdigit());
-                    // Characters beyond the first 65 536 are written as two of these.
+                    // Characters above U+FFFF are written as two escapes (a surrogate pair).
                     units.push(u16::from_str_radix(digits, 16).ok().filter(|_| is_hex)?);
                     letters = letters.as_str()[4..].chars();
                     continue;
@@ -137,7 +137,7 @@ mod tests {
         all.pop().map(|(key, value, _)| (key, value)).expect("one")
     }
 
-    /// As `java.util.Properties` reads them.
+    /// The expected results are those of `java.util.Properties`.
     #[test]
     fn lines_are_javas() {
         let text = b"# a\n! b \\\nclient.id = c d \n\n acks:all\r\nkey value\rlist=a,\\\n   b\nempty=\nalone";

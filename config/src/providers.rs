@@ -6,7 +6,8 @@
 //! ssl.keystore.password=${file:/run/secrets.properties:keystore}
 //! ```
 //!
-//! Only the settings at start are resolved. Otherwise a client that may alter configs could read the node's files.
+//! References are resolved only in static settings. Otherwise a client that may alter configs could
+//! read the node's files.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -28,12 +29,12 @@ enum Provider {
     Environment,
 }
 
-/// Why a reference cannot be resolved. It is `Copy`, so it cannot quote the reference: one that lacks
-/// its closing brace runs on into the passwords behind it.
+/// Why a reference cannot be resolved. It is `Copy`, so it cannot quote the reference, which could
+/// include later passwords if its closing brace is missing.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 #[error("reference {number} to a config provider: {why}")]
 pub(crate) struct Unresolved {
-    /// Among the references of the value, from 1.
+    /// The position of the reference within the value, starting at 1.
     number: usize,
     why: Missing,
 }
@@ -65,9 +66,9 @@ pub(crate) fn is_class(key: &str) -> bool {
 }
 
 /// Why the class of a provider has no effect.
-pub(crate) const UNNAMED: &str = "config.providers does not name their providers";
+pub(crate) const UNNAMED: &str = "their providers are not listed in config.providers";
 
-/// Takes the classes of the providers in use off the list of keys without effect.
+/// Removes the class keys of the providers in use from the list of keys without effect.
 pub(crate) fn note_used(settings: &Settings, idle: &mut BTreeMap<String, &'static str>) {
     for name in &settings.config_providers {
         idle.remove(&format!("{KEY}.{name}.class"));
@@ -102,7 +103,8 @@ impl Providers {
         declared.collect::<Result<_, _>>().map(Self)
     }
 
-    /// `value` with its references replaced. Text that names no provider stays, as it may be part of a password.
+    /// Replaces the references in `value`. A `${…}` that names no provider is kept, because it may
+    /// be part of a password.
     pub(crate) fn resolve(&self, value: &str, variables: &Variables) -> Result<String, Unresolved> {
         let (mut resolved, mut rest, mut number) = (String::new(), value, 0);
         while let Some((before, behind)) = rest.split_once("${") {
@@ -127,7 +129,8 @@ impl Providers {
 }
 
 impl Provider {
-    /// Kafka leaves a reference to a missing key as it is, which would make it the password. Here it is an error.
+    /// Reads the referenced value. A missing key is an error here. Kafka would keep the reference
+    /// unchanged, which would make it the password.
     fn read(self, place: &str, variables: &Variables) -> Result<String, Missing> {
         let read = |path: &Path| fs::read(path).map_err(|error| Missing::File(error.kind()));
         match (self, place.split_once(':')) {

@@ -1,4 +1,4 @@
-//! Who is in the cluster's metadata quorum, and what this node is in it.
+//! The members of the metadata quorum, and this node's role in it.
 
 use std::net::IpAddr;
 
@@ -7,30 +7,30 @@ use crate::keys::Settings;
 use crate::listener::{self, Fault, HostName, HostPort, Listener};
 use crate::logins::MechanismKind;
 
-/// What a node does in its cluster: one of both at least.
+/// A node's roles. It has at least one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Roles {
     /// Serves clients.
     pub broker: bool,
-    /// Votes on the metadata.
+    /// Votes in the metadata quorum.
     pub controller: bool,
 }
 
 /// One of `controller.quorum.voters`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Voter {
-    /// Its `node.id`.
+    /// The voter's `node.id`.
     pub id: i32,
-    /// Its controller listener.
+    /// The address of the voter's controller listener.
     pub address: HostPort,
 }
 
-/// What the configuration says of the quorum.
+/// The quorum as configured.
 #[derive(Debug)]
 pub(crate) struct Members {
     pub(crate) roles: Roles,
     pub(crate) voters: Vec<Voter>,
-    /// Whom to ask first.
+    /// The controllers to contact first.
     pub(crate) servers: Vec<HostPort>,
     /// Whether this node is a controller and no other is named.
     pub(crate) is_only: bool,
@@ -53,13 +53,13 @@ pub(crate) fn read(
     let has = |role: &str| settings.process_roles.iter().any(|it| it == role);
     let roles = Roles { broker: has("broker"), controller: has("controller") };
     if !roles.broker && !roles.controller {
-        let message = "process.roles: name broker, controller or both";
+        let message = "process.roles: set it to broker, controller or both";
         return Err((ROLES, message.to_owned()));
     }
     let voters = settings.controller_quorum_voters.iter().map(|voter| parse_voter(voter));
     let voters: Vec<Voter> =
         voters.collect::<Result<_, _>>().map_err(|why| (VOTERS, format!("{VOTERS}: {why}")))?;
-    // As in Kafka, nobody asks the others where the voters are named.
+    // As in Kafka, the bootstrap servers are ignored if the voters are configured.
     let servers = match voters.is_empty() {
         true => servers(settings)?,
         false => voters.iter().map(|voter| voter.address.clone()).collect(),
@@ -84,34 +84,34 @@ fn servers(settings: &Settings) -> Result<Vec<HostPort>, Fault> {
     servers.collect()
 }
 
-/// Whether a broker without a controller in its process can find one.
+/// Checks that a broker-only node can find a controller.
 fn check_broker(settings: &Settings, own: &[Listener], members: &Members) -> Result<(), Fault> {
     if members.servers.is_empty() {
         let message = format!(
-            "process.roles = broker: a controller is missing; say where the cluster's are by {VOTERS} \
-             or {SERVERS}, or leave process.roles out for a node of its own"
+            "process.roles = broker: a controller is missing; say where the controllers are with \
+             {VOTERS} or {SERVERS}, or remove process.roles to run a standalone node"
         );
         return Err((ROLES, message));
     }
     if members.voters.iter().any(|voter| voter.id == settings.node_id) {
         let message = format!(
-            "{VOTERS}: node {} is this one, and process.roles makes it no controller; give it a \
-             node.id of its own",
+            "{VOTERS}: node {} is this one, but process.roles does not include controller; give \
+             this node a different node.id",
             settings.node_id
         );
         return Err((VOTERS, message));
     }
     if let Some(listener) = own.first() {
         let message = format!(
-            "listeners: {listener} is for controllers (controller.listener.names), and process.roles \
-             makes this node none; leave it out of listeners"
+            "listeners: {listener} is for controllers (controller.listener.names), but \
+             process.roles does not include controller; remove it from listeners"
         );
         return Err(("listeners", message));
     }
     Ok(())
 }
 
-/// Whether this node can log in at the controllers' listener, where that is asked for.
+/// Checks that this node can authenticate to the controller listener, if that uses SASL.
 pub(crate) fn check_login(
     settings: &Settings,
     members: &Members,
@@ -126,15 +126,17 @@ pub(crate) fn check_login(
     let of_plain = format!("listener.name.{}.plain.sasl.jaas.config", name.to_ascii_lowercase());
     if members.roles.controller && mechanism.starts_with("SCRAM") {
         let message = format!(
-            "{begin} is for other controllers, too, and the users of SCRAM are in the metadata, which \
-             controllers have only when they have reached each other; set it to PLAIN, and {of_plain}"
+            "{begin} is also used between controllers, but SCRAM credentials are in the \
+             metadata, which controllers have only after they have connected to each other; set \
+             it to PLAIN, and {of_plain}"
         );
         return Err((MECHANISM, message));
     }
     if own.login.is_none() {
         let message = format!(
-            "{begin} wants a login, and there is none; set it to PLAIN, and {of_plain} to {} required \
-             username=\"…\" password=\"…\" with user_NAME=\"…\" for each node that logs in here;",
+            "{begin} requires authentication, but no credentials are configured; set it to \
+             PLAIN, and {of_plain} to {} required username=\"…\" password=\"…\" with \
+             user_NAME=\"…\" for each node that logs in here;",
             client::module_of(MechanismKind::Plain)
         );
         return Err((MECHANISM, message));
@@ -142,7 +144,7 @@ pub(crate) fn check_login(
     Ok(())
 }
 
-/// Whether a controller is told of no other than itself.
+/// Whether the configuration names no controller other than this node.
 fn is_only(settings: &Settings, own: &[Listener], machine: &HostName, members: &Members) -> bool {
     match &members.voters[..] {
         [] => members.servers.iter().all(|server| is_own(settings, own, machine, server)),
@@ -150,7 +152,7 @@ fn is_only(settings: &Settings, own: &[Listener], machine: &HostName, members: &
     }
 }
 
-/// Whether controllers can find each other, and each has one vote.
+/// Checks that the controllers can find each other and that each has one vote.
 fn check_controller(settings: &Settings, own: &[Listener], members: &Members) -> Result<(), Fault> {
     let (id, voters) = (settings.node_id, &members.voters);
     for (index, voter) in voters.iter().enumerate() {
@@ -159,7 +161,8 @@ fn check_controller(settings: &Settings, own: &[Listener], members: &Members) ->
             before.iter().find(|it| it.id == voter.id || it.address == voter.address)
         {
             let message = format!(
-                "{VOTERS}: {}@{} and {}@{} are one; give every controller an id and an address of its own",
+                "{VOTERS}: {}@{} and {}@{} are one controller listed twice; give every \
+                 controller its own id and address",
                 twice.id, twice.address, voter.id, voter.address
             );
             return Err((VOTERS, message));
@@ -184,14 +187,14 @@ fn check_controller(settings: &Settings, own: &[Listener], members: &Members) ->
     Ok(())
 }
 
-/// Whether a controller of this node listens there. Names are not resolved.
+/// Whether this address is this node's own controller listener. Host names are not resolved.
 fn is_own(
     settings: &Settings,
     own: &[Listener],
     machine: &HostName,
     HostPort { host, port }: &HostPort,
 ) -> bool {
-    // `--listen` leaves no controller listener, whose port could be compared.
+    // With `--listen` there is no controller listener, so there is no port to compare.
     let port_is_own = own.is_empty() || own.iter().any(|listener| listener.port == *port);
     let is_loopback = host.eq_ignore_ascii_case("localhost")
         || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());

@@ -1,21 +1,23 @@
-//! What messages may quote of a setting.
+//! Decides which parts of a setting may appear in messages.
 //!
-//! A slip moves a password to where none is expected: into the key if the `=` is missing, into the
-//! previous value after a stray backslash, into the next key after a missing one. So messages do not
-//! format a line themselves but use these functions, and [`setting`] shows the values of known,
-//! public keys only. Errors about JAAS lines and providers have types that cannot hold input at all.
+//! A typo can move a password to an unexpected place: into the key if the `=` is missing, into the
+//! previous value after a stray backslash, or into the next key after a missing backslash. So
+//! messages format settings only through these functions, and [`setting`] shows only the values of
+//! known, non-secret keys. Errors about JAAS lines and providers have types that cannot hold input
+//! at all.
 
 use crate::keys::{self, foreign};
 use crate::table::Kind;
 
-/// Stands in a message for text that is left out.
+/// The placeholder for redacted text in a message.
 pub const HIDDEN: &str = "[hidden]";
 
-/// Stands for the key of a line that may be the rest of a secret.
+/// Replaces the key of a line that may be the continuation of a secret.
 pub const AFTER_SECRET: &str =
     "this line (not shown, because it may continue the secret above it without a backslash)";
 
-/// A key, or other text that should hold no secret, up to the first name of a secret in it.
+/// Hides everything after the first secret key name in a text that should contain no secret, such
+/// as a key.
 #[must_use]
 pub fn redact(text: &str) -> String {
     match end_of_name(text) {
@@ -31,30 +33,31 @@ pub(crate) fn setting(key: &str, value: &str) -> String {
     format!("{} = {value}", redact(key))
 }
 
-/// Whether the key is that of a secret, or holds the name of one.
+/// Whether the key is or contains the name of a secret key.
 pub(crate) fn is_named_in(key: &str) -> bool {
     end_of_name(key).is_some()
 }
 
-/// Whether the key is one of a broker's, so that its line is not the rest of another.
+/// Whether this is a known broker key, so that its line cannot be the continuation of another line.
 pub(crate) fn is_known(key: &str) -> bool {
     kind(key).is_some()
 }
 
-/// Whether the value of a public key has taken in the line of a secret. Such a value would be
-/// logged and sent to clients.
+/// Whether the value of a non-secret key has absorbed the following line with a secret. Such a
+/// value would be logged and sent to clients.
 pub(crate) fn is_swallowed(key: &str, value: &str) -> bool {
     !is_named_in(without_listener(key)) && outside_references(value).any(sets_secret)
 }
 
-/// The parts of a value around its `${…}` references, in which a colon ends a path.
+/// The parts of a value outside its `${…}` references. Inside a reference a colon ends a path, and
+/// does not assign a value.
 fn outside_references(value: &str) -> impl Iterator<Item = &str> {
     let mut parts = value.split("${");
     let first = parts.next();
     first.into_iter().chain(parts.map(|part| part.split_once('}').map_or(part, |(_, after)| after)))
 }
 
-/// The key behind `listener.name.<name>.`, or all of it.
+/// The key without its `listener.name.<name>.` prefix, if it has one.
 pub(crate) fn without_listener(key: &str) -> &str {
     let split = key.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.'));
     split.map_or(key, |(_, key)| key)
@@ -63,7 +66,8 @@ pub(crate) fn without_listener(key: &str) -> &str {
 fn sets_secret(text: &str) -> bool {
     NAMES.iter().flat_map(|name| text.match_indices(*name)).any(|(at, name)| {
         let rest = &text[at + name.len()..];
-        // A blank separates too, but also follows the plain word in a name such as `CN=password reset`.
+        // A blank also separates key and value, but not after a plain word as in `CN=password
+        // reset`.
         let is_key = name.contains('.') || text[..at].ends_with('.');
         rest.trim_start().starts_with(['=', ':']) || is_key && rest.starts_with(char::is_whitespace)
     })
@@ -78,7 +82,7 @@ fn end_of_name(text: &str) -> Option<usize> {
     NAMES.iter().filter_map(|name| Some(text.find(name)? + name.len())).min()
 }
 
-/// How the keys of secrets end, those of brokers and those of clients.
+/// The suffixes of secret keys, for both brokers and clients.
 const NAMES: [&str; 11] = [
     "password",
     "passphrase",

@@ -9,20 +9,20 @@ use crate::logins::Secret;
 use crate::table::Key;
 use crate::tls::{StoreAt, Tls};
 
-/// Everything of a node that names a store.
+/// All settings of a node that refer to a key store or trust store.
 #[derive(Clone, Debug)]
 pub(crate) struct Stores {
-    /// By listener, of those with TLS.
+    /// The TLS settings by listener name, for listeners with TLS.
     pub(crate) listeners: BTreeMap<String, Tls>,
-    /// The listener that other brokers are reached by, and how.
+    /// The name of the inter-broker listener, and the security settings for connecting to it.
     pub(crate) to_brokers: (String, ClientSecurity),
-    /// The same for controllers.
+    /// The name of the controller listener, and the security settings for connecting to it.
     pub(crate) to_controllers: (String, ClientSecurity),
-    /// The dynamic keys in force, by their full names.
+    /// The dynamic store keys in effect, by their full names.
     pub(crate) dynamic: BTreeMap<String, (&'static Key, Secret)>,
 }
 
-/// The listener, in upper case, and the row of a dynamic key of a store.
+/// Splits a dynamic store key into the listener's name, in upper case, and the key's table row.
 pub(crate) fn key(name: &str) -> Option<(String, &'static Key)> {
     let (listener, key) = name.strip_prefix("listener.name.")?.split_once('.')?;
     let row = keys::broker_key(key).filter(|_| KEYS.contains(&key))?;
@@ -36,10 +36,11 @@ pub fn listener_of_store(name: &str) -> Option<String> {
 }
 
 impl Stores {
-    /// The stores under the dynamic keys of this broker. Passwords among them come from a Kafka cluster.
+    /// Returns the stores with this broker's dynamic configs applied. Dynamic passwords can only
+    /// come from a migrated Kafka cluster.
     pub(crate) fn with_dynamic(&self, entries: &BTreeMap<String, String>) -> Self {
         let mut stores = self.clone();
-        // By name a store's location comes before its password.
+        // The entries are sorted by name, so a store's location is applied before its password.
         for (name, text) in entries {
             let Some((listener, row)) = key(name) else { continue };
             stores.dynamic.insert(name.clone(), (row, text.clone().into()));
@@ -73,7 +74,7 @@ fn set(
             *store = Some(StoreAt::File { path: text.into(), password: None })
         }
         (Some("password"), Some(StoreAt::File { password, .. })) => *password = secret,
-        // A store's type is told by its content.
+        // A store's type is detected from its content.
         _ => {}
     }
 }

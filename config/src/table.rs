@@ -1,4 +1,4 @@
-//! What a row of the key table says, and the words rows are written with.
+//! The type of a row in the key table, and the builder methods that rows are written with.
 //!
 //! A row is a chain of `const` calls on [`Key`]; the macro in [`crate::keys`] writes the chain.
 
@@ -7,7 +7,7 @@ use std::fmt;
 use crate::error::Problem;
 use crate::value::{self, Value};
 
-/// One key: everything that is known about it.
+/// The definition of one config key.
 #[derive(Clone, Copy, Debug)]
 pub struct Key {
     /// Kafka's name, or Odradek's own under `cores.` and `odradek.`.
@@ -16,9 +16,9 @@ pub struct Key {
     pub group: &'static str,
     /// Type that DescribeConfigs reports.
     pub kind: Kind,
-    /// What a number counts.
+    /// The unit of a numeric value.
     pub unit: Unit,
-    /// The value where nothing sets one.
+    /// The value if the key is not set.
     pub default: DefaultValue,
     /// Who may set the key, and when.
     pub scope: Scope,
@@ -27,11 +27,12 @@ pub struct Key {
     /// Broker keys that give a topic key (or a broker key of a coarser unit) its value, in order
     /// of precedence.
     pub synonyms: &'static [Synonym],
-    /// Kafka's broker key that gives the default and that Odradek does not have; shown as a synonym.
+    /// The Kafka broker key that provides the default but that Odradek does not have. It is
+    /// reported as a synonym.
     pub stands_for: Option<&'static str>,
     /// What the key does; ends with a period.
     pub doc: &'static str,
-    /// What the example file shows where there is no default.
+    /// The value that the example file shows if there is no default.
     pub example: &'static str,
     pub(crate) check: Check,
 }
@@ -57,7 +58,7 @@ pub enum Kind {
     Password,
 }
 
-/// What a number counts, for people who read the reference page.
+/// The unit of a numeric value, shown in the reference page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unit {
     /// A plain number or no number at all.
@@ -68,12 +69,12 @@ pub enum Unit {
     Bytes,
 }
 
-/// The value of a key that nothing sets.
+/// The value of a key that is not set.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum DefaultValue {
     /// No value; DescribeConfigs shows null.
     Null,
-    /// A truth value.
+    /// A boolean.
     Bool(bool),
     /// A whole number of any width.
     Int(i64),
@@ -88,9 +89,9 @@ pub enum DefaultValue {
 pub enum Scope {
     /// In the file or on the command line, read once at start.
     Fixed,
-    /// Also while running, for one broker.
+    /// Also dynamically, per broker.
     PerBroker,
-    /// Also while running, for all brokers or for one.
+    /// Also dynamically, cluster-wide or per broker.
     ClusterWide,
     /// On a topic.
     Topic,
@@ -107,7 +108,7 @@ pub enum Standing {
     Honoured,
     /// Kafka has the key; here it changes nothing, for the reason given. Accepted and logged.
     Inert(&'static str),
-    /// Any value but the default is refused by name.
+    /// Only the default is accepted. Any other value is rejected with the given reason.
     DefaultOnly(&'static str),
 }
 
@@ -128,7 +129,7 @@ pub(crate) enum Check {
         min: i64,
         max: i64,
     },
-    /// Negative (no limit) or positive; zero is refused with the text given.
+    /// Negative (no limit) or positive. Zero is rejected with the given text.
     NotZero(&'static str),
     /// Kafka's levels of gzip: 1 to 9, or -1 for the codec's own default.
     RangeOr {
@@ -137,7 +138,8 @@ pub(crate) enum Check {
         or: i64,
     },
     OneOf(&'static [&'static str]),
-    /// Returns why the value is refused.
+    /// A custom check that returns why a value is rejected, and a description of the allowed
+    /// values.
     With(fn(&Value) -> Result<(), Problem>, &'static str),
 }
 
@@ -181,7 +183,7 @@ impl Key {
         self
     }
 
-    /// May change while running, for all brokers or one.
+    /// Can be updated dynamically, cluster-wide or per broker.
     pub(crate) const fn dynamic(mut self) -> Self {
         self.scope = Scope::ClusterWide;
         self
@@ -231,12 +233,12 @@ impl Key {
         self
     }
 
-    /// Of a share group, where Kafka has this key of a broker for the default.
+    /// Marks a share group key. `default` is the Kafka broker key that provides its default.
     pub(crate) const fn of_share_group(self, default: &'static str) -> Self {
         self.of_group().stands_for(default).inert("share groups are not built yet")
     }
 
-    /// Of a streams group, likewise.
+    /// Marks a streams group key. `default` is the Kafka broker key that provides its default.
     pub(crate) const fn of_streams_group(self, default: &'static str) -> Self {
         self.of_group().stands_for(default).inert("streams groups are not built yet")
     }
@@ -273,7 +275,7 @@ impl Key {
         self.scope == Scope::Fixed
     }
 
-    /// The value where nothing sets one.
+    /// The value if the key is not set.
     #[must_use]
     pub fn default_value(&self) -> Value {
         match self.default {
@@ -287,25 +289,25 @@ impl Key {
         }
     }
 
-    /// Turns text into a value of this key's type and checks its range, in Kafka's words.
+    /// Parses text as this key's type and checks its range. Errors have Kafka's wording.
     ///
-    /// Values whose feature is not built yet pass here: a cluster's metadata may hold them, and
-    /// reading them as something else could lose data. [`Key::supports`] is asked when a user sets
-    /// one.
+    /// Values whose feature is not built yet are accepted here, because a cluster's metadata may
+    /// hold them and reading them as something else could lose data. [`Key::supports`] rejects them
+    /// when a user sets one.
     pub fn parse(&self, text: &str) -> Result<Value, Problem> {
         let value = value::parse(self.kind, text)?;
         self.check.test(&value)?;
         Ok(value)
     }
 
-    /// Whether the (valid) value has the effect here that it has in Kafka; if not, which feature is
-    /// missing.
+    /// Checks that a valid value has the same effect here as in Kafka. The error names the missing
+    /// feature.
     pub fn supports(&self, value: &Value) -> Result<(), &'static str> {
         match self.standing {
             Standing::Honoured | Standing::Inert(_) => Ok(()),
             Standing::DefaultOnly(why) => {
                 let same = match (value, self.default_value()) {
-                    // Roles, for one, have no order.
+                    // Ignore the order of a list: roles, for example, are unordered.
                     (Value::List(parts), Value::List(default)) => {
                         parts.len() == default.len() && parts.iter().all(|it| default.contains(it))
                     }
@@ -316,7 +318,7 @@ impl Key {
         }
     }
 
-    /// What may be set, in words: `at least 1`, `one of a, b`, `true or false`.
+    /// Describes the allowed values, such as `at least 1`, `one of a, b` or `true or false`.
     #[must_use]
     pub fn allowed(&self) -> String {
         match self.check {
@@ -383,7 +385,7 @@ impl Kind {
         Self::Password,
     ];
 
-    /// `ConfigDef.Type` as the protocol's DescribeConfigs response numbers it.
+    /// The id of the `ConfigDef.Type` in a DescribeConfigs response.
     #[must_use]
     pub fn id(self) -> i8 {
         match self {
@@ -432,7 +434,7 @@ impl Synonym {
         Self { name, scale: 1 }
     }
 
-    /// A broker key whose value counts `scale` of the key's own units.
+    /// A broker key in a coarser unit. Its value is multiplied by `scale`.
     pub(crate) const fn scaled(name: &'static str, scale: i64) -> Self {
         Self { name, scale }
     }

@@ -1,14 +1,15 @@
-//! Text files as people's programs save them: with or without a byte order mark, in UTF-16 by some.
+//! Decodes text files as editors save them: with or without a byte order mark, and sometimes in
+//! UTF-16.
 
 /// Why the bytes of a file are not text.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("this is not UTF-8; save the file as UTF-8")]
 pub struct NotText {
-    /// The first line that cannot be read, from 1.
+    /// The first line that cannot be decoded, starting at 1.
     pub line: usize,
 }
 
-/// The text of a file, without its byte order mark. UTF-16 is known by its mark.
+/// Decodes a file and drops its byte order mark. UTF-16 is recognized by its mark.
 pub fn decode(bytes: &[u8]) -> Result<String, NotText> {
     match bytes {
         [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
@@ -21,7 +22,8 @@ pub fn decode(bytes: &[u8]) -> Result<String, NotText> {
     }
 }
 
-/// As [`decode`], but what is not UTF-8 is ISO-8859-1, as in Java's properties files.
+/// Like [`decode`], but falls back to ISO-8859-1 for invalid UTF-8, as Java does for properties
+/// files.
 #[must_use]
 pub fn decode_or_latin1(bytes: &[u8]) -> String {
     let rest = bytes.strip_prefix(UTF8_MARK).unwrap_or(bytes);
@@ -37,7 +39,7 @@ fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, NotText> {
     if rest.is_empty() { Ok(text) } else { Err(at(text.as_bytes())) }
 }
 
-/// The line that comes after what could be read.
+/// The error for the line on which decoding stopped. `read` is the part that was decoded.
 fn at(read: &[u8]) -> NotText {
     NotText { line: 1 + read.iter().filter(|byte| **byte == b'\n').count() }
 }
@@ -60,7 +62,7 @@ mod tests {
         assert_eq!(decode(b"a\nf\xfcr"), Err(NotText { line: 2 }));
         assert_eq!(decode(b"\xff\xfea\0\n\0b"), Err(NotText { line: 2 }));
         assert_eq!(decode_or_latin1(b"f\xfcr"), "f\u{fc}r");
-        // Some editor has put the mark before what another one had saved.
+        // An editor has added a UTF-8 byte order mark to a file that was saved as ISO-8859-1.
         assert_eq!(decode_or_latin1(b"\xef\xbb\xbff\xfcr"), "f\u{fc}r");
         assert_eq!(decode_or_latin1("f\u{fc}r".as_bytes()), "f\u{fc}r");
     }

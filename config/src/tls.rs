@@ -1,5 +1,5 @@
-//! How each listener with TLS is secured: Kafka's keys that begin with `ssl.`, which can also be set for
-//! one listener, as `listener.name.<listener>.ssl.keystore.location`.
+//! The TLS settings of each listener: Kafka's keys that begin with `ssl.`. They can also be set for
+//! one listener, as in `listener.name.<listener>.ssl.keystore.location`.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -19,7 +19,7 @@ pub struct Tls {
     pub identity: StoreAt,
     /// The key's password, if it has one of its own.
     pub key_password: Option<Secret>,
-    /// Whose certificates are believed in clients.
+    /// The trust store for client certificates.
     pub trusted: Option<StoreAt>,
     /// `ssl.client.auth`: none, requested or required.
     pub client_auth: String,
@@ -34,25 +34,25 @@ pub struct Tls {
 /// Where a key or trust store is.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StoreAt {
-    /// In a file of any kind.
+    /// In a PEM, PKCS12 or JKS file.
     File {
-        /// As configured.
+        /// The path as configured.
         path: PathBuf,
-        /// The store's.
+        /// The store's password.
         password: Option<Secret>,
     },
     /// In the configuration itself, as PEM.
     Inline(Secret),
 }
 
-/// What is set for one listener.
+/// Looks up the TLS keys for one listener.
 struct Reader<'a> {
     listener: &'a Listener,
     of_listeners: &'a OfListeners,
     layers: &'a Layers,
 }
 
-/// TLS on those of the listeners that have it, by their names.
+/// Reads the TLS settings of all listeners that use TLS, by listener name.
 pub(crate) fn read_all(
     listeners: &[Listener],
     of_listeners: &OfListeners,
@@ -66,7 +66,7 @@ pub(crate) fn read_all(
     Ok(secured)
 }
 
-/// TLS on this listener; none if it has none.
+/// Reads a listener's TLS settings, or `None` if it has no TLS.
 fn read(
     listener: &Listener,
     of_listeners: &OfListeners,
@@ -85,18 +85,20 @@ fn read(
         ))
     })?;
     let trusted = reader.trusted();
-    // As in Kafka: with SASL the key counts only where it is set for the listener.
+    // As in Kafka, `ssl.client.auth` applies to a SASL listener only if it is set for that
+    // listener.
     let client_auth = match listener.security {
         ListenerSecurity::SaslSsl => reader.own("ssl.client.auth"),
-        // Scrapers and probes are no Kafka clients, and seldom have certificates.
+        // Scrapers and probes are not Kafka clients, and seldom have certificates.
         _ if name == ADMIN_LISTENER => reader.own("ssl.client.auth"),
         _ => reader.text("ssl.client.auth"),
     };
     let client_auth = client_auth.unwrap_or_else(|| "none".to_owned()).to_ascii_lowercase();
     if client_auth != "none" && trusted.is_none() {
         return Err(fail(format!(
-            "the listener {name} asks clients for certificates (ssl.client.auth = {client_auth}), but \
-             believes none: set ssl.truststore.location to the CA that signs them"
+            "the listener {name} asks clients for certificates (ssl.client.auth = \
+             {client_auth}), but has no trust store: set ssl.truststore.location to the CA that \
+             signs them"
         )));
     }
     Ok(Some(Tls {
@@ -116,7 +118,7 @@ pub(crate) fn admin_listener() -> Listener {
     Listener { name, host, port: 0, security: ListenerSecurity::Ssl }
 }
 
-/// How this node reaches others by their listener of that name.
+/// The security settings that this node uses to connect to the same listener on other nodes.
 pub(crate) fn outgoing(
     listener: &Listener,
     mechanism: &str,
@@ -148,7 +150,7 @@ impl Reader<'_> {
         self.store(&TRUSTSTORE, self.text(TRUSTSTORE.inline))
     }
 
-    /// Set to nothing, names are not checked.
+    /// Whether host names are verified. An empty algorithm disables the check.
     fn checks_names(&self) -> bool {
         let own = self.of_listeners.find(&self.listener.name, "", NAMES);
         let own = own.map(|(text, _)| text.reveal().to_owned());
@@ -157,7 +159,7 @@ impl Reader<'_> {
         algorithm.is_none_or(|algorithm| !algorithm.trim().is_empty())
     }
 
-    /// Set for this listener.
+    /// The value of a key that is set specifically for this listener.
     fn own(&self, key: &'static str) -> Option<String> {
         let found = self.of_listeners.find(&self.listener.name, "", key);
         found.map(|(text, _)| text.reveal().to_owned()).filter(|text| !text.is_empty())
@@ -177,7 +179,8 @@ impl Reader<'_> {
         }
     }
 
-    /// What is set for the listener comes before what is set for all, and then a file before PEM text.
+    /// Finds a store. A per-listener setting wins over a broker-wide one, and at the same level a
+    /// file wins over inline PEM.
     fn store(&self, keys: &StoreKeys, inline: Option<String>) -> Option<StoreAt> {
         let is_inline = self.own(keys.inline).is_some() && self.own(keys.location).is_none();
         let file = self.text(keys.location).filter(|_| !is_inline).map(|path| StoreAt::File {
@@ -188,7 +191,8 @@ impl Reader<'_> {
     }
 }
 
-/// The keys with PEM text that this listener ignores for a file that is no more specific, with the reason.
+/// The inline PEM keys that this listener ignores because a file is set at the same level, each
+/// with the reason.
 pub(crate) fn overridden(
     listener: &Listener,
     of_listeners: &OfListeners,

@@ -1,4 +1,4 @@
-//! A topic's configuration: its own overrides over the broker's defaults.
+//! A topic's configuration: its own overrides on top of the broker's defaults.
 
 use std::collections::BTreeMap;
 
@@ -9,11 +9,11 @@ use crate::table::{Key, Standing};
 use crate::value::Value;
 
 impl TopicConfig {
-    /// The configuration in force for a topic with these overrides.
+    /// The effective configuration of a topic with these overrides.
     ///
-    /// An override that cannot be read counts as not set ([`TopicConfig::unreadable`] tells); one
-    /// that is valid but not built yet is kept, so that a topic taken over from Kafka is not
-    /// mistaken for another kind of one.
+    /// An override that cannot be parsed counts as not set, and [`TopicConfig::unreadable`] lists
+    /// it. A valid override whose feature is not built yet is kept, so that a topic migrated from
+    /// Kafka is not mistaken for a different kind of topic.
     #[must_use]
     pub fn effective(config: &Config, overrides: &BTreeMap<String, String>) -> Self {
         let mut defaults = config.topic_defaults().iter();
@@ -23,7 +23,7 @@ impl TopicConfig {
         })
     }
 
-    /// The overrides that [`TopicConfig::effective`] passes over, and why; to be logged.
+    /// The errors for the overrides that [`TopicConfig::effective`] ignores, for logging.
     #[must_use]
     pub fn unreadable(overrides: &BTreeMap<String, String>) -> Vec<ConfigError> {
         let errors = overrides
@@ -34,7 +34,7 @@ impl TopicConfig {
 }
 
 impl Default for TopicConfig {
-    /// Nothing set, on a broker with nothing set.
+    /// The configuration when neither the topic nor the broker sets any key.
     fn default() -> Self {
         Self::read(Key::default_value)
     }
@@ -48,19 +48,19 @@ pub fn validate_topic_overrides(
     validate_topic_change(config, &BTreeMap::new(), overrides)
 }
 
-/// Checks the overrides of a topic that the broker creates for itself. It may set what users cannot
-/// set yet: it knows what becomes of it.
+/// Validates the overrides of an internal topic. The broker may set values that users cannot set
+/// yet, because it knows their effect.
 pub fn validate_internal_overrides(
     overrides: &BTreeMap<String, String>,
 ) -> Result<(), ConfigError> {
     overrides.iter().try_for_each(|(name, text)| node::parse(find(name)?, text).map(drop))
 }
 
-/// Checks a change of a topic's overrides, from all that was set to all that will be, on brokers with
-/// this configuration.
+/// Validates a change of a topic's overrides on brokers with this configuration. `before` and
+/// `after` are the complete sets.
 ///
-/// Only keys whose value changes are looked at: what a Kafka cluster once accepted must not stand
-/// in the way.
+/// Only changed keys are validated, so that a value that a Kafka cluster once accepted does not
+/// block other changes.
 pub fn validate_topic_change(
     config: &Config,
     before: &BTreeMap<String, String>,
@@ -91,7 +91,7 @@ pub fn validate_topic_change(
     Ok(())
 }
 
-/// The overrides that change nothing here, and why; to be logged when they are set.
+/// The overrides that have no effect here, with the reasons. They are logged when they are set.
 pub fn inert_topic_overrides(
     overrides: &BTreeMap<String, String>,
 ) -> impl Iterator<Item = (&'static Key, &'static str)> + '_ {
@@ -111,7 +111,7 @@ const TIERED: &str = "remote.storage.enable cannot be switched off here, since t
     built yet: the topic's records in remote storage would be lost. Switch it off in Apache Kafka, or \
     delete the topic.";
 
-/// The value that the topic itself sets, if it can be read.
+/// The override set on the topic itself, if it can be parsed.
 pub(crate) fn set(key: &Key, overrides: &BTreeMap<String, String>) -> Option<Value> {
     key.parse(overrides.get(key.name)?).ok()
 }

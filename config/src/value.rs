@@ -1,4 +1,4 @@
-//! Values: from text as Kafka reads it, to text as Kafka shows it, and into Rust's types.
+//! Config values: parsed and formatted as Kafka does, and converted to Rust types.
 
 use std::fmt;
 
@@ -10,7 +10,7 @@ use crate::table::Kind;
 pub enum Value {
     /// No value.
     Null,
-    /// A truth value.
+    /// A boolean.
     Bool(bool),
     /// A whole number (INT or LONG).
     Int(i64),
@@ -18,12 +18,12 @@ pub enum Value {
     Double(f64),
     /// Text, also a password.
     Text(String),
-    /// The trimmed parts of a comma-separated list, each once.
+    /// The trimmed elements of a comma-separated list, without duplicates.
     List(Vec<String>),
 }
 
 impl Value {
-    /// The whole number; 0 of anything else.
+    /// The integer value, or 0 for any other variant.
     pub(crate) fn number(&self) -> i64 {
         match self {
             Self::Int(n) => *n,
@@ -56,8 +56,8 @@ impl fmt::Display for Value {
             Self::Null => f.write_str("null"),
             Self::Bool(value) => value.fmt(f),
             Self::Int(value) => value.fmt(f),
-            // Debug, because Java writes 1.0 where Rust's Display writes 1.
-            // As Java writes it.
+            // Format as Java does. `Debug` is used because Java writes 1.0 where `Display` writes
+            // 1.
             Self::Double(value) => f.write_str(&format!("{value:?}").replace('e', "E")),
             Self::Text(text) => f.write_str(text),
             Self::List(parts) => f.write_str(&parts.join(",")),
@@ -97,7 +97,7 @@ pub(crate) fn parse(kind: Kind, text: &str) -> Result<Value, Problem> {
     }
 }
 
-/// How a column of the key table looks in Rust: reads a value that passed the row's check.
+/// Converts a validated value to the Rust type of its column in the key table.
 pub(crate) trait Typed {
     type Out;
     fn read(value: &Value) -> Self::Out;
@@ -153,7 +153,7 @@ columns! {
     Long: Value::Int(n) => *n, otherwise 0;
     /// DOUBLE.
     Double: Value::Double(n) => *n, otherwise 0.0;
-    /// INT that counts.
+    /// INT that is never negative.
     Count: Value::Int(n) => u32::try_from((*n).max(0)).unwrap_or(u32::MAX), otherwise 0;
     /// SHORT.
     Short: Value::Int(n) => i16::try_from(*n).unwrap_or(i16::MAX), otherwise 0;
@@ -177,11 +177,12 @@ columns! {
     List: Value::List(parts) => parts.clone(), otherwise Vec::new();
 }
 
-/// A negative number is 0; rows whose negative values mean something say so by their column.
+/// Clamps a negative number to 0. Keys whose negative values have a meaning use a different column
+/// type.
 fn unsigned(n: i64) -> u64 {
     u64::try_from(n).unwrap_or(0)
 }
-/// The entries of `IP:COUNT,…`; `None` for each one of another form.
+/// Parses the entries of `IP:COUNT,…`, yielding `None` for each malformed entry.
 pub(crate) fn address_counts(text: &str) -> impl Iterator<Item = Option<(std::net::IpAddr, u32)>> {
     text.split(',').filter(|entry| !entry.trim().is_empty()).map(|entry| {
         let (ip, count) = entry.rsplit_once(':')?;

@@ -1,7 +1,7 @@
-// Included by the build script of each package whose programs, tests or benchmarks run the engine: cargo
-// hands link arguments to no other package than the one that asks for them.
+// Included by the build script of each package whose programs, tests or benchmarks run the engine,
+// because cargo passes link arguments only to the package that emits them.
 
-/// Has the linker lead what glommio asks of the kernel through `engine/ring`.
+/// Makes the linker redirect glommio's kernel calls through `engine/ring`.
 ///
 /// With `ODRADEK_PLAIN_GLOMMIO=1` in the build's environment, nothing is redirected.
 fn link_ring() {

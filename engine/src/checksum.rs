@@ -1,8 +1,8 @@
-//! Checksums: CRC-32C, as Kafka's formats have it, and what follows from one without reading the bytes
-//! again.
+//! CRC-32C, as used in Kafka's formats, and arithmetic that combines checksums without rereading
+//! the bytes.
 //!
-//! Blocks of segment files are summed with the same code as batches, at the price that damage within one
-//! block that escapes one of the two, as one in four thousand million does, escapes the other as well.
+//! Blocks of segment files use the same CRC as batches. The price: damage within one block that
+//! escapes one of the two checksums (one case in four billion) escapes the other too.
 
 use crc_fast::{CrcAlgorithm, Digest};
 use smallvec::SmallVec;
@@ -14,20 +14,22 @@ pub fn crc32c(bytes: &[u8]) -> u32 {
     crc_fast::crc32_iscsi(bytes)
 }
 
-/// Continues `seed`, the CRC-32C of the bytes before, over `bytes`; 0 starts anew.
+/// Extends `seed`, the CRC-32C of the preceding bytes, over `bytes`. A seed of 0 starts a new
+/// checksum.
 #[inline]
 #[must_use]
 pub fn crc32c_append(seed: u32, bytes: &[u8]) -> u32 {
     let mut digest = Digest::new_with_init_state(CrcAlgorithm::Crc32Iscsi, u64::from(!seed));
     digest.update(bytes);
-    // A checksum of 32 bits.
+    // The digest returns a `u64`, but the CRC has only 32 bits.
     digest.finalize() as u32
 }
 
-/// What a run of bytes of a known length does to the checksum of whatever stands before it.
+/// The effect that appending a known number of bytes has on the checksum of the bytes before them.
 ///
-/// Lets a changed header take a new checksum without reading its payload again: making one for up to 16 KiB
-/// and using one cost a few tens of nanoseconds each, making one for more some hundred.
+/// With it, a changed header gets a new checksum without rereading its payload. Creating one for up
+/// to 16 KiB, or using one, takes a few tens of nanoseconds; creating one for more takes some
+/// hundred.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Behind {
     /// x^(8 · length) modulo the polynomial, bits reflected.
@@ -64,11 +66,11 @@ impl Behind {
     }
 }
 
-/// The CRC-32C of a run of bytes as it went on: at the run's start, at each border between blocks of its
-/// file, and at its end.
+/// The running CRC-32C of a run of bytes: its value at the start, at each block boundary of the
+/// file, and at the end.
 ///
-/// Two checksums and [`Behind`] give the checksum of the bytes between them, so blocks are summed
-/// without reading bytes that were just checked.
+/// Two of these values and [`Behind`] give the checksum of the bytes between them. So block
+/// checksums are computed without rereading bytes that were just verified.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CrcTrail {
     /// Where in the file the run begins.
@@ -77,7 +79,7 @@ pub struct CrcTrail {
 }
 
 impl CrcTrail {
-    /// Continues `seed` over `bytes`, which are to lie at `position` of their file.
+    /// Extends `seed` over `bytes`, which will be stored at `position` of their file.
     #[must_use]
     pub fn follow(seed: u32, mut bytes: &[u8], position: u64) -> Self {
         let (mut crc, before) = (seed, (position % BLOCK_BYTES) as usize);
@@ -100,7 +102,7 @@ impl CrcTrail {
         self.sums[self.sums.len() - 1]
     }
 
-    /// The checksum of the run without the bytes before it; `behind` belongs to the run's length.
+    /// The checksum of the run without the bytes before it. `behind` must be for the run's length.
     #[must_use]
     pub fn alone(&self, behind: Behind) -> u32 {
         behind.combine(self.sums[0], self.end())
@@ -112,13 +114,13 @@ impl CrcTrail {
         self.position
     }
 
-    /// The checksums before and behind the run's part of each block.
+    /// For each block, the running checksum before and after the run's part of it.
     pub fn steps(&self) -> impl Iterator<Item = (u32, u32)> {
         self.sums.windows(2).map(|pair| (pair[0], pair[1]))
     }
 }
 
-/// Bytes of a segment file that have a checksum of their own beside it.
+/// The size of the blocks of a segment file that each have their own checksum in the sidecar.
 pub const BLOCK_BYTES: u64 = 16 * 1024;
 
 /// `a · b` modulo the polynomial of CRC-32C; bit 31 is x⁰.
@@ -134,7 +136,7 @@ const fn multiply(a: u32, mut b: u32) -> u32 {
     product
 }
 
-/// What lengths of `step` bytes, and of its multiples, do.
+/// The [`Behind`] powers for the first `N` multiples of `step` bytes.
 const fn powers_of<const N: usize>(step: usize) -> [u32; N] {
     let (mut powers, mut at) = ([X_TO_0; N], 0);
     while at < N {
@@ -144,9 +146,9 @@ const fn powers_of<const N: usize>(step: usize) -> [u32; N] {
     powers
 }
 
-/// Of 0 to 127 bytes.
+/// The powers for lengths of 0 to 127 bytes.
 static LOW: [u32; 128] = powers_of(1);
-/// Of multiples of 128 bytes, through 16 KiB.
+/// The powers for multiples of 128 bytes, up to 16 KiB.
 static HIGH: [u32; 129] = powers_of(128);
 
 const fn powers() -> [u32; 31] {
@@ -164,7 +166,8 @@ const POLYNOMIAL: u32 = 0x82F6_3B78;
 
 const X_TO_0: u32 = 1 << 31;
 
-/// x^(2^i). The polynomial is x + 1 times one of order 2³¹ − 1, so squaring comes round in 31 steps.
+/// x^(2^i). The polynomial is x + 1 times one of order 2³¹ − 1, so repeated squaring has a period
+/// of 31.
 const X_TO_2_TO: [u32; 31] = powers();
 
 #[cfg(test)]
@@ -173,7 +176,7 @@ mod tests {
 
     #[test]
     fn the_polynomial_is_the_right_one() {
-        // The check value of the code's catalogue entry.
+        // The standard check value of CRC-32C.
         assert_eq!(crc32c(b"123456789"), 0xE306_9283);
         assert_eq!(crc32c_append(crc32c(b"1234"), b"56789"), 0xE306_9283);
     }

@@ -17,34 +17,34 @@ use crate::waiters::Waiters;
 /// Memory that one core's logs may use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EngineLimits {
-    /// Newest chunks of all logs.
+    /// The tail cache: the newest chunks of all logs.
     pub tail_bytes: usize,
-    /// Windows of older data.
+    /// The cold cache: windows of older data.
     pub cold_bytes: usize,
-    /// Appended bytes that the device has not taken yet; more make appends wait.
+    /// Appended bytes that are not written to the device yet. Above this limit appends wait.
     pub dirty_bytes: usize,
-    /// What closed segments hold.
+    /// Limits for the indexes and checksums that closed segments keep in memory.
     pub shelf: ShelfLimits,
-    /// Open files of the segments that are appended to.
+    /// The maximum number of open files of active segments.
     pub open_files: usize,
 }
 
 /// Memory that one core's logs use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EngineMemory {
-    /// Memory for the newest chunks of all logs. Chunks that are not written yet may exceed it.
+    /// The tail cache. Chunks that are not written yet may take it over its limit.
     pub tail_bytes: usize,
-    /// Windows of older data.
+    /// The cold cache: windows of older data.
     pub cold_bytes: usize,
-    /// Appended bytes that the device has not taken yet.
+    /// Appended bytes that are not written to the device yet.
     pub dirty_bytes: usize,
-    /// Closed segments that have something in memory.
+    /// The number of closed segments that keep data in memory.
     pub shelf_segments: usize,
-    /// Indexes and checksums of those.
+    /// The size of their indexes and checksums.
     pub shelf_bytes: usize,
-    /// Open files of the segments that are appended to.
+    /// The number of open files of active segments.
     pub open_files: usize,
-    /// All chunks, by whether the engine holds them or only slices elsewhere do.
+    /// The memory of all chunks, split by whether the engine or only slices hold them.
     pub chunks: PoolUsage,
 }
 
@@ -52,7 +52,7 @@ pub struct EngineMemory {
 pub struct EngineCx {
     /// The core's clock, disk and tasks.
     pub rt: Rt,
-    /// What its logs do.
+    /// The metrics of the core's logs.
     pub metrics: Rc<LogMetrics>,
     pub(crate) chunks: ChunkPool,
     pub(crate) tails: Rc<TailBudget>,
@@ -61,7 +61,7 @@ pub struct EngineCx {
     pub(crate) shelf: Shelf,
     pub(crate) open_files: OpenFiles,
     pub(crate) alarm: Rc<Alarm>,
-    /// For opening compressed batches, one at a time.
+    /// Scratch memory for decompressing batches, one at a time.
     pub(crate) scratch: RefCell<Scratch>,
     producer_limits: Cell<ProducerLimits>,
     next_uid: Cell<u64>,
@@ -69,40 +69,40 @@ pub struct EngineCx {
 }
 
 metrics! {
-    /// What the logs of this core do.
+    /// Metrics of the logs of this core.
     LogMetrics {
         appended_bytes: Counter "Bytes of batches appended",
-        device_writes: Counter "Writes given to the device",
-        device_bytes: Counter "Bytes given to the device, padding included",
+        device_writes: Counter "Writes submitted to the device",
+        device_bytes: Counter "Bytes submitted to the device, including padding",
         syncs: Counter "Syncs of segment files and journals, by themselves or with a write",
-        sync_time: Histogram "From the start of a sync of a segment file to its end",
+        sync_time: Histogram "Duration of a sync of a segment file",
         journal_commits: Counter "Appends that the commit journal made durable",
         reads: Counter "Reads of batches",
         read_bytes: Counter "Bytes of batches read",
         reads_from_disk: Counter "Reads of batches that waited for the disk; the others were served from memory",
         cold_reads: Counter "Windows of older data read from disk",
-        segments_rolled: Counter "Segments begun",
-        roll_time: Histogram "For which a log takes no appends while its next segment is begun",
-        segments_deleted: Counter "Segments that retention let go",
-        cleanings: Counter "Passes of compaction over a log",
+        segments_rolled: Counter "Segments rolled",
+        roll_time: Histogram "Time for which a segment roll blocks appends to its log",
+        segments_deleted: Counter "Segments deleted by retention",
+        cleanings: Counter "Compaction passes over a log",
         cleaner_read_bytes: Counter "Bytes that compaction read",
         cleaner_written_bytes: Counter "Bytes that compaction wrote",
         recovered_bytes: Counter "Bytes read to recover logs",
-        set_aside_bytes: Counter "Bytes that belonged to no whole batch and were set aside",
+        set_aside_bytes: Counter "Bytes that belonged to no intact batch and were set aside",
         committed_truncations: Counter "Truncations of committed records that the leader lacks; the bytes are kept in `*.truncated.aside.odradek` files",
-        damage_found: Counter "Blocks, batches and files on disk that were not what was written",
-        scrubbed_bytes: Counter "Bytes that were read to look for damage",
+        damage_found: Counter "Blocks, batches and files found damaged on disk",
+        scrubbed_bytes: Counter "Bytes that scrubs read to check for damage",
         scrubs: Counter "Completed scrubs, each of one core's logs in one directory",
-        segments_repaired: Counter "Damaged segments that were made whole again",
+        segments_repaired: Counter "Damaged segments that were repaired",
         repaired_bytes: Counter "Bytes that repairs fetched from other replicas",
         files_rebuilt: Counter "Damaged indexes and snapshots that were rebuilt from the records",
         damaged_partitions: Gauge "Replicas with damaged records that are not repaired yet",
-        disk_full: Counter "Appends refused because the disk was full",
+        disk_full: Counter "Appends rejected because the disk was full",
         logs_failed: Counter "Logs that stopped after a failed write or sync",
     }
 }
 
-/// Appended bytes of all logs that only memory holds.
+/// Counts the appended bytes of all logs that are not written to the device yet.
 pub(crate) struct Dirty {
     bytes: Cell<u64>,
     bytes_max: u64,
@@ -122,7 +122,7 @@ impl Default for EngineLimits {
 }
 
 impl EngineCx {
-    /// The engine of `rt`'s core.
+    /// Creates the engine for the core that `rt` runs on.
     #[must_use]
     pub fn new(rt: Rt, limits: EngineLimits) -> Rc<Self> {
         Rc::new(Self {
@@ -146,7 +146,7 @@ impl EngineCx {
         })
     }
 
-    /// How many appends the disks have rejected so far, for lack of room or by an error.
+    /// How many appends have failed so far because a disk was full or returned an error.
     #[must_use]
     pub fn rejected_appends(&self) -> u64 {
         self.rejected_appends.get()
@@ -171,18 +171,19 @@ impl EngineCx {
         }
     }
 
-    /// Waits until damage is found or suspected in a log of this core, if none was since the last wait.
+    /// Waits until damage is found or suspected in a log of this core. Returns at once if that has
+    /// happened since the last wait.
     pub async fn damage_found(&self) {
         self.alarm.wait().await;
     }
 
-    /// How much and how long partitions remember producers.
+    /// The limits on how many producers partitions track, and for how long.
     #[must_use]
     pub fn producer_limits(&self) -> ProducerLimits {
         self.producer_limits.get()
     }
 
-    /// Changes how much and how long partitions remember producers, from their next look on.
+    /// Changes the producer limits. Partitions apply them at their next check.
     pub fn set_producer_limits(&self, limits: ProducerLimits) {
         self.producer_limits.set(limits);
     }
@@ -198,7 +199,7 @@ impl Dirty {
         self.bytes.set(self.bytes.get() + bytes);
     }
 
-    /// Whether half of the limit is taken.
+    /// Whether the dirty bytes have reached half of the limit.
     pub(crate) fn is_half_full(&self) -> bool {
         self.bytes.get() >= self.bytes_max / 2
     }
@@ -215,12 +216,12 @@ impl Dirty {
         }
     }
 
-    /// Whether less than the limit is dirty.
+    /// Whether the dirty bytes are below the limit.
     pub(crate) fn has_room(&self) -> bool {
         self.bytes.get() < self.bytes_max
     }
 
-    /// Waits until less than the limit is dirty.
+    /// Waits until the dirty bytes are below the limit.
     pub(crate) async fn room(&self) {
         if !self.has_room() {
             self.waiters.until(0, || self.has_room().then_some(())).await;

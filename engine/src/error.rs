@@ -1,7 +1,8 @@
-//! What the storage side can answer instead of doing it.
+//! Errors of the storage engine.
 //!
-//! One enum per boundary. Every error is `Send` and `Clone`, since one failed write answers many
-//! waiting requests on several cores. The mapping to Kafka's codes is the shell's.
+//! There is one enum per kind of operation. Every error is `Send` and `Clone`, since one failed
+//! write fails many waiting requests on several cores. The network layer maps them to Kafka's error
+//! codes.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -11,17 +12,17 @@ use crate::batch::validate::ValidateError;
 use crate::ids::{LeaderEpoch, Offset, TopicId};
 use crate::producer::ProducerError;
 
-/// A log refused or failed an operation.
+/// A log operation was rejected or failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum LogError {
-    /// The file system is full. Nothing was half-written: the log goes on once there is room.
+    /// The file system is full. Nothing was half written, so the log continues once there is space.
     #[error("no space left for {log}; free space on its disk, or move partitions away")]
     DiskFull {
         /// Directory name of the log.
         log: Arc<str>,
     },
-    /// A write or sync failed, so the state of the disk is unknown. The log refuses everything
+    /// A write or sync failed, so the state of the disk is unknown. The log rejects all operations
     /// until the process is restarted and has recovered it.
     #[error("{log} stopped serving: {reason}")]
     Failed {
@@ -30,28 +31,27 @@ pub enum LogError {
         /// The first failure.
         reason: Arc<str>,
     },
-    /// The disk returned other bytes than were written.
+    /// Data read from the disk differs from what was written.
     #[error("{log}: corrupt data in segment {segment} at byte {position}: {reason}")]
     Corrupt {
         /// Directory name of the log.
         log: Arc<str>,
         /// Base offset of the segment.
         segment: i64,
-        /// First byte of the block or batch that does not check.
+        /// The position of the block or batch that failed its check.
         position: u64,
         /// Which check failed.
         reason: Arc<str>,
     },
-    /// A file operation failed; the log itself is as before.
+    /// A file operation failed; the log itself is unchanged.
     #[error("{action} {}: {message}", path.display())]
     Io {
         /// The action that failed, as a verb.
         action: &'static str,
-        /// On which path.
         path: PathBuf,
-        /// Kind of the system's error.
+        /// The kind of the OS error.
         kind: io::ErrorKind,
-        /// The system's words.
+        /// The OS error message.
         message: Arc<str>,
     },
     /// The log was closed or deleted.
@@ -69,7 +69,7 @@ impl LogError {
 }
 
 impl LogError {
-    /// Whether only room was missing on the disk: later it may work.
+    /// Whether the only cause was a full disk, so that a retry may succeed.
     #[must_use]
     pub fn lacks_room(&self) -> bool {
         match self {
@@ -80,7 +80,8 @@ impl LogError {
     }
 }
 
-/// The system's words; where the process may open no more files, with the limit and the remedy.
+/// The OS error message. If the process is out of file descriptors, adds the limit and how to raise
+/// it.
 pub(crate) fn words(error: &io::Error) -> String {
     match is_out_of_files(error) {
         true => format!(
@@ -92,12 +93,12 @@ pub(crate) fn words(error: &io::Error) -> String {
     }
 }
 
-/// Whether a file could not be opened because too many are.
+/// Whether the error means "too many open files".
 pub(crate) fn is_out_of_files(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE))
 }
 
-/// Whether a failed operation only lacked room.
+/// Whether the error means that the disk or the disk quota is full.
 pub(crate) fn is_full(error: &io::Error) -> bool {
     is_full_kind(error.kind())
 }
@@ -122,7 +123,7 @@ pub enum OpenError {
         path: PathBuf,
         /// The id in its `partition.metadata`.
         found: TopicId,
-        /// The id asked for.
+        /// The expected id.
         expected: TopicId,
     },
     /// The partition's directory or all of its segments are gone.
@@ -134,15 +135,14 @@ pub enum OpenError {
     Missing {
         /// Where the partition's directory was.
         path: PathBuf,
-        /// End of the log as last noted.
+        /// The last known log end offset.
         end: Offset,
     },
-    /// A file is not what its name says, or was written by a newer release.
+    /// A file is malformed, or was written by a newer release.
     #[error("{}: {reason}", path.display())]
     Unreadable {
-        /// The file.
         path: PathBuf,
-        /// The fault and the remedy.
+        /// The problem and its remedy.
         reason: String,
     },
     /// The log directory is offline.
@@ -150,7 +150,7 @@ pub enum OpenError {
     DirOffline {
         /// The log directory.
         path: PathBuf,
-        /// Its first failure.
+        /// The failure that took the directory offline.
         reason: Arc<str>,
     },
     /// The files could not be read or repaired.
@@ -159,7 +159,7 @@ pub enum OpenError {
 }
 
 impl OpenError {
-    /// Whether only room was missing on the disk: later it may open.
+    /// Whether the only cause was a full disk, so that a later open may succeed.
     #[must_use]
     pub fn lacks_room(&self) -> bool {
         matches!(self, Self::Log(error) if error.lacks_room())
@@ -170,21 +170,21 @@ impl OpenError {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum DirError {
-    /// Another process has it.
+    /// Another process has locked the directory.
     #[error("log directory {} is locked by another process; stop it, or give this one another directory", path.display())]
     Locked {
         /// The log directory.
         path: PathBuf,
     },
-    /// It holds things, but nothing that says whose.
+    /// The directory is not empty, but has no `meta.properties`.
     #[error("{} is not empty and has no meta.properties: not a data directory of Odradek or Kafka; found {found:?}", path.display())]
     Foreign {
         /// The log directory.
         path: PathBuf,
-        /// One of the things in it.
+        /// The name of one entry in the directory.
         found: String,
     },
-    /// It holds a directory that is no partition.
+    /// The log directory contains a subdirectory that is not a partition.
     #[error("{} holds directory {name:?}, which is not <topic>-<partition>; move it elsewhere", path.display())]
     StrangeDirectory {
         /// The log directory.
@@ -192,22 +192,20 @@ pub enum DirError {
         /// The directory's name.
         name: String,
     },
-    /// A file in it is damaged or from a newer release.
+    /// A file in the directory is damaged or from a newer release.
     #[error("{}: {reason}", path.display())]
     Unreadable {
-        /// The file.
         path: PathBuf,
-        /// The fault and the remedy.
+        /// The problem and its remedy.
         reason: String,
     },
-    /// The system refused.
+    /// A file operation failed.
     #[error("{action} {}: {message}", path.display())]
     Io {
         /// The action that failed, as a verb.
         action: &'static str,
-        /// On which path.
         path: PathBuf,
-        /// The system's words.
+        /// The OS error message.
         message: String,
     },
 }
@@ -222,37 +220,37 @@ impl DirError {
     }
 }
 
-/// Nothing was read.
+/// Why a read from a partition failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReadError {
-    /// The offset is before the log's start or behind its end.
+    /// The offset is before the log start offset or after the log end offset.
     #[error("offset {asked} is outside of {log_start}..={log_end}")]
     OutOfRange {
-        /// The offset asked for.
+        /// The requested offset.
         asked: Offset,
-        /// First offset there is.
+        /// The log start offset.
         log_start: Offset,
         /// The offset the next record will get.
         log_end: Offset,
     },
-    /// This broker leads the partition no more, or not yet.
+    /// This broker is not the partition's leader.
     #[error("not the leader")]
     NotLeader,
     /// The caller's leader epoch is older than this broker's.
     #[error("leader epoch {asked} is older than {current}")]
     OldEpoch {
-        /// The caller's.
+        /// The leader epoch in the request.
         asked: LeaderEpoch,
-        /// This broker's.
+        /// This broker's leader epoch.
         current: LeaderEpoch,
     },
     /// The caller's leader epoch is newer than this broker's.
     #[error("leader epoch {asked} is newer than {current}")]
     NewEpoch {
-        /// The caller's.
+        /// The leader epoch in the request.
         asked: LeaderEpoch,
-        /// This broker's.
+        /// This broker's leader epoch.
         current: LeaderEpoch,
     },
     /// The log cannot be read.
@@ -260,22 +258,22 @@ pub enum ReadError {
     Log(#[from] LogError),
 }
 
-/// An append will not become readable under the leadership in which it was made.
+/// Why an append was not acknowledged in the leader epoch in which it was made.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum AckError {
     /// Leadership ended while waiting; the records may or may not survive.
     #[error("leadership ended before the append was acknowledged")]
     NotLeader,
-    /// The in-sync set shrank below `min.insync.replicas` while waiting.
-    #[error("{isr} in-sync replicas, {min} wanted")]
+    /// The ISR shrank below `min.insync.replicas` while the append waited.
+    #[error("the ISR has {isr} replicas, but min.insync.replicas requires {min}")]
     NotEnoughReplicas {
-        /// Members of the in-sync set.
+        /// The size of the ISR.
         isr: u32,
         /// `min.insync.replicas`, at most the replica count.
         min: u32,
     },
-    /// The log stopped.
+    /// The log has failed or was closed.
     #[error(transparent)]
     Log(#[from] LogError),
 }
@@ -287,89 +285,88 @@ pub enum AckError {
      other replicas have; it can lead once the controller has raised the epoch"
 )]
 pub struct EpochHeld {
-    /// The epoch of the leadership.
+    /// The epoch in which the broker was asked to lead.
     pub asked: LeaderEpoch,
     /// The newest epoch that this broker knows of.
     pub held: LeaderEpoch,
 }
 
-/// A follower did not do what its leader's answer asks for.
+/// Why a follower did not apply a response from its leader.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum FollowError {
-    /// This broker does not follow that leader any more: the answer is of no use.
-    #[error("does not follow the leader of epoch {asked}; the epoch is {current}")]
+    /// This broker no longer follows that leader, so the response is stale.
+    #[error(
+        "this replica does not follow the leader of epoch {asked}; the current leader epoch is {current}"
+    )]
     OtherRole {
-        /// Epoch of the leader that was asked.
+        /// The epoch of the leader that responded.
         asked: LeaderEpoch,
-        /// This broker's.
+        /// This broker's leader epoch.
         current: LeaderEpoch,
     },
     /// A batch is damaged, or the batches are not in order.
     #[error(transparent)]
     Batch(#[from] ValidateError),
-    /// The batches start before the log's end.
-    #[error("batch at offset {found} where the log continues at {expected}")]
+    /// The batches start before the log end offset.
+    #[error("the batch starts at offset {found}, but the log end offset is {expected}")]
     Misplaced {
         /// Base offset of the first batch.
         found: Offset,
-        /// The log's end.
+        /// The log end offset.
         expected: Offset,
     },
-    /// A batch is of an earlier leadership than the record before it: the logs differ, and this one is
-    /// to be truncated first.
-    #[error("batch at offset {offset} of epoch {found} behind a record of epoch {newest}")]
+    /// A batch has an older leader epoch than the record before it: the logs have diverged, and
+    /// this one must be truncated first.
+    #[error(
+        "the batch at offset {offset} has leader epoch {found}, but follows a record of the newer epoch {newest}"
+    )]
     OldEpoch {
-        /// Of the batch.
+        /// The epoch of the batch.
         found: LeaderEpoch,
-        /// Of the record before it.
+        /// The epoch of the record before the batch.
         newest: LeaderEpoch,
         /// Base offset of the batch.
         offset: Offset,
     },
-    /// The log cannot do it.
+    /// A log operation failed.
     #[error(transparent)]
     Log(#[from] LogError),
 }
 
-/// Nothing was appended.
+/// Why an append failed. Nothing was appended.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum AppendError {
     /// The topic does not accept the batch.
     #[error(transparent)]
     Batch(#[from] ValidateError),
-    /// The producer's epoch, sequence or transaction does not fit.
+    /// The producer's epoch, sequence number or transaction state is invalid.
     #[error(transparent)]
     Producer(#[from] ProducerError),
-    /// This broker leads the partition no more, or not yet.
+    /// This broker is not the partition's leader.
     #[error("not the leader")]
     NotLeader,
-    /// The caller decided under another leader epoch.
+    /// The caller expected another leader epoch.
     #[error("expected leader epoch {expected}, but it is {current}")]
-    OtherEpoch {
-        /// The caller's.
-        expected: LeaderEpoch,
-        /// This broker's.
-        current: LeaderEpoch,
-    },
-    /// `acks=all` needs more replicas in sync than there are.
-    #[error("{isr} in-sync replicas, {min} wanted")]
+    OtherEpoch { expected: LeaderEpoch, current: LeaderEpoch },
+    /// The ISR is too small for `acks=all`.
+    #[error("the ISR has {isr} replicas, but min.insync.replicas requires {min}")]
     NotEnoughReplicas {
-        /// Members of the in-sync set.
+        /// The size of the ISR.
         isr: u32,
         /// `min.insync.replicas`, at most the replica count.
         min: u32,
     },
-    /// Batches that come with offsets do not start at the log's end.
-    #[error("batch at offset {found} where the log continues at {expected}")]
+    /// Batches with preassigned offsets do not start at the log end offset.
+    #[error("the batch starts at offset {found}, but the log end offset is {expected}")]
     Misplaced {
         /// Base offset of the first batch.
         found: Offset,
-        /// The log's end.
+        /// The log end offset.
         expected: Offset,
     },
-    /// The log cannot take it.
+    /// The log rejected the append or has failed.
     #[error(transparent)]
     Log(#[from] LogError),
 }

@@ -1,7 +1,7 @@
 //! Newtypes for the numbers that must never be mixed up.
 //!
-//! The wire crate speaks raw integers, as the protocol does; from the shell inward every offset,
-//! epoch and id wears its type.
+//! The wire crate uses raw integers, as the protocol does. In all code behind it, every offset,
+//! epoch and id has its own type.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! Everything that is true on one broker without its peers.
+//! The storage engine: everything that one broker does without its peers.
 //!
 //! ```text
 //! partition   which offsets a replica keeps apart, who leads it, what may be appended and read
@@ -11,7 +11,8 @@
 //! rt          clocks, random numbers, files, sockets and cores, real (io_uring) or simulated
 //! ```
 //!
-//! First read `partition`, then `log`. README tells how records are written, and what always holds.
+//! Read `partition` first, then `log`. The README explains how records are written, and the
+//! invariants.
 
 pub mod batch;
 pub mod buf;

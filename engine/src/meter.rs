@@ -18,14 +18,14 @@
 //! assert_eq!(shot.metrics[0].full_name(), "odradek_group_rebalances_total");
 //! ```
 //!
-//! A struct lives on one core (`Rc<GroupMetrics>`), its fields are plain cells: counting costs one
-//! add and is never shared. What leaves the core is a [`Snapshot`], which is `Send`; snapshots of
-//! the same struct from several cores add up with [`Snapshot::merge`].
+//! Each struct lives on one core (`Rc<GroupMetrics>`) and its fields are plain cells, so counting
+//! costs one add and shares nothing. Only a [`Snapshot`], which is `Send`, leaves the core.
+//! [`Snapshot::merge`] adds up snapshots of the same struct from several cores.
 //!
-//! A struct with one instance for each value of some label declares it: `ApiMetrics by [api] { …
-//! }`. The exporter knows the label's values.
+//! A struct with one instance per label value declares the label: `ApiMetrics by [api] { … }`. The
+//! exporter knows the label's values.
 //!
-//! Names come out as Prometheus wants them: `odradek_<struct without "Metrics">_<field>`, with
+//! Names follow the Prometheus convention: `odradek_<struct without "Metrics">_<field>`, with
 //! `_total` after a counter, `_seconds_total` after a time and `_seconds` after a histogram.
 
 use std::cell::Cell;
@@ -34,16 +34,16 @@ use std::time::Duration;
 
 pub use crate::metrics;
 
-/// A struct that `metrics!` declared, seen without its type: what a core registers and collects.
+/// The type-erased view of a struct that `metrics!` declared, which a core registers and collects.
 pub trait Metrics {
     /// Every metric of the struct, in declaration order, without a value.
     fn describe(&self) -> &'static [Description];
 
-    /// Every metric of the struct, in declaration order, with its value now.
+    /// Every metric of the struct, in declaration order, with its current value.
     fn snapshot(&self) -> Snapshot;
 }
 
-/// What a metric is, apart from its value: enough to render the reference page.
+/// A metric's name, help text and kind: enough to render the reference page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Description {
     /// The declaring struct, for example `GroupMetrics`.
@@ -52,9 +52,9 @@ pub struct Description {
     pub name: &'static str,
     /// One sentence for the person who reads the dashboard.
     pub help: &'static str,
-    /// How values of several cores, and of two moments, relate.
+    /// The kind of metric, which decides how values are combined across cores and over time.
     pub kind: Kind,
-    /// What tells the structs of this kind apart; empty where there is one.
+    /// The labels that distinguish instances of the struct; empty if there is only one instance.
     pub labels: &'static [&'static str],
 }
 
@@ -85,25 +85,25 @@ impl Description {
 /// The kinds of metric.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// Only grows while the process lives; cores add up.
+    /// Only grows while the process runs. Summed over cores.
     Counter,
-    /// A level that goes both ways; cores add up.
+    /// Can rise and fall. Summed over cores.
     Gauge,
-    /// Time spent on something, all in all; cores add up.
+    /// The total time spent on something. Summed over cores.
     Time,
-    /// How long something took; buckets of all cores add up.
+    /// A distribution of durations. The buckets are summed over cores.
     Histogram,
 }
 
-/// The values of one `metrics!` struct at one moment; crosses cores.
+/// The values of one `metrics!` struct at one moment. It can be sent between cores.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Snapshot {
-    /// In declaration order.
+    /// The metrics, in declaration order.
     pub metrics: Vec<Metric>,
 }
 
 impl Snapshot {
-    /// Adds what the same struct counted on another core.
+    /// Adds a snapshot of the same struct from another core.
     ///
     /// # Panics
     /// When the snapshots come from different structs.
@@ -121,7 +121,7 @@ impl Snapshot {
 pub struct Metric {
     /// Name, help and kind.
     pub description: Description,
-    /// The value, of the variant that the kind says.
+    /// The value. Its variant matches the metric's kind.
     pub value: Value,
 }
 
@@ -136,11 +136,11 @@ impl Metric {
 /// A metric's value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Value {
-    /// Events so far.
+    /// The number of events so far.
     Counter(u64),
-    /// The level now.
+    /// The current value.
     Gauge(i64),
-    /// The time so far.
+    /// The total time so far.
     Time(Duration),
     /// The distribution so far.
     Histogram(Box<Distribution>),
@@ -163,80 +163,71 @@ impl Value {
 pub struct Counter(Cell<u64>);
 
 impl Counter {
-    /// One more.
     #[inline]
     pub fn inc(&self) {
         self.add(1);
     }
 
-    /// `n` more.
     #[inline]
     pub fn add(&self, n: u64) {
         self.0.set(self.0.get().wrapping_add(n));
     }
 
-    /// Events so far.
     #[must_use]
     pub fn get(&self) -> u64 {
         self.0.get()
     }
 }
 
-/// A level: how many, how much, now.
+/// A current value that can rise and fall.
 #[derive(Debug, Default)]
 pub struct Gauge(Cell<i64>);
 
 impl Gauge {
-    /// The level is now `level`.
     #[inline]
     pub fn set(&self, level: i64) {
         self.0.set(level);
     }
 
-    /// The level moves by `delta`.
     #[inline]
     pub fn add(&self, delta: i64) {
         self.0.set(self.0.get().wrapping_add(delta));
     }
 
-    /// One more.
     #[inline]
     pub fn inc(&self) {
         self.add(1);
     }
 
-    /// One fewer.
     #[inline]
     pub fn dec(&self) {
         self.add(-1);
     }
 
-    /// The level now.
     #[must_use]
     pub fn get(&self) -> i64 {
         self.0.get()
     }
 }
 
-/// Time spent on something, all in all; never goes down.
+/// The total time spent on something; never goes down.
 #[derive(Debug, Default)]
 pub struct Time(Cell<Duration>);
 
 impl Time {
-    /// All of it so far, as somebody else counts it.
+    /// Sets the total, which is measured elsewhere.
     #[inline]
     pub fn set(&self, all: Duration) {
         self.0.set(all);
     }
 
-    /// All of it so far.
     #[must_use]
     pub fn get(&self) -> Duration {
         self.0.get()
     }
 }
 
-/// How long something took: log-linear buckets of at most 12.5 % width, from 128 ns to 68 s.
+/// A histogram of durations: log-linear buckets of at most 12.5 % width, from 128 ns to 68 s.
 ///
 /// Its size is fixed ([`BUCKETS`] words), whatever is recorded: 1 024 ns and less fall into eight
 /// linear buckets, every doubling above into eight more, everything past the top into the last.
@@ -247,7 +238,7 @@ pub struct Histogram {
 }
 
 impl Histogram {
-    /// One event that took `took`.
+    /// Records one event that took `took`.
     #[inline]
     pub fn record(&self, took: Duration) {
         let ns = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
@@ -294,33 +285,33 @@ pub struct Distribution {
 }
 
 impl Distribution {
-    /// Events.
+    /// The number of events.
     #[must_use]
     pub fn count(&self) -> u64 {
         self.buckets.iter().sum()
     }
 
-    /// Time of all events together.
+    /// The total duration of all events.
     #[must_use]
     pub fn sum(&self) -> Duration {
         Duration::from_nanos(self.sum_ns)
     }
 
-    /// The longest event, exactly.
+    /// The exact duration of the longest event.
     #[must_use]
     pub fn max(&self) -> Duration {
         Duration::from_nanos(self.max_ns)
     }
 
-    /// The time that the share `q` (0.0 to 1.0) of the events did not exceed, rounded up to the
-    /// end of its bucket; `None` without events.
+    /// The quantile `q` (0.0 to 1.0), rounded up to the end of its bucket; `None` without events.
     #[must_use]
     pub fn quantile(&self, q: f64) -> Option<Duration> {
         let count = self.count();
         if count == 0 {
             return None;
         }
-        // Rank 1 is the smallest event; a u64 count survives the float to within a bucket.
+        // Rank 1 is the shortest event. The conversion to a float is precise enough to find the
+        // bucket.
         let rank = ((count as f64 * q.clamp(0.0, 1.0)).ceil() as u64).max(1);
         let mut seen = 0;
         for (bucket, events) in self.buckets.iter().enumerate() {
@@ -338,7 +329,8 @@ impl Distribution {
         filled.map(|(bucket, events)| (Duration::from_nanos(bucket_end_ns(bucket)), *events))
     }
 
-    /// For each time of [`LADDER`], the number of events that took at most as long.
+    /// Cumulative buckets: for each bound of [`LADDER`], the number of events that took at most
+    /// that long.
     pub fn ladder(&self) -> impl Iterator<Item = (Duration, u64)> + '_ {
         let mut buckets = self.buckets.iter().enumerate().peekable();
         let mut events = 0;
@@ -373,7 +365,7 @@ impl fmt::Debug for Distribution {
     }
 }
 
-/// A field type of a `metrics!` struct. Sealed by use: only the macro needs it.
+/// A field type of a `metrics!` struct. Only the macro needs this trait.
 #[doc(hidden)]
 pub trait Instrument {
     const KIND: Kind;
@@ -413,9 +405,9 @@ impl Instrument for Histogram {
 }
 
 /// Declares a struct of metrics: `metrics! { Name { field: Kind "Help", … } }`, where `Kind` is
-/// `Counter`, `Gauge`, `Time` or `Histogram`. `Name by [label, …]` is one of which there are
-/// several. The struct and its fields are `pub` unless a visibility stands before the name; it
-/// implements `Default`, `Debug` and [`Metrics`](crate::meter::Metrics).
+/// `Counter`, `Gauge`, `Time` or `Histogram`. `Name by [label, …]` declares a struct with one
+/// instance per label value. The struct and its fields are `pub` unless a visibility stands before
+/// the name; it implements `Default`, `Debug` and [`Metrics`](crate::meter::Metrics).
 #[allow(rustdoc::redundant_explicit_links)]
 #[macro_export]
 macro_rules! metrics {
@@ -484,23 +476,23 @@ fn bucket_end_ns(bucket: usize) -> u64 {
     (((sub + 1) << shift) << UNIT_BITS) - 1
 }
 
-/// Finest distinction: 128 ns, less than what reading a clock twice costs.
+/// The resolution: 128 ns, less than the cost of reading a clock twice.
 const UNIT_BITS: u32 = 7;
 
-/// Eight buckets to a doubling: no bucket is wider than 12.5 % of what it holds.
+/// Eight buckets per doubling, so that no bucket is wider than 12.5 % of its values.
 const SUB_BITS: u32 = 3;
 const SUB_BUCKETS: u64 = 1 << SUB_BITS;
 
-/// Doublings from 1 µs on: the last ends at 2³⁶ ns = 68 s, above every timeout of the protocol
-/// that is worth a distribution.
+/// The number of doublings from 1 µs. The last ends at 2³⁶ ns = 68 s, above every protocol timeout
+/// that is worth a histogram.
 const OCTAVES: usize = 26;
 
-/// The times of [`Distribution::ladder`], as powers of two of nanoseconds: from 16 µs, below which
-/// nothing that crosses a socket is answered, to 34 s. Each is the end of a bucket, so the ladder
-/// is exact; a quantile between two of its rungs is known to within a doubling.
+/// The bounds of [`Distribution::ladder`], as powers of two of nanoseconds: from 16 µs, faster than
+/// any response over a socket, to 34 s. Each is the end of a bucket, so the counts are exact. A
+/// quantile between two bounds is known to within a factor of two.
 pub const LADDER: std::ops::RangeInclusive<u32> = 14..=35;
 
-/// Buckets of a [`Histogram`].
+/// The number of buckets of a [`Histogram`].
 pub const BUCKETS: usize = (OCTAVES + 1) * SUB_BUCKETS as usize;
 
 #[cfg(test)]

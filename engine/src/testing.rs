@@ -1,8 +1,9 @@
-//! What tests of several parts share.
+//! Helpers that the tests of several modules share.
 
 use crate::rt::split_mix;
 
-/// A model test's own choices: the same seed gives the same, and they disturb no simulated world's.
+/// A random number generator for model tests. The same seed gives the same sequence, independently
+/// of the simulator's own randomness.
 pub(crate) struct Choices(pub(crate) u64);
 
 impl Choices {

@@ -1,4 +1,4 @@
-//! Who waits for what, on one core.
+//! Wait queues, a FIFO lock and a signal, for the tasks of one core.
 //!
 //! Nothing here is shared between cores or holds a borrow while it wakes. A waiting future owns
 //! one entry and takes it out again when it is dropped, so a disconnect costs nothing later.
@@ -11,12 +11,13 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
-/// Futures that wait until a growing number passes theirs; woken in the order of their numbers.
+/// Futures that each wait until a growing number passes their threshold. They are woken in
+/// threshold order.
 ///
-/// Most of the time nobody waits, and of thousands of partitions each append would find the queue's
-/// memory cold: so whether somebody is to be woken is told by `lowest` alone.
+/// Usually nobody waits, and with thousands of partitions each append would miss the CPU cache on
+/// the queue. So `lowest` alone shows whether any waiter must be woken.
 pub(crate) struct Waiters {
-    /// The smallest number that is waited for; `i64::MAX` for none.
+    /// The lowest threshold of any waiter; `i64::MAX` if there is none.
     lowest: Cell<i64>,
     queue: OnceCell<Box<Queue>>,
 }
@@ -27,7 +28,7 @@ struct Queue {
     next: Cell<u64>,
 }
 
-/// One registration: the number waited for, and who came first among equals.
+/// One registration: the threshold, and a counter that orders equal thresholds by arrival.
 pub(crate) type Ticket = (i64, u64);
 
 impl Default for Waiters {
@@ -52,7 +53,7 @@ impl Waiters {
         self.lowest.set(self.lowest.get().min(key.0));
     }
 
-    /// Takes a registration back.
+    /// Removes a registration.
     pub(crate) fn forget(&self, ticket: &mut Option<Ticket>) {
         if let (Some(key), Some(queue)) = (ticket.take(), self.queue.get()) {
             let waker = {
@@ -65,7 +66,7 @@ impl Waiters {
         }
     }
 
-    /// Wakes everyone whose number is below `reached`.
+    /// Wakes all waiters whose threshold is below `reached`.
     pub(crate) fn wake_below(&self, reached: i64) {
         while self.lowest.get() < reached {
             let waker = {
@@ -86,12 +87,13 @@ impl Waiters {
         self.lowest.set(first.map_or(i64::MAX, |((passes, _), _)| *passes));
     }
 
-    /// Wakes everyone, since something other than the number changed.
+    /// Wakes all waiters, because something other than the number changed.
     pub(crate) fn wake_all(&self) {
         self.wake_below(i64::MAX);
     }
 
-    /// Waits until `done` gives a value; asked again at every wake past `passes`.
+    /// Waits until `done` returns a value. It is called again whenever the number has passed
+    /// `passes`.
     pub(crate) async fn until<T>(&self, passes: i64, mut done: impl FnMut() -> Option<T>) -> T {
         let mut entry = Entry { waiters: self, ticket: None };
         poll_fn(|cx| match done() {
@@ -104,7 +106,7 @@ impl Waiters {
         .await
     }
 
-    /// How many wait.
+    /// The number of waiters.
     pub(crate) fn len(&self) -> usize {
         self.queue.get().map_or(0, |queue| queue.waiting.borrow().len())
     }
@@ -121,24 +123,24 @@ impl Drop for Entry<'_> {
     }
 }
 
-/// A lock that is granted strictly in the order in which it was asked for.
+/// A lock that is granted strictly in request order.
 #[derive(Default)]
 pub(crate) struct FifoLock {
     /// Ticket of the holder.
     holder: Cell<Option<NonZeroU64>>,
-    /// Tickets given out.
+    /// The number of tickets issued.
     tickets: Cell<u64>,
-    /// Made when somebody has to wait for the first time.
+    /// Allocated when a task first has to wait.
     queue: OnceCell<Box<LockQueue>>,
 }
 
-/// Who waits for a lock, in order.
+/// The tasks that wait for a lock, in order.
 type LockQueue = RefCell<VecDeque<(NonZeroU64, Waker)>>;
 
 /// Holds a [`FifoLock`] until dropped.
 pub(crate) struct FifoGuard<'a>(&'a FifoLock);
 
-/// As [`FifoGuard`], together with the lock.
+/// Like [`FifoGuard`], but keeps the lock alive through an `Rc`.
 pub(crate) struct OwnedFifoGuard(Rc<FifoLock>);
 
 impl FifoLock {
@@ -147,7 +149,7 @@ impl FifoLock {
         FifoWait { lock: self, ticket: None }
     }
 
-    /// The lock, if nobody holds or awaits it.
+    /// Acquires the lock if no task holds or awaits it.
     pub(crate) fn try_lock(&self) -> Option<FifoGuard<'_>> {
         if self.holder.get().is_some() {
             return None;
@@ -156,7 +158,7 @@ impl FifoLock {
         Some(FifoGuard(self))
     }
 
-    /// As [`FifoLock::lock`], for a holder that outlives the caller.
+    /// Like [`FifoLock::lock`], for a guard that outlives the caller.
     pub(crate) async fn lock_owned(self: &Rc<Self>) -> OwnedFifoGuard {
         std::mem::forget(self.lock().await);
         OwnedFifoGuard(Rc::clone(self))
@@ -236,7 +238,7 @@ impl Drop for OwnedFifoGuard {
     }
 }
 
-/// Wakes one task that looks after something. A wake before the wait is not lost.
+/// Wakes a single background task. A signal raised before the task waits is not lost.
 #[derive(Default)]
 pub(crate) struct Signal {
     raised: Cell<bool>,
@@ -253,7 +255,7 @@ impl Signal {
         }
     }
 
-    /// Ready once after each run of [`Signal::raise`].
+    /// Ready once after one or more calls of [`Signal::raise`].
     pub(crate) fn poll_raised(&self, cx: &Context<'_>) -> Poll<()> {
         if self.raised.replace(false) {
             return Poll::Ready(());
@@ -320,7 +322,7 @@ mod tests {
         let mut second = Box::pin(lock.lock_owned());
         assert!(second.as_mut().poll(&mut cx).is_pending());
         drop(first);
-        // It was granted, but not taken.
+        // The lock was granted to `second`, which is dropped without taking it.
         drop(second);
         assert!(lock.try_lock().is_some());
     }

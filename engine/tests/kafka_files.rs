@@ -1,5 +1,5 @@
-//! Batches, snapshots and transaction indexes as Apache Kafka and its clients write them
-//! (`fixtures/kafka-4.3.1`): read right, and written the same.
+//! Tests that we read and write batches, snapshots and transaction indexes exactly as Apache Kafka
+//! and its clients do (`fixtures/kafka-4.3.1`).
 
 use std::path::Path;
 
@@ -111,7 +111,7 @@ fn recompression_keeps_what_kafkas_keeps() {
         let ours = append(&as_sent(sent), stored, &options);
         let ours = BatchView::decode(&ours).expect("a batch");
         assert_eq!(records(&ours), records(stored));
-        // The two lz4 encoders find different matches: length and checksum are theirs.
+        // The two lz4 encoders find different matches, so ignore the length and the checksum.
         let but_for_size = BatchHeader { length: stored.length, crc: stored.crc, ..*ours.header() };
         assert_eq!(but_for_size, *stored.header());
     }

@@ -1,4 +1,4 @@
-//! The produce path allocates nothing for a batch that is stored as it came.
+//! Tests that the produce path allocates nothing for a batch that is stored unchanged.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
@@ -68,7 +68,7 @@ fn validating_sequencing_and_copying_allocates_nothing() {
     let mut scratch = Scratch::default();
     let mut log = vec![0; 1 << 20];
     let mut producers = ProducerStates::new(ProducerLimits::default(), Offset::ZERO);
-    // Only a producer's first batch makes an entry.
+    // Only a producer's first batch allocates, for its state entry.
     let mut sequence = 0;
     for codec in [Codec::None].into_iter().chain(Codec::ALL) {
         for timestamp_type in [TimestampType::CreateTime, TimestampType::LogAppendTime] {

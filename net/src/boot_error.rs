@@ -1,15 +1,15 @@
-//! Why a node did not start, or did not stop in order; and with which code the process ends.
+//! Errors of startup and shutdown, and the process's exit codes.
 
 use engine::error::{DirError, LogError, OpenError};
 use replication::features::FeatureError;
 use replication::image::LoadError;
 use replication::quorum::StartError;
 
-/// The codes with which the process ends.
+/// The exit codes of the process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum ExitCode {
-    /// Stopped as asked.
+    /// Stopped on request.
     Stopped = 0,
     /// A defect or a failing disk; the log says which.
     Failed = 1,
@@ -28,29 +28,29 @@ pub enum ExitCode {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum BootError {
-    /// A log directory.
+    /// A log directory cannot be used.
     #[error(transparent)]
     Dir(#[from] DirError),
     /// Directories that do not belong together, or not to this node.
     #[error("{0}")]
     Mismatch(String),
-    /// A listener.
+    /// A listener cannot be bound.
     #[error("cannot listen on {listener}: {reason}")]
     Bind {
         /// As configured.
         listener: String,
-        /// The system's words.
+        /// The operating system's error message.
         reason: String,
     },
-    /// The keys by which a listener checks tokens.
+    /// A listener's OAuth signing keys cannot be loaded.
     #[error("the listener {listener} cannot check tokens: {reason}")]
     TokenKeys {
         /// Which.
         listener: String,
-        /// Why.
+        /// Why the keys cannot be loaded.
         reason: String,
     },
-    /// The certificates of a listener.
+    /// A listener's certificates cannot be loaded.
     #[error("the listener {listener} has no TLS: {reason}")]
     Tls {
         /// Its name.
@@ -58,29 +58,29 @@ pub enum BootError {
         /// What is wrong with a key or trust store.
         reason: String,
     },
-    /// The metadata log, or a file beside it.
+    /// The metadata log, or a file beside it, cannot be used.
     #[error("metadata: {0}")]
     Metadata(String),
     /// A file of the metadata log is missing, or does not hold what was written.
     #[error("metadata: {0}")]
     DamagedMetadata(String),
-    /// The log was written by something newer, or is not this node's to lead.
+    /// The metadata log was written by a newer release, or this node may not lead it.
     #[error("metadata quorum: {0}")]
     Quorum(#[from] StartError),
-    /// The cluster that this node is to join does not answer, or does not want it.
+    /// The cluster that this node is to join does not respond, or rejects it.
     #[error("cannot join the cluster: {0}")]
     Cluster(String),
-    /// It was asked to stop while it waited for the cluster.
+    /// A shutdown was requested while the node waited for the cluster.
     #[error("stopped before it served")]
     Stopped,
-    /// A feature level that is not known here.
+    /// The cluster has a feature level that this release does not support.
     #[error(transparent)]
     Feature(#[from] FeatureError),
-    /// Partitions were to be taken in.
+    /// Adopting partitions failed.
     #[error(transparent)]
     Adopt(#[from] AdoptError),
-    /// The node served, and could not close everything.
-    #[error("stopped, but not in order: {0}")]
+    /// The node served, but its shutdown was not clean.
+    #[error("the shutdown was not clean: {0}")]
     Unclean(String),
 }
 
@@ -103,11 +103,11 @@ impl BootError {
     }
 }
 
-/// Why nothing was taken in.
+/// Why adopting partitions failed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum AdoptError {
-    /// A directory of that name is there.
+    /// A directory with the partition's name already exists.
     #[error("{path} is there already; it belongs to no topic of this node: move it away")]
     InTheWay {
         /// The directory.
@@ -118,30 +118,30 @@ pub enum AdoptError {
     Copy {
         /// File or directory.
         path: String,
-        /// The system's words.
+        /// The operating system's error message.
         message: String,
     },
-    /// The controller refused.
+    /// The controller rejected the topics.
     #[error("{0}")]
     Refused(String),
     /// The metadata could not be written.
     #[error("the metadata was not changed: {0}")]
     Metadata(String),
-    /// They are part of the cluster now; this one shows records that were deleted before.
+    /// The partitions were adopted, but this one exposes records that had been deleted.
     #[error(
-        "{partition} was taken in, but does not start at {start} as it did: {message}; delete the \
+        "{partition} was adopted, but does not start at {start} as it did: {message}; delete the \
          records below with DeleteRecords"
     )]
     Start {
         /// Topic and partition.
         partition: String,
-        /// Where it has to start.
+        /// The log start offset that it should have.
         start: i64,
-        /// Why it doesn't.
+        /// Why that offset could not be set.
         message: String,
     },
-    /// They are part of the cluster now, but not all can be served.
-    #[error("{0} partitions were taken in, but can't be opened; the log above says why")]
+    /// The partitions were adopted, but this many cannot be opened.
+    #[error("{0} partitions were adopted, but can't be opened; the log above says why")]
     Offline(usize),
 }
 

@@ -1,5 +1,4 @@
-//! Kafka's error codes for everything that can go wrong behind an API: the only place that knows
-//! both sides.
+//! Maps internal errors to Kafka's error codes. This is the only place that knows both.
 
 use coordinator::group::GroupError;
 use coordinator::txn::TxnError;
@@ -18,12 +17,12 @@ use crate::calls::sessions::SessionError;
 use crate::core::partitions::Unserved;
 use crate::mesh::CallError;
 
-/// Kafka's name of a code.
+/// Kafka's name for an error code.
 pub(crate) fn name_of(code: i16) -> &'static str {
     ErrorCode(code).name()
 }
 
-/// An error with a code of Kafka's, and words for it.
+/// An internal error that maps to a Kafka error code.
 pub(crate) trait Coded {
     fn code(&self) -> ErrorCode;
 }
@@ -31,8 +30,8 @@ pub(crate) trait Coded {
 impl Coded for LogError {
     fn code(&self) -> ErrorCode {
         match self {
-            // What a client may send again: a log that is being closed or changed is about to be
-            // served by somebody else, or again.
+            // A retriable code: a log that is being closed or changed will soon be served again, by
+            // this broker or another.
             Self::Closed | Self::Retry => ErrorCode::NOT_LEADER_OR_FOLLOWER,
             _ => ErrorCode::KAFKA_STORAGE_ERROR,
         }
@@ -160,7 +159,7 @@ impl Coded for GroupError {
             Self::ProducerFenced => ErrorCode::INVALID_PRODUCER_EPOCH,
             Self::NotInTxn => ErrorCode::INVALID_TXN_STATE,
             Self::CoordinatorFenced => ErrorCode::TRANSACTION_COORDINATOR_FENCED,
-            // Kafka's answer to group state that is too large.
+            // Kafka returns this code for group state that is too large.
             _ => ErrorCode::UNKNOWN_SERVER_ERROR,
         }
     }
@@ -180,7 +179,7 @@ impl Coded for TxnError {
             Self::NoProducerId => ErrorCode::COORDINATOR_LOAD_IN_PROGRESS,
             Self::OutOfMemory | Self::Unwritten => ErrorCode::COORDINATOR_NOT_AVAILABLE,
             Self::NotCoordinator => ErrorCode::NOT_COORDINATOR,
-            // Kafka's answer to a record that is too large.
+            // Kafka returns this code for a record that is too large.
             _ => ErrorCode::UNKNOWN_SERVER_ERROR,
         }
     }
@@ -260,7 +259,7 @@ impl Coded for Refusal {
     }
 }
 
-/// What a controller on another node meant by its code.
+/// Converts an error code from a remote controller back into a `Refusal`.
 pub(crate) fn rejection_of(code: ErrorCode) -> Refusal {
     let kind = REJECTIONS.iter().copied().find(|kind| {
         let refusal = Refusal { kind: *kind, message: None };
@@ -270,7 +269,7 @@ pub(crate) fn rejection_of(code: ErrorCode) -> Refusal {
     Refusal { kind: kind.unwrap_or(ErrorKind::UnknownServerError), message }
 }
 
-/// Everything that a controller refuses by.
+/// The error kinds that `refusal_of` can recover from an error code.
 const REJECTIONS: &[ErrorKind] = &[
     ErrorKind::UnknownTopicOrPartition,
     ErrorKind::NotLeaderOrFollower,
@@ -312,8 +311,8 @@ impl Coded for SessionError {
     }
 }
 
-/// What a Fetch of this version is told: clients of versions up to 5 do not know
-/// KAFKA_STORAGE_ERROR and would give up, where looking for another leader helps.
+/// Adapts an error code to the Fetch version. Clients up to v5 do not know KAFKA_STORAGE_ERROR and
+/// would give up, although looking for another leader helps.
 pub(crate) fn fetch_error_code(code: ErrorCode, version: i16) -> ErrorCode {
     match code {
         ErrorCode::KAFKA_STORAGE_ERROR if version <= 5 => ErrorCode::NOT_LEADER_OR_FOLLOWER,
@@ -321,8 +320,8 @@ pub(crate) fn fetch_error_code(code: ErrorCode, version: i16) -> ErrorCode {
     }
 }
 
-/// Whether a Produce of this version may carry the batch: zstd came with version 7. What a Fetch
-/// of an old version finds compressed by it is given as it is, as by Kafka since 4.0.
+/// Checks that a Produce of this version may carry the batch: zstd needs version 7. Fetch has no
+/// such check: as in Kafka since 4.0, old versions get zstd batches unchanged.
 pub(crate) fn check_codec(batch: &[u8], version: i16) -> Result<(), ErrorCode> {
     let zstd = |batch: &BatchHeader| batch.attributes.codec() == Some(Codec::Zstd);
     match version < 7 && BatchHeader::decode(batch).is_ok_and(|batch| zstd(&batch)) {
@@ -332,7 +331,7 @@ pub(crate) fn check_codec(batch: &[u8], version: i16) -> Result<(), ErrorCode> {
 }
 
 impl Failure {
-    /// The code with the error's own words.
+    /// A failure with the error's code and its message.
     pub(crate) fn from_error(error: &(impl Coded + std::fmt::Display)) -> Self {
         Self::new(error.code(), error.to_string())
     }

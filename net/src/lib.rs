@@ -6,20 +6,22 @@
 //!                         core 1, 2, …  ───────┘                        its copy of the metadata
 //! ```
 //!
-//! A folder is a floor: which may import which, `cli/tests/tidy` checks.
+//! The folders are layers, and `tidy` checks which may import which.
 //!
-//! - [`node`]: start and stop, on real or simulated cores; errands of a node that serves nobody.
-//! - [`admin`]: metrics and health, gathered from all cores and told over HTTP.
-//! - `conn`: accepting, and one task per connection from frames to answers.
+//! - [`node`]: startup and shutdown, on real or simulated cores; offline tasks such as adopting
+//!   partitions.
+//! - [`admin`]: metrics and health checks, gathered from all cores and served over HTTP.
+//! - `conn`: accepts connections, and runs one task for each, from requests to responses.
 //! - `api`: the table of Kafka APIs, one handler file each.
 //! - `coordinator`: hosts the coordinators of groups, each on the core that owns its partition.
 //! - `quorum`: this node's replica of the metadata log.
 //! - `controller`: decides changes of the metadata while this node leads the quorum.
-//! - `broker`: this broker's life: registers, opens partitions, leads, follows, moves, deletes.
+//! - `broker`: the broker's life cycle: registers, opens partitions, leads, follows, moves,
+//!   deletes.
 //! - `peer`: connections that this node opens to others.
 //! - `error_codes`: Kafka's code for each error.
 //! - `core`: what one core owns, shared by its tasks.
-//! - `calls`: what cores ask of each other, as plain data; `mesh`: the transport between them.
+//! - `calls`: the requests between cores, as plain data; `mesh`: the transport between them.
 //! - `dirs`: the log directories at start; `boot_error`: why a start fails.
 
 pub mod admin;

@@ -1,10 +1,10 @@
 //! Log levels as Kafka's loggers: the resource BROKER_LOGGER of DescribeConfigs and
 //! IncrementalAlterConfigs.
 //!
-//! A logger is named as the module whose lines it holds, with dots as in Java (`net.conn` for
-//! `net::conn`): Kafka's tools send no colons. What is below follows it unless it is set itself, and
-//! everything follows `root`. What writes the lines belongs to the program around the node, which
-//! lends it here.
+//! A logger is named after its module, with dots as in Java (`net.conn` for `net::conn`), because
+//! Kafka's tools send no colons. A logger inherits its parent's level unless it has its own, and
+//! `root` is the parent of all. The program that embeds the node owns the log output, and
+//! implements [`Loggers`] for it.
 
 mod renamed;
 
@@ -15,17 +15,17 @@ use self::renamed::RENAMED;
 /// How much is logged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
-    /// Nothing: no line says that the program ends because of it.
+    /// Nothing is logged: this program has no fatal log lines.
     Fatal,
     /// Failures.
     Error,
-    /// And what may become one.
+    /// Also problems that may become failures.
     Warn,
-    /// And what happens.
+    /// Also normal events.
     Info,
-    /// And why.
+    /// Also details for debugging.
     Debug,
-    /// And every step.
+    /// Also every step.
     Trace,
 }
 
@@ -34,12 +34,12 @@ pub trait Loggers: Send + Sync + fmt::Debug {
     /// The level in force for the logger, its own or an inherited one.
     fn level(&self, logger: &str) -> Severity;
 
-    /// Sets levels, or with none lets the loggers follow again; all at once.
+    /// Sets several levels at once. `None` makes a logger inherit its level again.
     fn set(&self, changes: &[(&str, Option<Severity>)]);
 }
 
 impl Severity {
-    /// Kafka's name.
+    /// Kafka's name for the level.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -52,7 +52,7 @@ impl Severity {
         }
     }
 
-    /// From Kafka's name, in capitals.
+    /// Parses Kafka's name for a level, in capitals.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         let all = [Self::Fatal, Self::Error, Self::Warn, Self::Info, Self::Debug, Self::Trace];
@@ -60,7 +60,7 @@ impl Severity {
     }
 }
 
-/// The logger that all others follow.
+/// The logger from which all others inherit.
 pub const ROOT: &str = "root";
 
 /// The modules that write lines, in order, and `root`.
@@ -88,7 +88,7 @@ const LOGGERS: &[&str] = &[
     "root",
 ];
 
-/// Every logger that can be asked for, in order: also by the names of earlier releases.
+/// The sorted names of all loggers, including names from earlier releases.
 #[must_use]
 pub fn names() -> Vec<&'static str> {
     let mut names: Vec<_> =
@@ -97,7 +97,7 @@ pub fn names() -> Vec<&'static str> {
     names
 }
 
-/// The modules whose lines a logger holds. Most hold those of the module that they are named after.
+/// The modules that a logger covers: usually just the one that it is named after.
 pub fn modules(logger: &str) -> Vec<&str> {
     match RENAMED.iter().find(|(old, _)| *old == logger) {
         Some((_, modules)) => modules.to_vec(),

@@ -1,4 +1,4 @@
-//! A shell on simulated cores, without a log or metadata, and a client that speaks bytes.
+//! Test fixtures: nodes on simulated cores, and a client that sends raw requests.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -36,7 +36,7 @@ use crate::node::boot;
 use crate::node::boot::{BootError, Handle, Probe, Ready};
 use crate::node::dispatch;
 
-/// A node that answers ApiVersions and whatever else needs no metadata.
+/// A node without logs or metadata, which serves ApiVersions and other requests that need neither.
 pub(crate) struct Shell {
     pub(crate) world: World,
     pub(crate) cores: Vec<Rc<ApiCore>>,
@@ -103,7 +103,7 @@ impl Shell {
         shell
     }
 
-    /// Runs a client against it, for at most `limit` of virtual time.
+    /// Runs a client against the node, for at most `limit` of virtual time.
     pub(crate) fn run<T: 'static, F: Future<Output = T> + 'static>(
         &self,
         limit: Duration,
@@ -119,7 +119,7 @@ impl Shell {
         self.cores.iter().map(|core| core.conns.watches.borrow().len()).sum()
     }
 
-    /// Bytes that requests and answers take over all cores.
+    /// Bytes that requests and responses use over all cores.
     pub(crate) fn frame_bytes(&self) -> usize {
         let of = |core: &Rc<ApiCore>| {
             let memory = &core.conns.memory;
@@ -154,7 +154,7 @@ impl Client {
         Some(frame)
     }
 
-    /// Whether the node closes the connection without a word.
+    /// Whether the node closes the connection without sending anything.
     pub(crate) async fn is_closed(&self) -> bool {
         self.recv_exact(&mut [0]).await.is_none()
     }
@@ -170,7 +170,7 @@ impl Client {
         Some(())
     }
 
-    /// Has a topic made.
+    /// Creates a topic.
     pub(crate) async fn create(
         &mut self,
         name: &str,
@@ -194,7 +194,8 @@ impl Client {
         code.await.expect("answered")
     }
 
-    /// Sends a request and decodes its answer with `read`; `None` when the node closes.
+    /// Sends a request and decodes its response with `read`; `None` if the node closes the
+    /// connection.
     pub(crate) async fn ask<'q, T>(
         &mut self,
         api: ApiKey,
@@ -233,15 +234,15 @@ pub(crate) struct Whole {
     settings: Vec<String>,
     outcomes: Rc<RefCell<Vec<Result<(), BootError>>>>,
     handle: Option<Handle>,
-    /// Of the last start.
+    /// The readiness report of the last start.
     ready: Arc<Mutex<Option<Ready>>>,
-    /// For the next start.
+    /// The hook to run at the next start.
     probe: Option<Probe>,
-    /// Lent to the node.
+    /// The log levels that the node can change.
     pub(crate) loggers: Arc<Levels>,
 }
 
-/// Levels that nothing is logged by.
+/// Log levels that are only stored, and control no output.
 #[derive(Debug, Default)]
 pub(crate) struct Levels(Mutex<BTreeMap<String, Severity>>);
 
@@ -299,12 +300,13 @@ impl Whole {
         assert!(self.try_boot(), "the node did not start: {:?}", self.outcomes.borrow());
     }
 
-    /// Starts the cores; whether the node came to serve.
+    /// Starts the cores. Returns whether the node became ready.
     pub(crate) fn try_boot(&mut self) -> bool {
         self.boot_for(u64::MAX)
     }
 
-    /// Starts the cores and lets them take at most so many steps; whether the node came to serve.
+    /// Starts the cores and runs them for at most `polls` steps. Returns whether the node became
+    /// ready.
     pub(crate) fn boot_for(&mut self, polls: u64) -> bool {
         let listeners = format!("listeners=PLAINTEXT://{}", self.addr);
         let builder = Config::builder().set("log.dirs=/data").set(&listeners);
@@ -334,14 +336,14 @@ impl Whole {
         self.ready().is_some()
     }
 
-    /// How cores ended that did not end well.
+    /// The errors with which cores stopped.
     pub(crate) fn why(&self) -> String {
         let outcomes = self.outcomes.borrow();
         let errors = outcomes.iter().filter_map(|outcome| outcome.as_ref().err());
         errors.map(ToString::to_string).collect::<Vec<_>>().join("; ")
     }
 
-    /// Runs a function inside the node while it serves; returns a place for the result.
+    /// Runs a function inside the node while it serves. Returns the slot that receives the result.
     pub(crate) fn probe<T: Send + 'static, F: Future<Output = T> + 'static>(
         &mut self,
         task: impl FnOnce(Rc<ApiCore>) -> F + Send + 'static,
@@ -357,7 +359,7 @@ impl Whole {
         found
     }
 
-    /// What a [probe](Self::probe) has found, once it is there.
+    /// Waits for the result of a [probe](Self::probe).
     pub(crate) fn taken<T>(&self, found: &Mutex<Option<T>>) -> T {
         let is_there = || found.lock().expect("one thread").is_some();
         assert!(self.world.run_until(Duration::from_secs(60), is_there), "it ends");
@@ -369,18 +371,18 @@ impl Whole {
         self.outcomes.borrow().len() == self.cores
     }
 
-    /// What the node said of itself when it came to serve, if it did.
+    /// The node's readiness report, if it became ready.
     pub(crate) fn ready(&self) -> Option<Ready> {
         self.ready.lock().expect("one thread").clone()
     }
 
-    /// Takes the node down; it can be started again at once.
+    /// Crashes the node; it can be started again at once.
     pub(crate) fn crash(&self, kind: Crash) {
         self.world.crash(self.node, kind);
         self.world.restart(self.node);
     }
 
-    /// Runs something on the node, which is up, whether it serves or not.
+    /// Runs a task on the node's machine, whether or not the node serves.
     pub(crate) fn on_node<T: 'static, F: Future<Output = T> + 'static>(
         &self,
         task: impl FnOnce(Rt) -> F,
@@ -389,7 +391,7 @@ impl Whole {
         self.world.block_on(Duration::from_secs(600), task).expect("it ends in time")
     }
 
-    /// Stops the node in order and returns how its cores ended.
+    /// Shuts the node down cleanly, and returns the result of each core.
     pub(crate) fn stop(&mut self) -> Vec<Result<(), BootError>> {
         self.handle.take().expect("it runs").stop();
         let (outcomes, cores) = (Rc::clone(&self.outcomes), self.cores);
@@ -398,7 +400,7 @@ impl Whole {
         self.outcomes.take()
     }
 
-    /// Asks the node as its admin port does.
+    /// Requests a report from the node, as its admin port does.
     pub(crate) fn ask(&self, counts: bool) -> Option<Report> {
         let report = self.handle.as_ref()?.admin.ask(counts)?;
         self.world.run_until(Duration::from_secs(60), || !report.is_empty());
@@ -419,18 +421,18 @@ impl Whole {
 #[derive(Clone)]
 pub(crate) struct Lines {
     level: Level,
-    /// A line is kept if it holds this.
+    /// A line is kept if it contains this.
     holding: &'static str,
     lines: Arc<Mutex<Vec<String>>>,
 }
 
 impl Lines {
-    /// Lines of any level that hold `text`.
+    /// Captures lines of any level that contain `text`.
     pub(crate) fn of(text: &'static str) -> Self {
         Self { level: Level::TRACE, holding: text, lines: Arc::default() }
     }
 
-    /// Everything that was logged as an error: a panic is.
+    /// Captures everything that is logged as an error, which includes panics.
     pub(crate) fn of_errors() -> Self {
         Self { level: Level::ERROR, ..Self::of("") }
     }

@@ -188,15 +188,15 @@ fn zstd_needs_a_produce_that_knows_it() {
             });
             assert_eq!(told.await, Some(code), "version {version}");
         }
-        // Clients that cannot read the format get it all the same: there is no conversion any more.
+        // Old clients get the stored format too, because there is no down-conversion.
         let (code, high, bytes) = fetch_in(&mut client, 4, "t", 0, 0, 0).await;
         assert_eq!((code, high), (ErrorCode::NONE, 1));
         assert_eq!(bytes[16..], batch[16..]);
     });
 }
 
-/// Produces to one partition and reads back what comes, request by request; the session goes on
-/// whichever core serves the connection.
+/// Produces to one partition and fetches each record back. The fetch session must survive whichever
+/// core serves the connection.
 async fn stays_in_step(rt: Rt, addr: SocketAddr, partition: i32) {
     let mut client = Client::connect(&rt, addr).await;
     let (mut session_id, mut session_epoch) = (0, 0);
@@ -249,7 +249,7 @@ fn connections_follow_their_traffic_and_keep_their_sessions() {
     assert!((1..=8).contains(&moved), "{moved} moves: each connection has one best core");
 }
 
-/// Requests in flight while the connection looks for a moment to move in.
+/// Keeps requests in flight while the connection waits for a moment to move to another core.
 #[test]
 fn a_connection_that_moves_loses_and_reorders_nothing() {
     let lines = Lines::of("connection moved");
@@ -273,7 +273,7 @@ fn a_connection_that_moves_loses_and_reorders_nothing() {
     assert!(!lines.take().is_empty(), "nobody moved");
 }
 
-/// Bursts of requests on one connection, each burst cut at a random place.
+/// Sends bursts of requests on one connection, each split at a random position.
 async fn pipelined(rt: &Rt, client: &Client, partition: i32) {
     let bytes = batch(&["x"]);
     let (mut asked, mut answered) = (0, 0);
@@ -295,7 +295,7 @@ async fn pipelined(rt: &Rt, client: &Client, partition: i32) {
         client.send(head).await.expect("sent");
         rt.sleep(Duration::from_micros(rt.random_u64() % 1500)).await;
         client.send(tail).await.expect("sent");
-        // Some of the answers stay under way into the next burst.
+        // Leave some responses unread until the next burst.
         let left = i32::try_from(rt.random_u64() % 3).expect("small");
         while answered < asked - left {
             let answer = client.recv_frame().await.expect("answered");

@@ -1,4 +1,4 @@
-//! What a request of the steady state asks of the allocator, on real cores.
+//! Counts the allocations per request in the steady state, on real cores.
 //!
 //! A broker that allocates per request pays for it on every core, in time and in fragmentation. The
 //! bounds below name the remaining allocations and their reasons; a change that needs more must say
@@ -30,7 +30,7 @@ use wire::msg::produce::{PartitionProduceData, ProduceRequest, ProduceResponse, 
 use wire::primitives::Records;
 use wire::schema::Message;
 
-/// Counts what all threads but the client's ask of the allocator.
+/// Counts the allocations of all threads except the client's.
 struct Counting;
 
 static ALLOCATIONS: AtomicU64 = AtomicU64::new(0);
@@ -69,10 +69,10 @@ unsafe impl GlobalAlloc for Counting {
 #[global_allocator]
 static ALLOCATOR: Counting = Counting;
 
-/// The tests count one after the other.
+/// Serializes the tests, which share one allocation counter.
 static TURN: Mutex<()> = Mutex::new(());
 
-/// Runs a node on so many real cores while `client` talks to it.
+/// Runs a node on `cores` real cores while `client` sends it requests.
 fn with_node<T>(cores: usize, client: impl FnOnce(SocketAddr) -> T) -> T {
     let _turn = TURN.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
     IS_CLIENT.set(true);
@@ -181,7 +181,7 @@ fn fetch_frame(partitions: i32) -> Vec<u8> {
     let topic = FetchTopic { topic: "t", partitions: partitions.into(), ..FetchTopic::default() };
     let topics = vec![topic].into();
     let max_bytes = 1 << 20;
-    // Without a session: the request says everything.
+    // No fetch session: each request lists all partitions.
     let session_epoch = -1;
     let request =
         FetchRequest { min_bytes: 1, max_bytes, session_epoch, topics, ..Default::default() };
@@ -200,7 +200,7 @@ fn check_fetched(answer: &[u8]) {
     }
 }
 
-/// Allocations per request once everything has its size, with [`WINDOW`] requests under way at a time.
+/// Allocations per request after warm-up, with [`WINDOW`] requests in flight.
 fn per_request(client: &mut Client, frame: &[u8], check: fn(&[u8])) -> f64 {
     let burst = frame.repeat(WINDOW);
     let mut rounds = |count: usize| {
@@ -218,28 +218,28 @@ fn per_request(client: &mut Client, frame: &[u8], check: fn(&[u8])) -> f64 {
 
 const WARM_UP: usize = 2_000;
 const REQUESTS: usize = 4_000;
-/// A single request also pays for the runtime's rounds before it sleeps, and their number depends
-/// on the machine's timing.
+/// Requests in flight at a time. A lone request would also pay for the runtime's idle rounds before
+/// it sleeps, whose number depends on the machine's timing.
 const WINDOW: usize = 8;
 
-/// Remaining allocations per request.
+/// Upper bounds on the allocations that remain per request.
 struct Left {
     cores: usize,
     partitions: i32,
-    /// Not ours, but the runtime's and the log's for each device write, sync and look at the rings,
-    /// shared by the requests that came together.
+    /// Produce: the runtime and the log allocate for each device write, sync and poll of the rings.
+    /// Requests that arrive together share these.
     produce_max: f64,
-    /// The topic's name, where it goes by name; and the runtime's share.
+    /// Fetch: the topic's name, if the request gives one, and the runtime's share.
     fetch_max: f64,
 }
 
 const LEFT: [Left; 3] = [
     Left { cores: 1, partitions: 1, produce_max: 16.0, fetch_max: 8.0 },
-    // Lists of what is one for most requests, and a copy of each small piece that would keep much more
-    // of the cache than it is long.
+    // Adds the lists that hold just one item inline, and a copy of each small slice that would pin
+    // much more cache than its own length.
     Left { cores: 1, partitions: 10, produce_max: 40.0, fetch_max: 40.0 },
-    // The runtime's for each sleep of either core: a fetch asks the other one twice, and one fetch of
-    // a connection is served at a time.
+    // Adds the runtime's allocations for each sleep of either core: a fetch calls the other core
+    // twice, and a connection serves one fetch at a time.
     Left { cores: 2, partitions: 2, produce_max: 40.0, fetch_max: 100.0 },
 ];
 

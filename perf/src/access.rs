@@ -1,4 +1,4 @@
-//! How to reach brokers, and as whom: with TLS and a login, where they want that.
+//! Connects to brokers, with TLS and SASL if they require it.
 
 use std::collections::HashMap;
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
@@ -11,16 +11,16 @@ use security::client::{ClientStream, Options, PASSWORD, Security};
 use crate::control::Control;
 use crate::load::link::{Link, connect};
 
-/// Shared by all connections to a cluster.
+/// The security settings shared by all connections to a cluster.
 #[derive(Clone, Debug, Default)]
 pub struct Access {
     security: Security,
-    /// By what name the brokers there were asked for, which their certificates must have.
+    /// The host name behind each broker address, which the broker's certificate must match.
     names: Arc<Mutex<HashMap<SocketAddr, String>>>,
 }
 
 impl Access {
-    /// As options say.
+    /// Loads the security settings from the command-line options.
     pub(crate) fn read(options: &Options) -> Result<Self> {
         let password = |user: &str| {
             std::env::var(PASSWORD)
@@ -33,7 +33,7 @@ impl Access {
         Self { security, names: Arc::default() }
     }
 
-    /// With a whole TLS handshake for each connection.
+    /// Disables TLS session resumption, so that each connection does a full handshake.
     pub(crate) fn without_resumption(self) -> Self {
         Self::new(self.security.without_resumption())
     }
@@ -42,7 +42,7 @@ impl Access {
         self.security.login.clone()
     }
 
-    /// Notes the name of the host at an address.
+    /// Records the host name of an address, for certificate verification.
     pub(crate) fn learn(&self, address: SocketAddr, host: &str) {
         if self.security.tls.is_some() {
             let mut names = self.names.lock().expect("nobody panics with it");
@@ -50,23 +50,23 @@ impl Access {
         }
     }
 
-    /// The address of a broker.
+    /// Resolves a broker's address and records its host name.
     pub(crate) fn resolve(&self, host: &str, port: u16) -> Option<SocketAddr> {
         let address = (host, port).to_socket_addrs().ok()?.next()?;
         self.learn(address, host);
         Some(address)
     }
 
-    /// With TLS, if there is to be some, on a connection just opened.
+    /// Wraps a new connection in TLS, if TLS is configured.
     pub(crate) fn over(&self, socket: TcpStream, address: SocketAddr) -> Result<ClientStream> {
         let names = self.names.lock().expect("nobody panics with it");
         let host = names.get(&address).cloned().unwrap_or_else(|| address.ip().to_string());
         drop(names);
         ClientStream::open(socket, &host, self.security.tls.as_ref())
-            .with_context(|| format!("no TLS with {address}"))
+            .with_context(|| format!("TLS handshake with {address} failed"))
     }
 
-    /// A connection for a load.
+    /// Opens and authenticates a connection for a load.
     pub(crate) fn link(&self, address: SocketAddr) -> Result<Link> {
         let open = || {
             let mut stream = self.over(connect(address)?, address)?;

@@ -1,5 +1,5 @@
-//! Record batches of format 2, written and read by this crate's own code, so that a broker's idea
-//! of the format is not checked against itself.
+//! Writes and reads record batches of format 2. This code is independent of the broker's, so that
+//! the broker's implementation is not checked against itself.
 //!
 //! ```text
 //!  0 base offset 8 | 8 length 4 | 12 leader epoch 4 | 16 magic 1 | 17 CRC-32C of the rest 4
@@ -39,12 +39,12 @@ impl BatchBuilder {
         }
     }
 
-    /// The same, as part of its producer's transaction.
+    /// Marks the batch as transactional.
     pub(crate) fn transactional(self) -> Self {
         Self { is_transactional: true, ..self }
     }
 
-    /// Adds a record and returns where in the batch its value lies, to be filled.
+    /// Adds a record and returns the position of its value in the batch, for the caller to fill.
     pub(crate) fn push(&mut self, key: Option<&[u8]>, value_len: usize) -> usize {
         let key_len = key.map_or(-1, |key| key.len() as i64);
         let body = 1
@@ -67,22 +67,23 @@ impl BatchBuilder {
         value_at
     }
 
-    /// The batch so far, to fill values in.
+    /// The bytes written so far, for filling in values.
     pub(crate) fn bytes_mut(&mut self) -> &mut [u8] {
         &mut self.bytes
     }
 
-    /// Bytes so far, uncompressed.
+    /// The uncompressed size so far.
     pub(crate) fn len(&self) -> usize {
         self.bytes.len()
     }
 
-    /// Records so far.
+    /// The number of records so far.
     pub(crate) fn count(&self) -> i32 {
         self.count
     }
 
-    /// The batch, sealed; `base_sequence` counts only with an identity.
+    /// Compresses the batch and completes its header. `base_sequence` is used only with a producer
+    /// id.
     pub(crate) fn finish(mut self, codec: Codec, base_sequence: i32) -> Result<Vec<u8>> {
         if codec != Codec::None {
             let stored = codec::compress(codec, &self.bytes[BATCH_OVERHEAD..])?;
@@ -123,12 +124,12 @@ impl<'a> BatchView<'a> {
         i64::from_be_bytes(self.at(0))
     }
 
-    /// Offset behind the last record.
+    /// The offset after the last record.
     pub(crate) fn next_offset(&self) -> i64 {
         self.base_offset() + i64::from(i32::from_be_bytes(self.at(23))) + 1
     }
 
-    /// Number of records it says it has.
+    /// The record count in the header.
     pub(crate) fn count(&self) -> i32 {
         i32::from_be_bytes(self.at(57))
     }
@@ -138,17 +139,18 @@ impl<'a> BatchView<'a> {
         crc_fast::crc32_iscsi(&self.bytes[CRC_COVERS_FROM..]) == u32::from_be_bytes(self.at(CRC_AT))
     }
 
-    /// Whether the broker wrote it for itself (transaction markers).
+    /// Whether this is a control batch, such as a transaction marker.
     pub(crate) fn is_control(&self) -> bool {
         self.attributes() & 0x20 != 0
     }
 
-    /// All bytes.
+    /// The raw bytes of the whole batch.
     pub(crate) fn bytes(&self) -> &'a [u8] {
         self.bytes
     }
 
-    /// Where the first record's value lies in the batch; none when it is compressed or broken.
+    /// The position and length of the first record's value; `None` if the batch is compressed or
+    /// malformed.
     pub(crate) fn first_value(&self) -> Option<(usize, usize)> {
         if self.attributes() & codec::ATTRIBUTE_MASK != 0 {
             return None;
@@ -158,7 +160,7 @@ impl<'a> BatchView<'a> {
         Some((value.value_at, value.value_len))
     }
 
-    /// The values of all records, in order; decompressed into `room` where needed.
+    /// The values of all records, in order. Compressed records are decompressed into `room`.
     pub(crate) fn values<'b>(&self, room: &'b mut Vec<u8>) -> Result<Vec<&'b [u8]>>
     where
         'a: 'b,
@@ -174,7 +176,7 @@ impl<'a> BatchView<'a> {
         let mut values =
             Vec::with_capacity(usize::try_from(self.count()).unwrap_or(0).min(1 << 16));
         while at < records.len() {
-            let record = read_record(records, &mut at).context("a record does not add up")?;
+            let record = read_record(records, &mut at).context("a record is malformed")?;
             values.push(&records[record.value_at..record.value_at + record.value_len]);
         }
         ensure!(values.len() as i64 == i64::from(self.count()), "the record count is wrong");
@@ -190,7 +192,8 @@ impl<'a> BatchView<'a> {
     }
 }
 
-/// Takes the next batch off `bytes`; none at the end, or where only part of one is left.
+/// Splits the next batch off `bytes`. Returns `None` at the end, or if only a partial batch is
+/// left.
 pub(crate) fn next_batch<'a>(bytes: &mut &'a [u8]) -> Result<Option<BatchView<'a>>> {
     if bytes.len() < BATCH_OVERHEAD {
         return Ok(None);
@@ -208,17 +211,17 @@ pub(crate) fn next_batch<'a>(bytes: &mut &'a [u8]) -> Result<Option<BatchView<'a
     Ok(Some(BatchView { bytes: batch }))
 }
 
-/// Changes a checksum by what changed in the bytes, without reading the others.
+/// Updates a checksum from the bytes that changed, without reading the others.
 ///
-/// CRC is linear: changing `n` bytes that are followed by `behind` others changes the checksum by
-/// the CRC of the difference, moved on over `behind` zeros. That is a 32 × 32 matrix over bits.
+/// CRC is linear. If bytes change that are followed by `behind` others, the checksum changes by the
+/// CRC of the difference, extended over `behind` zeros. That extension is a 32 × 32 bit matrix.
 #[derive(Clone, Debug)]
 pub(crate) struct CrcPatch {
     columns: [u32; 32],
 }
 
 impl CrcPatch {
-    /// For changes in front of `behind` more covered bytes.
+    /// A patch for changed bytes that are followed by `behind` more checksummed bytes.
     pub(crate) fn new(behind: usize) -> Self {
         let mut result = Self { columns: std::array::from_fn(|bit| 1 << bit) };
         let mut power = Self { columns: std::array::from_fn(|bit| state_after(1 << bit, &[0])) };
@@ -252,11 +255,11 @@ impl CrcPatch {
     }
 }
 
-/// The register after `bytes`, without CRC's complements at both ends.
+/// The CRC register after `bytes`, without the initial and final complement.
 fn state_after(state: u32, bytes: &[u8]) -> u32 {
     let mut digest = Digest::new_with_init_state(CrcAlgorithm::Crc32Iscsi, u64::from(state));
     digest.update(bytes);
-    // A register of 32 bits.
+    // The register has only 32 bits.
     !(digest.finalize() as u32)
 }
 
@@ -265,7 +268,7 @@ struct RecordPlace {
     value_len: usize,
 }
 
-/// Reads the record at `at` and moves `at` behind it.
+/// Reads the record at `at` and advances `at` past it.
 fn read_record(bytes: &[u8], at: &mut usize) -> Option<RecordPlace> {
     let length = usize::try_from(read_varint(bytes, at)?).ok()?;
     let end = at.checked_add(length).filter(|end| *end <= bytes.len())?;
@@ -311,11 +314,11 @@ fn put(bytes: &mut [u8], at: usize, value: &[u8]) {
     bytes[at..at + value.len()].copy_from_slice(value);
 }
 
-/// Bytes of a batch before its first record.
+/// The size of a batch header.
 pub(crate) const BATCH_OVERHEAD: usize = 61;
-/// Bytes of a record beside key and value, at most for what this crate writes.
+/// An upper bound on a record's size without key and value, for the records that this crate writes.
 pub(crate) const RECORD_OVERHEAD: usize = 14;
-/// Where the checksum lies, and from where on it covers the batch.
+/// The position of the checksum, and of the first byte that it covers.
 pub(crate) const CRC_AT: usize = 17;
 pub(crate) const CRC_COVERS_FROM: usize = 21;
 pub(crate) const BASE_SEQUENCE_AT: usize = 53;

@@ -1,4 +1,5 @@
-//! How fast a broker that was away catches up, and what that does to the latency of other clients.
+//! Measures how fast a restarted broker catches up, and how that affects the latency of other
+//! clients.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -16,8 +17,8 @@ use crate::start::{Broker, StartSpec};
 use crate::units::{Bytes, Span, nanos};
 use crate::workload::Workload;
 
-/// Measures every program with a backlog of this size, and returns a table. Latency is taken for `span` before
-/// the broker starts, and for as long from its start on.
+/// Measures every broker program with a backlog of this size, and returns a table. Latency is
+/// measured for `span` before the broker restarts, and for `span` afterwards.
 pub(crate) fn measure(options: &CompareOptions, backlog: Bytes, span: Span) -> Result<String> {
     ensure!(options.nodes.is_none(), "perf catch-up starts three brokers: leave --nodes out");
     let mut rows = Vec::new();
@@ -125,6 +126,6 @@ const HEAD: [&str; 7] = [
     "p99 meanwhile",
     "ratio",
 ];
-/// Place of the last broker.
+/// The index of the node that is stopped: the last broker.
 const AWAY: usize = 3;
 const PATIENCE: Duration = Duration::from_secs(1_800);

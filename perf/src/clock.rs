@@ -1,8 +1,8 @@
-//! One clock for everything: nanoseconds since 1970 that never go back while the program runs.
+//! The clock for all measurements: monotonic nanoseconds since the Unix epoch.
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-/// Wall time as of the start, moved on by the monotonic clock.
+/// The wall time at creation, advanced by the monotonic clock.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Clock {
     origin: Instant,
@@ -10,7 +10,7 @@ pub(crate) struct Clock {
 }
 
 impl Clock {
-    /// A clock; copies of it agree.
+    /// Creates a clock. All copies of it show the same time.
     pub(crate) fn new() -> Self {
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         Self { origin: Instant::now(), origin_ns: as_ns(since) }

@@ -1,4 +1,4 @@
-//! The codecs of record batches, as Kafka's attribute bits number them.
+//! The compression codecs of record batches, and their attribute bits.
 
 use std::io::{Read, Write};
 
@@ -16,7 +16,7 @@ pub(crate) fn compress(codec: Codec, records: &[u8]) -> Result<Vec<u8>> {
             encoder.write_all(records)?;
             encoder.finish()?
         }
-        // The plain block, as librdkafka sends it, not the Java library's chunks.
+        // A raw snappy block as librdkafka sends it, not the Java library's chunked format.
         Codec::Snappy => snap::raw::Encoder::new().compress_vec(records)?,
         Codec::Lz4 => {
             let mut encoder = lz4_flex::frame::FrameEncoder::new(Vec::new());
@@ -59,7 +59,7 @@ pub(crate) fn attribute(codec: Codec) -> i16 {
     }
 }
 
-/// The codec that attributes name.
+/// The codec that a batch's attributes specify.
 pub(crate) fn of_attribute(attributes: i16) -> Result<Codec> {
     Ok(match attributes & ATTRIBUTE_MASK {
         0 => Codec::None,
@@ -74,5 +74,5 @@ pub(crate) fn of_attribute(attributes: i16) -> Result<Codec> {
 /// The bits of the attributes that name the codec.
 pub(crate) const ATTRIBUTE_MASK: i16 = 7;
 
-/// More than any batch this crate writes holds.
+/// The limit on decompressed bytes, larger than any batch that this crate writes.
 const RECORDS_MAX: u64 = 1 << 30;

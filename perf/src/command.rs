@@ -1,4 +1,4 @@
-//! The command line, the same as `odradek perf` and as a program of its own.
+//! The command line, shared by `odradek perf` and the standalone `odradek-perf`.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -34,29 +34,30 @@ pub enum Command {
     Run(RunArgs),
     /// Run workloads on several brokers in turn, and print ratios with their spread.
     Compare(CompareArgs),
-    /// Print the whole table of this project's goals: Odradek against Apache Kafka.
+    /// Compare Odradek with Apache Kafka on all of this project's performance goals.
     Table(TableArgs),
-    /// Search the highest rate at which latency stays under a bound.
+    /// Find the highest rate at which latency stays under a bound.
     Saturate(SaturateArgs),
     /// Measure how long brokers take to create many partitions, to stop and to start with them.
     Partitions(PartitionsArgs),
-    /// Measure what many partitions cost three controllers: creation, failover, restart, fencing a broker.
+    /// Measure three controllers with many partitions: creation, failover, restart, fencing a
+    /// broker.
     Quorum(PartitionsArgs),
-    /// Measure how fast a broker that was away catches up, and the latency of other clients meanwhile.
+    /// Measure how fast a restarted broker catches up, and the latency of other clients meanwhile.
     CatchUp(CatchUpArgs),
-    /// Measure how many new connections brokers take a second, with TLS and a login where they have them.
+    /// Measure how many new connections brokers accept per second, including any TLS and SASL.
     Connect(ConnectArgs),
-    /// Measure what the disk, the loopback interface and memory can do.
+    /// Measure the limits of the disk, the loopback interface and memory.
     Limit(LimitArgs),
-    /// Add up histogram logs that several processes or machines wrote.
+    /// Merge histogram logs from several processes or machines.
     Merge {
         /// Files that `perf run --hlog` wrote.
         #[arg(required = true)]
         files: Vec<PathBuf>,
     },
-    /// List the workloads that come with the program.
+    /// List the built-in workloads.
     List,
-    /// Print a workload's file, to start one's own from.
+    /// Print a built-in workload's file, as a starting point for your own.
     Show {
         /// Name of the workload.
         workload: String,
@@ -68,7 +69,7 @@ pub enum Command {
 pub struct RunArgs {
     /// Name of a workload (see `perf list`), or a file.
     workload: String,
-    /// A broker to begin with.
+    /// Broker to connect to first.
     #[arg(
         long,
         visible_alias = "bootstrap-server",
@@ -76,8 +77,8 @@ pub struct RunArgs {
         default_value = "127.0.0.1:9092"
     )]
     bootstrap: String,
-    /// The broker's process, to measure its cost; of several brokers each [default: those that listen at
-    /// their addresses, if local].
+    /// Process id of a broker, to measure its resource usage; repeat for each broker [default: the
+    /// local processes that listen on the brokers' addresses].
     #[arg(long)]
     pid: Vec<u32>,
     #[command(flatten)]
@@ -87,7 +88,7 @@ pub struct RunArgs {
     hlog: Option<PathBuf>,
     #[command(flatten)]
     output: OutputArgs,
-    /// Leave the topic and its records.
+    /// Keep the topic and its records after the run.
     #[arg(long)]
     keep: bool,
     #[command(flatten)]
@@ -120,7 +121,7 @@ pub struct TableArgs {
     side_by_side: SideBySideArgs,
 }
 
-/// What commands that measure brokers side by side have in common.
+/// The options shared by the commands that compare brokers.
 #[derive(Debug, Args)]
 struct SideBySideArgs {
     #[command(flatten)]
@@ -136,10 +137,10 @@ struct SideBySideArgs {
 pub struct SaturateArgs {
     /// Name of a workload with a rate, or a file; the search starts at that rate.
     workload: String,
-    /// What must hold: `p99<10ms`.
+    /// The latency bound that must hold, such as `p99<10ms`.
     #[arg(long, default_value = "p99<10ms")]
     bound: Bound,
-    /// A broker to begin with.
+    /// Broker to connect to first.
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9092")]
     bootstrap: String,
     #[command(flatten)]
@@ -161,10 +162,10 @@ pub struct PartitionsArgs {
 /// `odradek perf catch-up`.
 #[derive(Debug, Args)]
 pub struct CatchUpArgs {
-    /// How much is written while the broker is away; the disk needs room for three copies.
+    /// Amount written while the broker is down; the disk needs room for three copies.
     #[arg(long, value_name = "SIZE", default_value = "10GB")]
     backlog: Bytes,
-    /// How long latency is measured, before the broker starts and from its start on.
+    /// How long latency is measured, both before and after the broker restarts.
     #[arg(long, value_name = "TIME", default_value = "15s")]
     duration: Span,
     #[command(flatten)]
@@ -183,13 +184,13 @@ pub struct ConnectArgs {
 /// `odradek perf limit`.
 #[derive(Debug, Args)]
 pub struct LimitArgs {
-    /// Names of workloads, or files, whose requests the disk and the loopback interface are tried with
-    /// [default: the smallest ones].
+    /// Workloads, by name or file, whose requests are used to measure the disk and the loopback
+    /// interface [default: those with the smallest requests].
     workloads: Vec<String>,
-    /// A directory on the disk in question.
+    /// A directory on the disk to measure.
     #[arg(long, value_name = "DIR", default_value = ".")]
     dir: PathBuf,
-    /// How long each is measured.
+    /// Duration of each measurement.
     #[arg(long, value_name = "TIME", default_value = "2s")]
     duration: Span,
     /// Write the result here, as JSON.
@@ -197,75 +198,75 @@ pub struct LimitArgs {
     json: Option<PathBuf>,
 }
 
-/// Which brokers take part.
+/// The brokers to measure.
 #[derive(Debug, Args)]
 pub struct BrokerArgs {
     /// A broker to start fresh for each workload: `odradek`, `kafka` (fetched by Maven), or
-    /// `NAME=PROGRAM` for another Odradek binary; with settings as in `kafka:flush.messages=1`.
-    /// May be repeated; ratios are of the first to the others.
+    /// `NAME=PROGRAM` for another Odradek binary. Append settings as in `kafka:flush.messages=1`.
+    /// May be repeated; ratios compare the first broker with the others.
     #[arg(long, value_name = "BROKER")]
     start: Vec<StartSpec>,
-    /// A broker that runs already: `NAME=HOST:PORT`; may be repeated.
+    /// A broker that is already running, as `NAME=HOST:PORT`; may be repeated.
     #[arg(long, value_name = "NAME=HOST:PORT")]
     bootstrap: Vec<String>,
-    /// So many brokers are started in place of each one, with a controller beside them [default: what the
-    /// workload says].
+    /// Start a cluster of this many brokers, plus a controller, for each --start [default: from the
+    /// workload].
     #[arg(long, value_name = "BROKERS")]
     nodes: Option<u32>,
-    /// How often each broker has its turn.
+    /// Number of runs per broker.
     #[arg(long, default_value_t = 3)]
     rounds: usize,
-    /// The binary that `--start odradek` runs [default: this one; of odradek-perf, the `odradek`
-    /// beside it].
+    /// The binary that `--start odradek` runs [default: this one, or for odradek-perf the `odradek`
+    /// next to it].
     #[arg(long, value_name = "PROGRAM")]
     odradek: Option<PathBuf>,
-    /// Where started brokers keep their data, and Kafka's jars are; the disk that is measured.
+    /// Directory for the started brokers' data and Kafka's jars; its disk is the one measured.
     #[arg(long, value_name = "DIR", default_value = "perf-data")]
     data: PathBuf,
-    /// Brokers that are started speak TLS, with a certificate that is made for it, and so do their loads.
+    /// Use TLS for the started brokers and their loads, with a generated certificate.
     #[arg(long)]
     tls: bool,
     #[command(flatten)]
     security: Options,
 }
 
-/// Where results go.
+/// The output files.
 #[derive(Debug, Args)]
 pub struct OutputArgs {
     /// Write all results here, as JSON.
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
-    /// Write a report here: one page with plots, that needs nothing else.
+    /// Write a report here, as a self-contained HTML page with plots.
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
 }
 
-/// How to measure, whatever it is.
+/// The options shared by all measurements.
 #[derive(Clone, Debug, Args)]
 pub struct MeasureArgs {
-    /// How long is measured, instead of what the workload says (`10s`).
+    /// Duration of the measurement, such as `10s` [default: from the workload].
     #[arg(long, value_name = "TIME")]
     duration: Option<Span>,
-    /// How long loads run before that.
+    /// Duration of the warm-up before the measurement.
     #[arg(long, value_name = "TIME")]
     warmup: Option<Span>,
-    /// Threads that make the load.
+    /// Number of threads that generate the load.
     #[arg(long, default_value_t = 1)]
     threads: usize,
-    /// No progress on standard error.
+    /// Do not show progress on standard error.
     #[arg(long, short)]
     quiet: bool,
 }
 
 impl MeasureArgs {
-    /// Changes a workload as the command line says.
+    /// Overrides a workload's durations with those from the command line.
     fn apply(&self, workload: &mut Workload) {
         workload.duration = self.duration.unwrap_or(workload.duration);
         workload.warmup = self.warmup.unwrap_or(workload.warmup);
     }
 }
 
-/// Carries a command out.
+/// Runs a command.
 pub fn execute(command: Command) -> Result<()> {
     open_files::raise();
     match command {
@@ -308,7 +309,7 @@ pub fn execute(command: Command) -> Result<()> {
         }
         Command::Show { workload } => {
             let found = BUILTIN.iter().find(|(name, _)| *name == workload);
-            let Some((_, text)) = found else { bail!("{workload} does not come with the program") };
+            let Some((_, text)) = found else { bail!("{workload} is not a built-in workload") };
             print!("{text}");
             Ok(())
         }
@@ -509,7 +510,7 @@ impl BrokerArgs {
         std::fs::create_dir_all(&self.data).with_context(|| self.data.display().to_string())?;
         let home = std::fs::canonicalize(&self.data)?;
         let tls = self.tls.then(|| Tls::make(&home)).transpose()?;
-        // Nobody is asked for a password that is not needed.
+        // Load credentials only for running brokers, so that no unneeded password is required.
         let access = match self.bootstrap.is_empty() {
             true => Access::default(),
             false => Access::read(&self.security)?,
@@ -565,7 +566,7 @@ fn command_line() -> String {
 
 const CONNECT_SPAN: Duration = Duration::from_secs(10);
 const LIMIT_SPAN: Duration = Duration::from_secs(1);
-/// For a comparison that may itself take no longer than this does.
+/// A shorter limit measurement, for comparisons that are themselves short.
 const LIMIT_SPAN_SHORT: Duration = Duration::from_millis(300);
 const QUICK_WARMUP: Span = Span(Duration::from_secs(8));
 const QUICK_DURATION: Span = Span(Duration::from_secs(5));

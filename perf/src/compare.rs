@@ -1,5 +1,5 @@
-//! Several brokers under the same loads, in turn: A B A B, so that what else the machine does
-//! falls on all alike, and each round gives a ratio of its own.
+//! Runs the same loads on several brokers in alternation (A B A B), so that background noise
+//! affects all alike, and each round yields its own ratio.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -15,23 +15,24 @@ use crate::run::{RunOptions, run};
 use crate::start::{Broker, Places, StartSpec};
 use crate::workload::Workload;
 
-/// All that a comparison found.
+/// The results of a comparison.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Comparison {
-    /// The command that prints it again.
+    /// The command line that reproduces the comparison.
     pub command: String,
-    /// Where it ran.
+    /// The machine that it ran on.
     pub machine: Machine,
-    /// Unix seconds.
+    /// The start time in Unix seconds.
     pub at: u64,
-    /// The brokers, in order; ratios are of the first to each other.
+    /// The brokers' labels. Ratios compare the first with each of the others.
     pub brokers: Vec<String>,
-    /// The kind of each: `odradek`, `kafka`, or the name of a broker that was running already.
+    /// The kind of each broker: `odradek`, `kafka`, or the name of a broker that was already
+    /// running.
     pub software: Vec<String>,
-    /// What the machine itself can do, where that was measured.
+    /// The machine's hardware limits, if they were measured.
     pub limits: Vec<Limit>,
-    /// By workload.
+    /// The results of each workload.
     pub workloads: Vec<Compared>,
 }
 
@@ -39,15 +40,15 @@ pub struct Comparison {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Compared {
-    /// Name of the workload, and its line for people.
+    /// The name of the workload.
     pub workload: String,
-    /// See `workload`.
+    /// The workload's one-line description.
     pub about: String,
-    /// What the machine would let a broker reach, where that is known.
+    /// The best figures that the hardware allows for this workload, if known.
     pub ceiling: Option<Ceiling>,
-    /// By round, by broker.
+    /// The results, indexed by round and then by broker.
     pub rounds: Vec<Vec<RunResult>>,
-    /// Why there is less than there should be.
+    /// The error that ended the workload early, if any.
     pub failed: Option<String>,
 }
 
@@ -55,25 +56,25 @@ pub struct Compared {
 #[derive(Clone, Debug)]
 pub(crate) struct CompareOptions {
     pub(crate) brokers: Vec<Contestant>,
-    /// Brokers to start for each contestant, where the workload is not to say it.
+    /// The number of brokers to start for each contestant, overriding the workload.
     pub(crate) nodes: Option<u32>,
     pub(crate) rounds: usize,
     pub(crate) threads: usize,
     pub(crate) progress: bool,
-    /// What is started, and where.
+    /// The binary, directory and TLS files for the brokers that are started.
     pub(crate) places: Places,
-    /// How brokers that run already are reached.
+    /// The security settings for brokers that are already running.
     pub(crate) access: Access,
-    /// What the machine can do, where that was measured.
+    /// The machine's hardware limits, if they were measured.
     pub(crate) limits: Vec<Limit>,
 }
 
-/// Who takes part.
+/// A broker in a comparison.
 #[derive(Clone, Debug)]
 pub(crate) enum Contestant {
-    /// Started here, fresh for each workload.
+    /// A broker that is started fresh for each workload.
     Start(StartSpec),
-    /// Runs already: label and address.
+    /// A broker that is already running, with its label and address.
     Running(String, String),
 }
 
@@ -100,7 +101,7 @@ impl Contestant {
         }
     }
 
-    /// Its kind; for a running broker only the name is known.
+    /// The kind of broker. For one that is already running, only its label is known.
     fn software(&self) -> &str {
         match self {
             Self::Start(spec) => spec.program.software(),
@@ -110,7 +111,7 @@ impl Contestant {
 }
 
 impl CompareOptions {
-    /// The brokers, for a measurement that stops them.
+    /// The brokers to start, for a measurement that must stop them. Fails if any is external.
     pub(crate) fn started(&self) -> Result<Vec<&StartSpec>> {
         let specs = self.brokers.iter().map(|broker| match broker {
             Contestant::Start(spec) => Some(spec),
@@ -121,8 +122,8 @@ impl CompareOptions {
         )
     }
 
-    /// Finds out what the machine can do under these workloads. Where brokers are elsewhere, its
-    /// limits are not theirs, and nothing is measured.
+    /// Measures the machine's limits for these workloads. Measures nothing if a broker is external,
+    /// because it may run on other hardware.
     pub(crate) fn measure_limits(&mut self, workloads: &[Workload], span: Duration) -> Limits {
         if !self.brokers.iter().all(|broker| matches!(broker, Contestant::Start(_))) {
             return Limits::default();
@@ -134,7 +135,7 @@ impl CompareOptions {
 }
 
 impl Comparison {
-    /// Of these brokers, with nothing measured yet.
+    /// An empty comparison of these brokers.
     pub(crate) fn of(options: &CompareOptions) -> Self {
         Self {
             brokers: options.brokers.iter().map(|b| b.label().to_owned()).collect(),
@@ -145,8 +146,8 @@ impl Comparison {
     }
 }
 
-/// Runs every workload on every broker, round by round; a workload that fails is noted, and the
-/// next one goes on.
+/// Runs every workload on every broker, round by round. If a workload fails, records the error and
+/// continues with the next.
 pub(crate) fn compare(
     workloads: &[Workload],
     options: &CompareOptions,
@@ -192,7 +193,8 @@ fn rounds(workload: &Workload, options: &CompareOptions, compared: &mut Compared
     for round in 0..options.rounds {
         let mut results = Vec::new();
         for live in &mut live {
-            // What the last one wrote must not be written, or digested by the disk, at this one's cost.
+            // The previous broker's writes must reach the disk first, so that they do not slow this
+            // one.
             rustix::fs::sync();
             let disk_rested = match live {
                 Live::Started(..) => Some(rest::wait(&options.places.home)?),
@@ -243,7 +245,7 @@ fn one(
     .with_context(|| format!("{} on {}", workload.name, run_options.label))
 }
 
-/// How much longer than usual a broker that was just started warms up.
+/// The extra warm-up time for a broker's first round.
 pub(crate) fn first_warmup(started: Option<&StartSpec>) -> Duration {
     match started.is_some_and(|spec| spec.program.runs_on_a_jvm()) {
         true => FIRST_WARMUP_OF_A_JVM,
@@ -252,11 +254,11 @@ pub(crate) fn first_warmup(started: Option<&StartSpec>) -> Duration {
 }
 
 const FIRST_WARMUP: Duration = Duration::from_secs(4);
-/// On a slow processor Apache Kafka 4.3 took 362 µs of it for a request of `produce-4k-1` after 16 s, and
-/// 136 to 174 after 54. Whether it goes on getting faster is not known.
+/// The JVM warms up slowly. On a slow CPU, Apache Kafka 4.3 needed 362 µs of CPU per `produce-4k-1`
+/// request after 16 s, and 136 to 174 µs after 54 s. Whether it keeps getting faster is not known.
 const FIRST_WARMUP_OF_A_JVM: Duration = Duration::from_secs(45);
 
-/// The median, and the smallest and largest.
+/// The median, minimum and maximum of some values.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Spread {
     pub(crate) median: f64,
@@ -265,7 +267,7 @@ pub(crate) struct Spread {
 }
 
 impl Spread {
-    /// Of numbers; none of none.
+    /// The spread of the finite values; `None` if there are none.
     pub(crate) fn of(values: impl IntoIterator<Item = f64>) -> Option<Self> {
         let mut values: Vec<f64> = values.into_iter().filter(|v| v.is_finite()).collect();
         values.sort_by(f64::total_cmp);

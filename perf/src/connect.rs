@@ -1,4 +1,4 @@
-//! How many clients that were not there before a broker takes in a second.
+//! Measures how many new connections a broker accepts per second.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -21,11 +21,11 @@ struct Target {
     access: Access,
     pids: Vec<u32>,
     warmup: Duration,
-    /// Ends with this.
+    /// Keeps a started broker running until this is dropped.
     _broker: Option<Broker>,
 }
 
-/// Measures every broker in turn, and prints a table.
+/// Measures every broker in turn, and returns a table.
 pub(crate) fn measure(
     options: &CompareOptions,
     warmup: Option<Duration>,
@@ -80,7 +80,8 @@ impl Target {
         Ok(Self { access: target.access.clone().without_resumption(), ..target })
     }
 
-    /// Connects, is greeted, and hangs up, one after the other on each thread; how long each took.
+    /// Each thread repeatedly connects, completes the handshake and disconnects. Returns the
+    /// latencies.
     fn load(&self, threads: usize, span: Duration) -> Result<Histogram<u64>> {
         let until = Instant::now() + span;
         let one = || {
@@ -100,7 +101,7 @@ impl Target {
         for part in parts {
             add(&mut sum, &part?)?;
         }
-        ensure!(!sum.is_empty(), "{} took no connection", self.label);
+        ensure!(!sum.is_empty(), "{} accepted no connection", self.label);
         Ok(sum)
     }
 }

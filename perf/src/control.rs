@@ -1,4 +1,4 @@
-//! The quiet connection: topics are made and looked up, one request at a time.
+//! The control connection, which creates and looks up topics, one request at a time.
 
 use std::collections::HashMap;
 use std::io::{Read, Write};
@@ -30,7 +30,7 @@ use crate::batch::Identity;
 use crate::load::link::connect;
 use crate::workload::Topic;
 
-/// A connection on which one request waits for its answer.
+/// A blocking connection with one request in flight.
 #[derive(Debug)]
 pub(crate) struct Control {
     stream: ClientStream,
@@ -49,14 +49,16 @@ pub(crate) struct TopicView {
     pub(crate) leaders: Vec<SocketAddr>,
 }
 
-/// What `HOST:PORT` stands for, also with `PLAINTEXT://` before it, or several with commas between them.
+/// Resolves a comma-separated list of `HOST:PORT`, each with an optional prefix such as
+/// `PLAINTEXT://`.
 fn addresses(bootstrap: &str, access: &Access) -> Result<Vec<SocketAddr>> {
     let mut found = Vec::new();
     for server in bootstrap.split(',').map(str::trim) {
         let host_port = server.split_once("://").map_or(server, |(_, host_port)| host_port);
         let parts = host_port.rsplit_once(':');
         let host = parts.filter(|(_, port)| port.parse::<u16>().is_ok()).map(|(host, _)| host);
-        let host = host.with_context(|| format!("{server} is no address of the form HOST:PORT"))?;
+        let host =
+            host.with_context(|| format!("{server} is not an address of the form HOST:PORT"))?;
         let unknown = || format!("the host name of {server} cannot be resolved here");
         for address in host_port.to_socket_addrs().with_context(unknown)? {
             access.learn(address, host.trim_matches(['[', ']']));
@@ -67,7 +69,7 @@ fn addresses(bootstrap: &str, access: &Access) -> Result<Vec<SocketAddr>> {
 }
 
 impl Control {
-    /// Connects to the first address that answers and learns its versions.
+    /// Connects to the first address that responds, and negotiates API versions.
     pub(crate) fn open(bootstrap: &str, access: &Access) -> Result<Self> {
         let mut last = None;
         for address in addresses(bootstrap, access)? {
@@ -80,7 +82,7 @@ impl Control {
         bail!("no broker at {bootstrap}: {why}")
     }
 
-    /// Learns the broker's versions, and logs in where that is to be.
+    /// Negotiates API versions, and authenticates if credentials are configured.
     pub(crate) fn greet(
         stream: ClientStream,
         address: SocketAddr,
@@ -90,7 +92,7 @@ impl Control {
         let (client, answer, access) = (Client::new(CLIENT), Vec::new(), access.clone());
         let mut control = Self { stream, access, address, client, answer };
         let (greeting, sent) = control.client.greet(CLIENT, env!("CARGO_PKG_VERSION"))?;
-        control.exchange(&greeting).context("no answer to ApiVersions")?;
+        control.exchange(&greeting).context("no response to ApiVersions")?;
         control.client.learn(&sent.read(&control.answer)?)?;
         if let Some(login) = &control.access.login() {
             control.log_in(login).with_context(|| format!("logging in at {address}"))?;
@@ -112,12 +114,12 @@ impl Control {
         Ok(())
     }
 
-    /// The connection, for requests of all kinds.
+    /// Releases the underlying stream, so that a load can use it.
     pub(crate) fn into_stream(self) -> ClientStream {
         self.stream
     }
 
-    /// How other connections are opened.
+    /// The security settings, for opening more connections.
     pub(crate) fn access(&self) -> &Access {
         &self.access
     }
@@ -130,13 +132,13 @@ impl Control {
         self.address
     }
 
-    /// Sends a request and waits; the answer, and the version it is in.
+    /// Sends a request and waits. Returns the response and its version.
     pub(crate) fn call<'q, 'r, Q: Request<'q>>(
         &'r mut self,
         request: &Q,
     ) -> Result<(Q::Response<'r>, i16)> {
         let (frame, sent) = self.client.request(request)?;
-        self.exchange(&frame).with_context(|| format!("no answer to {}", Q::NAME))?;
+        self.exchange(&frame).with_context(|| format!("no response to {}", Q::NAME))?;
         Ok((sent.read(&self.answer)?, sent.version()))
     }
 
@@ -151,7 +153,7 @@ impl Control {
         Ok(())
     }
 
-    /// Whether the broker knows of so many, itself among them.
+    /// Whether the broker's metadata lists at least `brokers` brokers, including itself.
     pub(crate) fn knows(&mut self, brokers: usize) -> Result<bool> {
         let topics: [MetadataRequestTopic<'_>; 0] = [];
         let request = MetadataRequest { topics: Some((&topics).into()), ..Default::default() };
@@ -195,7 +197,8 @@ impl Control {
             validate_only: false,
         };
         let (answer, _) = self.call(&request)?;
-        let made = answer.topics.first().context("the broker said nothing of the topic")?;
+        let made =
+            answer.topics.first().context("the broker's response has no entry for the topic")?;
         if !ErrorCode(made.error_code).is_ok() {
             bail!(
                 "topic {name}: {} ({})",
@@ -206,7 +209,7 @@ impl Control {
         Ok(())
     }
 
-    /// Waits until a topic has so many partitions, each with a leader.
+    /// Waits until a topic has `partitions` partitions, each with a leader.
     pub(crate) fn wait_for_topic(&mut self, name: &str, partitions: u32) -> Result<TopicView> {
         let deadline = Instant::now() + LEADERS_LIMIT;
         loop {
@@ -218,7 +221,7 @@ impl Control {
         }
     }
 
-    /// Looks a topic up; an error while a partition has no leader.
+    /// Looks up a topic. Fails if a partition has no leader.
     pub(crate) fn find_topic(&mut self, name: &str) -> Result<TopicView> {
         let access = self.access.clone();
         let topics = [MetadataRequestTopic { name: Some(name), ..Default::default() }];
@@ -233,7 +236,8 @@ impl Control {
             let address = access.resolve(broker.host, u16::try_from(broker.port)?);
             brokers.insert(broker.node_id, address.context("a broker without address")?);
         }
-        let topic = answer.topics.first().context("the broker said nothing of the topic")?;
+        let topic =
+            answer.topics.first().context("the broker's response has no entry for the topic")?;
         check(topic.error_code, name)?;
         let mut leaders = vec![None; topic.partitions.len()];
         for partition in &topic.partitions {
@@ -291,12 +295,12 @@ impl Control {
         }
     }
 
-    /// An id for an idempotent producer.
+    /// Gets a producer id for an idempotent producer.
     pub(crate) fn producer_identity(&mut self) -> Result<Identity> {
         self.identity(None, i32::MAX)
     }
 
-    /// Takes a transactional id over; a broker that coordinates none yet is given the time to begin.
+    /// Initializes a transactional id, retrying while the coordinator is not ready.
     pub(crate) fn transactional_identity(&mut self, id: &str) -> Result<Identity> {
         let keys = [id];
         let several = self.versions().of::<FindCoordinatorRequest<'_>>()? >= 4;
@@ -305,7 +309,7 @@ impl Control {
             key_type: TRANSACTION,
             coordinator_keys: if several { (&keys).into() } else { Default::default() },
         };
-        // Asking makes the topic that coordinators keep their state in.
+        // FindCoordinator creates the transaction state topic if it is missing.
         self.call(&request)?;
         self.identity(Some(id), 60_000)
     }
@@ -330,7 +334,7 @@ impl Control {
     }
 }
 
-/// A whole frame: length, header, request. Records may be spliced.
+/// Encodes a request frame with its length and header. Records may be spliced in later.
 pub(crate) fn encode_frame<'q, Q: Request<'q>>(
     request: &Q,
     version: i16,
@@ -350,18 +354,18 @@ pub(crate) fn encode_frame<'q, Q: Request<'q>>(
     Ok(w.finish())
 }
 
-/// An error for every code but 0.
+/// Fails for any error code other than NONE.
 pub(crate) fn check(code: i16, what: &str) -> Result<()> {
     ensure!(ErrorCode(code).is_ok(), "{what}: {}", code_name(code));
     Ok(())
 }
 
-/// A code's name.
+/// The name of an error code.
 pub(crate) fn code_name(code: i16) -> &'static str {
     ErrorCode(code).name()
 }
 
-/// What this program calls itself.
+/// The client id and software name of this program.
 const CLIENT: &str = "odradek-perf";
 /// FindCoordinator's key type of transactional ids.
 const TRANSACTION: i8 = 1;
@@ -382,7 +386,7 @@ mod tests {
         }
         let of = |text| addresses(text, &Access::default());
         let refused = |text| format!("{:#}", of(text).expect_err("no address"));
-        assert_eq!(refused("localhost"), "localhost is no address of the form HOST:PORT");
+        assert_eq!(refused("localhost"), "localhost is not an address of the form HOST:PORT");
         assert!(refused("kafka.invalid:1").contains("host name"), "{}", refused("kafka.invalid:1"));
     }
 }

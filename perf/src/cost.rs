@@ -1,4 +1,4 @@
-//! What the broker's process and this one cost, from /proc.
+//! Reads the resource usage of the broker's process and of this one from `/proc`.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 pub(crate) struct Sample {
     /// User and system time in the kernel's ticks, so that differences are exact.
     cpu_ticks: u64,
-    /// Of these, system time.
+    /// The system time within `cpu_ticks`.
     kernel_ticks: u64,
     pub(crate) rss: u64,
     pub(crate) rss_peak: u64,
@@ -29,38 +29,38 @@ pub(crate) struct Sample {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct CpuTime {
     all: u64,
-    /// Of that, what the host gave to others while something here wanted to run.
+    /// The steal time within `all`: the hypervisor ran other guests while this one had work.
     stolen: u64,
 }
 
-/// Processor time that is used from one moment on.
+/// Measures the CPU time used since it was started.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Stopwatch {
     clock: ClockId,
     began: Timespec,
 }
 
-/// What a process used in the window.
+/// The resources that a process used during the measurement window.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Cost {
     /// User and system time of all threads, seconds.
     pub cpu_s: f64,
-    /// Of that, system time.
+    /// The system time within `cpu_s`.
     pub kernel_s: f64,
-    /// Share of the window, 1 = one CPU all the time.
+    /// CPU time divided by the window's length; 1 means one fully used CPU.
     pub cores: f64,
-    /// Resident bytes at the end, and the most ever.
+    /// Resident bytes at the end of the window.
     pub rss: u64,
-    /// See `rss`.
+    /// The peak of resident bytes over the process's lifetime.
     pub rss_peak: u64,
-    /// Context switches because it waited.
+    /// Voluntary context switches, when the process waited.
     pub switches_voluntary: u64,
-    /// Context switches because others wanted the CPU.
+    /// Involuntary context switches, when the process was preempted.
     pub switches_involuntary: u64,
-    /// Bytes it had written to block devices (the kernel's `write_bytes`).
+    /// Bytes written to block devices (the kernel's `write_bytes`).
     pub disk_written: u64,
-    /// Bytes it had read from them.
+    /// Bytes read from block devices.
     pub disk_read: u64,
     /// Threads at the end.
     pub threads: u64,
@@ -83,13 +83,13 @@ impl Sample {
         sample.rss = field(&status, "VmRSS:") * 1024;
         sample.rss_peak = field(&status, "VmHWM:") * 1024;
         sample.threads = field(&status, "Threads:");
-        // Switches are by thread; those of threads that ended are not counted any more.
+        // Switches are counted per thread, so those of exited threads are missing.
         for entry in fs::read_dir(format!("/proc/{pid}/task"))?.flatten() {
             let Ok(status) = fs::read_to_string(entry.path().join("status")) else { continue };
             sample.voluntary += field(&status, "voluntary_ctxt_switches:");
             sample.involuntary += field(&status, "nonvoluntary_ctxt_switches:");
         }
-        // Only the owner or root may read it.
+        // Only the owner or root may read this file.
         if let Ok(io) = read("io") {
             sample.disk_written = field(&io, "write_bytes:");
             sample.disk_read = field(&io, "read_bytes:");
@@ -97,7 +97,7 @@ impl Sample {
         Ok(sample)
     }
 
-    /// The same of several processes together; none if one of them has ended, or there are none.
+    /// The sum of several processes' counters; `None` if `pids` is empty or one has exited.
     pub(crate) fn of_all(pids: &[u32]) -> Option<Self> {
         let samples: Option<Vec<_>> = pids.iter().map(|pid| Self::of(*pid).ok()).collect();
         samples?.into_iter().reduce(|sum, one| Self {
@@ -135,18 +135,18 @@ impl Sample {
 }
 
 impl Cost {
-    /// Share of the processor time that the kernel took; none where none was used.
+    /// The kernel's share of the CPU time; `None` if no CPU time was used.
     pub(crate) fn kernel_share(&self) -> Option<f64> {
         (self.cpu_s > 0.0).then(|| self.kernel_s / self.cpu_s)
     }
 }
 
-/// Processor time of the kernel's threads that did this one's io_uring operations, seconds.
+/// The CPU seconds used by the kernel's io_uring workers of the calling thread.
 pub(crate) fn ring_workers_s() -> Result<f64> {
     let name = format!("iou-wrk-{}", gettid().as_raw_nonzero());
     let mut nanos = 0;
     for thread in fs::read_dir("/proc/self/task")?.flatten() {
-        // Any of them may end while this looks.
+        // A thread may exit while it is being read.
         let read = |file: &str| fs::read_to_string(thread.path().join(file)).unwrap_or_default();
         if read("comm").trim_end() == name {
             let ran = read("schedstat");
@@ -157,12 +157,12 @@ pub(crate) fn ring_workers_s() -> Result<f64> {
 }
 
 impl Stopwatch {
-    /// By this thread.
+    /// Measures the calling thread.
     pub(crate) fn of_thread() -> Self {
         Self::start(ClockId::ThreadCPUTime)
     }
 
-    /// By the whole process; some of what io_uring is asked for is done by threads that it adds.
+    /// Measures the whole process, including the worker threads that io_uring adds.
     pub(crate) fn of_process() -> Self {
         Self::start(ClockId::ProcessCPUTime)
     }
@@ -179,14 +179,14 @@ impl Stopwatch {
 }
 
 impl CpuTime {
-    /// As of now; none where the kernel does not tell.
+    /// The current CPU time; `None` if `/proc/stat` is unavailable.
     pub(crate) fn now() -> Option<Self> {
         Self::parse(&fs::read_to_string("/proc/stat").ok()?)
     }
 
     fn parse(stat: &str) -> Option<Self> {
         let fields = stat.lines().next()?.strip_prefix("cpu ")?;
-        // Those behind are in the first ones, too: the time of guests.
+        // Skip the guest time columns, which are already included in the first ones.
         let ticks = fields.split_whitespace().take(8).map(str::parse);
         let ticks: Vec<u64> = ticks.collect::<Result<_, _>>().ok()?;
         Some(Self { all: ticks.iter().sum(), stolen: *ticks.get(7)? })
@@ -199,8 +199,8 @@ impl CpuTime {
     }
 }
 
-/// The process that listens at a local address; none when it is not on this machine, or not ours
-/// to see.
+/// The process that listens on a local address; `None` if it is on another machine or not visible
+/// to this user.
 pub(crate) fn listener(address: SocketAddr) -> Option<u32> {
     let inode = ["/proc/net/tcp", "/proc/net/tcp6"]
         .iter()
@@ -244,18 +244,18 @@ mod tests {
         assert_eq!(listener(address), Some(std::process::id()));
         let before = Sample::of(std::process::id()).expect("it runs");
         let used = || Sample::of(std::process::id()).expect("it runs").since(&before, 0.1);
-        // Asking for the time takes time, some of it the kernel's. Beside other tests that may be a small
-        // share, and the kernel counts whole ticks.
+        // Sampling itself uses CPU time, partly in the kernel. Loop until both show up, because the
+        // kernel counts only whole ticks.
         let mut cost = used();
         while cost.cpu_s < 0.05 || (cost.kernel_s == 0.0 && cost.cpu_s < 10.0) {
             cost = used();
         }
         assert!(cost.cores >= 0.5 && cost.rss > 0 && cost.threads >= 1, "{cost:?}");
         assert!(cost.rss_peak >= cost.rss / 2);
-        // It opened and read files all the time.
+        // The loop above read files all the time, so it used system time.
         let share = cost.kernel_share().expect("it used some");
         assert!(share > 0.0 && share <= 1.0, "{cost:?}");
-        // Several brokers cost what they cost together.
+        // The cost of several brokers is the sum of their costs.
         let me = std::process::id();
         let (one, two) = (Sample::of(me).expect("it runs"), Sample::of_all(&[me, me]));
         assert!(two.expect("both run").cpu_ticks >= one.cpu_ticks * 2);

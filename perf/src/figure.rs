@@ -1,9 +1,9 @@
-//! The numbers by which brokers are compared, each with its unit and which way is better.
+//! The metrics by which brokers are compared, each with its unit and whether higher is better.
 
 use crate::result::{Direction, LoadResult, RunResult};
 use crate::units::{digits, nanos};
 
-/// A number of a run.
+/// A metric of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Figure {
     RequestsPerS,
@@ -24,7 +24,7 @@ pub(crate) enum Figure {
 }
 
 impl Figure {
-    /// What a comparison shows of a workload that names no figures of its own.
+    /// The figures shown for a workload that does not select its own.
     pub(crate) const USUAL: &[Self] = &[
         Self::RequestsPerS,
         Self::RecordsPerS,
@@ -43,7 +43,7 @@ impl Figure {
     /// Figures shown about a broker's start.
     pub(crate) const OF_LIFE: &[Self] = &[Self::StartS, Self::IdleRss, Self::CrashRestartS];
 
-    /// Its name, with the unit where the value does not bring it along.
+    /// The figure's name, with its unit unless the formatted value includes one.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::RequestsPerS => "requests/s",
@@ -69,7 +69,7 @@ impl Figure {
         matches!(self, Self::RequestsPerS | Self::RecordsPerS | Self::MegabytesPerS)
     }
 
-    /// For people.
+    /// Formats a value for display.
     pub(crate) fn show(self, value: f64) -> String {
         match self {
             Self::P50 | Self::P99 | Self::P999 => nanos(value as u64),
@@ -77,8 +77,8 @@ impl Figure {
         }
     }
 
-    /// The number of a run; none when it has none. Rates are of what the workload is about: the
-    /// writes where there are any and nothing is measured end to end, else the reads.
+    /// This figure's value in a run, if it has one. Rates are those of the main load's direction:
+    /// writes if there are any and nothing is measured end to end, otherwise reads.
     pub(crate) fn of(self, run: &RunResult) -> Option<f64> {
         let cpu = |pick: fn(&crate::result::Efficiency) -> f64| {
             run.cpu().map(|cpu| pick(&cpu)).filter(|value| *value > 0.0)
@@ -111,7 +111,8 @@ impl Figure {
     }
 }
 
-/// The load that a run's latency is told by: what a consumer sees end to end, else the first.
+/// The load whose latency represents the run: an end-to-end consumer if there is one, otherwise the
+/// first load.
 pub(crate) fn main_load(run: &RunResult) -> Option<&LoadResult> {
     let end_to_end = |load: &&LoadResult| load.direction == Direction::Consume && load.end_to_end;
     run.loads.iter().find(end_to_end).or(run.loads.first())

@@ -1,11 +1,11 @@
-//! The goals of the project, as loads and as ratios to Apache Kafka on the same machine.
+//! The project's performance goals, mostly as ratios to Apache Kafka on the same machine.
 
 use crate::compare::{Compared, Comparison, Spread};
 use crate::figure::Figure;
 use crate::start::{KAFKA, ODRADEK};
 use crate::workload::Workload;
 
-/// One line of the table: what a figure of ours is held to in a load.
+/// One row of the goals table: a bound on one of Odradek's figures in one workload.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Goal {
     pub(crate) workload: &'static str,
@@ -13,20 +13,20 @@ pub(crate) struct Goal {
     bound: Bound,
 }
 
-/// What a figure is held to; whether as the least or the most follows from the figure.
+/// The bound of a goal. It is a minimum if higher is better for the figure, otherwise a maximum.
 #[derive(Clone, Copy, Debug)]
 enum Bound {
-    /// Ours / theirs.
+    /// A bound on Odradek's figure divided by Kafka's.
     Ratio(f64),
-    /// Ours / theirs, or else this share of what the machine can do.
+    /// A bound on the ratio to Kafka, or alternatively on the share of the machine's limit.
     RatioOrShare(f64, f64),
-    /// Ours / ours in another load.
+    /// A bound on Odradek's figure divided by its own in another workload.
     Within(&'static str, f64),
-    /// Ours, whatever theirs is.
+    /// An absolute bound on Odradek's figure.
     Itself(f64),
 }
 
-/// All of them, in the table's order.
+/// All goals, in the table's order.
 pub(crate) const GOALS: &[Goal] = &[
     goal("produce-1m", Figure::MegabytesPerS, 4.0),
     goal("produce-1m", Figure::CpuPerGb, 1.0 / 7.0),
@@ -91,15 +91,16 @@ pub(crate) const GOALS: &[Goal] = &[
 /// The pseudo-workload that measures start and restart.
 pub(crate) const LIFE: &str = "start-and-restart";
 
-/// Stands for the load of the table in which a broker's figure is the highest; those are left out for which
-/// it is given more memory than by default.
+/// A pseudo-workload for each broker's highest figure over the table's workloads, except those that
+/// give it more than the default memory.
 const ANY_LOAD: &str = "any load";
 
 const fn goal(workload: &'static str, figure: Figure, ratio: f64) -> Goal {
     Goal { workload, figure, bound: Bound::Ratio(ratio) }
 }
 
-/// Three brokers write to one disk, and ours sync.
+/// A goal for a replicated load. Three brokers share one disk and Odradek syncs, so nearing the
+/// disk's limit also meets it.
 const fn replicated(workload: &'static str, figure: Figure) -> Goal {
     Goal { workload, figure, bound: Bound::RatioOrShare(1.0, 0.9) }
 }
@@ -113,10 +114,10 @@ const fn within(workload: &'static str, against: &'static str, figure: Figure, r
 pub(crate) struct Verdict {
     pub(crate) goal: Goal,
     pub(crate) ours: Spread,
-    /// Theirs, or ours in the load that the goal names.
+    /// Kafka's figure, or Odradek's in the reference workload that the goal names.
     other: Spread,
     pub(crate) ratio: Spread,
-    /// What the machine would let ours reach, where that is known.
+    /// The best figure that the hardware allows, if known.
     pub(crate) limit: Option<f64>,
     pub(crate) outcome: Outcome,
 }
@@ -126,17 +127,17 @@ pub(crate) struct Verdict {
 pub(crate) enum Outcome {
     Met,
     Missed,
-    /// A broker failed or did not tell the truth, so the figures prove nothing.
+    /// A broker failed or returned wrong data, so the figures prove nothing.
     Faulty,
 }
 
-/// What a comparison says of the goals.
+/// The verdicts of a comparison on all goals.
 #[derive(Debug)]
 pub(crate) struct Judgement<'a> {
-    /// What the brokers are called that were compared.
+    /// The labels of the two compared brokers.
     pub(crate) ours: &'a str,
     pub(crate) theirs: &'a str,
-    /// Of every goal that was measured, in the table's order.
+    /// The verdict of every measured goal, in the table's order.
     pub(crate) verdicts: Vec<Verdict>,
 }
 
@@ -148,7 +149,7 @@ impl Judgement<'_> {
 }
 
 impl Verdict {
-    /// The figure and its reference.
+    /// The figure's name, with its reference workload if it has one.
     pub(crate) fn name(&self) -> String {
         let figure = self.goal.figure;
         match self.goal.against() {
@@ -159,15 +160,15 @@ impl Verdict {
         }
     }
 
-    /// What theirs did; none where ours is held against ours.
+    /// Kafka's figure; `None` if the goal compares Odradek with itself.
     pub(crate) fn theirs(&self) -> Option<f64> {
         self.goal.against().is_none().then_some(self.other.median)
     }
 }
 
 impl Goal {
-    /// Holds it against what `ours` and `theirs` did, by their numbers among the brokers; none where
-    /// it was not measured.
+    /// Judges the goal by the results of the brokers with indexes `ours` and `theirs`. Returns
+    /// `None` if it was not measured.
     fn judge(self, comparison: &Comparison, (ours, theirs): (usize, usize)) -> Option<Verdict> {
         if self.workload == ANY_LOAD {
             return self.judge_most(comparison, (ours, theirs));
@@ -188,8 +189,8 @@ impl Goal {
         Some(self.verdict((value, other, ratio), limit, loads))
     }
 
-    /// The same for [`ANY_LOAD`]: where all loads of the table were measured, the most that each broker had
-    /// in one of them.
+    /// Judges an [`ANY_LOAD`] goal by each broker's highest figure. All workloads of the table must
+    /// have been run.
     fn judge_most(
         self,
         comparison: &Comparison,
@@ -205,12 +206,12 @@ impl Goal {
         };
         let (value, other) = (most(ours)?, most(theirs)?);
         let ratio = Spread::of([value.median / other.median])?;
-        // A load that could not run, as for lack of rights, counts for nothing.
+        // Ignore workloads that could not run, for example for lack of permissions.
         let measured = loads.iter().copied().filter(|load| figure(load, ours).is_some());
         Some(self.verdict((value, other, ratio), None, measured))
     }
 
-    /// What figures say that come from `loads`.
+    /// The verdict on figures that were measured in `loads`.
     fn verdict<'a>(
         self,
         (ours, other, ratio): (Spread, Spread, Spread),
@@ -240,7 +241,7 @@ impl Goal {
         }
     }
 
-    /// The load of ours that it is held against, if not theirs.
+    /// The reference workload, if the goal compares Odradek with itself.
     fn against(self) -> Option<&'static str> {
         match self.bound {
             Bound::Within(other, _) => Some(other),
@@ -248,7 +249,7 @@ impl Goal {
         }
     }
 
-    /// What the ratio is held to, and the share of the machine's limit.
+    /// The bound on the ratio, and the bound on the share of the machine's limit.
     pub(crate) fn bounds(self) -> (Option<f64>, Option<f64>) {
         match self.bound {
             Bound::Ratio(ratio) | Bound::Within(_, ratio) => (Some(ratio), None),
@@ -257,7 +258,7 @@ impl Goal {
         }
     }
 
-    /// The bound, for people.
+    /// The bound, formatted for display.
     pub(crate) fn bound(self) -> String {
         let sign = if self.figure.higher_is_better() { "≥" } else { "≤" };
         match self.bound {
@@ -272,7 +273,7 @@ impl Goal {
 }
 
 impl Outcome {
-    /// In a word.
+    /// The outcome as shown in the table.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Met => "met",
@@ -294,7 +295,7 @@ pub(crate) fn workloads() -> Vec<&'static str> {
     names
 }
 
-/// Whether one broker has a workload's records, in as much memory as by default.
+/// Whether a workload runs on a single broker with the default cache size.
 fn has_usual_memory(workload: &str) -> bool {
     Workload::load(workload).is_ok_and(|workload| {
         workload.nodes == 1
@@ -306,8 +307,8 @@ fn has_usual_memory(workload: &str) -> bool {
     })
 }
 
-/// Holds a comparison of Odradek with Apache Kafka against the goals; none where other brokers were
-/// compared, whom the goals say nothing of, or no load of the table was measured.
+/// Judges a comparison of Odradek with Apache Kafka by the goals. Returns `None` if other brokers
+/// were compared, or if no workload of the table was measured.
 pub(crate) fn judge(comparison: &Comparison) -> Option<Judgement<'_>> {
     let find = |name| comparison.software.iter().position(|software| software == name);
     let (ours, theirs) = (find(ODRADEK)?, find(KAFKA)?);
@@ -346,7 +347,7 @@ mod tests {
         }
     }
 
-    /// A workload on two brokers that are called what they are.
+    /// A comparison of one workload on two brokers, each labelled with its kind.
     fn compared(workload: &str, software: [&str; 2], loads: [LoadResult; 2]) -> Comparison {
         let run = |load| RunResult { seconds: 1.0, loads: vec![load], ..RunResult::default() };
         let brokers = software.map(str::to_owned).to_vec();
@@ -358,7 +359,7 @@ mod tests {
         Comparison { software: brokers.clone(), brokers, workloads, ..Comparison::default() }
     }
 
-    /// So many requests, and bytes, a second.
+    /// A result of `requests` requests, and as many megabytes, per second.
     fn rate(requests: u64) -> LoadResult {
         LoadResult { requests, bytes: requests * 1_000_000, ..LoadResult::default() }
     }
@@ -417,7 +418,7 @@ mod tests {
     #[test]
     fn memory_is_the_most_of_all_loads_with_the_usual_cache() {
         let load = |(at, name): (u64, &str)| {
-            // The more, the later in the table; most of all where it has a larger cache.
+            // Memory grows along the table, and is highest in the load with a larger cache.
             let ours = if name == "fetch-large" { 8_000 } else { 100 + at };
             let mut compared = compared(name, BOTH, [1, 1].map(rate));
             for (run, mb) in compared.workloads[0].rounds[0].iter_mut().zip([ours, 1_000 - at]) {

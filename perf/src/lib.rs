@@ -1,7 +1,7 @@
 //! A load harness for anything that speaks Kafka's protocol.
 //!
-//! It sees a broker from outside only: of this project's crates it knows `wire`, the schemas of
-//! the protocol, and `security` for TLS and logins, and nothing of how the broker works. `README.md` says how to use it.
+//! It treats the broker as a black box. Of this project's crates it uses only `wire` for the
+//! protocol's schemas and `security` for TLS and SASL. `README.md` explains how to use it.
 //!
 //! ```text
 //! workload ─ setup ─▶ loads on threads ─ intervals ─▶ measure ─▶ result ─▶ report

@@ -1,5 +1,5 @@
-//! How a broker starts on nothing, how much it holds when idle, and how it comes back after
-//! `kill -9` with a log to recover.
+//! Measures a broker's startup time on an empty directory, its idle memory, and its restart time
+//! after `kill -9` with a log to recover.
 
 use std::thread;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use crate::start::Broker;
 use crate::units::Bytes;
 use crate::workload::Workload;
 
-/// Measures every broker that is started here, once a round.
+/// Measures every started broker once per round.
 pub(crate) fn measure(options: &CompareOptions, log: Bytes) -> Compared {
     let mut compared = Compared {
         workload: LIFE.to_owned(),

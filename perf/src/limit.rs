@@ -1,5 +1,5 @@
-//! What the machine itself can do, so that a figure can be read as a share of the limit: the disk
-//! below a directory, the loopback interface, and copying in memory.
+//! Measures the machine's hardware limits, so that a broker's figure can be read as a share of
+//! them: the disk under a directory, the loopback interface, and memory copies.
 
 mod ceiling;
 mod disk;
@@ -30,19 +30,19 @@ use disk::TestFile;
 pub use floor::CpuFloor;
 use stream::STREAM;
 
-/// One way of using the machine.
+/// The result of one hardware measurement.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Limit {
-    /// Which.
+    /// The name of the measurement.
     pub what: String,
-    /// Operations a second.
+    /// Operations per second.
     pub per_s: f64,
-    /// 10⁶ bytes a second.
+    /// Megabytes (10⁶ bytes) per second.
     pub mb_s: f64,
     /// How long an operation takes.
     pub latency: Percentiles,
-    /// Processor time of an operation in microseconds, for the program in the broker's place.
+    /// CPU time per operation in microseconds, on the side that plays the broker.
     pub cpu_us: Option<f64>,
 }
 
@@ -55,16 +55,16 @@ pub struct Limits {
     pub missing: Vec<String>,
 }
 
-/// Measures all, each for `span`; files lie below `folder`. What the machine refuses is noted, and
-/// the rest is measured.
+/// Runs all measurements, each for `span`, with files under `folder`. Those that fail are noted,
+/// and the others still run.
 #[must_use]
 pub fn measure(folder: &Path, span: Duration) -> Limits {
     let small = SMALL.map(|name| Workload::load(name).expect("it comes along"));
     measure_for(&small, 1, folder, span)
 }
 
-/// The same, with what these workloads ask of disk and loopback interface in place of the usual small
-/// requests. So many `threads` make their loads.
+/// Like [`measure`], but with the request patterns of these workloads instead of the default small
+/// requests. `threads` threads generate the load.
 pub(crate) fn measure_for(
     workloads: &[Workload],
     threads: usize,
@@ -117,7 +117,8 @@ fn measure_disk(
     Ok(Arc::new(file))
 }
 
-/// Of these, a write of 4 KiB and its sync, one at a time: what a single small record waits for.
+/// Finds the limit for one 4 KiB write and sync at a time, which is what a single small record
+/// waits for.
 #[must_use]
 pub fn lone_sync(limits: &[Limit]) -> Option<&Limit> {
     let name = disk::LONE_SYNC.to_string();
@@ -133,7 +134,7 @@ impl fmt::Display for Limits {
     }
 }
 
-/// The table's head and rows.
+/// The header and rows of the table of limits.
 pub(crate) fn cells(limits: &[Limit]) -> ([&'static str; 7], Vec<Vec<String>>) {
     let rows = limits
         .iter()
@@ -181,7 +182,7 @@ fn loopback_round_trips(span: Duration) -> Result<Limit> {
 }
 
 fn memory_copy(span: Duration) -> Limit {
-    // Larger than any cache.
+    // The buffer is larger than any CPU cache.
     let from = vec![1_u8; COPY_BYTES];
     let mut to = vec![0_u8; COPY_BYTES];
     let started = Instant::now();
@@ -209,7 +210,7 @@ fn pair() -> Result<(TcpStream, TcpStream)> {
     Ok((near, far))
 }
 
-/// Workloads of small requests, which stand for others where none is given.
+/// The workloads with small requests that are used if none is given.
 const SMALL: [&str; 3] = ["produce-100b", "produce-4k-1", "group-commit"];
 const ROUND_TRIP: &str = "loopback round trip";
 const ROUND_TRIP_BYTES: usize = 128;

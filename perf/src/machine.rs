@@ -1,11 +1,11 @@
-//! What machine the figures are of.
+//! Describes the machine on which a measurement ran.
 
 use std::fs;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-/// A machine, in the words of its kernel.
+/// A machine, as its kernel describes it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Machine {
@@ -17,12 +17,12 @@ pub struct Machine {
     pub memory: u64,
     /// Kernel release.
     pub kernel: String,
-    /// File system below the brokers' data.
+    /// The file system that holds the brokers' data.
     pub file_system: String,
 }
 
 impl Machine {
-    /// This one; brokers keep their data below `data`.
+    /// Describes this machine. `data` is the brokers' data directory.
     #[must_use]
     pub fn here(data: &Path) -> Self {
         let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
@@ -45,7 +45,7 @@ impl Machine {
         }
     }
 
-    /// One line.
+    /// A one-line summary.
     #[must_use]
     pub fn line(&self) -> String {
         format!(

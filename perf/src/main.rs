@@ -1,10 +1,10 @@
-//! The load harness as a program of its own, for machines that have no broker.
+//! The load harness as a standalone program, for machines that have no broker.
 
 use std::process::ExitCode;
 
 use clap::Parser;
 
-/// Measures Kafka-compatible brokers, and checks that they tell the truth.
+/// Benchmark Kafka-compatible brokers, and verify that they keep every acknowledged record.
 #[derive(Debug, Parser)]
 #[command(name = "odradek-perf", version, max_term_width = 100, arg_required_else_help = true)]
 struct Cli {

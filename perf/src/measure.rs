@@ -11,32 +11,32 @@ use hdrhistogram::Histogram;
 pub use series::{Curve, Percentiles, Second};
 pub(crate) use series::{Series, curve};
 
-/// When things count.
+/// The measurement window, in nanoseconds since 1970.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Window {
-    /// When the loads begin: arrivals are intended from here on, however late a thread gets to it.
+    /// When the loads begin. Sends are scheduled from this time, even if a thread starts late.
     pub(crate) begin_ns: u64,
-    /// First nanosecond that counts.
+    /// The start of the measurement, after the warm-up.
     pub(crate) start_ns: u64,
     /// End of the window, exclusive.
     pub(crate) end_ns: u64,
-    /// After this, answers are no longer waited for.
+    /// The time after which outstanding responses are abandoned.
     pub(crate) give_up_ns: u64,
 }
 
 /// One second of one load, as one thread saw it.
 #[derive(Clone, Debug)]
 pub(crate) struct Interval {
-    /// Which load of the workload.
+    /// The load's index in the workload.
     pub(crate) load: usize,
     /// Seconds from the window's start; negative during the warm-up.
     pub(crate) second: i64,
     pub(crate) counts: Counts,
-    /// Nanoseconds.
+    /// The latencies in nanoseconds.
     pub(crate) latency: Histogram<u64>,
 }
 
-/// Plain sums.
+/// The totals of an interval.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Counts {
     pub(crate) requests: u64,
@@ -44,7 +44,7 @@ pub(crate) struct Counts {
     pub(crate) bytes: u64,
 }
 
-/// Where one load on one thread counts.
+/// Records the counts and latencies of one load on one thread.
 #[derive(Debug)]
 pub(crate) struct Recorder {
     window: Window,
@@ -53,14 +53,15 @@ pub(crate) struct Recorder {
 }
 
 impl Window {
-    /// The same with another start, and as long.
+    /// A window of the same length with another start.
     pub(crate) fn starting_at(self, start_ns: u64) -> Self {
         let end_ns = start_ns + (self.end_ns - self.start_ns);
         let give_up_ns = end_ns + (self.give_up_ns - self.end_ns);
         Self { start_ns, end_ns, give_up_ns, ..self }
     }
 
-    /// Seconds from the start, negative before it; late answers belong to the last second.
+    /// The second of `now` relative to the start, negative before it. Late responses belong to the
+    /// last second.
     pub(crate) fn second(&self, now: u64) -> i64 {
         let last = (self.end_ns - self.start_ns).div_ceil(SECOND) as i64 - 1;
         let since = now as i64 - self.start_ns as i64;
@@ -73,15 +74,15 @@ impl Recorder {
         Self { window, current: Interval::empty(load, i64::MIN), sender }
     }
 
-    /// Goes by another window from now on; neither this one nor the former has started.
+    /// Switches to another window. Neither the old nor the new one may have started.
     pub(crate) fn set_window(&mut self, window: Window) {
         self.window = window;
     }
 
-    /// Counts answers that arrived at `now`.
+    /// Counts responses that arrived at `now`.
     pub(crate) fn count(&mut self, now: u64, requests: u64, records: u64, bytes: u64) {
         self.turn(now);
-        // Answers behind the end do not count for the window's throughput.
+        // Responses after the end do not count towards the window's throughput.
         if now < self.window.end_ns {
             let counts = &mut self.current.counts;
             counts.requests += requests;
@@ -90,11 +91,11 @@ impl Recorder {
         }
     }
 
-    /// Notes how long something took, `times` over; it belongs to when it was meant to start.
+    /// Records a latency `times` times. It counts if the operation was scheduled within the window.
     pub(crate) fn latency(&mut self, intended_ns: u64, now: u64, times: u64) {
         self.turn(now);
         let counts_now = intended_ns >= self.window.start_ns && intended_ns < self.window.end_ns;
-        // Before the window, for the progress line only; not when one begins in the other.
+        // Warm-up latencies are for the progress line only; skip those that end in the window.
         if counts_now || now < self.window.start_ns {
             let ns = now.saturating_sub(intended_ns).clamp(1, LATENCY_MAX_NS);
             self.current.latency.record_n(ns, times).expect("clamped to its bounds");
@@ -118,7 +119,7 @@ impl Recorder {
         let load = self.current.load;
         let done = std::mem::replace(&mut self.current, Interval::empty(load, next));
         if done.second != i64::MIN {
-            // Nobody listens any more only when the run was given up.
+            // The receiver is gone only if the run was aborted.
             let _ = self.sender.send(done);
         }
     }
@@ -138,7 +139,7 @@ impl Counts {
     }
 }
 
-/// A histogram of nanoseconds with three digits.
+/// A histogram of nanoseconds with three significant digits.
 pub(crate) fn histogram() -> Histogram<u64> {
     Histogram::new_with_bounds(1, LATENCY_MAX_NS, 3).expect("sound bounds")
 }
@@ -149,7 +150,7 @@ pub(crate) fn add(sum: &mut Histogram<u64>, part: &Histogram<u64>) -> Result<()>
 }
 
 const SECOND: u64 = 1_000_000_000;
-/// An hour: whatever takes longer is shown as that.
+/// One hour. Longer latencies are clamped to this.
 const LATENCY_MAX_NS: u64 = 3_600_000_000_000;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! How many files this process may have open: each connection takes one.
+//! The limit on this process's open files. Each connection needs one.
 
 use anyhow::{Result, ensure};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -7,11 +7,11 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 /// beyond 1024 files.
 pub(crate) fn raise() {
     let limit = getrlimit(Resource::Nofile);
-    // Where that is refused, `check` tells of it when it matters.
+    // If this fails, `check` reports the limit when it matters.
     let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit });
 }
 
-/// Refuses more connections than there may be.
+/// Fails if the limit on open files is too low for this many connections.
 pub(crate) fn check(connections: u64) -> Result<()> {
     let needed = connections + BESIDES;
     // None stands for no limit.
@@ -25,5 +25,6 @@ pub(crate) fn check(connections: u64) -> Result<()> {
     Ok(())
 }
 
-/// Files that are no load's connection: each thread's epoll, the quiet connections, the terminal.
+/// Open files besides the loads' connections: each thread's epoll, control connections, the
+/// terminal.
 const BESIDES: u64 = 64;

@@ -1,4 +1,5 @@
-//! How long a broker takes to create, close and open partitions, by how many there are.
+//! Measures how long a broker takes to create, close and open partitions, for different partition
+//! counts.
 
 use std::time::{Duration, Instant};
 
@@ -10,7 +11,7 @@ use crate::report::table;
 use crate::start::{Broker, StartSpec};
 use crate::workload::Topic;
 
-/// What one broker took for one number of partitions.
+/// One broker's timings for one partition count.
 struct Took {
     create: Duration,
     stop: Duration,
@@ -18,7 +19,7 @@ struct Took {
     start_after_kill: f64,
 }
 
-/// Measures every broker that is started here with each number of partitions, and prints a table.
+/// Measures every started broker with each partition count, and returns a table.
 pub(crate) fn measure(options: &CompareOptions, counts: &[u32]) -> Result<String> {
     let mut rows = Vec::new();
     for &count in counts {
@@ -52,7 +53,7 @@ fn one(spec: &StartSpec, options: &CompareOptions, count: u32) -> Result<Took> {
     Ok(Took { create, stop, start, start_after_kill: broker.start_s })
 }
 
-/// Topics that have `count` partitions together.
+/// Topics with `count` partitions in total.
 pub(crate) fn topics(count: u32) -> Vec<(String, Topic)> {
     let whole = (0..count / PER_TOPIC).map(|_| PER_TOPIC);
     let sizes = whole.chain(Some(count % PER_TOPIC).filter(|rest| *rest > 0));
@@ -62,7 +63,7 @@ pub(crate) fn topics(count: u32) -> Vec<(String, Topic)> {
     sizes.enumerate().map(topic).collect()
 }
 
-/// Every partition is there and has a leader.
+/// Checks that every partition exists and has a leader.
 fn check(broker: &Broker, topics: &[(String, Topic)]) -> Result<()> {
     let mut control = Control::open(&broker.address, &broker.access)?;
     for (name, topic) in topics {
@@ -86,7 +87,7 @@ fn row(label: &str, count: u32, took: &Took) -> Vec<String> {
 
 const HEAD: [&str; 6] =
     ["broker", "partitions", "create s", "stop s", "start s", "start after kill -9 s"];
-/// Apache Kafka refuses topics of 10 000 partitions and more.
+/// Apache Kafka rejects topics with 10 000 partitions or more.
 const PER_TOPIC: u32 = 1_000;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Live progress: one line on a terminal that is written over each second.
+//! Live progress: one line on a terminal, overwritten each second.
 
 use std::io::{IsTerminal, Write};
 
@@ -6,7 +6,7 @@ use crate::measure::{Second, Series};
 use crate::units::{digits, nanos};
 use crate::workload::Workload;
 
-/// Where progress goes: standard error; as one line that is written over where that is a terminal.
+/// Writes progress to standard error. On a terminal, each line overwrites the previous one.
 #[derive(Debug)]
 pub(crate) struct Progress {
     shown: bool,
@@ -21,14 +21,14 @@ impl Progress {
         Self { shown, over, last_second: i64::MIN, last_mb: 0 }
     }
 
-    /// Says what happens now.
+    /// Shows the current phase.
     pub(crate) fn say(&self, what: &str) {
         if self.shown {
             self.line(what);
         }
     }
 
-    /// Shows the last whole second, when there is a new one.
+    /// Shows the figures of the last complete second, unless they were already shown.
     pub(crate) fn seconds(&mut self, workload: &Workload, now: i64, series: &[Series]) {
         let second = now - 1;
         if !self.shown || second <= self.last_second {
@@ -47,7 +47,7 @@ impl Progress {
         self.line(&format!("{} {at}  {}", workload.name, loads.join(" | ")));
     }
 
-    /// Shows how far reading back is.
+    /// Shows how many bytes have been read back.
     pub(crate) fn read_back(&mut self, bytes: u64) {
         let mb = bytes / 100_000_000 * 100;
         if self.shown && mb != self.last_mb {
@@ -56,7 +56,7 @@ impl Progress {
         }
     }
 
-    /// Leaves the line.
+    /// Clears the progress line.
     pub(crate) fn end(&self) {
         if self.shown && self.over {
             eprint!("\r\x1b[K");

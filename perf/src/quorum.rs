@@ -1,8 +1,8 @@
-//! What many partitions cost a quorum of three controllers: creation, one more change, a restart, a failover, and
-//! fencing a broker.
+//! Measures a quorum of three controllers with many partitions: creation, one more change, a
+//! restart, a failover, and fencing a broker.
 //!
-//! The harness registers three brokers itself and sends their heartbeats. No log is opened, so the figures are the
-//! controllers' alone, and no broker's limit of open files ends the run.
+//! The harness registers three fake brokers and sends their heartbeats. No partition log is opened,
+//! so only the controllers are measured, and no broker's limit on open files can end the run.
 
 use std::net::TcpListener;
 use std::thread;
@@ -42,13 +42,14 @@ pub(crate) fn measure(options: &CompareOptions, counts: &[u32]) -> Result<String
     Ok(table::render(&HEAD, &rows))
 }
 
-/// The time of each step, with the memory of the controller that did it.
+/// Runs all steps. Returns the duration of each, with the memory of the controller that performed
+/// it.
 fn one(spec: &StartSpec, options: &CompareOptions, count: u32) -> Result<Vec<String>> {
-    // The brokers send no heartbeats between the steps.
+    // A long session, because the fake brokers send no heartbeats between the steps.
     let settings = ["broker.session.timeout.ms=3600000".to_owned()];
     let nodes = Broker::start_quorum(spec, &settings, &options.places)?;
     let mut quorum = Quorum { nodes, active: 0, changes: 0 };
-    // A controller fences a broker whose port refuses connections.
+    // Listen on a port, because a controller fences a broker whose port refuses connections.
     let listener = TcpListener::bind("127.0.0.1:0")?;
     let (port, mut epoch) = (listener.local_addr()?.port(), -1);
     for id in 1..=BROKERS {
@@ -87,7 +88,7 @@ fn one(spec: &StartSpec, options: &CompareOptions, count: u32) -> Result<Vec<Str
 
 struct Quorum {
     nodes: Broker,
-    /// Place of the controller that answered last.
+    /// The index of the controller that responded last.
     active: usize,
     changes: u32,
 }
@@ -99,7 +100,7 @@ impl Quorum {
         Control::open(address, &Access::default())
     }
 
-    /// Asks the controllers in turn until one succeeds.
+    /// Sends a request to each controller in turn until one succeeds.
     fn ask<T>(&mut self, mut what: impl FnMut(&mut Control) -> Result<T>) -> Result<T> {
         let deadline = Instant::now() + PATIENCE;
         loop {
@@ -114,7 +115,7 @@ impl Quorum {
     /// The time to create a topic of one partition.
     fn change(&mut self) -> Result<Duration> {
         let (began, mut number) = (Instant::now(), self.changes);
-        // An attempt that failed may have created its topic.
+        // Use a new name for each attempt, because a failed one may still have created its topic.
         self.ask(|control| {
             number += 1;
             control.commit_topic(&format!("change-{number}"), &Topic::default())
@@ -156,7 +157,8 @@ fn register(control: &mut Control, id: u8, port: u16) -> Result<i64> {
     Ok(answer.broker_epoch)
 }
 
-/// The controller answers when the change of the broker's partitions is committed.
+/// Sends a broker heartbeat. The controller responds once the resulting partition changes are
+/// committed.
 fn heartbeat(control: &mut Control, id: u8, epoch: i64, want_fence: bool) -> Result<()> {
     let request = BrokerHeartbeatRequest {
         broker_id: id.into(),
@@ -167,7 +169,10 @@ fn heartbeat(control: &mut Control, id: u8, epoch: i64, want_fence: bool) -> Res
     };
     let (answer, _) = control.call(&request)?;
     check(answer.error_code, "a broker's heartbeat")?;
-    ensure!(answer.is_fenced == want_fence, "the controller left broker {id} as it was");
+    ensure!(
+        answer.is_fenced == want_fence,
+        "the controller did not change the fencing of broker {id}"
+    );
     Ok(())
 }
 
@@ -176,7 +181,7 @@ fn has_caught_up(control: &mut Control, place: usize) -> Result<()> {
     let topic = TopicRequest { topic_name: "__cluster_metadata", partitions };
     let (answer, _) = control.call(&DescribeQuorumRequest { topics: vec![topic].into() })?;
     let log = answer.topics.first().and_then(|topic| topic.partitions.first());
-    let log = log.context("the controller said nothing of the metadata log")?;
+    let log = log.context("the controller's response has no entry for the metadata log")?;
     check(log.error_code, "describing the quorum")?;
     let id = i32::try_from(CONTROLLER_ID + place)?;
     let mut voters = log.current_voters.iter();

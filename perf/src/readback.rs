@@ -1,4 +1,4 @@
-//! Reading a topic back after a run, and checking every batch of it.
+//! Reads a topic back after a run and verifies its batches.
 
 use std::collections::{HashMap, HashSet};
 
@@ -13,23 +13,23 @@ use crate::load::template::FIRST_BY_ID;
 use crate::setup::{Bounds, bounds, brokers};
 use crate::verify::{Checker, Lanes, Tally, sum};
 
-/// A partition being read back: its beginning and, if all of it would be too much, then its end,
-/// because the newest acknowledged records are lost most easily.
+/// Reads one partition back. If the partition exceeds the byte budget, reads only its beginning and
+/// its end, because the newest acknowledged records are the most likely to be lost.
 struct Reader {
     partition: u32,
     next: i64,
     end: i64,
     checker: Checker,
-    /// Bytes that may be read, and how many of them are for the end.
+    /// The remaining byte budget, and how much of it is reserved for the end.
     left: u64,
     for_end: u64,
-    /// Bytes that came with the last fetch.
+    /// The bytes returned by the last fetch.
     got: u64,
-    /// Where that began.
+    /// The offset at which the last fetch began.
     from: i64,
 }
 
-/// What producers of one partition sent, and what of all was refused.
+/// What producers sent to one partition, and the failed batches of all partitions.
 #[derive(Clone, Copy)]
 struct Sent<'a> {
     lanes: &'a [(u32, u64)],
@@ -40,7 +40,7 @@ impl Reader {
     fn new(partition: u32, (start, end): (i64, i64), bytes: u64, run: u32) -> Self {
         let mut checker = match start {
             0 => Checker::new(run),
-            // Retention took the beginning.
+            // Retention deleted the beginning.
             _ => Checker::starting_anywhere(run),
         };
         checker.tally.records = (end - start).cast_unsigned();
@@ -57,7 +57,7 @@ impl Reader {
         }
         let by_offset = self.got as f64 / offsets as f64;
         let readable = (self.left.max(END_BYTES_MIN) as f64 / by_offset).max(1.0) as i64;
-        // A little more is read rather than left out.
+        // Skip only a large gap; a small one is simply read.
         if self.end - self.next > readable + readable / 4 {
             self.next = self.end - readable;
             self.checker.skip(sent.lanes, sent.failed);
@@ -65,8 +65,8 @@ impl Reader {
     }
 }
 
-/// Reads about `limit` bytes of the topic, in equal parts of each partition, and compares with what
-/// was sent. `progress` hears how many bytes were read.
+/// Reads about `limit` bytes of the topic, split evenly over the partitions, and compares them with
+/// what was sent. `progress` receives the number of bytes read.
 pub(crate) fn read_back(
     control: &mut Control,
     topic: &TopicView,
@@ -109,7 +109,7 @@ pub(crate) fn read_back(
             open.iter_mut().for_each(|reader| reader.go_on(sent(reader.partition)));
             for reader in open.extract_if(.., |reader| reader.next >= reader.end) {
                 let Sent { lanes, failed } = sent(reader.partition);
-                // Others may have what this one does not need.
+                // Give this partition's unused budget to the others.
                 left += reader.left;
                 tallies.push(reader.checker.close(lanes, failed, true));
             }
@@ -118,7 +118,7 @@ pub(crate) fn read_back(
     Ok(sum(&tallies))
 }
 
-/// One fetch of all that are open; bytes read.
+/// Fetches once from all open partitions, and returns the bytes read.
 fn fetch(control: &mut Control, topic: &TopicView, open: &mut [Reader]) -> Result<u64> {
     let by_id = control.versions().of::<FetchRequest<'_>>()? >= FIRST_BY_ID;
     let asked: Vec<_> = open
@@ -149,9 +149,12 @@ fn fetch(control: &mut Control, topic: &TopicView, open: &mut [Reader]) -> Resul
     for part in answer.responses.iter().flat_map(|topic| topic.partitions.to_vec()) {
         let index = part.partition_index.cast_unsigned();
         let reader = open.iter_mut().find(|reader| reader.partition == index);
-        let reader = reader.context("an answer about a partition that was not asked for")?;
+        let reader = reader.context("the response has a partition that was not requested")?;
         if part.error_code == ErrorCode::OFFSET_OUT_OF_RANGE.0 {
-            ensure!(part.log_start_offset > reader.next, "an offset within the log is refused");
+            ensure!(
+                part.log_start_offset > reader.next,
+                "the broker rejected an offset within the log"
+            );
             (reader.next, reader.from) = (part.log_start_offset, part.log_start_offset);
             reader.checker.forgive_the_past();
             moved = true;
@@ -168,13 +171,13 @@ fn fetch(control: &mut Control, topic: &TopicView, open: &mut [Reader]) -> Resul
             }
         }
     }
-    ensure!(bytes > 0 || moved, "the broker brings nothing of {} partitions", open.len());
+    ensure!(bytes > 0 || moved, "the broker returned no records for {} partitions", open.len());
     Ok(bytes)
 }
 
-/// Partitions in one fetch.
+/// The number of partitions in one fetch.
 const AT_ONCE: usize = 64;
 const PART_BYTES: u64 = 4 << 20;
-/// However many partitions there are, so much of the end of each is read.
+/// The minimum read from the end of each partition, however many partitions there are.
 const END_BYTES_MIN: u64 = 64 << 10;
 const ALL_BYTES: i32 = 16 << 20;

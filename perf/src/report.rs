@@ -1,4 +1,4 @@
-//! Reports: tables for terminals, a page for browsers, a page for a repository.
+//! Reports as text tables, an HTML page or a Markdown page.
 
 pub(crate) mod html;
 pub(crate) mod markdown;

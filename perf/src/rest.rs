@@ -1,8 +1,8 @@
-//! Waits until the disk has finished the writes of the broker before.
+//! Waits until the disk has finished the previous broker's writes.
 //!
-//! A disk may still be busy with writes that Linux considers finished. A virtual disk can hold up
-//! every write for half a second of each 2.5 s, for half a minute after many small writes. The next
-//! broker to be measured would suffer from that.
+//! A disk may still be busy with writes that Linux considers finished. After many small writes, a
+//! virtual disk can stall all writes for 0.5 s out of every 2.5 s, for half a minute. That would
+//! penalize the next broker to be measured.
 
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
@@ -12,15 +12,15 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 
-/// Returns when the disk below `folder` holds up no small write any more; false if it still did after
-/// [`WAIT_MAX`].
+/// Waits until the disk under `folder` no longer stalls small writes. Returns false if it still
+/// does after [`WAIT_MAX`].
 pub(crate) fn wait(folder: &Path) -> Result<bool> {
     let probe = Probe::create(folder)
         .with_context(|| format!("writing to {} to see how busy its disk is", folder.display()))?;
     let (started, mut watch) = (Instant::now(), Watch::default());
     loop {
         let began = started.elapsed();
-        probe.write().context("seeing how busy the disk is")?;
+        probe.write().context("failed to probe how busy the disk is")?;
         if let Some(rests) = watch.note(began, started.elapsed()) {
             return Ok(rests);
         }
@@ -33,14 +33,14 @@ pub(crate) fn longest_write(folder: &Path, is_over: impl Fn() -> bool) -> Result
     let (probe, mut longest) = (Probe::create(folder)?, Duration::ZERO);
     while !is_over() {
         let began = Instant::now();
-        probe.write().context("seeing how busy the disk is")?;
+        probe.write().context("failed to probe how busy the disk is")?;
         longest = longest.max(began.elapsed());
         thread::sleep(PAUSE);
     }
     Ok(longest)
 }
 
-/// A file without a name, so that nothing is left of it.
+/// An unlinked file for probe writes, so that nothing is left behind.
 struct Probe(File);
 
 impl Probe {
@@ -58,15 +58,15 @@ impl Probe {
     }
 }
 
-/// Tells by writes, one after the other, whether the disk is at rest.
+/// Decides from the durations of successive writes whether the disk is idle.
 #[derive(Default)]
 struct Watch {
-    /// When the last write that was held up ended.
+    /// When the last stalled write ended.
     quiet_since: Duration,
 }
 
 impl Watch {
-    /// Takes in when a write began and ended; the verdict, once there is one.
+    /// Records one write. Returns whether the disk is idle, or `None` if that is still undecided.
     fn note(&mut self, began: Duration, ended: Duration) -> Option<bool> {
         if ended - began > HELD_UP {
             self.quiet_since = ended;
@@ -78,9 +78,9 @@ impl Watch {
     }
 }
 
-/// Longer than a disk that rotates takes for a synced write.
+/// A slower write counts as stalled. Even a rotating disk syncs faster.
 const HELD_UP: Duration = Duration::from_millis(50);
-/// More than there was between two times in which writes were held up.
+/// How long no write may stall. It exceeds the observed interval between two stalls.
 const QUIET_FOR: Duration = Duration::from_secs(4);
 const WAIT_MAX: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(10);
@@ -89,8 +89,8 @@ const PAUSE: Duration = Duration::from_millis(10);
 mod tests {
     use super::*;
 
-    /// The state found after `ms` on a disk that holds up the writes of the first half second of
-    /// each 2.5 s, until `busy_ms`.
+    /// The verdict and its time in milliseconds, on a disk that stalls writes for the first 0.5 s
+    /// of every 2.5 s until `busy_ms`.
     fn found(busy_ms: u64) -> (bool, u64) {
         let (mut watch, mut now) = (Watch::default(), 0);
         loop {

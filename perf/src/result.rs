@@ -12,47 +12,46 @@ use crate::verify::Tally;
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RunResult {
-    /// Name of the workload, and its line for people.
+    /// The name of the workload.
     pub workload: String,
-    /// See `workload`.
+    /// The workload's one-line description.
     pub about: String,
-    /// What the broker is called: `odradek`, `kafka`, or its address.
+    /// The broker's label: `odradek`, `kafka`, or its address.
     pub broker: String,
     /// Unix milliseconds of the window's start.
     pub started_ms: u64,
-    /// Length of the window.
+    /// The length of the measurement window in seconds.
     pub seconds: f64,
-    /// By load of the workload.
+    /// The result of each of the workload's loads.
     pub loads: Vec<LoadResult>,
-    /// The broker's process in the window, when it is on this machine.
+    /// The broker's resource usage during the window, if it runs on this machine.
     pub broker_cost: Option<Cost>,
-    /// This process in the window.
+    /// The load generator's resource usage during the window.
     pub load_cost: Cost,
-    /// Share of all CPUs' time in the window that the host gave to others while something here
-    /// wanted to run; none where the kernel does not tell.
+    /// The share of all CPU time in the window that the hypervisor stole; `None` if the kernel does
+    /// not report it.
     pub stolen: Option<f64>,
-    /// Whether the disk held up no writes any more before the broker had its turn; none where that was
-    /// not looked at.
+    /// Whether the disk was idle before this run began; `None` if that was not checked.
     pub disk_rested: Option<bool>,
-    /// The result of reading back; none if nothing was to be read.
+    /// The result of reading the topic back; `None` if nothing was read back.
     pub truth: Option<Tally>,
     /// How long the prefill took, seconds.
     pub prefill_s: f64,
-    /// How the broker starts, where that was measured.
+    /// The broker's startup figures, if they were measured.
     pub life: Option<Life>,
 }
 
-/// How a broker starts, idles and comes back.
+/// A broker's startup time, idle memory and crash recovery time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Life {
-    /// From the start of the process on an empty directory to the first answer, seconds.
+    /// Seconds from process start on an empty directory to the first response.
     pub start_s: f64,
-    /// Resident bytes a few seconds later.
+    /// Resident bytes a few seconds after the start.
     pub idle_rss: u64,
-    /// Bytes in its log when it was killed.
+    /// Bytes in the broker's log when it was killed.
     pub log_bytes: u64,
-    /// From the start after `kill -9` to the first answer, seconds.
+    /// Seconds from the restart after `kill -9` to the first response.
     pub crash_restart_s: f64,
 }
 
@@ -60,29 +59,31 @@ pub struct Life {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct LoadResult {
-    /// Its name in the workload.
+    /// The load's name in the workload.
     pub name: String,
-    /// Whether it writes or reads.
+    /// Whether the load writes or reads.
     pub direction: Direction,
-    /// Whether latency is from a record's intended sending to its arrival at a consumer.
+    /// Whether latency is measured from a record's scheduled send time to its arrival at a
+    /// consumer.
     pub end_to_end: bool,
-    /// Answered in the window.
+    /// Requests completed in the window.
     pub requests: u64,
-    /// Records of these.
+    /// Records in these requests.
     pub records: u64,
-    /// Bytes of these, as stored.
+    /// Bytes in these requests, as stored.
     pub bytes: u64,
-    /// Failures by name, in and after the window.
+    /// Error counts by name, during and after the window.
     pub errors: BTreeMap<String, u64>,
-    /// Requests that never got an answer.
+    /// Requests that never got a response.
     pub unanswered: u64,
     /// Latency of the requests that were due in the window.
     pub latency: Percentiles,
-    /// The same by percentile.
+    /// The same latency as a percentile curve.
     pub curve: Curve,
-    /// By second.
+    /// The figures of each second.
     pub series: Vec<Second>,
-    /// What a consumer checked on arrival: all of it end to end, else some of its answers.
+    /// What a consumer verified on arrival: all records in an end-to-end load, otherwise a sample
+    /// of responses.
     pub seen: Option<Tally>,
 }
 
@@ -90,17 +91,17 @@ pub struct LoadResult {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Direction {
-    /// It writes.
+    /// The load writes records.
     #[default]
     Produce,
-    /// It reads.
+    /// The load reads records.
     Consume,
-    /// Neither: members of groups, who tell the coordinator that they are alive and how far they are.
+    /// The load is of group members, which send heartbeats and commit offsets.
     Coordinate,
 }
 
 impl RunResult {
-    /// Why the run cannot be believed or the broker not be trusted; empty when all is well.
+    /// The errors and data faults that invalidate the run; empty if there are none.
     #[must_use]
     pub fn faults(&self) -> Vec<String> {
         let mut faults = Vec::new();
@@ -121,7 +122,7 @@ impl RunResult {
         faults
     }
 
-    /// Share of the records that was checked: when read back, else when they came to consumers.
+    /// The share of records that was verified, by reading back or else by consumers.
     #[must_use]
     pub fn checked(&self) -> Option<f64> {
         let seen =
@@ -139,7 +140,8 @@ impl RunResult {
         })
     }
 
-    /// The broker's CPU time by what it did: seconds per GB, microseconds per request and record.
+    /// The broker's CPU time per unit of work: seconds per GB, microseconds per request and per
+    /// record.
     #[must_use]
     pub fn cpu(&self) -> Option<Efficiency> {
         let cost = self.broker_cost?;
@@ -154,7 +156,7 @@ impl RunResult {
         Some(Efficiency {
             s_per_gb: ratio(wrote.2 + read.2, 1e9),
             us_per_request: ratio(requests, 1e6),
-            // A record that is written and read is one.
+            // A record that is both written and read counts once.
             us_per_record: ratio(if wrote.1 > 0 { wrote.1 } else { read.1 }, 1e6),
             switches_per_request: match requests {
                 0 => 0.0,
@@ -168,23 +170,23 @@ impl RunResult {
     }
 }
 
-/// The broker's cost by what it did.
+/// The broker's cost per unit of work.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Efficiency {
     /// CPU seconds per 10⁹ bytes moved.
     pub s_per_gb: f64,
-    /// CPU microseconds per answered request.
+    /// CPU microseconds per completed request.
     pub us_per_request: f64,
     /// CPU microseconds per record.
     pub us_per_record: f64,
-    /// Context switches of all its threads per answered request, for whatever reason.
+    /// Voluntary and involuntary context switches of all threads per completed request.
     pub switches_per_request: f64,
     /// Bytes written to disk per byte produced.
     pub disk_per_byte: f64,
 }
 
 impl LoadResult {
-    /// Requests, records and megabytes a second.
+    /// Requests, records and megabytes per second.
     #[must_use]
     pub fn rates(&self, seconds: f64) -> (f64, f64, f64) {
         let rate = |amount: u64| amount as f64 / seconds;

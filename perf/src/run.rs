@@ -1,4 +1,4 @@
-//! One run: prepare, warm up, measure, wait for the last answers, read back, clean up.
+//! One run: prepare, warm up, measure, wait for the last responses, read back, clean up.
 
 mod watch;
 
@@ -30,17 +30,17 @@ use watch::{Opening, Seen, Watch};
 /// How to run a workload.
 #[derive(Clone, Debug, Default)]
 pub struct RunOptions {
-    /// A broker to begin with, `HOST:PORT`.
+    /// The bootstrap broker, as `HOST:PORT`.
     pub bootstrap: String,
-    /// How it is reached.
+    /// The security settings for connecting.
     pub access: Access,
-    /// What the broker is called in reports; its address when empty.
+    /// The broker's label in reports. If empty, its address is used.
     pub label: String,
-    /// The brokers' processes; found by their ports when none are given and they are on this machine.
+    /// The brokers' process ids. If empty, local brokers are found by their ports.
     pub pids: Vec<u32>,
-    /// Threads that make load.
+    /// The number of threads that generate load.
     pub threads: usize,
-    /// Whether the topic stays.
+    /// Whether to keep the topic after the run.
     pub keep: bool,
     /// Where the histograms are written in HdrHistogram's log format.
     pub hlog: Option<PathBuf>,
@@ -71,7 +71,7 @@ pub fn run(
     let outcome = session.go(&mut control, restart, &mut progress);
     progress.end();
     if !options.keep {
-        // After a restart of the broker the old connection is gone.
+        // Use a new connection, because a broker restart may have closed the old one.
         let deleted = open().and_then(|mut control| control.delete_topic(&session.topic));
         if outcome.is_ok() {
             deleted?;
@@ -109,7 +109,7 @@ impl Session<'_> {
         if self.workload.topic.cold {
             cold::check(brokers(&self.topic).into_iter().map(|(address, _)| address))?;
         }
-        // A new partition's leader may be named before it is at work.
+        // Wait for the leaders: a new partition's leader may be listed before it is ready.
         bounds(control, &self.topic)?;
         let mut pids = self.options.pids.clone();
         if pids.is_empty() {
@@ -161,7 +161,7 @@ impl Session<'_> {
         }
     }
 
-    /// Writes the prefill; the lanes it used.
+    /// Writes the prefill, and returns the number of lanes that it used.
     fn prefill(&mut self, control: &mut Control) -> Result<u32> {
         let mut setup = self.setup(control, 0);
         let parts = setup.prefill()?;
@@ -179,7 +179,7 @@ impl Session<'_> {
                 self.lanes.merge(books.lanes);
             }
             for (_, Errors(errors)) in outcome.errors {
-                anyhow::ensure!(errors.is_empty(), "the prefill met {errors:?}");
+                anyhow::ensure!(errors.is_empty(), "the prefill had errors: {errors:?}");
             }
         }
         Ok(lanes_used)
@@ -216,7 +216,7 @@ impl Session<'_> {
             let mut met = Errors::default();
             let errors = outcomes.into_iter().flat_map(|outcome| outcome.errors);
             errors.for_each(|(_, errors)| met.merge(errors));
-            bail!("{why}; errors that were met: {:?}", met.0);
+            bail!("{why}; errors: {:?}", met.0);
         }
         Ok((seen, outcomes))
     }
@@ -289,8 +289,8 @@ impl Session<'_> {
     }
 }
 
-/// The processes of the brokers that take part, if all of them are on this machine; else none, as figures of
-/// some would pass for those of all.
+/// The process ids of the brokers, if all of them are on this machine. Otherwise none, because the
+/// cost of some would be mistaken for that of all.
 fn local_listeners(control: &Control, topic: &TopicView) -> Vec<u32> {
     let leaders = brokers(topic).into_iter().map(|(address, _)| address);
     let mut addresses: Vec<_> = leaders.chain([control.address()]).collect();

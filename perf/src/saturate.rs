@@ -46,7 +46,8 @@ impl FromStr for Bound {
 }
 
 impl Bound {
-    /// Whether a run kept it: its latency did, it reached its rate, and nothing failed.
+    /// Whether a run passed: its latency is within the bound, it reached its rate, and nothing
+    /// failed.
     fn is_kept(&self, result: &RunResult, rate: f64) -> bool {
         let Some(load) = main_load(result) else { return false };
         let latency = &load.latency;
@@ -65,8 +66,8 @@ impl Bound {
     }
 }
 
-/// Doubles the rate from the workload's own until the bound breaks, then halves the gap; every
-/// step is told to `seen`. The best run, if any kept the bound.
+/// Doubles the rate, starting at the workload's own, until the bound is broken, and then bisects.
+/// Reports every step to `seen`. Returns the fastest run that kept the bound, if any.
 ///
 /// # Errors
 /// When the workload has no rate to begin with, or a run fails.
@@ -110,9 +111,9 @@ pub fn search(
     Ok(good)
 }
 
-/// A rate counts as reached with this share of it answered in the window.
+/// A rate counts as reached if this share of it completes within the window.
 const REACHED: f64 = 0.98;
-/// Where the search ends.
+/// The search ends when the gap between the passing and the failing rate is below this share.
 const CLOSE: f64 = 0.05;
 const STEPS_MAX: usize = 24;
 

@@ -1,4 +1,4 @@
-//! From a workload to loads with open connections, shared out to threads.
+//! Turns a workload into loads with open connections, distributed over threads.
 
 mod members;
 mod transact;
@@ -27,7 +27,7 @@ use crate::load::worker::Part;
 use crate::load::{Load, share};
 use crate::workload::{From, Kind, Produce, Workload};
 
-/// What all loads of a run are made from.
+/// The context for building the loads of a run.
 pub(crate) struct Setup<'a> {
     pub(crate) workload: &'a Workload,
     pub(crate) control: &'a mut Control,
@@ -35,13 +35,13 @@ pub(crate) struct Setup<'a> {
     pub(crate) clock: Clock,
     pub(crate) run: u32,
     pub(crate) threads: usize,
-    /// Lanes below this are taken.
+    /// The number of lanes already allocated.
     pub(crate) lanes_used: u32,
     /// Groups that have to settle before anything is measured.
     pub(crate) settling: Settling,
 }
 
-/// Where each partition began and ended when the loads were made.
+/// The start and end offset of each partition when the loads were built.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Bounds {
     pub(crate) start: Vec<i64>,
@@ -128,7 +128,8 @@ impl Setup<'_> {
                 links.push(self.open(brokers[link % brokers.len()].0)?);
                 let templates = of_broker[link % brokers.len()].clone();
                 let identity = self.identity(spec)?;
-                // By its share of the partitions: all get the same.
+                // Proportional to the link's partitions, so that every partition gets the same
+                // amount.
                 let left = limit.map(|limit| {
                     (limit * templates.len() as u64).div_ceil(plan.templates.len() as u64)
                 });
@@ -203,7 +204,7 @@ impl Setup<'_> {
             let mut links = Vec::new();
             for connection in share(connections, thread, parts) {
                 let (address, partitions) = &brokers[connection % brokers.len()];
-                // Connections and slots of this broker share its partitions.
+                // The connections and slots of this broker divide its partitions among them.
                 let nth = connection / brokers.len();
                 let peers = (connections - connection % brokers.len()).div_ceil(brokers.len());
                 let depth = spec.depth as usize;
@@ -251,23 +252,23 @@ impl Setup<'_> {
         partitions.chunks(size).map(group).collect()
     }
 
-    /// A connection for a load.
+    /// Opens a connection for a load.
     fn open(&self, address: SocketAddr) -> Result<Link> {
         self.control.access().link(address)
     }
 
-    /// Lanes for so many links.
+    /// Allocates one lane per link and partition, and returns the first.
     pub(crate) fn take_lanes(&mut self, links: usize) -> Result<u32> {
         let first = self.lanes_used;
         let lanes = links as u64 * self.topic.leaders.len() as u64;
         let used = u32::try_from(u64::from(first) + lanes).ok().filter(|used| *used < 1 << 31);
-        self.lanes_used = used.context("connections × partitions pass 2 147 483 648")?;
+        self.lanes_used = used.context("connections × partitions exceed 2 147 483 648")?;
         Ok(first)
     }
 }
 
-/// Where every partition begins and ends now. Waits for leaders that are named but not yet at it,
-/// as those of a new topic may be.
+/// The current start and end offset of every partition. Waits for leaders that are listed but not
+/// ready yet, as after topic creation.
 pub(crate) fn bounds(control: &mut Control, topic: &TopicView) -> Result<Bounds> {
     let deadline = Instant::now() + LEADERS_LIMIT;
     loop {
@@ -281,7 +282,7 @@ pub(crate) fn bounds(control: &mut Control, topic: &TopicView) -> Result<Bounds>
     }
 }
 
-/// The same once; the inner error is a partition's.
+/// One attempt of `bounds`. The inner error is a partition's error code.
 fn list_bounds(control: &mut Control, topic: &TopicView) -> Result<Result<Bounds, ErrorCode>> {
     let mut bounds = Bounds::default();
     for (timestamp, list) in [(-2, &mut bounds.start), (-1, &mut bounds.end)] {
@@ -320,7 +321,7 @@ fn list_bounds(control: &mut Control, topic: &TopicView) -> Result<Result<Bounds
     Ok(Ok(bounds))
 }
 
-/// The brokers that lead partitions of a topic, and which.
+/// Each broker that leads partitions of the topic, with those partitions.
 pub(crate) fn brokers(topic: &TopicView) -> Vec<(SocketAddr, Vec<u32>)> {
     let mut brokers: Vec<(SocketAddr, Vec<u32>)> = Vec::new();
     for (partition, leader) in topic.leaders.iter().enumerate() {
@@ -333,8 +334,8 @@ pub(crate) fn brokers(topic: &TopicView) -> Vec<(SocketAddr, Vec<u32>)> {
     brokers
 }
 
-/// Share `part` of `of`: every `of`-th, or, where there are fewer than `of`, the one it shares
-/// with others.
+/// The partitions of share `part` out of `of`: every `of`-th one. If there are fewer partitions
+/// than shares, several shares get the same one.
 fn portion(partitions: &[u32], part: usize, of: usize) -> Vec<u32> {
     match partitions.len() < of {
         true => vec![partitions[part % partitions.len()]],

@@ -1,4 +1,5 @@
-//! The mark that every batch (raw) or record (client) carries, so that lies are found.
+//! The stamp in every batch (raw load) or record (client load), by which lost, duplicated,
+//! reordered and corrupted data is detected.
 //!
 //! ```text
 //!  0 run        4  which run of the harness wrote it
@@ -9,28 +10,28 @@
 //! 28 check      4  CRC-32C of the 28 bytes before
 //! ```
 //!
-//! A lane belongs to one connection and one partition, so within a partition its numbers must
-//! come back in order, each once.
+//! A lane is the stream of one connection to one partition. Its sequence numbers must be read back
+//! in order, each exactly once.
 
-/// A stamp.
+/// The decoded fields of a stamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Stamp {
-    /// Which run wrote it.
+    /// The id of the run that wrote it.
     pub(crate) run: u32,
-    /// Stream of numbers; below 2^31.
+    /// The lane, one connection's stream to one partition; below 2^31.
     pub(crate) lane: u32,
     /// Whether `rest` covers the whole rest of the batch.
     pub(crate) to_batch_end: bool,
-    /// Number in the lane.
+    /// The sequence number within the lane.
     pub(crate) sequence: u64,
-    /// Intended time of sending, nanoseconds since 1970.
+    /// The scheduled send time, in nanoseconds since 1970.
     pub(crate) sent_ns: u64,
-    /// CRC-32C of what follows.
+    /// The CRC-32C of the bytes after the stamp.
     pub(crate) rest: u32,
 }
 
 impl Stamp {
-    /// The bytes.
+    /// Encodes the stamp with its checksum.
     #[must_use]
     pub(crate) fn encode(&self) -> [u8; STAMP_BYTES] {
         let lane = self.lane | if self.to_batch_end { TO_BATCH_END } else { 0 };
@@ -45,7 +46,8 @@ impl Stamp {
         out
     }
 
-    /// Reads one from the start of `bytes`; none when it is too short or does not add up.
+    /// Decodes a stamp from the start of `bytes`; `None` if they are too short or the checksum is
+    /// wrong.
     #[must_use]
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         let bytes = bytes.first_chunk::<STAMP_BYTES>()?;

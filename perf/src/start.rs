@@ -1,4 +1,4 @@
-//! Brokers that the harness starts itself, fresh, on a free port, in a directory of their own.
+//! Brokers that the harness starts itself, each on a free port and in a fresh directory.
 
 mod kafka;
 mod node;
@@ -19,67 +19,67 @@ pub(crate) use self::tls::Tls;
 use crate::access::Access;
 
 /// A broker to start: `odradek`, `kafka`, or `NAME=PROGRAM` for another Odradek binary, with
-/// settings behind a colon: `kafka:flush.messages=1,num.io.threads=4`.
+/// settings after a colon: `kafka:flush.messages=1,num.io.threads=4`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StartSpec {
-    /// What it is called in reports.
+    /// The broker's label in reports.
     pub label: String,
-    /// Which program.
+    /// The program to run.
     pub program: Program,
-    /// `KEY=VALUE` of its configuration.
+    /// The broker's settings, as `KEY=VALUE`.
     pub settings: Vec<String>,
 }
 
 /// Which program to start.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Program {
-    /// An Odradek binary; when none is named, see [`own_program`].
+    /// An Odradek binary. If no path is given, see [`own_program`].
     Odradek(Option<PathBuf>),
     /// Apache Kafka, fetched by Maven.
     Kafka,
 }
 
-/// Where brokers keep their data, and what they are made from.
+/// The directory, binary and certificate for starting brokers.
 #[derive(Clone, Debug)]
 pub(crate) struct Places {
     /// Holds a directory for each broker, and Kafka's jars.
     pub(crate) home: PathBuf,
     /// The Odradek binary for specs that name none.
     pub(crate) odradek: Option<PathBuf>,
-    /// With which brokers speak TLS.
+    /// The certificate, if the brokers use TLS.
     pub(crate) tls: Option<Tls>,
 }
 
 impl Places {
-    /// How brokers that are started here are reached.
+    /// The security settings for connecting to the started brokers.
     pub(crate) fn access(&self) -> Access {
         self.tls.as_ref().map(|tls| tls.access.clone()).unwrap_or_default()
     }
 
-    /// What their listeners for clients speak.
+    /// The security protocol of the brokers' client listeners.
     fn protocol(&self) -> &'static str {
         if self.tls.is_some() { "SSL" } else { "PLAINTEXT" }
     }
 }
 
-/// A broker that runs, or a cluster of them; dropping it ends it and removes its data.
+/// A running broker or cluster. Dropping it kills its processes and removes its data.
 #[derive(Debug)]
 pub(crate) struct Broker {
     /// The controller of a cluster comes first.
     nodes: Vec<Node>,
-    /// Where clients begin: `HOST:PORT`, of a cluster all brokers'.
+    /// The bootstrap address, `HOST:PORT`; for a cluster, those of all brokers.
     pub(crate) address: String,
     spec: StartSpec,
     home: PathBuf,
     places: Places,
-    /// How clients reach it.
+    /// The security settings for clients.
     pub(crate) access: Access,
-    /// From the start of the process to the first answer, seconds.
+    /// Seconds from process start to the first response.
     pub(crate) start_s: f64,
 }
 
 impl Program {
-    /// What it is, whatever it is called in reports.
+    /// The name of the software, regardless of its label in reports.
     pub(crate) fn software(&self) -> &'static str {
         match self {
             Self::Odradek(_) => ODRADEK,
@@ -87,7 +87,7 @@ impl Program {
         }
     }
 
-    /// Whether it compiles itself while it runs, and is slow until then.
+    /// Whether the program is JIT-compiled, and so is slow at first.
     pub(crate) fn runs_on_a_jvm(&self) -> bool {
         matches!(self, Self::Kafka)
     }
@@ -134,7 +134,7 @@ impl FromStr for StartSpec {
 }
 
 impl Broker {
-    /// Starts so many on a directory of their own; `settings` come behind the spec's.
+    /// Starts `brokers` brokers in a fresh directory. `settings` are appended to the spec's.
     pub(crate) fn start(
         spec: &StartSpec,
         brokers: u32,
@@ -177,7 +177,7 @@ impl Broker {
         Ok(quorum)
     }
 
-    /// Makes the directory; there are no nodes yet.
+    /// Creates the directory, without starting any nodes.
     fn prepare(spec: &StartSpec, settings: &[String], places: &Places) -> Result<Self> {
         let name = spec.label.split(':').next().unwrap_or("broker");
         let name = format!("{name}-{}-{}", std::process::id(), free_port()?);
@@ -192,7 +192,7 @@ impl Broker {
         Ok(Self { nodes, address, spec, home, places, access, start_s: 0.0 })
     }
 
-    /// Sends a signal to one node, and waits for its end. Controllers have the first places.
+    /// Sends a signal to one node and waits for it to exit. Controllers have the lowest indexes.
     pub(crate) fn end_node(&mut self, place: usize, signal: Signal) -> Result<()> {
         self.nodes[place].end(signal)
     }
@@ -202,7 +202,7 @@ impl Broker {
         self.nodes[place].start_again(&self.spec, &self.places)
     }
 
-    /// The process of one node.
+    /// The process id of one node.
     pub(crate) fn pid(&self, place: usize) -> u32 {
         self.nodes[place].pid()
     }
@@ -211,31 +211,31 @@ impl Broker {
         self.nodes.iter().filter(|node| node.is_broker())
     }
 
-    /// The brokers' processes; the controller of a cluster is none of them.
+    /// The brokers' process ids, without a cluster's dedicated controller.
     pub(crate) fn pids(&self) -> Vec<u32> {
         self.brokers().map(Node::pid).collect()
     }
 
-    /// Stops it in order and starts it on the same data.
+    /// Shuts all nodes down cleanly and restarts them on the same data.
     pub(crate) fn restart(&mut self) -> Result<()> {
         self.stop()?;
         self.start_again()
     }
 
-    /// Stops it in order, the controller last; answers how long that took.
+    /// Shuts all nodes down cleanly, the controller last, and returns how long that took.
     pub(crate) fn stop(&mut self) -> Result<Duration> {
         let asked = Instant::now();
         self.nodes.iter_mut().rev().try_for_each(|node| node.end(Signal::TERM))?;
         Ok(asked.elapsed())
     }
 
-    /// Kills it, and starts it on the same data.
+    /// Kills all nodes and restarts them on the same data.
     pub(crate) fn crash(&mut self) -> Result<()> {
         self.nodes.iter_mut().rev().try_for_each(|node| node.end(Signal::KILL))?;
         self.start_again()
     }
 
-    /// Starts one that has ended, on the same data.
+    /// Restarts the stopped nodes on the same data, and waits until they are ready.
     pub(crate) fn start_again(&mut self) -> Result<()> {
         let started = Instant::now();
         let (spec, places) = (&self.spec, &self.places);
@@ -260,8 +260,8 @@ impl Drop for Broker {
     }
 }
 
-/// The Odradek binary where none is named: the running program, or the one beside it when it is the
-/// harness alone.
+/// The default Odradek binary: the running program, or the `odradek` next to it if this is the
+/// standalone harness.
 pub(crate) fn own_program() -> Result<PathBuf> {
     serving(&std::env::current_exe().context("the running program")?)
 }
@@ -290,14 +290,14 @@ fn free_port() -> Result<u16> {
     Ok(listener.local_addr()?.port())
 }
 
-/// What brokers are called that have goals.
+/// The software names that the goals compare.
 pub(crate) const ODRADEK: &str = "odradek";
 pub(crate) const KAFKA: &str = "kafka";
 
-/// The program that contains only this crate.
+/// The file name of the standalone harness.
 const HARNESS: &str = "odradek-perf";
 
-/// Keys that mean nothing in a Kafka broker's own file.
+/// Topic-level keys, which have no effect in a Kafka broker's configuration file.
 const TOPIC_KEYS: &[&str] = &[
     "cleanup.policy",
     "delete.retention.ms",

@@ -1,4 +1,4 @@
-//! Sizes and spans of time as people write them: `64KiB`, `1.5s`; and as people read them.
+//! Parses and formats sizes and durations, such as `64KiB` and `1.5s`.
 
 use std::fmt;
 use std::str::FromStr;
@@ -6,16 +6,16 @@ use std::time::Duration;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-/// A number of bytes: a plain number, or one with `B`, `KB`, `MB`, `GB` (powers of 1000) or `KiB`,
-/// `MiB`, `GiB` (powers of 1024) behind it.
+/// A number of bytes: a plain number, or one with the suffix `B`, `KB`, `MB`, `GB` (powers of 1000)
+/// or `KiB`, `MiB`, `GiB` (powers of 1024).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Bytes(pub u64);
 
-/// A span of time: a number with `ns`, `us`, `ms`, `s`, `m` or `h` behind it.
+/// A duration: a number with the suffix `ns`, `us`, `ms`, `s`, `m` or `h`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Span(pub Duration);
 
-/// The text is not a number with one of the units of its kind.
+/// The text is not a number with a valid unit.
 #[derive(Clone, Debug, PartialEq)]
 pub struct UnitError {
     text: String,
@@ -37,7 +37,7 @@ impl Bytes {
 }
 
 impl Span {
-    /// In nanoseconds.
+    /// The duration in nanoseconds.
     #[must_use]
     pub fn ns(self) -> u64 {
         u64::try_from(self.0.as_nanos()).unwrap_or(u64::MAX)
@@ -112,7 +112,7 @@ impl Serialize for Span {
     }
 }
 
-/// A number of bytes, plain or as text.
+/// Deserializes a number of bytes from an integer or a string.
 struct Quantity(&'static str);
 
 impl de::Visitor<'_> for Quantity {
@@ -135,7 +135,7 @@ impl de::Visitor<'_> for Quantity {
     }
 }
 
-/// A span for people: three digits and a unit.
+/// Formats a duration with three digits and a unit.
 #[must_use]
 pub fn nanos(ns: u64) -> String {
     let ns = ns as f64;
@@ -148,7 +148,7 @@ pub fn nanos(ns: u64) -> String {
     format!("{}{unit}", digits(value))
 }
 
-/// A number for people: three digits, and thousands set apart.
+/// Formats a number with three digits, or as an integer with thousands separators.
 #[must_use]
 pub fn digits(value: f64) -> String {
     match value {
@@ -159,7 +159,7 @@ pub fn digits(value: f64) -> String {
     }
 }
 
-/// A whole number with thousands set apart by a narrow gap.
+/// Formats an integer with spaces between the thousands.
 fn grouped(value: i64) -> String {
     let digits = value.unsigned_abs().to_string();
     let mut out = String::with_capacity(digits.len() + digits.len() / 3 + 1);

@@ -1,4 +1,4 @@
-//! The truth about a run: every written record must be there, once, in order, unchanged.
+//! Verifies a run: every acknowledged record must be present once, in order and unchanged.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
@@ -7,36 +7,35 @@ use serde::{Deserialize, Serialize};
 use crate::batch::BatchView;
 use crate::stamp::{STAMP_BYTES, Stamp};
 
-/// What producers sent, by lane.
+/// What producers sent, by lane. A lane is one connection's stream to one partition.
 #[derive(Debug, Default)]
 pub(crate) struct Lanes {
-    /// Partition, lane, and how many numbers were used.
+    /// Partition, lane, and how many sequence numbers were used.
     pub(crate) sent: Vec<(u32, u32, u64)>,
-    /// Lane and number of batches that were refused or never answered: they may be in the log or
-    /// not.
+    /// The lane and sequence number of batches that were rejected or got no response. They may or
+    /// may not be in the log.
     pub(crate) failed: HashSet<(u32, u64)>,
 }
 
-/// What reading brought to light. Counts are of stamps: of batches in a raw load, of records in a
-/// client load.
+/// The result of a verification. It counts stamps: batches in a raw load, records in a client load.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Tally {
-    /// Records that were read and checked, and how many were there to be.
+    /// The number of records that were read and checked.
     pub records_checked: u64,
-    /// See `records_checked`.
+    /// The number of records that there were to check.
     pub records: u64,
-    /// Stamps of these.
+    /// The number of valid stamps in the checked records.
     pub checked: u64,
-    /// Acknowledged, and not there.
+    /// Stamps that were acknowledged but are missing.
     pub lost: u64,
-    /// There more than once.
+    /// Stamps that appeared more than once.
     pub duplicated: u64,
-    /// Behind one with a higher number of the same lane.
+    /// Stamps that came after a higher sequence number of the same lane.
     pub reordered: u64,
-    /// Checksums that do not fit the content, or content that is not this program's.
+    /// Batches or records with a wrong checksum, or that this run did not write.
     pub corrupted: u64,
-    /// Whether all that was written was read.
+    /// Whether everything that was written was read.
     pub complete: bool,
 }
 
@@ -44,9 +43,9 @@ pub struct Tally {
 #[derive(Debug, Default)]
 pub(crate) struct Checker {
     run: u32,
-    /// The oldest records may be gone: a lane begins with whatever number comes first.
+    /// Whether the oldest records may be deleted, so that a lane starts at the first number seen.
     starts_anywhere: bool,
-    /// A part was not read.
+    /// Whether a part of the partition was skipped.
     skipped: bool,
     lanes: HashMap<u32, LaneCheck>,
     pub(crate) tally: Tally,
@@ -55,9 +54,9 @@ pub(crate) struct Checker {
 
 #[derive(Debug, Default)]
 struct LaneCheck {
-    /// The number that should come next.
+    /// The next expected sequence number.
     next: u64,
-    /// Below `next`, and not seen: first and last of each gap.
+    /// The gaps below `next`: the first and last missing number of each.
     gaps: BTreeMap<u64, u64>,
 }
 
@@ -69,7 +68,7 @@ impl Lanes {
 }
 
 impl Tally {
-    /// Whether anything is wrong.
+    /// Whether no fault was found.
     #[must_use]
     pub fn is_clean(&self) -> bool {
         self.lost + self.duplicated + self.reordered + self.corrupted == 0
@@ -87,18 +86,18 @@ impl Tally {
 }
 
 impl Checker {
-    /// For what run `run` wrote.
+    /// A checker for the records that run `run` wrote.
     pub(crate) fn new(run: u32) -> Self {
         Self { run, ..Self::default() }
     }
 
-    /// The same, where retention may have taken the beginning.
+    /// Like `new`, for a log whose beginning retention may have deleted.
     pub(crate) fn starting_anywhere(run: u32) -> Self {
         Self { run, starts_anywhere: true, ..Self::default() }
     }
 
-    /// Checks a batch's content and place; calls `each` with every sound stamp and the number of
-    /// records it stands for.
+    /// Checks a batch's content and order. Calls `each` with every valid stamp and the number of
+    /// records that it covers.
     pub(crate) fn batch(&mut self, batch: &BatchView<'_>, mut each: impl FnMut(&Stamp, u64)) {
         if batch.is_control() {
             return;
@@ -108,7 +107,7 @@ impl Checker {
             self.tally.corrupted += 1;
             return;
         }
-        // A raw batch has one stamp, in front, for all of it.
+        // A raw batch has one stamp, in its first record, that covers the whole batch.
         if let Some((at, len)) = batch.first_value()
             && let Some(stamp) = Stamp::decode(&batch.bytes()[at..at + len])
             && stamp.to_batch_end
@@ -152,7 +151,7 @@ impl Checker {
         sound();
     }
 
-    /// Starts all lanes anew, since retention removed the next records.
+    /// Resets all lanes, because retention deleted the next records.
     pub(crate) fn forgive_the_past(&mut self) {
         self.starts_anywhere = true;
         self.lanes.clear();
@@ -189,8 +188,8 @@ impl Checker {
         self.tally
     }
 
-    /// What a few batches in a row say for themselves. Of lanes from `first_lane` on a number may be
-    /// missing because it was refused.
+    /// The result for a sample of consecutive batches. Gaps count as lost only below `first_lane`,
+    /// because in later lanes a batch may have been rejected.
     pub(crate) fn close_sample(mut self, first_lane: u32) -> Tally {
         let whole = self.lanes.iter().filter(|(lane, _)| **lane < first_lane);
         let gaps = whole.flat_map(|(_, check)| &check.gaps);
@@ -198,7 +197,7 @@ impl Checker {
         self.tally
     }
 
-    /// Counts missing batches within the range seen, and lanes of which nothing was seen.
+    /// Counts the missing batches within the range seen, and counts unknown lanes as corrupted.
     fn count_gaps(&mut self, sent: &[(u32, u64)], failed: &HashSet<(u32, u64)>) {
         let known: BTreeSet<u32> = sent.iter().map(|(lane, _)| *lane).collect();
         for (&lane, check) in &self.lanes {
@@ -313,7 +312,7 @@ mod tests {
         checker.skip(&sent, &failed);
         [10, 11, 13, 14].iter().for_each(|&number| checker.stamp(&of(number), 9, || {}));
         let tally = checker.close(&sent, &failed, true);
-        // 1, 12 and 15 to 19; lane 6 may have written in between.
+        // Lost are 1, 12 and 15 to 19; lane 6 may have written in the skipped part.
         assert_eq!((tally.checked, tally.lost, tally.complete), (6, 7, false));
     }
 

@@ -1,4 +1,4 @@
-//! What to do to a broker, as a TOML file says it.
+//! Workload definitions, read from TOML files.
 //!
 //! A workload has one topic and any number of loads, which all run at the same time: `[[produce]]`
 //! and `[[consume]]` sets of connections, and `[[group]]`s of members. `README.md` beside this crate
@@ -23,35 +23,35 @@ use crate::units::{Bytes, Span};
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Workload {
-    /// The file's name without its ending.
+    /// The file name without its extension.
     #[serde(skip_deserializing, default)]
     pub name: String,
-    /// One line for people.
+    /// A one-line description.
     pub about: String,
-    /// How long loads run before anything is counted.
+    /// How long the loads run before the measurement starts.
     #[serde(default = "default_warmup")]
     pub warmup: Span,
-    /// How long is measured.
+    /// The duration of the measurement.
     #[serde(default = "default_duration")]
     pub duration: Span,
-    /// How much longer groups may take until every member has its partitions. Heartbeats and commits
-    /// are measured only then.
+    /// The extra time that groups may take until every member has its partitions. Heartbeats and
+    /// commits are measured only after that.
     #[serde(default = "default_settle")]
     pub settle: Span,
-    /// How long answers may take after the last request went out.
+    /// How long to wait for responses after the last request was sent.
     #[serde(default = "default_drain")]
     pub drain: Span,
-    /// What of the log is read back and checked afterwards.
+    /// How much of the log is read back and verified afterwards.
     #[serde(default)]
     pub truth: Truth,
-    /// Settings that a broker gets when this program starts it, beside the command line's: by
-    /// `odradek` or `kafka`, a list of `KEY=VALUE`.
+    /// Extra settings for brokers that this program starts: a list of `KEY=VALUE` for `odradek` and
+    /// one for `kafka`.
     #[serde(default)]
     pub brokers: BTreeMap<String, Vec<String>>,
-    /// How many brokers this program starts; where it is more than one, with a controller beside them.
+    /// The number of brokers to start. More than one get a dedicated controller.
     #[serde(default = "one")]
     pub nodes: u32,
-    /// Where the records go.
+    /// The topic that the loads use.
     #[serde(default)]
     pub topic: Topic,
     /// Loads that write.
@@ -68,12 +68,12 @@ pub struct Workload {
     pub transact: Vec<Transact>,
 }
 
-/// The check after the run.
+/// The settings of the verification after the run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Truth {
-    /// Bytes of log to read back: all, or else of each partition the beginning and more of the end;
-    /// 0 for none.
+    /// The number of bytes to read back; 0 for none. If the log is larger, the beginning and mostly
+    /// the end of each partition are read.
     pub read_back: Bytes,
 }
 
@@ -84,16 +84,16 @@ pub struct Topic {
     /// Number of partitions.
     #[serde(default = "one")]
     pub partitions: u32,
-    /// Replicas of each; −1 for the broker's default.
+    /// The replication factor; −1 for the broker's default.
     #[serde(default = "broker_default")]
     pub replication: i16,
     /// Topic configuration.
     #[serde(default)]
     pub config: BTreeMap<String, String>,
-    /// Records written before the loads start, over all partitions.
+    /// The amount of data written before the loads start, over all partitions.
     #[serde(default)]
     pub prefill: Bytes,
-    /// Size of their batches.
+    /// The batch size of the prefill.
     #[serde(default = "prefill_batch")]
     pub prefill_batch: Bytes,
     /// Whether to drop written records from all caches before the loads start: the page cache is
@@ -102,36 +102,36 @@ pub struct Topic {
     pub cold: bool,
 }
 
-/// Who makes the bytes.
+/// How a produce load builds its requests.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Kind {
-    /// Frames built beforehand and patched in place: the load costs next to nothing.
+    /// Prebuilt frames that are patched in place, so the load uses almost no CPU.
     #[default]
     Raw,
-    /// As an application does it: records encoded, keyed, gathered, compressed.
+    /// As an application does: records are encoded, keyed, batched and compressed.
     Client,
 }
 
-/// When an open-loop load sends.
+/// The distribution of an open-loop load's send times.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Arrival {
-    /// At equal distances.
+    /// At equal intervals.
     #[default]
     Even,
-    /// At random ones, as of many independent senders.
+    /// At random intervals, as from many independent senders.
     Poisson,
 }
 
-/// What an acknowledgement means.
+/// The `acks` setting of a produce load.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Acks {
-    /// By all in-sync replicas.
+    /// All in-sync replicas acknowledge.
     #[default]
     #[serde(rename = "all")]
     All,
-    /// By the leader alone.
+    /// Only the leader acknowledges.
     #[serde(rename = "1")]
     Leader,
 }
@@ -140,7 +140,7 @@ pub enum Acks {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Codec {
-    /// As they are.
+    /// No compression.
     #[default]
     None,
     /// DEFLATE.
@@ -153,50 +153,50 @@ pub enum Codec {
     Zstd,
 }
 
-/// A group of producing connections.
+/// A produce load: a set of connections that write.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Produce {
-    /// What the load is called in reports.
+    /// The load's name in reports.
     #[serde(default = "produce_name")]
     pub name: String,
-    /// Who makes the bytes.
+    /// How requests are built.
     #[serde(default)]
     pub kind: Kind,
     /// Number of connections.
     #[serde(default = "one")]
     pub connections: u32,
-    /// Closed loop: requests in flight on each connection. With `rate`: the most of them.
+    /// Requests in flight on each connection in a closed loop. With `rate`, their maximum.
     #[serde(default)]
     pub depth: Option<u32>,
-    /// Open loop, over all connections: requests (raw) or records (client) a second.
+    /// The open-loop rate over all connections: requests (raw) or records (client) per second.
     #[serde(default)]
     pub rate: Option<f64>,
-    /// When an open loop sends.
+    /// The distribution of send times in an open loop.
     #[serde(default)]
     pub arrival: Arrival,
     /// Length of a record's value.
     #[serde(default = "record_bytes")]
     pub record: Bytes,
-    /// Size of a batch; as many records as fit, at least one.
+    /// The batch size. A batch has as many records as fit, but at least one.
     #[serde(default)]
     pub batch: Bytes,
-    /// Raw: how many partitions one request writes to.
+    /// For raw loads: the number of partitions that one request writes to.
     #[serde(default = "one")]
     pub partitions_per_request: u32,
-    /// What an acknowledgement means.
+    /// The `acks` setting of the requests.
     #[serde(default)]
     pub acks: Acks,
     /// Whether batches carry a producer id and sequence numbers.
     #[serde(default)]
     pub idempotent: bool,
-    /// Client: how records are stored.
+    /// For client loads: the compression codec.
     #[serde(default)]
     pub compression: Codec,
-    /// Client: number of distinct keys; 0 for records without key.
+    /// For client loads: the number of distinct keys; 0 for records without a key.
     #[serde(default)]
     pub keys: u64,
-    /// Client: how long a batch waits for more records.
+    /// For client loads: how long a batch waits for more records.
     #[serde(default = "default_linger")]
     pub linger: Span,
 }
@@ -208,21 +208,21 @@ pub enum From {
     /// At the oldest record.
     #[default]
     Start,
-    /// Behind the newest record of the prefill.
+    /// After the newest record of the prefill.
     End,
 }
 
-/// A group of consuming connections.
+/// A consume load: a set of connections that read.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Consume {
-    /// What the load is called in reports.
+    /// The load's name in reports.
     #[serde(default = "consume_name")]
     pub name: String,
     /// Number of connections.
     #[serde(default = "one")]
     pub connections: u32,
-    /// Fetches in flight on each connection, each of partitions of its own.
+    /// Fetches in flight on each connection, each for its own partitions.
     #[serde(default = "one")]
     pub depth: u32,
     /// Where to start.
@@ -231,38 +231,39 @@ pub struct Consume {
     /// Whether a reader that reached the end of the prefill starts again.
     #[serde(default)]
     pub repeat: bool,
-    /// Most bytes of a partition in one answer.
+    /// The maximum bytes per partition in one response.
     #[serde(default = "fetch_bytes")]
     pub fetch: Bytes,
-    /// How many partitions one fetch asks for; 0 for all that fall to it.
+    /// The number of partitions in one fetch; 0 for all that are assigned to it.
     #[serde(default)]
     pub partitions_per_request: u32,
     /// How long the broker may wait for the first byte.
     #[serde(default = "max_wait")]
     pub max_wait: Span,
-    /// Whether every connection reads all partitions, as groups of their own would.
+    /// Whether every connection reads all partitions, as consumers in separate groups would.
     #[serde(default)]
     pub each_reads_all: bool,
-    /// Whether the time from a record's intended sending to its arrival is measured, and its
-    /// order and content checked. Otherwise a fetch's own duration is.
+    /// Whether to measure the time from a record's scheduled send to its arrival, and verify its
+    /// order and content. Otherwise the duration of each fetch is measured.
     #[serde(default)]
     pub end_to_end: bool,
-    /// Whether only records of committed transactions are asked for.
+    /// Whether to fetch with `read_committed` isolation.
     #[serde(default)]
     pub committed: bool,
-    /// A slow reader: bytes a second on each connection; 0 for as fast as it goes.
+    /// The read rate limit in bytes per second on each connection; 0 for no limit.
     #[serde(default)]
     pub throttle: Bytes,
 }
 
 impl Workload {
-    /// Whether it may run for longer before the measurement. Records on the disk can be read cold
-    /// only once, and the first join comes first.
+    /// Whether the warm-up may be extended. Not if records must be read cold, which works only
+    /// once, or if the workload measures from the start, such as the first join.
     pub(crate) fn may_warm_up(&self) -> bool {
         !self.topic.cold && self.warmup.ns() > 0
     }
 
-    /// Whether the load only reads the prefill, once. It ends there, and so does the measurement.
+    /// Whether the workload only reads the prefill once, so that the measurement ends when that is
+    /// done.
     pub(crate) fn reads_what_is_there(&self) -> bool {
         let once = |load: &Consume| load.from == From::Start && !load.repeat && !load.end_to_end;
         let writes =
@@ -270,7 +271,7 @@ impl Workload {
         !writes && !self.topic.prefill.is_empty() && self.consume.iter().all(once)
     }
 
-    /// Reads a file, or one of the workloads that come with the program by its name.
+    /// Loads a built-in workload by name, or a workload file.
     pub fn load(name_or_path: &str) -> Result<Self> {
         let path = Path::new(name_or_path);
         if let Some(text) = builtin(name_or_path) {
@@ -283,7 +284,7 @@ impl Workload {
         Self::parse(&name, &text)
     }
 
-    /// Reads the text of a workload file.
+    /// Parses and validates the text of a workload file.
     pub fn parse(name: &str, text: &str) -> Result<Self> {
         let mut workload: Self =
             toml::from_str(text).with_context(|| format!("workload {name}"))?;
@@ -292,17 +293,17 @@ impl Workload {
         Ok(workload)
     }
 
-    /// Whether it can be run as it is.
+    /// Validates the workload.
     pub fn check(&self) -> Result<()> {
-        ensure!(self.loads() > 0, "there is no load in it");
-        ensure!(self.topic.partitions > 0, "a topic has at least one partition");
-        ensure!(self.duration.ns() > 0, "nothing is measured in no time");
+        ensure!(self.loads() > 0, "the workload has no load");
+        ensure!(self.topic.partitions > 0, "the topic must have at least one partition");
+        ensure!(self.duration.ns() > 0, "the duration must be above 0");
         for load in &self.produce {
             load.check().with_context(|| format!("produce load {}", load.name))?;
         }
         for load in &self.consume {
             ensure!(load.connections > 0 && load.depth > 0, "{}: no connection", load.name);
-            ensure!(load.fetch.0 >= 1024, "{}: fetch is at least 1KiB", load.name);
+            ensure!(load.fetch.0 >= 1024, "{}: fetch must be at least 1KiB", load.name);
         }
         for load in &self.group {
             load.check(&self.topic).with_context(|| format!("group load {}", load.name))?;
@@ -313,12 +314,13 @@ impl Workload {
         Ok(())
     }
 
-    /// How many loads it has.
+    /// The number of loads in the workload.
     pub(crate) fn loads(&self) -> usize {
         self.produce.len() + self.consume.len() + self.group.len() + self.transact.len()
     }
 
-    /// How many connections its loads have, as long as there are no more brokers than that.
+    /// The total number of connections, provided that no load has fewer connections than there are
+    /// brokers.
     pub(crate) fn connections(&self) -> u64 {
         let produce = self.produce.iter().map(|load| u64::from(load.connections));
         let consume = self.consume.iter().map(|load| u64::from(load.connections));
@@ -333,15 +335,15 @@ impl Produce {
     fn check(&self) -> Result<()> {
         ensure!(self.connections > 0, "there is no connection");
         ensure!(self.depth != Some(0), "a depth of 0 sends nothing");
-        ensure!(self.rate.is_none_or(|rate| rate > 0.0), "a rate is above 0");
+        ensure!(self.rate.is_none_or(|rate| rate > 0.0), "the rate must be above 0");
         if self.rate.is_none() && self.depth.is_none() {
             bail!("say how much to send: a depth (closed loop) or a rate (open loop)");
         }
         ensure!(
             self.record.len() >= STAMP_BYTES,
-            "a record holds {STAMP_BYTES} bytes of stamp, so it is at least that long"
+            "a record holds {STAMP_BYTES} bytes of stamp, so it must be at least that long"
         );
-        ensure!(self.partitions_per_request > 0, "a request is for at least one partition");
+        ensure!(self.partitions_per_request > 0, "partitions-per-request must be at least 1");
         if self.kind == Kind::Raw {
             ensure!(self.compression == Codec::None, "only client loads compress");
             ensure!(self.keys == 0, "only client loads have keys");
@@ -349,7 +351,7 @@ impl Produce {
         Ok(())
     }
 
-    /// Records of a full batch.
+    /// The number of records in a full batch.
     #[must_use]
     pub fn records_per_batch(&self) -> usize {
         let room = self.batch.len().saturating_sub(BATCH_OVERHEAD);
@@ -391,7 +393,7 @@ impl Default for Truth {
     }
 }
 
-/// The workloads that come with the program: name and text.
+/// The name and text of each built-in workload.
 pub const BUILTIN: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/workloads.rs"));
 
 fn builtin(name: &str) -> Option<&'static str> {
@@ -479,7 +481,7 @@ mod tests {
         assert!(error.contains("conections"), "{error}");
     }
 
-    /// The keys of a part of a workload, as its reader names them when it meets another one.
+    /// The keys of a workload table, taken from serde's error for an unknown key.
     fn keys<T: serde::de::DeserializeOwned>() -> Vec<String> {
         let error = toml::from_str::<T>("stranger = 1").err().expect("there is no such key");
         let (_, expected) = error.message().split_once("expected").expect("it says what there is");
@@ -506,7 +508,7 @@ mod tests {
             let names = rows.filter_map(|row| row.split('|').nth(1)).collect::<String>();
             let is_key = |c: char| c.is_alphanumeric() || c == '-';
             let names: Vec<&str> = names.split(|c| !is_key(c)).collect();
-            // Those of other tables than the first have one of their own.
+            // Skip the keys that name tables, which are checked separately.
             let own = |key: &&String| {
                 !["topic", "produce", "consume", "group", "transact"].contains(&key.as_str())
             };

@@ -1,37 +1,35 @@
 //! Which core of this node owns which partition.
 //!
-//! A partition has one owner core. The map is kept in a file (one per node) so that a partition
-//! comes back to the core that holds its journal, and so that measured load survives a restart.
+//! A partition has one owner core. The map is stored in a file (one per node), so that a partition
+//! returns to the core that holds its journal, and measured load survives a restart.
 //!
 //! - A new partition goes to the core with the fewest partitions of its topic, then the least load.
-//! - With another number of cores only what must move moves: the partitions of cores that are
-//!   gone, and from overfull cores just enough to fill the new ones.
+//! - When the number of cores changes, as little as possible moves: the partitions of removed
+//!   cores, and just enough from overfull cores to fill the new ones.
 //! - [`CoreMap::rebalance`] evens out measured load, a bounded number of moves at a time.
 //!
-//! A pure function of its inputs: the same calls give the same map on every machine.
+//! The map is deterministic: the same calls give the same map on every machine.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use engine::ids::{CoreId, PartitionId, TopicId};
 use wire::primitives::Uuid;
 
-/// A partition, independent of its topic's name.
+/// Identifies a partition by topic id, independently of the topic's name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PartitionKey {
     /// The topic's id; a topic created again under the same name is another topic.
     pub topic: TopicId,
-    /// Index within the topic.
     pub partition: PartitionId,
 }
 
-/// A partition that changes its owner.
+/// A partition that moves to another owner core.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Move {
-    /// The partition.
     pub partition: PartitionKey,
-    /// Owner until now; may be a core that no longer exists.
+    /// The previous owner, which may be a core that no longer exists.
     pub from: CoreId,
-    /// Owner from now on.
+    /// The new owner.
     pub to: CoreId,
 }
 
@@ -42,8 +40,8 @@ pub struct CoreMap {
     cores: Vec<Total>,
 }
 
-/// Why a stored map can't be used. The node says so and starts with an empty one: placement is a
-/// matter of speed, never of correctness, since journals name their partitions themselves.
+/// Why a stored map cannot be used. The node logs this and starts with an empty map: placement
+/// affects only speed, never correctness, since journals name their partitions themselves.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CoreMapError {
@@ -51,33 +49,32 @@ pub enum CoreMapError {
     #[error("not a core map: it starts with {0:02x?}")]
     Magic([u8; 4]),
     /// Written by a newer Odradek.
-    #[error("core map of version {found}; this program reads up to {VERSION}")]
+    #[error("the core map has version {found}; this program reads up to {VERSION}")]
     Newer {
         /// The file's version.
         found: u16,
     },
-    /// Shorter or longer than its header says.
-    #[error("core map of {found} bytes where its header promises {expected}")]
+    /// The file's length differs from what its header declares.
+    #[error("the core map has {found} bytes, but its header declares {expected}")]
     Length {
-        /// Bytes there.
+        /// The actual length.
         found: usize,
-        /// Bytes announced.
+        /// The declared length.
         expected: usize,
     },
     /// The checksum over the whole file does not match.
     #[error("core map is damaged: checksum {found:08x}, computed {computed:08x}")]
     Checksum {
-        /// As stored.
+        /// The checksum in the file.
         found: u32,
-        /// As computed.
+        /// The checksum of the file's contents.
         computed: u32,
     },
-    /// A core index beyond the number of cores of the file.
+    /// A core index is not below the file's number of cores.
     #[error("core map places a partition on core {core} of {cores}")]
     Core {
-        /// The index.
         core: u16,
-        /// Cores in the map.
+        /// The number of cores in the map.
         cores: u16,
     },
 }
@@ -101,8 +98,8 @@ struct Total {
 }
 
 impl Total {
-    /// The compared weight: measured bytes per second plus a fixed price per partition, because
-    /// even a quiet one costs timers, memory and recovery.
+    /// The weight used to compare cores: measured bytes per second plus a fixed cost per partition,
+    /// because even an idle one costs timers, memory and recovery.
     fn weight(self) -> u64 {
         self.load.saturating_add(self.partitions.saturating_mul(PARTITION_PRICE))
     }
@@ -119,8 +116,8 @@ impl CoreMap {
         Self { placements: BTreeMap::new(), cores: vec![Total::default(); usize::from(cores)] }
     }
 
-    /// Gives every one of `partitions` that has no owner yet one, in order, and returns the owners
-    /// of all of them.
+    /// Assigns an owner core to each of `partitions` that has none, in order. Returns the owners of
+    /// all of them.
     pub fn place(&mut self, partitions: impl IntoIterator<Item = PartitionKey>) -> Vec<CoreId> {
         let mut siblings: Option<(TopicId, Vec<u64>)> = None;
         let mut owners = Vec::new();
@@ -141,7 +138,7 @@ impl CoreMap {
         owners
     }
 
-    /// Takes a deleted partition out; unknown ones are ignored.
+    /// Removes a deleted partition. Unknown ones are ignored.
     pub fn remove(&mut self, partition: PartitionKey) {
         self.take(partition);
     }
@@ -162,8 +159,8 @@ impl CoreMap {
         }
     }
 
-    /// Changes the number of cores and returns the moves that it takes: partitions of cores that
-    /// are gone, then from the fullest to the emptiest core while that makes them more even.
+    /// Changes the number of cores and returns the moves needed: first the partitions of removed
+    /// cores, then from the fullest to the emptiest core while that improves the balance.
     ///
     /// # Panics
     /// If `cores` is 0.
@@ -192,8 +189,8 @@ impl CoreMap {
         moves
     }
 
-    /// Moves at most `moves_max` partitions from the most to the least loaded core, each of which
-    /// makes the two more even; none if no single move would.
+    /// Moves at most `moves_max` partitions from the most to the least loaded core. Each move
+    /// improves the balance of the two; if none would, nothing moves.
     pub fn rebalance(&mut self, moves_max: usize) -> Vec<Move> {
         let mut by_weight = vec![BTreeSet::new(); self.cores.len()];
         for (&key, placement) in &self.placements {
@@ -254,10 +251,10 @@ impl CoreMap {
         out
     }
 
-    /// Reads a map back.
+    /// Decodes a map that [`CoreMap::encode`] wrote.
     ///
     /// # Errors
-    /// If the bytes are not a whole map of a version known here.
+    /// If the bytes are damaged or have an unknown version.
     pub fn decode(bytes: &[u8]) -> Result<Self, CoreMapError> {
         let magic = array::<4>(bytes, 0)?;
         if magic != MAGIC {
@@ -345,8 +342,8 @@ impl CoreMap {
     }
 }
 
-/// The partition whose weight is closest to half of the gap between two cores. Anything lighter
-/// than the gap helps, but a gain under one partition's price is not worth a move.
+/// The partition whose weight is closest to half the gap between two cores. Any partition lighter
+/// than the gap helps, but a gain below `PARTITION_PRICE` is not worth a move.
 fn best_to_move(
     by_weight: &BTreeSet<(u64, PartitionKey)>,
     gap: u64,
@@ -379,8 +376,8 @@ const HEADER: usize = 12;
 const ENTRY: usize = 30;
 const CHECKSUM: usize = 4;
 
-/// Load that a quiet partition counts for, in bytes per second: 10 000 quiet partitions weigh as
-/// much as 40 MB/s, so cores are even in count until real traffic says otherwise.
+/// The load that an idle partition counts for, in bytes per second. 10 000 idle partitions weigh as
+/// much as 40 MB/s, so cores get equal counts until real traffic differs.
 const PARTITION_PRICE: u64 = 4096;
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
-//! Steps of replication that no client can see. A node reports them with [`engine::rt::Rt::report`], so that the
-//! simulator finds a broken rule when it is broken, and not only when a later crash loses data.
+//! Replication events that no client can see. A node reports them with [`engine::rt::Rt::report`],
+//! so that the simulator detects a broken invariant at once, and not only when a later crash loses
+//! data.
 
 use engine::ids::{BrokerId, LeaderEpoch, Offset};
 
@@ -28,49 +29,47 @@ pub enum Fact {
         /// The last set of voters in the node's log.
         voters: Vec<BrokerId>,
     },
-    /// The node's controller reported a change as done.
+    /// The node's controller acknowledged a metadata change.
     Acknowledged {
-        /// The epoch in which it was decided.
+        /// The epoch in which the change was decided.
         epoch: LeaderEpoch,
-        /// End of the records that it rests on.
+        /// The end offset of the records that the change depends on.
         end: Offset,
     },
     /// The node responded to a Fetch of the metadata log.
     ServedMetadata(MetadataFetch),
     /// The node applied committed metadata, and has this image now.
     Applied(Image),
-    /// All cores of the broker answer clients from this image now.
+    /// All cores of the broker now serve clients from this image.
     Published(Image),
     /// The broker deletes its replica of a partition, or sets it aside.
     Removed {
-        /// Name of the topic. A directory that belongs to no topic is known by no id.
+        /// The topic name. It is used instead of the id, because a stray directory has no known id.
         topic: String,
-        /// The partition.
         partition: i32,
     },
     /// The node follows a partition and is about to fetch.
     Synced {
-        /// The partition.
         partition: PartitionKey,
-        /// End of the records on the node's disk.
+        /// The offset up to which the records are on the node's disk.
         end: Offset,
     },
 }
 
-/// A Fetch of the metadata log with its response, as far as Kafka's nodes check it.
+/// A Fetch of the metadata log and its response, with the fields that Kafka's nodes check.
 #[derive(Clone, Debug)]
 pub struct MetadataFetch {
-    /// The node that fetched, if it said so.
+    /// The node that fetched, if the request names it.
     pub replica: Option<BrokerId>,
-    /// The epoch of its last record, and the end of its log.
+    /// The epoch of the fetcher's last record, and its log end offset.
     pub position: (LeaderEpoch, Offset),
     /// Whether the response has no error code.
     pub is_success: bool,
     /// The epoch and the leader that the response names.
     pub known: Known,
-    /// Whether it has that leader's address.
+    /// Whether the response has that leader's address.
     pub has_address: bool,
-    /// None for -1.
+    /// The high watermark in the response; `None` for -1.
     pub high_watermark: Option<Offset>,
     /// The snapshot that the replica is told to fetch.
     pub snapshot: Option<SnapshotId>,

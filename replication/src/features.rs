@@ -1,55 +1,53 @@
 //! Feature levels that this program understands.
 //!
-//! A feature level, once finalized in the log, is a promise that every node knows what it means.
-//! A node that doesn't must not serve: [`check`] names the feature.
+//! Once a feature level is finalized in the log, every node must support it. A node that does not
+//! must not serve: [`check`] names the feature.
 
 use crate::image::Features;
 
-/// The level of `metadata.version`: which records, fields and behaviours are in force.
+/// The level of `metadata.version`, which decides the records, fields and behaviours in use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct MetadataVersion(pub i16);
 
-/// A feature and the levels known here.
+/// A feature and the levels that this program supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Feature {
-    /// Its name in the protocol.
+    /// The feature's name in the protocol.
     pub name: &'static str,
-    /// Lowest level known.
+    /// The lowest supported level.
     pub min: i16,
-    /// Highest level known.
+    /// The highest supported level.
     pub max: i16,
     /// Level of a new cluster.
     pub default: i16,
 }
 
-/// Why a cluster's levels can't be served.
+/// Why this program cannot serve a cluster's feature levels.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum FeatureError {
-    /// A feature that this program has never heard of is in force.
+    /// The cluster has finalized a feature that this program does not know.
     #[error(
         "the cluster uses feature {name} at level {level}, which this program does not know; \
          start a version that does"
     )]
     Unknown {
-        /// Its name.
         name: String,
-        /// Its finalized level.
+        /// The finalized level.
         level: i16,
     },
-    /// The level in force is outside of what this program knows.
+    /// The finalized level is outside the range that this program supports.
     #[error(
         "the cluster uses {name} at level {level}; this program supports {min} to {max}, start a \
          version that supports it"
     )]
     Level {
-        /// Its name.
         name: &'static str,
-        /// Its finalized level.
+        /// The finalized level.
         level: i16,
-        /// Lowest level known here.
+        /// The lowest supported level.
         min: i16,
-        /// Highest level known here.
+        /// The highest supported level.
         max: i16,
     },
 }
@@ -60,7 +58,7 @@ pub const METADATA_VERSION: &str = "metadata.version";
 pub const KRAFT_VERSION: &str = "kraft.version";
 /// Name of the feature for eligible leader replicas (KIP-966).
 pub const ELR_VERSION: &str = "eligible.leader.replicas.version";
-/// Name of the feature for consumer groups whose broker assigns (KIP-848).
+/// Name of the feature for consumer groups with server-side assignment (KIP-848).
 pub const GROUP_VERSION: &str = "group.version";
 
 /// Name of the feature that decides which protocol transactions follow (KIP-890).
@@ -69,7 +67,7 @@ pub const TRANSACTION_VERSION: &str = "transaction.version";
 /// Name of the feature for share groups (KIP-932).
 pub const SHARE_VERSION: &str = "share.version";
 
-/// Everything that a Kafka 4.4 node advertises, `metadata.version` first, then by name.
+/// All features that a Kafka 4.4 node advertises: `metadata.version` first, then by name.
 pub const SUPPORTED: [Feature; 7] = [
     Feature { name: METADATA_VERSION, min: 7, max: 33, default: 30 },
     Feature { name: ELR_VERSION, min: 0, max: 1, default: 1 },
@@ -80,27 +78,25 @@ pub const SUPPORTED: [Feature; 7] = [
     Feature { name: TRANSACTION_VERSION, min: 0, max: 2, default: 2 },
 ];
 
-/// A level that needs another feature.
+/// A feature level that requires another feature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Dependency {
-    /// The feature.
     pub name: &'static str,
-    /// Its level.
     pub level: i16,
-    /// What that needs.
+    /// The required feature.
     pub other: &'static str,
-    /// At least at this level.
+    /// The minimum level of the required feature.
     pub other_level: i16,
 }
 
-/// All that there are.
+/// All dependencies between features.
 pub const DEPENDENCIES: &[Dependency] =
     &[Dependency { name: ELR_VERSION, level: 1, other: METADATA_VERSION, other_level: 23 }];
 
-/// Checks that every level in force is known here.
+/// Checks that this program supports every finalized level.
 ///
 /// # Errors
-/// Names the first feature that isn't.
+/// Names the first unsupported feature.
 pub fn check(finalized: &Features) -> Result<(), FeatureError> {
     for (name, level) in finalized.iter() {
         let Some(known) = SUPPORTED.iter().find(|feature| feature.name == &**name) else {
@@ -114,11 +110,11 @@ pub fn check(finalized: &Features) -> Result<(), FeatureError> {
     Ok(())
 }
 
-// Which version of a record a level writes is in `wire`: `MetadataRecord::version_at`.
+// The record version that each level writes is defined in `wire`: `MetadataRecord::version_at`.
 impl MetadataVersion {
     /// The level of a new cluster, which nodes of Kafka 4.3 can join.
     pub const LATEST: Self = Self(30);
-    /// Kafka 3.3, the oldest that KRaft in production had.
+    /// The level of Kafka 3.3, the first release with production-ready KRaft.
     pub const MINIMUM: Self = Self(7);
 
     /// Whether replicas are assigned to log directories.
@@ -175,8 +171,8 @@ impl MetadataVersion {
         self.0 < 12
     }
 
-    /// Whether a level after `lower`, up to this one, brought records or fields that `lower` cannot
-    /// say.
+    /// Whether a downgrade to `lower` would lose records or fields that a level in between
+    /// introduced.
     #[must_use]
     pub fn loses_records_at(self, lower: Self) -> bool {
         const BROUGHT_RECORDS: [i16; 11] = [7, 8, 11, 13, 14, 15, 17, 23, 30, 32, 33];

@@ -1,7 +1,7 @@
-//! Agreement between brokers: KRaft metadata as pure state machines.
+//! Consensus between brokers: KRaft metadata and the ISR as pure state machines.
 //!
-//! Nothing here opens a file, a socket or a clock. Every machine takes `(now, event)` and returns
-//! effects; the shell (`net`) appends, syncs, sends and sleeps.
+//! Nothing here opens a file or a socket, or reads a clock. Every state machine takes `(now,
+//! event)` and returns effects; the `net` crate appends, syncs, sends and sleeps.
 //!
 //! ```text
 //!  request ──▶ controller ──records──▶ (shell appends to __cluster_metadata-0) ──synced──▶ quorum
@@ -11,10 +11,12 @@
 //!
 //! - [`record`]: metadata records as the bytes of one batch.
 //! - [`image`]: the cluster's state, an immutable function of the records.
-//! - [`quorum`]: who leads the metadata log, in which epoch, and what of it is committed.
-//! - [`isr`]: which replicas of a partition are in sync, as its leader keeps them.
+//! - [`quorum`]: the Raft protocol of the metadata log: its leader, its epoch and its high
+//!   watermark.
+//! - [`isr`]: the ISR of a partition, as its leader maintains it.
 //! - [`fetcher`]: what a follower fetches from one leader, and when.
-//! - [`controller`]: turns requests into records, on the image as it will be once they commit.
+//! - [`controller`]: turns requests into records, based on the image with all proposed records
+//!   applied.
 //! - [`features`]: the feature levels known here, and what they change.
 //! - [`cores`]: which core of this node owns which partition.
 //! - [`backoff`]: growing pauses between retries.

@@ -1,8 +1,7 @@
-//! Records of the metadata log as batches, and back.
+//! Encodes the records of the metadata log as batches, and decodes them.
 //!
-//! The schemas are `wire`'s; here they meet record batches. A batch of the metadata log holds
-//! either metadata records (null keys, no headers) or, with the control bit, control records,
-//! several of which may share a batch.
+//! The record schemas are in `wire`. A batch of the metadata log holds either metadata records
+//! (null keys, no headers) or, with the control bit, one or more control records.
 
 use engine::batch::header::BatchView;
 use engine::batch::records::{self, Records};
@@ -18,8 +17,8 @@ pub use wire::record::metadata::{MetadataRecord, MetadataRecordError};
 use crate::features::MetadataVersion;
 use crate::image::BatchInfo;
 
-/// Where and when a batch is written. The leader's log patches base and epoch on append; in a
-/// snapshot file they stay as given.
+/// The base offset, epoch and timestamp of a batch. The leader's log patches offset and epoch on
+/// append; in a snapshot file they stay as given.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchPlace {
     /// Offset of the first record.
@@ -30,18 +29,17 @@ pub struct BatchPlace {
     pub timestamp_ms: i64,
 }
 
-/// An opened batch of the metadata log or of a snapshot.
+/// A decoded batch of the metadata log or of a snapshot.
 #[derive(Debug)]
 pub struct Opened {
     /// Offset, epoch and time.
     pub info: BatchInfo,
     /// Offset after the last record.
     pub end: Offset,
-    /// The records.
     pub content: Content,
 }
 
-/// What a batch holds.
+/// The records of a batch.
 #[derive(Debug)]
 pub enum Content {
     /// Metadata records in order.
@@ -50,35 +48,33 @@ pub enum Content {
     Control(Vec<(Offset, ControlRecord)>),
 }
 
-/// Why a batch can't be opened. Fatal for a follower of the log.
+/// Why a batch cannot be decoded. This is fatal for a follower of the log.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum OpenError {
     /// The checksum does not match.
     #[error("batch at offset {0}: checksum does not match")]
     Checksum(Offset),
-    /// Compressed in a way that does not open.
+    /// The batch cannot be decompressed.
     #[error("batch at offset {offset}: {cause}")]
     Compressed {
-        /// The batch.
+        /// The batch's base offset.
         offset: Offset,
-        /// Why.
         cause: DecompressError,
     },
-    /// Compressed by a codec nobody defined.
+    /// The batch has an unknown compression type.
     #[error("batch at offset {offset}: unknown compression type id {id}")]
     Codec {
-        /// The batch.
+        /// The batch's base offset.
         offset: Offset,
-        /// The id.
+        /// The compression type id.
         id: u8,
     },
-    /// Not what a batch of records looks like.
+    /// The batch's records are malformed.
     #[error("batch at offset {offset}: {cause}")]
     Records {
-        /// The batch.
+        /// The batch's base offset.
         offset: Offset,
-        /// Why.
         cause: records::RecordError,
     },
     /// A metadata record without a value.
@@ -87,25 +83,24 @@ pub enum OpenError {
     /// A metadata record of a type or version not known here, or damaged.
     #[error("offset {offset}: {cause}")]
     Metadata {
-        /// The record.
+        /// The record's offset.
         offset: Offset,
-        /// Why.
         cause: MetadataRecordError,
     },
     /// A damaged control record.
     #[error("offset {offset}: {cause}")]
     Control {
-        /// The record.
+        /// The record's offset.
         offset: Offset,
-        /// Why.
         cause: ControlRecordError,
     },
 }
 
-/// The values of metadata records, each in the version that the cluster's level writes.
+/// Encodes metadata records as record values, each in the version that the cluster's
+/// `metadata.version` requires.
 ///
 /// # Errors
-/// If a record can't be said in that version, or a string is beyond 32 767 bytes.
+/// If a record cannot be encoded in that version, or a string is longer than 32 767 bytes.
 pub fn encode(
     records: &[MetadataRecord],
     version: MetadataVersion,
@@ -113,7 +108,7 @@ pub fn encode(
     records.iter().map(|record| record.to_bytes(record.version_at(version.0))).collect()
 }
 
-/// How many of `values` (at least one) go into the next batch, where more than one is made.
+/// How many of `values` (at least one) go into the next batch, when records are split over several.
 pub(crate) fn batch_len<V: AsRef<[u8]>>(values: &[V]) -> usize {
     let mut bytes = 0;
     let fits = |value: &&V| {
@@ -137,7 +132,7 @@ pub fn metadata_batch<V: AsRef<[u8]>>(place: BatchPlace, values: &[V]) -> Vec<u8
 /// One batch of control records.
 ///
 /// # Errors
-/// If a string in one is beyond 32 767 bytes.
+/// If a string in a record is longer than 32 767 bytes.
 pub fn control_batch(place: BatchPlace, records: &[ControlRecord]) -> Result<Vec<u8>, EncodeError> {
     let mut builder = BatchBuilder::new(options(place, true));
     for record in records {
@@ -232,15 +227,15 @@ fn options(place: BatchPlace, control: bool) -> BatchOptions {
 /// Kafka's limit on a batch of the metadata log.
 pub const BATCH_BYTES_MAX: usize = 8 << 20;
 
-/// Records beyond which Kafka starts another batch.
+/// The maximum number of records per batch, as in Kafka.
 pub(crate) const BATCH_RECORDS_MAX: usize = 10_000;
 
-/// Size from which on a batch is closed, where more than one is made.
+/// The size at which a batch is closed, when records are split over several.
 const BATCH_BYTES: usize = 1024 * 1024;
 
-/// Bytes of a record beside its value, at most.
+/// The maximum overhead of a record, in addition to its value.
 const RECORD_OVERHEAD: usize = 24;
 
-/// A batch of the metadata log is at most 8 MiB as written; Kafka does not compress them, and
-/// nothing that anybody wrote inflates to more than this.
+/// The limit for a decompressed batch. A metadata batch is at most 8 MiB as written and Kafka does
+/// not compress them, so no real one comes near this.
 const INFLATED_BYTES_MAX: usize = 64 * 1024 * 1024;

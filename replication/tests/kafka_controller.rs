@@ -1,5 +1,5 @@
-//! Given the requests that a Kafka 4.3.1 controller got, ours writes the records that it wrote,
-//! batch by batch: bootstrap, registration, topics, configs, clean stop, next start.
+//! Given the requests that a Kafka 4.3.1 controller got, ours writes the same records, batch by
+//! batch: bootstrap, registration, topics, configs, clean shutdown, next start.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -148,7 +148,8 @@ fn normal(records: &[MetadataRecord]) -> Vec<MetadataRecord> {
     records
 }
 
-/// Runs with randomness that yields `id` after the draws of a placement on one broker.
+/// Runs `run` with random numbers that yield the topic id `id`, after those used for a placement on
+/// one broker.
 fn with_topic_id<T>(id: Uuid, run: impl FnOnce(&mut Turn<'_>) -> T) -> T {
     let half = |at: usize| u64::from_be_bytes(id.0[at..at + 8].try_into().expect("8 bytes"));
     let mut draws = VecDeque::from([0, 0, half(0), half(8)]);
@@ -224,7 +225,8 @@ fn the_records_are_kafkas() {
     let request = kafka.registered_broker(-1);
     let epoch = kafka.expect(quietly(|turn| controller.register_broker(turn, &request)));
     assert_eq!(epoch, Ok(13));
-    // A heartbeat that still wants to be fenced tells of cordoned directories, the next unfences.
+    // A heartbeat that still wants to be fenced reports cordoned directories; the next one
+    // unfences.
     let fenced =
         Heartbeat { want_fence: true, cordoned_directories: Some(vec![]), ..beat(&controller, 13) };
     let reply = kafka.expect(quietly(|turn| controller.heartbeat(turn, &fenced))).expect("known");
@@ -261,11 +263,11 @@ fn the_records_are_kafkas() {
         let outcomes = kafka.expect(controller.alter_configs(&request));
         assert_eq!(outcomes[0].result, Ok(()), "{request:?}");
     }
-    // SCRAM, a quota, a group's config, two ACLs.
+    // Skip the batches for SCRAM, a quota, a group's config and two ACLs.
     let next = kafka.pass(5);
     (controller, _) = activate(&kafka, next);
 
-    // A clean stop: leave all ISRs, then be fenced.
+    // A controlled shutdown: the broker leaves all ISRs, then is fenced.
     let stop = Heartbeat { want_shutdown: true, ..beat(&controller, 13) };
     let reply = kafka.expect(quietly(|turn| controller.heartbeat(turn, &stop))).expect("known");
     assert!(!reply.should_shut_down && !reply.is_fenced);

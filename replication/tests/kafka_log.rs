@@ -123,7 +123,7 @@ fn replay_and_kafkas_snapshot_agree() {
     let (ours, theirs) = (replay(72), snapshot.image);
     assert_eq!(ours.provenance(), theirs.provenance());
     // Kafka 4.3.1 keeps the configs of a topic that was created and deleted between two snapshots
-    // (a fault of its image; its controller has dropped them). Everything else is the same.
+    // (a bug in its image; its controller has dropped them). Everything else is the same.
     let stale = ConfigResource::topic("doomed");
     assert!(theirs.configs().get(&stale).is_some());
     let kept = |record: &MetadataRecord| !matches!(record, MetadataRecord::Config(config) if config.resource_name == "doomed");
@@ -177,7 +177,7 @@ fn formatting_writes_kafkas_bytes() {
             })
             .collect(),
     };
-    // Kafka notes a time in the header that is not the batch's, so not byte for byte.
+    // Kafka's header has another timestamp than its batch, so we cannot compare byte for byte.
     let ours = format::empty_log_checkpoint(&config, 0).expect("valid records");
     assert_eq!(batches(&ours).len(), batches(empty).len());
     let ours = snapshot::decode(SnapshotId::EMPTY_LOG, &ours).expect("our 0-0");
@@ -188,7 +188,8 @@ fn batches(bytes: &[u8]) -> Vec<Vec<u8>> {
     Batches::new(bytes).map(|batch| batch.expect("whole").bytes().to_vec()).collect()
 }
 
-/// Kafka dates every batch of a file anew, we the whole file: so batch by batch.
+/// Compares batch by batch, because Kafka gives each batch its own timestamp and we use one for the
+/// whole file.
 fn same_but_for_the_time(kafkas: &[u8], write: impl Fn(i64) -> Vec<u8>) {
     for (index, batch) in Batches::new(kafkas).enumerate() {
         let batch = batch.expect("whole batches");

@@ -1,8 +1,8 @@
-//! Random sequences of what operators, brokers and leaders ask of the controller.
+//! Random sequences of controller requests from operators, brokers and partition leaders.
 //!
-//! Every decision goes through bytes, as through the log. After each one: the committed image is
-//! the pending one; epochs and ids only go up; topics never shrink; who leads is alive and in
-//! sync; and a snapshot gives the image back. The same sequence gives the same bytes.
+//! Every decision is encoded and replayed, as through the log. After each one: the committed image
+//! equals the pending one; epochs and ids only increase; topics never shrink; every leader is alive
+//! and in the ISR; and a snapshot restores the image. The same sequence gives the same bytes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -29,7 +29,7 @@ use replication::quorum::{SnapshotId, format, snapshot};
 use replication::record::{self, BatchPlace, Content};
 use wire::primitives::Uuid;
 
-/// What may be asked for; numbers choose among what there is.
+/// A random operation. Its numbers select among the existing topics and brokers.
 #[derive(Clone, Debug)]
 enum Op {
     Create { name: u8, partitions: i32, factor: i16 },
@@ -118,7 +118,7 @@ impl World {
         world
     }
 
-    /// Through bytes and back, as a follower of the log sees it.
+    /// Encodes a decision and replays it, as a follower of the log would.
     fn commit<T>(&mut self, decision: &Decision<T>) {
         let base = self.controller.next_offset().0 - decision.records.len() as i64;
         let place = BatchPlace { base: Offset(base), epoch: LeaderEpoch(1), timestamp_ms: 7 };
@@ -241,7 +241,7 @@ impl World {
                     directories: vec![Uuid([200 + broker; 16])],
                     previous_epoch: if clean { known } else { -1 },
                 };
-                // Refused while the incarnation before is alive.
+                // This is rejected while the previous incarnation is alive.
                 let _ = self.run(|desk, turn| desk.register_broker(turn, &request));
             }
             Op::Beat { broker, want_fence, want_shutdown } => {
@@ -269,7 +269,7 @@ impl World {
             }
             Op::Unregister { broker } => {
                 let id = BrokerId(broker.into());
-                // Refused for a broker that is not registered.
+                // This is rejected for a broker that is not registered.
                 let _ = self.run(|desk, _| desk.unregister_broker(id));
             }
             _ => unreachable!("not about brokers"),
@@ -293,7 +293,7 @@ impl World {
         self.run(|desk, _| desk.alter_reassignments(&request));
     }
 
-    /// The leader of the first partition asks for an ISR of its own choice.
+    /// The leader of the topic's first partition proposes an arbitrary ISR.
     fn alter_isr(&mut self, name: u8, members: &[u8], recovered: bool) {
         let Some(topic) = self.image().topics().named(&named(name)) else { return };
         let id = PartitionId(0);
@@ -337,7 +337,7 @@ fn reload(image: &Image) -> Image {
     snapshot::decode(id, &bytes).expect("our own snapshot").image
 }
 
-/// What must never go back.
+/// The values that must never decrease.
 #[derive(Default)]
 struct Past {
     partitions: BTreeMap<(TopicId, PartitionId), (LeaderEpoch, i32)>,
@@ -390,7 +390,7 @@ fn check_partition(image: &Image, partition: &replication::image::Partition) {
         // As in Kafka, a broker that cancelled its shutdown may lead again.
         let serves = image.brokers().get(leader).is_some_and(|broker| !broker.fenced);
         assert!(serves, "{leader} leads and does not serve");
-        // Apache Kafka's controller would elect the member of a list of one.
+        // Apache Kafka's controller would elect the sole member of `last_known_elr`.
         match partition.last_known_elr.as_slice() {
             [] => {}
             [first, crashed @ ..] => {
@@ -421,7 +421,8 @@ trait SameAs {
 }
 
 impl SameAs for Image {
-    /// Equal in all that a delta tells: producer ids and controllers are not put into effect.
+    /// Whether both are equal in all that a delta covers, which excludes producer ids and
+    /// controllers.
     fn same_as(&self, other: &Self) -> bool {
         self.topics() == other.topics()
             && self.configs() == other.configs()

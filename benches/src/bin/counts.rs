@@ -6,8 +6,8 @@
 //! counts renew    write what is counted to counts.toml
 //! ```
 //!
-//! `run CASE` and `cpu` are what it has valgrind execute. Callgrind's profiles stay in the folder
-//! `callgrind` beside the program, for `callgrind_annotate`.
+//! `run CASE` and `cpu` are internal subcommands that it runs under valgrind. Callgrind's profiles
+//! stay in the folder `callgrind` next to the program, for `callgrind_annotate`.
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -102,7 +102,7 @@ fn renew() -> Result<bool, Failure> {
     Ok(true)
 }
 
-/// Counts all cases, as many at once as there are CPUs.
+/// Counts all cases, running one per CPU in parallel.
 fn count() -> Result<Counts, Failure> {
     let program = env::current_exe()?;
     let profiles = program.with_file_name("callgrind");

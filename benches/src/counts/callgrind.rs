@@ -1,4 +1,4 @@
-//! One case in one process under callgrind.
+//! Runs each case in its own process under callgrind.
 
 use std::path::Path;
 use std::process::{Command, Output};
@@ -6,39 +6,39 @@ use std::{env, fs, io};
 
 use super::{Case, REPEATS, Tools};
 
-/// Why nothing was counted.
+/// Why counting failed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum CountError {
-    /// There is no valgrind.
+    /// Valgrind is not installed.
     #[error("valgrind is not installed (Debian, Ubuntu: apt-get install valgrind)")]
     NoValgrind,
-    /// It could not be started, or its result not be read.
+    /// Valgrind could not be started, or its result could not be read.
     #[error("{what}: {error}")]
     Io {
-        /// The action that failed, as a verb.
+        /// What could not be run or read.
         what: &'static str,
-        /// What the system says.
+        /// The operating system's error.
         error: io::Error,
     },
     /// The case ended with an error.
     #[error("{case} failed under valgrind:\n{stderr}")]
     Failed {
-        /// The case.
+        /// The name of the case.
         case: &'static str,
-        /// What it and valgrind wrote.
+        /// The standard error of the case and of valgrind.
         stderr: String,
     },
-    /// Callgrind's file has no total, or one of nothing.
+    /// Callgrind's profile has no total, or a total of zero.
     #[error("callgrind has counted nothing in {case}: its function was not found by name")]
     Nothing {
-        /// The case.
+        /// The name of the case.
         case: &'static str,
     },
 }
 
-/// The instructions of one operation, counted in a process of its own: `program run CASE`. Nothing
-/// that another case did to the heap can move it. Its profile stays in `profiles`.
+/// Counts the instructions of one operation. It runs in its own process, `program run CASE`, so
+/// that other cases cannot affect its heap. The profile is kept in `profiles`.
 ///
 /// # Errors
 /// When valgrind is missing or the case fails.
@@ -59,7 +59,7 @@ pub fn count(program: &Path, case: &Case, profiles: &Path) -> Result<u64, CountE
     }
 }
 
-/// What counts made here depend on beside the code.
+/// The versions of the tools and the CPU features on which the counts depend.
 ///
 /// # Errors
 /// When valgrind is missing.
@@ -76,8 +76,8 @@ pub fn tools(program: &Path) -> Result<Tools, CountError> {
     ]))
 }
 
-/// What code that asks for the CPU's features before it uses them finds here; under valgrind that
-/// is what valgrind can do, on any CPU that can do as much.
+/// The CPU features that runtime detection finds. Under valgrind these are the features that
+/// valgrind emulates, the same on any CPU that has them.
 #[must_use]
 pub fn cpu() -> String {
     let mut found = vec![env::consts::ARCH];
@@ -99,13 +99,13 @@ pub fn cpu() -> String {
     found.join(" ")
 }
 
-/// Valgrind with one of its tools, in an environment that is the same everywhere: variables lie on
-/// the stack and shift what lies below them.
+/// A valgrind command for `tool`, with a fixed environment: environment variables are on the stack
+/// and would shift its addresses.
 fn valgrind(tool: &str) -> Command {
     let mut command = Command::new("valgrind");
     command.env_clear().env("PATH", env::var_os("PATH").unwrap_or_default());
-    // The C library would choose between copying by vectors and by one instruction, by the size of
-    // the caches that it finds.
+    // Otherwise the C library chooses between vector copies and `rep movsb` by the cache sizes that
+    // it detects.
     command.env("GLIBC_TUNABLES", "glibc.cpu.hwcaps=-ERMS,-FSRM");
     command.arg(format!("--tool={tool}")).arg("--quiet");
     command
@@ -123,7 +123,7 @@ fn output(command: &mut Command, case: &'static str) -> Result<Output, CountErro
     Err(CountError::Failed { case, stderr })
 }
 
-/// The sum over all functions in a file of callgrind's.
+/// The total instruction count in a callgrind profile.
 fn total(profile: &str) -> Option<u64> {
     let line = profile.lines().find_map(|line| line.strip_prefix("totals:"))?;
     line.trim().parse().ok()

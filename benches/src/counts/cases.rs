@@ -7,7 +7,7 @@ use crate::ops::{Op, batch, checksum, codec, fetch, image, log, mesh, producer};
 /// One operation to count.
 #[derive(Clone, Copy, Debug)]
 pub struct Case {
-    /// Its key in `counts.toml`.
+    /// The case's key in `counts.toml`.
     pub name: &'static str,
     make: fn() -> Op,
 }
@@ -37,16 +37,16 @@ pub const CASES: &[Case] = &[
     case("fetch/assemble/10", || fetch::assemble(10)),
 ];
 
-/// Repetitions that one count is the mean of: enough that a vector that grows now and then does
-/// not make or break it.
+/// A count is the mean of this many repetitions, so that the occasional growth of a vector does not
+/// dominate it.
 pub const REPEATS: u32 = 10;
 
 const fn case(name: &'static str, make: fn() -> Op) -> Case {
     Case { name, make }
 }
 
-/// Does the case's operation `REPEATS` times inside of [`counted_by_callgrind`], after as many
-/// times outside: what happens once, as asking the CPU for its features, is no part of it.
+/// Runs the case's operation `REPEATS` times inside [`counted_by_callgrind`], after the same number
+/// of warm-up runs that exclude one-time costs such as CPU feature detection.
 pub fn run(case: &Case) {
     let mut op = (case.make)();
     for _ in 0..REPEATS {
@@ -55,7 +55,7 @@ pub fn run(case: &Case) {
     counted_by_callgrind(&mut op);
 }
 
-/// Callgrind counts from the beginning of this function to its end: it knows it by its name.
+/// Callgrind finds this function by name and counts only the instructions inside it.
 #[inline(never)]
 fn counted_by_callgrind(op: &mut Op) {
     for _ in 0..REPEATS {

@@ -7,34 +7,34 @@ use serde::{Deserialize, Serialize};
 
 use super::{Counts, Tools};
 
-/// The counts of the tree, and what they were counted with.
+/// The committed instruction counts, and the tools that produced them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Committed {
-    /// What counts depend on beside the code.
+    /// The tool versions on which the counts depend.
     pub counted_with: Tools,
-    /// Instructions of one operation each.
+    /// The instruction count of each operation.
     pub instructions: Counts,
 }
 
-/// Why there are no committed counts.
+/// Why the committed counts could not be loaded or stored.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum CommittedError {
-    /// It could not be read or written.
+    /// The file could not be read or written.
     #[error("{}: {error}", path.display())]
     Io {
-        /// The file.
+        /// The path of the file.
         path: PathBuf,
-        /// What the system says.
+        /// The operating system's error.
         error: io::Error,
     },
-    /// It is no such file.
+    /// The file is not a valid counts file.
     #[error("{}: {error}", path.display())]
     Toml {
-        /// The file.
+        /// The path of the file.
         path: PathBuf,
-        /// What is wrong in it.
+        /// The parser's error.
         error: toml::de::Error,
     },
 }
@@ -43,7 +43,7 @@ impl Committed {
     /// Reads the counts from `path`.
     ///
     /// # Errors
-    /// When there is no such file, or it holds something else.
+    /// If the file is missing or invalid.
     pub fn load(path: &Path) -> Result<Self, CommittedError> {
         let text = fs::read_to_string(path)
             .map_err(|error| CommittedError::Io { path: path.to_owned(), error })?;
@@ -53,13 +53,13 @@ impl Committed {
     /// Writes the counts to `path`.
     ///
     /// # Errors
-    /// What the file system reports.
+    /// If the file cannot be written.
     pub fn store(&self, path: &Path) -> Result<(), CommittedError> {
         fs::write(path, self.text())
             .map_err(|error| CommittedError::Io { path: path.to_owned(), error })
     }
 
-    /// The tools that are not the same here, each as `name: committed, here`.
+    /// Describes each tool whose version here differs from the committed one.
     #[must_use]
     pub fn other_tools(&self, here: &Tools) -> Vec<String> {
         let differing = self.counted_with.iter().filter_map(|(tool, committed)| {

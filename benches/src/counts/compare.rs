@@ -1,28 +1,29 @@
-//! Counts against counts.
+//! Compares new instruction counts with the committed ones.
 
 use super::Counts;
 
 /// One case's outcome.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Comparison {
-    /// The case.
+    /// The name of the case.
     pub case: String,
-    /// As committed; `None` for a case that is new.
+    /// The committed count; `None` for a new case.
     pub committed: Option<u64>,
-    /// As counted; `None` for a case that is gone.
+    /// The new count; `None` for a case that was removed.
     pub counted: Option<u64>,
 }
 
 /// What a comparison means.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// Less than 5 % away.
+    /// The count changed by less than 5 %.
     Same,
-    /// At least 5 % fewer: to be committed, or a later change could lose it again unnoticed.
+    /// At least 5 % fewer instructions. Commit the new count, or a later change could lose the gain
+    /// unnoticed.
     Better,
-    /// At least 5 % more.
+    /// At least 5 % more instructions.
     Worse,
-    /// There is nothing to compare with.
+    /// The case has no committed count.
     New,
     /// There is no such case any more.
     Gone,
@@ -43,7 +44,7 @@ pub fn compare(committed: &Counts, counted: &Counts) -> Vec<Comparison> {
 }
 
 impl Comparison {
-    /// What it means.
+    /// Classifies the change of the count.
     #[must_use]
     pub fn verdict(&self) -> Verdict {
         let (before, now) = match (self.committed, self.counted) {
@@ -58,7 +59,7 @@ impl Comparison {
         }
     }
 
-    /// How much more was counted than is committed, in percent.
+    /// The increase over the committed count, in percent.
     #[must_use]
     pub fn percent(&self) -> Option<f64> {
         let (before, now) = (self.committed? as f64, self.counted? as f64);
@@ -67,7 +68,8 @@ impl Comparison {
 }
 
 impl Verdict {
-    /// Whether the change must not pass as it is. What other tools count says nothing of it.
+    /// Whether this verdict fails the check. A higher count does not if it was made with other
+    /// tools.
     #[must_use]
     pub fn fails(self, same_tools: bool) -> bool {
         match self {
@@ -78,8 +80,8 @@ impl Verdict {
     }
 }
 
-/// Far above what one tree's counts differ by between machines, and below what an extra pass over
-/// the bytes or an allocation costs.
+/// The tolerated change. It is far above the variation between machines, and below the cost of an
+/// extra pass over the bytes or an allocation.
 const LIMIT_PERCENT: u128 = 5;
 
 #[cfg(test)]

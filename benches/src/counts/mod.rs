@@ -1,4 +1,4 @@
-//! Instruction counts: a measure that a busy machine does not change, so that it can gate.
+//! Instruction counts. Load on the machine does not change them, so CI can fail on a regression.
 //!
 //! ```text
 //! Case ── callgrind::count ──▶ Counted ─┐
@@ -6,9 +6,9 @@
 //! counts.toml ── Committed::load ───────┘
 //! ```
 //!
-//! A count depends on the code, the compiler, the C library's copying and the CPU features that
-//! valgrind shows to a program, and on nothing else: not on the load, the clock or the CPU's make.
-//! [`Tools`] are committed with the counts, so that a difference they cause can be told.
+//! A count depends only on the code, the compiler, the C library's copy routines and the CPU
+//! features that valgrind exposes, not on load, clock speed or CPU model. The [`Tools`] are
+//! committed with the counts, so that differences caused by them can be recognized.
 
 pub mod callgrind;
 mod cases;
@@ -24,5 +24,5 @@ use std::collections::BTreeMap;
 /// Instructions of one operation, by the name of its case.
 pub type Counts = BTreeMap<String, u64>;
 
-/// What counts depend on beside the code: the name of each part, and its version.
+/// The version of each tool on which the counts depend, by name.
 pub type Tools = BTreeMap<String, String>;

@@ -1,4 +1,4 @@
-//! Batches validated as a partition's leader does it.
+//! Validates batches as a partition's leader does.
 
 use std::hint::black_box;
 
@@ -9,19 +9,19 @@ use engine::compress::{Codec, Compression};
 use super::Op;
 use crate::input;
 
-/// An uncompressed batch: its checksum compared, its records walked.
+/// Validates an uncompressed batch: its checksum and each record.
 #[must_use]
 pub fn validate_plain(count: usize, value_bytes: usize) -> Op {
     validating(input::batch(count, value_bytes), ValidateOptions::default())
 }
 
-/// A batch compressed by `codec`, whose records stay unopened: its checksum and its header.
+/// Validates a compressed batch without decompressing it: only its checksum and header.
 #[must_use]
 pub fn validate_closed(codec: Codec, count: usize, value_bytes: usize) -> Op {
     validating(compressed(codec, count, value_bytes), ValidateOptions::default())
 }
 
-/// A compressed batch that is opened, and its records walked.
+/// Validates a compressed batch by decompressing it and checking each record.
 #[must_use]
 pub fn validate_opened(codec: Codec, count: usize, value_bytes: usize) -> Op {
     let options = ValidateOptions { open_compressed: true, ..ValidateOptions::default() };

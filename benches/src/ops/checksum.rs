@@ -16,7 +16,8 @@ pub fn sum(len: usize) -> Op {
     .over(len)
 }
 
-/// The checksum of a batch, with what those of its file's blocks follow from.
+/// The checksum of a batch, with the intermediate values from which the file's block checksums are
+/// derived.
 #[must_use]
 pub fn sum_along_blocks(len: usize) -> Op {
     let bytes = bytes(len);

@@ -1,4 +1,4 @@
-//! Requests decoded and responses encoded, with their headers.
+//! Decodes requests and encodes responses, including their headers.
 
 use std::hint::black_box;
 
@@ -31,7 +31,7 @@ pub fn decode_produce(partitions: i32) -> Op {
     })
 }
 
-/// Encodes the answer to a Produce request, into buffers that were used before.
+/// Encodes a Produce response into reused buffers.
 #[must_use]
 pub fn encode_produce_answer(partitions: i32) -> Op {
     let partitions: Vec<_> = (0..partitions)
@@ -73,7 +73,7 @@ pub fn decode_fetch(partitions: i32) -> Op {
     })
 }
 
-/// Encodes the answer to a Fetch request around records that stay where they are.
+/// Encodes a Fetch response without copying its records.
 #[must_use]
 pub fn encode_fetch_answer(partitions: u32) -> Op {
     let partitions: Vec<_> = (0..partitions)
@@ -100,7 +100,7 @@ pub fn encode_fetch_answer(partitions: u32) -> Op {
     })
 }
 
-/// One frame, into the buffers of the one before.
+/// Encodes one response frame, reusing the buffers of the previous one.
 pub(super) fn encode(
     spent: &mut Encoded,
     api: ApiKey,

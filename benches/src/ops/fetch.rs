@@ -1,4 +1,4 @@
-//! The answer to a Fetch, put together from what its partitions have in memory.
+//! Assembles a Fetch response from records that are in memory.
 
 use std::hint::black_box;
 
@@ -14,9 +14,9 @@ use super::log::{Scattered, Simulated, spec};
 use super::{Op, codec};
 use crate::input::FETCH_VERSION;
 
-/// Looks at and reads some 10 KiB of each of `partitions` partitions, encodes the answer around
-/// the slices, and lists its pieces as the vectored write takes them. The steps are the handler's;
-/// its session, its budget and its way over the mesh are not in it.
+/// Reads about 10 KiB from each of `partitions` partitions, encodes the response around the slices,
+/// and lists its pieces for a vectored write. These are the handler's steps, without the fetch
+/// session, the memory budget and the calls over the mesh.
 #[must_use]
 pub fn assemble(partitions: usize) -> Op {
     let logs: Vec<_> = (0..partitions).map(|_| Simulated::with_batches(BATCHES, 1, 1024)).collect();
@@ -74,8 +74,8 @@ pub fn assemble(partitions: usize) -> Op {
     Op::new(run).over(partitions * MAX_BYTES)
 }
 
-/// Batches of each partition.
+/// The number of batches in each partition.
 const BATCHES: i64 = 200;
 
-/// Asked of each partition.
+/// The bytes requested from each partition.
 const MAX_BYTES: usize = 10 << 10;

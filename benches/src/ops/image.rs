@@ -12,7 +12,7 @@ use wire::record::metadata::{
 
 use super::Op;
 
-/// A partition of a topic that a client named.
+/// Looks up a partition by topic name.
 #[must_use]
 pub fn by_name(topics: u64) -> Op {
     let image = image(topics);
@@ -25,7 +25,7 @@ pub fn by_name(topics: u64) -> Op {
     })
 }
 
-/// A partition of a topic that a client gave the id of.
+/// Looks up a partition by topic id.
 #[must_use]
 pub fn by_id(topics: u64) -> Op {
     let image = image(topics);
@@ -38,7 +38,7 @@ pub fn by_id(topics: u64) -> Op {
     })
 }
 
-/// Whether a user may read a topic, among so many ACLs of others and a few of its own.
+/// Checks whether a user may read a topic, in an image with `acls` ACLs, mostly of other users.
 #[must_use]
 pub fn may_read(acls: u64) -> Op {
     let mut image = Image::default();
@@ -47,7 +47,7 @@ pub fn may_read(acls: u64) -> Op {
             id: id(acl),
             resource_type: 2,
             resource_name: name(acl),
-            // Every tenth is for all topics whose names begin so.
+            // Every tenth ACL is a prefixed one.
             pattern_type: if acl % 10 == 0 { 4 } else { 3 },
             principal: format!("User:{acl}"),
             host: "*".to_owned(),
@@ -102,7 +102,7 @@ fn name(topic: u64) -> String {
     format!("some.service.topic-{topic:05}")
 }
 
-/// As if random, and the same in every run.
+/// An id that looks random but is the same in every run.
 fn id(topic: u64) -> Uuid {
     let high = (topic + 1).wrapping_mul(0x9E37_79B9_7F4A_7C15);
     let low = (topic + 1).wrapping_mul(0xD1B5_4A32_D192_ED03);
@@ -112,5 +112,5 @@ fn id(topic: u64) -> Uuid {
     Uuid(bytes)
 }
 
-/// From one look-up to the next: neither neighbours nor a short cycle.
+/// The step between look-ups, chosen to avoid neighbours and short cycles.
 const STRIDE: usize = 379;

@@ -1,5 +1,5 @@
-//! A partition's log, on the simulated runtime: what its owner core computes. The device is never
-//! waited for, and nothing here steps the simulation while an operation runs.
+//! Operations on a partition's log, on the simulated runtime, to measure the owner core's CPU work.
+//! They never wait for the disk, and the simulation does not advance while they run.
 
 use std::hint::black_box;
 use std::path::Path;
@@ -17,8 +17,8 @@ use futures_util::FutureExt;
 use super::Op;
 use crate::{input, partition};
 
-/// Appends a batch to the chunk in memory: validated, given its offset, copied, indexed. Room in
-/// the file lasts for some dozen repetitions; growing it would wait for the device.
+/// Appends a batch in memory: validates it, assigns its offset, copies and indexes it. The file has
+/// room for a few dozen repetitions; growing it would wait for the disk.
 #[must_use]
 pub fn append(count: usize, value_bytes: usize) -> Op {
     let log = Simulated::with_batches(APPENDED, count, value_bytes);
@@ -32,7 +32,7 @@ pub fn append(count: usize, value_bytes: usize) -> Op {
     Op::new(run).over(len)
 }
 
-/// Reads `max_bytes` of batches of 4 KiB from the log's memory, from anywhere.
+/// Reads `max_bytes` of 4 KiB batches from the log's memory, at scattered offsets.
 #[must_use]
 pub fn read(max_bytes: usize) -> Op {
     let log = Simulated::with_batches(BATCHES, 1, BATCH_BYTES);
@@ -45,7 +45,7 @@ pub fn read(max_bytes: usize) -> Op {
     Op::new(run).over(max_bytes)
 }
 
-/// Finds the position of an offset: by the sparse index, then by the headers behind that.
+/// Finds the file position of an offset, through the sparse index and then the batch headers.
 #[must_use]
 pub fn look_up() -> Op {
     let log = Simulated::with_batches(BATCHES, 1, BATCH_BYTES);
@@ -56,18 +56,18 @@ pub fn look_up() -> Op {
     })
 }
 
-/// A consumer's read.
+/// The read parameters of a consumer's fetch.
 #[must_use]
 pub fn spec(from: Offset, max_bytes: usize) -> ReadSpec {
     ReadSpec { from, max_bytes, at_least_one: true, up_to: ReadBound::HighWatermark }
 }
 
-/// Offsets all over a log, the same in every run.
+/// Generates offsets scattered over a log, the same in every run.
 #[derive(Debug, Default)]
 pub struct Scattered(i64);
 
 impl Scattered {
-    /// The next one, below `end`: neither a neighbour of the last nor soon again.
+    /// The next offset below `end`. It is not next to the last one and does not repeat soon.
     pub fn next(&mut self, end: i64) -> Offset {
         self.0 = (self.0 + 379) % end;
         Offset(self.0)
@@ -77,7 +77,7 @@ impl Scattered {
 /// A partition of one node in a simulation of its own.
 pub(super) struct Simulated {
     partition: Rc<Partition>,
-    /// Its tasks live as long as this.
+    /// Keeps the partition's tasks alive.
     _world: World,
 }
 
@@ -107,10 +107,10 @@ impl Simulated {
     }
 }
 
-/// Batches of a log to append to: its file has just grown then.
+/// The initial number of batches for the append benchmark, chosen so that the file has just grown.
 const APPENDED: i64 = 75;
 
-/// Batches of a log to read from: about as many entries in its index.
+/// The number of batches for the read benchmarks. The index has about as many entries.
 const BATCHES: i64 = 2000;
 
 /// Just above `index.interval.bytes`, so that each batch makes an entry.

@@ -1,4 +1,4 @@
-//! The way between two cores, without their threads.
+//! Passes messages through the mesh of two cores, without running their threads.
 
 use std::hint::black_box;
 
@@ -7,9 +7,9 @@ use engine::rt::mesh;
 
 use super::Op;
 
-/// A message to another core and one back: four steps at mailboxes, nobody asleep.
+/// Sends a message to another core and one back: four mailbox operations, and no wake-ups.
 ///
-/// Messages go through as they are: there is nothing to encode.
+/// Messages are passed as they are, without encoding.
 #[must_use]
 pub fn there_and_back() -> Op {
     let ports: [_; 2] = mesh::<Message>(2, 1024).try_into().expect("one port for each core");
@@ -24,5 +24,5 @@ pub fn there_and_back() -> Op {
     })
 }
 
-/// About as large as what the cores of a node send each other.
+/// About the size of a call between the cores of a node.
 type Message = [u64; 16];

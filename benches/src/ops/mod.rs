@@ -1,7 +1,7 @@
 //! Operations of the hot path that need no runtime, or only the simulated one.
 //!
-//! Each is made with all its inputs, and costs the same every time it is repeated: what one
-//! repetition uses up, as an offset or a sequence, the next finds moved on.
+//! Each operation owns its inputs and costs the same on every repetition. State that it consumes,
+//! such as an offset or a sequence number, advances from one repetition to the next.
 
 pub mod batch;
 pub mod checksum;
@@ -25,17 +25,17 @@ impl Op {
         Self { run: Box::new(run), bytes: 0 }
     }
 
-    /// Says how many bytes the operation is about.
+    /// Sets the number of bytes that the operation processes.
     fn over(self, bytes: usize) -> Self {
         Self { bytes, ..self }
     }
 
-    /// Does it once.
+    /// Runs the operation once.
     pub fn run(&mut self) {
         (self.run)();
     }
 
-    /// The bytes that it is about; 0 where its cost does not come from bytes.
+    /// The number of bytes that the operation processes; 0 if its cost does not depend on bytes.
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.bytes

@@ -1,4 +1,4 @@
-//! The sequence of an idempotent producer, judged and taken in.
+//! Checks and records the sequence number of an idempotent producer's batch.
 
 use std::hint::black_box;
 
@@ -10,7 +10,7 @@ use engine::producer::{AppendPlan, PlanRules, ProducerLimits, ProducerStates, St
 use super::Op;
 use crate::input;
 
-/// The next batch of one of `producers` producers that the partition remembers.
+/// Applies the next batch of one producer, in a partition that has state for `producers` of them.
 #[must_use]
 pub fn next_batch(producers: i64) -> Op {
     let first = BatchOptions {

@@ -1,4 +1,4 @@
-//! How a command reaches a cluster, and as whom.
+//! The options that say which cluster a command connects to and how it authenticates.
 
 use anyhow::Result;
 use clap::Args;
@@ -11,7 +11,7 @@ use crate::cmd::password;
 /// How to reach a cluster.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Bootstrap {
-    /// A broker to begin with.
+    /// Broker to connect to first.
     #[arg(
         long = "bootstrap-server",
         visible_alias = "bootstrap",
@@ -25,12 +25,12 @@ pub(crate) struct Bootstrap {
 }
 
 impl Bootstrap {
-    /// Connects.
+    /// Connects to the cluster.
     pub(crate) fn connect(&self) -> Result<Cluster> {
         Cluster::connect(self.access()?)
     }
 
-    /// Servers, and who one is to them.
+    /// The bootstrap servers, the client id and the security settings.
     pub(crate) fn access(&self) -> Result<Access> {
         let servers = self.bootstrap_server.clone();
         let security = self.security.load(password::of)?;
@@ -38,5 +38,5 @@ impl Bootstrap {
     }
 }
 
-/// What brokers know these commands as.
+/// The client id of these commands.
 const CLIENT_ID: &str = "odradek-cli";

@@ -6,26 +6,27 @@ use super::Bootstrap;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ConfigCommand {
-    /// Show what holds for a topic, a broker, all brokers, a group or a set of client metrics.
+    /// Show the configuration of a topic, a broker, all brokers, a group or a client metrics
+    /// subscription.
     Describe {
         #[command(flatten)]
         bootstrap: Bootstrap,
         #[command(flatten)]
         entity: Entity,
-        /// Only these keys.
+        /// Show only these keys.
         #[arg(value_name = "KEY")]
         keys: Vec<String>,
-        /// Also what nobody has set.
+        /// Also show keys that were not set explicitly.
         #[arg(long)]
         all: bool,
-        /// Every place that a value could come from, in order of precedence.
+        /// Show every source of each value, in order of precedence.
         #[arg(long)]
         synonyms: bool,
-        /// What each key means.
+        /// Show the documentation of each key.
         #[arg(long)]
         documentation: bool,
     },
-    /// Change what holds, while brokers run.
+    /// Change a configuration while the brokers are running.
     #[command(group = ArgGroup::new("change").required(true).multiple(true))]
     Alter {
         #[command(flatten)]
@@ -35,28 +36,28 @@ pub(crate) enum ConfigCommand {
         /// A value to set; may be repeated.
         #[arg(long, visible_alias = "add", value_name = "KEY=VALUE", group = "change")]
         set: Vec<String>,
-        /// A key to take back to what holds without it; may be repeated.
+        /// A key to reset to its default or inherited value; may be repeated.
         #[arg(long, value_name = "KEY", group = "change")]
         delete: Vec<String>,
         /// A value to add to a list; may be repeated.
         #[arg(long, value_name = "KEY=VALUE", group = "change")]
         append: Vec<String>,
-        /// A value to take from a list; may be repeated.
+        /// A value to remove from a list; may be repeated.
         #[arg(long, value_name = "KEY=VALUE", group = "change")]
         subtract: Vec<String>,
-        /// Only ask the broker whether it would do it.
+        /// Only validate the change, without applying it.
         #[arg(long)]
         dry_run: bool,
     },
-    /// Every key with its type, default, range and meaning.
+    /// Print every key with its type, default, range and meaning.
     Reference {
-        /// As a commented configuration file instead of a page.
+        /// Print a commented configuration file instead of a reference page.
         #[arg(long)]
         toml: bool,
     },
 }
 
-/// Whose configuration to show or change.
+/// The resource whose configuration is shown or changed.
 #[derive(Debug, Args)]
 #[group(required = true, multiple = false)]
 pub(crate) struct Entity {
@@ -66,7 +67,7 @@ pub(crate) struct Entity {
     /// A broker, by its id.
     #[arg(long, value_name = "ID")]
     pub(crate) broker: Option<i32>,
-    /// All brokers that have nothing of their own.
+    /// The cluster-wide default for all brokers.
     #[arg(long, visible_alias = "broker-defaults")]
     pub(crate) broker_default: bool,
     /// The loggers of a broker, by its id.
@@ -75,7 +76,7 @@ pub(crate) struct Entity {
     /// A group.
     #[arg(long, value_name = "GROUP")]
     pub(crate) group: Option<String>,
-    /// A set of client metrics.
+    /// A client metrics subscription.
     #[arg(long, value_name = "NAME")]
     pub(crate) client_metrics: Option<String>,
 }

@@ -1,4 +1,4 @@
-//! The command line: what can be typed, with Kafka's flag names where a Kafka user expects them.
+//! The command line. Options have Kafka's names wherever a Kafka user would expect them.
 
 mod bootstrap;
 mod config;
@@ -46,48 +46,49 @@ pub(crate) enum Command {
     /// Create, list, describe, alter and delete topics.
     #[command(subcommand)]
     Topic(TopicCommand),
-    /// Send records from standard input or a file, one a line.
+    /// Send records from standard input or a file, one per line.
     Produce(ProduceArgs),
     /// Print records of a topic.
     Consume(ConsumeArgs),
-    /// List, describe, move and delete groups of consumers.
+    /// List, describe, reset and delete consumer groups.
     #[command(subcommand)]
     Group(GroupCommand),
     /// List, describe and abort transactions.
     #[command(subcommand)]
     Txn(TxnCommand),
-    /// Have every replica check its files and repair them from the others; shows what stays damaged.
+    /// Make every replica check its files and repair them from other replicas; report remaining
+    /// damage.
     Scrub(ScrubArgs),
-    /// Make certificates, an admin and settings for a broker that only its users reach.
+    /// Create certificates, an admin user and settings for a broker with TLS and authentication.
     #[command(subcommand)]
     Secure(SecureCommand),
-    /// List, make and remove users who log in with a password.
+    /// List, create and remove users who log in with a password.
     #[command(subcommand)]
     User(UserCommand),
-    /// Say who may do what.
+    /// List, add and remove ACLs.
     #[command(subcommand)]
     Acl(AclCommand),
-    /// Limit what users, clients and addresses take.
+    /// List, set and remove quotas of users, clients and IP addresses.
     #[command(subcommand)]
     Quota(QuotaCommand),
-    /// Show the controllers, and give or take their votes.
+    /// Describe the controller quorum, and add or remove voters.
     #[command(subcommand)]
     Quorum(QuorumCommand),
-    /// Look into and check partition files, ours and Kafka's.
+    /// Inspect, verify and import partition files of Odradek or Kafka.
     #[command(subcommand)]
     Log(LogCommand),
-    /// Show and change configurations; print what can be configured.
+    /// Show and change configurations; print the reference of all keys.
     #[command(subcommand)]
     Config(ConfigCommand),
-    /// Print every metric.
+    /// Print the reference of all metrics.
     #[command(subcommand)]
     Metrics(MetricsCommand),
-    /// Run the node in a simulator, and look for violations of what it promises.
+    /// Run brokers in a simulator, and check for violations of their guarantees.
     Sim(SimArgs),
-    /// Measure brokers under load, ours and others, and check that they keep what they take.
+    /// Benchmark Odradek or other brokers, and verify that they keep every acknowledged record.
     #[command(subcommand)]
     Perf(perf::Command),
-    /// Look at this machine, measure it, and print a configuration for it; what else would help, on
+    /// Inspect and measure this machine, and print a configuration for it; further advice goes to
     /// standard error.
     Tune(TuneArgs),
     /// Print a completion script for a shell.
@@ -99,25 +100,27 @@ pub(crate) enum Command {
 
 /// `odradek serve`.
 #[derive(Debug, Args)]
-#[command(after_help = "\
-Exit codes: 0 stopped as asked, 1 failed, 2 wrong command line or configuration, 3 the data
-directory cannot be used, 4 the address cannot be listened on, 5 the machine lacks something.
-SIGTERM, SIGINT and SIGHUP stop in order. A second one, half a second later or more, stops at
-once with 128 plus its number.")]
+#[command(
+    after_help = "Exit codes: 0 clean shutdown, 1 failed, 2 bad options or config, 3 the data
+directory cannot be used, 4 the address cannot be listened on, 5 a system requirement is not met.
+SIGTERM, SIGINT and SIGHUP start a clean shutdown. A second signal, half a second later or more,
+exits at once with code 128 plus the signal's number."
+)]
 pub(crate) struct ServeArgs {
-    /// Configuration file: TOML, or Kafka's server.properties where the name ends in `.properties`;
-    /// see `odradek config reference`. Environment variables as KAFKA_LOG_RETENTION_HOURS win over it.
+    /// Configuration file: TOML, or Kafka's server.properties if the name ends in `.properties`;
+    /// see `odradek config reference`. Environment variables such as KAFKA_LOG_RETENTION_HOURS
+    /// override it.
     #[arg(long, value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
     /// Data directory, same as `--set log.dirs=DIR` [default: ./data].
     #[arg(long, value_name = "DIR")]
     pub(crate) data: Option<PathBuf>,
-    /// Address to listen on, same as `--set listeners=PLAINTEXT://HOST:PORT`; port 0 takes any
-    /// free one, and no host is every address of this machine, whose name clients are told then
-    /// [default: 127.0.0.1:9092].
+    /// Address to listen on, same as `--set listeners=PLAINTEXT://HOST:PORT`. Port 0 picks a free
+    /// port. An empty host listens on all interfaces and advertises this machine's name [default:
+    /// 127.0.0.1:9092].
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) listen: Option<String>,
-    /// One configuration key; may be repeated, and wins over file and environment.
+    /// Set one configuration key; may be repeated, and overrides the file and the environment.
     #[arg(long, value_name = "KEY=VALUE")]
     pub(crate) set: Vec<String>,
 }
@@ -125,7 +128,7 @@ pub(crate) struct ServeArgs {
 /// `odradek tune`.
 #[derive(Debug, Args)]
 pub(crate) struct TuneArgs {
-    /// Where the data will lie.
+    /// The data directory that the broker will use.
     #[arg(long, value_name = "DIR", default_value = "./data")]
     pub(crate) data: PathBuf,
     /// Write the configuration into this new file.
@@ -134,7 +137,7 @@ pub(crate) struct TuneArgs {
     /// Do not measure disk, loopback and memory.
     #[arg(long)]
     pub(crate) no_measure: bool,
-    /// How long each is measured.
+    /// Duration of each measurement.
     #[arg(long, value_name = "TIME", default_value = "1s")]
     pub(crate) duration: perf::units::Span,
 }
@@ -145,22 +148,24 @@ pub(crate) struct SimArgs {
     /// First seed.
     #[arg(long, default_value_t = 1)]
     pub(crate) seed: u64,
-    /// How many seeds to run, from the first on.
+    /// Number of consecutive seeds to run.
     #[arg(long, default_value_t = 1)]
     pub(crate) count: u64,
-    /// Brokers of the cluster; one alone meets other faults than several.
+    /// Number of brokers; a single broker gets different faults than a cluster.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=5))]
     pub(crate) nodes: u16,
-    /// Controllers on machines of their own; 0 makes every broker a controller [default: 0, 1 or 3, by seed].
+    /// Number of dedicated controllers; 0 makes every broker a controller [default: 0, 1 or 3, by
+    /// seed].
     #[arg(long, requires = "nodes", value_parser = clap::value_parser!(u16).range(..=5))]
     pub(crate) controllers: Option<u16>,
-    /// Let this fault of clusters, by its name in the summary, take the place of those that the seeds plan.
+    /// Inject this cluster fault instead of those that the seeds choose; use its name from the
+    /// summary.
     #[arg(long, requires = "nodes", value_name = "NAME", value_parser = fault)]
     pub(crate) fault: Option<sim::Fault>,
-    /// Answered requests of each run.
+    /// Number of completed requests in each run.
     #[arg(long, default_value_t = 500)]
     pub(crate) operations: u32,
-    /// Print every step, of a single seed.
+    /// Print every step; works only with a single seed.
     #[arg(long, conflicts_with = "count")]
     pub(crate) trace: bool,
 }
@@ -189,7 +194,7 @@ pub(crate) enum TopicCommand {
         /// A topic configuration; may be repeated.
         #[arg(long = "config", value_name = "KEY=VALUE")]
         configs: Vec<String>,
-        /// Succeed when the topic is there already.
+        /// Succeed if the topic already exists.
         #[arg(long)]
         if_not_exists: bool,
     },
@@ -214,17 +219,17 @@ pub(crate) enum TopicCommand {
         bootstrap: Bootstrap,
         /// Name of the topic.
         topic: String,
-        /// New total number of partitions; it can only grow.
+        /// New total number of partitions; it can only be increased.
         #[arg(long)]
         partitions: Option<i32>,
         /// A configuration to set; may be repeated.
         #[arg(long = "config", value_name = "KEY=VALUE")]
         configs: Vec<String>,
-        /// A configuration to take back to its default; may be repeated.
+        /// A configuration to reset to its default; may be repeated.
         #[arg(long = "delete-config", value_name = "KEY")]
         delete_configs: Vec<String>,
     },
-    /// Move partitions of a broker to another of its log directories, while they are served.
+    /// Move partitions to another log directory of the same broker, while they stay online.
     Move {
         #[command(flatten)]
         bootstrap: Bootstrap,
@@ -241,7 +246,8 @@ pub(crate) enum TopicCommand {
         #[arg(long)]
         broker: Option<i32>,
     },
-    /// Elect leaders: the preferred replicas, or with --unclean for partitions that have none.
+    /// Elect the preferred replicas as leaders, or with --unclean any replica for partitions
+    /// without a leader.
     Elect {
         #[command(flatten)]
         bootstrap: Bootstrap,
@@ -262,7 +268,7 @@ pub(crate) enum TopicCommand {
         /// Names of the topics.
         #[arg(required = true)]
         topics: Vec<String>,
-        /// Succeed when a topic is not there.
+        /// Succeed if a topic does not exist.
         #[arg(long)]
         if_exists: bool,
     },
@@ -270,9 +276,8 @@ pub(crate) enum TopicCommand {
 
 /// `odradek produce`.
 #[derive(Debug, Args)]
-#[command(after_help = "\
-A line is kept as it is, with its blanks, quotes and byte order mark; only its end, LF or CRLF, does
-not belong to the record.")]
+#[command(after_help = "Each line is sent unchanged, with its spaces, quotes and byte order mark.
+Only the line ending, LF or CRLF, is removed.")]
 pub(crate) struct ProduceArgs {
     #[command(flatten)]
     pub(crate) bootstrap: Bootstrap,
@@ -281,27 +286,27 @@ pub(crate) struct ProduceArgs {
     /// Read records from this file instead of standard input.
     #[arg(long, short, value_name = "FILE")]
     pub(crate) file: Option<PathBuf>,
-    /// Partition to write to [default: by key, else in turn].
+    /// Partition to write to [default: by key, otherwise round-robin].
     #[arg(long, short)]
     pub(crate) partition: Option<i32>,
-    /// Split each line into key and value at the first of these, \t for a tab; a line without it is
-    /// a value without a key.
+    /// Split each line into key and value at the first occurrence of this text (\t is a tab); a
+    /// line without it is a value without a key.
     #[arg(long, short = 'K', value_name = "TEXT")]
     pub(crate) key_separator: Option<String>,
-    /// A key or value that is only this text is null. A null value deletes what a compacted topic
-    /// has of its key.
+    /// Send a key or value that equals this text as null. In a compacted topic, a null value is a
+    /// tombstone for its key.
     #[arg(long, value_name = "TEXT")]
     pub(crate) null_marker: Option<String>,
     /// A header for every record; may be repeated.
     #[arg(long = "header", short = 'H', value_name = "KEY=VALUE")]
     pub(crate) headers: Vec<String>,
-    /// Codec of the batches.
+    /// Compression codec of the batches.
     #[arg(long, visible_alias = "compression-codec", short = 'z', default_value = "none")]
     pub(crate) compression: Codec,
     /// What to wait for: `all`, `1` (the leader's append) or `0` (nothing).
     #[arg(long, visible_alias = "producer-acks", default_value = "all")]
     pub(crate) acks: Acks,
-    /// Most bytes of records in one batch.
+    /// Maximum size of the records in one batch, in bytes.
     #[arg(long, default_value_t = 262_144)]
     pub(crate) batch_size: usize,
     /// Show progress on standard error.
@@ -340,14 +345,14 @@ pub(crate) struct ConsumeArgs {
     /// Partition to read; may be repeated [default: all].
     #[arg(long, short)]
     pub(crate) partition: Vec<i32>,
-    /// Begin at the oldest record kept [default: at the end].
+    /// Begin at the earliest offset [default: at the end].
     #[arg(long, conflicts_with_all = ["offset", "timestamp"])]
     pub(crate) from_beginning: bool,
     /// Begin at this offset; a negative number counts back from the end.
     #[arg(long, short, allow_negative_numbers = true, conflicts_with = "timestamp")]
     pub(crate) offset: Option<i64>,
-    /// Begin at the first record of this time or later: Unix milliseconds, or
-    /// YYYY-MM-DDThh:mm:ss in UTC.
+    /// Begin at the first record at or after this time: Unix milliseconds, or YYYY-MM-DDThh:mm:ss
+    /// in UTC.
     #[arg(long, short, value_name = "TIME", value_parser = times::timestamp)]
     pub(crate) timestamp: Option<i64>,
     /// Stop after this many records.
@@ -357,31 +362,32 @@ pub(crate) struct ConsumeArgs {
     /// %T timestamp, %h headers, \n, \t and \xHH as usual [default: %v\n].
     #[arg(long, value_name = "FORMAT", conflicts_with = "json")]
     pub(crate) format: Option<String>,
-    /// Print one JSON object a line.
+    /// Print one JSON object per line.
     #[arg(long)]
     pub(crate) json: bool,
-    /// Stop at the offsets that were the ends when the command started.
+    /// Stop at the end offsets that the partitions had when the command started.
     #[arg(long, short = 'e')]
     pub(crate) exit_at_end: bool,
-    /// Read as a member of this group: share the topic with the others, begin where the group is,
-    /// and note how far it came.
+    /// Consume as a member of this group: share the partitions with the other members, begin at the
+    /// committed offsets, and commit offsets.
     #[arg(long, short, value_name = "GROUP")]
     pub(crate) group: Option<String>,
-    /// How the group agrees on who reads what: among its members, or by the broker (KIP-848).
+    /// Group protocol: with classic a member assigns the partitions, with consumer the broker does
+    /// (KIP-848).
     #[arg(long, value_name = "PROTOCOL", default_value = "consumer", requires = "group")]
     pub(crate) group_protocol: GroupProtocol,
-    /// Name of a static member, which may come back without a rebalance.
+    /// Instance id of a static member, which can restart without a rebalance.
     #[arg(long, value_name = "NAME", requires = "group")]
     pub(crate) group_instance_id: Option<String>,
-    /// Without a sign of life for so long, a classic group goes on without the member.
+    /// A classic group removes the member if it sends no heartbeat for this long.
     #[arg(long, value_name = "MS", default_value_t = 45_000, requires = "group")]
     pub(crate) session_timeout_ms: u32,
-    /// Between two notes of how far the group came; the last one is made at the end.
+    /// Interval between offset commits; a last commit is made on exit.
     #[arg(long, value_name = "MS", default_value_t = 5_000, requires = "group")]
     pub(crate) commit_interval_ms: u64,
 }
 
-/// Protocols of groups.
+/// The consumer group protocols.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum GroupProtocol {
     Classic,
@@ -416,23 +422,24 @@ pub(crate) enum LogCommand {
     },
     /// Check every checksum, offset and index of partition directories.
     Verify {
-        /// Partition directories, or log directories with many of them.
+        /// Partition directories, or log directories that contain them.
         #[arg(required = true)]
         paths: Vec<PathBuf>,
     },
-    /// Take in partitions that another broker has written, ours or Kafka's.
+    /// Import partitions that another Odradek or Kafka broker has written.
     Adopt(AdoptArgs),
 }
 
 /// `odradek log adopt`.
 #[derive(Debug, Args)]
-#[command(after_help = "\
-The broker that wrote the directories must be stopped, and so must this node's. Topics keep their
-ids; leader epochs and producer ids go on above those in the files. The sources are only read.
+#[command(
+    after_help = "Stop this node and the broker that wrote the directories. Topics keep their
+ids; leader epochs and producer ids continue above those in the files. The sources are only read.
 Topic configurations are not in these directories: without `--topic-config retention.ms=-1`, old
-records go as soon as the broker's own retention allows.")]
+records are deleted as soon as the broker's own retention allows."
+)]
 pub(crate) struct AdoptArgs {
-    /// Partition directories, or log directories with many of them.
+    /// Partition directories, or log directories that contain them.
     #[arg(required = true)]
     pub(crate) paths: Vec<PathBuf>,
     /// Data directory of this node, same as `--set log.dirs=DIR` [default: ./data].
@@ -444,13 +451,13 @@ pub(crate) struct AdoptArgs {
     /// One configuration key of this node; may be repeated.
     #[arg(long, value_name = "KEY=VALUE")]
     pub(crate) set: Vec<String>,
-    /// A configuration for every topic that is taken in; may be repeated.
+    /// A configuration for every imported topic; may be repeated.
     #[arg(long = "topic-config", value_name = "KEY=VALUE")]
     pub(crate) topic_configs: Vec<String>,
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum MetricsCommand {
-    /// Every metric with its type, labels and meaning.
+    /// Print every metric with its type, labels and meaning.
     Reference,
 }

@@ -8,28 +8,29 @@ use super::Bootstrap;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum QuorumCommand {
-    /// Show the controllers: who leads, who votes, and how far each is.
+    /// Show the quorum: its leader, voters and observers, and the lag of each.
     Describe {
         #[command(flatten)]
         bootstrap: Bootstrap,
     },
-    /// Give controllers a vote that run and follow already.
+    /// Add controllers as voters; they must already be running as observers.
     Add {
         #[command(flatten)]
         bootstrap: Bootstrap,
-        /// Their node ids.
+        /// Node ids of the controllers.
         #[arg(required = true, value_name = "NODE")]
         nodes: Vec<i32>,
     },
-    /// Take the vote away from controllers, before they are stopped for good or after they were lost.
+    /// Remove controllers from the voters, before they are decommissioned or after they were lost.
     Remove {
         #[command(flatten)]
         bootstrap: Bootstrap,
-        /// Their node ids.
+        /// Node ids of the controllers.
         #[arg(required = true, value_name = "NODE")]
         nodes: Vec<i32>,
     },
-    /// Make a stopped controller the only voter, when a majority is lost for good.
+    /// Make a stopped controller the only voter, after a majority of the voters is permanently
+    /// lost.
     #[command(after_help = "\
 Changes that only the lost controllers had are lost with them: topics, partitions' leaders, settings,
 permissions. Where others had some, they must not come back with their old metadata: delete
@@ -39,10 +40,10 @@ them (odradek quorum add).
 If the lost nodes were brokers too, partitions whose last in-sync replica they held stay offline. To go on
 with the records that are left: odradek topic elect TOPIC --unclean.")]
     Recover {
-        /// The node's log directory; with several, the one that has __cluster_metadata-0.
+        /// The node's log directory; if it has several, the one that contains __cluster_metadata-0.
         #[arg(long, value_name = "DIR", default_value = "./data")]
         data: PathBuf,
-        /// Yes, the other controllers are lost for good.
+        /// Confirm that the other controllers are permanently lost.
         #[arg(long)]
         others_are_lost: bool,
     },

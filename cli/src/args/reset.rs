@@ -1,4 +1,4 @@
-//! Where a group's offsets go, as `odradek group reset` and `kafka-consumer-groups` take it.
+//! The reset targets, shared by `odradek group reset` and `kafka-consumer-groups`.
 
 use std::path::PathBuf;
 
@@ -8,33 +8,34 @@ use clap::Args;
 use crate::client::reset::Target;
 use crate::client::times;
 
-/// Where a group's offsets go: one of these.
+/// The target of an offset reset; exactly one of these options is given.
 #[derive(Debug, Default, Args)]
 #[group(skip)]
 pub(crate) struct ResetTo {
-    /// To the oldest record kept.
+    /// To the earliest offset.
     #[arg(long)]
     pub(crate) to_earliest: bool,
-    /// Behind the newest record.
+    /// To the latest offset, after the newest record.
     #[arg(long)]
     pub(crate) to_latest: bool,
-    /// To where the group is; to the end where it is nowhere.
+    /// To the committed offset, or to the latest offset if none is committed.
     #[arg(long)]
     pub(crate) to_current: bool,
     /// To this offset.
     #[arg(long, value_name = "OFFSET", allow_negative_numbers = true)]
     pub(crate) to_offset: Option<i64>,
-    /// On by so many, or back by a negative number.
+    /// Forward by this many offsets, or back if the number is negative.
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     pub(crate) shift_by: Option<i64>,
-    /// To the first record of this time or later, YYYY-MM-DDThh:mm:ss.sss with Z or ±hh:mm or in
-    /// UTC.
+    /// To the first record at or after this time: YYYY-MM-DDThh:mm:ss.sss, in UTC unless Z or
+    /// ±hh:mm follows.
     #[arg(long, value_name = "TIME")]
     pub(crate) to_datetime: Option<String>,
-    /// To the first record that is not older than this, PnDTnHnMnS.
+    /// To the first record that is not older than this duration: PnDTnHnMnS.
     #[arg(long, value_name = "DURATION")]
     pub(crate) by_duration: Option<String>,
-    /// As this CSV file says, line by line: topic,partition,offset or group,topic,partition,offset.
+    /// To the offsets in this CSV file, whose rows are topic,partition,offset or
+    /// group,topic,partition,offset.
     #[arg(long, value_name = "FILE")]
     pub(crate) from_file: Option<PathBuf>,
 }
@@ -65,7 +66,7 @@ impl ResetTo {
             Self { shift_by: Some(by), .. } => Target::ShiftBy(*by),
             Self { to_datetime: Some(time), .. } => Target::Time(times::moment(time)?.max(0)),
             Self { by_duration: Some(span), .. } => {
-                // A negative time would ask for an end of the partition.
+                // ListOffsets would read a negative timestamp as "earliest" or "latest".
                 Target::Time(times::now_ms().saturating_sub(times::span(span)?).max(0))
             }
             _ => return Ok(None),

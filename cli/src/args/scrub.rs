@@ -8,7 +8,7 @@ use super::Bootstrap;
 pub(crate) struct ScrubArgs {
     #[command(flatten)]
     pub(crate) bootstrap: Bootstrap,
-    /// The topic; all topics without one.
+    /// Topic to scrub [default: all topics].
     pub(crate) topic: Option<String>,
     /// Only this partition of the topic.
     #[arg(long, requires = "topic", value_name = "NUMBER")]
@@ -16,13 +16,14 @@ pub(crate) struct ScrubArgs {
     /// Start the scrub and return at once.
     #[arg(long)]
     pub(crate) no_wait: bool,
-    /// Start nothing; show running scrubs, and the damage that the brokers know of.
+    /// Do not start a scrub; show the running scrubs and the known damage.
     #[arg(long, conflicts_with_all = ["no_wait", "discard_damaged"])]
     pub(crate) status: bool,
-    /// Give up for good the damaged records that no running replica can supply, so that consumers pass over them.
+    /// Permanently discard damaged records that no running replica can supply, so that consumers
+    /// skip them.
     #[arg(long, requires = "partition", conflicts_with = "no_wait")]
     pub(crate) discard_damaged: bool,
-    /// Discard although a broker with a replica is down, which may have the records.
+    /// Discard even if a replica that may have the records is offline.
     #[arg(long, requires = "discard_damaged")]
     pub(crate) force: bool,
 }

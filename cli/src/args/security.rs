@@ -9,10 +9,10 @@ use super::Bootstrap;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum SecureCommand {
-    /// Make a certificate authority, a certificate for each node, an admin with a password, and the settings
-    /// that put them to use.
+    /// Create a certificate authority, a certificate for each node, an admin user with a password,
+    /// and the settings that use them.
     Init {
-        /// Directory for them, which is made.
+        /// Directory to create for these files.
         dir: PathBuf,
         /// Names or addresses by which clients reach the nodes [default: this machine's name].
         nodes: Vec<String>,
@@ -20,10 +20,10 @@ pub(crate) enum SecureCommand {
         #[arg(long, default_value_t = 9093)]
         port: u16,
     },
-    /// Make certificates and settings for more nodes, or renew theirs; brokers take a new certificate while
-    /// they run.
+    /// Create certificates and settings for more nodes, or renew them; brokers load a new
+    /// certificate without a restart.
     Node {
-        /// Directory that `init` has made.
+        /// Directory that `init` created.
         dir: PathBuf,
         /// Names or addresses by which clients reach the nodes.
         #[arg(required = true)]
@@ -36,19 +36,20 @@ pub(crate) enum SecureCommand {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum UserCommand {
-    /// List who can log in by SCRAM.
+    /// List the SCRAM users.
     List {
         #[command(flatten)]
         bootstrap: Bootstrap,
     },
-    /// Make a user, or give one a new password; it is asked for, or read from standard input.
+    /// Create a user or change its password; prompts for the password, or reads it from standard
+    /// input.
     Set {
         #[command(flatten)]
         bootstrap: Bootstrap,
         /// Name of the user.
         name: String,
     },
-    /// Remove users. Who is logged in stays so until the connection ends.
+    /// Remove users. Connections that are already authenticated stay open.
     Remove {
         #[command(flatten)]
         bootstrap: Bootstrap,
@@ -60,22 +61,22 @@ pub(crate) enum UserCommand {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum AclCommand {
-    /// List who may do what.
+    /// List the ACLs.
     List {
         #[command(flatten)]
         bootstrap: Bootstrap,
-        /// Only what is about this user.
+        /// Only the ACLs of this user.
         name: Option<String>,
     },
-    /// Allow a user something.
+    /// Allow a user actions on resources.
     Allow(Rule),
-    /// Deny a user something, whatever else allows it.
+    /// Deny a user actions on resources; this overrides any ACL that allows them.
     Deny(Rule),
-    /// Take back what was allowed or denied in the same words.
+    /// Remove the ACLs that `allow` or `deny` created from the same arguments.
     Remove(Rule),
 }
 
-/// Who, what and where.
+/// The user, actions and resources of an ACL command.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 odradek acl allow alice produce topic:orders
@@ -84,13 +85,12 @@ odradek acl deny '*' delete 'topic:*'")]
 pub(crate) struct Rule {
     #[command(flatten)]
     pub(crate) bootstrap: Bootstrap,
-    /// Name of the user, with or without User: before it; * is everybody.
+    /// Name of the user, with or without the User: prefix; * means all users.
     pub(crate) name: String,
-    /// What, with commas between several: produce, consume, or one of Kafka's operations, as read, write,
+    /// Comma-separated actions: produce, consume, or Kafka's operations such as read, write,
     /// create, delete, alter, describe and all.
     pub(crate) actions: Actions,
-    /// topic:NAME, group:NAME, transaction:ID or cluster. A * at the end of a name stands for whatever
-    /// follows.
+    /// topic:NAME, group:NAME, transaction:ID or cluster. A name that ends in * is a prefix.
     #[arg(required = true)]
     pub(crate) resources: Vec<String>,
     /// Only from this address.
@@ -98,7 +98,7 @@ pub(crate) struct Rule {
     pub(crate) host: String,
 }
 
-/// Some of them.
+/// A comma-separated list of actions.
 #[derive(Debug, Clone)]
 pub(crate) struct Actions(pub(crate) Vec<Deed>);
 
@@ -111,17 +111,17 @@ impl FromStr for Actions {
         all.map(Self).map_err(|_| {
             let known = Deed::value_variants().iter().filter_map(ValueEnum::to_possible_value);
             let known: Vec<_> = known.map(|value| value.get_name().to_owned()).collect();
-            format!("there are {}", known.join(", "))
+            format!("the actions are: {}", known.join(", "))
         })
     }
 }
 
-/// What can be allowed.
+/// An action that an ACL allows or denies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Deed {
-    /// All that it takes to write to a topic, which may be made for it.
+    /// The operations needed to write to a topic, and to create it.
     Produce,
-    /// All that it takes to read a topic as a member of a group.
+    /// The operations needed to read a topic as a member of a group.
     Consume,
     All,
     Read,
@@ -143,7 +143,7 @@ pub(crate) enum QuotaCommand {
         #[command(flatten)]
         bootstrap: Bootstrap,
     },
-    /// Limit what a user, a client or an address takes of each broker.
+    /// Set quotas for a user, a client or an IP address; they apply per broker.
     #[command(after_help = "\
 odradek quota set user:alice produce=10MiB consume=50MiB
 odradek quota set client:reports time=50
@@ -152,10 +152,10 @@ odradek quota set ip:10.0.0.7 connections=20")]
     Set {
         #[command(flatten)]
         bootstrap: Bootstrap,
-        /// user:NAME, client:ID, both with a comma between them, or ip:ADDRESS; * stands for all others.
+        /// user:NAME, client:ID, both separated by a comma, or ip:ADDRESS; * sets the default.
         whom: String,
-        /// produce=BYTES and consume=BYTES a second, time=PERCENT of a core, changes=PARTITIONS created or
-        /// deleted a second, connections=NUMBER a second.
+        /// produce=BYTES and consume=BYTES per second, time=PERCENT of a core, changes=PARTITIONS
+        /// created or deleted per second, connections=NUMBER per second.
         #[arg(required = true, value_name = "LIMIT=VALUE")]
         limits: Vec<String>,
     },
@@ -163,9 +163,9 @@ odradek quota set ip:10.0.0.7 connections=20")]
     Remove {
         #[command(flatten)]
         bootstrap: Bootstrap,
-        /// As `set` takes it.
+        /// The user, client or IP address, written as for `set`.
         whom: String,
-        /// Which, as `set` names them [default: all].
+        /// The limits to remove, named as for `set` [default: all].
         #[arg(value_name = "LIMIT")]
         limits: Vec<String>,
     },

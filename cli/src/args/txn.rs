@@ -8,18 +8,18 @@ use super::Bootstrap;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum TxnCommand {
-    /// List the transactional ids and where their newest transactions are.
+    /// List the transactional ids and the state of their latest transactions.
     List {
         #[command(flatten)]
         bootstrap: Bootstrap,
-        /// Only those in these states, such as Ongoing,PrepareCommit.
+        /// Only transactions in these states, such as Ongoing,PrepareCommit.
         #[arg(long, value_name = "STATES", value_delimiter = ',')]
         state: Vec<String>,
-        /// Only those whose transaction has been open for longer, in seconds.
+        /// Only transactions that have been open for longer than this many seconds.
         #[arg(long, value_name = "SECONDS", value_parser = seconds)]
         open_for: Option<Duration>,
     },
-    /// Show who has a transactional id, and which partitions its transaction is open in.
+    /// Show the producer of a transactional id, and the partitions of its open transaction.
     Describe {
         #[command(flatten)]
         bootstrap: Bootstrap,
@@ -27,7 +27,7 @@ pub(crate) enum TxnCommand {
         #[arg(required = true)]
         ids: Vec<String>,
     },
-    /// Abort the open transactions of these ids. Their producers are fenced: they have to start anew.
+    /// Abort the open transactions of these ids. Their producers are fenced and must restart.
     Abort {
         #[command(flatten)]
         bootstrap: Bootstrap,

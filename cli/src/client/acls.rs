@@ -1,4 +1,4 @@
-//! Access control entries: who may do what to which resource.
+//! Lists, creates and deletes ACLs.
 
 use anyhow::Result;
 use wire::msg::create_acls::{AclCreation, CreateAclsRequest, CreateAclsResponse};
@@ -8,7 +8,7 @@ use wire::msg::describe_acls::{DescribeAclsRequest, DescribeAclsResponse};
 use super::cluster::Cluster;
 use super::conn::refused;
 
-/// An entry; the numbers are Kafka's.
+/// An ACL. Types, operations and permissions are Kafka's numeric codes.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Acl {
     pub(crate) principal: String,
@@ -22,7 +22,7 @@ pub(crate) struct Acl {
     pub(crate) host: String,
 }
 
-/// All entries, of one principal if one is named; in order.
+/// All ACLs, or only those of `principal`, sorted.
 pub(crate) fn list(cluster: &mut Cluster, principal: Option<&str>) -> Result<Vec<Acl>> {
     let request = DescribeAclsRequest {
         resource_type_filter: ANY,
@@ -51,7 +51,7 @@ pub(crate) fn list(cluster: &mut Cluster, principal: Option<&str>) -> Result<Vec
     Ok(acls)
 }
 
-/// Adds entries; those that are there stay.
+/// Creates ACLs. Existing ones are kept.
 pub(crate) fn add(cluster: &mut Cluster, acls: &[Acl]) -> Result<()> {
     let creations = acls.iter().map(|acl| AclCreation {
         resource_type: acl.resource_type,
@@ -70,7 +70,7 @@ pub(crate) fn add(cluster: &mut Cluster, acls: &[Acl]) -> Result<()> {
     Ok(())
 }
 
-/// Removes exactly these entries; how many there were.
+/// Deletes exactly these ACLs and returns how many existed.
 pub(crate) fn remove(cluster: &mut Cluster, acls: &[Acl]) -> Result<usize> {
     let filters = acls.iter().map(|acl| DeleteAclsFilter {
         resource_type_filter: acl.resource_type,
@@ -91,5 +91,5 @@ pub(crate) fn remove(cluster: &mut Cluster, acls: &[Acl]) -> Result<usize> {
     Ok(removed)
 }
 
-/// Of types, patterns, operations and permissions.
+/// The filter code that matches any resource type, pattern type, operation or permission.
 const ANY: i8 = 1;

@@ -1,4 +1,4 @@
-//! What a Fetch brings: batches, opened and taken apart into records.
+//! Decompresses the batches of a Fetch response and splits them into records.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -12,22 +12,24 @@ use engine::compress::{Codec, Codecs};
 use super::partitions::TopicPartition;
 use crate::format::RecordView;
 
-/// Where batches come from.
+/// The partition that batches were fetched from, and its aborted transactions.
 pub(super) struct Source<'a> {
     pub(super) at: &'a TopicPartition,
     pub(super) aborted: Aborted,
 }
 
-/// Which transactional batches are to be left out, known while reading in order of offsets.
+/// Tracks aborted transactions while batches are read in offset order, so that their batches can be
+/// skipped.
 pub(super) struct Aborted {
-    /// First offset and producer, the latest one first.
+    /// First offset and producer id of the aborted transactions not reached yet, in descending
+    /// order.
     to_come: Vec<(i64, i64)>,
-    /// Producers in the middle of a transaction that they aborted.
+    /// Producers whose aborted transaction spans the current offset.
     open: BTreeSet<i64>,
 }
 
 impl Aborted {
-    /// From first offsets and producers.
+    /// `transactions` yields the first offset and the producer id of each aborted transaction.
     pub(super) fn new(transactions: impl Iterator<Item = (i64, i64)>) -> Self {
         let mut to_come: Vec<_> = transactions.collect();
         to_come.sort_unstable_by(|a, b| b.cmp(a));
@@ -50,8 +52,8 @@ impl Aborted {
     }
 }
 
-/// Visits the records at and after `position` and moves it on. The last batch may be cut short by
-/// the response's limit; the next Fetch brings it.
+/// Visits the records at and after `position`, and advances it. The response size limit may have
+/// truncated the last batch; the next Fetch returns it.
 pub(super) fn read_batches(
     codecs: &mut Codecs,
     bytes: &[u8],
@@ -106,7 +108,7 @@ pub(super) fn read_batches(
     Ok(ControlFlow::Continue(()))
 }
 
-/// The records of a batch, decompressed into `opened` where they are compressed.
+/// The records of a batch. Compressed records are decompressed into `opened`.
 pub(crate) fn open<'a>(
     codecs: &mut Codecs,
     batch: &BatchView<'a>,
@@ -126,5 +128,5 @@ pub(crate) fn open<'a>(
     }
 }
 
-/// A batch that opens to more was not made by a client of good faith.
+/// Limit on the decompressed size of a batch. No well-behaved client exceeds it.
 pub(crate) const OPENED_BYTES_MAX: usize = 1 << 30;

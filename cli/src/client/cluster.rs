@@ -1,4 +1,4 @@
-//! Which broker leads what, and a connection to each.
+//! Cluster metadata, and a connection to each broker.
 
 use std::collections::BTreeMap;
 use std::thread;
@@ -16,7 +16,7 @@ use wire::primitives::Uuid;
 use super::conn::{Access, Conn, check};
 use super::partitions::TopicPartition;
 
-/// A cluster, known from one broker of it.
+/// A cluster, discovered through a bootstrap broker.
 #[derive(Debug)]
 pub(crate) struct Cluster {
     access: Access,
@@ -25,17 +25,17 @@ pub(crate) struct Cluster {
     brokers: BTreeMap<i32, String>,
 }
 
-/// A topic as Metadata tells of it.
+/// A topic in a Metadata response.
 #[derive(Debug, Clone)]
 pub(crate) struct Topic {
     pub(crate) name: String,
     pub(crate) id: Uuid,
     pub(crate) internal: bool,
-    /// In order of their index.
+    /// Sorted by partition index.
     pub(crate) partitions: Vec<Partition>,
 }
 
-/// A partition as Metadata tells of it.
+/// A partition in a Metadata response.
 #[derive(Debug, Clone)]
 pub(crate) struct Partition {
     pub(crate) index: i32,
@@ -43,26 +43,26 @@ pub(crate) struct Partition {
     pub(crate) leader: i32,
     pub(crate) replicas: Vec<i32>,
     pub(crate) isr: Vec<i32>,
-    /// Eligible leaders outside the ISR, and the last known ones (KIP-966); none if the broker was
-    /// not asked or does not know them.
+    /// The ELR and the last known ELR (KIP-966); `None` if they were not requested or the broker
+    /// does not support them.
     pub(crate) elr: Option<Vec<i32>>,
     pub(crate) last_known_elr: Option<Vec<i32>>,
 }
 
 impl Topic {
-    /// The partition of this index, if it is there.
+    /// The partition with this index, if it exists.
     pub(crate) fn partition(&self, index: i32) -> Option<&Partition> {
         self.partitions.iter().find(|partition| partition.index == index)
     }
 
-    /// All partitions, by name.
+    /// All partitions of the topic.
     pub(crate) fn every(&self) -> impl Iterator<Item = TopicPartition> {
         self.partitions.iter().map(|it| TopicPartition::new(&*self.name, it.index))
     }
 }
 
 impl Cluster {
-    /// Connects to the first of the servers that answers.
+    /// Connects to the first bootstrap server that responds.
     pub(crate) fn connect(access: Access) -> Result<Self> {
         Ok(Self {
             bootstrap: open_any(access.servers.split(','), &access)?,
@@ -72,8 +72,8 @@ impl Cluster {
         })
     }
 
-    /// Drops all connections and connects to the first broker again, or to another known one if the
-    /// first does not answer.
+    /// Drops all connections and reconnects to a bootstrap server, or to another known broker if
+    /// none responds.
     pub(crate) fn reconnect(&mut self) -> Result<()> {
         self.leaders.clear();
         let others = self.brokers.values().map(String::as_str);
@@ -82,7 +82,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// The broker connected to first: for what any broker answers.
+    /// The bootstrap connection, for requests that any broker can serve.
     pub(crate) fn any(&mut self) -> &mut Conn {
         &mut self.bootstrap
     }
@@ -113,12 +113,12 @@ impl Cluster {
         Ok(self.brokers.keys().copied().collect())
     }
 
-    /// All topics, in order of their names.
+    /// All topics, sorted by name.
     pub(crate) fn topics(&mut self) -> Result<Vec<Topic>> {
         self.metadata(None, false).map(|topics| topics.into_iter().map(|(_, t)| t).collect())
     }
 
-    /// The same topics with their eligible leaders, asked for in pages of so many partitions.
+    /// Adds the ELR to each partition of `topics`, requesting `page` partitions at a time.
     pub(crate) fn with_elr(
         &mut self,
         mut topics: Vec<Topic>,
@@ -163,7 +163,7 @@ impl Cluster {
         Ok(topics)
     }
 
-    /// Those of the named topics that are there.
+    /// Looks up the named topics. Topics that do not exist are left out.
     pub(crate) fn topics_of<'a>(
         &mut self,
         names: impl IntoIterator<Item = &'a str>,
@@ -174,16 +174,15 @@ impl Cluster {
         Ok(there.map(|(_, topic)| (topic.name.clone(), topic)).collect())
     }
 
-    /// One topic; with `create`, a broker that creates topics on demand is asked to, and its
-    /// leaders are waited for.
+    /// Looks up one topic and waits until its partitions have leaders. With `create`, the request
+    /// allows automatic topic creation.
     pub(crate) fn topic(&mut self, name: &str, create: bool) -> Result<Topic> {
         let deadline = Instant::now() + LEADER_TIMEOUT;
         loop {
-            let (code, topic) = self
-                .metadata(Some(&[name]), create)?
-                .into_iter()
-                .next()
-                .with_context(|| format!("the broker said nothing of topic {name}"))?;
+            let (code, topic) =
+                self.metadata(Some(&[name]), create)?.into_iter().next().with_context(|| {
+                    format!("the broker's response has no entry for topic {name}")
+                })?;
             let ready = code == 0 && topic.partitions.iter().all(|p| p.leader >= 0);
             if ready {
                 return Ok(topic);
@@ -239,7 +238,7 @@ impl Cluster {
     }
 }
 
-/// The first that answers; the first failure where none does.
+/// Connects to the first address that responds. If none does, returns the first error.
 fn open_any<'a>(addrs: impl Iterator<Item = &'a str>, access: &Access) -> Result<Conn> {
     let mut failure = None;
     for addr in addrs.map(str::trim).filter(|addr| !addr.is_empty()) {
@@ -248,7 +247,7 @@ fn open_any<'a>(addrs: impl Iterator<Item = &'a str>, access: &Access) -> Result
             Err(error) => failure.get_or_insert(error),
         };
     }
-    Err(failure.unwrap_or_else(|| anyhow!("no broker to begin with is named")))
+    Err(failure.unwrap_or_else(|| anyhow!("no bootstrap server was given")))
 }
 
 fn named<'a>(names: &[&'a str]) -> List<'a, MetadataRequestTopic<'a>> {
@@ -261,8 +260,8 @@ pub(crate) fn host_port(host: &str, port: i32) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
-/// How long a topic just created may take to have leaders.
+/// How long to wait for the partitions of a new topic to get leaders.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// As many as a broker puts into one answer by default.
+/// The broker's default limit on partitions in one DescribeTopicPartitions response.
 const PAGE_PARTITIONS: i32 = 2000;

@@ -1,4 +1,4 @@
-//! Configurations of topics, brokers, groups and the rest: described and altered.
+//! Describes and alters the configurations of topics, brokers, groups and other resources.
 
 use std::fmt;
 
@@ -16,12 +16,12 @@ use wire::msg::list_config_resources::{ListConfigResourcesRequest, ListConfigRes
 use super::cluster::Cluster;
 use super::conn::{Conn, refused};
 
-/// What can be configured.
+/// A resource that has a configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Resource {
     Topic(String),
     Broker(i32),
-    /// What holds for every broker that has nothing of its own.
+    /// The cluster-wide default for all brokers.
     BrokerDefault,
     BrokerLoggers(i32),
     ClientMetrics(String),
@@ -41,7 +41,7 @@ impl Resource {
         }
     }
 
-    /// The broker to ask: each broker knows only its own configuration.
+    /// The connection to send the request on: each broker knows only its own configuration.
     fn conn<'a>(&self, cluster: &'a mut Cluster) -> Result<&'a mut Conn> {
         match self {
             Self::Broker(id) | Self::BrokerLoggers(id) => {
@@ -73,10 +73,10 @@ pub(crate) struct Source(i8);
 impl Source {
     pub(crate) const DYNAMIC_TOPIC: Self = Self(1);
     pub(crate) const DEFAULT: Self = Self(5);
-    /// Loggers have no other.
+    /// The only source that a logger's level can have.
     pub(crate) const DYNAMIC_LOGGER: Self = Self(6);
 
-    /// Kafka's name.
+    /// The name of this source in Kafka.
     pub(crate) fn name(self) -> &'static str {
         match self.0 {
             1 => "DYNAMIC_TOPIC_CONFIG",
@@ -105,21 +105,21 @@ impl Source {
     }
 }
 
-/// A configuration in effect.
+/// A configuration key and its effective value.
 #[derive(Debug, Clone)]
 pub(crate) struct Entry {
     pub(crate) name: String,
-    /// None for a sensitive one, or where there is no value.
+    /// `None` if the value is sensitive or not set.
     pub(crate) value: Option<String>,
     pub(crate) source: Source,
     pub(crate) sensitive: bool,
     pub(crate) read_only: bool,
-    /// All places the value could come from, in order of precedence.
+    /// All sources of the value, in order of precedence.
     pub(crate) synonyms: Vec<Synonym>,
     pub(crate) documentation: Option<String>,
 }
 
-/// A place that a value could come from.
+/// One source of a value, with the key's name and value there.
 #[derive(Debug, Clone)]
 pub(crate) struct Synonym {
     pub(crate) name: String,
@@ -132,13 +132,13 @@ pub(crate) struct Synonym {
 pub(crate) enum Change<'a> {
     Set(&'a str, &'a str),
     Delete(&'a str),
-    /// To a list.
+    /// Adds a value to a list.
     Append(&'a str, &'a str),
-    /// From a list.
+    /// Removes a value from a list.
     Subtract(&'a str, &'a str),
 }
 
-/// Kind and name of all that has configs, or may have, of these kinds.
+/// The type and name of every configurable resource of these types.
 pub(crate) fn named(cluster: &mut Cluster, kinds: &[i8]) -> Result<Vec<(i8, String)>> {
     let request = ListConfigResourcesRequest { resource_types: kinds.to_vec().into() };
     let answer: ListConfigResourcesResponse<'_> = cluster.any().call(&request)?;
@@ -147,7 +147,7 @@ pub(crate) fn named(cluster: &mut Cluster, kinds: &[i8]) -> Result<Vec<(i8, Stri
     Ok(found.map(|it| (it.resource_type, it.resource_name.to_owned())).collect())
 }
 
-/// Everything that is in effect for a resource, in order of names.
+/// The effective configuration of a resource, sorted by key.
 pub(crate) fn describe(cluster: &mut Cluster, resource: &Resource) -> Result<Vec<Entry>> {
     let (resource_type, name) = resource.wire();
     let resources =
@@ -165,7 +165,7 @@ pub(crate) fn describe(cluster: &mut Cluster, resource: &Resource) -> Result<Vec
     Ok(entries)
 }
 
-/// Makes all changes, or none; with `only_check`, none in any case.
+/// Applies all changes or none. With `only_check`, only validates them.
 pub(crate) fn alter(
     cluster: &mut Cluster,
     resource: &Resource,
@@ -213,7 +213,7 @@ fn entry(found: &DescribeConfigsResourceResult<'_>) -> Entry {
     }
 }
 
-const SILENCE: &str = "the broker said nothing of the resource";
+const SILENCE: &str = "the broker's response has no entry for the resource";
 
 /// `ConfigResource` types.
 pub(crate) const CLIENT_METRICS: i8 = 16;

@@ -14,10 +14,10 @@ use wire::msg::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResp
 use wire::msg::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
 use wire::schema::Message;
 
-/// How to reach a cluster, and as whom.
+/// The servers, client id and security settings for connecting to a cluster.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Access {
-    /// `HOST:PORT`, perhaps several with commas between them.
+    /// One `HOST:PORT`, or several separated by commas.
     pub(crate) servers: String,
     pub(crate) client_id: String,
     pub(crate) security: Security,
@@ -28,14 +28,15 @@ pub(crate) struct Access {
 pub(crate) struct Conn {
     stream: ClientStream,
     client: Client,
-    /// The last response, which decoded answers borrow from.
+    /// The bytes of the last response. Decoded responses borrow from them.
     response: Vec<u8>,
-    /// When to log in again and as whom, where the broker ends logins (KIP-368).
+    /// When to re-authenticate and with which credentials, if the broker limits session lifetimes
+    /// (KIP-368).
     renewal: Option<(Instant, ClientLogin)>,
 }
 
 impl Conn {
-    /// Connects and learns the broker's versions.
+    /// Connects, negotiates API versions, and authenticates if credentials are configured.
     pub(crate) fn open(host_port: &str, access: &Access) -> Result<Self> {
         let server = config::listener::parse_server(host_port).map_err(Error::msg)?;
         let addrs = server
@@ -52,7 +53,7 @@ impl Conn {
             Some(e) => Err(e).with_context(|| {
                 format!("no broker answers at {host_port}; is one running? (odradek serve)")
             }),
-            None => bail!("{host_port} names no address"),
+            None => bail!("{host_port} does not resolve to any address"),
         }
     }
 
@@ -62,7 +63,7 @@ impl Conn {
         stream.set_write_timeout(Some(ANSWER_TIMEOUT))?;
         let Security { tls, login } = &access.security;
         let stream = ClientStream::open(stream, host, tls.as_ref())
-            .with_context(|| format!("no TLS with {host_port}"))?;
+            .with_context(|| format!("TLS handshake with {host_port} failed"))?;
         let client = Client::new(&*access.client_id);
         let mut conn = Self { stream, client, response: Vec::new(), renewal: None };
         let (greeting, sent) = conn.client.greet("odradek-cli", env!("CARGO_PKG_VERSION"))?;
@@ -98,7 +99,7 @@ impl Conn {
             next = exchange.answer(told.auth_bytes)?;
             if let (None, Ok(lifetime_ms @ 1..)) = (&next, u64::try_from(told.session_lifetime_ms))
             {
-                // Kafka's clients renew at 85 to 95 percent too.
+                // Kafka's clients also re-authenticate at 85 to 95 percent of the session lifetime.
                 let due = sent_at.checked_add(Duration::from_millis(lifetime_ms).mul_f64(0.85));
                 let earliest = Instant::now() + LOGIN_INTERVAL_MIN;
                 self.renewal = due.map(|due| (due.max(earliest), login.clone()));
@@ -107,8 +108,8 @@ impl Conn {
         Ok(())
     }
 
-    /// Logs in again if the login ends soon. A broker ends it only when another request arrives, so an idle
-    /// connection needs no timer.
+    /// Re-authenticates if the session expires soon. A broker checks for expiry only when a request
+    /// arrives, so an idle connection needs no timer.
     fn renew_login(&mut self) -> Result<()> {
         match self.renewal.take_if(|(due, _)| *due <= Instant::now()) {
             Some((_, login)) => self.log_in(&login).context("cannot log in again"),
@@ -116,7 +117,7 @@ impl Conn {
         }
     }
 
-    /// Sends a request in the newest version both sides know and waits for the answer.
+    /// Sends a request in the newest version that both sides support, and waits for the response.
     pub(crate) fn call<'q, 'r, Q: Message<'q>, R: Message<'r>>(
         &'r mut self,
         request: &Q,
@@ -125,7 +126,7 @@ impl Conn {
         self.call_at_most(version, request)
     }
 
-    /// As [`Conn::call`], in no newer version than this.
+    /// Like [`Conn::call`], but uses at most `version`.
     pub(crate) fn call_at_most<'q, 'r, Q: Message<'q>, R: Message<'r>>(
         &'r mut self,
         version: i16,
@@ -134,11 +135,11 @@ impl Conn {
         self.renew_login()?;
         let version = self.version::<Q>()?.min(version);
         let (frame, sent) = self.client.request_in(version, request)?;
-        self.exchange(&frame).with_context(|| format!("no answer to {}", Q::NAME))?;
+        self.exchange(&frame).with_context(|| format!("no response to {}", Q::NAME))?;
         Ok(sent.read(&self.response)?)
     }
 
-    /// As [`Conn::call`], for an answer that may take as long as `limit` and some more.
+    /// Like [`Conn::call`], but extends the response timeout by `limit`.
     pub(crate) fn call_within<'q, 'r, Q: Message<'q>, R: Message<'r>>(
         &'r mut self,
         limit: Duration,
@@ -147,7 +148,7 @@ impl Conn {
         self.renew_login()?;
         let (frame, sent) = self.client.request(request)?;
         self.stream.socket().set_read_timeout(Some(limit + ANSWER_TIMEOUT))?;
-        self.exchange(&frame).with_context(|| format!("no answer to {}", Q::NAME))?;
+        self.exchange(&frame).with_context(|| format!("no response to {}", Q::NAME))?;
         self.stream.socket().set_read_timeout(Some(ANSWER_TIMEOUT))?;
         Ok(sent.read(&self.response)?)
     }
@@ -157,7 +158,7 @@ impl Conn {
         Ok(self.client.versions().of::<Q>()?)
     }
 
-    /// Sends a request that has no answer (Produce with acks=0).
+    /// Sends a request that has no response (Produce with acks=0).
     pub(crate) fn cast<'q, Q: Message<'q>>(&mut self, request: &Q) -> Result<()> {
         self.renew_login()?;
         let (frame, _) = self.client.request(request)?;
@@ -182,19 +183,20 @@ impl Conn {
         if got < len {
             let cut = io::Error::from(io::ErrorKind::UnexpectedEof);
             return Err(cut).with_context(|| {
-                format!("the broker closed the connection within an answer ({got} of {len} bytes)")
+                format!("the broker closed the connection in a response ({got} of {len} bytes)")
             });
         }
         Ok(())
     }
 }
 
-/// Whether the connection failed rather than the request: the same may be asked on another one.
+/// Whether the connection failed rather than the request, so a retry on a new connection may
+/// succeed.
 pub(crate) fn is_broken(error: &anyhow::Error) -> bool {
     error.chain().any(|cause| cause.is::<io::Error>())
 }
 
-/// What a broker refused, as it said it.
+/// An error that a broker returned.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Refusal {
     pub(crate) code: ErrorCode,
@@ -203,7 +205,7 @@ pub(crate) struct Refusal {
 }
 
 impl Refusal {
-    /// With the broker's own words, where it sent some.
+    /// Uses the broker's error message if it sent one.
     pub(crate) fn new(code: i16, message: Option<&str>) -> Self {
         let code = ErrorCode(code);
         Self { code, message: message.unwrap_or_else(|| code.message()).to_owned() }
@@ -218,12 +220,12 @@ impl fmt::Display for Refusal {
 
 impl std::error::Error for Refusal {}
 
-/// The refusal that an error is about, if a broker refused.
+/// The broker error behind `error`, if there is one.
 pub(crate) fn refusal(error: &anyhow::Error) -> Option<&Refusal> {
     error.downcast_ref()
 }
 
-/// The code of the refusal that caused an error; NONE for other errors.
+/// The Kafka error code behind `error`; NONE if no broker error caused it.
 pub(crate) fn code_of(error: &anyhow::Error) -> ErrorCode {
     refusal(error).map_or(ErrorCode::NONE, |refusal| refusal.code)
 }
@@ -233,12 +235,12 @@ pub(crate) fn check(code: i16, what: &str) -> Result<()> {
     check_with(code, None, what)
 }
 
-/// As [`check`], with the broker's own words where it sent some.
+/// Like [`check`], but uses the broker's error message if it sent one.
 pub(crate) fn check_with(code: i16, message: Option<&str>, what: &str) -> Result<()> {
     refused(code, message).with_context(|| what.to_owned())
 }
 
-/// Turns an error code into the refusal that it is.
+/// Turns any error code other than NONE into a [`Refusal`].
 pub(crate) fn refused(code: i16, message: Option<&str>) -> Result<(), Refusal> {
     match ErrorCode(code) {
         ErrorCode::NONE => Ok(()),
@@ -251,8 +253,8 @@ const LOGIN_INTERVAL_MIN: Duration = Duration::from_millis(1100);
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Longer than any wait that a request of ours asks the broker for.
+/// Longer than any wait time that our requests specify.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What a Fetch of ours can come to, with room; a larger announcement is not from a broker.
+/// Well above the size of our largest Fetch response. A larger length prefix is not from a broker.
 const RESPONSE_BYTES_MAX: usize = 256 << 20;

@@ -1,6 +1,6 @@
-//! Reads records: one Fetch a leading broker at a time, over all partitions that have a position.
+//! Reads records from all partitions that have a position, with one Fetch to one leader at a time.
 //!
-//! A broker that goes away is waited for, and a partition is read on where its leader is then.
+//! If a broker goes down, the fetcher retries, and continues each partition on its new leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
@@ -21,17 +21,18 @@ use super::partitions::{TopicPartition, by_topic};
 use super::times::now_ms;
 use crate::format::RecordView;
 
-/// Between two attempts at what a broker can't serve at the moment.
+/// The backoff before a retry after a retriable error.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
-/// Where to read on when there is no position, or one outside of what the partition holds.
+/// The offset reset policy: applies if a partition has no position, or its position is out of
+/// range.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Reset {
     Earliest,
     Latest,
-    /// At the first record that is not older than so many milliseconds.
+    /// The first record that is not older than this many milliseconds.
     Ago(i64),
-    /// Nowhere: that is [`NoPosition`].
+    /// Do not reset; fail with [`NoPosition`].
     Refuse,
 }
 
@@ -45,7 +46,7 @@ impl Reset {
         let timestamp = match self {
             Self::Earliest => EARLIEST,
             Self::Latest => LATEST,
-            // Times below 0 have meanings of their own.
+            // Negative timestamps have special meanings in ListOffsets.
             Self::Ago(span_ms) => now_ms().saturating_sub(span_ms).max(0),
             Self::Refuse if partitions.is_empty() => return Ok(BTreeMap::new()),
             Self::Refuse => {
@@ -54,7 +55,7 @@ impl Reset {
             }
         };
         let mut found = all_at(cluster, partitions, timestamp)?;
-        // Where all records are older, the next one is the first.
+        // If all records of a partition are older, start at its log end offset.
         let none: Vec<_> =
             found.iter().filter(|(_, offset)| **offset < 0).map(|(at, _)| at.clone()).collect();
         if !none.is_empty() {
@@ -64,12 +65,12 @@ impl Reset {
     }
 }
 
-/// There is no offset to read from, and none may be chosen. Says it as Kafka's consumers do.
+/// There is no offset to read from and no reset policy. The message is that of Kafka's consumer.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("Undefined offset with no reset policy for partitions: [{0}]")]
 pub(crate) struct NoPosition(String);
 
-/// Reads partitions, each from its own position on.
+/// Reads partitions, each from its own position.
 pub(crate) struct Fetcher {
     cluster: Cluster,
     topics: BTreeMap<String, Topic>,
@@ -77,12 +78,12 @@ pub(crate) struct Fetcher {
     /// Next offset to read, by partition.
     positions: BTreeMap<TopicPartition, i64>,
     reset: Reset,
-    /// Only what no open transaction holds back, and nothing of aborted ones.
+    /// Skip aborted transactions, and stop at the last stable offset.
     read_committed: bool,
     waits_for_topics: bool,
-    /// A broker said that it can't serve a partition now, or a topic is new here.
+    /// The metadata needs a refresh: a broker returned a retriable error, or a topic was added.
     stale: bool,
-    /// The connection to a broker was lost; said once until there is one again.
+    /// The connection to a broker was lost. This is reported only once until a poll succeeds again.
     lost: bool,
 }
 
@@ -102,7 +103,8 @@ impl Fetcher {
         }
     }
 
-    /// Waits until topics that were deleted are gone from the assignment.
+    /// Treats a deleted topic as temporary instead of failing: the group will remove it from the
+    /// assignment.
     pub(crate) fn wait_for_topics(&mut self) {
         self.waits_for_topics = true;
     }
@@ -128,7 +130,7 @@ impl Fetcher {
         self.positions.insert(at, offset);
     }
 
-    /// Reads no more of these; says where it was.
+    /// Stops reading these partitions and returns their positions.
     pub(crate) fn drop_positions<'a>(
         &mut self,
         partitions: impl IntoIterator<Item = &'a TopicPartition>,
@@ -136,8 +138,8 @@ impl Fetcher {
         partitions.into_iter().filter_map(|at| self.positions.remove_entry(at)).collect()
     }
 
-    /// Fetches once from every leader and hands over each record in turn, until `visit` breaks.
-    /// Waits up to `wait_ms` at each broker that has nothing new.
+    /// Fetches once from every leader and passes each record to `visit`, until it breaks. Waits up
+    /// to `wait_ms` at each broker that has no new records.
     pub(crate) fn poll(
         &mut self,
         wait_ms: i32,
@@ -151,11 +153,11 @@ impl Fetcher {
                 (self.lost, self.stale) = (true, true);
                 thread::sleep(RETRY_PAUSE);
                 match self.cluster.reconnect() {
-                    // Nobody has a better password by and by.
+                    // Retrying does not help with a wrong password.
                     Err(error) if code_of(&error) == ErrorCode::SASL_AUTHENTICATION_FAILED => {
                         Err(error)
                     }
-                    // Where it fails, so will the next attempt.
+                    // If reconnecting failed, the next poll fails too and tries again.
                     _ => Ok(ControlFlow::Continue(())),
                 }
             }
@@ -192,7 +194,7 @@ impl Fetcher {
         Ok(ControlFlow::Continue(()))
     }
 
-    /// Leaders move; a topic that is gone ends the reading, or is waited for.
+    /// Refreshes the leaders. A deleted topic is an error, unless `waits_for_topics` is set.
     fn refresh(&mut self) -> Result<()> {
         let names: BTreeSet<&str> = self.positions.keys().map(|at| &*at.topic).collect();
         self.topics = self.cluster.topics_of(names.iter().copied())?;
@@ -204,7 +206,7 @@ impl Fetcher {
         Ok(())
     }
 
-    /// None while there is no leader, or no such partition.
+    /// `None` if the partition has no leader or does not exist.
     fn leader_of(&self, at: &TopicPartition) -> Option<i32> {
         let partition = self.topics.get(&at.topic)?.partition(at.partition)?;
         (partition.leader >= 0).then_some(partition.leader)
@@ -276,13 +278,13 @@ impl Fetcher {
         self.seek_again(&outside)
     }
 
-    /// Retention passed a position, or the log lost its end.
+    /// Resets out-of-range positions: retention deleted the records, or the log was truncated.
     fn seek_again(&mut self, outside: &[TopicPartition]) -> Result<ControlFlow<()>> {
         if !outside.is_empty() {
             let found = self.reset.find(&mut self.cluster, outside)?;
             for (at, offset) in &found {
                 let was = self.positions[at];
-                eprintln!("odradek: {at} holds nothing at {was}; reading on from {offset}");
+                eprintln!("odradek: offset {was} of {at} is out of range; resuming at {offset}");
             }
             self.positions.extend(found);
         }
@@ -290,7 +292,7 @@ impl Fetcher {
     }
 }
 
-/// The reader of our output closed it: it has seen enough.
+/// The process that reads our output closed the pipe because it has read enough.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the output is closed")]
 pub(crate) struct OutputGone;

@@ -1,23 +1,23 @@
-//! SIGINT and SIGTERM as something to ask about, for commands that have to end in order.
+//! Turns SIGINT and SIGTERM into a flag to poll, for commands that must shut down cleanly.
 
 use std::process;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, Ordering};
 use std::thread;
 
-/// The shutdown that a signal asked for. A second signal ends the process at once.
+/// Records that a signal requested shutdown. A second signal ends the process at once.
 #[derive(Debug, Clone)]
 pub(crate) struct Interrupt(Arc<AtomicI32>);
 
 impl Interrupt {
-    /// Watches from now on. To be called before other threads are started: they inherit that the
-    /// signals are not theirs.
+    /// Starts to watch for the signals. Call this before starting other threads, so that they
+    /// inherit the blocked signal mask.
     ///
-    /// A closed pipe becomes an error of the write, too, so that its end can be in order as well.
+    /// Also ignores SIGPIPE, so that a closed pipe is a write error and allows a clean shutdown.
     pub(crate) fn watch() -> Self {
         let asked = Self(Arc::new(AtomicI32::new(0)));
         let told = asked.clone();
-        // SAFETY: a zeroed set is a valid value, made empty and filled by the calls that are for it.
+        // SAFETY: a zeroed `sigset_t` is valid, and only `sigemptyset` and `sigaddset` modify it.
         let signals = unsafe {
             let mut signals: libc::sigset_t = std::mem::zeroed();
             libc::sigemptyset(&mut signals);
@@ -30,7 +30,7 @@ impl Interrupt {
         thread::spawn(move || {
             loop {
                 let mut signal = 0;
-                // SAFETY: both point to values that live through the call.
+                // SAFETY: both pointers refer to values that outlive the call.
                 if unsafe { libc::sigwait(&signals, &mut signal) } != 0 {
                     return;
                 }
@@ -42,7 +42,7 @@ impl Interrupt {
         asked
     }
 
-    /// The signal that asked for the end, if one did.
+    /// The signal that requested shutdown, if any.
     pub(crate) fn asked(&self) -> Option<i32> {
         Some(self.0.load(Ordering::Relaxed)).filter(|signal| *signal != 0)
     }

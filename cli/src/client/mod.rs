@@ -1,10 +1,10 @@
 //! A plain blocking Kafka client, enough for the commands of this binary.
 //!
-//! `conn` is one connection, `cluster` knows which broker leads what, `producer` and `fetcher`
-//! move records, `offsets` looks them up, `groups` administers groups and `reset` plans where their
-//! offsets go; `member` is a membership in one, and `reader` reads as a member; `transactions`
-//! administers transactional ids; `users`, `acls` and `quotas` say who may
-//! do how much. Nothing here is shared with the broker but the `wire` crate and the batch format.
+//! `conn` is one connection, and `cluster` tracks the partition leaders. `producer` and `fetcher`
+//! write and read records, and `offsets` looks up offsets. `groups` administers consumer groups and
+//! `reset` plans offset resets; `member` is a group membership, and `reader` consumes as a member.
+//! `transactions`, `users`, `acls` and `quotas` administer what their names say. The client shares
+//! only the `wire` crate and the batch format with the broker.
 
 pub(crate) mod acls;
 pub(crate) mod batches;

@@ -3,19 +3,18 @@
 use anyhow::{Context, Result};
 use regex::Regex;
 
-/// A regular expression for whole names.
+/// Compiles a regular expression that must match the whole name.
 pub(crate) fn whole(pattern: &str) -> Result<Regex> {
     Regex::new(&format!("^(?:{pattern})$"))
         .with_context(|| format!("{pattern:?} is not a regular expression"))
 }
 
-/// As Kafka's tools take it: see [`alternatives`].
+/// Compiles a topic list in the syntax of Kafka's tools: see [`alternatives`].
 pub(crate) fn include_list(text: &str) -> Result<Regex> {
     whole(&alternatives(text))
 }
 
-/// A regular expression from a list of them: commas separate alternatives, blanks and quotes mean
-/// nothing.
+/// Joins a comma-separated list of regular expressions into one. Spaces and quotes are ignored.
 pub(crate) fn alternatives(text: &str) -> String {
     let text: String = text.chars().filter(|c| !matches!(c, ' ' | '"' | '\'')).collect();
     text.replace(',', "|")

@@ -1,4 +1,5 @@
-//! Offsets of partitions: the ends, and those at a time. One request a leader.
+//! Looks up the earliest offset, the latest offset or the offset for a timestamp, with one
+//! ListOffsets request per leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::thread;
@@ -14,22 +15,22 @@ use super::cluster::Cluster;
 use super::conn::Refusal;
 use super::partitions::{TopicPartition, by_topic};
 
-/// ListOffsets' names for the two ends.
+/// The special ListOffsets timestamps for the two ends of a log.
 pub(crate) const EARLIEST: i64 = -2;
 pub(crate) const LATEST: i64 = -1;
 
-/// The offset and timestamp found; both −1 if no record is as late.
+/// The offset and timestamp found; both −1 if no record is at or after the requested time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Found {
     pub(crate) offset: i64,
     pub(crate) timestamp_ms: i64,
 }
 
-/// By partition, or why there is none.
+/// The offset or the error for each partition.
 pub(crate) type Looked = BTreeMap<TopicPartition, Result<Found, Refusal>>;
 
-/// Looks up offsets by timestamp or by one of the special ones. What a broker can't say at the
-/// moment is asked again for a while.
+/// Looks up offsets by timestamp, which may be a special one. Retries retriable errors for a
+/// limited time.
 pub(crate) fn look_up(
     cluster: &mut Cluster,
     wanted: &BTreeMap<TopicPartition, i64>,
@@ -49,7 +50,7 @@ pub(crate) fn look_up(
     }
 }
 
-/// The same time for many partitions; an error where one of them has none.
+/// Looks up the same timestamp in many partitions. Fails if any of them returns an error.
 pub(crate) fn all_at<'a>(
     cluster: &mut Cluster,
     partitions: impl IntoIterator<Item = &'a TopicPartition>,
@@ -128,7 +129,7 @@ fn ask(
     Ok(())
 }
 
-/// Whether to try again. A topic that does not exist is final: the name is wrong.
+/// Whether to retry. An unknown topic is not retried, because its name is wrong.
 fn may_pass(code: ErrorCode) -> bool {
     code.is_retriable() && code != ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
 }

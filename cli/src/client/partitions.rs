@@ -1,4 +1,4 @@
-//! Partitions by name, and the shape in which requests carry them.
+//! Topic partitions, and their grouping by topic for requests.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -22,7 +22,7 @@ impl fmt::Display for TopicPartition {
     }
 }
 
-/// One entry a topic: requests that name a topic twice are refused or misread.
+/// Groups entries by topic, because brokers reject or misread requests that name a topic twice.
 pub(crate) fn by_topic<'a, T>(
     entries: impl IntoIterator<Item = (&'a TopicPartition, T)>,
 ) -> BTreeMap<&'a str, Vec<(i32, T)>> {
@@ -33,7 +33,7 @@ pub(crate) fn by_topic<'a, T>(
     topics
 }
 
-/// `topic:0,1;other:2`, as Kafka's tool shows what a member has.
+/// Formats an assignment as Kafka's tool does: `topic:0,1;other:2`.
 pub(crate) fn in_short(partitions: &[TopicPartition]) -> String {
     let topics = by_topic(partitions.iter().map(|at| (at, ())));
     let topics = topics.iter().map(|(topic, partitions)| {

@@ -1,14 +1,14 @@
-//! A plan of offsets as a CSV file: what `group reset --export` prints, and what a spreadsheet makes
-//! of it.
+//! An offset reset plan as a CSV file, as `group reset --export` prints it or a spreadsheet saves
+//! it.
 //!
 //! ```text
 //! topic,partition,offset              of any group
 //! group,topic,partition,offset        of one group
 //! ```
 //!
-//! A file is of one of the two kinds. Such a title may stand above, and then the columns are in its
-//! order, with others among them. Semicolons and tabs part fields as well. What is not clear is refused by
-//! its line: offsets that are moved by mistake cost a group its place.
+//! All rows of a file have the same one of these two forms. An optional header row may reorder the
+//! columns and add others. Semicolons and tabs also separate fields. An ambiguous row is rejected
+//! with its line number, because a wrong reset loses the group's position.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -19,24 +19,24 @@ use csv::{ReaderBuilder, StringRecord, Trim};
 use super::partitions::TopicPartition;
 use super::reset::Offsets;
 
-/// What a file says: offsets by group, or under no name for any group.
+/// The offsets in a file, by group. The key `None` applies to any group.
 #[derive(Debug, Default)]
 pub(crate) struct Plans(BTreeMap<Option<String>, Offsets>);
 
 impl Plans {
-    /// Where a group goes, if the file says so.
+    /// The offsets that the file has for a group, if any.
     pub(crate) fn of(&self, group: &str) -> Option<&Offsets> {
         self.0.get(&Some(group.to_owned())).or_else(|| self.0.get(&None))
     }
 
-    /// Groups that the file names and `names` does not.
+    /// The groups in the file that are not in `names`.
     pub(crate) fn others(&self, names: &[String]) -> Vec<&str> {
         let named = self.0.keys().flatten();
         named.filter(|group| !names.contains(group)).map(String::as_str).collect()
     }
 }
 
-/// Reads a file of at least one row.
+/// Reads a plan file, which must have at least one row.
 pub(crate) fn read(path: &Path) -> Result<Plans> {
     let bytes = std::fs::read(path).with_context(|| format!("can't read {}", path.display()))?;
     let at = |line: u64| format!("{}, line {line}", path.display());
@@ -71,7 +71,7 @@ pub(crate) fn read(path: &Path) -> Result<Plans> {
     Ok(plans)
 }
 
-/// What [`read`] reads.
+/// Formats plans in the form that [`read`] parses.
 pub(crate) fn write<'a>(plans: impl IntoIterator<Item = (Option<&'a str>, &'a Offsets)>) -> String {
     let mut lines = String::new();
     for (group, offsets) in plans {
@@ -83,7 +83,7 @@ pub(crate) fn write<'a>(plans: impl IntoIterator<Item = (Option<&'a str>, &'a Of
     lines
 }
 
-/// Names of topics need no quotes, those of groups may hold anything.
+/// Quotes a group id if needed. Unlike a topic name, it may contain any character.
 fn quoted(group: &str) -> String {
     match group.contains([',', '"', '\n', '\r']) || group.trim() != group {
         true => format!("\"{}\"", group.replace('"', "\"\"")),
@@ -97,8 +97,8 @@ fn reader(separator: u8) -> ReaderBuilder {
     reader
 }
 
-/// What parts the fields of the first row: a comma, or what spreadsheets write where that is the decimal
-/// sign.
+/// Detects the field separator from the first row. Spreadsheets use a semicolon or a tab in locales
+/// with a decimal comma.
 fn separator(text: &str) -> u8 {
     let first = text.trim_start().lines().next().unwrap_or_default();
     let fields = |separator| {
@@ -108,13 +108,13 @@ fn separator(text: &str) -> u8 {
     [b',', b';', b'\t'].into_iter().find(|it| fields(*it) >= 3).unwrap_or(b',')
 }
 
-/// Where a row has what.
+/// The column index of each field.
 struct Columns {
     group: Option<usize>,
     topic: usize,
     partition: usize,
     offset: usize,
-    /// Those without a title, in which nothing may be: it would belong elsewhere.
+    /// Columns without a header. They must be empty: a value there belongs to another column.
     untitled: Vec<usize>,
     count: usize,
 }
@@ -151,7 +151,7 @@ fn add(plans: &mut Plans, row: &StringRecord, columns: &Columns) -> Result<()> {
     }
     let group = columns.group.map(|at| field(at).to_owned());
     let [topic, partition, offset] = [columns.topic, columns.partition, columns.offset].map(field);
-    // Behind a blank, quotes are a part of the field for CSV. No topic or number has them.
+    // CSV treats quotes after a space as part of the field, but no topic or number contains quotes.
     let [topic, partition, offset] =
         [topic, partition, offset].map(|field| field.trim_matches('"').trim());
     let partition = partition
@@ -165,7 +165,7 @@ fn add(plans: &mut Plans, row: &StringRecord, columns: &Columns) -> Result<()> {
     if topic.is_empty() || group.as_deref() == Some("") {
         bail!("the topic or the group is missing; {FORMS}");
     }
-    // Thousands without quotes, `orders,0,1,500`, look like the row of a group.
+    // An unquoted thousands separator, as in `orders,0,1,500`, looks like a row with a group.
     if plans.0.keys().next().is_some_and(|known| known.is_some() != group.is_some()) {
         let fields: Vec<_> = row.iter().collect();
         bail!("some rows begin with a group and others do not: {:?}", fields.join(","));
@@ -179,7 +179,7 @@ fn add(plans: &mut Plans, row: &StringRecord, columns: &Columns) -> Result<()> {
     Ok(())
 }
 
-/// `1500`, also as spreadsheets show it: `1,500`.
+/// Parses an integer, also with thousands separators: `1500` or `1,500`.
 fn whole(text: &str) -> Option<i64> {
     let mut groups = text.split(',');
     let first = groups.next()?;

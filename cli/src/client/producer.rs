@@ -1,10 +1,10 @@
-//! Sends records: one batch a partition at a time, in order, without duplicates.
+//! Sends records in order and without duplicates, with one batch in flight per partition.
 //!
-//! With `acks=all` the producer is idempotent (KIP-98): it has an id and numbers its batches, so
-//! that sending one again after a lost answer does no harm.
+//! With `acks=all` the producer is idempotent (KIP-98): it has a producer id and sequence numbers,
+//! so resending a batch after a lost response is harmless.
 //!
-//! A batch that fails for a reason that may pass, such as a broker that restarts, is sent again on
-//! a new connection until it has taken as long as Kafka's `delivery.timeout.ms` allows by default.
+//! After a retriable error, such as a broker restart, the batch is resent on a new connection until
+//! Kafka's default `delivery.timeout.ms` has passed.
 
 use std::collections::BTreeMap;
 use std::thread;
@@ -23,21 +23,21 @@ use wire::primitives::Records;
 use super::cluster::{Cluster, Topic};
 use super::conn::{check, check_with, is_broken};
 
-/// How to send.
+/// The producer's settings.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ProducerOptions {
-    /// −1 all in-sync replicas, 1 the leader, 0 nobody.
+    /// −1 waits for all in-sync replicas, 1 for the leader, 0 for nothing.
     pub(crate) acks: i16,
     pub(crate) compression: Compression,
-    /// Most bytes of one batch before compression, unless a single record is larger.
+    /// The maximum size of a batch before compression, unless a single record is larger.
     pub(crate) batch_bytes_max: usize,
-    /// Whether resent batches are known as such; needs `acks` −1.
+    /// Whether the broker can detect resent batches as duplicates; needs `acks` −1.
     pub(crate) idempotent: bool,
-    /// Records without a key take turns one by one, or batch by batch.
+    /// Whether records without a key switch partitions after each record or after each batch.
     pub(crate) turns: Turns,
-    /// How long a batch may take, with all attempts.
+    /// The time limit for delivering a batch, including retries.
     pub(crate) delivery_timeout: Duration,
-    /// How often a batch is sent again; none for as often as the time allows.
+    /// The maximum number of retries; `None` retries until the delivery timeout.
     pub(crate) retries: Option<u32>,
     pub(crate) retry_pause: Duration,
     /// How long the broker waits for its followers.
@@ -60,7 +60,7 @@ impl Default for ProducerOptions {
     }
 }
 
-/// What goes to one partition before the next one has its turn.
+/// The unit of round-robin partitioning.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Turns {
     Records,
@@ -107,7 +107,7 @@ impl Producer {
         let partition = match partition {
             Some(p) if (p as usize) < self.topic.partitions.len() => p,
             Some(p) => bail!(
-                "partition {p} is not there: topic {} has partitions 0 to {}",
+                "partition {p} does not exist: topic {} has partitions 0 to {}",
                 self.topic.name,
                 self.topic.partitions.len() - 1
             ),
@@ -131,7 +131,7 @@ impl Producer {
         Ok(())
     }
 
-    /// Sends all that waits.
+    /// Sends all buffered records.
     pub(crate) fn flush(&mut self) -> Result<()> {
         while let Some((&partition, _)) = self.open.first_key_value() {
             self.send(partition)?;
@@ -139,13 +139,13 @@ impl Producer {
         Ok(())
     }
 
-    /// Records that were acknowledged, or with `acks=0` sent.
+    /// The number of acknowledged records, or of sent records with `acks=0`.
     pub(crate) fn records_sent(&self) -> u64 {
         self.records_sent
     }
 
-    /// By key as Kafka's clients do, so that their records and ours of one key meet; without a
-    /// key, in turn.
+    /// Chooses the partition. Keys are hashed as in Kafka's clients, so the same key gets the same
+    /// partition. Records without a key go round-robin.
     fn choose(&mut self, key: Option<&[u8]>) -> i32 {
         let count = self.topic.partitions.len();
         let index = match key {
@@ -194,7 +194,7 @@ impl Producer {
         Ok(())
     }
 
-    /// Looks up brokers and leaders again. If that fails, so will the next attempt.
+    /// Refreshes brokers and leaders. Errors are ignored: the next attempt reports them.
     fn look_again(&mut self, failure: &anyhow::Error) {
         if is_broken(failure) && self.cluster.reconnect().is_err() {
             return;
@@ -204,7 +204,7 @@ impl Producer {
         }
     }
 
-    /// The outer error is final, the inner one may pass.
+    /// Makes one attempt. The outer error is fatal, the inner one is retriable.
     fn send_once(&mut self, partition: i32, bytes: &[u8]) -> Result<Result<()>> {
         match self.try_send(partition, bytes) {
             Err(error) if is_broken(&error) => Ok(Err(error)),
@@ -219,7 +219,7 @@ impl Producer {
             .iter()
             .find(|p| p.index == partition)
             .map(|p| p.leader)
-            .with_context(|| format!("partition {partition} is gone"))?;
+            .with_context(|| format!("partition {partition} no longer exists"))?;
         let partitions =
             [PartitionProduceData { index: partition, records: Some(Records::Inline(bytes)) }];
         let topics = [TopicProduceData {
@@ -250,10 +250,10 @@ impl Producer {
             .responses
             .first()
             .and_then(|t| t.partition_responses.first())
-            .context("the broker said nothing of the batch")?;
+            .context("the broker's response has no entry for the batch")?;
         let what = format!("partition {partition} of {}", self.topic.name);
         let outcome = match ErrorCode(result.error_code) {
-            // It was written before; the answer was lost.
+            // An earlier attempt wrote the batch, but its response was lost.
             ErrorCode::DUPLICATE_SEQUENCE_NUMBER => Ok(()),
             _ => check_with(result.error_code, result.error_message, &what),
         };
@@ -286,7 +286,7 @@ fn identity(cluster: &mut Cluster) -> Result<(ProducerId, ProducerEpoch)> {
         let answer: InitProducerIdResponse = match cluster.any().call(&request) {
             Err(error) if is_broken(&error) && Instant::now() < deadline => {
                 thread::sleep(RETRY_PAUSE);
-                // Where it fails, so will the next attempt.
+                // If reconnecting fails, the next attempt fails too and reports it.
                 let _ = cluster.reconnect();
                 continue;
             }
@@ -326,7 +326,7 @@ fn murmur2(data: &[u8]) -> u32 {
 
 /// The default of `delivery.timeout.ms`.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(120);
-/// Most failures pass sooner, such as those of a topic that has just been created.
+/// Failures are reported only after this time. Most clear sooner, such as those of a new topic.
 const TOLD_AFTER: Duration = Duration::from_secs(1);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
@@ -337,7 +337,7 @@ mod tests {
 
     #[test]
     fn keys_hash_as_in_kafka() {
-        // The vectors of Kafka's own UtilsTest, as signed numbers.
+        // The test vectors of Kafka's UtilsTest, as signed numbers.
         for (key, hash) in [
             ("21", -973_932_308),
             ("foobar", -790_332_482),

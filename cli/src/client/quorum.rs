@@ -1,4 +1,4 @@
-//! The metadata quorum as an administrator sees it: described, grown and shrunk.
+//! Administers the metadata quorum: describe it, add voters and remove voters.
 
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -29,9 +29,9 @@ pub(crate) struct Replica {
     pub(crate) id: i32,
     pub(crate) directory: Uuid,
     pub(crate) votes: bool,
-    /// End of its log; −1 if it has not fetched.
+    /// The log end offset; −1 if the replica has not fetched.
     pub(crate) end: i64,
-    /// Unix ms of its last fetch; −1 for none.
+    /// The time of the last fetch in Unix milliseconds; −1 if there was none.
     pub(crate) seen_ms: i64,
     pub(crate) listeners: Vec<Listener>,
 }
@@ -52,12 +52,12 @@ impl Listener {
 }
 
 impl Quorum {
-    /// End of the longest log.
+    /// The highest log end offset of any replica.
     pub(crate) fn end(&self) -> i64 {
         self.replicas.iter().map(|replica| replica.end).max().unwrap_or(0)
     }
 
-    /// Unix ms.
+    /// The current time in Unix milliseconds.
     pub(crate) fn now_ms(&self) -> i64 {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         i64::try_from(now.as_millis()).unwrap_or(i64::MAX)
@@ -68,7 +68,7 @@ impl Quorum {
     }
 }
 
-/// Asks the leader, by whatever broker.
+/// Sends DescribeQuorum to any broker, which forwards it to the quorum leader.
 pub(crate) fn describe(cluster: &mut Cluster) -> Result<Quorum> {
     let partition = [PartitionRequest { partition_index: 0 }];
     let topics = [TopicRequest { topic_name: LOG, partitions: (&partition).into() }];
@@ -104,7 +104,7 @@ pub(crate) fn describe(cluster: &mut Cluster) -> Result<Quorum> {
     Ok(Quorum { leader: found.leader_id, replicas })
 }
 
-/// Gives an observer a vote, and waits for that while it catches up.
+/// Adds an observer as a voter, retrying while it catches up.
 pub(crate) fn add(cluster: &mut Cluster, id: i32) -> Result<()> {
     let deadline = Instant::now() + PATIENCE;
     loop {
@@ -113,13 +113,14 @@ pub(crate) fn add(cluster: &mut Cluster, id: i32) -> Result<()> {
             return Ok(());
         }
         let outcome = match quorum.replica(id, false) {
-            // It registers soon after its start.
+            // A controller registers its listeners shortly after it starts.
             Some(found) if found.listeners.is_empty() && Instant::now() < deadline => {
                 thread::sleep(PAUSE);
                 continue;
             }
             Some(found) if found.listeners.is_empty() => bail!(
-                "controller {id} has not told where it listens: is its process.roles without controller?"
+                "controller {id} has not registered a listener: does its process.roles include \
+                 controller?"
             ),
             Some(found) => ask_to_add(cluster, found),
             None if Instant::now() < deadline => {
@@ -156,13 +157,13 @@ fn ask_to_add(cluster: &mut Cluster, found: &Replica) -> Result<()> {
     Ok(refused(answer.error_code, answer.error_message)?)
 }
 
-/// Takes a voter's vote.
+/// Removes a voter from the quorum.
 pub(crate) fn remove(cluster: &mut Cluster, id: i32) -> Result<()> {
     let deadline = Instant::now() + PATIENCE;
     loop {
         let quorum = describe(cluster)?;
         let Some(found) = quorum.replica(id, true) else {
-            bail!("controller {id} has no vote; see odradek quorum describe")
+            bail!("controller {id} is not a voter; see odradek quorum describe")
         };
         let request = RemoveRaftVoterRequest {
             cluster_id: None,
@@ -179,12 +180,12 @@ pub(crate) fn remove(cluster: &mut Cluster, id: i32) -> Result<()> {
     }
 }
 
-/// Whether a refusal holds only for now: another change is under way, or the node is catching up.
+/// Whether the error is temporary: another voter change is in progress, or the node is catching up.
 fn passes(code: ErrorCode) -> bool {
     code == ErrorCode::REQUEST_TIMED_OUT || code == ErrorCode::NOT_LEADER_OR_FOLLOWER
 }
 
 const LOG: &str = "__cluster_metadata";
-const SILENCE: &str = "the broker said nothing of the metadata quorum";
+const SILENCE: &str = "the broker's response has no entry for the metadata quorum";
 const PATIENCE: Duration = Duration::from_secs(15);
 const PAUSE: Duration = Duration::from_millis(200);

@@ -13,22 +13,23 @@ use wire::msg::describe_client_quotas::{
 use super::cluster::Cluster;
 use super::conn::refused;
 
-/// Whom a quota is for: `user`, `client-id` or `ip`, each with a name or none for all others.
+/// A quota entity: `user`, `client-id` or `ip`, each with a name, or `None` for the default.
 pub(crate) type Holder = BTreeMap<String, Option<String>>;
 
-/// Kafka's keys with their limits.
+/// Kafka's quota keys and their values.
 pub(crate) type Limits = Vec<(String, f64)>;
 
-/// Who a part of a holder has to be.
+/// A filter on one component of a quota entity.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Who {
     Anybody,
-    /// All who have no quota of their own.
+    /// The default entity.
     Others,
     One(String),
 }
 
-/// Holders with exactly these parts, or with all quotas where there are none; in the broker's order.
+/// The quotas of the entities that have exactly these components, or all quotas if `parts` is
+/// empty, in the broker's order.
 pub(crate) fn describe(
     cluster: &mut Cluster,
     parts: &[(&str, Who)],
@@ -76,6 +77,7 @@ pub(crate) fn alter(
     let entry = alter_client_quotas::EntryData { entity: parts.collect(), ops: ops.collect() };
     let request = AlterClientQuotasRequest { entries: vec![entry].into(), validate_only: false };
     let answer: AlterClientQuotasResponse<'_> = cluster.any().call(&request)?;
-    let told = answer.entries.first().context("the broker said nothing of the quota")?;
+    let told =
+        answer.entries.first().context("the broker's response has no entry for the quota")?;
     Ok(refused(told.error_code, told.error_message)?)
 }

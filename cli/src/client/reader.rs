@@ -1,4 +1,4 @@
-//! Reads as a member of a group: what the group gives it, from where the group is.
+//! Consumes as a group member: reads the assigned partitions from their committed offsets.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -15,29 +15,29 @@ use super::member::{Event, Member, MemberOptions};
 use super::partitions::TopicPartition;
 use crate::format::RecordView;
 
-/// How a member reads.
+/// The settings of a [`GroupReader`].
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ReadOptions {
-    /// Where the group has no offset yet.
+    /// The reset policy for partitions without a committed offset.
     pub(crate) reset: Reset,
-    /// None for only what [`GroupReader::commit`] is called for.
+    /// The auto-commit interval. With `None`, only [`GroupReader::commit`] commits.
     pub(crate) commit_every: Option<Duration>,
     pub(crate) read_committed: bool,
 }
 
-/// A member that reads.
+/// A consumer that reads the partitions that its group assigns to it.
 pub(crate) struct GroupReader {
     group: String,
     member: Member,
     groups: Groups,
     fetcher: Fetcher,
     options: ReadOptions,
-    /// What the coordinator knows.
+    /// The offsets that are known to be committed.
     committed: BTreeMap<TopicPartition, i64>,
     commit_at: Instant,
-    /// Assigned, but where to begin is not known yet.
+    /// Assigned partitions whose start offset is not known yet.
     fresh: Vec<TopicPartition>,
-    /// When something was assigned first, perhaps nothing.
+    /// When the first assignment arrived, even an empty one.
     joined: Option<Instant>,
 }
 
@@ -60,14 +60,14 @@ impl GroupReader {
         })
     }
 
-    /// Whether the group has told what this member reads. Nothing may be all there is for it; or
-    /// others have to give something up first, which is waited for.
+    /// Whether this member has its assignment. An empty one counts only after a wait, because other
+    /// members may still have to revoke partitions.
     pub(crate) fn has_settled(&self) -> bool {
         let waited = self.joined.is_some_and(|joined| joined.elapsed() > SETTLE_LIMIT);
         waited || !self.positions().is_empty()
     }
 
-    /// What it reads, and where it is.
+    /// The position in each assigned partition.
     pub(crate) fn positions(&self) -> &BTreeMap<TopicPartition, i64> {
         self.fetcher.positions()
     }
@@ -110,9 +110,9 @@ impl GroupReader {
         self.note(self.fetcher.positions().clone())
     }
 
-    /// Commits, if it shall and that is not left to the user, and leaves the group.
+    /// Leaves the group. First commits the positions if `commit` is set and auto-commit is on.
     pub(crate) fn leave(mut self, commit: bool) -> Result<()> {
-        // A user who asked to stop does not wait for a broker that is gone.
+        // A user who wants to stop should not wait long for a broker that is down.
         self.groups.wait_up_to(LEAVE_LIMIT);
         let committed = match self.options.commit_every {
             Some(_) if commit => self.commit(),
@@ -152,14 +152,14 @@ impl GroupReader {
         }
     }
 
-    /// Reads these from where the group is, or from an end.
+    /// Starts newly assigned partitions at their committed offset, or by the reset policy.
     fn begin(&mut self) -> Result<()> {
         let new = std::mem::take(&mut self.fresh);
         if new.is_empty() {
             return Ok(());
         }
         let known = match self.member_offsets() {
-            // The next assignment is on its way.
+            // A rebalance is in progress, and a new assignment will follow.
             Err(error) if is_membership(code_of(&error)) => return Ok(()),
             Err(error) if may_pass(&error) => {
                 self.fresh = new;
@@ -172,11 +172,11 @@ impl GroupReader {
         let mut starts = match found {
             Err(error) if may_pass(&error) => {
                 self.fresh = new;
-                // Where that fails, so will the next attempt.
+                // If reconnecting fails, the next attempt fails too and reports it.
                 let _ = self.groups.cluster().reconnect();
                 return Ok(());
             }
-            // A topic that was deleted meanwhile is taken back soon.
+            // If the topic was deleted meanwhile, the group will soon revoke its partitions.
             Err(error) if code_of(&error).is_retriable() => {
                 self.fresh = new;
                 return Ok(());
@@ -196,7 +196,7 @@ impl GroupReader {
     }
 
     fn member_offsets(&mut self) -> Result<BTreeMap<TopicPartition, i64>> {
-        // A member epoch may be raised between the question and its answer.
+        // The member epoch may be bumped while the request is in flight.
         for _ in 0..ATTEMPTS {
             let identity = self.member.identity();
             match self.groups.offsets_for(&self.group, &identity.committer()) {
@@ -207,17 +207,17 @@ impl GroupReader {
                 }
             }
         }
-        bail!("group {}: the member's epoch does not come to rest", self.group)
+        bail!("group {}: the member epoch keeps changing", self.group)
     }
 
-    /// Commits what the coordinator does not know yet.
+    /// Commits the positions that changed since the last commit.
     fn note(&mut self, mut positions: BTreeMap<TopicPartition, i64>) -> Result<()> {
         positions.retain(|at, offset| self.committed.get(at) != Some(offset));
         for _ in 0..ATTEMPTS {
             let identity = self.member.identity();
             let by = identity.committer();
             let outcomes = match self.groups.commit(&self.group, &by, &positions) {
-                // Tried again with the next commit.
+                // The next commit retries these offsets.
                 Err(error) if may_pass(&error) => return Ok(()),
                 outcomes => outcomes?,
             };
@@ -227,7 +227,8 @@ impl GroupReader {
                 // This consumer is not a member any more, so another one will read these records
                 // again.
                 code if is_membership(code) => return Ok(()),
-                // As is the offset of a topic that is gone, in vain.
+                // Retried with the next commit, even if the topic was deleted and it cannot
+                // succeed.
                 code if code.is_retriable() => return Ok(()),
                 code => {
                     check(code.0, &format!("offsets of group {}", self.group))?;
@@ -240,7 +241,8 @@ impl GroupReader {
     }
 }
 
-/// Whether a code says that the group went on without this member; its thread learns it too.
+/// Whether the error code means that the group has rebalanced or removed this member. The member's
+/// thread notices that too.
 fn is_membership(code: ErrorCode) -> bool {
     matches!(
         code,
@@ -252,11 +254,11 @@ fn is_membership(code: ErrorCode) -> bool {
     )
 }
 
-/// How often a commit is tried while the member's epoch rises under it.
+/// How often a request is tried when it fails with a stale member epoch.
 const ATTEMPTS: u32 = 5;
 
-/// How long the last commit may take.
+/// The timeout of the final commit.
 const LEAVE_LIMIT: Duration = Duration::from_secs(5);
 
-/// How long a member without partitions may still be given some.
+/// How long a member with an empty assignment waits for partitions.
 const SETTLE_LIMIT: Duration = Duration::from_secs(10);

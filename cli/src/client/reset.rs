@@ -1,4 +1,4 @@
-//! Where a group's offsets go, by Kafka's strategies. Planning changes nothing.
+//! Plans an offset reset with Kafka's strategies. Planning changes nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,56 +11,56 @@ use super::partitions::TopicPartition;
 /// Offsets by partition.
 pub(crate) type Offsets = BTreeMap<TopicPartition, i64>;
 
-/// Which partitions move.
+/// The partitions to reset.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Scope {
-    /// Those in which the group has committed offsets.
+    /// The partitions for which the group has committed offsets.
     Committed,
     /// Topics, or some of a topic's partitions as `TOPIC:0,1`.
     Topics(Vec<String>),
 }
 
-/// Where to.
+/// The target of a reset.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Target {
     Earliest,
     Latest,
-    /// Where the group is; where it is nowhere, the end.
+    /// The committed offset, or the log end if there is none.
     Current,
     Offset(i64),
     ShiftBy(i64),
     /// The first record at or after this time (Unix milliseconds); the log end if there is none.
     Time(i64),
-    /// As in a file, see [`super::plan_file`].
+    /// The offsets from a file; see [`super::plan_file`].
     These(Offsets),
 }
 
-/// A plan and what a user should know of it.
+/// The planned offsets, with warnings for the user.
 #[derive(Debug, Default)]
 pub(crate) struct Plan {
     pub(crate) offsets: Offsets,
-    /// Offsets that are outside of what their partition holds, and partitions without a record so
-    /// late.
+    /// Warnings about out-of-range offsets, and about partitions with no record at or after the
+    /// time.
     pub(crate) notes: Vec<Note>,
 }
 
-/// Why an offset is not the one asked for.
+/// Why a planned offset differs from the requested one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Note {
-    /// The offset asked for is behind the end, which was taken.
+    /// The requested offset is above the log end offset, which is used instead.
     AboveEnd(TopicPartition, i64),
-    /// The offset asked for is before the start, which was taken.
+    /// The requested offset is below the log start offset, which is used instead.
     BelowStart(TopicPartition, i64),
-    /// No record is so late; the end was taken.
+    /// No record is at or after the requested time, so the log end offset is used.
     NothingSoLate(TopicPartition),
 }
 
-/// A group cannot be shifted from where it is not.
+/// A shift needs a committed offset to start from.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("Cannot shift offset for partition {0} since there is no current committed offset")]
 pub(crate) struct NowhereYet(TopicPartition);
 
-/// Whether a group in this state may be moved: nobody is in it.
+/// Whether a group in this state has no members, so that its offsets may be reset.
 pub(crate) fn is_inactive(state: &str) -> bool {
     matches!(state, "Empty" | "Dead")
 }
@@ -131,7 +131,7 @@ pub(crate) fn partitions_of(
     Ok(partitions)
 }
 
-/// `TOPIC` or `TOPIC:0,1`.
+/// Parses `TOPIC` or `TOPIC:0,1`.
 fn topic_and_partitions(text: &str) -> Result<(&str, Option<Vec<i32>>)> {
     let Some((topic, list)) = text.split_once(':') else { return Ok((text, None)) };
     let partitions: Result<_, _> = list.split(',').map(|one| one.trim().parse()).collect();

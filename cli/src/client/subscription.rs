@@ -1,4 +1,5 @@
-//! What members of a classic group of consumers tell each other: subscriptions and assignments.
+//! The consumer protocol's subscriptions and assignments, which members of a classic group
+//! exchange.
 //!
 //! Both begin with a version (i16), and newer versions only add to the end. Subscriptions are written
 //! in version 3, as by Kafka 4.3; assignments in version 0, which has all that is needed.
@@ -9,18 +10,18 @@ use wire::writer::Writer;
 
 use super::partitions::{TopicPartition, by_topic};
 
-/// What a member says of itself.
+/// The metadata that a member sends in JoinGroup.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Subscription {
-    /// The topics that it wants.
+    /// The subscribed topics.
     pub(crate) topics: Vec<String>,
-    /// What it still reads while the group decides.
+    /// The partitions that the member keeps reading during the rebalance.
     pub(crate) owned: Vec<TopicPartition>,
-    /// The generation in which it was given that; −1 where it does not say.
+    /// The generation in which `owned` was assigned; −1 if unknown.
     pub(crate) generation: i32,
 }
 
-/// What a member says of itself.
+/// Encodes a subscription in version 3.
 pub(crate) fn encode_subscription(subscription: &Subscription) -> Vec<u8> {
     let mut w = Writer::new();
     w.i16(3);
@@ -31,12 +32,12 @@ pub(crate) fn encode_subscription(subscription: &Subscription) -> Vec<u8> {
     w.i32(NULL.into());
     encode_partitions(&mut w, &subscription.owned);
     w.i32(subscription.generation);
-    // It has no rack.
+    // No rack id.
     w.i16(NULL);
     w.into_bytes()
 }
 
-/// What a member says of itself.
+/// Decodes a subscription of any version.
 pub(crate) fn decode_subscription(bytes: &[u8]) -> Result<Subscription> {
     let mut cur = Cursor::new(bytes);
     let mut read = || -> Result<Subscription> {
@@ -50,16 +51,16 @@ pub(crate) fn decode_subscription(bytes: &[u8]) -> Result<Subscription> {
         let owned = if version >= 1 { decode_partitions(&mut cur)? } else { Vec::new() };
         let generation = match <[u8; 4]>::try_from(user_data) {
             _ if version >= 2 => cur.i32()?,
-            // There Kafka's `cooperative-sticky` told it before version 2.
+            // Before version 2, Kafka's `cooperative-sticky` put the generation in the user data.
             Ok(generation) => i32::from_be_bytes(generation),
             Err(_) => -1,
         };
         Ok(Subscription { topics, owned, generation })
     };
-    read().context("a subscription that can't be read")
+    read().context("failed to decode a subscription")
 }
 
-/// The partitions that a member is given.
+/// Encodes a member's assignment in version 0.
 pub(crate) fn encode_assignment(partitions: &[TopicPartition]) -> Vec<u8> {
     let mut w = Writer::new();
     w.i16(0);
@@ -68,7 +69,7 @@ pub(crate) fn encode_assignment(partitions: &[TopicPartition]) -> Vec<u8> {
     w.into_bytes()
 }
 
-/// The partitions that a member is given; none where the leader gave it nothing at all.
+/// Decodes a member's assignment. Empty bytes mean that the leader assigned it nothing.
 pub(crate) fn decode_assignment(bytes: &[u8]) -> Result<Vec<TopicPartition>> {
     if bytes.is_empty() {
         return Ok(Vec::new());
@@ -78,7 +79,7 @@ pub(crate) fn decode_assignment(bytes: &[u8]) -> Result<Vec<TopicPartition>> {
         cur.i16()?;
         decode_partitions(&mut cur)
     };
-    let mut partitions = read().context("an assignment that can't be read")?;
+    let mut partitions = read().context("failed to decode an assignment")?;
     partitions.sort();
     Ok(partitions)
 }
@@ -116,7 +117,7 @@ fn text(cur: &mut Cursor<'_>) -> Result<String> {
     Ok(String::from_utf8(cur.take(len)?.to_vec())?)
 }
 
-/// The length of bytes or text that are null.
+/// The length prefix of null bytes or a null string.
 const NULL: i16 = -1;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Moments and spans as Kafka's tools take them: ISO 8601.
+//! Parses ISO 8601 times and durations, as Kafka's tools accept them.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -10,13 +10,15 @@ use time::{Date, Month, OffsetDateTime};
 pub(crate) fn moment(text: &str) -> Result<i64> {
     read_moment(text).map_err(|why| {
         anyhow!(
-            "{text:?}: {why}; a time is written YYYY-MM-DDThh:mm:ss.sss, with Z or ±hh:mm behind it"
+            "{text:?}: {why}; a time is written YYYY-MM-DDThh:mm:ss.sss, optionally followed by \
+             Z or ±hh:mm"
         )
     })
 }
 
 fn read_moment(text: &str) -> Result<i64, String> {
-    let (date, time) = text.split_once(['T', ' ']).ok_or("date and time are not parted by a T")?;
+    let (date, time) =
+        text.split_once(['T', ' ']).ok_or("date and time are not separated by a T")?;
     let days = days(date)?;
     let zone_at = time.find(['Z', '+', '-']).unwrap_or(time.len());
     let (time, zone) = time.split_at(zone_at);
@@ -25,7 +27,7 @@ fn read_moment(text: &str) -> Result<i64, String> {
     Ok(days * DAY_MS + time - offset)
 }
 
-/// A time that a record may have: Unix milliseconds, or as [`moment`] takes it.
+/// Parses a record timestamp: Unix milliseconds, or the format of [`moment`].
 pub(crate) fn timestamp(text: &str) -> Result<i64> {
     let Some(ms) = number(text) else { return Ok(moment(text)?.max(0)) };
     match other_unit(ms) {
@@ -34,8 +36,8 @@ pub(crate) fn timestamp(text: &str) -> Result<i64> {
     }
 }
 
-/// Why a number is probably not the milliseconds that it is taken for, if it looks so: between 1970
-/// and 1973 there were no records, but today's seconds lie there.
+/// A warning if the number looks like another unit than milliseconds. For example, today's time in
+/// seconds, read as milliseconds, falls between 1970 and 1973.
 pub(crate) fn other_unit(ms: i64) -> Option<String> {
     let (unit, meant) = match ms {
         1_000_000_000..100_000_000_000 => ("seconds", ms * 1000),
@@ -65,13 +67,13 @@ pub(crate) fn span(text: &str) -> Result<i64> {
     Ok((sign * (days + clock)) as i64)
 }
 
-/// Unix milliseconds of now.
+/// The current time in Unix milliseconds.
 pub(crate) fn now_ms() -> i64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }
 
-/// A sum of numbers with units, each unit at most once and in this order.
+/// Parses numbers with unit suffixes and sums them. Each unit may occur once, in the given order.
 fn units(text: &str, units: &[(char, f64)]) -> Option<f64> {
     let (mut rest, mut sum) = (text, 0.0);
     for &(unit, ms) in units {
@@ -115,7 +117,7 @@ fn time_of_day(text: &str) -> Option<i64> {
     (seconds < 60.0).then_some((hours * 60 + minutes) * 60_000 + (seconds * 1000.0).round() as i64)
 }
 
-/// Milliseconds east of Greenwich.
+/// Parses a time zone into its offset from UTC, in milliseconds.
 fn zone_offset(text: &str) -> Option<i64> {
     let sign = match text.chars().next() {
         None => return Some(0),
@@ -138,13 +140,13 @@ fn zone_offset(text: &str) -> Option<i64> {
     Some(sign * (hours * 60 + minutes) * 60_000)
 }
 
-/// Of digits alone.
+/// Parses a number that consists only of digits.
 fn number(text: &str) -> Option<i64> {
     text.bytes().all(|byte| byte.is_ascii_digit()).then(|| text.parse().ok()).flatten()
 }
 
 const DAY_MS: i64 = 86_400_000;
-/// The farthest that Java takes; the farthest in use is +14:00.
+/// The largest zone offset that Java accepts. The largest in use is +14:00.
 const ZONE_HOURS_MAX: i64 = 18;
 
 #[cfg(test)]
@@ -168,13 +170,13 @@ mod tests {
             assert_eq!(moment(text).expect(text), ms, "{text}");
         }
         for (wrong, why) in [
-            ("garbage", "not parted by a T"),
+            ("garbage", "not separated by a T"),
             ("2020-13-01T00:00:00", "2020-13-01 is not a date"),
             ("01/02/2024T00:00:00", "01/02/2024 is not a date"),
             ("2026-11-31T00:00:00", "month 11 of 2026 has 30 days"),
             ("2100-02-29T00:00:00", "month 2 of 2100 has 28 days"),
             ("26-12-10T00:00:00", "the year has not four digits"),
-            ("2020-01-01", "not parted by a T"),
+            ("2020-01-01", "not separated by a T"),
             ("2020-01-01T24:00:00", "no time of day"),
             ("2020-01-01T00:00:1e1", "no time of day"),
             ("9223372036854775807-01-01T00:00", "the year has not four digits"),
@@ -194,7 +196,7 @@ mod tests {
             ("1000031", 1_000_031),
             ("0", 0),
             ("2026-11-23T00:00", 1_795_392_000_000),
-            // Minus one would be the end of a partition.
+            // Clamped to 0, because −1 would mean the latest offset.
             ("1969-12-31T23:59:59.999", 0),
         ] {
             assert_eq!(timestamp(text).expect(text), ms, "{text}");

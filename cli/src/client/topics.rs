@@ -1,4 +1,4 @@
-//! Topics: created, grown, deleted, their records too.
+//! Creates and deletes topics, adds partitions and deletes records.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +21,7 @@ use super::cluster::Cluster;
 use super::conn::{Refusal, check_with};
 use super::partitions::{TopicPartition, by_topic};
 
-/// A topic to be.
+/// A topic to create.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct NewTopic<'a> {
     pub(crate) name: &'a str,
@@ -29,7 +29,7 @@ pub(crate) struct NewTopic<'a> {
     pub(crate) partitions: Option<i32>,
     /// None for the broker's own default.
     pub(crate) replication_factor: Option<i16>,
-    /// The brokers of each partition, in place of the two numbers.
+    /// The replicas of each partition, instead of a partition count and a replication factor.
     pub(crate) assignment: &'a [Vec<i32>],
     pub(crate) configs: &'a [(&'a str, &'a str)],
 }
@@ -74,7 +74,7 @@ pub(crate) fn delete(cluster: &mut Cluster, name: &str) -> Result<()> {
     check_with(result.error_code, result.error_message, &format!("topic {name}"))
 }
 
-/// Adds partitions until there are `count`; the new ones on these brokers, if any are named.
+/// Adds partitions until there are `count`. `brokers_of_new`, unless empty, gives their replicas.
 pub(crate) fn grow(
     cluster: &mut Cluster,
     topic: &str,
@@ -100,8 +100,8 @@ pub(crate) fn grow(
     check_with(result.error_code, result.error_message, &format!("topic {topic}"))
 }
 
-/// Deletes the records before these offsets, −1 for all of a partition; tells where each partition
-/// begins then, or why it was left as it is.
+/// Deletes the records before these offsets (−1 deletes all). Returns the new low watermark or the
+/// error for each partition.
 pub(crate) fn delete_records(
     cluster: &mut Cluster,
     before: &BTreeMap<TopicPartition, i64>,
@@ -146,9 +146,9 @@ pub(crate) fn delete_records(
     Ok(outcomes)
 }
 
-const SILENCE: &str = "the broker said nothing of the topic";
+const SILENCE: &str = "the broker's response has no entry for the topic";
 
-/// In place of a number of partitions or replicas: the broker's own default.
+/// The partition count or replication factor that selects the broker's default.
 const BROKERS_DEFAULT: i32 = -1;
 
 const TIMEOUT_MS: i32 = 30_000;

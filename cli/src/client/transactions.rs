@@ -1,4 +1,4 @@
-//! Transactional ids as an administrator sees them: listed, described, taken over.
+//! Administers transactions: list, describe and abort.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -15,7 +15,7 @@ use super::conn::{Conn, check, check_with, code_of, refused};
 use super::groups::is_coordinators;
 use super::partitions::TopicPartition;
 
-/// A transactional id as ListTransactions tells of it.
+/// A transactional id in a ListTransactions response.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Listed {
     pub(crate) id: String,
@@ -30,13 +30,13 @@ pub(crate) struct Transaction {
     pub(crate) producer_id: i64,
     pub(crate) producer_epoch: i16,
     pub(crate) timeout_ms: i32,
-    /// Unix ms; −1 for none.
+    /// The start time in Unix milliseconds; −1 if there is none.
     pub(crate) start_ms: i64,
-    /// Those in which it has not ended, in order.
+    /// The partitions in which the transaction has not ended, sorted.
     pub(crate) partitions: Vec<TopicPartition>,
 }
 
-/// All transactional ids of a cluster, or only those in some states, in order.
+/// The transactional ids of a cluster, sorted. `states` filters them unless it is empty.
 pub(crate) fn list(
     cluster: &mut Cluster,
     states: &[&str],
@@ -52,7 +52,7 @@ pub(crate) fn list(
         let answer: ListTransactionsResponse<'_> = cluster.broker(broker)?.call(&request)?;
         check(answer.error_code, &format!("transactions of broker {broker}"))?;
         if let Some(unknown) = answer.unknown_state_filters.first() {
-            anyhow::bail!("no transaction is ever {unknown}; states are {STATES}");
+            anyhow::bail!("{unknown} is not a transaction state; states are {STATES}");
         }
         listed.extend(answer.transaction_states.iter().map(|txn| Listed {
             id: txn.transactional_id.to_owned(),
@@ -90,10 +90,10 @@ pub(crate) fn describe(cluster: &mut Cluster, id: &str) -> Result<Transaction> {
     found.with_context(|| format!("transactional id {id}"))
 }
 
-/// Takes a transactional id over as a new producer would: an open transaction is aborted, and who had the id
-/// is fenced.
+/// Takes over a transactional id as a new producer would. This aborts its open transaction and
+/// fences its producer.
 pub(crate) fn abort(cluster: &mut Cluster, id: &str) -> Result<()> {
-    // An id that nobody has used would come to be.
+    // Describe first, because InitProducerId would create an unknown id.
     let timeout_ms = describe(cluster, id)?.timeout_ms.max(1);
     let taken = ask(cluster, id, |conn| {
         let request = InitProducerIdRequest {
@@ -107,7 +107,8 @@ pub(crate) fn abort(cluster: &mut Cluster, id: &str) -> Result<()> {
     taken.with_context(|| format!("transactional id {id}"))
 }
 
-/// Asks an id's coordinator, again for a while where that is not ready or the transaction is ending.
+/// Sends a request to the transaction coordinator. Retries until the timeout while the coordinator
+/// is not ready or the transaction is ending.
 fn ask<T>(
     cluster: &mut Cluster,
     id: &str,
@@ -138,7 +139,7 @@ fn coordinator(cluster: &mut Cluster, id: &str) -> Result<(i32, String)> {
     Ok((found.node_id, host_port(found.host, found.port)))
 }
 
-const SILENCE: &str = "the broker said nothing of the transactional id";
+const SILENCE: &str = "the broker's response has no entry for the transactional id";
 const STATES: &str = "Empty, Ongoing, PrepareCommit, PrepareAbort, CompleteCommit, CompleteAbort";
 const PATIENCE: Duration = Duration::from_secs(30);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);

@@ -1,4 +1,4 @@
-//! Users of SCRAM, whose credentials are in the cluster's metadata.
+//! Administers SCRAM users, whose credentials are in the cluster metadata.
 
 use anyhow::Result;
 use security::client::random_text;
@@ -14,15 +14,15 @@ use wire::msg::describe_user_scram_credentials::{
 use super::cluster::Cluster;
 use super::conn::{Refusal, refused};
 
-/// The mechanisms, by Kafka's numbers.
+/// The SCRAM mechanisms with Kafka's numeric codes.
 pub(crate) const MECHANISMS: [(i8, &str, Hash); 2] =
     [(1, "SCRAM-SHA-256", Hash::Sha256), (2, "SCRAM-SHA-512", Hash::Sha512)];
 
-/// How a user can log in.
+/// A user and its SCRAM credentials.
 #[derive(Debug, Clone)]
 pub(crate) struct User {
     pub(crate) name: String,
-    /// Mechanisms with their iterations, or why nothing is known.
+    /// The mechanisms with their iteration counts, or the broker's error for this user.
     pub(crate) logins: Result<Vec<(&'static str, i32)>, Refusal>,
 }
 
@@ -34,7 +34,7 @@ pub(crate) struct NewCredential<'a> {
     pub(crate) password: &'a str,
 }
 
-/// These users, or all.
+/// Describes the named users, or all users if `names` is empty.
 pub(crate) fn describe(cluster: &mut Cluster, names: &[&str]) -> Result<Vec<User>> {
     let users = names.iter().map(|name| UserName { name }).collect();
     let request =
@@ -55,8 +55,8 @@ pub(crate) fn describe(cluster: &mut Cluster, names: &[&str]) -> Result<Vec<User
     Ok(users.collect())
 }
 
-/// Sets credentials of a user, and removes those of the mechanisms named. The password does not leave this
-/// program.
+/// Sets the credentials in `set` and deletes those of the mechanisms in `remove`. Only the salted
+/// password is sent.
 pub(crate) fn alter(
     cluster: &mut Cluster,
     user: &str,
@@ -95,5 +95,5 @@ pub(crate) fn alter(
     Ok(())
 }
 
-/// Rounds that make guessing slow; as Kafka's tools have it.
+/// The iteration count, which slows down password guessing. Kafka's tools use the same.
 pub(crate) const ITERATIONS: u32 = 4096;

@@ -1,4 +1,4 @@
-//! `odradek acl …`: permissions in plain words.
+//! `odradek acl …`: lists, adds and removes ACLs with a short syntax.
 
 use std::collections::BTreeSet;
 
@@ -49,7 +49,7 @@ pub(crate) fn run(command: AclCommand) -> Result<()> {
         AclCommand::Remove(rule) => {
             let all = to_remove(&rule)?;
             match acls::remove(&mut rule.bootstrap.connect()?, &all)? {
-                0 => bail!("nothing of that was allowed or denied; see odradek acl list"),
+                0 => bail!("no ACL matches these arguments; see odradek acl list"),
                 count => println!("Removed {count} entries."),
             }
         }
@@ -57,7 +57,8 @@ pub(crate) fn run(command: AclCommand) -> Result<()> {
     Ok(())
 }
 
-/// The entries of a new rule. One that could never match is rejected: a denial would deny nothing.
+/// The ACLs of a new rule. A rule that could never match is rejected, because a denial would
+/// silently deny nothing.
 fn to_add(rule: &Rule, permission: i8) -> Result<Vec<Acl>> {
     let user = principal::checked_user(&rule.name)?;
     let acls = entries(rule, &format!("User:{user}"), permission)?;
@@ -67,7 +68,7 @@ fn to_add(rule: &Rule, permission: i8) -> Result<Vec<Acl>> {
     }
 }
 
-/// Every entry that `acl list` shows in these words, or that an earlier release stored for them.
+/// Every ACL that `acl list` shows as this rule, or that an earlier release stored for it.
 fn to_remove(rule: &Rule) -> Result<Vec<Acl>> {
     let mut acls = Vec::new();
     for principal in principal::stored_forms(&rule.name) {
@@ -82,7 +83,7 @@ fn to_remove(rule: &Rule) -> Result<Vec<Acl>> {
     Ok(literal.chain(acls.iter().cloned()).collect())
 }
 
-/// Why an entry does not match what it seems to.
+/// If an ACL does not match what it appears to match, explains why.
 fn mistake(acl: &Acl) -> Option<String> {
     if let Some(why) = principal_mistake(&acl.principal) {
         return Some(format!("{} may match nobody: {why}", acl.principal));
@@ -101,7 +102,7 @@ fn mistake(acl: &Acl) -> Option<String> {
     Some(format!("{} would not match what is meant: {why}", place(acl)))
 }
 
-/// What the rule comes to.
+/// Expands a rule into ACLs, one per resource and operation.
 fn entries(rule: &Rule, principal: &str, permission: i8) -> Result<Vec<Acl>> {
     let mut acls = Vec::new();
     for resource in &rule.resources {
@@ -112,7 +113,7 @@ fn entries(rule: &Rule, principal: &str, permission: i8) -> Result<Vec<Acl>> {
             None if resource == "cluster" => (CLUSTER, "kafka-cluster"),
             _ => bail!("{resource} is not of the form topic:NAME, group:NAME or cluster"),
         };
-        // `*` alone is Kafka's own word for all.
+        // A lone `*` is Kafka's literal wildcard, not a prefix.
         let (resource_name, pattern_type) = match name.strip_suffix('*') {
             Some(prefix) if !prefix.is_empty() => (prefix, PREFIXED),
             _ => (name, LITERAL),
@@ -120,7 +121,7 @@ fn entries(rule: &Rule, principal: &str, permission: i8) -> Result<Vec<Acl>> {
         for action in &rule.actions.0 {
             let operations = operations(*action, resource_type);
             if operations.is_empty() {
-                bail!("{action:?} means nothing for {resource}");
+                bail!("the action {action:?} does not apply to {resource}");
             }
             acls.extend(operations.iter().map(|&operation| Acl {
                 principal: principal.to_owned(),
@@ -136,7 +137,7 @@ fn entries(rule: &Rule, principal: &str, permission: i8) -> Result<Vec<Acl>> {
     Ok(acls)
 }
 
-/// Kafka's operations; reading and writing imply that one may describe.
+/// Kafka's operation codes for an action. Read and Write imply Describe.
 fn operations(action: Deed, resource_type: i8) -> &'static [i8] {
     match (action, resource_type) {
         (Deed::Produce, TOPIC) => &[4, 5],
@@ -175,7 +176,7 @@ fn operation_name(operation: i8) -> &'static str {
     at.and_then(|at| names.get(at)).copied().unwrap_or("another operation")
 }
 
-/// As it is typed.
+/// The resource of an ACL in the command line's syntax.
 fn place(acl: &Acl) -> String {
     let kind = match acl.resource_type {
         TOPIC => "topic",

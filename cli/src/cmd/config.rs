@@ -1,4 +1,4 @@
-//! `odradek config …`: what holds, for what, and from where.
+//! `odradek config …`: shows and changes configurations, and where each value comes from.
 
 use anyhow::{Context, Result, bail};
 
@@ -53,7 +53,7 @@ fn resource(entity: &Entity) -> Result<Resource> {
     let named = named.or(broker_loggers.map(Resource::BrokerLoggers));
     let named = named.or_else(|| group.clone().map(Resource::Group));
     let named = named.or_else(|| client_metrics.clone().map(Resource::ClientMetrics));
-    named.context("say of what, for instance --topic NAME; see --help")
+    named.context("no resource was given; use for example --topic NAME; see --help")
 }
 
 fn show(entries: &[Entry], synonyms: bool, documentation: bool) {

@@ -47,24 +47,24 @@ pub(crate) fn run(args: &ConsumeArgs) -> Result<ExitCode> {
     Ok(read.exit_code())
 }
 
-/// Where records come from.
+/// A standalone consumer or a group member.
 pub(crate) enum Source {
     Alone(Box<Fetcher>),
     Group(Box<GroupReader>),
 }
 
-/// When to stop.
+/// The conditions that stop the consumer.
 #[derive(Debug, Default)]
 pub(crate) struct Limits {
-    /// After so many records.
+    /// Stop after this many records.
     pub(crate) records: Option<u64>,
-    /// After so long without a record.
+    /// Stop after this long without a record.
     pub(crate) idle: Option<Duration>,
-    /// At the ends that partitions had when they were seen first.
+    /// Stop at the end offsets that the partitions had when they were first seen.
     pub(crate) ends: Option<Ends>,
 }
 
-/// Where partitions ended when they were seen first.
+/// The end offset that each partition had when it was first seen.
 #[derive(Debug, Default)]
 pub(crate) struct Ends {
     known: BTreeMap<TopicPartition, i64>,
@@ -80,16 +80,16 @@ pub(crate) struct Read {
 /// Why reading ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Stop {
-    /// As it was meant to.
+    /// A limit was reached, or the output was closed.
     Done,
-    /// Nothing came for as long as was allowed.
+    /// No record arrived within the idle timeout.
     Idle,
-    /// A signal.
+    /// This signal interrupted the command.
     Signal(i32),
 }
 
 impl Read {
-    /// As shells do it where a signal ended the command.
+    /// 128 plus the signal's number if a signal ended the command, as in shells.
     pub(crate) fn exit_code(self) -> ExitCode {
         match self.stop {
             Stop::Done | Stop::Idle => ExitCode::SUCCESS,
@@ -98,7 +98,8 @@ impl Read {
     }
 }
 
-/// Hands records to `write` until a limit or a signal; a group is left in order then.
+/// Passes records to `write` until a limit is reached or a signal arrives. Then leaves the group,
+/// if there is one.
 pub(crate) fn read(
     mut source: Source,
     mut limits: Limits,
@@ -126,7 +127,7 @@ pub(crate) fn read(
         }
         let wait = left.map_or(WAIT, |left| left.min(WAIT)).as_millis() as i32;
         let polled = source.poll(wait.max(1), |record| {
-            // Records behind the end offsets noted at the start are left for the next run.
+            // Records past the end offsets noted at the start are left for the next run.
             if limits.ends.as_ref().is_some_and(|ends| ends.is_past(record)) {
                 return Ok(ControlFlow::Continue(()));
             }
@@ -135,7 +136,7 @@ pub(crate) fn read(
             let full = limits.records.is_some_and(|most| records >= most);
             Ok(if full { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
         });
-        // Before the next round commits what this one has printed.
+        // Flush before the next poll commits the offsets of these records.
         let flushed = out.flush().map_err(output_error);
         if let Err(error) = polled.map(|_| ()).and(flushed) {
             break Err(error);
@@ -143,14 +144,14 @@ pub(crate) fn read(
     };
     let stop = match stop {
         Err(error) if error.is::<OutputGone>() => Ok(Stop::Done),
-        // Only Kafka's script can forbid to choose one, and ends in order then.
+        // Only kafka-console-consumer allows `auto.offset.reset=none`; it then exits cleanly.
         Err(error) if error.is::<NoPosition>() => {
             eprintln!("{error}");
             Ok(Stop::Done)
         }
         stop => stop,
     };
-    // What could not be printed is not committed: the group reads it again.
+    // Records that could not be printed are not committed, so the group reads them again.
     let left = source.leave(stop.is_ok());
     let stop = stop?;
     left?;
@@ -185,7 +186,7 @@ impl Source {
 }
 
 impl Ends {
-    /// Whether all that is read now has been read to its end.
+    /// Whether every partition being read has reached its end offset.
     fn reached(&mut self, source: &mut Source) -> Result<bool> {
         let known = &self.known;
         let new = source.positions().keys().filter(|at| !known.contains_key(at)).cloned();
@@ -195,7 +196,7 @@ impl Ends {
                 return Ok(false);
             }
             match all_at(reader.cluster(), &new, LATEST) {
-                // Reading waits for the broker, too.
+                // Not fatal: the fetcher also waits for the broker to come back.
                 Err(error) if is_broken(&error) => return Ok(false),
                 ends => self.known.extend(ends?),
             }
@@ -216,10 +217,10 @@ fn join(args: &ConsumeArgs, group: &str, reset: Reset) -> Result<GroupReader> {
         ("--timestamp", args.timestamp.is_some()),
     ];
     if let Some((flag, _)) = alone.iter().find(|(_, given)| *given) {
-        bail!("{flag} is not for members of a group, which says what they read and from where");
+        bail!("{flag} cannot be used with --group: the group decides the partitions and offsets");
     }
     let access = args.bootstrap.access()?;
-    // A misspelt topic would be waited for without a word.
+    // Fail early: a member would wait silently for a misspelt topic.
     Cluster::connect(access.clone())?.topic(&args.topic, false)?;
     let session = Duration::from_millis(args.session_timeout_ms.into());
     let member = MemberOptions {
@@ -238,7 +239,7 @@ fn join(args: &ConsumeArgs, group: &str, reset: Reset) -> Result<GroupReader> {
     GroupReader::join(member, ReadOptions { reset, commit_every, read_committed: false })
 }
 
-/// Sets where each partition begins and returns where each ends now.
+/// Seeks each partition to its start offset, and returns the current end offsets.
 fn seek(args: &ConsumeArgs, fetcher: &mut Fetcher) -> Result<BTreeMap<TopicPartition, i64>> {
     let topic = fetcher.cluster().topic(&args.topic, false)?;
     let partitions: Vec<_> = if args.partition.is_empty() {
@@ -247,7 +248,7 @@ fn seek(args: &ConsumeArgs, fetcher: &mut Fetcher) -> Result<BTreeMap<TopicParti
         let chosen = args.partition.iter().map(|&index| match topic.partition(index) {
             Some(_) => Ok(TopicPartition::new(&*args.topic, index)),
             None => bail!(
-                "partition {index} is not there: topic {} has partitions 0 to {}",
+                "partition {index} does not exist: topic {} has partitions 0 to {}",
                 args.topic,
                 topic.partitions.len() - 1
             ),
@@ -268,7 +269,7 @@ fn seek(args: &ConsumeArgs, fetcher: &mut Fetcher) -> Result<BTreeMap<TopicParti
         (None, None) => ends.clone(),
     };
     for (it, start) in &mut starts {
-        // No record is so late.
+        // No record is at or after the timestamp.
         if *start < 0 {
             *start = ends[it];
         }
@@ -277,8 +278,8 @@ fn seek(args: &ConsumeArgs, fetcher: &mut Fetcher) -> Result<BTreeMap<TopicParti
     Ok(ends)
 }
 
-/// The reader of the pipe closed it: it has seen enough. Other failures become text, or they would
-/// be taken for a broken connection and retried.
+/// A broken pipe means that the reader has seen enough. Other errors become plain text, or they
+/// would be mistaken for a broken connection and retried.
 fn output_error(error: io::Error) -> anyhow::Error {
     match error.kind() {
         io::ErrorKind::BrokenPipe => OutputGone.into(),
@@ -290,6 +291,6 @@ fn output_error(error: io::Error) -> anyhow::Error {
 /// How long one Fetch waits for new records.
 const WAIT: Duration = Duration::from_millis(500);
 
-/// As Kafka's clients.
+/// The defaults of Kafka's clients.
 const REBALANCE_TIMEOUT: Duration = Duration::from_secs(300);
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(3);

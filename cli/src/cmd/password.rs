@@ -1,4 +1,4 @@
-//! Passwords: from the environment, from standard input, or typed without being shown.
+//! Reads passwords from the environment, from standard input, or from the terminal without echo.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, BufRead, BufReader, IsTerminal, Write};
@@ -7,22 +7,22 @@ use std::os::fd::AsRawFd;
 use anyhow::{Context, Result, ensure};
 use security::client::PASSWORD;
 
-/// The password by which a user logs in.
+/// The login password of a user, from the environment or else from a prompt.
 pub(crate) fn of(user: &str) -> Result<String> {
     match std::env::var(PASSWORD) {
         Ok(password) => Ok(password),
         Err(_) => typed(&format!("Password of {user}: "))
-            .with_context(|| format!("there is no terminal to ask for it; set {PASSWORD}")),
+            .with_context(|| format!("no terminal to ask for the password; set {PASSWORD}")),
     }
 }
 
-/// A new password: a line of standard input, or typed twice.
+/// Reads a new password: one line of standard input, or typed twice at a terminal.
 pub(crate) fn new(user: &str) -> Result<String> {
     let password = match io::stdin().is_terminal() {
         false => line(&mut io::stdin().lock())?,
         true => {
             let password = typed(&format!("New password of {user}: "))?;
-            ensure!(password == typed("Once more: ")?, "the two are not the same");
+            ensure!(password == typed("Once more: ")?, "the passwords do not match");
             password
         }
     };
@@ -30,7 +30,7 @@ pub(crate) fn new(user: &str) -> Result<String> {
     Ok(password)
 }
 
-/// Asks at the terminal, whatever standard input is.
+/// Prompts on the terminal, even if standard input is redirected.
 fn typed(question: &str) -> Result<String> {
     let mut terminal = OpenOptions::new().read(true).write(true).open("/dev/tty")?;
     terminal.write_all(question.as_bytes())?;
@@ -43,11 +43,11 @@ fn typed(question: &str) -> Result<String> {
 
 fn line(input: &mut impl BufRead) -> Result<String> {
     let mut line = String::new();
-    input.read_line(&mut line).context("the password is no text in UTF-8")?;
+    input.read_line(&mut line).context("the password is not valid UTF-8")?;
     Ok(line.trim_end_matches(['\r', '\n']).to_owned())
 }
 
-/// While it lives, the terminal does not show what is typed.
+/// Turns off the terminal's echo until it is dropped.
 struct Hidden<'a> {
     terminal: &'a File,
     before: libc::termios,
@@ -69,7 +69,7 @@ impl<'a> Hidden<'a> {
     }
 
     fn set(&self, to: &libc::termios) {
-        // SAFETY: as above.
+        // SAFETY: the descriptor is open, and `to` points to a valid termios.
         unsafe { libc::tcsetattr(self.terminal.as_raw_fd(), libc::TCSAFLUSH, to) };
     }
 }

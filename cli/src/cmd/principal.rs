@@ -3,12 +3,12 @@
 use anyhow::{Result, bail};
 use security::tls::principal_mistake;
 
-/// The name without the prefix.
+/// The user name without the `User:` prefix.
 pub(super) fn user(typed: &str) -> &str {
     typed.strip_prefix(PREFIX).unwrap_or(typed)
 }
 
-/// The name for something new, which has to be one that a user can have.
+/// The user name for a new ACL, quota or credential. Rejects names that no user can have.
 pub(super) fn checked_user(typed: &str) -> Result<&str> {
     if has_other_type(typed) {
         bail!(
@@ -22,20 +22,22 @@ pub(super) fn checked_user(typed: &str) -> Result<&str> {
     }
 }
 
-/// The principals that an existing ACL may have for this text. Earlier releases put the prefix before
-/// whatever was typed, and Kafka's tools store other types.
+/// The principals under which an existing ACL may be stored for this argument. Earlier releases
+/// always added the prefix, and Kafka's tools can store other principal types.
 pub(super) fn stored_forms(typed: &str) -> Vec<String> {
     let whole = typed.contains(':').then(|| typed.to_owned());
     whole.into_iter().chain([format!("{PREFIX}{typed}")]).collect()
 }
 
-/// A stored principal as it is typed: without the prefix, unless the rest would read as another one.
+/// A stored principal in the command line's form: without the prefix, unless the rest would look
+/// like another principal.
 pub(super) fn shown(principal: &str) -> &str {
     let name = user(principal);
     if name.starts_with(PREFIX) || has_other_type(name) { principal } else { name }
 }
 
-/// Names of users may have colons, as `system:serviceaccount:…`, so only the usual types count.
+/// Whether the name has a principal type other than User. User names may contain colons, as in
+/// `system:serviceaccount:…`, so only well-known types count.
 fn has_other_type(typed: &str) -> bool {
     let kind = typed.split_once(':').map_or("", |(kind, _)| kind);
     ["Group", "Role"].iter().any(|known| known.eq_ignore_ascii_case(kind))

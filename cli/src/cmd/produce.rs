@@ -1,4 +1,4 @@
-//! `odradek produce`: lines in, records out.
+//! `odradek produce`: sends lines of input as records.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, IsTerminal};
@@ -62,28 +62,28 @@ pub(crate) fn run(args: &ProduceArgs) -> Result<()> {
 /// A header's key and value.
 pub(crate) type Header<'a> = (&'a [u8], Option<&'a [u8]>);
 
-/// A record, as a line of the input tells of it.
+/// A record parsed from a line of input.
 pub(crate) struct Line<'a> {
     pub(crate) key: Option<&'a [u8]>,
     pub(crate) value: Option<&'a [u8]>,
     pub(crate) headers: Vec<Header<'a>>,
 }
 
-/// How lines are sent.
+/// The options for sending lines as records.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Pace<'a> {
-    /// How long a record waits for others; none to send each on its own.
+    /// How long a record waits for others to fill a batch; zero sends each record at once.
     pub(crate) linger: Duration,
-    /// The partition for all, instead of one by key or in turn.
+    /// A fixed partition for all records, instead of one by key or round-robin.
     pub(crate) partition: Option<i32>,
-    /// Of every record, before its own.
+    /// Headers added to every record, before the record's own.
     pub(crate) headers: &'a [Header<'a>],
-    /// Told on standard error.
+    /// Whether to show progress on standard error.
     pub(crate) progress: bool,
 }
 
-/// Sends lines as they come; whatever waits is sent as soon as the input pauses. Lines are counted
-/// from 1.
+/// Sends lines as they arrive, and flushes whenever the input pauses. `parse` receives line numbers
+/// that start at 1.
 pub(crate) fn send_lines(
     input: Box<dyn BufRead + Send>,
     producer: &mut Producer,
@@ -132,7 +132,7 @@ impl From<Codec> for Compression {
     }
 }
 
-/// Reads lines on a thread of its own, so that a pause in the input is seen.
+/// Reads lines on a separate thread, so that the sender can detect a pause in the input.
 fn lines(mut input: Box<dyn BufRead + Send>) -> Receiver<io::Result<Vec<u8>>> {
     let (sender, receiver) = mpsc::sync_channel(LINES_AHEAD);
     thread::spawn(move || {
@@ -149,7 +149,7 @@ fn lines(mut input: Box<dyn BufRead + Send>) -> Receiver<io::Result<Vec<u8>>> {
                 Ok(0) => return,
                 Ok(_) => sender.send(Ok(line)),
                 Err(e) => {
-                    // The receiver may have left, on an error of its own.
+                    // The receiver may already have stopped because of its own error.
                     let _ = sender.send(Err(e));
                     return;
                 }
@@ -162,12 +162,12 @@ fn lines(mut input: Box<dyn BufRead + Send>) -> Receiver<io::Result<Vec<u8>>> {
     receiver
 }
 
-/// The text, unless it is the one that stands for null.
+/// Returns `None` if the text equals the null marker.
 pub(crate) fn unless_null<'l>(text: Option<&'l [u8]>, marker: Option<&[u8]>) -> Option<&'l [u8]> {
     text.filter(|text| marker != Some(*text))
 }
 
-/// What `--key-separator` says.
+/// Parses the value of `--key-separator`.
 fn separator(text: &str) -> Result<Vec<u8>> {
     if text.is_empty() {
         bail!("--key-separator is empty; leave it out for values without keys");
@@ -175,7 +175,7 @@ fn separator(text: &str) -> Result<Vec<u8>> {
     unescape(text).context("--key-separator")
 }
 
-/// Key and value of a line; no key where there is no separator in it.
+/// Splits a line into key and value. A line without the separator has no key.
 fn split<'a>(line: &'a [u8], separator: Option<&[u8]>) -> (Option<&'a [u8]>, &'a [u8]) {
     let Some(separator) = separator else { return (None, line) };
     match line.windows(separator.len()).position(|w| w == separator) {
@@ -189,7 +189,7 @@ const LINGER: Duration = Duration::from_millis(5);
 
 const PROGRESS_EVERY: Duration = Duration::from_millis(200);
 
-/// Lines read before they are sent: enough to fill batches while one is under way.
+/// How many lines are read ahead: enough to fill batches while one is in flight.
 const LINES_AHEAD: usize = 16 * 1024;
 
 #[cfg(test)]

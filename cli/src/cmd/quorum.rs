@@ -1,4 +1,4 @@
-//! `odradek quorum …`: the controllers that vote on the cluster's metadata.
+//! `odradek quorum …`: describes, changes and recovers the controller quorum.
 
 use anyhow::{Result, ensure};
 
@@ -36,8 +36,9 @@ pub(crate) fn run(command: QuorumCommand) -> Result<()> {
         QuorumCommand::Recover { data, others_are_lost } => {
             ensure!(
                 others_are_lost,
-                "nothing was changed: what only other controllers have is lost by this. If they are lost for \
-                 good, say so with --others-are-lost; if not, start a majority of them"
+                "nothing was changed: recovery loses the metadata that only other controllers \
+                 have. If they are permanently lost, confirm with --others-are-lost; if not, \
+                 start a majority of them"
             );
             let Recovered { node, end, file, set_aside } = recover::run(&data)?;
             for kept in set_aside {

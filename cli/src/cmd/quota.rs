@@ -1,4 +1,4 @@
-//! `odradek quota …`: limits in plain words.
+//! `odradek quota …`: lists, sets and removes quotas with a short syntax.
 
 use anyhow::{Context, Result, bail, ensure};
 use perf::units::Bytes;
@@ -8,7 +8,7 @@ use crate::args::QuotaCommand;
 use crate::client::cluster::Cluster;
 use crate::client::quotas::{self, Holder, Who};
 
-/// What is typed, and Kafka's key for it.
+/// Each limit's name on the command line, and Kafka's quota key for it.
 const LIMITS: [(&str, &str); 5] = [
     ("produce", "producer_byte_rate"),
     ("consume", "consumer_byte_rate"),
@@ -41,7 +41,7 @@ pub(crate) fn run(command: QuotaCommand) -> Result<()> {
             let mut holder = holder(&whom)?;
             let mut cluster = bootstrap.connect()?;
             let unprefixed = with_user(holder.clone(), |typed| Ok(principal::user(typed)))?;
-            // Earlier releases stored the prefix as a part of the name.
+            // Earlier releases stored the `User:` prefix as part of the name.
             if unprefixed != holder && keys_of(&mut cluster, &holder)?.is_empty() {
                 holder = unprefixed;
             }
@@ -60,7 +60,7 @@ pub(crate) fn run(command: QuotaCommand) -> Result<()> {
     Ok(())
 }
 
-/// The limits that are set for exactly this holder.
+/// The quota keys that are set for exactly this entity.
 fn keys_of(cluster: &mut Cluster, holder: &Holder) -> Result<Vec<String>> {
     let parts = holder.iter();
     let parts = parts.map(|(kind, name)| (&**kind, name.clone().map_or(Who::Others, Who::One)));
@@ -68,7 +68,7 @@ fn keys_of(cluster: &mut Cluster, holder: &Holder) -> Result<Vec<String>> {
     Ok(found.into_iter().flat_map(|(_, limits)| limits).map(|(key, _)| key).collect())
 }
 
-/// The holder with the name that `read` makes of its user.
+/// Replaces the entity's user name with the result of `read`.
 fn with_user(mut holder: Holder, read: fn(&str) -> Result<&str>) -> Result<Holder> {
     if let Some(user) = holder.get_mut("user") {
         let name = user.as_deref().map(read).transpose()?;
@@ -77,13 +77,13 @@ fn with_user(mut holder: Holder, read: fn(&str) -> Result<&str>) -> Result<Holde
     Ok(holder)
 }
 
-/// `user:alice,client:shop`.
+/// Parses a quota entity such as `user:alice,client:shop`.
 fn holder(text: &str) -> Result<Holder> {
     let mut parts: Vec<String> = Vec::new();
     for part in text.split(',') {
         let head = part.split(':').next().unwrap_or_default();
         match parts.last_mut() {
-            // The subject of a certificate has commas of its own.
+            // A certificate subject contains commas itself.
             Some(last) if head.contains('=') => *last = format!("{last},{part}"),
             _ => parts.push(part.to_owned()),
         }
@@ -111,7 +111,7 @@ fn told(holder: &Holder) -> String {
 fn key(name: &str) -> Result<&'static str> {
     let known = LIMITS.iter().find(|(word, key)| *word == name || *key == name);
     let words = LIMITS.map(|(word, _)| word).join(", ");
-    Ok(known.with_context(|| format!("{name} is no limit; there are {words}"))?.1)
+    Ok(known.with_context(|| format!("{name} is not a limit; the limits are {words}"))?.1)
 }
 
 fn amount(name: &str, value: &str) -> Result<f64> {
@@ -119,7 +119,7 @@ fn amount(name: &str, value: &str) -> Result<f64> {
     match name {
         "produce" | "consume" => {
             let bytes: Bytes = value.parse().with_context(wrong)?;
-            // Beyond 2⁵³ nobody counts single bytes.
+            // The precision lost above 2⁵³ bytes does not matter.
             Ok(bytes.0 as f64)
         }
         _ => value.trim_end_matches('%').parse().with_context(wrong),

@@ -1,8 +1,8 @@
-//! `odradek quorum recover`: the way out when a majority of the controllers is lost for good. The stopped
-//! node that is left becomes the only voter, on what it has of the metadata.
+//! `odradek quorum recover`: recovers from the permanent loss of a majority of the controllers. The
+//! remaining stopped node becomes the only voter, with the metadata that it has.
 //!
-//! It writes a snapshot that ends where the log does and names this voter alone. A damaged end of the log is set
-//! aside, and the files go that would have the node wait for the other voters.
+//! The command writes a snapshot at the log end that names only this voter. It sets a damaged end
+//! of the log aside, and deletes the files that would make the node wait for other voters.
 
 use std::fs::{self, File, TryLockError};
 use std::io::{ErrorKind, Write};
@@ -17,15 +17,15 @@ use replication::image::{LevelRange, Loader};
 use replication::quorum::{SnapshotId, Voter, VoterSet, snapshot};
 use replication::record::{self, Content};
 
-/// What was recovered.
+/// The result of a recovery.
 pub(crate) struct Recovered {
     /// The only voter from now on.
     pub(crate) node: i32,
-    /// End of what it has.
+    /// The end offset of the recovered metadata.
     pub(crate) end: i64,
-    /// The file that says so.
+    /// The snapshot file that names the new voter set.
     pub(crate) file: PathBuf,
-    /// The segments from the first damaged batch on, as they were.
+    /// The original segments, from the first damaged batch on, which were set aside.
     pub(crate) set_aside: Vec<PathBuf>,
 }
 
@@ -49,7 +49,8 @@ pub(crate) fn run(root: &Path) -> Result<Recovered> {
     let metadata = Metadata::read(&dir)?;
     let end = metadata.end;
     ensure!(end > Offset::ZERO, "{} holds no metadata{strays}", dir.display());
-    // Without endpoints, so that the node writes its voters into the log when it starts: others read them there.
+    // With no endpoints, the node writes the voter set to the log when it starts, where other nodes
+    // can read it.
     let kraft_version = LevelRange { min: 0, max: 1 };
     let voter = Voter { directory, endpoints: Vec::new(), kraft_version };
     let voters = (1, VoterSet::of_one(BrokerId(meta.node_id), voter));
@@ -68,7 +69,8 @@ pub(crate) fn run(root: &Path) -> Result<Recovered> {
     Ok(Recovered { node: meta.node_id, end: end.0, file, set_aside })
 }
 
-/// Cuts each segment at its byte, and keeps it whole under another name. A start would not accept the damage.
+/// Truncates the log at the first damaged batch, and keeps the original segments under other names.
+/// The node would not start with the damage.
 fn cut(dir: &Path, unread: &[(String, usize)], now_ms: i64) -> Result<Vec<PathBuf>> {
     let mut set_aside = Vec::new();
     for (index, (name, at)) in unread.iter().enumerate().rev() {
@@ -88,7 +90,8 @@ fn cut(dir: &Path, unread: &[(String, usize)], now_ms: i64) -> Result<Vec<PathBu
     Ok(set_aside)
 }
 
-/// With these files the node would take a shorter log for damaged, and wait for a leader to fetch it from.
+/// Deletes the files that would make the node treat a shorter log as damaged and wait to fetch it
+/// from a leader.
 fn forget_other_voters(root: &Path) -> Result<()> {
     for path in WAIT_FILES.map(|name| root.join(name)) {
         if let Err(error) = fs::remove_file(&path)
@@ -100,7 +103,7 @@ fn forget_other_voters(root: &Path) -> Result<()> {
     Ok(File::open(root)?.sync_all()?)
 }
 
-/// Names the logs that a start has set aside, for the end of an error. Empty if there is none.
+/// Advice to append to an error if an earlier start set metadata logs aside. Empty if it did not.
 fn stray_advice(root: &Path) -> String {
     let entries = fs::read_dir(root).into_iter().flatten().flatten();
     let mut names: Vec<_> = entries.filter_map(|it| it.file_name().into_string().ok()).collect();
@@ -117,7 +120,7 @@ fn stray_advice(root: &Path) -> String {
     )
 }
 
-/// What the directory has of the metadata, committed or not: there is nobody to ask.
+/// All metadata in the directory, committed or not, because no quorum is left to decide that.
 struct Metadata {
     loader: Loader,
     end: Offset,
@@ -158,14 +161,14 @@ impl Metadata {
         Ok(metadata)
     }
 
-    /// Takes the batches of one segment. Returns the byte at which it is damaged, if it is.
+    /// Applies the batches of one segment. Returns the position of the first damaged batch, if any.
     fn segment(&mut self, bytes: &[u8]) -> Result<Option<usize>> {
         let (mut batches, mut next) = (Batches::new(bytes), None);
         loop {
             let at = batches.position();
             let batch = match batches.next() {
                 None => return Ok(None),
-                // Segments are longer than what is in them.
+                // Segments are preallocated, so zeros mark the end.
                 Some(Err(_)) if is_zero_header(&bytes[at..]) => return Ok(None),
                 Some(Err(_)) => return Ok(Some(at)),
                 Some(Ok(batch)) => batch,

@@ -1,4 +1,5 @@
-//! `odradek scrub`: has every replica read its files, waits for the repairs, and shows what stays damaged.
+//! `odradek scrub`: makes every replica check its files, waits for the repairs, and shows the
+//! remaining damage.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,14 +20,14 @@ use crate::client::conn::check;
 
 /// One broker's replicas, by topic.
 type Replicas = BTreeMap<String, Vec<i32>>;
-/// By topic, partition and broker.
+/// Scrub reports by topic, partition and broker.
 type Reports = BTreeMap<(String, i32, i32), Report>;
 
 #[derive(Clone, Debug, Default)]
 struct Report {
     is_busy: bool,
     repairs: i32,
-    /// Such as `5-9`.
+    /// The damaged offset ranges, such as `5-9`.
     damaged: Vec<String>,
     error: Option<String>,
 }
@@ -36,7 +37,8 @@ struct Scrub {
     cluster: Cluster,
     brokers: BTreeMap<i32, Replicas>,
     left_out: Vec<String>,
-    /// Partitions without a leader: all their replicas may have lost their ends, which no scrub finds.
+    /// Partitions without a leader. All their replicas may have lost the end of the log, which a
+    /// scrub cannot detect.
     leaderless: Vec<String>,
 }
 
@@ -54,9 +56,9 @@ pub(crate) fn run(args: &ScrubArgs) -> Result<()> {
     let before = scrub.reports();
     if args.discard_damaged && !args.force && !scrub.left_out.is_empty() {
         bail!(
-            "nothing was discarded, because a replica that may have the records cannot be checked ({}). Start \
-             that broker. If it is lost for good, add --force; should it return, it keeps records that the \
-             others have given up",
+            "nothing was discarded, because a replica that may have the records cannot be \
+             checked ({}). Start that broker. If it is lost for good, add --force; should it \
+             return, it keeps records that the others have discarded",
             scrub.left_out.join("; ")
         );
     }
@@ -90,7 +92,7 @@ pub(crate) fn run(args: &ScrubArgs) -> Result<()> {
     scrub.show(&reports, &before, if args.discard_damaged { "Checked" } else { "Scrubbed" })
 }
 
-/// The wanted partitions, whether they have a leader or not.
+/// The requested partitions, whether or not they have a leader.
 fn topics(cluster: &mut Cluster, name: Option<&str>, partition: Option<i32>) -> Result<Vec<Topic>> {
     let mut topics = cluster.topics()?;
     topics.retain(|topic| name.is_none_or(|name| topic.name == name));
@@ -136,7 +138,7 @@ fn start(cluster: &mut Cluster, broker: i32, replicas: &Replicas, discards: bool
     let response: AlterReplicaLogDirsResponse<'_> = cluster.broker(broker)?.call(&request)?;
     for topic in &response.results {
         for it in &topic.partitions {
-            // The next report names a replica that is offline.
+            // Not an error here: the next report names the offline replica.
             if ErrorCode(it.error_code) != ErrorCode::KAFKA_STORAGE_ERROR {
                 check(it.error_code, &format!("{}-{}", topic.topic_name, it.partition_index))?;
             }
@@ -159,7 +161,7 @@ fn describe(
     let response: DescribeLogDirsResponse<'_> = cluster.broker(broker)?.call(&request)?;
     check(response.error_code, "its log directories")?;
     if !response.has_damage_reports {
-        bail!("it is Apache Kafka or an older Odradek, which cannot be told to scrub");
+        bail!("it is Apache Kafka or an older Odradek, which does not support scrub requests");
     }
     for it in &response.damage_reports {
         let offsets = it.damaged_offsets.to_vec();
@@ -176,7 +178,8 @@ fn describe(
 }
 
 impl Scrub {
-    /// A broker that fails is left out from then on: the others are worth scrubbing all the more.
+    /// Runs `step` on each broker. A broker that fails is skipped from then on, because scrubbing
+    /// the others matters all the more.
     fn for_each_broker(
         &mut self,
         mut step: impl FnMut(&mut Cluster, i32, &Replicas) -> Result<()>,
@@ -199,7 +202,8 @@ impl Scrub {
         self.brokers.values().flat_map(Replicas::values).map(Vec::len).sum()
     }
 
-    /// Prints the replicas of which there is something to say, and fails if any is damaged or left out.
+    /// Prints the replicas that are damaged, failed, busy or repaired. Fails if any is damaged or
+    /// was skipped.
     fn show(&self, reports: &Reports, before: &Reports, verb: &str) -> Result<()> {
         let (mut rows, mut repaired, mut damaged) = (Vec::new(), 0, 0);
         for (key @ (topic, partition, broker), report) in reports {
@@ -243,8 +247,9 @@ impl Scrub {
         }
         if damaged > 0 {
             bail!(
-                "{damaged} replicas are not whole. Start the brokers that are down, restore the segments from a \
-                 backup, or give the records up with `odradek scrub TOPIC --partition NUMBER --discard-damaged`"
+                "{damaged} replicas are damaged. Start the brokers that are down, restore the \
+                 segments from a backup, or discard the records with `odradek scrub TOPIC \
+                 --partition NUMBER --discard-damaged`"
             );
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! `odradek sim`: many seeds over the machine's CPUs, or one with everything that happens.
+//! `odradek sim`: runs many seeds in parallel, or traces a single one.
 
 use std::fmt;
 use std::io::IsTerminal as _;
@@ -74,7 +74,7 @@ fn summarize(summary: &Summary, seconds: f64) {
     }
 }
 
-/// Has what the node logs appear among what happens.
+/// Sends the nodes' log lines to standard output, interleaved with the trace.
 fn log_among_lines() {
     let asked = std::env::var("ODRADEK_LOG").unwrap_or_else(|_| "info".to_owned());
     tracing_subscriber::fmt()
@@ -85,7 +85,7 @@ fn log_among_lines() {
         .init();
 }
 
-/// Says when something was logged in virtual time, and by which node.
+/// Prefixes each log line with the virtual time and the node.
 struct Present;
 
 impl FormatTime for Present {

@@ -1,6 +1,6 @@
 //! Tables whose columns fit their contents.
 
-/// Prints a head and rows, all of one length.
+/// Prints a header and rows, which must all have the same number of columns.
 pub(crate) fn print(head: &[&str], rows: Vec<Vec<String>>) {
     let mut lines = vec![head.iter().map(|&name| name.to_owned()).collect()];
     lines.extend(rows);

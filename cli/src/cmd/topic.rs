@@ -125,7 +125,7 @@ fn describe(cluster: &mut Cluster, names: &[String]) -> Result<()> {
     Ok(())
 }
 
-/// The topic's own configurations, `key=value`.
+/// The topic's configuration overrides, as `key=value`.
 fn overrides(cluster: &mut Cluster, topic: &str) -> Result<Vec<String>> {
     let resource = Resource::Topic(topic.to_owned());
     let entries = configs::describe(cluster, &resource)?.into_iter();
@@ -189,7 +189,7 @@ fn move_to(
     Ok(())
 }
 
-/// Elects leaders. A partition whose election fails does not keep the others from theirs.
+/// Elects leaders. A failure in one partition does not stop the elections in the others.
 fn elect(
     cluster: &mut Cluster,
     topic: &str,

@@ -1,4 +1,4 @@
-//! `odradek txn …`: transactions, who has them open, and how to end them.
+//! `odradek txn …`: lists, describes and aborts transactions.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -41,7 +41,7 @@ pub(crate) fn run(command: TxnCommand) -> Result<()> {
     }
 }
 
-/// One line on an id and its newest transaction.
+/// A one-line summary of a transactional id and its latest transaction.
 fn sentence(id: &str, txn: &Transaction) -> String {
     let Transaction { state, producer_id, producer_epoch, timeout_ms, .. } = txn;
     let mut said = format!(

@@ -19,7 +19,7 @@ pub(crate) fn run(command: UserCommand) -> Result<()> {
         }
         UserCommand::Set { bootstrap, name } => {
             let name = principal::checked_user(&name)?;
-            // Before the password is typed it shows whether there is a broker.
+            // Connect first, so that an unreachable broker is reported before the password prompt.
             let mut cluster = bootstrap.connect()?;
             let password = password::new(name)?;
             let credentials = MECHANISMS.map(|(_, mechanism, _)| NewCredential {
@@ -33,12 +33,13 @@ pub(crate) fn run(command: UserCommand) -> Result<()> {
         UserCommand::Remove { bootstrap, names } => {
             let mut cluster = bootstrap.connect()?;
             for typed in &names {
-                // Earlier releases stored the prefix as a part of the name.
+                // Earlier releases stored the `User:` prefix as part of the name.
                 let stored = users::describe(&mut cluster, &[typed])?;
                 let is_stored = stored.iter().any(|user| user.logins.is_ok());
                 let name = if is_stored { typed } else { principal::user(typed) };
                 let user = users::describe(&mut cluster, &[name])?.into_iter().next();
-                let logins = user.context("the broker said nothing of the user")?.logins?;
+                let logins =
+                    user.context("the broker's response has no entry for the user")?.logins?;
                 let mechanisms: Vec<&str> = logins.into_iter().map(|(name, _)| name).collect();
                 users::alter(&mut cluster, name, &[], &mechanisms)?;
                 println!("Removed user {name}.");

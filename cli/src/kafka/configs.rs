@@ -37,7 +37,7 @@ struct Options {
     /// Name of the entity.
     #[arg(long)]
     entity_name: Vec<String>,
-    /// What holds for all that have nothing of their own.
+    /// Select the default entity of the type.
     #[arg(long, action = clap::ArgAction::Count)]
     entity_default: u8,
     #[command(flatten)]
@@ -57,7 +57,7 @@ struct Options {
     /// A group.
     #[arg(long)]
     group: Option<String>,
-    /// A set of client metrics.
+    /// A client metrics subscription.
     #[arg(long)]
     client_metrics: Option<String>,
     #[arg(long, hide = true)]
@@ -103,7 +103,7 @@ pub(super) fn run(args: &[OsString]) -> Result<ExitCode, Failed> {
         return Err("Command must include exactly one action: --describe, --alter".into());
     }
     if options.bootstrap_controller.is_some() {
-        return Err("Option bootstrap-controller is not supported: ask a broker, with \
+        return Err("Option bootstrap-controller is not supported: connect to a broker with \
                     --bootstrap-server"
             .into());
     }
@@ -128,7 +128,7 @@ pub(super) fn run(args: &[OsString]) -> Result<ExitCode, Failed> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Quotas and credentials.
+/// Describes or alters the quotas and credentials of users, clients and IP addresses.
 fn of_users(options: &Options, args: &[OsString], parts: &Parts) -> Result<ExitCode, Failed> {
     let changes = match options.alter {
         true => Some(options.changes.read()?),
@@ -143,7 +143,7 @@ fn of_users(options: &Options, args: &[OsString], parts: &Parts) -> Result<ExitC
     Ok(ExitCode::SUCCESS)
 }
 
-/// As Kafka's program says it.
+/// Formats a failure as Kafka's tool does.
 fn failure(args: &[OsString], exception: &str) -> String {
     let args: Vec<_> = args.iter().map(|arg| arg.to_string_lossy()).collect();
     format!(
@@ -254,7 +254,7 @@ fn describe(cluster: &mut Cluster, entity: &Entity, all: bool) -> Result<()> {
 fn print(entry: &Entry) {
     let value = |value: &Option<String>| value.as_deref().unwrap_or("null").to_owned();
     let synonyms = entry.synonyms.iter();
-    // Loggers have no other places.
+    // Logger levels have no synonyms.
     let synonyms = synonyms.filter(|_| entry.source != Source::DYNAMIC_LOGGER);
     let synonyms =
         synonyms.map(|it| format!("{}:{}={}", it.source.name(), it.name, value(&it.value)));
@@ -268,7 +268,7 @@ fn print(entry: &Entry) {
     );
 }
 
-/// Every entity of a kind that may have something of its own.
+/// Every entity of a type that can have a dynamic configuration.
 fn every(cluster: &mut Cluster, kind: Kind) -> Result<Vec<Resource>> {
     Ok(match kind {
         Kind::Topics => {
@@ -297,7 +297,7 @@ fn subscriptions(cluster: &mut Cluster) -> Result<impl Iterator<Item = String>> 
     Ok(configs::named(cluster, &[configs::CLIENT_METRICS])?.into_iter().map(|(_, name)| name))
 }
 
-/// Whether it is there, or has something set.
+/// Whether the resource exists or has a dynamic configuration.
 fn is_there(cluster: &mut Cluster, resource: &Resource) -> Result<bool> {
     Ok(match resource {
         Resource::Topic(name) => !cluster.topics_of([name.as_str()])?.is_empty(),
@@ -337,7 +337,7 @@ fn resource(kind: Kind, name: &str) -> Result<Resource> {
     })
 }
 
-/// As Kafka titles it.
+/// The name of a resource in the output of Kafka's tool.
 fn title(resource: &Resource) -> String {
     match resource {
         Resource::BrokerLoggers(id) => format!("broker-logger {id}"),
@@ -366,7 +366,7 @@ mod tests {
         assert!(of(&["--topic=t", "--group=g"]).is_err());
     }
 
-    /// What Kafka 4.3.1 said to the same.
+    /// The expected texts are what Kafka 4.3.1 printed for the same arguments.
     #[test]
     fn names_are_asked_for_in_kafkas_words() {
         let said = |args: &[&str]| {

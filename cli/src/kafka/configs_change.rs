@@ -1,4 +1,4 @@
-//! `kafka-configs --alter`: what to set and what to take back.
+//! `kafka-configs --alter`: parses the configurations to add and to delete.
 
 use std::path::PathBuf;
 
@@ -7,22 +7,22 @@ use clap::Args;
 use super::Failed;
 use super::properties::Properties;
 
-/// What to set and what to take back.
+/// The options that add and delete configurations.
 #[derive(Debug, Args)]
 #[group(skip)]
 pub(super) struct Options {
-    /// KEY=VALUE pairs with commas between them; values with commas in square brackets.
+    /// Comma-separated KEY=VALUE pairs to add; put values that contain commas in square brackets.
     #[arg(long)]
     add_config: Option<String>,
-    /// A file of them.
+    /// A properties file with configurations to add.
     #[arg(long, value_name = "FILE")]
     add_config_file: Option<PathBuf>,
-    /// Keys with commas between them.
+    /// Comma-separated keys to delete.
     #[arg(long)]
     delete_config: Option<String>,
 }
 
-/// The same, taken apart.
+/// The parsed configurations to add and keys to delete.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Changes {
     pub(super) add: Vec<(String, String)>,
@@ -30,7 +30,7 @@ pub(super) struct Changes {
 }
 
 impl Options {
-    /// Takes it apart; there has to be something.
+    /// Parses the options. At least one change is required.
     pub(super) fn read(&self) -> Result<Changes, Failed> {
         if self.add_config.is_some() && self.add_config_file.is_some() {
             return Err("Only one of --add-config or --add-config-file must be specified.".into());
@@ -55,7 +55,7 @@ impl Options {
     }
 }
 
-/// `a=1,b=[2,3]`.
+/// Parses pairs such as `a=1,b=[2,3]`.
 fn pairs(text: &str) -> Result<Vec<(String, String)>, Failed> {
     let (mut parts, mut part, mut depth) = (Vec::new(), String::new(), 0);
     for c in text.chars().chain([',']) {

@@ -1,4 +1,4 @@
-//! `kafka-configs` for users, clients and ips: quotas, and credentials of SCRAM.
+//! `kafka-configs` for users, clients and IP addresses: quotas and SCRAM credentials.
 
 use std::ffi::OsString;
 
@@ -12,25 +12,25 @@ use crate::client::cluster::Cluster;
 use crate::client::quotas::{self, Holder, Who};
 use crate::client::users::{self, ITERATIONS, MECHANISMS, NewCredential};
 
-/// Entity types with whom of them; as the command line has them.
+/// The entity types on the command line, each with the entity that it selects.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Parts(Vec<(&'static str, Who)>);
 
-/// What the command line calls them, in the plural, and what quotas and messages do.
+/// The names of each entity type: on the command line, in quota requests and in the output.
 const TYPES: [(&str, &str, &str); 3] = [
     ("users", "user", "user-principal"),
     ("clients", "client-id", "client-id"),
     ("ips", "ip", "ip"),
 ];
-/// Short forms, for one and for the default.
+/// The short options for each type: one for a named entity and one for the default.
 const SHORT: [(&str, &str, &str); 3] = [
     ("--user", "--user-defaults", "users"),
     ("--client", "--client-defaults", "clients"),
     ("--ip", "--ip-defaults", "ips"),
 ];
 
-/// Reads the parts from the command line, where the order of names counts; none where it is about something
-/// else.
+/// Parses the entities from the raw arguments, because names pair with types by their order. `None`
+/// if the command is not about users, clients or IP addresses.
 pub(super) fn parts(args: &[OsString]) -> Result<Option<Parts>, Failed> {
     let mut types = Vec::new();
     let mut names = Vec::new();
@@ -73,7 +73,7 @@ pub(super) fn parts(args: &[OsString]) -> Result<Option<Parts>, Failed> {
     }
     parts.extend(short);
     if parts.len() > 1 && parts.iter().any(|(plural, _)| *plural == "ips") {
-        return Err("An ip has no user and no client beside it".into());
+        return Err("An ip entity cannot be combined with a user or a client".into());
     }
     Ok(Some(Parts(parts)))
 }
@@ -83,7 +83,7 @@ impl Parts {
         self.0.iter().find(|(kind, _)| *kind == plural).map(|(_, who)| who)
     }
 
-    /// `--describe`.
+    /// Runs `--describe`.
     pub(super) fn describe(&self, cluster: &mut Cluster) -> Result<()> {
         let kind = |plural: &str| TYPES.iter().find(|it| it.0 == plural).map_or("", |it| it.1);
         let parts: Vec<_> = self.0.iter().map(|(it, who)| (kind(it), who.clone())).collect();
@@ -106,7 +106,7 @@ impl Parts {
                     let logins = logins.collect::<Vec<_>>().join(", ");
                     println!("SCRAM credential configs for user-principal '{name}' are {logins}");
                 }
-                // There may be quotas alone.
+                // A user may have quotas but no credentials.
                 Err(refusal) if refusal.code == ErrorCode::RESOURCE_NOT_FOUND => {}
                 Err(refusal) => println!(
                     "Error retrieving SCRAM credential configs for user-principal '{name}': \
@@ -118,7 +118,7 @@ impl Parts {
         Ok(())
     }
 
-    /// `--alter`.
+    /// Runs `--alter`.
     pub(super) fn alter(&self, cluster: &mut Cluster, changes: &Changes) -> Result<(), Failed> {
         let mut holder = Holder::new();
         for (plural, who) in &self.0 {
@@ -149,7 +149,7 @@ impl Parts {
                 log_ins(cluster, user, changes)?;
             }
             (false, _) => {
-                return Err("SCRAM credentials are of one user, named by --entity-type users \
+                return Err("SCRAM credentials belong to one user, named by --entity-type users \
                             --entity-name NAME"
                     .into());
             }
@@ -166,7 +166,7 @@ impl Parts {
 
     fn limits(&self, changes: &Changes) -> Result<Vec<(String, Option<f64>)>, Failed> {
         let set = changes.add.iter().map(|(key, value)| {
-            // A misspelt name of a SCRAM mechanism ends up here, with its password.
+            // Redact: a misspelt SCRAM mechanism ends up here, with its password.
             let wrong =
                 || redact(&format!("Cannot parse quota configuration value for {key}: {value}"));
             Ok((key.clone(), Some(value.parse::<f64>().map_err(|_| wrong())?)))
@@ -176,7 +176,7 @@ impl Parts {
     }
 }
 
-/// Sets and removes credentials.
+/// Sets and removes SCRAM credentials.
 fn log_ins(cluster: &mut Cluster, user: &str, changes: &Changes) -> Result<(), Failed> {
     let set = changes.add.iter().map(|(mechanism, value)| {
         let wrong = || {
@@ -211,7 +211,7 @@ fn told(holder: &Holder) -> String {
     parts.collect::<Vec<_>>().join(", ")
 }
 
-/// A number as Java prints it: with an exponent from ten millions on.
+/// Formats a number as Java does, with an exponent from 10 000 000 on.
 fn java(value: f64) -> String {
     if value == 0.0 || (1e-3..1e7).contains(&value.abs()) {
         return format!("{value:?}");

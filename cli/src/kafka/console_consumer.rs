@@ -40,22 +40,22 @@ struct Options {
     /// Where to begin: a number, earliest or latest.
     #[arg(long, allow_hyphen_values = true)]
     offset: Option<String>,
-    /// Where the group has no offset yet, begin with the earliest message.
+    /// Begin with the earliest message if the group has no committed offset.
     #[arg(long)]
     from_beginning: bool,
-    /// The group to be in; without one, a group of its own.
+    /// The consumer group; by default a new group with a random id.
     #[arg(long)]
     group: Option<String>,
-    /// Stop after so many messages.
+    /// Stop after this many messages.
     #[arg(long)]
     max_messages: Option<u64>,
-    /// Stop when nothing came for so long.
+    /// Stop if no message arrives for this long.
     #[arg(long, value_name = "MS")]
     timeout_ms: Option<u64>,
     /// read_committed or read_uncommitted.
     #[arg(long)]
     isolation_level: Option<String>,
-    /// Consumer configurations, a file.
+    /// A properties file with consumer configurations.
     #[arg(long, visible_alias = "consumer.config", value_name = "FILE")]
     command_config: Option<PathBuf>,
     /// A consumer configuration; may be repeated.
@@ -64,7 +64,7 @@ struct Options {
     /// The class that formats messages.
     #[arg(long)]
     formatter: Option<String>,
-    /// Configurations of the formatter, a file.
+    /// A properties file with configurations of the formatter.
     #[arg(long, value_name = "FILE")]
     formatter_config: Option<PathBuf>,
     /// A configuration of the formatter: print.timestamp, print.key, print.offset, print.epoch,
@@ -72,10 +72,10 @@ struct Options {
     /// headers.separator, null.literal, key.deserializer, value.deserializer, headers.deserializer.
     #[arg(long, visible_alias = "property", value_name = "KEY=VALUE")]
     formatter_property: Vec<String>,
-    /// The class that reads keys.
+    /// The deserializer class for keys.
     #[arg(long)]
     key_deserializer: Option<String>,
-    /// The class that reads values.
+    /// The deserializer class for values.
     #[arg(long)]
     value_deserializer: Option<String>,
     /// Leave out messages that can't be printed.
@@ -138,13 +138,13 @@ fn check(options: &Options) -> Result<(), Failed> {
     )])
 }
 
-/// How to read, apart from what.
+/// The consumer's settings, resolved from options and properties.
 struct Plan {
     member: MemberOptions,
     read: ReadOptions,
-    /// Where to begin in the one partition, as ListOffsets names it, or an offset.
+    /// The start position if `--partition` is given.
     start: Start,
-    /// Topics that are not there come to be, as clients have it by default.
+    /// `allow.auto.create.topics`, which is on by default in Kafka's consumer.
     creates: bool,
 }
 
@@ -153,7 +153,7 @@ enum Start {
     At(i64),
 }
 
-/// Options win over properties, as in Kafka.
+/// Resolves the consumer's settings. Options override properties, as in Kafka.
 fn plan(options: &Options) -> Result<Plan, Failed> {
     let (file, given) = (options.command_config.as_deref(), &options.command_property);
     let mut properties = Properties::of("--command-property", file, given)?;
@@ -172,7 +172,7 @@ fn plan(options: &Options) -> Result<Plan, Failed> {
     let plan = Plan {
         member: MemberOptions {
             access: properties.access(servers, "console-consumer")?,
-            // As Kafka does: a group that nobody else is in, and that is not kept.
+            // As in Kafka, the default is a random group that commits no offsets.
             group: group.clone().unwrap_or_else(|| format!("console-consumer-{}", random_id())),
             protocol: protocol.unwrap_or(Protocol::Classic),
             wanted: wanted(options)?,
@@ -195,7 +195,7 @@ fn plan(options: &Options) -> Result<Plan, Failed> {
     Ok(plan)
 }
 
-/// Where a group begins that has no offset yet.
+/// The reset policy for a group without committed offsets.
 fn reset(options: &Options, properties: &mut Properties) -> Result<Reset, Failed> {
     let key = "auto.offset.reset";
     let Some(asked) = properties.text(key) else { return Ok(end(options)) };
@@ -219,12 +219,12 @@ fn reset(options: &Options, properties: &mut Properties) -> Result<Reset, Failed
     }
 }
 
-/// Where reading begins unless anything else is said.
+/// The default start: the earliest offset with `--from-beginning`, otherwise the latest.
 fn end(options: &Options) -> Reset {
     if options.from_beginning { Reset::Earliest } else { Reset::Latest }
 }
 
-/// The group, which may be named in several places alike.
+/// The group id. If both the option and the property give one, they must agree.
 fn group(options: &Options, properties: &mut Properties) -> Result<Option<String>, Failed> {
     let property = properties.text("group.id");
     match (&options.group, &property) {
@@ -238,7 +238,7 @@ fn group(options: &Options, properties: &mut Properties) -> Result<Option<String
     }
 }
 
-/// How a classic group may assign: classes of Kafka's, best first.
+/// Parses `partition.assignment.strategy`: Kafka's class names, in order of preference.
 fn strategies(properties: &mut Properties) -> Result<Vec<Strategy>, Failed> {
     let key = "partition.assignment.strategy";
     let Some(classes) = properties.take(key) else { return Ok(Strategy::DEFAULT.to_vec()) };
@@ -274,7 +274,7 @@ fn wanted(options: &Options) -> Result<Wanted, Failed> {
     }
 }
 
-/// Of a partition that was chosen: `auto.offset.reset` is about others.
+/// The start position for `--partition`. `auto.offset.reset` does not affect it.
 fn start(options: &Options) -> Result<Start, Failed> {
     let Some(text) = &options.offset else { return Ok(Start::End(end(options))) };
     match text.to_ascii_lowercase().as_str() {
@@ -294,7 +294,7 @@ fn start(options: &Options) -> Result<Start, Failed> {
 fn open(options: &Options, plan: Plan) -> Result<Source> {
     let mut cluster = plan.member.connect()?;
     if let Some(topic) = options.topic.as_deref().filter(|_| plan.creates) {
-        // Who waits for a topic wants it to be there.
+        // Create the topic if it is missing, as subscribing to it does in Kafka.
         cluster.topic(topic, true)?;
     }
     match options.partition {
@@ -303,11 +303,11 @@ fn open(options: &Options, plan: Plan) -> Result<Source> {
     }
 }
 
-/// One partition needs no group.
+/// Reads a single partition without a group.
 fn alone(mut cluster: Cluster, options: &Options, partition: i32, plan: &Plan) -> Result<Source> {
     let name = options.topic.as_deref().unwrap_or_default();
     let topic = cluster.topic(name, false)?;
-    topic.partition(partition).ok_or_else(|| anyhow!("{name}-{partition} is not there"))?;
+    topic.partition(partition).ok_or_else(|| anyhow!("{name}-{partition} does not exist"))?;
     let at = TopicPartition::new(name, partition);
     let offset = match plan.start {
         Start::At(offset) => offset,
@@ -333,10 +333,10 @@ fn format(options: &Options) -> Result<RecordFormat, Failed> {
     Ok(format)
 }
 
-/// How [`RecordFormat::write`] tells of a message that is not what its deserializer expects.
+/// The error kind that [`RecordFormat::write`] returns if a message cannot be deserialized.
 const UNREADABLE: std::io::ErrorKind = std::io::ErrorKind::InvalidData;
 
-/// What Kafka will drop, and what stands for it.
+/// The options that Kafka has deprecated, each with its replacement.
 const DEPRECATED: [(&str, &str); 3] = [
     ("--property", "--formatter-property"),
     ("--consumer-property", "--command-property"),
@@ -371,7 +371,7 @@ mod tests {
         assert_eq!(plan.member.strategies, Strategy::DEFAULT);
     }
 
-    /// What Kafka 4.3.1's script takes and refuses.
+    /// The values that Kafka 4.3.1's script accepts and rejects.
     #[test]
     fn a_group_without_offsets_begins_where_it_is_told_to() {
         let of = |value: &str, more: &[&str]| {

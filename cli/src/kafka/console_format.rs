@@ -1,8 +1,8 @@
 //! How the console consumer prints a message: Kafka's `DefaultMessageFormatter`, and the two that read
 //! `__consumer_offsets`.
 //!
-//! Two things differ from Kafka's, where that is wrong: null is shown as such although there is a
-//! deserializer, and the epoch as it is, which Kafka's program loses on the way.
+//! Two flaws of Kafka's formatter are not copied: null prints as null even with a deserializer, and
+//! the actual leader epoch is printed, which Kafka's tool loses.
 
 use std::io::{self, Write};
 
@@ -27,22 +27,22 @@ pub(super) struct RecordFormat {
     line_separator: String,
     headers_separator: String,
     null: String,
-    /// Of keys, values and headers.
+    /// The deserializers of keys, values and headers.
     kinds: [Kind; 3],
 }
 
 /// What a formatter prints.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum What {
-    /// The parts of every message.
+    /// The selected parts of every message.
     Parts,
     /// Nothing at all: the messages are only counted.
     Nothing,
-    /// Records of `__consumer_offsets` of these types, as JSON without a line's end, as in Kafka.
+    /// Records of `__consumer_offsets` of these types, as JSON without a newline, as in Kafka.
     Types(&'static [i16]),
 }
 
-/// What bytes mean, as one of Kafka's deserializers has it.
+/// One of Kafka's deserializers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Kind {
     Plain,
@@ -58,10 +58,11 @@ enum Kind {
 }
 
 impl RecordFormat {
-    /// From a formatter's class and its properties, which are taken out.
+    /// Builds the format from a formatter class, consuming the properties that it understands.
     pub(super) fn read(class: Option<&str>, properties: &mut Properties) -> Result<Self, Failed> {
         let what = match class.map(|class| class.rsplit('.').next().unwrap_or(class)) {
-            // The second one logs messages besides, below the level that Kafka's scripts show.
+            // The logging formatter also logs messages, but below the level that Kafka's scripts
+            // show.
             None | Some("DefaultMessageFormatter" | "LoggingMessageFormatter") => What::Parts,
             Some("NoOpMessageFormatter") => What::Nothing,
             Some("OffsetsMessageFormatter") => What::Types(&[0, 1]),
@@ -118,7 +119,7 @@ impl RecordFormat {
         })
     }
 
-    /// Prints a message; `InvalidData` if its bytes are not of the type given.
+    /// Prints a message. Fails with `InvalidData` if it cannot be deserialized.
     pub(super) fn write(&self, out: &mut dyn Write, record: &RecordView<'_>) -> io::Result<()> {
         match self.what {
             What::Parts => {}
@@ -144,7 +145,7 @@ impl RecordFormat {
             parts.push(format!("Offset:{}", record.offset).into_bytes());
         }
         if self.delivery {
-            // Only members of share groups are told how often.
+            // Only share groups have a delivery count.
             parts.push(b"Delivery:NOT_PRESENT".to_vec());
         }
         if self.epoch {
@@ -182,7 +183,7 @@ impl RecordFormat {
         match bytes {
             None => Ok(self.null.clone().into_bytes()),
             Some(bytes) => kind.show(bytes).ok_or_else(|| {
-                unreadable(format!("the {} bytes of a message are no {kind:?}", bytes.len()))
+                unreadable(format!("the {} bytes of a message are not a {kind:?}", bytes.len()))
             }),
         }
     }
@@ -193,7 +194,7 @@ fn unreadable(what: String) -> io::Error {
 }
 
 impl Kind {
-    /// None where the bytes are not of this kind.
+    /// Deserializes the bytes to text; `None` if they are not valid for this type.
     fn show(self, bytes: &[u8]) -> Option<Vec<u8>> {
         let text = match self {
             Self::Plain => return Some(bytes.to_vec()),
@@ -215,7 +216,7 @@ impl Kind {
     }
 }
 
-/// As Kafka's `Bytes` shows itself.
+/// Escapes a byte as Kafka's `Bytes.toString` does.
 fn escaped(byte: u8) -> String {
     match byte {
         b'\\' => "\\x5C".to_owned(),
@@ -224,7 +225,7 @@ fn escaped(byte: u8) -> String {
     }
 }
 
-/// Java's `UUID`, which is text also where it is serialized.
+/// Parses and normalizes a Java `UUID`, which Kafka serializes as text.
 fn uuid(text: &str) -> Option<String> {
     let parts: Vec<&str> = text.split('-').collect();
     let widths = [8, 4, 4, 4, 12];

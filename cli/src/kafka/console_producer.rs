@@ -27,47 +27,47 @@ struct Options {
     /// The topic to produce messages to.
     #[arg(long)]
     topic: Option<String>,
-    /// Producer configurations, a file.
+    /// A properties file with producer configurations.
     #[arg(long, visible_alias = "producer.config", value_name = "FILE")]
     command_config: Option<PathBuf>,
     /// A producer configuration; may be repeated.
     #[arg(long, visible_alias = "producer-property", value_name = "KEY=VALUE")]
     command_property: Vec<String>,
-    /// Configurations of the reader of lines, a file.
+    /// A properties file with configurations of the line reader.
     #[arg(long, value_name = "FILE")]
     reader_config: Option<PathBuf>,
-    /// A configuration of the reader of lines: parse.key, key.separator, parse.headers,
+    /// A configuration of the line reader: parse.key, key.separator, parse.headers,
     /// headers.delimiter, headers.separator, headers.key.separator, ignore.error, null.marker.
     #[arg(long, visible_alias = "property", value_name = "KEY=VALUE")]
     reader_property: Vec<String>,
-    /// The reader of lines; there is one.
+    /// The line reader class; only the default is supported.
     #[arg(long, default_value = LINE_READER)]
     line_reader: String,
     /// none, gzip, snappy, lz4 or zstd; gzip when none is named.
     #[arg(long, num_args = 0..=1, default_missing_value = "gzip")]
     compression_codec: Option<Codec>,
-    /// Most bytes of a batch.
+    /// Maximum size of a batch in bytes.
     #[arg(long)]
     batch_size: Option<usize>,
-    /// The same.
+    /// Same as --batch-size.
     #[arg(long)]
     max_partition_memory_bytes: Option<usize>,
-    /// How long a message waits for others.
+    /// How long a message waits for others to fill a batch (linger.ms).
     #[arg(long, value_name = "MS")]
     timeout: Option<u64>,
     /// Send messages one by one.
     #[arg(long)]
     sync: bool,
-    /// all or -1, 1, 0.
+    /// The required acks: all or -1, 1, 0.
     #[arg(long, allow_hyphen_values = true)]
     request_required_acks: Option<String>,
     /// How long the broker may wait for its followers.
     #[arg(long, value_name = "MS")]
     request_timeout_ms: Option<u64>,
-    /// How often a batch is sent again.
+    /// Maximum number of retries for a batch.
     #[arg(long)]
     message_send_max_retries: Option<u32>,
-    /// Before it is sent again.
+    /// Backoff before each retry.
     #[arg(long, value_name = "MS")]
     retry_backoff_ms: Option<u64>,
     #[arg(long, hide = true)]
@@ -91,8 +91,12 @@ pub(super) fn run(args: &[OsString]) -> Result<ExitCode, Failed> {
     };
     refuse_unsupported(&[
         ("line-reader", options.line_reader != LINE_READER, "other readers are Java classes"),
-        ("max-block-ms", options.max_block_ms.is_some(), "metadata is waited for 10 s"),
-        ("max-memory-bytes", options.max_memory_bytes.is_some(), "one batch a partition is kept"),
+        ("max-block-ms", options.max_block_ms.is_some(), "the metadata timeout is always 10 s"),
+        (
+            "max-memory-bytes",
+            options.max_memory_bytes.is_some(),
+            "one batch per partition is buffered",
+        ),
         ("metadata-expiry-ms", options.metadata_expiry_ms.is_some(), "nothing expires"),
         ("socket-buffer-size", options.socket_buffer_size.is_some(), "the system chooses it"),
     ])?;
@@ -111,7 +115,7 @@ pub(super) fn run(args: &[OsString]) -> Result<ExitCode, Failed> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// How to send: options win over properties, as in Kafka.
+/// Resolves the producer's settings. Options override properties, as in Kafka.
 fn producer(
     options: &Options,
     servers: &str,
@@ -160,7 +164,7 @@ fn producer(
     Ok((how, millis(options.timeout.or(linger)).unwrap_or(LINGER), access))
 }
 
-/// How a line is taken apart.
+/// How a line is split into headers, key and value.
 #[derive(Debug)]
 struct LineFormat {
     parse_key: bool,
@@ -234,7 +238,7 @@ impl LineFormat {
             None if self.ignore_error => Ok((None, text)),
             None => {
                 let line = String::from_utf8_lossy(line);
-                // In a file these are escapes; on the command line Kafka takes them as they stand.
+                // Escapes work in a file, but on the command line Kafka takes them literally.
                 let hint = match mark.contains('\\') {
                     true => format!(" (it is {mark}, as typed; a shell writes a tab as $'\\t')"),
                     false => String::new(),
@@ -288,7 +292,7 @@ impl<R: io::Read> io::Read for Prompting<R> {
         let mut out = io::stdout().lock();
         out.write_all(b">")?;
         out.flush()?;
-        // A terminal hands over line by line.
+        // A terminal returns one line per read.
         self.0.read(buf)
     }
 }
@@ -297,7 +301,7 @@ const LINE_READER: &str = "org.apache.kafka.tools.LineMessageReader";
 const BATCH_BYTES: usize = 16_384;
 const LINGER: Duration = Duration::from_millis(1000);
 
-/// What Kafka will drop, and what stands for it.
+/// The options that Kafka has deprecated, each with its replacement.
 const DEPRECATED: [(&str, &str); 3] = [
     ("--property", "--reader-property"),
     ("--producer-property", "--command-property"),

@@ -33,13 +33,13 @@ pub(super) struct Options {
     /// Delete groups.
     #[arg(long)]
     delete: bool,
-    /// Move the offsets of groups without members.
+    /// Reset the offsets of groups that have no members.
     #[arg(long)]
     reset_offsets: bool,
     /// Delete offsets of a group.
     #[arg(long)]
     delete_offsets: bool,
-    /// Say whether a regular expression is valid.
+    /// Check whether a regular expression is valid.
     #[arg(long, value_name = "REGEX")]
     validate_regex: Option<String>,
     /// A group; may be repeated.
@@ -57,19 +57,19 @@ pub(super) struct Options {
     /// Describe the members.
     #[arg(long)]
     members: bool,
-    /// Describe the offsets, which is what happens without --members and --state.
+    /// Describe the offsets; the default without --members and --state.
     #[arg(long)]
     offsets: bool,
-    /// Describe the state, or list it; only groups in these states.
+    /// With --describe, show the state. With --list, show states, and filter by those given.
     #[arg(long, num_args = 0..=1, default_missing_value = "")]
     state: Option<String>,
-    /// List the types; only groups of these types.
+    /// With --list, show group types, and filter by those given.
     #[arg(long = "type", num_args = 0..=1, default_missing_value = "")]
     kind: Option<String>,
-    /// Describe more.
+    /// Show additional columns.
     #[arg(long)]
     verbose: bool,
-    /// How long a group's coordinator may take to be there and ready.
+    /// How long to wait for a group's coordinator to become available.
     #[arg(long, value_name = "MS", default_value_t = 30_000)]
     timeout: u64,
     #[command(flatten)]
@@ -102,11 +102,12 @@ pub(super) fn run(args: &[OsString]) -> Result<ExitCode, Failed> {
     if let Err(error) = done {
         println!("\nError: Executing consumer group command failed due to {}", said(&error));
     }
-    // As Kafka's: whatever went wrong with a group, the command itself has run.
+    // As in Kafka, the command succeeds even if the operation on a group failed.
     Ok(ExitCode::SUCCESS)
 }
 
-/// What a failure is called by Kafka: a missing group by its exception, others by their words.
+/// Formats an error as Kafka does: a missing group with its exception class, others by their
+/// message.
 fn said(error: &anyhow::Error) -> String {
     match crate::client::conn::code_of(error) {
         ErrorCode::GROUP_ID_NOT_FOUND => exception(error),
@@ -180,7 +181,7 @@ fn list(groups: &mut Groups, options: &Options) -> Result<Result<()>, Failed> {
 }
 
 fn print_list(listed: Vec<Listed>, options: &Options) {
-    // Groups of others than consumers have their own scripts.
+    // List only consumer groups; other types have their own scripts.
     let listed = listed.into_iter().filter(|it| {
         let kind = it.kind.to_ascii_lowercase();
         kind == "consumer" || kind == "classic" && matches!(&*it.protocol_type, "" | "consumer")
@@ -200,7 +201,7 @@ fn print_list(listed: Vec<Listed>, options: &Options) {
     listed.iter().for_each(|it| row(&it.group, &capital(&it.kind), &it.state));
 }
 
-/// Names out of a list with commas, in any case of letters.
+/// Parses a comma-separated list of known names, ignoring case.
 fn chosen(
     what: &str,
     text: Option<&str>,
@@ -224,7 +225,7 @@ fn describe_all(groups: &mut Groups, options: &Options) -> Result<()> {
     names.iter().try_for_each(|name| describe::print(groups, name, view, options.verbose))
 }
 
-/// Groups that are named, or all.
+/// The named groups, or all groups with `--all-groups`.
 pub(super) fn names_of(groups: &mut Groups, options: &Options) -> Result<BTreeSet<String>> {
     if options.all_groups {
         return Ok(groups.list(&[], &[])?.into_iter().map(|it| it.group).collect());
@@ -289,7 +290,7 @@ fn delete_offsets(groups: &mut Groups, options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// `classic` is `Classic`.
+/// Capitalizes a word: `classic` becomes `Classic`.
 fn capital(word: &str) -> String {
     let (first, rest) = word.split_at(1.min(word.len()));
     format!("{}{}", first.to_ascii_uppercase(), rest.to_ascii_lowercase())

@@ -7,7 +7,7 @@ use crate::client::partitions::in_short;
 use crate::client::reset::is_inactive;
 use crate::cmd::group::progress;
 
-/// What to tell of a group.
+/// Which table to print for a group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum View {
     Offsets,

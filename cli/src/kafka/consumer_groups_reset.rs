@@ -15,11 +15,11 @@ use crate::client::reset::{Note, NowhereYet, Offsets, Plan, Scope, Target, is_in
 use crate::client::{plan_file, times};
 use crate::cmd::group::reset::commit;
 
-/// Where to, and whether to.
+/// The reset target, and whether to apply it.
 #[derive(Debug, Args)]
 #[group(skip)]
 pub(super) struct Options {
-    /// Do it.
+    /// Apply the reset.
     #[arg(long)]
     execute: bool,
     /// Only show what would be done.
@@ -33,7 +33,7 @@ pub(super) struct Options {
 }
 
 impl Options {
-    /// Whether any of them is given.
+    /// Whether any reset option is given.
     pub(super) fn any(&self) -> bool {
         self.execute || self.dry_run || self.export || !self.to.given().is_empty()
     }
@@ -43,7 +43,7 @@ impl Options {
 pub(super) fn run(groups: &mut Groups, command: &Command) -> Result<Result<()>, Failed> {
     check(command)?;
     match reset(groups, command) {
-        // Kafka takes this one for a wrong command line.
+        // Kafka treats a shift without a committed offset as a usage error.
         Err(error) if error.is::<NowhereYet>() => Err(error.to_string().into()),
         done => Ok(done),
     }
@@ -125,7 +125,7 @@ fn reset(groups: &mut Groups, command: &Command) -> Result<()> {
     Ok(())
 }
 
-/// As a table, or as a file: of one group, or with the groups' names.
+/// Prints the plans as a table or as CSV. The CSV of a single group has no group column.
 fn print(export_of_one: Option<bool>, plans: &BTreeMap<String, Offsets>) {
     if let Some(one) = export_of_one {
         let plans = plans.iter().map(|(name, offsets)| ((!one).then_some(name.as_str()), offsets));
@@ -147,7 +147,7 @@ fn print(export_of_one: Option<bool>, plans: &BTreeMap<String, Offsets>) {
     }
 }
 
-/// A group that nobody knows comes to be with its first offset.
+/// A group's state. An unknown group counts as dead; its first commit creates it.
 fn state(groups: &mut Groups, name: &str) -> Result<String> {
     match groups.describe(name) {
         Err(error) if code_of(&error) == ErrorCode::GROUP_ID_NOT_FOUND => Ok("Dead".to_owned()),

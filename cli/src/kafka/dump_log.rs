@@ -15,7 +15,7 @@ use crate::cmd::log::verify::index_faults;
 #[derive(Debug, Parser)]
 #[command(disable_version_flag = true, infer_long_args = true)]
 struct Options {
-    /// Files, with commas between them.
+    /// Comma-separated files to dump.
     #[arg(long)]
     files: Option<String>,
     /// Print the records, not only the batches.
@@ -24,13 +24,13 @@ struct Options {
     /// Print the records' keys and values.
     #[arg(long)]
     print_data_log: bool,
-    /// Keys and values are cluster metadata.
+    /// Decode the values as cluster metadata records.
     #[arg(long)]
     cluster_metadata_decoder: bool,
-    /// Keys and values are from __consumer_offsets.
+    /// Decode keys and values as records of __consumer_offsets.
     #[arg(long)]
     offsets_decoder: bool,
-    /// Read no further than this into a file.
+    /// Print only batches that begin within this many bytes of each file.
     #[arg(long)]
     max_bytes: Option<u64>,
     /// Only check that indexes can be read.
@@ -39,7 +39,7 @@ struct Options {
     /// Only check indexes against their logs.
     #[arg(long)]
     verify_index_only: bool,
-    /// Print the records' keys and values alone.
+    /// Print only the records' keys and values.
     #[arg(long)]
     skip_record_metadata: bool,
     #[arg(long, hide = true)]
@@ -50,10 +50,10 @@ struct Options {
     remote_log_metadata_decoder: bool,
     #[arg(long, hide = true)]
     max_message_size: Option<u64>,
-    /// The class that reads keys: the StringDecoder.
+    /// The decoder class for keys; only StringDecoder is supported.
     #[arg(long, num_args = 0..=1, default_missing_value = STRING_DECODER)]
     key_decoder_class: Option<String>,
-    /// The class that reads values: the StringDecoder.
+    /// The decoder class for values; only StringDecoder is supported.
     #[arg(long, num_args = 0..=1, default_missing_value = STRING_DECODER)]
     value_decoder_class: Option<String>,
 }

@@ -21,10 +21,10 @@ struct Options {
     /// Topics, a regular expression.
     #[arg(long)]
     topic: Option<String>,
-    /// Partitions, with commas between them.
+    /// Comma-separated partition numbers.
     #[arg(long)]
     partitions: Option<String>,
-    /// TOPIC:PARTITION, TOPIC:FROM-UPTO, TOPIC:FROM-, TOPIC:-UPTO or TOPIC, with commas between.
+    /// Comma-separated list of TOPIC:PARTITION, TOPIC:FROM-UPTO, TOPIC:FROM-, TOPIC:-UPTO or TOPIC.
     #[arg(long)]
     topic_partitions: Option<String>,
     /// A time in Unix milliseconds, or latest (-1), earliest (-2), max-timestamp (-3),
@@ -74,7 +74,7 @@ fn print(options: &Options) -> Result<(), Failed> {
     Ok(())
 }
 
-/// Topics, and which of their partitions.
+/// A topic pattern and a selection of partitions.
 struct Wanted {
     topics: regex::Regex,
     partitions: Which,
@@ -82,7 +82,7 @@ struct Wanted {
 
 enum Which {
     All,
-    /// Up to the second, which is not meant.
+    /// A range whose end is exclusive.
     Between(i32, i32),
     These(BTreeSet<i32>),
 }
@@ -99,7 +99,7 @@ impl Wanted {
     }
 }
 
-/// As ListOffsets takes it.
+/// Parses `--time` into a ListOffsets timestamp.
 fn time(text: &str) -> Result<i64, Failed> {
     let named = TIMES.iter().find(|(name, _)| *name == text).map(|(_, time)| *time);
     named.or_else(|| text.parse().ok()).ok_or_else(|| {

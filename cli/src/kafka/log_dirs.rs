@@ -23,10 +23,10 @@ struct Options {
     /// Describe the log directories.
     #[arg(long)]
     describe: bool,
-    /// Only these topics, with commas between them.
+    /// Only these topics, separated by commas.
     #[arg(long, default_value = "")]
     topic_list: String,
-    /// Only these brokers, with commas between them.
+    /// Only these brokers, separated by commas.
     #[arg(long, default_value = "")]
     broker_list: String,
 }
@@ -53,7 +53,7 @@ pub(super) fn run(args: &[OsString]) -> Result<ExitCode, Failed> {
 }
 
 fn brokers(list: &str, there: &[i32]) -> Result<Vec<i32>, Failed> {
-    let wanted = parts(list).map(|id| id.parse().map_err(|_| format!("{id} is no broker id")));
+    let wanted = parts(list).map(|id| id.parse().map_err(|_| format!("{id} is not a broker id")));
     let wanted = wanted.collect::<Result<Vec<i32>, _>>()?;
     let unknown = wanted.iter().filter(|id| !there.contains(id));
     let unknown: Vec<_> = unknown.map(i32::to_string).collect();

@@ -1,9 +1,9 @@
-//! Kafka's scripts by their names: `odradek kafka-topics …`, or the binary under such a name.
+//! Replacements for Kafka's scripts, run as `odradek kafka-topics …` or through a link to this
+//! binary with a script's name.
 //!
-//! Options, output and exit codes are those of Kafka 4.3, as far as scripts depend on them: a wrong
-//! command line is reported on standard error and ends with 1. An option without a meaning here is
-//! refused by name, never ignored. So is a client property, unless it makes no difference to the
-//! result.
+//! Options, output and exit codes are those of Kafka 4.3, as far as scripts depend on them: a usage
+//! error is reported on standard error and exits with 1. An unsupported option is rejected by name,
+//! never ignored. The same holds for a client property, unless it cannot affect the result.
 
 mod configs;
 mod configs_change;
@@ -33,10 +33,10 @@ use crate::client::cluster::Cluster;
 use crate::client::conn::refusal;
 use properties::Properties;
 
-/// A script of Kafka's.
+/// The entry point of one of Kafka's scripts.
 type Tool = fn(&[OsString]) -> Result<ExitCode, Failed>;
 
-/// All of them, by name.
+/// All supported scripts, by name.
 const TOOLS: [(&str, Tool); 9] = [
     ("kafka-topics", topics::run),
     ("kafka-console-producer", console_producer::run),
@@ -49,15 +49,15 @@ const TOOLS: [(&str, Tool); 9] = [
     ("kafka-dump-log", dump_log::run),
 ];
 
-/// What the binary's help says of them.
-pub(crate) const HELP: &str = "\
-Kafka's scripts by their names, with Kafka's options; also as links of these names, with or without
-`.sh`, to this binary: kafka-topics, kafka-console-producer, kafka-console-consumer,
+/// The part of `odradek --help` that lists the scripts.
+pub(crate) const HELP: &str =
+    "Kafka's scripts run as subcommands, or as links named with or without
+`.sh`, and take Kafka's options: kafka-topics, kafka-console-producer, kafka-console-consumer,
 kafka-consumer-groups, kafka-configs, kafka-get-offsets, kafka-delete-records, kafka-log-dirs,
 kafka-dump-log.";
 
-/// Runs the script that the command line names, by the program's own name or by its first
-/// argument.
+/// Runs the script named by the program name or by the first argument. Returns `None` if neither
+/// names one.
 pub(crate) fn run(args: &[OsString]) -> Option<ExitCode> {
     let program = args.first().and_then(|name| tool(Path::new(name)));
     let (tool, args) = match program {
@@ -82,12 +82,12 @@ fn tool(path: &Path) -> Option<Tool> {
     TOOLS.iter().find(|(known, _)| *known == name).map(|(_, tool)| *tool)
 }
 
-/// Why a script failed, for standard error; empty where it was told already.
+/// The error message of a script, for standard error; empty if it was already printed.
 #[derive(Debug)]
 struct Failed(String);
 
 impl Failed {
-    /// Told already.
+    /// A failure whose message was already printed.
     fn told() -> Self {
         Self(String::new())
     }
@@ -113,7 +113,7 @@ fn parse<T: Parser>(name: &'static str, args: &[OsString]) -> Result<T, Failed> 
     })
 }
 
-/// Says of options that Kafka will drop what it says of them.
+/// Prints Kafka's warning for each deprecated option that was given.
 fn tell_deprecated(word: &str, args: &[OsString], deprecated: &[(&str, &str)]) {
     let given = |option: &str| {
         args.iter().filter_map(|arg| arg.to_str()).any(|arg| arg.split('=').next() == Some(option))
@@ -125,7 +125,7 @@ fn tell_deprecated(word: &str, args: &[OsString], deprecated: &[(&str, &str)]) {
     }
 }
 
-/// Refuses options that have no meaning here.
+/// Rejects options that Odradek does not support.
 fn refuse_unsupported(given: &[(&str, bool, &str)]) -> Result<(), Failed> {
     match given.iter().find(|(_, given, _)| *given) {
         Some((option, _, why)) => Err(format!("Option {option} is not supported: {why}").into()),
@@ -133,7 +133,7 @@ fn refuse_unsupported(given: &[(&str, bool, &str)]) -> Result<(), Failed> {
     }
 }
 
-/// How administrative scripts reach the cluster.
+/// The connection options of the administrative scripts.
 #[derive(Debug, Args)]
 struct Server {
     /// The servers to connect to, HOST1:PORT1,HOST2:PORT2.
@@ -145,7 +145,7 @@ struct Server {
 }
 
 impl Server {
-    /// Where it is missing, most scripts say so in these words.
+    /// Requires `--bootstrap-server`, with the message that most of Kafka's scripts use.
     fn check(&self) -> Result<(), Failed> {
         match self.bootstrap_server {
             Some(_) => Ok(()),
@@ -165,7 +165,7 @@ impl Server {
     }
 }
 
-/// What Kafka prints of an exception: the broker's words where a broker refused.
+/// The message that Kafka prints for an error: the broker's own if the broker returned the error.
 fn message(error: &anyhow::Error) -> String {
     match refusal(error) {
         Some(refusal) => refusal.message.clone(),
@@ -173,7 +173,7 @@ fn message(error: &anyhow::Error) -> String {
     }
 }
 
-/// The name and words of the exception that Kafka's client makes of a refusal.
+/// The class name and message of the exception that Kafka's client throws for a broker error.
 fn exception(error: &anyhow::Error) -> String {
     match refusal(error) {
         Some(refusal) => {
@@ -184,7 +184,7 @@ fn exception(error: &anyhow::Error) -> String {
     }
 }
 
-/// `GROUP_ID_NOT_FOUND` is `GroupIdNotFoundException`; a few have names of their own.
+/// Converts `GROUP_ID_NOT_FOUND` to `GroupIdNotFoundException`. A few names are irregular.
 fn exception_name(code: &str) -> String {
     let own = match code {
         "NON_EMPTY_GROUP" => "GroupNotEmptyException",
@@ -210,7 +210,7 @@ fn short(error: anyhow::Error) -> String {
     format!("{error:#}")
 }
 
-/// Whose options and output these are.
+/// The Kafka version whose options and output these scripts follow.
 const KAFKA_VERSION: &str = "4.3.1";
 
 const ADMIN_CLIENT_ID: &str = "adminclient-1";

@@ -1,6 +1,6 @@
-//! Properties of Kafka's clients, from files and from `KEY=VALUE` options. The programs take out
-//! the ones that they understand. The rest is refused, unless it makes no difference to the result:
-//! people keep one file for all of Kafka's programs.
+//! Kafka client properties, from files and from `KEY=VALUE` options. Each script consumes the ones
+//! that it understands. The rest are rejected, except those that cannot affect the result, because
+//! people use one file for all of Kafka's scripts.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -12,14 +12,14 @@ use security::client::Security;
 use super::Failed;
 use crate::client::conn::Access;
 
-/// Properties that nobody has asked for yet.
+/// The properties that have not been consumed yet.
 #[derive(Debug)]
 pub(super) struct Properties {
-    /// The option they were given by, for messages.
+    /// The option that supplied the properties, for error messages.
     option: &'static str,
     left: BTreeMap<String, String>,
-    /// What messages say of each key. Values from files are left out, because that of an unknown key may
-    /// be a secret.
+    /// How error messages show each key. Values from files are left out, because the value of an
+    /// unknown key may be a secret.
     shown: BTreeMap<String, String>,
 }
 
@@ -28,7 +28,7 @@ impl Properties {
         Self { option, left: BTreeMap::new(), shown: BTreeMap::new() }
     }
 
-    /// From a file and from options `KEY=VALUE`, which win.
+    /// Reads properties from a file and from `KEY=VALUE` options, which override the file.
     pub(super) fn of(
         option: &'static str,
         file: Option<&Path>,
@@ -42,7 +42,7 @@ impl Properties {
         Ok(properties)
     }
 
-    /// A file as Java's `Properties` reads it; see [`config::properties`].
+    /// Reads a file as Java's `Properties` does; see [`config::properties`].
     pub(super) fn read_file(&mut self, path: &Path) -> Result<(), Failed> {
         let bytes = std::fs::read(path)
             .map_err(|error| format!("can't read {}: {error}", path.display()))?;
@@ -56,7 +56,7 @@ impl Properties {
         Ok(())
     }
 
-    /// `KEY=VALUE`; the later one wins.
+    /// Adds `KEY=VALUE` options. A later value overrides an earlier one.
     pub(super) fn add(&mut self, properties: &[String]) -> Result<(), Failed> {
         for property in properties {
             let (key, value) = property.split_once('=').ok_or_else(|| {
@@ -69,22 +69,22 @@ impl Properties {
         Ok(())
     }
 
-    /// A value without the blanks around it, as Kafka reads configurations.
+    /// Consumes a value and trims it, as Kafka does with configurations.
     pub(super) fn text(&mut self, key: &str) -> Option<String> {
         self.take(key).map(|text| text.trim().to_owned())
     }
 
-    /// A value, as it is: blanks may be meant.
+    /// Consumes a value without trimming it, because its spaces may be intended.
     pub(super) fn take(&mut self, key: &str) -> Option<String> {
         self.left.remove(key)
     }
 
-    /// A value that has to be of some kind.
+    /// Consumes a value and parses it as `T`.
     pub(super) fn parse<T: FromStr>(&mut self, key: &str) -> Result<Option<T>, Failed> {
         self.take(key).map(|text| text.trim().parse().map_err(|_| wrong(key, &text))).transpose()
     }
 
-    /// A value out of a few.
+    /// Consumes a value that must be one of `choices`, ignoring case.
     pub(super) fn choose<T: Copy>(
         &mut self,
         key: &str,
@@ -95,23 +95,23 @@ impl Properties {
         choice.map(|(_, value)| Some(*value)).ok_or_else(|| wrong(key, &text))
     }
 
-    /// What every client has: a name of its own, and how it speaks to brokers.
+    /// Consumes the properties that every client has: the client id and the security settings.
     pub(super) fn access(&mut self, servers: &str, client_id: &str) -> Result<Access, Failed> {
         let settings = config::client::read(|key| self.text(key))?;
         let security = Security::load(&settings)?;
-        // The option that says whom to ask wins, as in Kafka.
+        // `--bootstrap-server` overrides this property, as in Kafka.
         self.take("bootstrap.servers");
         let client_id = self.text("client.id").unwrap_or_else(|| client_id.to_owned());
         Ok(Access { servers: servers.to_owned(), client_id, security })
     }
 
-    /// All, as they are.
+    /// All remaining properties, unchanged.
     pub(super) fn into_pairs(self) -> impl Iterator<Item = (String, String)> {
         self.left.into_iter()
     }
 
-    /// Warns about properties that make no difference here, as Kafka's clients do for unknown ones,
-    /// and refuses the rest.
+    /// Warns about remaining properties that have no effect here, as Kafka's clients do for unknown
+    /// ones, and rejects the others.
     pub(super) fn pass_over_rest(mut self) -> Result<(), Failed> {
         let unused: Vec<_> = self
             .left
@@ -126,7 +126,7 @@ impl Properties {
         Ok(())
     }
 
-    /// Refuses properties that have no meaning here.
+    /// Fails if any property was not consumed.
     pub(super) fn refuse_rest(self) -> Result<(), Failed> {
         match self.left.first_key_value() {
             Some((key, _)) => {
@@ -138,10 +138,9 @@ impl Properties {
     }
 }
 
-/// Whether a property of Kafka's clients leaves what a program does as it is, where the program has
-/// not taken it.
+/// Whether a script can ignore this client property without changing its result.
 fn is_indifferent(key: &str) -> bool {
-    // What is left of them has no part in this `security.protocol`, or tunes Java's TLS.
+    // Remaining security keys are unused by this `security.protocol`, or only tune Java's TLS.
     let of_security = key.starts_with("sasl.") || key.starts_with("ssl.");
     of_security || INDIFFERENT.contains(&key)
 }
@@ -151,7 +150,7 @@ fn wrong(key: &str, value: &str) -> Failed {
 }
 
 /// Properties of Kafka 4.3's producers, consumers and admin clients that only affect speed,
-/// patience, memory and metrics, or another kind of client. Properties that would change the
+/// timeouts, memory and metrics, or another kind of client. Properties that would change the
 /// result, such as `interceptor.classes`, `partitioner.class` and `transactional.id`, are not in
 /// this list.
 const INDIFFERENT: [&str; 62] = [

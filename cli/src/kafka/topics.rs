@@ -58,16 +58,16 @@ struct Options {
     /// No longer supported.
     #[arg(long)]
     delete_config: Vec<String>,
-    /// Succeed when the topic is not there.
+    /// Succeed if the topic does not exist.
     #[arg(long)]
     if_exists: bool,
-    /// Succeed when the topic is there already.
+    /// Succeed if the topic already exists.
     #[arg(long)]
     if_not_exists: bool,
     /// Leave out internal topics.
     #[arg(long)]
     exclude_internal: bool,
-    /// Only topics with configurations of their own.
+    /// Only topics with configuration overrides.
     #[arg(long)]
     topics_with_overrides: bool,
     /// Only partitions without a leader.
@@ -76,13 +76,13 @@ struct Options {
     /// Only partitions with fewer in-sync replicas than replicas.
     #[arg(long)]
     under_replicated_partitions: bool,
-    /// Only partitions with fewer in-sync replicas than configured.
+    /// Only partitions with fewer in-sync replicas than min.insync.replicas.
     #[arg(long)]
     under_min_isr_partitions: bool,
-    /// Only partitions with just as many in-sync replicas as configured.
+    /// Only partitions with exactly min.insync.replicas in-sync replicas.
     #[arg(long)]
     at_min_isr_partitions: bool,
-    /// Most partitions in one answer of the broker.
+    /// Maximum number of partitions in one DescribeTopicPartitions response.
     #[arg(long)]
     partition_size_limit_per_response: Option<i32>,
 }
@@ -278,7 +278,7 @@ fn describe_one(topic: &Topic, entries: &[Entry], options: &Options) {
     }
 }
 
-/// Topics that `--topic` matches; all without it.
+/// The topics that `--topic` matches, or all topics if it is not given.
 fn matching(cluster: &mut Cluster, options: &Options) -> Result<Vec<Topic>> {
     let pattern = options.topic.as_deref().map(names::include_list).transpose()?;
     let mut topics = cluster.topics()?;
@@ -289,7 +289,7 @@ fn matching(cluster: &mut Cluster, options: &Options) -> Result<Vec<Topic>> {
     Ok(topics)
 }
 
-/// As [`matching`]; a topic that is named must exist.
+/// Like [`matching`], but fails if `--topic` matches nothing, unless `--if-exists` is given.
 fn existing(cluster: &mut Cluster, options: &Options) -> Result<Vec<Topic>> {
     let topics = matching(cluster, options)?;
     match &options.topic {
@@ -300,7 +300,7 @@ fn existing(cluster: &mut Cluster, options: &Options) -> Result<Vec<Topic>> {
     }
 }
 
-/// `1:2,2:3` is a list of partitions, each a list of brokers.
+/// Parses `--replica-assignment`: `1:2,2:3` is a list of partitions, each a list of brokers.
 fn assignment(options: &Options) -> Result<Vec<Vec<i32>>> {
     let Some(text) = &options.replica_assignment else { return Ok(Vec::new()) };
     let partitions = text.split(',').map(|brokers| {

@@ -20,10 +20,10 @@ use crate::support::eventually;
 use crate::support::process::run;
 use crate::support::raw::{self, Bytes, answers_unread};
 
-/// Longer than the port lets anybody take.
+/// Longer than any timeout of the admin port.
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// An answer: status, head and body. None where the connection was closed without one.
+/// An HTTP response: status, headers and body.
 struct Answer {
     status: u16,
     head: String,
@@ -37,16 +37,16 @@ fn connect(address: SocketAddr) -> TcpStream {
     stream
 }
 
-/// Sends these bytes and reads until the port closes.
+/// Sends these bytes and reads until the server closes. `None` if it closed without a response.
 fn exchange(address: SocketAddr, request: &[u8]) -> Option<Answer> {
     exchange_on(connect(address), request)
 }
 
 fn exchange_on(mut stream: impl Read + Write, request: &[u8]) -> Option<Answer> {
-    // The port may close while it is still being sent to.
+    // The server may close the connection while we are still sending.
     let _ = stream.write_all(request).and_then(|()| stream.flush());
     let mut answer = Vec::new();
-    // So it may after its answer.
+    // The server may also reset the connection after its response.
     let _ = stream.read_to_end(&mut answer);
     let text = String::from_utf8(answer).expect("text");
     let (head, body) = text.split_once("\r\n\r\n")?;
@@ -59,7 +59,7 @@ fn get(address: SocketAddr, path: &str) -> Answer {
     exchange(address, request.as_bytes()).expect("an answer")
 }
 
-/// The series of a page by name and labels.
+/// Scrapes `/metrics` and returns the value of each series, keyed by name and labels.
 pub(crate) fn scrape(address: SocketAddr) -> BTreeMap<String, f64> {
     let answer = get(address, "/metrics");
     assert_eq!(answer.status, 200, "{}", answer.body);
@@ -72,7 +72,7 @@ pub(crate) fn scrape(address: SocketAddr) -> BTreeMap<String, f64> {
     series.collect()
 }
 
-/// Scrapes until a series has a value, since an answer may be a moment old.
+/// Scrapes until a series has the expected value, because a response may be slightly stale.
 fn expect(address: SocketAddr, series: &str, value: f64) {
     let mut last = None;
     for _ in 0..100 {
@@ -98,7 +98,7 @@ fn metrics_tell_what_was_sent_and_read() {
     expect(admin, r#"odradek_topic_partitions{topic="counted"}"#, 2.0);
     let scraped = scrape(admin);
     let of = |name: &str| scraped[&format!("{name}{{topic=\"counted\"}}")];
-    // More than the values, and no more than twice that.
+    // At least the size of the record values, and less than twice that.
     let bytes = of("odradek_topic_bytes_in_total");
     assert!((100_000.0..200_000.0).contains(&bytes), "{bytes}");
     assert_eq!(of("odradek_topic_log_bytes"), bytes);
@@ -164,7 +164,7 @@ fn hostile_peers_cost_their_own_connections() {
     let admin = broker.admin();
     create_topic(broker.address(), "safe", 1, &[]);
     let before = broker.memory_now();
-    // More clients than there is room for, each of which begins a request and does not finish it.
+    // More clients than the port accepts, each of which begins a request and never finishes it.
     let slow: Vec<_> = (0..200)
         .map(|_| {
             let mut stream = connect(admin);
@@ -193,10 +193,10 @@ fn hostile_peers_cost_their_own_connections() {
         let mut answer = Vec::new();
         let _ = stream.read_to_end(&mut answer);
     }
-    // Nobody took anything from who speaks Kafka's protocol.
+    // Kafka clients are not affected.
     produce(broker.address(), &[], "safe", &[Record::of("x").to(0)]);
     expect(admin, r#"odradek_topic_records_in_total{topic="safe"}"#, 1.0);
-    // The slow ones were sent away, all of them.
+    // The server has disconnected all the slow clients.
     for mut stream in slow {
         let mut rest = Vec::new();
         let _ = stream.read_to_end(&mut rest);
@@ -217,7 +217,7 @@ fn an_address_that_is_taken_is_refused_only_where_it_was_asked_for() {
     assert!(said.contains("odradek.admin.listener"), "{said}");
     assert!(!data_of(&home).exists(), "nothing was written");
 
-    // If the default port is taken, a broker that was not told to use it goes without.
+    // If the default admin port is taken and none is configured, the broker starts without one.
     let _taken = TcpListener::bind("127.0.0.1:9644");
     let mut command = std::process::Command::new(binary());
     command.arg("serve").arg("--data").arg(data_of(&home)).args(["--listen", "127.0.0.1:0"]);

@@ -1,4 +1,4 @@
-//! What the log says of who does what, and of who could.
+//! What the broker logs about the actions and permissions of users.
 
 use std::process::Command;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use crate::logins::guarded;
 use crate::support::broker::{Broker, binary, free_port};
 use crate::support::process::{self, Finished};
 
-/// Runs one of our commands as a user of PLAIN.
+/// Runs an `odradek` command, authenticated with SASL PLAIN.
 fn odradek(broker: &Broker, (user, password): (&str, &str), arguments: &[&str]) -> Finished {
     let mut command = Command::new(binary());
     command.args(arguments).args(["--bootstrap-server", broker.address(), "--user", user]);
@@ -21,7 +21,7 @@ fn the_log_says_who_does_what_and_does_not_overflow() {
     let broker = guarded(&[
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         "super.users=User:admin",
-        // Each core has limits of its own.
+        // Use one core, because each core has its own rate limits.
         "cores.count=1",
     ]);
     let lines = |of: &[&str]| {
@@ -52,7 +52,7 @@ fn the_log_says_who_does_what_and_does_not_overflow() {
 
 #[test]
 fn who_lets_everybody_in_is_warned() {
-    const WARNING: &str = "whoever reaches this listener may do everything";
+    const WARNING: &str = "anyone who reaches this listener may do everything";
     let port = free_port();
     let broker = Broker::own(&[
         &format!("listeners=PLAINTEXT://0.0.0.0:{port}"),

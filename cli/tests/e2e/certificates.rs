@@ -14,7 +14,8 @@ use crate::support::client::LIMIT;
 use crate::support::java::Java;
 use crate::support::{eventually, process};
 
-/// Writes a self-signed certificate that ends in `year`, with its key or another, and returns the path.
+/// Writes a self-signed certificate that expires in `year`, with its own key or a wrong one, and
+/// returns the path.
 fn write(dir: &Path, year: i32, has_own_key: bool) -> String {
     let [own, other] = [(); 2].map(|()| KeyPair::generate().expect("a key"));
     let mut params = CertificateParams::new(["localhost".to_owned()]).expect("a name");

@@ -1,4 +1,4 @@
-//! Kafka's tools look at a cluster of ours, healthy and with a broker down.
+//! Kafka's tools inspect an Odradek cluster, both healthy and with a broker down.
 
 use std::fs::{self, File};
 
@@ -49,7 +49,7 @@ fn kafkas_tool_compares_the_replicas() {
     tool.args(["--time", "-2", "--report-interval-ms", "100", "--max-wait-ms", "100"]);
     tool.stdout(File::create(&report).expect("a writable home"));
     let _running = Running::start(tool);
-    // It starts at offset 0, and moves on only over batches that all replicas have sent.
+    // The tool starts at offset 0, and advances only over batches that all replicas returned.
     let told = eventually("the tool has compared all records", LIMIT, || {
         let told = fs::read_to_string(&report).expect("it was created");
         told.contains("max lag is 0 for partition").then_some(told)

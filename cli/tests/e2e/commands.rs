@@ -1,4 +1,4 @@
-//! The binary's own commands, checked from the other side by librdkafka and by the files.
+//! Tests of the `odradek` commands, cross-checked with librdkafka and against the files.
 
 use std::fs;
 use std::process::Command;
@@ -24,7 +24,7 @@ fn odradek(arguments: &[&str], input: &str) -> Finished {
     process::run(command, input.as_bytes(), Duration::from_secs(60))
 }
 
-/// A command that talks to the broker.
+/// Runs an `odradek` command against this broker.
 fn at(broker: &Broker, arguments: &[&str], input: &str) -> Finished {
     let bootstrap = ["--bootstrap-server", broker.address()];
     odradek(&[arguments, &bootstrap].concat(), input)
@@ -89,7 +89,7 @@ fn produce_takes_large_inputs_and_files() {
     at(&broker, &["produce", &topic, "--file", &file, "--acks", "1"], "").expect_success();
     let watcher = consumer(broker.address(), &[]);
     let end = |p| watcher.fetch_watermarks(&topic, p, LIMIT).expect("an answer").1;
-    // What `acks=1` acknowledges may be shown later, when it is durable.
+    // Records acknowledged with `acks=1` may become visible only later, once they are durable.
     eventually("all is shown", LIMIT, || ((0..3).map(end).sum::<i64>() == 100_000).then_some(()));
     let read = at(&broker, &["consume", &topic, "--from-beginning", "--exit-at-end"], "");
     let mut read: Vec<String> = read.expect_success().lines().map(str::to_owned).collect();

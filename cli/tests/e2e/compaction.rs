@@ -1,4 +1,4 @@
-//! Compacted topics: of each key the newest record stays, where it was, for every reader.
+//! Compacted topics: the newest record of each key survives at its offset, for every reader.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -22,7 +22,7 @@ use crate::support::{eventually, process};
 /// A partition's records: offset, key, value.
 type Seen = Vec<(i64, Vec<u8>, Option<Vec<u8>>)>;
 
-/// Everything in partition 0 of a topic, up to its end as of now.
+/// Reads partition 0 of a topic up to its current end.
 fn read_all(address: &str, topic: &str) -> Seen {
     let reader = consumer(address, &[("enable.partition.eof", "true")]);
     assign(&reader, topic, 0, Offset::Beginning);
@@ -59,7 +59,8 @@ impl Written {
         }
     }
 
-    /// Every record found was written there, and every key's newest value is found.
+    /// Asserts that every record seen was written at its offset, and that each key's newest value
+    /// is seen.
     fn check(&self, seen: &Seen) {
         let mut last = -1;
         for (offset, key, value) in seen {
@@ -81,7 +82,7 @@ fn keyed(key: &str, value: Option<Vec<u8>>) -> Record {
     Record { key: Some(key.as_bytes().to_vec()), value, ..Record::default() }.to(0)
 }
 
-/// Twelve rounds over forty keys with every codec, one key deleted on the way.
+/// Writes twelve rounds over forty keys with several codecs, and deletes one key on the way.
 fn fill(written: &mut Written, address: &str, topic: &str) {
     for round in 0..12_u8 {
         let codec = ["none", "gzip", "snappy", "zstd"][usize::from(round) % 4];
@@ -94,7 +95,7 @@ fn fill(written: &mut Written, address: &str, topic: &str) {
             records.push(keyed("deleted", Some(value(99))));
         }
         written.write(address, topic, codec, &records);
-        // The next append begins a segment.
+        // After this pause the next append rolls a new segment.
         std::thread::sleep(Duration::from_millis(20));
     }
     written.write(address, topic, "none", &[keyed("last", Some(b"one".to_vec()))]);
@@ -134,7 +135,7 @@ fn the_newest_record_of_every_key_stays() {
     let again = read_all(broker.address(), "latest");
     written.check(&again);
     assert!(again.len() <= seen.len());
-    // Another pass, once the tombstone's time is over.
+    // Trigger another compaction after the tombstone's retention has passed.
     fill(&mut written, broker.address(), "latest");
     eventually("the tombstone goes", LIMIT, || {
         let record = keyed("turn", Some(b"over".to_vec()));
@@ -249,7 +250,7 @@ fn kafka_reads_what_is_left() {
     process::run(verify, b"", LIMIT).expect_success();
     let checkpoint = fs::read_to_string(data_of(&home).join("cleaner-offset-checkpoint"));
     assert!(checkpoint.expect("written").contains("latest 0 "));
-    // As a crash between the steps of a swap leaves it: Kafka finishes.
+    // Simulate a crash in the middle of a segment swap, which Kafka must complete.
     let last_closed = logs(&partition).into_iter().rev().nth(1).expect("closed segments");
     for suffix in ["log", "index", "timeindex"] {
         let file = last_closed.with_extension(suffix);
@@ -272,7 +273,7 @@ fn logs(partition: &Path) -> Vec<PathBuf> {
 }
 
 fn size(file: &Path) -> u64 {
-    // It may have been swapped out meanwhile.
+    // Compaction may have replaced the file in the meantime.
     fs::metadata(file).map_or(0, |metadata| metadata.len())
 }
 

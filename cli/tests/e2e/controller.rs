@@ -1,4 +1,4 @@
-//! Our controller serves brokers that are not its own: Apache Kafka's.
+//! Our controller serves Apache Kafka brokers.
 
 use std::time::{Duration, Instant};
 
@@ -11,7 +11,7 @@ use crate::support::eventually;
 use crate::support::java::Java;
 use crate::support::kafka::Kafka;
 
-/// Leaders of a topic's partitions as this broker tells them; −1 for none.
+/// The leaders of a topic's partitions according to this broker; −1 means no leader.
 fn leaders(address: &str, topic: &str) -> Vec<i32> {
     let consumer = client::consumer(address, &[]);
     let metadata = consumer.fetch_metadata(Some(topic), LIMIT).expect("an answer");
@@ -35,7 +35,7 @@ fn a_kafka_broker_joins_serves_leaves_and_is_missed() {
     let join = || Kafka::join(java, home.path(), 2, &voters, &broker.cluster_id(), 2);
     let kafka = join();
 
-    // Forwarded by Kafka's broker: two partitions, one on each.
+    // Kafka's broker forwards the request. Two partitions, one on each broker.
     let tool = "org.apache.kafka.tools.TopicCommand";
     let server = ["--bootstrap-server", kafka.address()];
     let create = ["--create", "--topic", "shared", "--replica-assignment", "1,2"];
@@ -49,7 +49,7 @@ fn a_kafka_broker_joins_serves_leaves_and_is_missed() {
         assert_eq!(client::payloads(&read), [format!("to {partition}").as_bytes()]);
     }
 
-    // It stops in order: its partition has no leader, and it is told so at once.
+    // Controlled shutdown of Kafka's broker: its partition is leaderless at once.
     kafka.stop();
     assert_led_by(broker.address(), "shared", &[1, -1], LIMIT);
     let kafka = join();
@@ -57,13 +57,13 @@ fn a_kafka_broker_joins_serves_leaves_and_is_missed() {
     let read = consume(kafka.address(), "shared", 1, Offset::Beginning, 1);
     assert_eq!(client::payloads(&read), [b"to 1"]);
 
-    // It is killed: its port refuses connections, so its session is not waited for.
+    // After a kill its port refuses connections, so it is fenced before its session expires.
     std::thread::sleep(Duration::from_secs(2));
     kafka.kill();
     let took = assert_led_by(broker.address(), "shared", &[1, -1], LIMIT);
     assert!(took < Duration::from_secs(3), "fenced after {took:?}; sessions last 9 s");
     assert!(broker.log().contains("fenced: its process has ended"), "{}", broker.log());
-    // And it comes back on the same directories, as another incarnation.
+    // The broker comes back on the same directories, as a new incarnation.
     let _kafka = join();
     assert_led_by(broker.address(), "shared", &[1, 2], LIMIT);
 }

@@ -1,4 +1,4 @@
-//! Our commands with users as Kafka writes them, and with logins that expire.
+//! Our commands with principals in Kafka's form (`User:anna`), and with SASL sessions that expire.
 
 use std::io::Write as _;
 use std::process::Command;

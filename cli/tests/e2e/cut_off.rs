@@ -1,5 +1,5 @@
-//! Nodes that do not die but fall silent: a process that hangs, and a node without its network. The others
-//! wait for its sessions to end, take over, and go on.
+//! Nodes that stop responding without dying: a process that hangs, and a node that loses its
+//! network. The other nodes wait for its sessions to expire and take over.
 
 use std::time::Duration;
 
@@ -12,11 +12,11 @@ use crate::support::network::Network;
 
 const TOPIC: &str = "kept";
 const CLUSTER: &str = "AAAAAAAAAAAAAAAAAAAAAw";
-/// Requests to a silent node are given up soon, as clients would only wait for it otherwise.
+/// Short client timeouts, so that the producer does not wait long for a silent node.
 const LOAD: [(&str, &str); 3] =
     [("batch.size", "16384"), ("socket.timeout.ms", "500"), ("request.timeout.ms", "500")];
 
-/// Three nodes that are brokers and controllers both, with these addresses.
+/// Starts three combined broker and controller nodes on these addresses.
 fn start(addresses: &[String; 3], start: impl Fn(u8, &[&str]) -> Broker + Sync) -> Vec<Broker> {
     let voters = (1..).zip(addresses).map(|(id, address)| format!("{id}@{address}:9093"));
     let voters = voters.collect::<Vec<_>>().join(",");
@@ -29,7 +29,7 @@ fn start(addresses: &[String; 3], start: impl Fn(u8, &[&str]) -> Broker + Sync) 
                 format!("listeners=PLAINTEXT://{address}:9092,CONTROLLER://{address}:9093"),
                 "controller.listener.names=CONTROLLER".to_owned(),
                 format!("controller.quorum.voters={voters}"),
-                // A third of Kafka's, so that the test is quick.
+                // A third of Kafka's default, so that the test is quick.
                 "broker.session.timeout.ms=3000".to_owned(),
                 "broker.heartbeat.interval.ms=500".to_owned(),
             ];
@@ -73,7 +73,7 @@ fn nodes_that_hang_are_replaced_and_come_back() {
 
 #[test]
 fn nodes_without_a_network_are_replaced_and_come_back() {
-    // Where namespaces are forbidden, the simulator alone cuts nodes off.
+    // Without permission to create namespaces, only the simulator tests network partitions.
     let Some(network) = Network::new(3) else { return println!("skipped: no right to make one") };
     let addresses = [1, 2, 3].map(|node| network.address(node));
     let _nodes =

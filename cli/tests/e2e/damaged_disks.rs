@@ -1,4 +1,4 @@
-//! Damage on one disk harms nobody, and damage on all of them is reported.
+//! Damage on one replica's disk loses no data, and damage on all replicas is reported.
 //!
 //! ```sh
 //! ODRADEK_KILL_ROUNDS=100 cargo test -p odradek --test e2e damaged_disks::nothing -- --nocapture
@@ -103,7 +103,7 @@ fn replicas_repair_each_other_and_report_what_is_damaged_everywhere() {
     }
 }
 
-/// The order in which the nodes return decides which of them leads.
+/// Restarts all nodes in a random order, because the order decides which of them leads.
 fn restart_all(cluster: &mut Cluster, random: &mut Random) {
     thread::scope(|scope| {
         for node in &mut cluster.brokers {
@@ -139,5 +139,5 @@ fn verify_files(node: &Broker) {
     process::run(command, b"", LIMIT * 10).expect_success();
 }
 
-/// Logged once by each start.
+/// A log message that appears once per start.
 const STARTED: &str = "metrics and health";

@@ -1,4 +1,5 @@
-//! TLS: kcat and Kafka's own programs with stores of every kind, as `openssl` and `keytool` make them.
+//! TLS with kcat and Kafka's tools, and every kind of key store that `openssl` and `keytool`
+//! create.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -16,7 +17,8 @@ use crate::support::{eventually, unique};
 
 const TOPICS: &str = "org.apache.kafka.tools.TopicCommand";
 
-/// The stores of the security crate's tests: a CA, a server called localhost, and Alice.
+/// The path of a key store from the security crate's test data: a CA, a server called localhost,
+/// and Alice.
 pub(crate) fn store(name: &str) -> String {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../net/security/testdata").join(name);
     path.display().to_string()
@@ -130,7 +132,7 @@ fn a_new_certificate_needs_no_restart() {
     let file: PathBuf = home.path().join("broker.pem");
     fs::copy(store("alice.pem"), &file).expect("a writable home");
     let broker = secured("SSL", &[&format!("ssl.keystore.location={}", file.display())]);
-    // Its name is another, which clients check.
+    // The certificate is for another host name, which clients verify.
     let check = ["ssl.endpoint.identification.algorithm=https"];
     let list = || kcat(&broker, &check, &["-L", "-m", "2"], "").status.success();
     assert!(!list());

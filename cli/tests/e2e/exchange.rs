@@ -1,4 +1,4 @@
-//! Whole directories change hands: Apache Kafka boots on ours, and we on Kafka's.
+//! Data directories are interchangeable: Apache Kafka starts on ours, and Odradek on Kafka's.
 
 use std::fs;
 use std::path::Path;
@@ -19,7 +19,7 @@ use crate::support::process::{self, Finished};
 
 const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
 
-/// Fills a broker in ways that leave traces in every kind of file.
+/// Writes data that exercises every kind of file in a log directory.
 fn fill(address: &str) {
     create_topic(address, "moved", 2, &[("segment.bytes", "1048576"), ("retention.ms", "-1")]);
     for codec in CODECS {
@@ -37,8 +37,9 @@ fn value(codec: &str, number: usize) -> Vec<u8> {
     format!("{codec} {number} ").repeat(200).into_bytes()
 }
 
-/// Groups of both protocols go on behind the first `from` records of `moved`, take ten more each and
-/// commit them. Their one member is static and does not leave, so that the next broker has it to load.
+/// Asserts that groups of both protocols resume at offset `from` of `moved`, and has each read and
+/// commit ten more records. Each group's member is static and does not leave, so the next broker
+/// must load it.
 fn assert_groups_go_on(address: &str, from: i64) {
     for protocol in ["classic", "consumer"] {
         let settings = [
@@ -56,7 +57,7 @@ fn assert_groups_go_on(address: &str, from: i64) {
     }
 }
 
-/// Everything [`fill`] wrote is there, and the broker takes more.
+/// Asserts that everything [`fill`] wrote is there, and that the broker accepts more.
 fn assert_filled(address: &str) {
     let count = CODECS.len() * 300;
     let messages = consume(address, "moved", 1, Offset::Beginning, count);
@@ -92,7 +93,7 @@ fn kafka_boots_on_our_directory_and_we_on_it_again() {
     assert!(described.contains("retention.ms=-1"), "{described}");
     assert!(!described.contains("emptied"), "{described}");
     kafka.stop();
-    // What Kafka left, with its own additions, is ours again.
+    // Odradek starts on the directory again, including what Kafka added.
     let broker = Broker::on(home, &[]);
     assert_groups_go_on(broker.address(), 20);
     let messages = consume(broker.address(), "moved", 1, Offset::OffsetTail(1), 1);
@@ -119,7 +120,7 @@ fn we_boot_on_kafkas_directory() {
     assert_groups_go_on(broker.address(), 10);
     assert_filled(broker.address());
     let home = broker.stop_for_home();
-    // And Kafka on what we made of it.
+    // Kafka starts again on the directory that Odradek has changed.
     let kafka = Kafka::boot(java, home.path(), &data_of(&home), &settings);
     kafkas_own::assert_back(java, kafka.address());
     assert_groups_go_on(kafka.address(), 20);
@@ -214,7 +215,7 @@ fn delete_below(address: &str, topic: &str, offset: i64) {
     assert_eq!(deleted.expect("an answer").elements()[0].error(), Ok(()));
 }
 
-/// One record in one transaction.
+/// Writes one record in a transaction, and commits or aborts it.
 fn transact(address: &str, value: &str, commit: bool) {
     let mut config = rdkafka::ClientConfig::new();
     config.set("bootstrap.servers", address).set("transactional.id", value);

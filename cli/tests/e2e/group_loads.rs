@@ -1,5 +1,5 @@
-//! `odradek perf` with members of groups, against a broker that lets them rest: what the harness
-//! counts has happened, and nobody had a partition beside somebody else.
+//! Group workloads of `odradek perf` against a real broker: the counted requests did happen, and no
+//! partition had two owners at once.
 
 use std::fs;
 use std::process::Command;
@@ -8,7 +8,8 @@ use std::time::Duration;
 use crate::support::broker::{Broker, binary};
 use crate::support::process;
 
-/// Runs a workload of two groups whose first members come and go; requests that were counted.
+/// Runs a workload of two groups in which members leave and rejoin. Returns the number of requests
+/// counted.
 fn run(broker: &Broker, protocol: &str, measure: &str) -> u64 {
     let workload = format!(
         "about = \"members that come and go\"\nwarmup = \"1s\"\nduration = \"4s\"\n\
@@ -22,7 +23,7 @@ fn run(broker: &Broker, protocol: &str, measure: &str) -> u64 {
     let mut command = Command::new(binary());
     command.args(["perf", "run", "-q", "--bootstrap", broker.address(), "--json"]).arg(&json);
     command.arg(&file);
-    // It fails where an answer was an error, or a partition had two owners.
+    // The command fails if a response had an error, or a partition had two owners.
     process::run(command, b"", Duration::from_secs(60)).expect_success();
     let text = fs::read_to_string(&json).expect("a report");
     let (_, after) = text.split_once("\"requests\":").expect("the load's requests");

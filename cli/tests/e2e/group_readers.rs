@@ -1,5 +1,5 @@
-//! `odradek consume --group`: members that share a topic, by both protocols, and what a broker's
-//! restart, a signal and an administrator do to them.
+//! `odradek consume --group` with both protocols: members share a topic, and cope with a broker
+//! restart, signals and offset resets.
 
 use std::fs::File;
 use std::path::PathBuf;
@@ -15,7 +15,7 @@ use crate::support::{eventually, unique};
 
 const PROTOCOLS: [&str; 2] = ["classic", "consumer"];
 
-/// A broker, and the commands pointed at it.
+/// A broker, with helpers that run commands against it.
 struct Setting {
     broker: Broker,
     home: TempDir,
@@ -30,7 +30,7 @@ impl Setting {
         Self { broker, home: broker::home(), topic }
     }
 
-    /// Adds records `from..to`, over the partitions in turn.
+    /// Produces the records `from..to`, round-robin over the partitions.
     fn fill(&self, from: i32, to: i32, partitions: i32) {
         let records = (from..to).map(|n| Record::of(n.to_string()).to(n % partitions));
         produce(self.broker.address(), &[], &self.topic, &records.collect::<Vec<_>>());
@@ -46,14 +46,14 @@ impl Setting {
         process::run(self.command(arguments), b"", Duration::from_secs(90))
     }
 
-    /// Numbers that a member reads to the end, in order.
+    /// Runs a member until it exits, and returns the numbers that it read, sorted.
     fn read(&self, group: &str, protocol: &str, more: &[&str]) -> Vec<i32> {
         let what = ["consume", &self.topic, "--group", group, "--group-protocol", protocol];
         let said = self.run(&[&what[..], more].concat()).expect_success();
         sorted(&said)
     }
 
-    /// A member that reads on; its output goes to a file.
+    /// Starts a consumer that keeps running. Its output goes to a file.
     fn reader(&self, group: Option<&str>, protocol: &str) -> Reader {
         let out = self.home.path().join(unique("out"));
         let file = File::create(&out).expect("a writable home");
@@ -65,7 +65,7 @@ impl Setting {
         Self::started(command, file, out)
     }
 
-    /// A member by Kafka's script that reads every topic whose name matches.
+    /// Starts a kafka-console-consumer member that reads every topic matching `pattern`.
     fn reader_of(&self, pattern: &str, protocol: &str) -> Reader {
         let out = self.home.path().join(unique("out"));
         let file = File::create(&out).expect("a writable home");
@@ -82,7 +82,7 @@ impl Setting {
         Reader { child: child.expect("the binary"), out }
     }
 
-    /// What each member has, as `group members` shows it.
+    /// The assignment of each member, as `group members` shows it.
     fn assignments(&self, group: &str) -> Vec<String> {
         let finished = self.run(&["group", "members", group]);
         if !finished.status.success() || !finished.out.contains(" is Stable") {
@@ -234,7 +234,7 @@ fn a_member_that_is_gone_gives_way() {
     eventually("it has committed", LIMIT, || {
         (setting.progress(&group) == ["0 5 5 0"]).then_some(())
     });
-    // No word of leaving: the group waits out the session, which is as short as brokers allow.
+    // The killed member never sends LeaveGroup, so use the shortest session that brokers allow.
     let short = ["--session-timeout-ms", "6000"];
     assert_eq!(first.stop(libc::SIGTERM), Some(143));
     let mut command = setting.command(&["consume", &setting.topic, "--group", &group]);
@@ -266,7 +266,7 @@ fn a_topic_that_goes_takes_no_reader_with_it() {
     }
 }
 
-/// A disk that is full is not a broker that is gone: the reader ends, and commits nothing.
+/// A write error such as a full disk is not retried: the consumer exits and commits nothing.
 #[test]
 fn what_cannot_be_printed_is_read_again() {
     let setting = Setting::new(1);
@@ -288,7 +288,7 @@ fn what_cannot_be_printed_is_read_again() {
     let narrow = ["--value-deserializer", "org.apache.kafka.common.serialization.LongDeserializer"];
     let what = ["kafka-console-consumer", "--topic", topic, "--partition", "0", "--offset", "0"];
     let refused = setting.run(&[&what[..], &narrow].concat()).expect_failure();
-    assert!(refused.contains("the 1 bytes of a message are no Long"), "{refused}");
+    assert!(refused.contains("the 1 bytes of a message are not a Long"), "{refused}");
     let how = ["--skip-message-on-error", "--max-messages", "10"];
     let skipped = setting.run(&[&what[..], &narrow, &how].concat()).expect_success();
     assert_eq!(skipped, "");
@@ -318,7 +318,7 @@ fn offsets_move_by_every_strategy() {
     assert_eq!(moved(&["--all-topics", "--shift-by", "2"]), "2 9");
     assert_eq!(moved(&["--all-topics", "--shift-by", "-5"]), "0 4");
     assert_eq!(moved(&["--all-topics", "--to-offset", "99"]), "10 10");
-    // Record n is of minute n; 2001-09-09T01:46:40 is minute 0.
+    // Record n has the timestamp of minute n; 2001-09-09T01:46:40 is minute 0.
     assert_eq!(moved(&["--all-topics", "--to-datetime", "2001-09-09T01:51:40.000"]), "3 2");
     assert_eq!(moved(&["--all-topics", "--to-datetime", "2001-09-09T03:51:40+02:00"]), "3 2");
     assert_eq!(moved(&["--all-topics", "--to-timestamp", "1000000600000"]), "5 5");

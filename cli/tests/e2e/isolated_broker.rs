@@ -1,6 +1,7 @@
-//! A broker that clients still reach, but that has lost other nodes. The clients have their default timeouts.
+//! A broker that clients can still reach, but that is cut off from the other nodes. The clients use
+//! their default timeouts.
 //!
-//! The long form has Kafka's default session of 9 s:
+//! The long run uses Kafka's default broker session timeout of 9 s:
 //!
 //! ```sh
 //! ODRADEK_KILL_ROUNDS=6 cargo test -p odradek --test e2e isolated_broker::clients -- --nocapture
@@ -26,10 +27,11 @@ use crate::support::raw::{self, Bytes, Met};
 
 const SHORT_SESSION: [&str; 2] =
     ["broker.session.timeout.ms=3000", "broker.heartbeat.interval.ms=500"];
-/// Below librdkafka's `request.timeout.ms` of 30 s, after which a producer would leave by itself.
+/// Below librdkafka's `request.timeout.ms` of 30 s, after which a producer would look for another
+/// leader anyway.
 const PAUSE_MAX: Duration = Duration::from_secs(20);
 
-/// Brokers 1 to 3 and controller 4, each in its namespace.
+/// Starts brokers 1 to 3 and controller 4, each in its own network namespace.
 fn start(network: &Network, settings: &[&str]) -> Cluster {
     let node = |id: u8, role: &str, listener: &str| {
         let own = [
@@ -46,7 +48,7 @@ fn start(network: &Network, settings: &[&str]) -> Cluster {
     Cluster { controllers, brokers: (1..=3).map(|id| node(id, "broker", "PLAINTEXT")).collect() }
 }
 
-/// Reads until every partition has delivered a record that was made after this call.
+/// Reads until every partition has delivered a record that was produced after this call.
 fn read_up_to_now(consumer: &BaseConsumer) {
     let now_ms = Timestamp::now().to_millis();
     let (mut has_new, deadline) = ([false; PARTITIONS], Instant::now() + PAUSE_MAX);
@@ -59,7 +61,8 @@ fn read_up_to_now(consumer: &BaseConsumer) {
     }
 }
 
-/// franz-go goes to the leader that a Produce answer names without asking for metadata.
+/// The isolated broker's Produce response must not name itself as leader: franz-go follows that
+/// hint without a metadata request.
 fn assert_names_only_others(cluster: &Cluster, place: usize) {
     let length = |count: usize| u32::try_from(count + 1).expect("few");
     let head = Bytes::new().uvarint(0).i16(-1).i32(1_000).uvarint(length(1));
@@ -73,13 +76,13 @@ fn assert_names_only_others(cluster: &Cluster, place: usize) {
         String::from_utf8_lossy(&answer).contains(&broker.socket_address().ip().to_string())
     };
     assert!(!is_named(&cluster.brokers[place]), "it names itself");
-    // After earlier rounds it may have led every partition.
+    // After earlier rounds, the isolated broker may have led every partition.
     assert!(rounds().is_some() || cluster.brokers.iter().any(is_named), "it names no leader");
 }
 
 #[test]
 fn clients_leave_a_leader_that_is_cut_off_from_the_other_nodes() {
-    // Where namespaces are forbidden, the simulator alone cuts nodes off.
+    // Without permission to create namespaces, only the simulator tests network partitions.
     let Some(network) = Network::new(4) else { return println!("skipped: no right to make one") };
     let cluster = start(&network, if rounds().is_some() { &[] } else { &SHORT_SESSION });
     cluster.create_topic(TOPIC, i32::try_from(PARTITIONS).expect("few"), &[]);
@@ -93,7 +96,7 @@ fn clients_leave_a_leader_that_is_cut_off_from_the_other_nodes() {
         read_up_to_now(&consumer);
         network.isolate(node, true);
         load.killed();
-        // Acknowledgements that were on their way do not end the pause.
+        // Acknowledgements that were already in flight must not count as recovery.
         thread::sleep(Duration::from_millis(500));
         read_up_to_now(&consumer);
         thread::sleep(Duration::from_millis(100));
@@ -102,7 +105,7 @@ fn clients_leave_a_leader_that_is_cut_off_from_the_other_nodes() {
         pauses.push(pause.length);
         assert_names_only_others(&cluster, usize::from(node) - 1);
         network.isolate(node, false);
-        // The broker that was cut off tells its old metadata until it has caught up.
+        // The broker that was cut off serves stale metadata until it has caught up.
         in_sync(cluster.brokers[usize::from(node) % 3].address(), TOPIC, 3);
     }
     let sent = load.finish();

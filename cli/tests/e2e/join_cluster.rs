@@ -1,4 +1,4 @@
-//! A broker whose controller is another node: Apache Kafka's, and our own.
+//! Our broker joins a cluster whose controller is another node, either Apache Kafka or Odradek.
 
 use std::time::Duration;
 
@@ -12,8 +12,8 @@ use crate::support::kafka::Kafka;
 use crate::support::raw::{self, Bytes, Met};
 use crate::support::{eventually, process};
 
-/// A broker of our own joins the cluster, keeps a topic through `kill -9` and a stop in order, and is
-/// found by clients of the node at `other`.
+/// Asserts that our broker joins the cluster, keeps a topic through `kill -9` and a clean shutdown,
+/// and is found by clients of the node at `other`.
 fn assert_serves(java: &Java, controller: &str, other: &str) {
     let controller = format!("controller.quorum.bootstrap.servers={controller}");
     let mut broker = Broker::own(&["node.id=2", "process.roles=broker", &controller]);
@@ -50,16 +50,17 @@ pub(crate) fn refusal(home: &TempDir, controller: &str, settings: &[&str]) -> St
     process::run(command, b"", Duration::from_secs(60)).expect_failure()
 }
 
-/// Has Kafka make a streams group, by the first StreamsGroupHeartbeat of a member with an empty topology.
+/// Makes Kafka create a streams group, by sending a member's first StreamsGroupHeartbeat with an
+/// empty topology.
 fn make_streams_group(kafka: &Kafka) {
     let address = kafka.address().parse().expect("an address");
     let find = Bytes::new().i16(7).raw(b"counter").request(10, 0, false);
     let text = |bytes: Bytes, text: &str| bytes.raw(&[text.len() as u8 + 1]).raw(text.as_bytes());
     // Group, member, two epochs, no instance and rack, the rebalance timeout.
     let joins = text(text(Bytes::new(), "counter"), "m").i32(0).i32(0).raw(&[0, 0]).i32(60_000);
-    // A topology of epoch 0 without parts, and three empty lists of tasks.
+    // An empty topology of epoch 0, and three empty lists of tasks.
     let joins = joins.raw(&[1]).i32(0).raw(&[1, 0, 1, 1, 1]);
-    // The process; no endpoint, tags or offsets; no shutdown.
+    // The process id; no endpoint, tags or offsets; no shutdown request.
     let joins = text(joins, "p").raw(&[0xff, 0, 0, 0, 0, 0]).request(88, 0, true);
     eventually("Kafka has a streams group", client::LIMIT, || {
         raw::meet(address, &find, raw::LIMIT);
@@ -87,7 +88,7 @@ fn a_cluster_with_a_streams_group_is_refused() {
     assert!(told.contains("(1 in all): streams group counter"), "{told}");
 }
 
-/// At the levels of a new 4.4 cluster, which Kafka 4.3 could not join.
+/// Uses the feature levels of a new 4.4 cluster, which Kafka 4.3 could not join.
 #[test]
 fn our_broker_serves_under_the_newest_kafkas_controller() {
     let Some(java) = Java::newest() else { return };

@@ -1,5 +1,5 @@
-//! What only Apache Kafka writes into a directory, and what must be there when it gets it back: a tiered
-//! topic, segments in record formats 0 and 1, transactions without an end, and a share group.
+//! Data that only Apache Kafka writes, which must survive a round trip through Odradek: a tiered
+//! topic, segments in record formats 0 and 1, unfinished transactions, and a share group.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -50,8 +50,8 @@ pub(crate) fn tiers(java: &Java, home: &Path) -> Vec<String> {
     .to_vec()
 }
 
-/// Has Kafka write it all. The producers whose transactions stay open are returned: to be dropped when
-/// Kafka has stopped.
+/// Has Kafka write all this data. Returns the producers with open transactions; drop them only
+/// after Kafka has stopped.
 pub(crate) fn fill(java: &Java, address: &str, data: &Path) -> Vec<BaseProducer> {
     let small = ("segment.bytes", "1048576");
     let tiered = [("remote.storage.enable", "true"), ("local.retention.bytes", "1"), small];
@@ -63,7 +63,7 @@ pub(crate) fn fill(java: &Java, address: &str, data: &Path) -> Vec<BaseProducer>
     let open = transact(address, "open", Some("undone"), 3);
     let decided = transact(address, "decided", Some("done"), 7);
     produce(address, &[], "transfers", &[Record::of("later").to(0)]);
-    // Of offsets that two transactions commit the one counts whose record came later.
+    // If two transactions commit offsets, the one whose record came later wins.
     let (older, newer) =
         (transact(address, "older", None, 100), transact(address, "newer", None, 200));
     for producer in [newer, older] {
@@ -83,7 +83,7 @@ pub(crate) fn fill(java: &Java, address: &str, data: &Path) -> Vec<BaseProducer>
     vec![open, decided]
 }
 
-/// Takes so many records of `shared` in a share group.
+/// Consumes `count` records of the topic `shared` in a share group.
 fn share(java: &Java, address: &str, count: usize) -> String {
     let whose = ["--bootstrap-server", address, "--topic", "shared", "--group", "sharers"];
     let count = count.to_string();
@@ -92,12 +92,12 @@ fn share(java: &Java, address: &str, count: usize) -> String {
     java.run(consumer, &[&whose[..], &until].concat())
 }
 
-/// A transaction that writes `value` and commits `offset` for the group `overlap`, or one named like its
-/// producer where it writes a value; it is not ended.
+/// Opens a transaction that writes `value`, if any, and commits `offset`. The group is `overlap`,
+/// or is named after the producer if there is a value.
 fn transact(address: &str, id: &str, value: Option<&str>, offset: i64) -> BaseProducer {
     let mut config = ClientConfig::new();
     config.set("bootstrap.servers", address).set("transactional.id", id).set("log_level", "0");
-    // Whoever has the directory then aborts what is open.
+    // The next broker on this directory aborts open transactions after this timeout.
     config.set("transaction.timeout.ms", "30000");
     let producer: BaseProducer = config.create().expect("a producer");
     producer.init_transactions(client::timeout()).expect("a coordinator");
@@ -116,7 +116,8 @@ fn transact(address: &str, id: &str, value: Option<&str>, offset: i64) -> BasePr
     producer
 }
 
-/// Changes the files of a Kafka that has stopped into what it can leave but is hard to be caught at.
+/// Edits a stopped Kafka's files into states that it can leave behind, but that are hard to
+/// provoke.
 pub(crate) fn age(data: &Path) {
     let old = data.join("old-0");
     for file in files(&old).iter().filter(|file| file.to_string_lossy().contains("/0000")) {
@@ -128,8 +129,8 @@ pub(crate) fn age(data: &Path) {
     decide(data, "decided");
 }
 
-/// Notes in `__transaction_state` that a transaction was decided to be committed: what Kafka does before it
-/// tells the producer so and writes the markers.
+/// Appends PrepareCommit for a transaction to `__transaction_state`, as Kafka does before it
+/// responds to the producer and writes the markers.
 fn decide(data: &Path, id: &str) {
     let of_state = |path: &PathBuf| path.to_string_lossy().contains("/__transaction_state-");
     for dir in files(data).into_iter().filter(of_state) {
@@ -166,7 +167,8 @@ fn files(dir: &Path) -> Vec<PathBuf> {
     files
 }
 
-/// 60 records in three segments: format 0, then twice format 1; some of them compressed together.
+/// 60 records in three segments: one of format 0 and two of format 1. Some are in compressed
+/// message sets.
 fn old_segments() -> Vec<(i64, Vec<u8>)> {
     let gzip = |bytes: &[u8]| {
         let mut out = Vec::new();
@@ -197,9 +199,9 @@ fn old_segments() -> Vec<(i64, Vec<u8>)> {
     [(0, 0), (20, 1), (40, 1)].into_iter().map(segment).collect()
 }
 
-/// What holds on either broker, on the directory or on what was taken in from it.
+/// Checks the records, on either broker, and also after `log adopt`.
 pub(crate) fn assert_records(java: &Java, address: &str) {
-    // librdkafka 2.12 takes messages of formats 0 and 1 for something else, also those from Kafka.
+    // librdkafka 2.12 misreads messages of formats 0 and 1, even from Kafka, so use Java.
     let all = ["--bootstrap-server", address, "--topic", "old", "--from-beginning"];
     let all = [&all[..], &["--max-messages", "60", "--timeout-ms", "60000"]].concat();
     let read = java.run("org.apache.kafka.tools.consumer.ConsoleConsumer", &all);
@@ -213,20 +215,20 @@ pub(crate) fn assert_records(java: &Java, address: &str) {
     assert_eq!(client::payloads(&client::take(&committed, 2)), [&b"done"[..], b"later"]);
 }
 
-/// The records of one Fetch, as they come.
+/// The raw records that one Fetch returns.
 fn fetched(address: &str, topic: &str, offset: i64) -> Vec<u8> {
     let address: SocketAddr = address.parse().expect("a bound address");
     let fetch = Bytes::new().i32(-1).i32(500).i32(1).i32(1 << 20).i8(0).i32(1).string(topic);
     let fetch = fetch.i32(1).i32(0).i64(offset).i32(1 << 20).request(1, 4, false);
     let Met::Answered(answer) = raw::meet(address, &fetch, raw::LIMIT) else { panic!("silence") };
-    // Correlation id, throttle time, one topic, one partition, its code and offsets, none aborted.
+    // Skip correlation id, throttle time, topic, partition, error code and two offsets.
     let head = 4 + 4 + 4 + 2 + topic.len() + 4 + 4 + 2 + 8 + 8;
     let aborted = i32::from_be_bytes(answer[head..head + 4].try_into().expect("4 bytes"));
     assert!(aborted <= 0, "{aborted} aborted transactions");
     answer[head + 8..].to_vec()
 }
 
-/// Offsets that transactions have committed for groups, as Kafka shows them.
+/// Checks the group offsets that transactions committed, with the values that Kafka reports.
 pub(crate) fn assert_offsets(address: &str) {
     for (group, expected) in [
         ("overlap", Offset::Offset(200)),
@@ -241,7 +243,7 @@ pub(crate) fn assert_offsets(address: &str) {
     }
 }
 
-/// `log adopt` leaves a tiered topic where it is, and takes in others whole.
+/// Checks that `log adopt` rejects a tiered topic and imports the others completely.
 pub(crate) fn assert_adopted(java: &Java, data: &Path) {
     let target = crate::support::broker::home();
     let adopt = |sources: &[PathBuf]| {
@@ -257,7 +259,7 @@ pub(crate) fn assert_adopted(java: &Java, data: &Path) {
     assert_records(java, broker.address());
 }
 
-/// What holds on Odradek alone.
+/// The checks that apply only to Odradek.
 pub(crate) fn assert_here(java: &Java, broker: &Broker) {
     assert_records(java, broker.address());
     assert_offsets(broker.address());
@@ -265,21 +267,21 @@ pub(crate) fn assert_here(java: &Java, broker: &Broker) {
     let line = log.lines().find(|line| line.contains("offline: ") && line.contains("tiered"));
     assert!(line.is_some_and(|line| line.contains("remote.storage.enable=true")), "{log}");
     assert!(log.contains("share groups and streams groups are not served"), "{log}");
-    // As of the empty one that a new broker of Kafka's has for its log cleaner.
-    assert!(!log.contains("a checkpoint file is passed over"), "{log}");
-    // A consumer group that wants the share group's id: Kafka could not load its records.
+    // No warning about the empty log cleaner checkpoint of a new Kafka broker.
+    assert!(!log.contains("ignoring a damaged offset checkpoint file"), "{log}");
+    // A consumer group must not reuse the share group's id: Kafka could not load its records.
     let joins = Bytes::new().uvarint(8).raw(b"sharers").uvarint(2).raw(b"m").i32(0).uvarint(0);
     let joins = joins.uvarint(0).i32(60_000).uvarint(2).uvarint(4).raw(b"old").uvarint(0);
     let joins = joins.uvarint(1).uvarint(0).request(68, 0, true);
     let answer = raw::meet(broker.socket_address(), &joins, raw::LIMIT);
     let Met::Answered(answer) = answer else { panic!("silence") };
     assert_eq!(i16::from_be_bytes([answer[9], answer[10]]), 69, "GROUP_ID_NOT_FOUND");
-    // Behind records of format 1, and behind transactions that were ended here.
+    // Append after records of format 1, and after transactions that Odradek completed.
     assert_eq!(produce(broker.address(), &[], "old", &[Record::of("v60").to(0)]), [(0, 60)]);
     produce(broker.address(), &[], "transfers", &[Record::of("from here").to(0)]);
 }
 
-/// What holds when Kafka has its directory back.
+/// The checks for Kafka after it starts on its directory again.
 pub(crate) fn assert_back(java: &Java, address: &str) {
     assert_records(java, address);
     assert_offsets(address);
@@ -297,7 +299,7 @@ pub(crate) fn assert_back(java: &Java, address: &str) {
     let all = client::consume(address, "tiered", 0, Offset::Beginning, 4);
     let first: BTreeSet<u8> = all.iter().map(|it| it.payload().expect("a value")[0]).collect();
     assert_eq!(first, (0..4).collect(), "also those in remote storage");
-    // Transactional producers go on, whatever became of their last transactions.
+    // Transactional producers keep working, however their last transactions ended.
     for id in ["open", "decided"] {
         let producer = transact(address, id, Some("new"), 9);
         producer.commit_transaction(Duration::from_secs(60)).expect("committed");

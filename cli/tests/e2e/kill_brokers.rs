@@ -1,7 +1,7 @@
-//! `kill -9` of random brokers of a cluster under load: nothing is lost, doubled or reordered, and every
-//! partition is soon written to again.
+//! `kill -9` of random brokers of a cluster under load: no record is lost, duplicated or reordered,
+//! and every partition soon accepts writes again.
 //!
-//! The ordinary run does a few kills. As many as wanted, by one command:
+//! A normal run kills a few times. For a longer run:
 //!
 //! ```sh
 //! ODRADEK_KILL_ROUNDS=200 cargo test -p odradek --test e2e kill_brokers -- --nocapture
@@ -26,30 +26,30 @@ use crate::support::eventually;
 
 pub(crate) const TOPIC: &str = "replicated";
 pub(crate) const PARTITIONS: usize = 12;
-/// Records of one partition that may wait for an acknowledgement.
+/// The maximum number of unacknowledged records per partition.
 const UNACKED_MAX: u64 = 400;
 /// librdkafka's `RD_KAFKA_OFFSET_INVALID`.
 const NO_OFFSET: i64 = -1001;
 
-/// What the load knows of one partition. Its records are numbered as their offsets have to be, as one
-/// idempotent producer writes each once.
+/// The load's state for one partition. A record's number must equal its offset, because one
+/// idempotent producer writes each record once.
 #[derive(Clone, Copy)]
 struct Part {
     sent: u64,
     acked: u64,
-    /// When a record was last acknowledged, or the last kill.
+    /// The time of the last acknowledgement or the last kill, whichever is later.
     since: Instant,
-    /// Whether any came since then.
+    /// Whether a record was acknowledged since the last kill.
     goes_on: bool,
-    /// The longest time without since then.
+    /// The longest gap in acknowledgements since the last kill.
     pause: Pause,
 }
 
-/// A time without acknowledgements.
+/// A gap in a partition's acknowledgements.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Pause {
     pub(crate) length: Duration,
-    /// How long after the kill it began.
+    /// How long after the kill the gap began.
     after: Duration,
     partition: usize,
 }
@@ -64,13 +64,13 @@ impl fmt::Display for Pause {
     }
 }
 
-/// What the load and the test share.
+/// The state shared between the load's thread and the test.
 struct Parts {
     killed: Instant,
     all: Vec<Part>,
 }
 
-/// A load in a thread of its own, which goes on while brokers are killed and started.
+/// A producer on its own thread, which keeps running while brokers are killed and started.
 pub(crate) struct Load {
     parts: Arc<Mutex<Parts>>,
     over: Arc<AtomicBool>,
@@ -99,7 +99,7 @@ impl Load {
         Self { parts, over, thread }
     }
 
-    /// Begins to measure anew.
+    /// Restarts the measurement of pauses after a kill.
     pub(crate) fn killed(&self) {
         let mut parts = self.parts.lock().expect("no holder panics");
         parts.killed = Instant::now();
@@ -110,8 +110,8 @@ impl Load {
         }
     }
 
-    /// The longest time that any partition was without acknowledgements since the last kill, once all
-    /// of them go on.
+    /// The longest gap in acknowledgements of any partition since the last kill; `None` until all
+    /// partitions have resumed.
     pub(crate) fn pause(&self) -> Option<Pause> {
         assert!(!self.thread.is_finished(), "the load goes on");
         let parts = self.parts.lock().expect("no holder panics");
@@ -194,7 +194,7 @@ pub(crate) fn verify(cluster: &Cluster, sent: &[u64]) {
     }
 }
 
-/// The records of one partition as a stopped broker has them on disk.
+/// The log of one partition, read from a stopped broker's disk.
 fn log_of(broker: &Broker, partition: usize) -> Vec<u8> {
     let files =
         fs::read_dir(broker.data().join(format!("{TOPIC}-{partition}"))).expect("a replica");
@@ -216,14 +216,14 @@ fn nothing_acknowledged_is_lost_when_brokers_are_killed() {
     let (mut pauses, mut was_whole) = (Vec::new(), true);
     for kill in 1..=kills {
         let victim = usize::try_from(random.below(3)).expect("few");
-        // Every other one is away for a while.
+        // Half of the killed brokers stay down for a while.
         let away = Duration::from_millis(random.below(2) * random.below(2_000));
         cluster.brokers[victim].kill();
         load.killed();
         thread::sleep(away);
         cluster.brokers[victim].restart();
-        // One in four is followed by the next before all replicas are in sync: then two may be gone, and
-        // the others wait for them.
+        // One kill in four is followed by the next before all replicas are in sync. Then two
+        // replicas may be out, and the others wait for them.
         let is_whole = random.below(4) != 0;
         if is_whole {
             cluster.in_sync(TOPIC);
@@ -249,7 +249,7 @@ fn nothing_acknowledged_is_lost_when_brokers_are_killed() {
     stop_and_compare(&mut cluster);
 }
 
-/// How many faults the long form of a test asks for.
+/// The number of faults for a long run, from `ODRADEK_KILL_ROUNDS`.
 pub(crate) fn rounds() -> Option<u64> {
     number("ODRADEK_KILL_ROUNDS")
 }
@@ -265,7 +265,7 @@ pub(crate) fn percentiles(mut times: Vec<Duration>) -> String {
     format!("median {median} ms, p99 {p99} ms, longest {longest} ms")
 }
 
-/// Stops the brokers when they are in sync: their logs are equal then.
+/// Stops the brokers once they are in sync, and asserts that their logs are equal.
 pub(crate) fn stop_and_compare(cluster: &mut Cluster) {
     cluster.in_sync(TOPIC);
     for broker in &mut cluster.brokers {

@@ -1,4 +1,5 @@
-//! `kill -9` of the active controller under load: how long the cluster has none, and what producers notice.
+//! `kill -9` of the active controller under load: how long failover takes, and what producers
+//! notice.
 //!
 //! ```sh
 //! ODRADEK_KILL_ROUNDS=100 cargo test -p odradek --test e2e kill_controllers -- --nocapture --test-threads 1
@@ -43,7 +44,7 @@ fn the_active_controller_is_killed_while_it_leads_partitions() {
     kill_the_active_controller(&mut cluster, |cluster| &mut cluster.brokers);
 }
 
-/// `voting` has nodes 1 to 3.
+/// Kills the active controller repeatedly. `voting` selects the voters, which are nodes 1 to 3.
 fn kill_the_active_controller(cluster: &mut Cluster, voting: fn(&mut Cluster) -> &mut Vec<Broker>) {
     let (kills, mut random) = (rounds().unwrap_or(2), Random(0x9e37_79b9_7f4a_7c15));
     cluster.create_topic(TOPIC, i32::try_from(PARTITIONS).expect("few"), &[]);
@@ -61,7 +62,7 @@ fn kill_the_active_controller(cluster: &mut Cluster, voting: fn(&mut Cluster) ->
                 create_topic(survivor, &format!("after-{kill}"));
                 killed.elapsed()
             });
-            // Every other one is started again at once.
+            // Half of the killed controllers are restarted at once.
             thread::sleep(Duration::from_millis(random.below(2) * random.below(1_000)));
             voting(cluster)[active].restart();
             changed.join().expect("the topic is created")

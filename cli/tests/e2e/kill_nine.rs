@@ -1,6 +1,6 @@
-//! `kill -9` and clean stops under load: nothing acknowledged is lost, nothing is there twice.
+//! `kill -9` and clean shutdowns under load: no acknowledged record is lost or duplicated.
 //!
-//! The ordinary run does a few rounds. As many as wanted, by one command:
+//! A normal run does a few rounds. For a longer run:
 //!
 //! ```sh
 //! ODRADEK_KILL_ROUNDS=100 cargo test -p odradek --test e2e kill_nine -- --nocapture
@@ -17,13 +17,14 @@ use crate::support::broker::Broker;
 use crate::support::client::{self, ENDLESS, LIMIT, Producer, Record, create_topic};
 
 const PARTITIONS: i32 = 6;
-/// What goes to a journal, and what does not.
+/// Small batches go through the commit journal, large ones do not.
 const SMALL_BATCHES: &str = "8192";
 const LARGE_BATCHES: &str = "1000000";
-/// Records that may wait for an acknowledgement: enough for full requests in flight at the kill.
+/// The maximum number of unacknowledged records: enough to have full requests in flight at the
+/// kill.
 const UNACKED_MAX: usize = 5_000;
 
-/// A small generator, so that a run can be told again by its seed.
+/// A small random generator, so that a run can be reproduced from its seed.
 pub(crate) struct Random(pub(crate) u64);
 
 impl Random {
@@ -51,7 +52,7 @@ impl Load {
         Self::with(address, topic, &[("batch.size", batch_bytes)])
     }
 
-    /// With settings of the producer.
+    /// Like `new`, with producer settings.
     pub(crate) fn with(address: &str, topic: &str, settings: &[(&str, &str)]) -> Self {
         let settings = [&ENDLESS[..], settings].concat();
         let producer = Producer::new(address, &settings);
@@ -112,14 +113,15 @@ pub(crate) fn verify(address: &str, topic: &str, load: &Load) {
         assert_eq!(low, 0);
         let sent = (0..load.sent).filter(|number| Load::partition_of(*number) == partition);
         client::assign(&consumer, topic, partition, Offset::Beginning);
-        // One producer that sends each record once: the log is exactly what it sent.
+        // One producer sends each record once, so the log must be exactly what it sent.
         for (offset, number) in (0..high).zip(sent.clone()) {
             let message = client::take(&consumer, 1).remove(0);
             assert_eq!(message.offset(), offset, "partition {partition}");
             let expected = Load::value_of(number);
             let value = message.payload().expect("a value");
             assert_eq!(value, expected, "partition {partition}, offset {offset}, record {number}");
-            // Whose answer came too late for librdkafka is acknowledged by the next one, without an offset.
+            // If a response came too late, librdkafka reports the record as written but without an
+            // offset.
             if let Some(place) = load.acked.get(&number).filter(|(_, offset)| *offset != UNKNOWN) {
                 assert_eq!(*place, (partition, offset), "record {number}");
             }
@@ -133,7 +135,7 @@ const UNKNOWN: i64 = -1001;
 
 #[test]
 fn nothing_acknowledged_is_lost_or_doubled() {
-    // Of a size that is made at once, and whose halves take turns all the time.
+    // A small journal: quick to create, and it switches between its halves often.
     let log = kill_under_load("odradek.journal.bytes=4194304", SMALL_BATCHES);
     assert!(log.contains("the commit journal was replayed"), "it was used:\n{log}");
 }
@@ -143,7 +145,7 @@ fn nothing_is_lost_or_doubled_without_a_journal() {
     kill_under_load("odradek.journal.bytes=0", LARGE_BATCHES);
 }
 
-/// Returns the broker's log.
+/// Kills and restarts a broker repeatedly under load, and returns the broker's log.
 fn kill_under_load(setting: &str, batch_bytes: &str) -> String {
     let number = |name: &str| std::env::var(name).ok().map(|text| text.parse().expect(name));
     let rounds: usize = number("ODRADEK_KILL_ROUNDS").unwrap_or(8);
@@ -157,7 +159,7 @@ fn kill_under_load(setting: &str, batch_bytes: &str) -> String {
         let before = load.acked.len();
         load.run_for(Duration::from_millis(50 + random.below(400)));
         broker.kill();
-        // Down for a moment, or back at once.
+        // Keep the broker down for a short random time.
         load.run_for(Duration::from_millis(random.below(60)));
         let started = Instant::now();
         broker.restart();
@@ -171,7 +173,7 @@ fn kill_under_load(setting: &str, batch_bytes: &str) -> String {
     load.finish();
     assert!(load.acked.len() > rounds * 100, "there was a load: {}", load.acked.len());
     verify(broker.address(), "killed", &load);
-    // And a clean stop keeps it, too.
+    // A clean shutdown also keeps all records.
     assert!(broker.stop().success());
     broker.restart();
     verify(broker.address(), "killed", &load);

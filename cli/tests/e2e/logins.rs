@@ -1,4 +1,4 @@
-//! Users log in: by kcat, which is librdkafka, and by Kafka's own programs.
+//! SASL authentication with kcat, which uses librdkafka, and with Kafka's tools.
 
 use std::fs;
 use std::process::Command;
@@ -14,7 +14,7 @@ const CONFIGS: &str = "kafka.admin.ConfigCommand";
 const PRODUCER: &str = "org.apache.kafka.tools.ProducerPerformance";
 const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
 
-/// A broker whose one listener wants a login; `admin` and `alice` are users of PLAIN.
+/// A broker whose only listener requires SASL, with the PLAIN users `admin` and `alice`.
 pub(crate) fn guarded(settings: &[&str]) -> Broker {
     let users = format!(
         "listener.name.plaintext.plain.sasl.jaas.config={PLAIN} required user_admin=\"boss\" \
@@ -39,8 +39,8 @@ pub(crate) fn kcat(broker: &Broker, login: [&str; 3], arguments: &[&str], input:
     run(command, input)
 }
 
-/// Cargo would have it load the librdkafka that these tests are built with, which has neither SCRAM nor
-/// TLS.
+/// Runs kcat without Cargo's library path. The librdkafka built for these tests has neither SCRAM
+/// nor TLS.
 pub(crate) fn run(mut kcat: Command, input: &str) -> Finished {
     kcat.env_remove("LD_LIBRARY_PATH");
     process::run(kcat, input.as_bytes(), Duration::from_secs(60))
@@ -90,7 +90,7 @@ fn a_password_opens_and_nothing_else_does() {
         let said = kcat(&broker, wrong, &["-L", "-m", "2"], "").expect_failure();
         assert!(said.contains("Invalid username or password"), "{said}");
     }
-    // Whether there is such a user or not, a client of SCRAM is told the same.
+    // A SCRAM client gets the same error whether or not the user exists.
     let said =
         kcat(&broker, ["SCRAM-SHA-256", "eve", "x"], &["-L", "-m", "2"], "").expect_failure();
     assert!(said.contains("invalid credentials with SASL mechanism SCRAM-SHA-256"), "{said}");

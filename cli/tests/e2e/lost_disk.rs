@@ -36,7 +36,7 @@ fn list_offset(broker: &Broker, partition: i32) -> i16 {
     i16::from_be_bytes(answer[at..at + 2].try_into().expect("2 bytes"))
 }
 
-/// Error code of every log directory by DescribeLogDirs (version 1), for no partition.
+/// The error code of every log directory, from a DescribeLogDirs (version 1) without partitions.
 fn describe(broker: &Broker) -> Vec<(String, i16)> {
     let answer = answer(broker, &Bytes::new().i32(0).request(35, 1, false));
     let mut at = 4 + 4;
@@ -72,15 +72,15 @@ fn a_lost_log_directory_takes_nothing_else_with_it() {
         let record = Record::of(format!("before {partition}")).to(partition);
         produce(broker.address(), &[], TOPIC, &[record]);
     }
-    // The metadata log is in the first one, which a node cannot go on without.
+    // Lose the second directory: the first has the metadata log, which the node cannot run without.
     let (kept, lost) = (partitions_in(&roots[0]), partitions_in(&roots[1]));
     assert!(!kept.is_empty() && lost.len() > 1, "{kept:?} and {lost:?}");
 
-    // Nothing can be made, or found, below a file.
+    // Replace the directory with a file, so that nothing can be created or found in it.
     let away = disks.path().join("away");
     fs::rename(&roots[1], &away).expect("renamed");
     fs::write(&roots[1], b"").expect("written");
-    // It shows at the next segment of one of them.
+    // The broker notices when one of the lost partitions rolls a segment.
     let settings = [("message.timeout.ms", "3000"), ("retries", "0")];
     let large = vec![Record::of(vec![1; 400_000]).to(lost[0]); 6];
     let ends = Producer::new(broker.address(), &settings).send_all(TOPIC, &large);

@@ -1,7 +1,7 @@
-//! The binary, driven from outside by the clients that people use.
+//! End-to-end tests that drive the binary with commonly used clients.
 //!
-//! One module per behaviour. Each test has a broker of its own, which starts in milliseconds; those
-//! that only speak the protocol can be tried on any broker, Apache Kafka first of all:
+//! There is one module per behaviour. Each test has its own broker, which starts in milliseconds.
+//! Tests that only use the protocol can run against any broker, such as Apache Kafka:
 //!
 //! ```sh
 //! ODRADEK_TEST_BOOTSTRAP=127.0.0.1:9092 cargo test -p odradek --test e2e librdkafka

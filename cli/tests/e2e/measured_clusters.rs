@@ -1,4 +1,4 @@
-//! The measurements that stop and start nodes run to their end, in small.
+//! Small runs of the `odradek perf` measurements that stop and start nodes.
 
 use std::process::Command;
 use std::time::Duration;
@@ -6,13 +6,13 @@ use std::time::Duration;
 use crate::support::broker::{binary, home};
 use crate::support::process;
 
-/// The row of the result that has this label.
+/// Runs `odradek perf` and returns the result row with this label.
 fn perf(label: &str, arguments: &[&str]) -> String {
     let home = home();
     let mut command = Command::new(binary());
     command.arg("perf").args(arguments).args(["--start", "odradek", "--rounds", "1", "--data"]);
     command.arg(home.path());
-    // It waits up to a minute for a disk that other tests keep busy.
+    // The command waits up to a minute for a disk that other tests keep busy.
     let table = process::run(command, b"", Duration::from_secs(180)).expect_success();
     table.lines().find(|row| row.starts_with(label)).expect(&table).to_owned()
 }
@@ -25,7 +25,7 @@ fn a_quorum_is_measured() {
 
 #[test]
 fn catching_up_is_measured() {
-    // Large enough that the partitions take turns.
+    // A backlog large enough that the partitions take turns in fetches.
     let row = perf("odradek", &["catch-up", "--backlog", "120MiB", "--duration", "1s"]);
     let ratio = row.split_whitespace().last().and_then(|cell| cell.parse::<f64>().ok());
     assert!(ratio.is_some_and(f64::is_finite), "{row}");

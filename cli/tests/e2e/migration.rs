@@ -1,8 +1,8 @@
 //! A running cluster of three Apache Kafka nodes moves over to ours, node by node and under load, and back:
 //! the way that `cli/manual/migrate.md` describes.
 //!
-//! The ordinary run goes there and back once. The long form does so as often as wanted, beside more producers,
-//! topics that come and go, and a load on every processor:
+//! A normal run migrates there and back once. A long run repeats that, with more producers, topic
+//! creation and deletion, and load on every CPU:
 //!
 //! ```sh
 //! ODRADEK_KILL_ROUNDS=10 cargo test -p odradek --test e2e migration -- --nocapture
@@ -47,7 +47,8 @@ fn position(offset: Offset) -> TopicPartitionList {
     list
 }
 
-/// Runs `config/migrate.sh` under load. Its command for a node asks this test to `replace` the node at that place.
+/// Runs `config/migrate.sh` under load. Its per-node command calls back `replace` with the node's
+/// index.
 fn migrate(all: &str, load: &mut Load, mut replace: impl FnMut(usize, &mut Load)) {
     let mut command = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../config/migrate.sh"));
     command.args([all, "1,2,3", "sh", "-c", "echo $0 && read replaced"]);
@@ -68,7 +69,7 @@ fn migrate(all: &str, load: &mut Load, mut replace: impl FnMut(usize, &mut Load)
     in_sync(all, TOPIC, 3);
 }
 
-/// Three nodes, by their places. Each is Kafka's or ours.
+/// Three nodes by index, each running either Kafka or Odradek.
 struct Nodes {
     java: &'static Java,
     voters: Voters,
@@ -77,7 +78,7 @@ struct Nodes {
 }
 
 impl Nodes {
-    /// Starts three of Kafka's.
+    /// Starts three Kafka nodes.
     fn start(java: &'static Java, homes: [TempDir; 3]) -> Self {
         let (kafkas, ours) = Default::default();
         let mut nodes = Self { java, voters: Voters::new(), kafkas, ours };
@@ -97,12 +98,12 @@ impl Nodes {
             let (kafka, home) = self.kafkas.remove(&place).expect("it runs");
             assert_runs(&kafka);
             kafka.stop();
-            // The next start would overwrite it.
+            // Keep Kafka's log, which its next start would overwrite.
             let (log, kept) = ("kafka.log", format!("kafka-before-round-{round}.log"));
             fs::rename(home.path().join(log), home.path().join(kept)).expect("its log");
             longest_silence(load, 100);
             if place == 1 && round % 2 == 1 {
-                // This one gets an empty disk, and everything from the others.
+                // This node starts on an empty disk and replicates everything from the others.
                 fs::remove_dir_all(data_of(&home)).expect("a directory");
             }
             let cluster = format!("cluster.id={CLUSTER}");

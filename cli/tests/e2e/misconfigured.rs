@@ -1,4 +1,4 @@
-//! Mistakes in setting up a cluster: each is named on the node whose operator can mend it.
+//! Mistakes in a cluster's setup: each is reported on the node where the operator can fix it.
 
 use std::fs;
 use std::io::Write;
@@ -29,7 +29,7 @@ fn two_brokers_never_serve_under_one_id() {
     assert!(told.contains("give this broker a node.id of its own"), "{told}");
     assert!(second.is_running());
 
-    // A cloned machine has the same directory ids, so the controller takes it for a restart.
+    // A cloned machine has the same directory ids, so the controller sees it as a restart.
     let cloned = home();
     second.kill();
     copy(&second.data(), &data_of(&cloned));

@@ -1,5 +1,5 @@
-//! Clusters and directories that are older than this program: Kafka's feature levels from 3.9 on, what Kafka knows
-//! of users, and the directory of a single node of our own first release.
+//! Compatibility with older clusters and directories: Kafka's feature levels from 3.9 on, the users
+//! that Kafka stored, and a single node's directory from our first release.
 
 use std::process::Command;
 use std::thread;

@@ -1,4 +1,4 @@
-//! What users may do, set by `kafka-acls` and felt by kcat.
+//! ACLs, set with `kafka-acls` and tested with kcat.
 
 use std::time::Duration;
 

@@ -19,7 +19,8 @@ use crate::support::eventually;
 #[repr(align(4096))]
 struct Block([u8; 4096]);
 
-/// Without this the test would prove no more than `kill -9` does.
+/// Checks that the disks really drop unsynced writes. Otherwise the test would prove no more than
+/// `kill -9` does.
 fn assert_unsynced_writes_are_lost(disks: &Disks) {
     let path = disks.path(0).join("probe");
     let file =
@@ -35,7 +36,7 @@ fn assert_unsynced_writes_are_lost(disks: &Disks) {
 
 #[test]
 fn nothing_acknowledged_is_lost_when_all_nodes_lose_power() {
-    // Where mounting is forbidden, the simulator alone cuts the power.
+    // Without permission to mount, only the simulator tests power loss.
     let Some(disks) = Disks::new(4) else { return println!("skipped: no right to mount") };
     assert_unsynced_writes_are_lost(&disks);
     let rounds = rounds().unwrap_or(2);

@@ -1,4 +1,4 @@
-//! `odradek produce` goes on when its broker comes back, and each line is written once.
+//! `odradek produce` resumes after a broker restart, and writes each line once.
 
 use std::io::Write;
 use std::process::{Command, Stdio};
@@ -21,7 +21,7 @@ fn produce_loses_and_repeats_nothing_over_restarts() {
     create_topic(broker.address(), "kept", 1, &[]);
     let mut command = Command::new(binary());
     command.args(["produce", "kept", "--bootstrap-server", broker.address()]);
-    // Small batches, so that one of them is likely to be under way when the broker ends.
+    // Small batches, so that one is likely to be in flight when the broker stops.
     command.args(["--batch-size", "500"]);
     let mut child = command.stdin(Stdio::piped()).spawn().expect("the binary");
     let mut input = child.stdin.take().expect("piped");
@@ -33,7 +33,7 @@ fn produce_loses_and_repeats_nothing_over_restarts() {
             sent.push(line);
         }
         if round == 0 {
-            // A client that has never reached the broker fails at once instead.
+            // Wait for the first write: a client that never reached the broker fails at once.
             let watcher = consumer(broker.address(), &[]);
             eventually("the first lines are written", LIMIT, || {
                 watcher.fetch_watermarks("kept", 0, LIMIT).ok().filter(|(_, end)| *end > 0)

@@ -1,4 +1,4 @@
-//! Nodes that are brokers and controllers both, as most small clusters have them: any of them may die.
+//! Combined broker and controller nodes, as in most small clusters: any one of them may fail.
 
 use std::fs;
 use std::ops::Range;
@@ -17,7 +17,7 @@ use crate::support::{eventually, process, skip};
 pub(crate) const CLUSTER: &str = "AAAAAAAAAAAAAAAAAAAAAg";
 pub(crate) const LIMIT: Duration = Duration::from_secs(40);
 
-/// What makes nodes voters of one quorum, by their place in it.
+/// The ports and the voter list of a three-node quorum, by node index.
 pub(crate) struct Voters {
     pub(crate) ports: [(u16, u16); 3],
     pub(crate) list: String,
@@ -40,7 +40,8 @@ impl Voters {
         ]
     }
 
-    /// Starts ours at these places. None serves before two of them have elected a controller.
+    /// Starts Odradek nodes at these indexes. None serves before two voters have elected a
+    /// controller.
     pub(crate) fn start(&self, places: Range<usize>) -> Vec<Broker> {
         self.start_with(places, &[])
     }
@@ -58,13 +59,14 @@ impl Voters {
         starting.into_iter().map(|node| node.join().expect("it starts")).collect()
     }
 
-    /// Where clients begin.
+    /// The bootstrap addresses for clients.
     pub(crate) fn bootstrap(&self) -> String {
         self.ports.map(|(port, _)| format!("127.0.0.1:{port}")).join(",")
     }
 }
 
-/// Keeps writing until `count` more records are acknowledged; the longest time in which none was.
+/// Keeps writing until `count` more records are acknowledged. Returns the longest gap between
+/// acknowledgements.
 pub(crate) fn longest_silence(load: &mut Load, count: usize) -> Duration {
     let (until, mut longest) = (load.acked() + count, Duration::ZERO);
     let (mut last, mut since) = (load.acked(), Instant::now());
@@ -102,7 +104,7 @@ fn each_of_three_combined_nodes_is_killed_and_nothing_is_lost() {
     verify(&all, "kept", &load);
 }
 
-/// One more combined node, which learns the cluster from the controller at `first`.
+/// Starts another combined node, which discovers the cluster through the controller at `first`.
 pub(crate) fn join(id: i32, first: &str, settings: &[&str]) -> Broker {
     let (port, controller) = (free_port(), free_port());
     let own = [
@@ -138,7 +140,7 @@ fn a_node_becomes_the_first_of_three_and_one_returns_without_its_disk() {
     client::produce(first.address(), &[], "old", &[Record::of("kept")]);
     let second = join(2, &controller, &[]);
     let mut third = join(3, &controller, &["controller.quorum.auto.join.enable=true"]);
-    // Kafka's own tool reads what the new controller is from its configuration and directory.
+    // Kafka's tool identifies the new controller from its configuration and directory.
     let properties = second.data().join("../controller.properties");
     let settings = second.settings().join("\n");
     let roles = "process.roles=broker,controller";
@@ -152,7 +154,7 @@ fn a_node_becomes_the_first_of_three_and_one_returns_without_its_disk() {
         let config = ["--command-config", properties.to_str().expect("a plain path")];
         tool(&[&config[..], &["add-controller"]].concat()).contains("Added").then_some(())
     });
-    // The third joins by itself.
+    // The third node joins the voters automatically.
     let all_vote = |address: &str| {
         eventually("all three vote", LIMIT, || (voters(address).len() == 3).then_some(()));
     };
@@ -161,7 +163,7 @@ fn a_node_becomes_the_first_of_three_and_one_returns_without_its_disk() {
     third.kill();
     fs::remove_dir_all(third.data()).expect("a directory");
     third.restart();
-    // The three of before had its former disk among them.
+    // The old voter set still has this node's former directory id, so wait for the new one.
     let meta = fs::read_to_string(third.data().join("meta.properties")).expect("it has started");
     let directory = meta.lines().find_map(|line| line.strip_prefix("directory.id="));
     let directory = directory.expect("a formatted directory");
@@ -190,7 +192,7 @@ fn the_last_of_three_controllers_is_made_the_only_voter() {
     let mut nodes = three.start(0..3);
     create(&three.bootstrap(), "kept", 3);
     client::produce(&three.bootstrap(), &[], "kept", &[Record::of("old").to(0)]);
-    // All at once, so that no node is fenced in between.
+    // Stop all nodes at once, so that none is fenced in between.
     nodes.iter().for_each(|node| node.signal(libc::SIGSTOP));
     nodes.iter_mut().for_each(Broker::kill);
     let last = &mut nodes[0];

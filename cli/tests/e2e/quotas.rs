@@ -1,4 +1,4 @@
-//! Quotas, set by `kafka-configs` and felt by kcat.
+//! Quotas, set with `kafka-configs` and tested with kcat.
 
 use std::time::{Duration, Instant};
 
@@ -28,11 +28,11 @@ fn users_are_slowed_down_as_kafka_configs_says() {
         &[&alice[..], &["--describe"]].concat(),
     );
     assert!(told.contains("producer_byte_rate=50000.0"), "{told}");
-    // They are in the metadata log.
+    // Quotas survive a restart, because they are in the metadata log.
     broker.kill();
     broker.restart();
     let topic = unique("quotas");
-    // Each record is a request, and the next one waits for its answer.
+    // Each record is its own request, and waits for the previous response.
     let one_by_one = ["-X", "batch.num.messages=1", "-X", "max.in.flight=1"];
     let write = [&["-P", "-t", &topic], &one_by_one[..]].concat();
     let records = format!("{}\n", "x".repeat(25_000)).repeat(5);
@@ -44,7 +44,7 @@ fn users_are_slowed_down_as_kafka_configs_says() {
     takes(["PLAIN", "admin", "boss"]);
     let free = takes(["PLAIN", "admin", "boss"]);
     let slow = takes(["PLAIN", "alice", "hers"]);
-    // Each of the first four costs her half a second.
+    // Each of the first four records throttles the user for half a second.
     let wait = Duration::from_millis(1900);
     assert!(slow >= wait && slow > free + wait / 2, "{slow:?}, and without a quota {free:?}");
 }

@@ -16,10 +16,10 @@ use crate::support::kafka::Kafka;
 use crate::support::{eventually, skip};
 
 const PARTITIONS: i32 = 6;
-/// Long enough for a session that has to end by itself.
+/// Long enough for a broker session to expire.
 const FAILOVER: Duration = Duration::from_secs(40);
 
-/// A broker without a controller, in the cluster of the one at `controller`.
+/// Starts a broker-only node in the cluster of the controller at `controller`.
 pub(crate) fn join(first: &Broker, controller: &str, id: i32) -> Broker {
     Broker::own(&[
         "process.roles=broker",
@@ -31,7 +31,7 @@ pub(crate) fn join(first: &Broker, controller: &str, id: i32) -> Broker {
     ])
 }
 
-/// Makes a topic with replicas on as many brokers, and waits until all are in sync.
+/// Creates a topic with this replication factor, and waits until all replicas are in sync.
 pub(crate) fn create(address: &str, name: &str, replicas: i32) {
     let topic = NewTopic::new(name, PARTITIONS, TopicReplication::Fixed(replicas));
     let topic = topic.set("min.insync.replicas", "1");
@@ -40,8 +40,8 @@ pub(crate) fn create(address: &str, name: &str, replicas: i32) {
         let admin = client::admin(address);
         let made = client::block_on(admin.create_topics([&topic], &client::options())).ok();
         if made.is_none() {
-            // librdkafka gives up what it asks of one of its first brokers while it learns their names.
-            // The broker may have done it all the same.
+            // librdkafka may abandon a request to a bootstrap broker while it discovers the
+            // cluster. The broker may still have created the topic.
             expected = Err((name.to_owned(), RDKafkaErrorCode::TopicAlreadyExists));
         }
         made
@@ -50,7 +50,7 @@ pub(crate) fn create(address: &str, name: &str, replicas: i32) {
     in_sync(address, name, usize::try_from(replicas).expect("few"));
 }
 
-/// Waits until every partition has a leader and so many replicas in sync.
+/// Waits until every partition has a leader and an ISR of size `replicas`.
 pub(crate) fn in_sync(address: &str, topic: &str, replicas: usize) {
     eventually("all replicas are in sync", FAILOVER, || {
         let probe = client::consumer(address, &[]);
@@ -68,7 +68,7 @@ fn apache_kafka_follows_and_leads_beside_us() {
     let home = home();
     let kafka =
         Kafka::join(java, home.path(), 2, &format!("1@{controller}"), &first.cluster_id(), 2);
-    // Each leads half of the partitions, and follows in the others.
+    // Each broker leads half of the partitions and follows the other half.
     create(first.address(), "mixed", 2);
     let records: Vec<_> = (0..600_i32)
         .map(|number| Record::of(format!("record {number}")).to(number % PARTITIONS))

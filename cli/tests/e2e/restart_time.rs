@@ -1,12 +1,12 @@
 //! How long a node that was killed under a heavy load takes to serve again.
 //!
-//! The time is told, not asserted. An ordinary run writes little; as much as wanted, by one command:
+//! The time is printed, not asserted. A normal run writes little data. To write more:
 //!
 //! ```sh
 //! ODRADEK_RESTART_MIB=4096 cargo test -p odradek --test e2e restart_time -- --nocapture
 //! ```
 //!
-//! Then, with the rights for it, the caches of the system are dropped before each start.
+//! Such a run also drops the kernel's caches before each start, if it has permission.
 
 use std::time::{Duration, Instant};
 
@@ -17,7 +17,7 @@ use crate::support::client::{self, LIMIT, Producer, Record, create_topic};
 
 const PARTITIONS: i32 = 6;
 const VALUE_BYTES: usize = 64 << 10;
-/// Bytes on their way, as a fast producer has them.
+/// The maximum bytes in flight, typical of a fast producer.
 const UNACKED_MAX: usize = 64 << 20;
 
 #[test]
@@ -40,7 +40,7 @@ fn a_kill_under_load_is_over_at_once() {
     let (mut sent, mut acked) = (0, 0);
     let mut ends = [0; PARTITIONS as usize];
     let began = Instant::now();
-    // On into the kill: the last ones are under way then.
+    // Keep sending up to the kill, so that the last records are in flight.
     while acked < records {
         while (sent - acked) * VALUE_BYTES < UNACKED_MAX {
             let value = vec![sent as u8; VALUE_BYTES];

@@ -1,5 +1,5 @@
-//! From nothing to a broker that only its users reach: `odradek secure init`, over SASL_SSL, with our own
-//! commands, kcat and Kafka's.
+//! Sets up a broker with `odradek secure init`, and uses it over SASL_SSL with our commands, kcat
+//! and Kafka's tools.
 
 use std::fs;
 use std::path::Path;
@@ -93,7 +93,7 @@ fn a_new_user_has_a_safe_broker_at_once() {
     assert!(!broker.log().contains("hers"), "no password is logged");
 }
 
-/// Loads log in as our other commands do.
+/// Checks that `odradek perf` authenticates like the other commands.
 fn is_measured(dir: &Path, server: &str, admin: &str) {
     let (workload, named) = (little_workload(dir), format!("guarded={server}"));
     let run = ["perf", "run", &workload, "-q", "--bootstrap", server, "--command-config", admin];
@@ -104,8 +104,8 @@ fn is_measured(dir: &Path, server: &str, admin: &str) {
     assert!(told.contains("guarded"), "{told}");
 }
 
-/// What `odradek secure` has written for a node. Here all are on one machine, so each listens on its own
-/// address only.
+/// The settings that `odradek secure` wrote for a node. All nodes share one machine here, so each
+/// listens only on its own address.
 fn settings_of(dir: &Path, node: &str) -> Vec<String> {
     let text = fs::read_to_string(dir.join(format!("{node}.properties"))).expect("made");
     let lines = text.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
@@ -150,7 +150,7 @@ fn a_new_user_has_a_safe_cluster_at_once() {
     assert_eq!(read, ["one", "two"]);
 }
 
-/// Measurements of TLS need no preparation.
+/// `odradek perf` sets up TLS by itself for the brokers that it starts.
 #[test]
 fn brokers_that_are_started_to_be_measured_speak_tls() {
     let home = broker::home();
@@ -159,7 +159,7 @@ fn brokers_that_are_started_to_be_measured_speak_tls() {
     odradek(&[&compare[..], &["--rounds", "1", "-q"]].concat(), None, "").expect_success();
 }
 
-/// A file with answers and requests that take several records of TLS.
+/// Writes a workload file whose requests and responses span several TLS records.
 fn little_workload(dir: &Path) -> String {
     let path = dir.join("little.toml");
     fs::write(&path, LITTLE).expect("a writable directory");

@@ -1,5 +1,5 @@
-//! Three nodes that turn to TLS with client certificates, and to logins at the controllers, by restarts one
-//! after the other, with the certificates of `odradek secure init`.
+//! Three nodes switch to mutual TLS, and to SASL at the controllers, in rolling restarts, with the
+//! certificates of `odradek secure init`.
 
 use std::path::Path;
 use std::process::Command;
@@ -15,7 +15,8 @@ const LIMIT: Duration = Duration::from_secs(60);
 const LOGIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required \
     username=\"node\" password=\"theirs\" user_node=\"theirs\";";
 
-/// Of each node a port for clients, one for brokers, and two for controllers: an open and a guarded one.
+/// Each node's ports: for clients, for brokers, and an open and an authenticated one for
+/// controllers.
 type Ports = [[u16; 4]; 3];
 
 fn settings(dir: &Path, ports: &Ports, place: usize) -> Vec<String> {
@@ -45,7 +46,7 @@ fn settings(dir: &Path, ports: &Ports, place: usize) -> Vec<String> {
     ]
 }
 
-/// Which way nodes go to each other.
+/// The settings that choose the inter-broker and controller listeners.
 fn ways(ports: &Ports, between: &str, controllers: &str, port: usize) -> [String; 3] {
     let voters = (1..).zip(ports).map(|(id, ports)| format!("{id}@127.0.0.1:{}", ports[port]));
     [
@@ -95,7 +96,7 @@ fn a_cluster_turns_to_tls_while_it_serves() {
     };
     let nodes: Vec<Broker> = nodes.into_iter().enumerate().map(again).collect();
 
-    // From here on only super users do what nodes ask of each other: those who show a certificate.
+    // From here on only super users, identified by certificate, may send inter-broker requests.
     let first = ["--bootstrap-server", nodes[0].address()];
     let rule = ["acl", "allow", "nobody", "cluster-action", "cluster"];
     odradek(&[&rule[..], &first].concat()).expect_success();

@@ -1,4 +1,5 @@
-//! Starting and stopping: the ready line, speed, idleness, and refusals that change nothing.
+//! Startup and shutdown: the ready line, startup time, idle cost, and failed starts that change
+//! nothing.
 
 use std::fs;
 use std::net::TcpListener;
@@ -23,7 +24,8 @@ fn used_home() -> TempDir {
     broker.stop_for_home()
 }
 
-/// Starts on `data`, which must be refused with these words and leave every byte as it was.
+/// Asserts that a start on `data` fails with these words in its error, and leaves every byte
+/// unchanged.
 fn assert_refused(data: &Path, arguments: &[&str], words: &[&str]) {
     let before = contents(data);
     let mut command = serve(data, "127.0.0.1:0");
@@ -38,7 +40,7 @@ fn assert_refused(data: &Path, arguments: &[&str], words: &[&str]) {
 
 #[test]
 fn the_first_answer_comes_quickly() {
-    // The best of a few: other tests use the same two cores.
+    // Take the best of several starts, because other tests share the CPUs.
     let best = (0..5).map(|_| {
         let home = broker::home();
         let started = Instant::now();
@@ -49,7 +51,7 @@ fn the_first_answer_comes_quickly() {
         started.elapsed()
     });
     let best = best.min().expect("five");
-    // The goal is 100 ms on a machine of its own; here it is only shown.
+    // The goal is 100 ms on a dedicated machine. Here the time is only printed.
     println!("start to first Metadata answer: {best:?}");
 }
 
@@ -76,7 +78,7 @@ fn idling_costs_next_to_nothing() {
     let connected = measure();
     drop(connections);
     println!("idle: {alone:.3} of a core, {connected:.3} with 1000 connections, {memory} MiB");
-    // With the 20 MiB that an idle release has resident of its program, 64 MiB in all.
+    // With the 20 MiB of resident code of an idle release build, that is 64 MiB in all.
     assert!(memory <= 44, "{memory} MiB");
     // The goals on an otherwise idle machine are 1 and 2 %. A broker that polls instead of sleeping
     // takes a whole core, however busy the machine is.
@@ -138,7 +140,7 @@ fn a_stop_in_order_has_nothing_to_warn_of() {
     assert!(!stop.contains("WARN") && !stop.contains("ERROR"), "{stop}");
 }
 
-/// As of a terminal that was closed, or a disk that is full.
+/// Logging fails if the terminal was closed or the disk is full.
 #[test]
 fn a_log_that_cannot_be_written_ends_nobody() {
     let home = broker::home();
@@ -152,11 +154,11 @@ fn a_log_that_cannot_be_written_ends_nobody() {
     let address = line.trim().strip_prefix("odradek ready on ").expect("it starts");
     create_topic(address, "kept", 1, &[]);
     assert_eq!(produce(address, &[], "kept", &[Record::of("x").to(0)]), [(0, 0)]);
-    // The start and the stop have lines to log, and both go on.
+    // Startup and shutdown both log, and both must still succeed.
     process::signal(&child, libc::SIGTERM);
     let status = process::wait(&mut child, Duration::from_secs(20)).expect("it stops");
     assert_eq!(status.code(), Some(0), "{status}");
-    // Nor does a refusal lose its exit code.
+    // A failed start also keeps its exit code.
     let mut command = serve(&data_of(&home), "127.0.0.1:0");
     command.args(["--set", "no.such.key=1"]).stderr(full());
     assert_eq!(command.status().expect("a binary").code(), Some(2));
@@ -171,11 +173,11 @@ fn a_second_signal_stops_at_once() {
         broker.log().contains("a second signal stops at once").then_some(())
     });
     assert!(broker.is_running(), "{}", broker.log());
-    // Sooner it would count as the same request.
+    // An earlier second signal would count as the same shutdown request.
     thread::sleep(Duration::from_millis(600));
     broker.signal(libc::SIGINT);
     assert_eq!(broker.ended().code(), Some(128 + libc::SIGINT));
-    // Like any other sudden end, it lost nothing.
+    // Like any crash, the forced exit lost nothing.
     broker.restart();
     assert_eq!(produce(broker.address(), &[], "kept", &[Record::of("x").to(0)]), [(0, 8)]);
 }
@@ -210,7 +212,7 @@ fn a_busy_port_is_refused() {
     let said = run(command, b"", Duration::from_secs(30)).expect_failure();
     assert!(said.contains(&address), "{said}");
     assert_eq!(differences(&before, &contents(&data_of(&home))), Vec::<String>::new());
-    // On a fresh directory, too, nothing is made before the port is had.
+    // On a fresh directory, too, nothing is created before the port is bound.
     let fresh = broker::home();
     run(serve(&data_of(&fresh), &address), b"", Duration::from_secs(30)).expect_failure();
     assert!(!data_of(&fresh).join("meta.properties").exists());
@@ -235,7 +237,7 @@ fn wrong_settings_are_refused_by_name() {
     fs::write(&file, "not toml at all [").expect("a writable home");
     assert_refused(&data, &["--config", &file.display().to_string()], &["config.toml"]);
     assert_refused(&data, &["--config", "/nowhere/config.toml"], &["/nowhere/config.toml"]);
-    // None of it kept the good start from working.
+    // After all those failures, a correct start still works.
     let broker = Broker::on(home, &[]);
     produce(broker.address(), &[], "kept", &[Record::of("z").to(0)]);
 }

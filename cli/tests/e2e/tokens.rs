@@ -1,5 +1,5 @@
-//! Tokens in place of passwords: delegation tokens, as `kafka-delegation-tokens` makes them, and those of
-//! OAUTHBEARER, which somebody else has signed.
+//! Authentication by tokens: delegation tokens from `kafka-delegation-tokens`, and OAUTHBEARER
+//! tokens from an external issuer.
 
 use std::fs;
 use std::io::Write as _;
@@ -74,7 +74,7 @@ fn a_delegation_token_stands_for_its_owner() {
     assert_eq!(row(&ask(&describe)), None);
 }
 
-/// Signs tokens.
+/// An OAuth issuer that signs test tokens.
 pub(crate) struct Issuer(KeyPair);
 
 impl Issuer {
@@ -82,13 +82,13 @@ impl Issuer {
         Self(KeyPair::generate_for(&PKCS_ED25519).expect("a key"))
     }
 
-    /// Its public key as a JWKS.
+    /// The issuer's public key as a JWKS.
     pub(crate) fn keys(&self) -> String {
         let x = URL_SAFE_NO_PAD.encode(self.0.der_bytes());
         format!(r#"{{"keys":[{{"kty":"OKP","crv":"Ed25519","kid":"1","x":"{x}"}}]}}"#)
     }
 
-    /// A token for `user`, good for so many seconds.
+    /// A token for `user` that expires in `seconds`.
     pub(crate) fn token(&self, user: &str, seconds: i64) -> String {
         let signed = unsigned(r#"{"alg":"EdDSA","kid":"1"}"#, user, seconds);
         let signature = self.0.sign(signed.as_bytes()).expect("signed");
@@ -114,7 +114,8 @@ fn unsigned(header: &str, user: &str, seconds: i64) -> String {
     format!("{}.{}", URL_SAFE_NO_PAD.encode(header), URL_SAFE_NO_PAD.encode(claims))
 }
 
-/// Over TLS, by the token in a file, with the settings that Kafka's documentation names.
+/// Checks that a Java client authenticates over TLS with a token from a file, using the settings in
+/// Kafka's documentation.
 fn java_logs_in(settings: &[&str], token: &Path) {
     let Some(java) = Java::get() else { return };
     let identity = format!("ssl.keystore.location={}", store("server.pem"));
@@ -175,14 +176,15 @@ fn who_has_a_signed_token_gets_in() {
     };
     list(&issuer.token("alice", 60)).expect_success();
     java_logs_in(&settings, &file);
-    // It waits for records for longer than its token holds.
+    // The consumer waits for records for longer than its token is valid.
     create_topic_as(&broker, &properties, "empty");
     fs::write(&file, issuer.token("alice", 4)).expect("a writable home");
     let mut command = Command::new(binary());
     command.args(["consume", "empty", "-n", "1", "--bootstrap-server", broker.address()]);
     command.arg("--command-config").arg(&properties);
     process::run(command, b"", Duration::from_secs(60)).expect_failure();
-    // The command tried to log in again. A client that does not is cut off when its token ends.
+    // The command tried to re-authenticate. A client that does not is cut off when its token
+    // expires.
     let mut idle = raw::connect(broker.socket_address());
     let mut request = |frame: Vec<u8>| {
         idle.write_all(&frame).expect("an open socket");
@@ -202,11 +204,11 @@ fn who_has_a_signed_token_gets_in() {
     let none = unsigned(r#"{"alg":"none"}"#, "admin", 60) + ".";
     for (token, why) in [
         (none, "is not signed (alg: none)"),
-        (Issuer::new().token("admin", 60), "signature of its token is wrong"),
+        (Issuer::new().token("admin", 60), "signature of the token is wrong"),
         (issuer.token("alice", -10), "has expired"),
     ] {
         list(&token).expect_failure();
-        // Written when the connection is closed.
+        // The broker logs this when it closes the connection.
         eventually(why, Duration::from_secs(10), || broker.log().contains(why).then_some(()));
     }
 }

@@ -1,5 +1,5 @@
-//! Files, times, addresses and separators as people type and save them: each does what was meant, or
-//! is refused by a message that names the cause.
+//! Files, times, addresses and separators as people really type and save them. Each either works as
+//! intended or is rejected with a message that names the cause.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -82,7 +82,7 @@ fn plans_and_times_are_not_guessed() {
     }
 }
 
-/// A client is told an address that only others know.
+/// The broker advertises a host name that the client cannot resolve.
 #[test]
 fn an_address_that_is_unknown_here_is_told_at_once() {
     let broker = Broker::own(&["advertised.listeners=PLAINTEXT://kafka.invalid:9092"]);
@@ -102,7 +102,7 @@ fn an_address_that_is_unknown_here_is_told_at_once() {
     }
 }
 
-/// As it comes with Kafka, but for ports and directory.
+/// Uses the `server.properties` that ships with Kafka, changing only the ports and the directory.
 #[test]
 fn kafkas_server_properties_start_a_node() {
     let home = home();

@@ -1,4 +1,5 @@
-//! What a broker does by itself: ages records out, keeps to changed limits, spreads over disks.
+//! A broker's background work: retention, applying changed limits, and spreading partitions over
+//! disks.
 
 use std::fs;
 use std::path::Path;
@@ -38,13 +39,13 @@ fn records_age_out_by_size_and_by_time() {
         produce(broker.address(), &[("linger.ms", "0")], topic, &vec![record.clone(); 50]);
     }
     let limit = Duration::from_secs(20);
-    // Segments go one after the other.
+    // Retention deletes the segments one after another.
     eventually("the oldest segments go, and readers begin behind them", limit, || {
         let start = start_of(&broker, "by-size");
         let first = consume(broker.address(), "by-size", 0, Offset::Beginning, 1).remove(0);
         (start > 10 && first.offset() == start).then_some(())
     });
-    // Records of 1970 are old, those of the present segment, too.
+    // Records dated 1970 have expired, even those in the active segment.
     eventually("all is old", limit, || (start_of(&broker, "by-time") == 50).then_some(()));
     eventually("files are unlinked", limit, || {
         let entries = fs::read_dir(broker.data().join("by-time-0")).expect("a partition");

@@ -1,5 +1,5 @@
-//! The classic introduction to Kafka, as README tells it: its own command lines, with Kafka's Java
-//! programs and with ours by Kafka's names. And what both print, side by side.
+//! Runs the command lines of README's Kafka walkthrough with Kafka's Java tools and with our
+//! replacements, and compares what the two print.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -20,10 +20,10 @@ use crate::support::{eventually, unique};
 
 const README: &str = include_str!("../../../README.md");
 
-/// Whose programs run.
+/// Which implementation of Kafka's scripts to run.
 enum Scripts {
     Kafkas(&'static Java),
-    /// Links by Kafka's names to the one binary.
+    /// A directory of links with the scripts' names that point to our binary.
     Ours(TempDir),
 }
 
@@ -85,7 +85,7 @@ impl Walk {
         Self { scripts, lines: lines.collect(), broker, home: broker::home() }
     }
 
-    /// Script and arguments of the only command line with all of these words.
+    /// The script and arguments of the only README command line that contains all these words.
     fn line(&self, words: &[&str]) -> (String, Vec<String>) {
         let with = |line: &&String| words.iter().all(|word| line.contains(word));
         let found: Vec<_> = self.lines.iter().filter(with).collect();
@@ -101,7 +101,7 @@ impl Walk {
         self.scripts.run(&script, &arguments, input).expect_success()
     }
 
-    /// A program that runs until it is interrupted, and the file it writes to.
+    /// Starts a program that runs until it is interrupted, with its output going to a file.
     fn start(&self, words: &[&str]) -> Running {
         let (script, arguments) = self.line(words);
         let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
@@ -109,7 +109,7 @@ impl Walk {
         let out = self.home.path().join(unique("out"));
         let file = File::create(&out).expect("a writable home");
         command.stdin(Stdio::null()).stdout(file).stderr(Stdio::null());
-        // Where the tests run in the background, interrupts are ignored, and programs inherit that.
+        // Tests that run in the background ignore SIGINT, and the program would inherit that.
         let heed = || {
             // SAFETY: no memory is touched but the process's own table of signals.
             unsafe { libc::signal(libc::SIGINT, libc::SIG_DFL) };
@@ -132,7 +132,7 @@ impl Running {
         text.lines().map(str::to_owned).collect()
     }
 
-    /// Ctrl-C.
+    /// Sends SIGINT, as Ctrl-C does, and waits for the exit.
     fn interrupt(&mut self) {
         process::signal(&self.child, libc::SIGINT);
         let status = process::wait(&mut self.child, LIMIT).expect("it ends");
@@ -232,14 +232,14 @@ fn sorted_configs(line: &str) -> String {
     }
 }
 
-/// A broker with something of everything, whose state no command of [`ALIKE`] changes for the
-/// other program.
+/// Fills a broker with topics, records and groups. No command of [`ALIKE`] changes this state in a
+/// way that affects the other implementation.
 fn furnished(broker: &Broker, ours: &Scripts, home: &Path) {
     let address = ["--bootstrap-server", broker.address()];
     let run = |script: &str, arguments: &[&str], input: &str| {
         ours.run(script, &[&address[..], arguments].concat(), input).expect_success()
     };
-    // Longer than the age of its records, whose timestamps are those of 2023.
+    // The retention must exceed the age of the records, which are dated 2023.
     create_topic(broker.address(), "two", 2, &[("retention.ms", "500000000000")]);
     create_topic(broker.address(), "one", 1, &[]);
     let record = |n: i32| Record {
@@ -260,8 +260,8 @@ fn furnished(broker: &Broker, ours: &Scripts, home: &Path) {
     fs::write(home.join("client.properties"), of_all).expect("a writable home");
 }
 
-/// Command lines that both programs answer alike: script, arguments, and whether only the exit code
-/// is compared (for usage errors Kafka prints its whole help).
+/// Command lines for which both implementations must print the same: script, arguments, and whether
+/// only the exit code is compared (for usage errors Kafka prints its whole help).
 const ALIKE: &[(&str, &str, bool)] = &[
     ("kafka-topics.sh", "--list", false),
     ("kafka-topics.sh", "--list --topic t.*", false),
@@ -410,7 +410,8 @@ fn both_print_the_same_of_everything_else() {
     print_the_same(|script| !matches!(script, "kafka-topics.sh" | "kafka-consumer-groups.sh"));
 }
 
-/// Each program starts a JVM, so two tests share them.
+/// Compares the command lines that `is_meant` selects. Each one starts a JVM, so they are split
+/// over two tests.
 fn print_the_same(is_meant: impl Fn(&str) -> bool) {
     let Some(java) = Java::get() else { return };
     let (kafkas, ours, home) = (Scripts::Kafkas(java), Scripts::ours(), broker::home());

@@ -1,13 +1,13 @@
 //! Every API that is served has its schema, its handler, and a test in which a real client calls it.
 //!
-//! Hostile bodies need no list: `hostile::bodies` of the end-to-end tests walks through what the
-//! broker advertises. Round trips need none either: the wire crate's walk through all its schemas,
-//! so that an API is in their list is all to check.
+//! Hostile request bodies need no list, because `hostile::bodies` in the end-to-end tests covers
+//! every API that the broker advertises. The wire crate tests round trips of all its schemas, so
+//! this rule only checks that each API is in its list.
 
 use super::Finding;
 use super::source::{Source, Tree};
 
-/// By handler module: an end-to-end test in which somebody else's client makes this call.
+/// For each handler module, an end-to-end test in which a third-party client sends this request.
 const REAL_CLIENTS: &[(&str, &str)] = &[
     ("add_offsets_to_txn", "librdkafka::transactions::offsets_take_effect_with_their_transaction"),
     (
@@ -109,9 +109,9 @@ const REAL_CLIENTS: &[(&str, &str)] = &[
     ("write_txn_markers", "kafka_programs::transactions::an_open_one_is_found_and_aborted"),
 ];
 
-/// Where the table of served APIs is.
+/// The file with the table of served APIs.
 const TABLE: &str = "net/src/api/mod.rs";
-/// Where the wire crate lists the schemas that its tests walk through.
+/// The file in which the wire crate lists the schemas that its tests cover.
 const SCHEMAS: &str = "net/wire/src/msg.rs";
 
 pub(super) fn apis(tree: &Tree) -> Vec<Finding> {

@@ -1,11 +1,12 @@
-//! The documents: a short README, links that lead somewhere, no diary.
+//! Rules for documents: a short README, no broken links, and no dates.
 
 use super::Finding;
 use super::source::Tree;
 
-/// A first page is read to its end only if it is short.
+/// People read a front page to the end only if it is short.
 const README_LINES_MAX: usize = 130;
-/// Measured figures are of a day; everything else tells what holds today.
+/// The only page that may contain dates, because measurements have one. All others describe the
+/// present.
 const DATED: &str = "perf/RESULTS.md";
 
 /// README is at most [`README_LINES_MAX`] lines long.
@@ -16,7 +17,7 @@ pub(super) fn readme_length(tree: &Tree) -> Vec<Finding> {
     long.map(|(path, _)| finding(path, README_LINES_MAX + 1, what.clone())).collect()
 }
 
-/// Documents name no day, but for the page of results.
+/// No document contains a date, except the page of results.
 pub(super) fn dates(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (path, text) in documents(tree).filter(|(path, _)| *path != DATED) {
@@ -57,7 +58,7 @@ fn documents(tree: &Tree) -> impl Iterator<Item = (&str, &str)> {
     texts.filter(|(path, _)| path.ends_with(".md"))
 }
 
-/// Whether a day stands in the line, as in 2001-02-03.
+/// Whether the line contains a date such as 2001-02-03.
 fn has_date(line: &str) -> bool {
     let shape = |window: &[u8]| {
         let fits = |(at, byte): (usize, &u8)| match at {

@@ -1,24 +1,26 @@
-//! Things with exactly one home in the tree: the runtime, global state, Kafka's error numbers.
+//! Rules that confine things to one part of the tree: the runtime, global state, and Kafka's error
+//! codes.
 
 use super::Finding;
 use super::source::{Source, Tree};
 
-/// `glommio` is named only where the runtime seam is made.
+/// Only the runtime abstraction (`engine::rt`) and `engine/ring` may use `glommio`.
 pub(super) fn glommio(tree: &Tree) -> Vec<Finding> {
     let outside = tree.rust.iter().filter(|s| !s.is_in(&["engine/src/rt", "engine/ring"]));
     named(outside, &["glommio"], "glommio is engine::rt's: use the seam")
 }
 
-/// Tokio and what stands on it live on the one ordinary thread.
+/// Tokio and the crates built on it may be used only on the side thread, not on the cores.
 pub(super) fn tokio(tree: &Tree) -> Vec<Finding> {
     let outside = product(tree).filter(|s| !s.is_in(&["net/src/node/side", "net/src/admin"]));
     named(outside, &["tokio", "axum", "object_store"], "belongs to net::{node::side, admin}")
 }
 
-/// State reaches code as an argument, so that the simulator can hold many nodes on one thread.
+/// State must be passed as arguments, so that the simulator can run many nodes on one thread.
 ///
-/// Constant tables are no state. Two places may have per-thread state: the runtime seam, and the
-/// code between the runtime and the kernel, because glommio calls it without an argument of ours.
+/// Constant tables do not count as state. Two places may have thread-local state: the runtime
+/// abstraction, and the code between the runtime and the kernel, which glommio calls without any
+/// argument of ours.
 pub(super) fn static_state(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
     let owners = ["engine/src/rt", "engine/ring", "perf"];
@@ -36,8 +38,9 @@ pub(super) fn static_state(tree: &Tree) -> Vec<Finding> {
     findings
 }
 
-/// Kafka's error numbers are chosen at the edge, from errors that say what happened. What talks with other
-/// nodes reads their answers, so it knows the numbers too: files that use `peer`, and some beside them.
+/// Kafka's error codes are chosen only at the protocol edge, from errors that say what happened.
+/// Code that reads responses from other nodes may use them too: the files that use `peer`, and a
+/// few others.
 pub(super) fn error_codes(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
     for source in product(tree).filter(|source| {
@@ -58,7 +61,8 @@ pub(super) fn error_codes(tree: &Tree) -> Vec<Finding> {
     findings
 }
 
-/// A seed from outside `rt` would make two runs of one simulation differ.
+/// No randomly seeded hashers: a seed from outside `rt` would make two runs of one simulation
+/// differ.
 pub(super) fn random_state(tree: &Tree) -> Vec<Finding> {
     let seeded = product(tree).filter(|s| !s.is_in(&["engine/src/rt", "cli", "perf", "benches"]));
     let names = ["HashMap", "HashSet", "RandomState", "DefaultHasher"];

@@ -1,15 +1,15 @@
 //! The floors of `net/src`: which folder may import which, that no folders import each other in a
 //! circle, how many files may do so, and how many fields a struct may have.
 //!
-//! An import is a path that names a module: in a `use`, or inline. Modules that a table hands to a
-//! macro, as that of the APIs does its handlers, are not seen.
+//! An import is any path that names a module, in a `use` or inline. Modules passed to a macro, such
+//! as the handlers in the API table, are not detected.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Finding;
 use super::source::{Source, Token, Tree};
 
-/// Where the floors are.
+/// The directory whose layering is checked.
 const ROOT: &str = "net/src";
 /// The folders, and the files beside them, from the lowest to the highest, each with what it may import.
 const ALLOWED: &[(&str, &[&str])] = &[
@@ -21,7 +21,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("core", &["loggers", "mesh", "calls"]),
     ("error_codes", &["mesh", "calls", "core"]),
     ("conn", &["calls", "core"]),
-    // Connections to other nodes, for whoever needs them; it knows none of its users.
+    // Connections to other nodes. `peer` imports none of its users.
     ("peer", &["core", "conn"]),
     ("quorum", &["boot_error", "dirs", "calls", "core", "peer"]),
     ("controller", &["boot_error", "dirs", "calls", "core", "error_codes", "peer", "quorum"]),
@@ -69,7 +69,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
 ];
 /// A struct with more fields holds the state of several parts.
 const FIELDS_MAX: usize = 20;
-/// Files that import each other. Beyond this nobody can read one of them alone.
+/// The maximum number of files in an import cycle. In a larger one, no file can be read on its own.
 const CIRCLE_MAX: usize = 30;
 
 /// A module's path below the crate; empty for the crate itself.
@@ -83,12 +83,12 @@ struct Import<'a> {
     to: Module,
 }
 
-/// No folder imports a folder that it may not know.
+/// Every import between folders is allowed by the table.
 pub(super) fn arrows(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
     let mut told = BTreeSet::new();
     for Import { source, line, from, to } in imports(tree) {
-        // The crate's root names all.
+        // The crate root may import everything.
         let (Some(from), Some(to)) = (from.first(), to.first()) else { continue };
         if from == to || !told.insert((source.path.clone(), to.clone())) {
             continue;
@@ -164,7 +164,7 @@ fn count_fields(tokens: &[Token]) -> usize {
     fields
 }
 
-/// No large circle of files that import each other.
+/// No import cycle has too many files.
 pub(super) fn circles(tree: &Tree) -> Vec<Finding> {
     let mut graph: BTreeMap<Module, BTreeSet<Module>> = BTreeMap::new();
     for Import { from, to, .. } in imports(tree) {
@@ -223,7 +223,7 @@ fn imports(tree: &Tree) -> Vec<Import<'_>> {
     imports
 }
 
-/// The module that a file is.
+/// The module path of a source file.
 fn module(path: &str) -> Option<Module> {
     let path = path.strip_prefix(ROOT)?.strip_prefix('/')?.strip_suffix(".rs")?;
     let mut module: Module = path.split('/').map(str::to_owned).collect();
@@ -233,7 +233,7 @@ fn module(path: &str) -> Option<Module> {
     Some(module)
 }
 
-/// What a file names of its own crate, as paths from the crate's root.
+/// The paths within its own crate that a file uses, relative to the crate root.
 fn paths(source: &Source, module: &Module, modules: &BTreeSet<&Module>) -> Vec<(usize, Module)> {
     let tokens: Vec<&Token> = source.tokens.iter().filter(|it| !source.is_test(it.line)).collect();
     let mut imported: BTreeMap<String, Module> = BTreeMap::new();
@@ -258,7 +258,7 @@ fn paths(source: &Source, module: &Module, modules: &BTreeSet<&Module>) -> Vec<(
     paths
 }
 
-/// Reads one branch of a `use`, from `at` on: each path with the name that it gets here.
+/// Parses one branch of a `use` tree from `at`, collecting each path with its local name.
 fn read_use(
     tokens: &[&Token],
     at: &mut usize,
@@ -282,7 +282,7 @@ fn read_use(
                 *at += 1;
                 continue;
             }
-            // `{self, ..}` is what stands before it.
+            // `self` in `{self, ..}` means the path before the brace.
             "self" if !path.is_empty() => *at += 1,
             name if is_name(name) || name == "*" => {
                 path.push(name.to_owned());
@@ -302,7 +302,7 @@ fn read_use(
     }
 }
 
-/// Reads a path of several names, or one token; moves `at` behind it.
+/// Reads a multi-segment path or a single token, and advances `at` past it.
 fn read_inline(tokens: &[&Token], at: &mut usize) -> Option<Module> {
     let text = |at: usize| tokens.get(at).map_or("", |token| token.text.as_str());
     let mut path = Module::new();
@@ -324,7 +324,7 @@ fn is_name(text: &str) -> bool {
     text.starts_with(|first: char| first.is_alphabetic() || first == '_') && text != "as"
 }
 
-/// The path from the crate's root; none if it is of another crate, or no module's.
+/// Resolves a path from the crate root; `None` if it is in another crate or not in a module.
 fn absolute(
     path: &Module,
     module: &Module,
@@ -424,7 +424,7 @@ mod tests {
 
     #[test]
     fn a_large_circle_is_found() {
-        // Each imports the next; the last imports the first by a name that it has imported.
+        // Each file imports the next; the last imports the first through an imported name.
         let ring = |files: usize| {
             let text = |at: usize| match at + 1 == files {
                 true => "use crate::api; fn f() { api::f0::f() }".to_owned(),

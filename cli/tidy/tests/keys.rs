@@ -1,10 +1,10 @@
-//! A key that can be set must take effect, or users would rely on nothing.
+//! Every configuration key that can be set must have an effect.
 
 use super::Finding;
 use super::source::{Source, Tree};
 
-/// Every key of a table with accessors is read by name somewhere, or its row says that only the
-/// default is taken.
+/// Every key in a table with accessors is read by name somewhere, unless its row says that only the
+/// default is accepted.
 pub(super) fn unread(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
     for table in tree.rust.iter().filter(|source| is_table(source)) {
@@ -23,7 +23,7 @@ struct Row {
     key: String,
     accessor: String,
     line: usize,
-    /// Anything but the default is refused, or told to change nothing.
+    /// Whether any value but the default is rejected, or reported as having no effect.
     refused: bool,
 }
 
@@ -31,7 +31,7 @@ fn is_table(source: &Source) -> bool {
     source.is_in(&["config/src/keys"]) && !source.is_test_file()
 }
 
-/// Rows as `"the.key" the_key: Type …;`.
+/// Parses rows of the form `"the.key" the_key: Type …;`.
 fn rows(table: &Source) -> impl Iterator<Item = Row> + '_ {
     let tokens = &table.tokens;
     (2..tokens.len()).filter_map(|at| {

@@ -1,5 +1,6 @@
-//! Which crate may know which: `config <- engine <- replication <- net <- cli`, `wire` a leaf.
-//! `coordinator` has state machines only, so it knows neither the engine nor its runtime.
+//! The allowed dependencies between crates: `config <- engine <- replication <- net <- cli`, with
+//! `wire` as a leaf. `coordinator` has only state machines, so it depends on neither the engine nor
+//! its runtime.
 
 use super::Finding;
 use super::source::Tree;
@@ -10,7 +11,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("net/wire", &[]),
     ("net/wire/fuzz", &["wire"]),
     ("net/security", &["config"]),
-    // Between glommio and the kernel.
+    // The layer between glommio and the kernel.
     ("engine/ring", &[]),
     ("engine", &["config", "odradek-ring", "wire"]),
     ("engine/coordinator", &["config", "wire"]),
@@ -34,23 +35,23 @@ const ALLOWED: &[(&str, &[&str])] = &[
     // It only reads text, and must stay quick to build.
     ("cli/tidy", &[]),
     ("benches", &["config", "engine", "replication", "net", "wire"]),
-    // Speaks only the protocol, with TLS and logins where brokers want them, so that it can't cheat.
+    // The load generator uses only the protocol, TLS and SASL, so it cannot favour our broker.
     ("perf", &["config", "security", "wire"]),
 ];
 
-/// Outside crates with one home: the crate, and the folders whose manifest may name it.
+/// Restricted third-party crates, each with the folders whose manifest may depend on it.
 const HOMES: &[(&str, &[&str])] = &[
     ("glommio", &["engine", "engine/ring"]),
     ("tokio", &["net"]),
     ("axum", &["net"]),
     ("object_store", &["net"]),
     ("anyhow", &["cli", "perf"]),
-    // The reference decoder allocates what the wire announces: an oracle for tests only.
+    // The reference decoder allocates whatever size a message claims, so only tests may use it.
     ("kafka-protocol", &["net/wire"]),
     ("rdkafka", &["cli", "perf"]),
 ];
 
-/// Every workspace crate is known here and depends only on what lies below it.
+/// Every workspace crate is listed here and depends only on lower layers.
 pub(super) fn manifests(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (path, text) in &tree.manifests {
@@ -75,7 +76,7 @@ pub(super) fn manifests(tree: &Tree) -> Vec<Finding> {
     findings
 }
 
-/// `wire::msg` (requests) is the shell's; engine and replication know only `wire::record`.
+/// Engine and replication may use `wire::record`, but not the request schemas in `wire::msg`.
 pub(super) fn request_schemas(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
     for source in tree.rust.iter().filter(|s| s.is_in(&["engine", "replication"])) {

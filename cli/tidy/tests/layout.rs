@@ -1,9 +1,9 @@
-//! The top level of the repository is the map that README draws; nothing else lies there.
+//! The top level of the repository contains only what README's map shows.
 
 use super::Finding;
 use super::source::Tree;
 
-/// What the map names; `perf` (the load harness) where it exists.
+/// The top-level names in README's map. `perf`, the load harness, may be absent.
 const NAMES: &[&str] = &[
     "Cargo.lock",
     "Cargo.toml",
@@ -19,7 +19,7 @@ const NAMES: &[&str] = &[
 ];
 const OPTIONAL: &[&str] = &["perf"];
 
-/// Exactly the map's names, beside dot files.
+/// The top level has exactly these names, apart from dot files.
 pub(super) fn top_level(tree: &Tree) -> Vec<Finding> {
     let strangers = tree.top_level.iter().filter(|name| !name.starts_with('.'));
     let strangers = strangers.filter(|name| !NAMES.contains(&name.as_str()));

@@ -1,15 +1,15 @@
-//! Every module that writes lines to the log is a logger whose level can be set, and no other is.
+//! The list of loggers whose level can be set is exactly the list of modules that log.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Finding;
 use super::source::{Source, Tree};
 
-/// Where the loggers are listed.
+/// The file that lists the loggers.
 const LIST: &str = "net/src/loggers.rs";
-/// Where their earlier names are.
+/// The file that lists their former names.
 const RENAMED: &str = "net/src/loggers/renamed.rs";
-/// Crates whose lines a broker writes.
+/// The crates that write to the broker's log.
 const CRATES: [&str; 4] = ["coordinator", "engine", "net", "replication"];
 const MACROS: [&str; 5] = ["error", "warn", "info", "debug", "trace"];
 
@@ -36,7 +36,7 @@ pub(super) fn unlisted(tree: &Tree) -> Vec<Finding> {
     findings
 }
 
-/// What earlier names of loggers lead to is there.
+/// Every former logger name maps to modules that exist.
 pub(super) fn renamed(tree: &Tree) -> Vec<Finding> {
     let Some(list) = tree.rust.iter().find(|source| source.path == RENAMED) else { return vec![] };
     let is_module = |name: &str| {
@@ -59,7 +59,7 @@ pub(super) fn renamed(tree: &Tree) -> Vec<Finding> {
     .collect()
 }
 
-/// The module below the crate that a file is of: `net.meta` of `net/src/meta/home.rs`.
+/// The logger of a file, which is its top-level module: `net.meta` for `net/src/meta/home.rs`.
 fn logger(path: &str) -> Option<String> {
     let (folder, file) = path.split_once("/src/")?;
     let name = folder.rsplit('/').next().filter(|name| CRATES.contains(name))?;
@@ -90,7 +90,7 @@ fn loggers_of(source: &Source) -> BTreeMap<String, usize> {
     loggers
 }
 
-/// The texts of the list that name a module.
+/// The string literals in the list that name a module.
 fn names(list: &Source) -> impl Iterator<Item = String> + '_ {
     list.tokens.iter().filter_map(|token| {
         let text = token.text.strip_prefix('"')?.strip_suffix('"')?;

@@ -1,8 +1,8 @@
 //! The rules of the code base that a machine can check, as tests.
 //!
-//! A rule is a function from the [`Tree`] to its findings. Each has two tests: here, that this
-//! repository keeps it; beside the rule, that it finds a planted offence and lets its lawful twin
-//! pass. What a compiler or clippy already refuses is not repeated.
+//! A rule is a function from the [`Tree`] to its findings. Each has two tests: one here checks that
+//! the repository follows it, and one next to the rule checks that it reports a violation and
+//! accepts a valid counterpart. Checks that the compiler or clippy already make are not repeated.
 
 mod coverage;
 mod docs;
@@ -20,7 +20,7 @@ use std::fmt;
 
 use source::Tree;
 
-/// One offence: where it is and what to do instead.
+/// One violation: where it is and what to do instead.
 #[derive(Debug)]
 struct Finding {
     path: String,

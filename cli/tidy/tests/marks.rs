@@ -1,9 +1,9 @@
-//! Marks of work that is not done, and words that mean nothing outside one machine.
+//! Rules against markers of unfinished work, and against machine-specific paths.
 
 use super::Finding;
 use super::source::Tree;
 
-/// No macro that stands for code still to be written or watched.
+/// No macros that mark unwritten code or are left over from debugging.
 pub(super) fn unfinished(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
     for source in &tree.rust {
@@ -37,7 +37,7 @@ pub(super) fn ignored_tests(tree: &Tree) -> Vec<Finding> {
 
 /// No path that exists on one machine only, in any file.
 pub(super) fn machine_paths(tree: &Tree) -> Vec<Finding> {
-    // Spelt in two halves, or this file would be its own offence.
+    // Written in two halves, or this file would violate its own rule.
     let words = [
         concat!("/wo", "rk/"),
         concat!("/ro", "ot/"),

@@ -3,7 +3,7 @@
 use super::Finding;
 use super::source::{Source, Tree};
 
-/// Past this a file is several nouns.
+/// A longer file usually covers several subjects.
 const FILE_LINES_MAX: usize = 800;
 /// Past this a function no longer fits a screen.
 const FUNCTION_LINES_MAX: usize = 70;
@@ -44,7 +44,7 @@ pub(super) fn functions(tree: &Tree) -> Vec<Finding> {
     findings
 }
 
-/// The end-to-end tests are a program of their own and keep its rules.
+/// The tests in `cli/tests` are programs of their own, so the size limits apply to them too.
 fn is_integration_test(source: &Source) -> bool {
     source.is_in(&["cli/tests", "cli/tidy"])
 }

@@ -28,7 +28,7 @@ pub(crate) struct Source {
     pub(crate) functions: Vec<Function>,
     /// All tokens in order, macro bodies included, comments and doc comments excluded.
     pub(crate) tokens: Vec<Token>,
-    /// Inclusive line ranges compiled only for tests; everything, in a test file.
+    /// Inclusive line ranges compiled only for tests. In a test file they cover all lines.
     test_lines: Vec<(usize, usize)>,
     /// Modules in files of their own that are compiled only for tests.
     test_modules: Vec<String>,
@@ -58,7 +58,7 @@ impl Tree {
         })
     }
 
-    /// A tree made up for a self-test; `.rs`, `Cargo.toml` and other paths go where they belong.
+    /// A made-up tree for a rule's own test. Files are classified by their paths.
     pub(crate) fn of(files: &[(&str, &str)]) -> Self {
         let files = files.iter().map(|(path, text)| ((*path).to_owned(), (*text).to_owned()));
         Self::from_files(vec![], files.collect())
@@ -109,7 +109,7 @@ fn walk(root: &Path, relative: &str, files: &mut Vec<(String, String)>) {
     let path = root.join(relative);
     if path.is_dir() {
         for name in sorted_entries(&path) {
-            // Build output of an excluded workspace (the fuzz targets) is nobody's source.
+            // Skip the build output of the fuzz targets, which are a separate workspace.
             if !matches!(name.as_str(), "target" | "corpus" | "artifacts") {
                 walk(root, &format!("{relative}/{name}"), files);
             }
@@ -201,7 +201,7 @@ impl Source {
         hits.into_iter().map(|at| self.tokens[at].line).collect()
     }
 
-    /// Where a module declared in this file is looked for.
+    /// The folder that holds the files of modules declared in this file.
     fn module_folder(&self) -> String {
         let (folder, name) = self.path.rsplit_once('/').unwrap_or(("", &self.path));
         match name {

@@ -17,7 +17,7 @@ fn synonyms(described: &Described) -> Vec<String> {
     described.synonyms.iter().map(text).collect()
 }
 
-/// What Kafka 4.3.1 answered with the same settings.
+/// The expected values are Kafka 4.3.1's response for the same settings.
 #[test]
 fn synonyms_are_in_kafkas_order() {
     let (config, _) = Config::default().with_dynamic(
@@ -72,7 +72,7 @@ fn a_coarser_unit_does_not_set_the_finer_key() {
         ["STATIC_BROKER_CONFIG:log.retention.hours=1", "DEFAULT_CONFIG:log.retention.hours=168"]
     );
     assert!(hours.read_only);
-    // The topic has it all the same, in its own unit. Kafka loses the source here.
+    // The topic still inherits the value, converted to its own unit. Kafka loses the source here.
     let topic = find(config.describe_topic(&set(&[])), "retention.ms");
     assert_eq!((topic.value.as_deref(), topic.source), (Some("3600000"), Source::StaticBroker));
 }
@@ -111,7 +111,7 @@ fn every_key_is_described() {
     assert_eq!(config.describe_broker().len(), keys::broker_keys().count());
 }
 
-/// What Kafka 4.3.1 answered with the same settings.
+/// The expected values are Kafka 4.3.1's response for the same settings.
 #[test]
 fn groups_and_subscriptions_are_described() {
     let all = Config::default().describe_group(&set(&[("consumer.session.timeout.ms", "50000")]));

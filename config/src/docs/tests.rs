@@ -28,7 +28,8 @@ fn the_example_is_the_default() {
     };
     assert_eq!(*load(&example()), *Config::default());
 
-    // Without its comment signs it sets every key, and changes none but those without default.
+    // With the comment signs removed, the example sets every key, and changes only those that have
+    // no default.
     let uncommented: String = example()
         .lines()
         .map(|line| match line.strip_prefix('#') {

@@ -1,8 +1,8 @@
-//! Broker keys that are defaults of topic keys, and coarser units of the same; and limits of group
-//! keys.
+//! Broker keys that provide the defaults of topic keys (also in coarser units), and the limits of
+//! group keys.
 //!
-//! No code reads them by name: a topic's effective value follows its row's synonyms, and a group's
-//! is judged by the table of limits in `config::group`.
+//! No code reads these keys by name. A topic's effective value comes from the synonyms in its row,
+//! and a group's value is checked against the table of limits in `config::group`.
 
 use super::keys;
 use super::topic::{GROWS_BY_STEPS, HOUR_MS, MINUTE_MS, NO_TIERS};
@@ -22,13 +22,13 @@ keys! {
                 Synonym::scaled("log.retention.minutes", MINUTE_MS),
                 Synonym::scaled("log.retention.hours", HOUR_MS),
             ]),
-            "Default of `retention.ms`; where it is not set, `log.retention.minutes` is.";
+            "Default of `retention.ms`. If not set, `log.retention.minutes` is used.";
         "log.retention.minutes": Int, not_zero(RETENTION_ZERO), fixed,
             from(&[
                 Synonym::same("log.retention.minutes"),
                 Synonym::scaled("log.retention.hours", 60),
             ]),
-            "`retention.ms` in minutes; where it is not set, `log.retention.hours` is.";
+            "`retention.ms` in minutes. If not set, `log.retention.hours` is used.";
         "log.retention.hours": Int = 168, not_zero(RETENTION_ZERO), fixed,
             "`retention.ms` in hours.";
         "log.retention.bytes": Long = -1, dynamic,
@@ -54,7 +54,7 @@ keys! {
             "Default of `segment.bytes`.";
         "log.roll.ms": Millis, min(1), dynamic,
             from(&[Synonym::same("log.roll.ms"), Synonym::scaled("log.roll.hours", HOUR_MS)]),
-            "Default of `segment.ms`; where it is not set, `log.roll.hours` is.";
+            "Default of `segment.ms`. If not set, `log.roll.hours` is used.";
         "log.roll.hours": Int = 168, min(1), fixed,
             "`segment.ms` in hours.";
         "log.roll.jitter.ms": Millis, min(0), dynamic,
@@ -62,7 +62,7 @@ keys! {
                 Synonym::same("log.roll.jitter.ms"),
                 Synonym::scaled("log.roll.jitter.hours", HOUR_MS),
             ]),
-            "Default of `segment.jitter.ms`; where it is not set, `log.roll.jitter.hours` is.";
+            "Default of `segment.jitter.ms`. If not set, `log.roll.jitter.hours` is used.";
         "log.roll.jitter.hours": Int = 0, min(0), fixed,
             "`segment.jitter.ms` in hours.";
         "log.index.size.max.bytes": IntBytes = 10_485_760, min(4), dynamic,
@@ -114,12 +114,13 @@ keys! {
                 Synonym::same("log.flush.interval.ms"),
                 Synonym::same("log.flush.scheduler.interval.ms"),
             ]),
-            "Default of `flush.ms`; where it is not set, `log.flush.scheduler.interval.ms` is.";
+            "Default of `flush.ms`. If not set, `log.flush.scheduler.interval.ms` is used.";
         "log.flush.scheduler.interval.ms": Millis = 9_223_372_036_854_775_807, min(0), fixed,
-            "Stands in for `log.flush.interval.ms`; there is no separate flusher that it could pace.";
+            "Fallback for `log.flush.interval.ms`. It has no other effect, because there is no \
+             separate flusher thread.";
     }
 
-    "Limits of what is set on single groups" {
+    "Limits for per-group settings" {
         "group.consumer.min.session.timeout.ms": IntMillis = 45_000, min(1), fixed,
             "Shortest `consumer.session.timeout.ms` that may be set on a group.";
         "group.consumer.max.session.timeout.ms": IntMillis = 60_000, min(1), fixed,

@@ -1,19 +1,19 @@
-//! Kafka's keys that Odradek does not have, and what becomes of a configuration that sets one.
+//! Kafka keys that Odradek does not have, and how a configuration that sets one is handled.
 //!
-//! A rule's name ends in a dot where it stands for all that begin so. When a key's feature is built,
-//! the key gets its row and leaves its rule.
+//! A name that ends in a dot matches every key with that prefix. When a key's feature is built, the
+//! key gets a row in the table and is removed from its rule.
 
 use crate::table::Kind;
 use crate::value;
 
-/// What becomes of keys at start. While the broker runs all of them are refused.
+/// How such a key is handled at startup. As a dynamic config it is always rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Effect {
-    /// Another name of this key.
+    /// An alias of the given key.
     StandsFor(&'static str),
-    /// Taken and listed in the log: it tunes what this broker does not have.
+    /// Accepted and logged, because it tunes something that this broker does not have.
     None,
-    /// Refused, as it asks for something that would be missing, unless the value is Kafka's default.
+    /// Rejected unless the value is Kafka's default, because it requests a missing feature.
     Refused,
 }
 
@@ -31,7 +31,7 @@ pub fn why(name: &str) -> Option<&'static str> {
     rule(name).map(|rule| rule.why)
 }
 
-/// The rule for a key: one that names it, else one for its beginning.
+/// The rule for a key. An exact match takes precedence over a prefix match.
 pub(crate) fn rule(name: &str) -> Option<&'static Rule> {
     let find = |covers: fn(&str, &str) -> bool| {
         RULES.iter().find(|rule| rule.names.iter().any(|it| covers(it, name)))
@@ -40,14 +40,15 @@ pub(crate) fn rule(name: &str) -> Option<&'static Rule> {
         .or_else(|| find(|rule, name| rule.ends_with('.') && name.starts_with(rule)))
 }
 
-/// Whether Kafka has a broker key of exactly this name, or lets one be made of a listener's or provider's name.
+/// Whether this is the exact name of a Kafka broker key, or a key for one listener or config
+/// provider.
 pub(crate) fn is_kafkas(name: &str) -> bool {
     kafkas(name).is_some()
         || name.starts_with("listener.name.")
         || name.starts_with("config.providers.")
 }
 
-/// Whether this is what holds in Kafka where nobody sets the key.
+/// Whether `text` is Kafka's default value for the key.
 pub(crate) fn is_default(name: &str, text: &str) -> bool {
     let Some((kind, default)) = kafkas(name) else { return false };
     let default = if default == "null" { "" } else { default.trim_matches(['[', ']']) };
@@ -57,12 +58,12 @@ pub(crate) fn is_default(name: &str, text: &str) -> bool {
     }
 }
 
-/// Whether the value is of the key's type; any value is of an unknown one.
+/// Kafka's type for the key, if it is known.
 pub(crate) fn type_of(name: &str) -> Option<Kind> {
     kafkas(name).and_then(|(kind, _)| kind)
 }
 
-/// Type and default of a broker key of Kafka's.
+/// The type and default value of a Kafka broker key.
 fn kafkas(name: &str) -> Option<(Option<Kind>, &'static str)> {
     let mut rows = BROKER.lines().map(|line| line.splitn(3, '\t'));
     let mut row = rows.find_map(|mut row| (row.next() == Some(name)).then_some(row))?;
@@ -100,23 +101,20 @@ pub(crate) const RULES: &[Rule] = &[
     ),
     idle("both group protocols are always served", &["group.coordinator.rebalance.protocols"]),
     idle(
-        "groups live on the cores; they have no threads or buffers of their own",
+        "group coordinators run on the cores and have no threads or buffers of their own",
         &["group.coordinator."],
     ),
     idle("share groups are not built yet", &["share.", "group.share."]),
     idle("streams groups are not built yet", &["streams.", "group.streams."]),
     idle(
-        "transactions are aborted as soon as their time is over",
+        "transactions are aborted as soon as they time out",
         &["transaction.abort.timed.out.transaction.cleanup.interval.ms"],
     ),
-    idle("a request waits until the transaction before it has ended", &["add.partitions.to.txn."]),
-    refused(
-        "transactions in two phases are not built yet",
-        &["transaction.two.phase.commit.enable"],
-    ),
+    idle("a request waits until the previous transaction has ended", &["add.partitions.to.txn."]),
+    refused("two-phase commit is not built yet", &["transaction.two.phase.commit.enable"]),
     idle("tiered storage is not built yet", &["remote."]),
     idle(
-        "nodes of a cluster talk to each other by fixed values here",
+        "communication between nodes uses fixed settings",
         &[
             "controlled.shutdown.enable",
             "controller.performance.",
@@ -159,8 +157,8 @@ pub(crate) const RULES: &[Rule] = &[
     refused("there are no security providers to load", &["security.providers"]),
     refused("Java classes cannot be loaded", &["ssl.engine.factory.class"]),
     idle(
-        "TLS is spoken by this program itself, without Java's providers; ssl.enabled.protocols and \
-         ssl.cipher.suites say how",
+        "TLS is built in and does not use Java's providers; configure it with \
+         ssl.enabled.protocols and ssl.cipher.suites",
         &[
             "ssl.keymanager.algorithm",
             "ssl.protocol",
@@ -170,7 +168,7 @@ pub(crate) const RULES: &[Rule] = &[
         ],
     ),
     idle(
-        "a changed certificate is taken whatever it says",
+        "a new certificate is accepted even if its DN or SANs have changed",
         &["ssl.allow.dn.changes", "ssl.allow.san.changes"],
     ),
     refused(
@@ -180,11 +178,11 @@ pub(crate) const RULES: &[Rule] = &[
     ),
     refused("Kerberos (GSSAPI) is not built yet; use SCRAM-SHA-512", &["sasl.kerberos."]),
     idle(
-        "keys of tokens that could not be fetched are asked for again every ten seconds",
+        "a failed JWKS fetch is retried every ten seconds",
         &["sasl.oauthbearer.jwks.endpoint.retry."],
     ),
     refused(
-        "nodes log in at each other by PLAIN or SCRAM, not by OAUTHBEARER",
+        "nodes authenticate to each other with PLAIN or SCRAM, not with OAUTHBEARER",
         &[
             "sasl.oauthbearer.assertion.",
             "sasl.oauthbearer.client.credentials.",
@@ -194,15 +192,16 @@ pub(crate) const RULES: &[Rule] = &[
         ],
     ),
     idle(
-        "providers resolve only the node's own settings at start, so they need no limits",
+        "providers resolve only the node's own settings at startup, so they need no limits",
         &["config.providers."],
     ),
     refused(
-        "of the keys for one listener only the paths of its stores change while the broker runs",
+        "the only per-listener keys that can be updated dynamically are the paths of key stores \
+         and trust stores",
         &["listener.name."],
     ),
     refused(
-        "the window of throttles on replicas is fixed",
+        "the window of throttles for replication is not configurable",
         &["replication.quota.", "alter.log.dirs.replication.quota."],
     ),
     refused(
@@ -214,7 +213,7 @@ pub(crate) const RULES: &[Rule] = &[
             "follower.fetch.last.tiered.offset.enable",
         ],
     ),
-    refused("this part of clusters is not built yet", &["cordoned.log.dirs"]),
+    refused("cordoning log directories is not built yet", &["cordoned.log.dirs"]),
     refused(
         "Java classes cannot be loaded",
         &[

@@ -9,68 +9,71 @@ keys! {
     /// Keys of a group that have an effect, in the order of [`GroupConfig`]'s fields.
     table CONSUMER;
 
-    /// Everything that is configured about one consumer group (KIP-848), with every default filled
-    /// in. Times are milliseconds.
+    /// The complete configuration of one consumer group (KIP-848), with every default filled in.
+    /// Times are in milliseconds.
     struct GroupConfig;
 
     "Consumer groups" {
         "consumer.session.timeout.ms" session_timeout_ms: IntMillis = 45_000, min(1), of_group,
             from(&[Synonym::same("group.consumer.session.timeout.ms")]),
-            "How long a member of the group may be silent before it is taken for dead.";
+            "How long a member may send no heartbeat before it is removed from the group.";
         "consumer.heartbeat.interval.ms" heartbeat_interval_ms: IntMillis = 5_000, min(1), of_group,
             from(&[Synonym::same("group.consumer.heartbeat.interval.ms")]),
-            "How often members of the group are asked to send heartbeats.";
+            "Heartbeat interval given to members of the group.";
         "consumer.assignment.interval.ms" assignment_interval_ms: IntMillis = 1_000, min(0), of_group,
             from(&[Synonym::same("group.consumer.assignment.interval.ms")]),
-            "How long the group goes on with an assignment before it is computed again; 0 for no wait.";
+            "Minimum time between two assignment computations for the group; 0 means no wait.";
     }
 }
 
 keys! {
-    /// Keys of groups that Odradek does not have yet: checked and kept as Kafka does.
+    /// Keys of group types that Odradek does not have yet. They are validated and stored as in
+    /// Kafka.
     table OTHER;
 
     "Share groups" {
         "share.session.timeout.ms": IntMillis = 45_000, min(1),
             of_share_group("group.share.session.timeout.ms"),
-            "How long a member of a share group may be silent before it is taken for dead.";
+            "How long a member of a share group may send no heartbeat before it is removed from \
+             the group.";
         "share.heartbeat.interval.ms": IntMillis = 5_000, min(1),
             of_share_group("group.share.heartbeat.interval.ms"),
-            "How often members of a share group are asked to send heartbeats.";
+            "Heartbeat interval given to members of a share group.";
         "share.assignment.interval.ms": IntMillis = 1_000, min(0),
             of_share_group("group.share.assignment.interval.ms"),
-            "How long a share group goes on with an assignment before it is computed again.";
+            "Minimum time between two assignment computations for a share group.";
         "share.record.lock.duration.ms": IntMillis = 30_000, min(1_000),
             of_share_group("group.share.record.lock.duration.ms"),
-            "How long a record that a member of a share group was given is its alone.";
+            "How long a record stays locked for the share group member that acquired it.";
         "share.delivery.count.limit": Int = 5, min(2),
             of_share_group("group.share.delivery.count.limit"),
-            "How often a record is given to members of a share group before it is given up.";
+            "Maximum number of delivery attempts for a record in a share group.";
         "share.partition.max.record.locks": Int = 2_000, min(100),
             of_share_group("group.share.partition.max.record.locks"),
-            "Most records of a partition that members of a share group have at a time.";
+            "Maximum number of records per partition that a share group may have locked at a time.";
         "share.auto.offset.reset": Text = "latest", checked(reset, RESET),
             of_share_group("share.auto.offset.reset"),
             "Where a share group begins to read a partition.";
         "share.isolation.level": Text = "read_uncommitted",
             one_of(&["read_committed", "read_uncommitted"]),
             of_share_group("share.isolation.level"),
-            "Whether a share group is given records of transactions that are not committed.";
+            "Whether a share group receives records of uncommitted transactions.";
         "share.renew.acknowledge.enable": Bool = true,
             of_share_group("share.renew.acknowledge.enable"),
-            "Whether members of a share group may keep a record for longer.";
+            "Whether members of a share group may renew their lock on a record.";
     }
 
     "Streams groups" {
         "streams.session.timeout.ms": IntMillis = 45_000, min(1),
             of_streams_group("group.streams.session.timeout.ms"),
-            "How long a member of a streams group may be silent before it is taken for dead.";
+            "How long a member of a streams group may send no heartbeat before it is removed \
+             from the group.";
         "streams.heartbeat.interval.ms": IntMillis = 5_000, min(1),
             of_streams_group("group.streams.heartbeat.interval.ms"),
-            "How often members of a streams group are asked to send heartbeats.";
+            "Heartbeat interval given to members of a streams group.";
         "streams.assignment.interval.ms": IntMillis = 1_000, min(0),
             of_streams_group("group.streams.assignment.interval.ms"),
-            "How long a streams group goes on with an assignment before it is computed again.";
+            "Minimum time between two assignment computations for a streams group.";
         "streams.initial.rebalance.delay.ms": IntMillis = 3_000, min(0),
             of_streams_group("group.streams.initial.rebalance.delay.ms"),
             "How long a new streams group waits for members before the first assignment.";
@@ -86,15 +89,16 @@ keys! {
 
     "Telemetry subscriptions" {
         "interval.ms": IntMillis = 300_000, of_subscription, inert(NO_TELEMETRY),
-            "How often clients are asked to send their metrics: 100 to 3600000.";
+            "How often clients push their metrics: 100 to 3600000.";
         "metrics": List = "", of_subscription, inert(NO_TELEMETRY),
-            "Beginnings of the names of the metrics to send; `*` for all.";
+            "Name prefixes of the metrics to push, or `*` for all.";
         "match": List = "", of_subscription, inert(NO_TELEMETRY),
-            "Which clients are asked, as `client_id=REGEX` and the like; empty for all.";
+            "Selects the clients that push metrics, by patterns such as `client_id=REGEX`. Empty \
+             selects all clients.";
     }
 }
 
-const NO_TELEMETRY: &str = "clients are not asked for metrics yet";
+const NO_TELEMETRY: &str = "client metrics are not collected yet";
 const RESET: &str = "earliest, latest or by_duration:<PnDTnHnMn.nS>";
 
 fn reset(value: &Value) -> Result<(), Problem> {
@@ -109,8 +113,8 @@ fn reset(value: &Value) -> Result<(), Problem> {
     )))
 }
 
-/// Whether the text is a duration of ISO 8601 that is not negative: `P1DT2H3M4.5S`, any part of it,
-/// one at least.
+/// Whether the text is a non-negative ISO 8601 duration such as `P1DT2H3M4.5S`. Each part is
+/// optional, but at least one is required.
 fn is_duration(text: &str) -> bool {
     let upper = text.to_ascii_uppercase();
     let Some(rest) = upper.strip_prefix('P') else { return false };

@@ -1,9 +1,10 @@
-//! Kafka's broker keys that are often set and mean nothing here: taken, and logged with the reason.
+//! Kafka broker keys that are commonly set but have no effect here. They are accepted, and logged
+//! with the reason.
 
 use super::keys;
 
 keys! {
-    /// Keys of a broker that change nothing.
+    /// Broker keys that have no effect.
     table INERT;
 
     "Kafka's keys that change nothing here" {
@@ -23,13 +24,13 @@ keys! {
             "Threads that compact.";
         "log.cleaner.io.buffer.size": IntBytes = 524_288, min(0), dynamic,
             inert("compaction reads and writes 256 KiB at a time"),
-            "Memory for what compaction reads and writes.";
+            "Memory for the I/O buffers of compaction.";
         "log.cleaner.io.buffer.load.factor": Double = 0.9, dynamic,
             inert("compaction fills three quarters of its buffer"),
-            "How full the buffer for keys may become.";
+            "How full compaction's key buffer may become.";
         "queued.max.requests": Count = 500, min(1), fixed,
             inert("queues are bounded in bytes, by queued.max.request.bytes"),
-            "Requests that wait before connections are no longer read.";
+            "Number of queued requests at which the broker stops reading from connections.";
         "socket.send.buffer.bytes": Int = 102_400, fixed, inert(KERNEL_BUFFERS),
             "Send buffer of a connection.";
         "socket.receive.buffer.bytes": Int = 102_400, fixed,

@@ -58,7 +58,7 @@ fn synonyms_lead_to_broker_keys_with_the_same_default() {
             let target = broker_key(synonym.name).expect(synonym.name);
             assert!(synonym.scale == 1 || target.kind == Kind::Int, "{}", key.name);
         }
-        // A topic key's own default is what its chain ends in.
+        // A topic key's default must equal the default at the end of its chain of synonyms.
         let ends: Vec<Value> = key
             .synonyms
             .iter()
@@ -86,7 +86,7 @@ fn only_the_first_synonym_may_change_while_running() {
 const KAFKA_TOPIC: &str = include_str!("kafka-4.3/topic.tsv");
 const KAFKA_BROKER: &str = foreign::BROKER;
 
-/// Keys whose default is another than Kafka's, because Odradek starts without any configuration.
+/// Keys whose default differs from Kafka's, because Odradek starts without any configuration.
 const OTHER_DEFAULTS: &[&str] = &[
     "node.id",
     "process.roles",
@@ -126,7 +126,7 @@ fn rows_agree_with_kafka() {
     {
         for (name, kind, default) in kafka(table) {
             let Some(key) = find(name) else { continue };
-            // Replication factors are SHORT in Kafka only where a topic of its own has one.
+            // In Kafka, only the replication factors of internal topics have the type SHORT.
             assert_eq!(key.kind.name(), kind, "{name}");
             if OTHER_DEFAULTS.contains(&name) {
                 continue;

@@ -1,4 +1,4 @@
-//! Keys that are set on a topic; a broker key that is named as synonym gives the cluster's default.
+//! Topic keys. A broker key that is listed as a synonym provides the cluster's default.
 
 use super::keys;
 use crate::choice::{BatchValidation, CleanupPolicy, CompressionType, Durability, TimestampType};
@@ -10,7 +10,7 @@ keys! {
     /// Keys of a topic, in the order of [`TopicConfig`]'s fields.
     table TOPIC;
 
-    /// Everything that is configured about one topic, with every default filled in.
+    /// The complete configuration of one topic, with every default filled in.
     ///
     /// Milliseconds are `i64`, as timestamps are; bytes are `u64`; `None` is "no limit".
     struct TopicConfig;
@@ -18,74 +18,83 @@ keys! {
     "Retention" {
         "cleanup.policy" cleanup_policy: CleanupPolicy = "delete",
             one_of(CleanupPolicy::NAMES), from(&[Synonym::same("log.cleanup.policy")]),
-            "What removes old records: `delete` removes whole segments by age and size, `compact` keeps the newest record of each key, both may be named, and an empty list keeps everything.";
+            "How old records are removed: `delete` removes whole segments by age and size, and \
+             `compact` keeps the newest record of each key. Both may be listed. An empty list \
+             keeps everything.";
         "retention.ms" retention_ms: LimitMillis = 604_800_000, min(-1),
             from(&[
                 Synonym::same("log.retention.ms"),
                 Synonym::scaled("log.retention.minutes", MINUTE_MS),
                 Synonym::scaled("log.retention.hours", HOUR_MS),
             ]),
-            "How long a record is kept after its timestamp; -1 keeps it whatever its age.";
+            "How long a record is kept after its timestamp. -1 means no time limit.";
         "retention.bytes" retention_bytes: LimitBytes = -1,
             from(&[Synonym::same("log.retention.bytes")]),
-            "How large a partition may grow before its oldest segments go; negative for no limit.";
+            "How large a partition may grow before its oldest segments are deleted. A negative \
+             value means no limit.";
         "file.delete.delay.ms" file_delete_delay_ms: Millis = 60_000, min(0),
             from(&[Synonym::same("log.segment.delete.delay.ms")]),
             "How long a deleted segment's files stay on disk, for readers that still hold them.";
         "delete.retention.ms" delete_retention_ms: Millis = 86_400_000, min(0),
             from(&[Synonym::same("log.cleaner.delete.retention.ms")]),
-            "How long a compacted topic keeps the mark that a key was deleted, from when it is first compacted.";
+            "How long a compacted topic keeps a tombstone, counted from when it is first \
+             compacted.";
         "min.cleanable.dirty.ratio" min_cleanable_dirty_ratio: Double = 0.5, range(0, 1),
             from(&[Synonym::same("log.cleaner.min.cleanable.ratio")]),
             "Share of a compacted log that must be uncompacted before it is compacted again.";
         "min.compaction.lag.ms" min_compaction_lag_ms: Millis = 0, min(0),
             from(&[Synonym::same("log.cleaner.min.compaction.lag.ms")]),
-            "How long a record of a compacted topic is safe from compaction.";
+            "Minimum time that a record stays uncompacted.";
         "max.compaction.lag.ms" max_compaction_lag_ms: Millis = 9_223_372_036_854_775_807, min(1),
             from(&[Synonym::same("log.cleaner.max.compaction.lag.ms")]),
-            "How long a record of a compacted topic may escape compaction.";
+            "Maximum time that a record of a compacted topic may stay uncompacted.";
     }
 
     "Segments" {
         "segment.bytes" segment_bytes: IntBytes = 1_073_741_824, min(1_048_576),
             from(&[Synonym::same("log.segment.bytes")]),
-            "Size at which a segment file is closed and the next begun; retention works on whole segments.";
+            "Size at which the log rolls to a new segment. Retention deletes whole segments.";
         "segment.ms" segment_ms: Millis = 604_800_000, min(1),
             from(&[
                 Synonym::same("log.roll.ms"),
                 Synonym::scaled("log.roll.hours", HOUR_MS),
             ]),
-            "Age, by its first record's timestamp, at which a segment is closed although it is not full.";
+            "Age at which the log rolls even if the segment is not full, counted from the \
+             timestamp of the segment's first record.";
         "segment.jitter.ms" segment_jitter_ms: Millis = 0, min(0),
             from(&[
                 Synonym::same("log.roll.jitter.ms"),
                 Synonym::scaled("log.roll.jitter.hours", HOUR_MS),
             ]),
-            "Random time, up to this, by which a segment is closed earlier than `segment.ms` says.";
+            "Maximum random time that is subtracted from `segment.ms`.";
         "segment.index.bytes" segment_index_bytes: IntBytes = 10_485_760, min(4),
             from(&[Synonym::same("log.index.size.max.bytes")]),
-            "Size at which a segment's index is full and the segment is closed.";
+            "Size at which a segment's index is full and the log rolls.";
         "index.interval.bytes" index_interval_bytes: IntBytes = 4_096, min(0),
             from(&[Synonym::same("log.index.interval.bytes")]),
-            "How many bytes of records lie between two entries of the index.";
+            "Bytes of records between two index entries.";
         "preallocate" preallocate: Bool = false,
             from(&[Synonym::same("log.preallocate")]), inert(GROWS_BY_STEPS),
-            "Whether a segment file takes its whole size from the start.";
+            "Whether a new segment file is preallocated to its full size.";
     }
 
     "Records" {
         "max.message.bytes" max_message_bytes: IntBytes = 1_048_588, min(0),
             from(&[Synonym::same("message.max.bytes")]),
-            "Largest record batch that is accepted, as it is stored. One that has to be opened, for a compacted topic or to be compressed anew, may open to eight times that, and always to 32 MiB.";
+            "Largest record batch that is accepted, measured as stored. A batch that must be \
+             decompressed, for a compacted topic or for recompression, may expand to eight times \
+             this size or to 32 MiB, whichever is larger.";
         "compression.type" compression_type: CompressionType = "producer",
             one_of(CompressionType::NAMES), from(&[Synonym::same("compression.type")]),
-            "How batches are stored: as the producer sent them, or compressed anew.";
+            "Compression of stored batches: `producer` keeps the producer's codec, and any other \
+             value recompresses them.";
         "compression.gzip.level" compression_gzip_level: Int = -1, range_or(1, 9, -1),
             from(&[Synonym::same("compression.gzip.level")]),
             "Level for batches that Odradek compresses with gzip; -1 is the codec's own default.";
         "compression.lz4.level" compression_lz4_level: Int = 9, range(1, 17),
             from(&[Synonym::same("compression.lz4.level")]),
-            "Level for batches that Odradek compresses with LZ4. It changes nothing: there is one strength, that of Kafka's default.";
+            "Level for batches that Odradek compresses with LZ4. It has no effect: Kafka's \
+             default level is always used.";
         "compression.zstd.level" compression_zstd_level: Int = 3, range(-131_072, 22),
             from(&[Synonym::same("compression.zstd.level")]),
             "Level for batches that Odradek compresses with Zstandard.";
@@ -94,25 +103,31 @@ keys! {
             "Whether a record keeps its producer's timestamp or gets the broker's.";
         "message.timestamp.before.max.ms" message_timestamp_before_max_ms: Millis = 9_223_372_036_854_775_807,
             min(0), from(&[Synonym::same("log.message.timestamp.before.max.ms")]),
-            "How far a producer's timestamp may lie before the broker's clock.";
+            "How far a producer's timestamp may be behind the broker's clock.";
         "message.timestamp.after.max.ms" message_timestamp_after_max_ms: Millis = 3_600_000,
             min(0), from(&[Synonym::same("log.message.timestamp.after.max.ms")]),
-            "How far a producer's timestamp may lie after the broker's clock.";
+            "How far a producer's timestamp may be ahead of the broker's clock.";
         "odradek.batch.validation" odradek_batch_validation: BatchValidation = "header",
             one_of(BatchValidation::NAMES), from(&[Synonym::same("odradek.batch.validation")]),
-            "Whether a compressed batch is opened to check every record (`records`, as Kafka does) or trusted behind its checksum (`header`). With `header` its times are those that the producer wrote into the header, and a batch that consumers cannot open is found by them, not by its producer.";
+            "Whether a compressed batch is decompressed to validate every record (`records`, as \
+             Kafka does), or only its header and checksum are validated (`header`). With \
+             `header`, the broker trusts the timestamps in the batch header, and a batch that \
+             cannot be decompressed causes an error for consumers instead of for its producer.";
     }
 
     "Durability" {
         "min.insync.replicas" min_insync_replicas: Count = 1, min(1),
             from(&[Synonym::same("min.insync.replicas")]),
-            "How many replicas must be in sync for a write with `acks=all`; with fewer it is refused.";
+            "Minimum size of the ISR for a write with `acks=all`. With fewer in-sync replicas \
+             the write is rejected.";
         "unclean.leader.election.enable" unclean_leader_election_enable: Bool = false,
             from(&[Synonym::same("unclean.leader.election.enable")]),
             "Whether a replica that may lack acknowledged records can become leader when no other is left.";
         "odradek.durability" odradek_durability: Durability = "sync",
             one_of(Durability::NAMES), from(&[Synonym::same("odradek.durability")]),
-            "`sync` answers `acks=all` when the record is on the device; `write-cache` when it is written, with a bounded amount unsynced.";
+            "With `sync`, an `acks=all` write is acknowledged once it is synced to disk. With \
+             `write-cache`, it is acknowledged once it is written, and a bounded amount of data \
+             may be unsynced.";
         "odradek.write-cache.max.bytes" odradek_write_cache_max_bytes: Bytes = 8_388_608, min(1),
             from(&[Synonym::same("odradek.write-cache.max.bytes")]),
             "With `odradek.durability=write-cache`: bytes of a partition that may be unsynced.";
@@ -121,13 +136,13 @@ keys! {
             "With `odradek.durability=write-cache`: how long a record may be unsynced.";
         "flush.messages" flush_messages: Long = 9_223_372_036_854_775_807, min(1),
             from(&[Synonym::same("log.flush.interval.messages")]),
-            "How many records may be unsynced, whatever `odradek.durability` and `acks` say.";
+            "How many records may be unsynced, regardless of `odradek.durability` and `acks`.";
         "flush.ms" flush_ms: Millis = 9_223_372_036_854_775_807, min(0),
             from(&[
                 Synonym::same("log.flush.interval.ms"),
                 Synonym::same("log.flush.scheduler.interval.ms"),
             ]),
-            "How long a record may be unsynced, whatever `odradek.durability` and `acks` say.";
+            "How long a record may be unsynced, regardless of `odradek.durability` and `acks`.";
     }
 
     "Replication throttles" {
@@ -136,7 +151,8 @@ keys! {
             "Replicas (`partition:broker`, or `*`) that, as leaders, send no more than `leader.replication.throttled.rate` to followers that are not in sync.";
         "follower.replication.throttled.replicas" follower_replication_throttled_replicas: List = "",
             checked(throttled_follower, REPLICA_LIST),
-            "Replicas (`partition:broker`, or `*`) that ask for no more than `follower.replication.throttled.rate` while they are not in sync.";
+            "Replicas (`partition:broker`, or `*`) that fetch no faster than \
+             `follower.replication.throttled.rate` while they are outside the ISR.";
     }
 
     "Tiered storage" {
@@ -146,7 +162,7 @@ keys! {
             "Whether a tiered topic stops copying.";
         "remote.log.delete.on.disable" remote_log_delete_on_disable: Bool = false,
             default_only(NO_TIERS),
-            "Whether what was copied is deleted when tiering is switched off.";
+            "Whether the copied segments are deleted when tiering is disabled.";
         "local.retention.ms" local_retention_ms: Millis = -2, min(-2),
             from(&[Synonym::same("log.local.retention.ms")]), inert(NO_TIERS),
             "How long a copied segment also stays on local disk; -2 is `retention.ms`.";

@@ -90,7 +90,7 @@ fn cores_and_cpus() {
 fn ids_and_directories() {
     let load = |argument: &str| Config::builder().set(argument).build();
     assert!(load("cluster.id=4L6g3nShT-eMCtK--X86sw").is_ok());
-    // kafka-storage formats with these, too.
+    // `kafka-storage format` accepts these ids, too.
     assert!(load("cluster.id=MkU3OEVBNTcwNTJENDM2Qk").is_ok());
     assert!(load("cluster.id=my-cluster").is_ok());
     assert!(load("cluster.id=").is_err());
@@ -152,7 +152,7 @@ fn kafkas_own_file_is_taken_as_it_is() {
     for key in ["num.io.threads", "share.coordinator.state.topic.min.isr"] {
         assert!(inert.iter().any(|it| it == key), "{key} is not in {inert:?}");
     }
-    // The container image's has static voters.
+    // The `server.properties` of the container image uses static voters.
     let voters = "controller.quorum.voters=1@localhost:9093";
     properties(&KAFKAS_OWN.replace("controller.quorum.bootstrap.servers=localhost:9093", voters))
         .expect("valid");

@@ -19,7 +19,7 @@ fn dynamic_layers_win_over_static_ones() {
     let (config, _) =
         config.with_dynamic(&set(&[("max.connections", "20")]), &set(&[("max.connections", "30")]));
     assert_eq!(config.max_connections, 30);
-    // Each call says all that is set: nothing is left from before.
+    // Each call passes the complete set of dynamic configs, so nothing remains from earlier calls.
     let (config, _) = config.with_dynamic(&set(&[]), &set(&[]));
     assert_eq!(config.max_connections, 10);
 }

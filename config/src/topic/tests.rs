@@ -211,7 +211,7 @@ fn a_topics_least_lag_is_compared_with_the_brokers_greatest() {
     let overrides = set(&[("min.compaction.lag.ms", "10")]);
     let refused = validate_topic_overrides(&broker, &overrides);
     assert!(matches!(refused, Err(ConfigError::Conflict(_))), "{refused:?}");
-    // What was accepted under another default stands in nobody's way.
+    // A value that was accepted under a different default does not block other changes.
     let mut after = overrides.clone();
     after.insert("retention.ms".to_owned(), "5".to_owned());
     assert_eq!(validate_topic_change(&broker, &overrides, &after), Ok(()));

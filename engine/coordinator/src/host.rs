@@ -1,4 +1,4 @@
-//! What a coordinator and its host say to each other.
+//! The interface between a coordinator and the host that drives it.
 //!
 //! ```text
 //!                    records of the partition            requests, time, answers of others
@@ -9,89 +9,89 @@
 //!      ◀── Ask(request) ── other brokers or cores ──▶ their answer ───▶
 //! ```
 //!
-//! A host owes its coordinator this:
-//! - it writes the records of one [`Append`] in one batch, and appends in the order of the effects;
-//!   one that belongs to a [transaction](InTxn) has its batch to itself, and if that is refused, only
-//!   that;
+//! The host must guarantee the following:
+//! - it writes the records of one [`Append`] in one batch, and appends in the order of the effects.
+//!   An append of a [transaction](InTxn) gets its own batch, so that its rejection affects no
+//!   other;
 //! - it calls [`Coordinator::appended`] in that order: with success once the records are below the
-//!   high watermark, with an error only if they are not in the log and never will be. While nobody
-//!   knows, it waits; if it will never know, it calls [`Coordinator::unload`];
-//! - after a load it calls [`Coordinator::loaded`] once the high watermark of its own leader epoch has
-//!   reached the end of what was replayed. What is above may be lost with this broker, so nothing may
-//!   be done because of it.
+//!   high watermark, with an error only if they are not in the log and never will be. While the
+//!   outcome is unknown it waits; if it will never be known, it calls [`Coordinator::unload`];
+//! - after a load it calls [`Coordinator::loaded`] once the high watermark of its own leader epoch
+//!   has reached the end of the replayed records. Records above the high watermark may be lost with
+//!   this broker, so the coordinator must not act on them.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use crate::txn::Producer;
 
-/// The time of a call.
+/// The current time, passed into every call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Now {
-    /// Time since the start of a clock that never goes back; deadlines are points on it.
+    /// Monotonic time, used for deadlines.
     pub at: Duration,
-    /// For records, Unix ms.
+    /// Wall-clock time in Unix ms, used in records.
     pub wall_ms: i64,
 }
 
-/// Names a request that waits for its answer; the host's choice.
+/// Identifies a request that waits for its response. The host chooses the number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ticket(pub u64);
 
-/// Names an append of one coordinator; ascending.
+/// Identifies an append of one coordinator. Later appends have higher ids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct AppendId(u64);
 
-/// Something for the host to do. `A` is what requests are answered, `Q` what others are asked.
+/// An action for the host. `A` is the type of responses, `Q` the type of outgoing requests.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Effect<A, Q> {
-    /// Answer a request.
+    /// Respond to a request.
     Answer(Ticket, A),
     /// Append records, and report the outcome.
     Append(Append),
-    /// Ask somebody else, and report the answer.
+    /// Send a request to another broker or core, and report the response.
     Ask(Q),
 }
 
-/// Records to append, whole or not at all: in one batch.
+/// Records to append atomically, in one batch.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Append {
-    /// For [`Coordinator::appended`].
+    /// The id to pass to [`Coordinator::appended`].
     pub id: AppendId,
-    /// At least one, unless it is a marker.
+    /// At least one record, unless the append is a transaction marker.
     pub records: Vec<Entry>,
-    /// None for records that take effect by themselves.
+    /// `None` if the records are not part of a transaction.
     pub in_txn: Option<InTxn>,
 }
 
-/// An append for a transaction.
+/// How an append belongs to a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum InTxn {
-    /// Its records take effect with the transaction.
+    /// The records take effect when the transaction commits.
     Records {
-        /// Whose transaction.
+        /// The producer that owns the transaction.
         producer: Producer,
-        /// The number by which the host knows that the transaction is open.
+        /// The host's token for having verified that the transaction is open.
         check: Option<u64>,
     },
-    /// The transaction ends.
+    /// The append is the transaction's marker.
     End(TxnEnd),
 }
 
-/// The end of a transaction in one partition.
+/// A transaction marker for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TxnEnd {
-    /// Whose transaction.
+    /// The producer that owns the transaction.
     pub producer: Producer,
-    /// Whether its records take effect.
+    /// True for a commit, false for an abort.
     pub commit: bool,
     /// Leader epoch of the transaction coordinator's partition.
     pub coordinator_epoch: i32,
-    /// 2 if the epoch rose with the transaction.
+    /// 2 if the producer epoch was bumped at the end of the transaction.
     pub transaction_version: i16,
 }
 
-/// A record's key and value, in one piece of memory.
+/// A record's key and value, in one allocation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
     both: Vec<u8>,
@@ -100,61 +100,61 @@ pub struct Entry {
 }
 
 impl Entry {
-    /// From the key, and the value behind it if there is one.
+    /// `both` holds the key, followed by the value if there is one.
     pub(crate) fn new(both: Vec<u8>, key_len: usize, has_value: bool) -> Self {
         Self { both, key_len, has_value }
     }
 
-    /// Never null.
+    /// The record's key, which is never null.
     #[must_use]
     pub fn key(&self) -> &[u8] {
         &self.both[..self.key_len]
     }
 
-    /// None for a tombstone.
+    /// The record's value; `None` for a tombstone.
     #[must_use]
     pub fn value(&self) -> Option<&[u8]> {
         self.has_value.then(|| &self.both[self.key_len..])
     }
 
-    /// What it takes in a batch, at most.
+    /// An upper bound of the record's size in a batch.
     #[must_use]
     pub fn bytes(&self) -> usize {
         ENTRY_BYTES + self.both.len()
     }
 }
 
-/// What a record takes in a batch beside key and value, at most: seven numbers of varying length.
+/// The maximum overhead of a record in a batch, besides key and value: seven varints.
 const ENTRY_BYTES: usize = 32;
 
-/// Records are not in the log, and never will be.
+/// Why an append failed. Its records are not in the log, and never will be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AppendFailure {
-    /// One batch cannot hold them.
+    /// The records do not fit into one batch.
     #[error("the records are larger than max.message.bytes allows")]
     TooLarge,
-    /// The partition does not take them now, for example because too few replicas are in sync.
+    /// The partition rejects writes for now, for example because the ISR is too small.
     #[error("the records cannot be written now")]
     Unwritten,
-    /// Of a transaction: a newer producer has taken over.
+    /// A transactional append was fenced by a newer producer.
     #[error("a newer producer has taken over")]
     ProducerFenced,
-    /// Of a transaction: it is not open.
+    /// The transaction of a transactional append is not open.
     #[error("the transaction is not open")]
     NotInTxn,
-    /// Of a marker: a newer transaction coordinator has taken over.
+    /// A marker was fenced by a newer transaction coordinator.
     #[error("a newer transaction coordinator has taken over")]
     CoordinatorFenced,
 }
 
 /// A coordinator of one partition, as its host drives it.
 pub trait Coordinator {
-    /// What a request is answered.
+    /// The type of responses to requests.
     type Answer;
-    /// What others are asked.
+    /// The type of requests that the coordinator sends through its host.
     type Ask;
 
-    /// What is to be done, oldest first.
+    /// Returns the oldest effect that the host has yet to perform.
     fn poll_effect(&mut self) -> Option<Effect<Self::Answer, Self::Ask>>;
 
     /// When [`Coordinator::expire_due`] has to be called again.
@@ -163,25 +163,26 @@ pub trait Coordinator {
     /// Acts on deadlines that have passed.
     fn expire_due(&mut self, now: Now);
 
-    /// The newest append whose outcome is unknown. What the coordinator says until then may be taken
-    /// back; none if it says only what is durable.
+    /// The newest append whose outcome is unknown. Until it completes, state that the coordinator
+    /// reports may still be lost. `None` if all reported state is durable.
     fn unsettled(&self) -> Option<AppendId>;
 
-    /// The outcome of an append.
+    /// Reports the outcome of an append.
     fn appended(&mut self, now: Now, id: AppendId, outcome: Result<(), AppendFailure>);
 
-    /// The log has been read, and all of it is below the high watermark.
+    /// Reports that the log has been replayed, and that all of it is below the high watermark.
     fn loaded(&mut self, now: Now);
 
-    /// Forgets everything, and sends away whoever waits. The effects are left to be taken.
+    /// Drops all state and fails all waiting requests. The host must still poll the remaining
+    /// effects.
     fn unload(&mut self);
 }
 
-/// Effects that the host has not taken, and what waits for appends.
+/// The effects that the host has not polled yet, and the actions that wait for appends.
 #[derive(Debug)]
 pub(crate) struct Outbox<A, Q, T> {
     effects: VecDeque<Effect<A, Q>>,
-    /// In the order of the appends.
+    /// The action for each append in flight, in append order.
     waiting: VecDeque<(AppendId, T)>,
     next: u64,
 }
@@ -205,13 +206,13 @@ impl<A, Q, T> Outbox<A, Q, T> {
         self.effects.push_back(Effect::Ask(question));
     }
 
-    /// Appends records; `then` is given back with their outcome.
+    /// Appends records. `then` is handed back when the outcome is known.
     pub(crate) fn append(&mut self, records: Vec<Entry>, then: T) -> AppendId {
         assert!(!records.is_empty(), "an append has records");
         self.push(records, None, then)
     }
 
-    /// The same for a transaction.
+    /// Appends transactional records, or a transaction marker.
     pub(crate) fn append_in_txn(&mut self, records: Vec<Entry>, in_txn: InTxn, then: T) {
         self.push(records, Some(in_txn), then);
     }
@@ -229,19 +230,20 @@ impl<A, Q, T> Outbox<A, Q, T> {
         self.waiting.back().map(|(id, _)| *id)
     }
 
-    /// What waits for an append that may still be under way.
+    /// The action that waits for append `id`, if that is still in flight.
     pub(crate) fn waiting(&mut self, id: AppendId) -> Option<&mut T> {
         let at = self.waiting.binary_search_by_key(&id, |(id, _)| *id).ok()?;
         Some(&mut self.waiting[at].1)
     }
 
-    /// What waits for an append whose outcome is known now; mostly for the oldest one.
+    /// Removes and returns the action of a completed append, usually the oldest.
     pub(crate) fn take(&mut self, id: AppendId) -> Option<T> {
         let at = self.waiting.binary_search_by_key(&id, |(id, _)| *id).ok()?;
         self.waiting.remove(at).map(|(_, then)| then)
     }
 
-    /// What waited for appends whose outcome will never be known.
+    /// Removes and returns the actions of all appends in flight, whose outcomes will never be
+    /// known.
     pub(crate) fn take_all(&mut self) -> impl Iterator<Item = T> + use<A, Q, T> {
         std::mem::take(&mut self.waiting).into_iter().map(|(_, then)| then)
     }

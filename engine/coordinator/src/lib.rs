@@ -1,7 +1,7 @@
 //! Coordinators as pure state machines: no clock, no I/O, no tasks.
 //!
-//! Every call brings the time; what is to be done comes out as effects, in order. [`host`] says what the
-//! shell around a coordinator owes it.
+//! Every call passes in the time, and the actions to perform come out as effects, in order.
+//! [`host`] describes what the host of a coordinator must guarantee.
 //!
 //! | module | coordinates | remembers it in |
 //! |---|---|---|

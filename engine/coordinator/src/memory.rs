@@ -1,9 +1,9 @@
-//! What coordinators take in memory: counted by estimate, over all shards of a core, and bounded.
+//! The memory limit of coordinators: an estimate of their usage, summed over all shards of a core.
 
 use std::cell::Cell;
 use std::rc::Rc;
 
-/// There is no room left.
+/// The memory limit has been reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct OutOfMemory;
 
@@ -12,14 +12,14 @@ pub(crate) struct OutOfMemory;
 pub struct Memory {
     used: Cell<usize>,
     max: usize,
-    /// The configuration that sets the limit.
+    /// The configuration key that sets the limit.
     key: &'static str,
-    /// The log says that there is no more room, and that is still so.
+    /// The warning about the limit has been logged, and usage has not dropped since.
     told_full: Cell<bool>,
 }
 
 impl Memory {
-    /// Room for so many bytes: a core's share of what the configuration `key` allows.
+    /// Creates a limit of `max` bytes: one core's share of what the configuration `key` allows.
     #[must_use]
     pub fn new(max: usize, key: &'static str) -> Rc<Self> {
         Rc::new(Self { used: Cell::new(0), max, key, told_full: Cell::new(false) })
@@ -37,13 +37,13 @@ impl Memory {
         self.max
     }
 
-    /// Whether a new group, member or offset of so many bytes fits.
+    /// Checks that a new group, member or offset of this size fits.
     pub(crate) fn admit(&self, bytes: usize) -> Result<(), OutOfMemory> {
         self.check(bytes, self.max)
     }
 
-    /// Whether a group, member or offset that is there may take `more` bytes. One that does not grow
-    /// is always renewed, or its group would stand still; growth may take as much again as the limit.
+    /// Checks that an existing group, member or offset may grow by `more` bytes, up to twice the
+    /// limit in total. An update without growth always passes, or its group would stall.
     pub(crate) fn admit_growth(&self, more: usize) -> Result<(), OutOfMemory> {
         if more == 0 { Ok(()) } else { self.check(more, self.max.saturating_mul(2)) }
     }
@@ -56,8 +56,8 @@ impl Memory {
             tracing::warn!(
                 used = self.used.get(),
                 max = self.max,
-                "this core's share of {} is used up: new groups, members, offsets or transactional ids are \
-                 refused, those that are there go on",
+                "this core's share of {} is used up: new groups, members, offsets or \
+                 transactional ids are rejected, existing ones keep working",
                 self.key
             );
         }
@@ -72,7 +72,7 @@ impl Memory {
     }
 }
 
-/// Part of a [`Memory`], given back when dropped.
+/// Bytes charged to a [`Memory`], released on drop.
 #[derive(Debug)]
 pub(crate) struct Charge {
     memory: Rc<Memory>,

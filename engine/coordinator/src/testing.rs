@@ -1,6 +1,6 @@
 //! Seeded choices for model tests.
 
-/// A model test's own choices; the same seed gives the same.
+/// A random number generator for model tests. The same seed gives the same sequence.
 pub(crate) struct Choices(pub(crate) u64);
 
 impl Choices {
@@ -22,8 +22,8 @@ impl Choices {
     }
 }
 
-/// Runs a test with seeds 0 to `count`, or with `ODRADEK_SEEDS` of them from `ODRADEK_SEED` on, and
-/// returns what each returned. One that fails prints its seed.
+/// Runs a test with seeds 0 to `count`, or with `ODRADEK_SEEDS` seeds starting at `ODRADEK_SEED`,
+/// and returns the results. A failing run prints its seed.
 pub(crate) fn for_seeds<T>(
     count: u64,
     run: impl Fn(u64) -> T + std::panic::RefUnwindSafe,

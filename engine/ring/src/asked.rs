@@ -1,4 +1,5 @@
-//! What glommio asks that the kernel need not know, and the answers to it.
+//! Filters out glommio's submissions that the kernel need not see, and synthesizes their
+//! completions.
 
 use std::collections::VecDeque;
 use std::ffi::c_int;
@@ -6,40 +7,42 @@ use std::ops::Range;
 
 use super::layout::{Cqe, OP_ASYNC_CANCEL, OP_POLL_ADD, OP_TIMEOUT, SQE_IO_LINK, Sqe, Timespec};
 
-/// Name of our watch over another ring. glommio counts its names from 1.
+/// The user data of our own poll on another ring (the watch). glommio numbers its operations from
+/// 1.
 pub(super) const WATCH: u64 = u64::MAX - 1;
 
 /// The rings of a core.
 pub(super) struct Rings {
     rings: Vec<Ring>,
-    /// How long the core may sleep: the newest timer, as glommio sets one for that right before.
+    /// How long the core may sleep. It comes from the newest timer, which glommio sets just before
+    /// it sleeps.
     sleep_max: Option<Timespec>,
 }
 
 struct Ring {
     fd: c_int,
-    /// In the order of the questions.
+    /// Synthesized completions, in submission order.
     answers: VecDeque<Cqe>,
     watch: Watch,
-    /// What glommio calls the watch that it asked for last. It will cancel it.
+    /// The user data of glommio's most recent watch request, which it will cancel later.
     asked_watch: Option<u64>,
 }
 
-/// A ring's watch over another one.
+/// The state of a ring's poll on another ring.
 enum Watch {
     Never,
-    /// To be set before the next sleep.
+    /// The poll must be submitted before the next sleep.
     Ended(Sqe),
-    /// The kernel keeps it.
+    /// The poll is pending in the kernel.
     Set(Sqe),
 }
 
-/// How to go to sleep.
+/// The parameters for going to sleep.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Sleep {
-    /// To be set first.
+    /// A poll to submit before sleeping.
     pub(super) watch: Option<Sqe>,
-    /// None for until something happens.
+    /// The timeout, or `None` to sleep until something happens.
     pub(super) max: Option<Timespec>,
 }
 
@@ -53,15 +56,16 @@ impl Rings {
         self.rings.len()
     }
 
-    /// A new ring. Its descriptor may have belonged to a closed one.
+    /// Registers a new ring. Its descriptor may have belonged to a closed one.
     pub(super) fn add(&mut self, fd: c_int) {
         self.rings.retain(|ring| ring.fd != fd);
         let (answers, watch) = (VecDeque::new(), Watch::Never);
         self.rings.push(Ring { fd, answers, watch, asked_watch: None });
     }
 
-    /// Takes out of the queue of a ring what the kernel need not know. The queue goes round in
-    /// `entries`, a power of two; `time` reads a timer's time. Returns the new end of `asked`.
+    /// Removes the entries that the kernel need not see from a ring's submission queue. `entries`
+    /// is the circular queue, whose length is a power of two, and `time` reads a timer's duration.
+    /// Returns the new end of `asked`.
     pub(super) fn answer(
         &mut self,
         fd: c_int,
@@ -79,7 +83,8 @@ impl Rings {
             let watches = entry.opcode == OP_POLL_ADD && self.is_ring(entry.fd);
             let ring = &mut self.rings[at];
             match entry.opcode {
-                // Tells of many completions, by an entry behind it.
+                // A timeout that signals many completions through the entry linked after it. Drop
+                // both.
                 OP_TIMEOUT if entry.flags & SQE_IO_LINK != 0 && next != asked.end => {
                     ring.tell(entry.user_data, -libc::ECANCELED);
                     ring.tell(entries[slot(next)].user_data, -libc::ECANCELED);
@@ -110,12 +115,12 @@ impl Rings {
         kept
     }
 
-    /// An answer that glommio has yet to see.
+    /// The next synthesized completion that glommio has not seen.
     pub(super) fn next_answer(&mut self, fd: c_int) -> Option<Cqe> {
         self.ring(fd)?.answers.pop_front()
     }
 
-    /// The other ring has something.
+    /// Records that the watch fired, because the other ring has a completion.
     pub(super) fn watch_ended(&mut self, fd: c_int) {
         if let Some(ring) = self.ring(fd)
             && let Watch::Set(watch) = ring.watch
@@ -124,7 +129,7 @@ impl Rings {
         }
     }
 
-    /// The core goes to sleep on a ring. None where that is none of ours, or nothing but time could
+    /// Prepares to sleep on a ring. `None` if the ring is not registered, or only a timeout could
     /// wake it.
     pub(super) fn sleep(&mut self, fd: c_int) -> Option<Sleep> {
         let max = self.sleep_max;
@@ -209,8 +214,8 @@ mod tests {
         assert_eq!(rings().sleep(99), None);
     }
 
-    /// As glommio does it: the limits of a run, a timer for the sleep, the watch, the sleep, and an
-    /// end to the watch.
+    /// Follows glommio's sequence: the preemption timers, a timer for the sleep, the watch, the
+    /// sleep, and cancelling the watch.
     #[test]
     fn a_watch_is_set_again_only_once_it_has_ended() {
         let mut rings = rings();
@@ -225,7 +230,8 @@ mod tests {
             let sleep = rings.sleep(MAIN).expect("it watches the other");
             let end = Sqe { addr: 7, ..entry(OP_ASYNC_CANCEL, 0) };
             assert_eq!(ask(&mut rings, MAIN, &[end]), (vec![], vec![(0, 0)]));
-            // The name may be another's by now.
+            // A second cancel passes through, because its user data may belong to another operation
+            // by now.
             assert_eq!(ask(&mut rings, MAIN, &[end]), (vec![end], vec![]));
             if seconds == Some(3) {
                 rings.watch_ended(MAIN);

@@ -1,4 +1,5 @@
-//! A core's last look before it sleeps, without an interrupt for every other processor.
+//! Lets a core check its queue one last time before it sleeps, without interrupting every other
+//! processor.
 //!
 //! ```text
 //! core that sleeps                 whoever has work for it
@@ -7,11 +8,11 @@
 //! looks into its queue             wakes it, if it sleeps
 //! ```
 //!
-//! One of them sees what the other did. glommio takes it that the right side looks with a plain read,
-//! and has the kernel make a barrier of it on all processors that the process runs on
-//! (`membarrier(2)`): 15 % of the time of two processors whose cores wake and sleep for each record.
-//! But it looks with an atomic exchange, and to x86-64 that is a barrier. So one on the left is
-//! enough. Other processors are not so strict: there the call stays as it is.
+//! At least one side sees what the other did. glommio assumes that the right side checks with a
+//! plain read, so it has the kernel run a barrier on all of the process's processors
+//! (`membarrier(2)`). That cost 15 % of the time of two processors whose cores wake and sleep for
+//! each record. But the right side checks with an atomic exchange, which is a barrier on x86-64, so
+//! a local fence on the left is enough. On other architectures the call is left unchanged.
 
 use std::ffi::{c_int, c_long};
 use std::sync::atomic::{Ordering, fence};
@@ -20,11 +21,11 @@ unsafe extern "C" {
     fn __real_syscall(number: c_long, ...) -> c_long;
 }
 
-/// `syscall(2)`, for the whole program. Only glommio asks for this kind of `membarrier`.
+/// Wraps `syscall(2)` for the whole program. Only glommio uses this kind of `membarrier`.
 ///
 /// # Safety
-/// That of the system call. As in the C library, arguments that were not given are passed on as
-/// whatever is in their place, and the kernel does not look at them.
+/// The same as for the system call. As in the C library, omitted arguments are passed on with
+/// arbitrary values, which the kernel ignores.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn __wrap_syscall(
     number: c_long,
@@ -39,14 +40,14 @@ unsafe extern "C" fn __wrap_syscall(
         fence(Ordering::SeqCst);
         return 0;
     }
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller upholds the system call's contract.
     unsafe { __real_syscall(number, first, second, third, fourth, fifth, sixth) }
 }
 
 /// `MEMBARRIER_CMD_PRIVATE_EXPEDITED` of `linux/membarrier.h`.
 const BARRIER: c_int = 1 << 3;
-/// `MEMBARRIER_CMD_REGISTER_PRIVATE_EXPEDITED`: that there will be such barriers, which takes the
-/// kernel some milliseconds.
+/// `MEMBARRIER_CMD_REGISTER_PRIVATE_EXPEDITED`: registers for such barriers, which takes the kernel
+/// some milliseconds.
 const ANNOUNCE: c_int = 1 << 4;
 
 #[cfg(test)]
@@ -60,7 +61,7 @@ mod tests {
             let [none, bytes, no_file]: [c_long; 3] = [0, 4096, -1];
             let access = c_long::from(libc::PROT_READ);
             let kind = c_long::from(libc::MAP_PRIVATE | libc::MAP_ANONYMOUS);
-            // SAFETY: new memory, which nobody else knows of.
+            // SAFETY: this maps new memory that nothing else refers to.
             unsafe { libc::syscall(libc::SYS_mmap, none, bytes, access, kind, no_file, offset) }
         };
         assert!(map(0) > 0);

@@ -3,15 +3,15 @@
 use std::ffi::{c_int, c_uint, c_void};
 use std::ptr;
 
-/// `IORING_SETUP_IOPOLL`: completions are asked for.
+/// `IORING_SETUP_IOPOLL`: completions are polled for.
 pub(super) const SETUP_IOPOLL: c_uint = 1 << 0;
 /// `IORING_SETUP_COOP_TASKRUN`: no interrupts for completions.
 pub(super) const SETUP_COOP_TASKRUN: c_uint = 1 << 8;
-/// `IORING_SETUP_TASKRUN_FLAG`: instead [`SQ_TASKRUN`] tells of them.
+/// `IORING_SETUP_TASKRUN_FLAG`: pending completions are signalled by [`SQ_TASKRUN`] instead.
 pub(super) const SETUP_TASKRUN_FLAG: c_uint = 1 << 9;
 /// `IORING_SQ_TASKRUN`.
 pub(super) const SQ_TASKRUN: c_uint = 1 << 2;
-/// `IORING_FEAT_EXT_ARG`: a call can say how long it waits (Linux 5.11).
+/// `IORING_FEAT_EXT_ARG`: `io_uring_enter` accepts a timeout (Linux 5.11).
 pub(super) const FEATURE_EXT_ARG: c_uint = 1 << 8;
 /// `IORING_ENTER_GETEVENTS`.
 pub(super) const ENTER_GETEVENTS: c_uint = 1 << 0;
@@ -38,7 +38,7 @@ pub(super) struct Params {
     pub(super) features: c_uint,
 }
 
-/// `struct io_uring_sqe`: something to do.
+/// `struct io_uring_sqe`: a submission queue entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[repr(C)]
 pub(super) struct Sqe {
@@ -51,23 +51,23 @@ pub(super) struct Sqe {
     pub(super) addr: u64,
     pub(super) len: u32,
     pub(super) op_flags: u32,
-    /// Its name, in its completion too.
+    /// Identifies the operation, and is returned in its completion.
     pub(super) user_data: u64,
     pub(super) rest: [u64; 3],
 }
 
-/// `struct io_uring_cqe`: what came of it.
+/// `struct io_uring_cqe`: a completion queue entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(C)]
 pub(super) struct Cqe {
     pub(super) user_data: u64,
-    /// Negative for an error's number.
+    /// The result, or a negated error number.
     pub(super) res: i32,
     pub(super) flags: u32,
 }
 
 impl Cqe {
-    /// Tells of nothing.
+    /// An empty placeholder completion.
     pub(super) const NONE: Self = Self { user_data: 0, res: 0, flags: 0 };
 }
 
@@ -89,7 +89,7 @@ pub(super) struct GetEvents {
 }
 
 impl GetEvents {
-    /// No longer than `time`.
+    /// Arguments for waiting at most `time`.
     pub(super) fn within(time: Option<&Timespec>) -> Self {
         let time = time.map_or(ptr::null(), ptr::from_ref);
         Self { signals: 0, signals_size: 0, pad: 0, time }
@@ -108,7 +108,7 @@ pub(super) struct Uring {
 /// liburing's `struct io_uring_sq`: the submission queue. Its positions never wrap.
 #[repr(C)]
 pub(super) struct Sq {
-    /// Up to where the kernel has taken entries.
+    /// The position up to which the kernel has consumed entries.
     pub(super) khead: *const c_uint,
     ktail: *mut c_uint,
     kring_mask: *const c_uint,
@@ -117,9 +117,9 @@ pub(super) struct Sq {
     kdropped: *const c_uint,
     array: *mut c_uint,
     pub(super) sqes: *mut Sqe,
-    /// Up to where the kernel has been told of entries.
+    /// The position up to which entries have been submitted to the kernel.
     pub(super) sqe_head: c_uint,
-    /// Up to where they are filled.
+    /// The position up to which entries are filled in.
     pub(super) sqe_tail: c_uint,
     ring_sz: usize,
     ring_ptr: *mut c_void,

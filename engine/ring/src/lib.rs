@@ -1,22 +1,24 @@
-//! What glommio asks of the kernel, without what a core can do without.
+//! A shim between glommio and the kernel that removes system calls and interrupts that a core does
+//! not need.
 //!
-//! glommio 0.9 has no settings for this: the linker leads its calls here. It is told so by the build script
-//! of each package that links the engine, with `link.rs`; without that it misses `__real_io_uring_submit`
-//! and others.
+//! glommio 0.9 has no settings for this, so the linker redirects its calls here. The build script
+//! of each package that links the engine sets that up with `link.rs`. Without it, linking fails on
+//! `__real_io_uring_submit` and others.
 //!
-//! - **Interrupts.** By default the kernel interrupts a core's thread, wherever that runs, for each
-//!   completion that arises on another processor: 10 % of a busy broker's time, and as much again
-//!   for whoever sent the data. A core looks at its rings anyway before it sleeps, so it asks not to
-//!   be interrupted (`IORING_SETUP_COOP_TASKRUN`, Linux 5.19).
-//! - **Timers.** Whenever a core looks for work glommio sets two timers, which are to end a long run
-//!   of tasks, and cancels those of the last time; when it goes to sleep, two more. That took 7 of 9
-//!   system calls of a core that wakes and sleeps again. Tasks give way by themselves here
-//!   (`Rt::yield_now`), and how long a core may sleep is said with the call that
-//!   sends it to sleep. So the kernel never hears of these timers.
-//! - **Sleep.** A core sleeps on one ring, and has it watch the other. The watch outlives the sleep.
+//! - **Interrupts.** By default the kernel interrupts a core's thread for each completion that
+//!   arises on another processor. That costs 10 % of a busy broker's time, and as much again for
+//!   the sender of the data. A core polls its rings before it sleeps anyway, so it opts out of
+//!   these interrupts (`IORING_SETUP_COOP_TASKRUN`, Linux 5.19).
+//! - **Timers.** Whenever a core polls for work, glommio sets two preemption timers and cancels the
+//!   previous ones, and it sets two more before sleeping. That took 7 of the 9 system calls of a
+//!   core that wakes and sleeps again. Our tasks yield voluntarily (`Rt::yield_now`), and the sleep
+//!   timeout is passed to the call that sleeps. So these timers are never submitted to the kernel.
+//! - **Sleep.** A core sleeps on one ring, which polls the other. This poll (the watch) is kept
+//!   across sleeps.
 //! - **Barriers.** See `barrier`.
 //!
-//! [`asked`] decides, and knows glommio's ways; here are the calls.
+//! [`asked`] holds the decisions and the knowledge of glommio's behaviour. This file holds the
+//! wrapped calls.
 //!
 //! To rule this crate out when a core hangs, build without it:
 //! `ODRADEK_PLAIN_GLOMMIO=1 cargo build --release`. The crate is then empty, and the broker uses more CPU.
@@ -33,16 +35,16 @@ use std::cell::{RefCell, UnsafeCell};
 use std::ffi::{c_int, c_uint, c_void};
 use std::{io, mem, slice};
 
-// Its C library has the calls that are led here.
+// Links glommio, whose C library defines the calls that are wrapped here.
 use glommio as _;
 
 use self::asked::{Rings, WATCH};
 use self::layout::{Cqe, GetEvents, Params, Sqe, Timespec, Uring};
 
 thread_local! {
-    /// A core makes and uses its rings on its own thread.
+    /// This thread's rings. A core creates and uses them only on its own thread.
     static RINGS: RefCell<Rings> = const { RefCell::new(Rings::new()) };
-    /// The answer that glommio looks at.
+    /// The synthesized completion that glommio is currently reading.
     static ANSWER: UnsafeCell<Cqe> = const { UnsafeCell::new(Cqe::NONE) };
 }
 
@@ -67,10 +69,10 @@ unsafe extern "C" {
 /// `params` points to the call's `io_uring_params`.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn __wrap___sys_io_uring_setup(entries: c_uint, params: *mut Params) -> c_int {
-    // SAFETY: the caller's promise; glommio's thread alone knows of it yet.
+    // SAFETY: the caller guarantees the pointer, and only glommio's thread has it so far.
     let asked = unsafe { (*params).flags };
     let set_up = |flags: c_uint| {
-        // SAFETY: as above, and for the kernel this is the call that it always was.
+        // SAFETY: as above, and the kernel gets the same kind of call as without the wrapper.
         unsafe {
             (*params).flags = flags;
             libc::syscall(libc::SYS_io_uring_setup, entries, params) as c_int
@@ -96,8 +98,8 @@ unsafe extern "C" fn __wrap___sys_io_uring_setup(entries: c_uint, params: *mut P
 /// `ring` is a ring of liburing's, which this thread alone uses.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn __wrap_io_uring_submit(ring: *mut Uring) -> c_int {
-    // SAFETY: the caller's promise. The kernel reads entries only when it is told of them, which has
-    // yet to happen, and a timer's time lives as long as its entry.
+    // SAFETY: guaranteed by the caller. The kernel reads entries only once they are submitted,
+    // which has not happened yet, and a timer's timespec lives as long as its entry.
     let (answered, left) = unsafe {
         let (fd, sq) = ((*ring).ring_fd, &mut (*ring).sq);
         let entries = slice::from_raw_parts_mut(sq.sqes, *sq.kring_entries as usize);
@@ -110,23 +112,23 @@ unsafe extern "C" fn __wrap_io_uring_submit(ring: *mut Uring) -> c_int {
     if answered > 0 && left == 0 {
         return answered;
     }
-    // SAFETY: the caller's promise.
+    // SAFETY: guaranteed by the caller.
     match unsafe { __real_io_uring_submit(ring) } {
         taken if taken >= 0 => taken + answered,
-        // The rest stays in the queue.
+        // Report the entries that we answered. The rest stay in the queue.
         _ if answered > 0 => answered,
         error => error,
     }
 }
 
-/// Looks for a completion: sets `cqe` to it, or to null.
+/// Peeks at the next completion: sets `cqe` to it, or to null.
 ///
 /// # Safety
 /// As for [`__wrap_io_uring_submit`]; `cqe` can be written to.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn __wrap_rust_io_uring_peek_cqe(ring: *mut Uring, cqe: *mut *mut Cqe) -> c_int {
-    // SAFETY: the caller's promise; nobody looks at the last answer any more, and what the kernel
-    // has written of a completion stays until it is seen.
+    // SAFETY: guaranteed by the caller. The previous synthesized completion is no longer in use,
+    // and a kernel completion stays valid until it is marked as seen.
     unsafe {
         let fd = (*ring).ring_fd;
         let mut looked = false;
@@ -139,7 +141,7 @@ unsafe extern "C" fn __wrap_rust_io_uring_peek_cqe(ring: *mut Uring, cqe: *mut *
             let result = __real_rust_io_uring_peek_cqe(ring, cqe);
             let found = *cqe;
             if found.is_null() {
-                // Completions may wait until this thread enters the kernel.
+                // Completions may be deferred until this thread enters the kernel.
                 let waits = (*ring).sq.kflags.read_volatile() & layout::SQ_TASKRUN != 0;
                 if looked || !waits {
                     return result;
@@ -156,20 +158,20 @@ unsafe extern "C" fn __wrap_rust_io_uring_peek_cqe(ring: *mut Uring, cqe: *mut *
     }
 }
 
-/// A completion has been looked at.
+/// Marks a completion as consumed.
 ///
 /// # Safety
 /// As for [`__wrap_io_uring_submit`]; `cqe` comes from [`__wrap_rust_io_uring_peek_cqe`].
 #[unsafe(no_mangle)]
 unsafe extern "C" fn __wrap_rust_io_uring_cqe_seen(ring: *mut Uring, cqe: *mut Cqe) {
     if cqe != the_answer() {
-        // SAFETY: the caller's promise.
+        // SAFETY: guaranteed by the caller.
         unsafe { __real_rust_io_uring_cqe_seen(ring, cqe) }
     }
 }
 
-/// Sleeps until the ring has a completion. Then it says that it was interrupted, which has glommio
-/// look for itself.
+/// Sleeps until the ring has a completion. It then returns `EINTR`, which makes glommio poll the
+/// ring itself.
 ///
 /// # Safety
 /// As for [`__wrap_io_uring_submit`].
@@ -181,15 +183,15 @@ unsafe extern "C" fn __wrap_io_uring_wait_cqes(
     time: *const Timespec,
     signals: *const c_void,
 ) -> c_int {
-    // SAFETY: the caller's promise.
+    // SAFETY: guaranteed by the caller.
     let fd = unsafe { (*ring).ring_fd };
     let Some(sleep) = RINGS.with_borrow_mut(|rings| rings.sleep(fd)) else {
-        // SAFETY: for liburing this is the call that it always was.
+        // SAFETY: liburing gets the caller's arguments unchanged.
         return unsafe { __real_io_uring_wait_cqes(ring, cqe, count, time, signals) };
     };
     let asked = match sleep.watch {
         None => 0,
-        // SAFETY: the caller's promise; an entry that liburing gives out may be filled.
+        // SAFETY: guaranteed by the caller, and an entry that liburing hands out may be filled.
         Some(watch) => unsafe {
             let entry = io_uring_get_sqe(ring);
             assert!(!entry.is_null(), "a core that goes to sleep has asked for all it wants");
@@ -203,7 +205,7 @@ unsafe extern "C" fn __wrap_io_uring_wait_cqes(
     }
 }
 
-/// `io_uring_enter(2)` for completions: an error's number.
+/// Calls `io_uring_enter(2)` to get completions. Returns the error number if it fails.
 fn enter(ring: c_int, submit: c_uint, count: c_uint, max: Option<&Timespec>) -> Option<c_int> {
     let argument = GetEvents::within(max);
     let flags = layout::ENTER_GETEVENTS | layout::ENTER_EXT_ARG;

@@ -8,7 +8,7 @@ use super::varint::{put_varint, put_varlong, varlong_len};
 use crate::compress::{Codec, Codecs, Compression};
 use crate::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 
-/// What a batch says beside its records.
+/// The header fields of a batch to build.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchOptions {
     /// Offset of the first record; 0 where a partition's leader assigns it.
@@ -17,9 +17,9 @@ pub struct BatchOptions {
     pub leader_epoch: LeaderEpoch,
     /// How the records are stored.
     pub compression: Compression,
-    /// Who dates the records; with LogAppendTime all have `append_time`.
+    /// With LogAppendTime all records get `append_time` as their timestamp.
     pub timestamp_type: TimestampType,
-    /// Unix ms; looked at with LogAppendTime only.
+    /// Unix ms; used only with LogAppendTime.
     pub append_time: i64,
     /// Producer's id, or −1.
     pub producer_id: ProducerId,
@@ -29,7 +29,7 @@ pub struct BatchOptions {
     pub base_sequence: i32,
     /// Whether the records belong to a transaction.
     pub transactional: bool,
-    /// Whether brokers read the records, not users.
+    /// Whether this is a control batch, whose records are for brokers and not for users.
     pub control: bool,
 }
 
@@ -59,7 +59,7 @@ pub struct NewRecord<'a> {
     pub key: Option<&'a [u8]>,
     /// `None` is null.
     pub value: Option<&'a [u8]>,
-    /// In order; a value of `None` is null.
+    /// The headers in order; a value of `None` is null.
     pub headers: &'a [(&'a [u8], Option<&'a [u8]>)],
 }
 
@@ -67,7 +67,7 @@ pub struct NewRecord<'a> {
 #[derive(Clone, Debug)]
 pub struct BatchBuilder {
     options: BatchOptions,
-    /// Room for the header, then the records so far.
+    /// Space for the batch header, followed by the records so far.
     bytes: Vec<u8>,
     count: i32,
     /// Time of the first record, which the others are relative to.
@@ -88,7 +88,7 @@ impl BatchBuilder {
         }
     }
 
-    /// Makes room for `bytes` more of records.
+    /// Reserves capacity for `bytes` more bytes of records.
     pub fn reserve(&mut self, bytes: usize) {
         self.bytes.reserve(bytes);
     }
@@ -96,7 +96,7 @@ impl BatchBuilder {
     /// Adds a record at the next offset.
     ///
     /// # Panics
-    /// When the batch would pass 2 GiB, which a caller bounds by [`BatchBuilder::size`].
+    /// If the batch would exceed 2 GiB. Callers prevent that by checking [`BatchBuilder::size`].
     pub fn push(&mut self, record: &NewRecord<'_>) {
         let timestamp = match self.options.timestamp_type {
             TimestampType::CreateTime => record.timestamp,
@@ -123,7 +123,7 @@ impl BatchBuilder {
         self.count = self.count.checked_add(1).expect("a batch is below 2 GiB");
     }
 
-    /// Records so far.
+    /// The number of records so far.
     #[must_use]
     pub fn count(&self) -> i32 {
         self.count
@@ -139,7 +139,7 @@ impl BatchBuilder {
     /// that compaction leaves empty.
     ///
     /// # Panics
-    /// When the batch passes 2 GiB.
+    /// If the batch exceeds 2 GiB.
     #[must_use]
     pub fn build(self, codecs: &mut Codecs) -> Vec<u8> {
         let options = self.options;

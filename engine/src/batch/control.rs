@@ -1,4 +1,4 @@
-//! Control records: what brokers write to each other through a partition's log.
+//! Control records: transaction markers and the control records of the metadata log.
 //!
 //! Key: {version i16, type i16}. A transaction marker's value: {version i16, coordinatorEpoch
 //! i32}; the values of the metadata log's control records are schemas of the wire crate.
@@ -8,12 +8,12 @@ use super::header::BatchView;
 use super::records::{RecordError, Records};
 use crate::compress::{Codec, Codecs, DecompressError};
 
-/// What a control record says.
+/// The type of a control record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ControlType {
-    /// The transaction of this producer id ends here, without effect.
+    /// The marker that aborts the transaction of this producer id.
     Abort,
-    /// The transaction of this producer id ends here, with effect.
+    /// The marker that commits the transaction of this producer id.
     Commit,
     /// A leader of the metadata quorum starts its epoch.
     LeaderChange,
@@ -67,7 +67,7 @@ impl ControlType {
         [0, 0, a, b]
     }
 
-    /// Reads a control record's key. A later key version reads as this one.
+    /// Reads a control record's key. Newer key versions are read like the current one.
     ///
     /// # Errors
     /// When the key is too short or its version negative.
@@ -83,10 +83,10 @@ impl ControlType {
     }
 }
 
-/// The end of one producer's transaction on one partition.
+/// A transaction marker: ends one producer's transaction on one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EndTxnMarker {
-    /// Whether the records take effect.
+    /// True for a commit, false for an abort.
     pub commit: bool,
     /// Epoch of the transaction coordinator that wrote the marker; an older one is fenced.
     pub coordinator_epoch: i32,
@@ -95,8 +95,8 @@ pub struct EndTxnMarker {
 }
 
 impl EndTxnMarker {
-    /// The marker as a batch; `options` name the producer, and say transactional and control by
-    /// themselves.
+    /// Encodes the marker as a batch. `options` names the producer; the transactional and control
+    /// flags are set here.
     #[must_use]
     pub fn to_batch(self, options: BatchOptions) -> Vec<u8> {
         let kind = if self.commit { ControlType::Commit } else { ControlType::Abort };
@@ -114,16 +114,17 @@ impl EndTxnMarker {
         builder.build(&mut Codecs::default())
     }
 
-    /// The marker in a control batch that has a producer id; `None` when compaction emptied it.
+    /// Reads the marker from a control batch with a producer id. Returns `None` if compaction has
+    /// emptied the batch.
     ///
     /// # Errors
-    /// When the batch holds something else.
+    /// If the batch does not hold a valid marker.
     pub fn of_batch(batch: &BatchView<'_>) -> Result<Option<Self>, ControlError> {
         let mut opened = Vec::new();
         let payload = match batch.attributes.codec() {
             Some(Codec::None) => batch.payload(),
             codec => {
-                // Nobody is known to compress a marker, but nothing forbids it.
+                // No known broker compresses markers, but the format allows it.
                 let id = batch.attributes.codec_id();
                 let codec = codec.ok_or(ControlError::Codec { id })?;
                 let mut codecs = Codecs::default();
@@ -152,17 +153,17 @@ impl EndTxnMarker {
     }
 }
 
-/// Why a control batch can't be understood.
+/// Why a control batch cannot be parsed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ControlError {
-    /// The records themselves are broken.
+    /// The records are malformed.
     #[error(transparent)]
     Record(#[from] RecordError),
-    /// The batch is compressed and does not open.
+    /// The batch cannot be decompressed.
     #[error(transparent)]
     Compressed(#[from] DecompressError),
-    /// The batch is compressed in a way that nobody defined.
+    /// The batch has an unknown compression type.
     #[error("control batch has unknown compression type id {id}")]
     Codec {
         /// The id in the attributes.
@@ -173,7 +174,7 @@ pub enum ControlError {
         "Invalid value size found for control record key. Must have at least 4 bytes, but found only {len}"
     )]
     Key {
-        /// Its bytes.
+        /// The key's length.
         len: usize,
     },
     /// A transaction marker's value is shorter than version and coordinator epoch.
@@ -181,16 +182,13 @@ pub enum ControlError {
         "Invalid value size found for end transaction marker. Must have at least 6 bytes, but found only {len}"
     )]
     Value {
-        /// Its bytes.
+        /// The value's length.
         len: usize,
     },
     /// A negative version.
     #[error("Invalid version found for control record: {version}. May indicate data corruption")]
-    Version {
-        /// The version.
-        version: i16,
-    },
-    /// A batch with a producer id holds a control record that ends no transaction.
+    Version { version: i16 },
+    /// A batch with a producer id holds a control record that is not a transaction marker.
     #[error("Invalid control record type for end transaction marker {id}")]
     NotAMarker {
         /// The type in the key.
@@ -198,5 +196,5 @@ pub enum ControlError {
     },
 }
 
-/// A marker's record takes under 30 bytes.
+/// The limit for decompressing a marker, whose record takes under 30 bytes.
 const MARKER_BYTES_MAX: usize = 4 * 1024;

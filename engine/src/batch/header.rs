@@ -1,4 +1,4 @@
-//! The 61 bytes in front of a batch's records.
+//! The 61-byte header of a record batch.
 //!
 //! ```text
 //!  0 baseOffset i64            broker     │ outside the checksum
@@ -15,7 +15,7 @@
 //! 61 records, or one compressed blob of them
 //! ```
 //!
-//! Decoding checks lengths and the magic byte, nothing else. For a batch from outside also call
+//! Decoding checks only the lengths and the magic byte. For an untrusted batch also call
 //! [`BatchView::checksum_holds`].
 
 use std::ops::Deref;
@@ -24,10 +24,10 @@ use crate::checksum::{Behind, CrcTrail, crc32c};
 use crate::compress::Codec;
 use crate::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 
-/// Bytes of the header.
+/// The size of a batch header.
 pub const HEADER_BYTES: usize = 61;
 
-/// Bytes of base offset and length: what the length field doesn't count.
+/// The size of the base offset and length fields, which the length does not include.
 pub const LENGTH_PREFIX_BYTES: usize = 12;
 
 /// The format that is written. Logs may still hold [formats 0 and 1](super::legacy).
@@ -39,13 +39,13 @@ pub const NO_TIMESTAMP: i64 = -1;
 /// "No sequence", as the format writes it.
 pub const NO_SEQUENCE: i32 = -1;
 
-/// Who dated the records of a batch.
+/// Whether the producer or the broker set the timestamps of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum TimestampType {
-    /// The producer; each record has its own.
+    /// The producer set them; each record has its own timestamp.
     #[default]
     CreateTime,
-    /// The broker on append; all records have the batch's maximum.
+    /// The broker set them on append; all records have the batch's maximum timestamp.
     LogAppendTime,
 }
 
@@ -60,7 +60,7 @@ impl Attributes {
         Self(i16::from(codec.id()))
     }
 
-    /// The id in the codec bits, known or not.
+    /// The value of the codec bits, even if it is not a known codec.
     #[must_use]
     pub fn codec_id(self) -> u8 {
         (self.0 & CODEC_MASK) as u8
@@ -72,7 +72,7 @@ impl Attributes {
         Codec::from_id(self.codec_id())
     }
 
-    /// Who dated the records.
+    /// Whether the timestamps are CreateTime or LogAppendTime.
     #[must_use]
     pub fn timestamp_type(self) -> TimestampType {
         if self.has(APPEND_TIME) { TimestampType::LogAppendTime } else { TimestampType::CreateTime }
@@ -84,7 +84,7 @@ impl Attributes {
         self.has(TRANSACTIONAL)
     }
 
-    /// Whether brokers, not users, read the records.
+    /// Whether this is a control batch, whose records are for brokers and not for users.
     #[must_use]
     pub fn is_control(self) -> bool {
         self.has(CONTROL)
@@ -96,25 +96,25 @@ impl Attributes {
         self.has(DELETE_HORIZON)
     }
 
-    /// The same, dated by `who`.
+    /// These attributes with the timestamp type `who`.
     #[must_use]
     pub fn with_timestamp_type(self, who: TimestampType) -> Self {
         self.with(APPEND_TIME, who == TimestampType::LogAppendTime)
     }
 
-    /// The same with the transactional bit set or cleared.
+    /// These attributes with the transactional bit set or cleared.
     #[must_use]
     pub fn with_transactional(self, on: bool) -> Self {
         self.with(TRANSACTIONAL, on)
     }
 
-    /// The same with the control bit set or cleared.
+    /// These attributes with the control bit set or cleared.
     #[must_use]
     pub fn with_control(self, on: bool) -> Self {
         self.with(CONTROL, on)
     }
 
-    /// The same with the horizon bit set or cleared.
+    /// These attributes with the delete horizon bit set or cleared.
     #[must_use]
     pub fn with_delete_horizon(self, on: bool) -> Self {
         self.with(DELETE_HORIZON, on)
@@ -129,12 +129,12 @@ impl Attributes {
     }
 }
 
-/// The header's fields, decoded. Their order is the format's.
+/// A decoded batch header. The fields are in the order of the format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchHeader {
-    /// Offset of the first record the batch ever had.
+    /// The offset of the batch's original first record, even if compaction has removed it.
     pub base_offset: Offset,
-    /// Bytes after this field; at least 49 once read.
+    /// The number of bytes after this field; at least 49 in a decoded header.
     pub length: i32,
     /// Leader epoch in which the batch was appended.
     pub leader_epoch: LeaderEpoch,
@@ -142,11 +142,12 @@ pub struct BatchHeader {
     pub crc: u32,
     /// Codec, timestamp type, transactional, control.
     pub attributes: Attributes,
-    /// Offset of the last record the batch ever had, from the base offset on; compaction keeps it.
+    /// The offset of the batch's original last record, relative to the base offset. Compaction
+    /// preserves it.
     pub last_offset_delta: i32,
-    /// Unix ms that the records' deltas start from; or the delete horizon.
+    /// The Unix ms that the records' timestamp deltas count from, or the delete horizon.
     pub base_timestamp: i64,
-    /// Unix ms: the largest of the records, or when the broker appended them.
+    /// The largest record timestamp, or the broker's append time, in Unix ms.
     pub max_timestamp: i64,
     /// −1 for none.
     pub producer_id: ProducerId,
@@ -154,7 +155,7 @@ pub struct BatchHeader {
     pub producer_epoch: ProducerEpoch,
     /// Sequence of the first record; −1 for none.
     pub base_sequence: i32,
-    /// Records that follow now.
+    /// The number of records in the batch now.
     pub records_count: i32,
 }
 
@@ -162,7 +163,7 @@ impl BatchHeader {
     /// Reads a header from the start of `bytes`, which may hold less than the whole batch.
     ///
     /// # Errors
-    /// When fewer than 61 bytes are there, the length is impossible, or the magic is not 2.
+    /// If there are fewer than 61 bytes, the length is impossible, or the magic is not 2.
     pub fn decode(bytes: &[u8]) -> Result<Self, BatchError> {
         let have = bytes.len();
         if let Some(length) = bytes.first_chunk::<LENGTH_PREFIX_BYTES>() {
@@ -192,7 +193,7 @@ impl BatchHeader {
         })
     }
 
-    /// The 61 bytes of this header.
+    /// Encodes the header as its 61 bytes.
     #[must_use]
     pub fn encode(&self) -> [u8; HEADER_BYTES] {
         let mut bytes = [0; HEADER_BYTES];
@@ -230,7 +231,7 @@ impl BatchHeader {
         Offset(self.last_offset().0.saturating_add(1))
     }
 
-    /// Whether a producer numbered the batch.
+    /// Whether the batch has a producer id.
     #[must_use]
     pub fn has_producer(&self) -> bool {
         self.producer_id > ProducerId::NONE
@@ -246,7 +247,7 @@ impl BatchHeader {
         }
     }
 
-    /// The time of a record with this delta, by who dated the batch.
+    /// The timestamp of a record with this delta, according to the batch's timestamp type.
     #[must_use]
     pub fn timestamp_of(&self, timestamp_delta: i64) -> i64 {
         match self.attributes.timestamp_type() {
@@ -256,13 +257,13 @@ impl BatchHeader {
     }
 }
 
-/// The sequence `delta` (≥ 0) further on. After `i32::MAX` comes 0.
+/// Adds `delta` (≥ 0) to a sequence number, wrapping from `i32::MAX` to 0.
 #[must_use]
 pub fn sequence_after(sequence: i32, delta: i32) -> i32 {
     sequence.wrapping_add(delta) & i32::MAX
 }
 
-/// The sequence `delta` (≥ 0) before. Before 0 comes `i32::MAX`.
+/// Subtracts `delta` (≥ 0) from a sequence number, wrapping from 0 to `i32::MAX`.
 #[must_use]
 pub fn sequence_before(sequence: i32, delta: i32) -> i32 {
     sequence.wrapping_sub(delta) & i32::MAX
@@ -279,7 +280,7 @@ impl<'a> BatchView<'a> {
     /// The batch at the start of `bytes`; more may follow.
     ///
     /// # Errors
-    /// As [`BatchHeader::decode`], and [`BatchError::Truncated`] when the records are cut.
+    /// As [`BatchHeader::decode`], and [`BatchError::Truncated`] if the records are incomplete.
     pub fn decode(bytes: &'a [u8]) -> Result<Self, BatchError> {
         let header = BatchHeader::decode(bytes)?;
         let need = header.size();
@@ -320,7 +321,7 @@ impl Deref for BatchView<'_> {
     }
 }
 
-/// The batches that lie one after the other in a buffer.
+/// An iterator over the consecutive batches in a buffer.
 ///
 /// Ends at the end of the buffer, at a header of zeros (the untouched part of a file), or after
 /// one error. [`Batches::position`] is the byte after the last whole batch.
@@ -332,7 +333,7 @@ pub struct Batches<'a> {
 }
 
 impl<'a> Batches<'a> {
-    /// Over the batches of `bytes`.
+    /// Iterates over the batches of `bytes`.
     #[must_use]
     pub fn new(bytes: &'a [u8]) -> Self {
         Self { bytes, position: 0, done: false }
@@ -363,26 +364,27 @@ impl<'a> Iterator for Batches<'a> {
     }
 }
 
-/// Whether nothing was ever written here: as many header bytes as there are (maybe none) are 0.
+/// Whether this part of a file was never written: all header bytes that are present (maybe none)
+/// are 0.
 #[must_use]
 pub fn is_zero_header(bytes: &[u8]) -> bool {
     bytes.iter().take(HEADER_BYTES).all(|byte| *byte == 0)
 }
 
-/// Why bytes are not a batch.
+/// Why bytes cannot be decoded as a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum BatchError {
     /// The bytes end inside the batch.
-    #[error("batch of {need} bytes is cut after {have}")]
+    #[error("batch of {need} bytes is truncated after {have} bytes")]
     Truncated {
-        /// Bytes that are there.
+        /// The number of bytes available.
         have: usize,
-        /// Bytes that the header, or the batch, takes.
+        /// The number of bytes that the header or the batch needs.
         need: usize,
     },
-    /// No batch is that short.
-    #[error("batch length {length} is below the header's {LENGTH_MIN}")]
+    /// The length field is smaller than a batch header.
+    #[error("batch length {length} is below the minimum of {LENGTH_MIN}")]
     Length {
         /// The length field.
         length: i32,
@@ -411,7 +413,8 @@ pub fn patch_leader_epoch(batch: &mut [u8], epoch: LeaderEpoch) {
     put(header_mut(batch), LEADER_EPOCH, epoch.0.to_be_bytes());
 }
 
-/// Sets timestamp type and maximum timestamp of the whole batch in `batch`, and its checksum.
+/// Sets the timestamp type and maximum timestamp of the complete batch in `batch`, and updates its
+/// checksum.
 ///
 /// # Panics
 /// When `batch` is shorter than a header.
@@ -430,7 +433,8 @@ pub fn seal(batch: &mut [u8]) {
     put(header_mut(batch), CRC, crc.to_be_bytes());
 }
 
-/// All that a header needs to know of its payload to be sealed.
+/// The checksum and length of a payload: enough to compute the batch's checksum without reading the
+/// payload again.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PayloadSum {
     /// CRC-32C of the payload alone.
@@ -443,7 +447,7 @@ impl PayloadSum {
         Self { crc, behind: Behind::of(len) }
     }
 
-    /// Of a payload of `len` bytes whose checksum was compared.
+    /// Derives the sum from the trail left by verifying a payload of `len` bytes.
     pub(crate) fn of_trail(trail: &CrcTrail, len: usize) -> Self {
         let behind = Behind::of(len);
         Self { crc: trail.alone(behind), behind }
@@ -455,7 +459,7 @@ impl PayloadSum {
     }
 }
 
-/// [`patch_timestamps`] on a header alone.
+/// Like [`patch_timestamps`], for a header that is separate from its payload.
 pub(crate) fn stamp(
     header: &mut [u8; HEADER_BYTES],
     who: TimestampType,
@@ -473,7 +477,7 @@ fn header_mut(batch: &mut [u8]) -> &mut [u8; HEADER_BYTES] {
     batch.first_chunk_mut().expect("callers pass a batch, which starts with a header")
 }
 
-/// The `N` bytes from `from` on; both are constants below, inside `BYTES`.
+/// The `N` bytes at position `from`. Callers pass the constants below, which are in bounds.
 fn at<const N: usize, const BYTES: usize>(bytes: &[u8; BYTES], from: usize) -> [u8; N] {
     let mut field = [0; N];
     field.copy_from_slice(&bytes[from..from + N]);
@@ -499,7 +503,7 @@ const PRODUCER_EPOCH: usize = 51;
 const BASE_SEQUENCE: usize = 53;
 const RECORDS_COUNT: usize = 57;
 
-/// A batch of no records has the header after its length field.
+/// The smallest valid length: a batch without records still has the rest of its header.
 const LENGTH_MIN: i32 = (HEADER_BYTES - LENGTH_PREFIX_BYTES) as i32;
 
 const CODEC_MASK: i16 = 0x07;

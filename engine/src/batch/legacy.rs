@@ -10,9 +10,9 @@
 //!    key, value      length i32 (−1 for null) and bytes; a compressed message's value is a run of messages
 //! ```
 //!
-//! Nothing writes these formats any more. As Apache Kafka does, a log keeps and serves such bytes as they
-//! are, and compaction writes what stays of them in format 2. Whoever looks at single records asks for
-//! the bytes in format 2 as well ([`to_format_2`]).
+//! Nothing writes these formats any more. As in Apache Kafka, a log keeps and serves such bytes
+//! unchanged, and compaction rewrites the surviving records in format 2. Code that reads single
+//! records first converts them with [`to_format_2`].
 
 use std::borrow::Cow;
 use std::hash::Hasher as _;
@@ -32,10 +32,11 @@ use crate::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 #[cfg(test)]
 pub(crate) mod encoder;
 
-/// The header of the batch that starts `bytes`, whatever its format; `bytes` may be cut behind it.
+/// The header of the batch at the start of `bytes`, in any format. `bytes` may end after the
+/// header.
 ///
-/// A message of format 0 or 1 counts as a batch whose one offset is the message's own. A compressed
-/// message therefore begins, for all who look at headers only, at the last offset inside.
+/// A message of format 0 or 1 counts as a batch with one offset, the message's own. So to code that
+/// reads only headers, a compressed message begins at the offset of its last inner message.
 ///
 /// # Errors
 /// As [`BatchHeader::decode`].
@@ -75,7 +76,7 @@ fn old_header(bytes: &[u8]) -> Option<BatchHeader> {
     })
 }
 
-/// What format 2 says in its attributes.
+/// Converts the attributes of format 0 or 1 to those of format 2.
 fn attributes(magic: u8, attributes: u8) -> Attributes {
     let of_codec = Attributes(i16::from(attributes & CODEC));
     let appended = magic == 1 && attributes & APPEND_TIME != 0;
@@ -83,7 +84,7 @@ fn attributes(magic: u8, attributes: u8) -> Attributes {
     of_codec.with_timestamp_type(who)
 }
 
-/// The checksum of a stored batch, taken piece by piece.
+/// Computes the checksum of a stored batch incrementally.
 pub(crate) enum StoredSum {
     /// CRC-32C, of format 2.
     Current(u32),
@@ -92,12 +93,12 @@ pub(crate) enum StoredSum {
 }
 
 impl StoredSum {
-    /// For the batch that begins with `head`.
+    /// Starts the checksum that fits the format of the batch beginning with `head`.
     pub(crate) fn new(head: &[u8]) -> Self {
         if is_old(head) { Self::Old(crc32fast::Hasher::new()) } else { Self::Current(0) }
     }
 
-    /// Byte of the batch from which on the checksum covers it.
+    /// The position in the batch where the checksummed bytes start.
     pub(crate) fn covers_from(&self) -> usize {
         match self {
             Self::Current(_) => super::header::ATTRIBUTES,
@@ -105,7 +106,7 @@ impl StoredSum {
         }
     }
 
-    /// Takes in the next covered bytes.
+    /// Adds the next checksummed bytes.
     pub(crate) fn add(&mut self, bytes: &[u8]) {
         match self {
             Self::Current(crc) => *crc = crc32c_append(*crc, bytes),
@@ -121,19 +122,19 @@ impl StoredSum {
     }
 }
 
-/// Whether the checksum of the whole stored batch in `batch` is that of its bytes.
+/// Whether the complete stored batch in `batch` matches its checksum.
 pub(crate) fn stored_checksum_holds(batch: &[u8], header: &BatchHeader) -> bool {
     let mut sum = StoredSum::new(batch);
     sum.add(&batch[sum.covers_from()..]);
     sum.finish() == header.crc
 }
 
-/// The batches of `bytes` with those of formats 0 and 1 in format 2: same offsets, times, keys, values
-/// and compression. Bytes that are already in format 2 are only borrowed, as is what follows the last
-/// whole batch.
+/// Converts the batches of formats 0 and 1 in `bytes` to format 2, with the same offsets,
+/// timestamps, keys, values and compression. Batches in format 2 and an incomplete batch at the end
+/// stay as they are. If nothing needs converting, the result borrows `bytes`.
 ///
 /// # Errors
-/// When a message is damaged, or opens to more than `limit` bytes.
+/// If a message is damaged, or decompresses to more than `limit` bytes.
 pub fn to_format_2<'a>(
     bytes: &'a [u8],
     codecs: &mut Codecs,
@@ -160,19 +161,19 @@ pub fn to_format_2<'a>(
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum OldFormatError {
-    /// Its checksum is not that of its bytes.
+    /// The message fails its checksum.
     #[error("the message at offset {offset}, of an old record format, fails its checksum")]
     Checksum {
         /// The message's offset.
         offset: i64,
     },
-    /// Its fields, or those of a message inside, do not fit into it.
+    /// The fields of the message, or of an inner message, do not fit its size.
     #[error("the message at offset {offset}, of an old record format, has fields that do not fit")]
     Structure {
         /// The message's offset.
         offset: i64,
     },
-    /// It is compressed and does not open.
+    /// The message cannot be decompressed.
     #[error(transparent)]
     Compressed(#[from] DecompressError),
 }
@@ -186,7 +187,7 @@ struct Message<'a> {
 }
 
 impl<'a> Message<'a> {
-    /// Takes the first message off `bytes`.
+    /// Parses the first message and advances `bytes` past it.
     fn take(bytes: &mut &'a [u8]) -> Option<Self> {
         let size = usize::try_from(i32::from_be_bytes(field(bytes, SIZE)?)).ok()?;
         let (message, rest) = bytes.split_at_checked(LENGTH_PREFIX_BYTES + size)?;
@@ -202,7 +203,7 @@ impl<'a> Message<'a> {
     }
 }
 
-/// Appends to `out` a whole message, which may be compressed, as a batch of format 2.
+/// Converts one message, which may be compressed, to a batch of format 2 and appends that to `out`.
 fn convert(
     batch: &[u8],
     header: &BatchHeader,
@@ -229,7 +230,8 @@ fn convert(
     };
     let last = messages.last().ok_or_else(broken)?.offset;
     if batch[MAGIC] == 1 {
-        // Messages inside count from the first of them, or from another one that compaction removed.
+        // Inner offsets are relative to the original first message, which compaction may have
+        // removed.
         let base = offset.wrapping_sub(last);
         messages.iter_mut().for_each(|it| it.offset = it.offset.wrapping_add(base));
     }
@@ -285,8 +287,8 @@ fn write_batch(
     Some(())
 }
 
-/// The value of a compressed message. In format 0 Kafka's clients summed the descriptor of an LZ4 frame
-/// together with the magic number before it, which no other decoder takes: its checksum is corrected.
+/// Repairs the LZ4 frame of a format 0 message. Kafka's clients included the frame's magic number
+/// in the descriptor checksum, which no other decoder accepts. Other values are returned unchanged.
 fn mended_lz4(magic: u8, codec: Codec, value: &[u8]) -> Cow<'_, [u8]> {
     let Some(&flags) = value.get(LZ4_FLAGS).filter(|_| magic == 0 && codec == Codec::Lz4) else {
         return Cow::Borrowed(value);
@@ -302,7 +304,7 @@ fn mended_lz4(magic: u8, codec: Codec, value: &[u8]) -> Cow<'_, [u8]> {
     Cow::Owned(mended)
 }
 
-/// Takes a length and as many bytes off `fields`; the inner `None` is null.
+/// Reads a length-prefixed byte array from `fields`. The inner `None` means null.
 fn nullable<'a>(fields: &mut &'a [u8]) -> Option<Option<&'a [u8]>> {
     let (len, rest) = fields.split_first_chunk::<4>()?;
     let len = i32::from_be_bytes(*len);
@@ -323,15 +325,16 @@ const SIZE: usize = 8;
 const CRC: usize = 12;
 const MAGIC: usize = 16;
 const ATTRIBUTES: usize = 17;
-/// Of format 1; in format 0 the key's length is here.
+/// The position of the timestamp in format 1. Format 0 has the key's length here.
 const TIMESTAMP: usize = 18;
 const CODEC: u8 = 0x07;
 const APPEND_TIME: u8 = 0x08;
-/// Checksum, magic, attributes, and the lengths of key and value.
+/// The minimum size in format 0: checksum, magic, attributes, and the lengths of key and value.
 const LENGTH_MIN_0: i32 = 14;
-/// The same and a timestamp.
+/// The minimum size in format 1, which adds a timestamp.
 const LENGTH_MIN_1: i32 = 22;
-/// Behind the frame's magic number: two bytes of flags, then perhaps the content's size.
+/// The position after the LZ4 frame's magic number: two bytes of flags, then optionally the content
+/// size.
 const LZ4_FLAGS: usize = 4;
 const LZ4_HAS_SIZE: u8 = 0x08;
 

@@ -1,10 +1,9 @@
 //! Record batches of Kafka's format 2, the only one that is written.
 //!
-//! [`header`] reads and patches the 61 bytes in front, [`records`] walks what follows,
-//! [`builder`] writes both, [`control`] knows the records that brokers write to each other,
-//! [`validate`] decides what a partition may append, [`search`] finds a record by its time, `sift`
-//! leaves of a batch what compaction keeps, [`legacy`] reads the formats before. Nothing here does I/O or
-//! knows the time.
+//! [`header`] reads and patches the 61-byte header, [`records`] iterates over the records, and
+//! [`builder`] writes both. [`control`] handles control records, [`validate`] decides what a
+//! partition may append, [`search`] finds a record by timestamp, `sift` filters a batch for
+//! compaction, and [`legacy`] reads the older formats. Nothing here does I/O or reads a clock.
 
 pub mod builder;
 pub mod control;

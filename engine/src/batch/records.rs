@@ -1,4 +1,4 @@
-//! The records inside a batch, once they are not compressed any more.
+//! The records inside a batch, after decompression.
 //!
 //! ```text
 //! length varint · attributes i8 · timestampDelta varlong · offsetDelta varint
@@ -20,7 +20,7 @@ pub struct Record<'a> {
     pub attributes: i8,
     /// Milliseconds after the batch's base timestamp; see [`BatchHeader::timestamp_of`].
     pub timestamp_delta: i64,
-    /// Offsets after the batch's base offset.
+    /// The record's offset relative to the batch's base offset.
     pub offset_delta: i32,
     /// `None` is null, not empty.
     pub key: Option<&'a [u8]>,
@@ -37,7 +37,7 @@ impl Record<'_> {
         Offset(batch.base_offset.0.saturating_add(i64::from(self.offset_delta)))
     }
 
-    /// The record's time in Unix ms, by who dated the batch.
+    /// The record's timestamp in Unix ms, according to the batch's timestamp type.
     #[must_use]
     pub fn timestamp(&self, batch: &BatchHeader) -> i64 {
         batch.timestamp_of(self.timestamp_delta)
@@ -47,7 +47,7 @@ impl Record<'_> {
 /// One header of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Header<'a> {
-    /// UTF-8 by convention; brokers never look.
+    /// UTF-8 by convention; brokers do not check that.
     pub key: &'a [u8],
     /// `None` is null.
     pub value: Option<&'a [u8]>,
@@ -62,18 +62,18 @@ pub struct Headers<'a> {
 }
 
 impl<'a> Headers<'a> {
-    /// The bytes of those left.
+    /// The encoded bytes of the remaining headers.
     pub(crate) fn raw(&self) -> &'a [u8] {
         self.bytes
     }
 
-    /// Headers left.
+    /// The number of remaining headers.
     #[must_use]
     pub fn len(&self) -> usize {
         self.count as usize
     }
 
-    /// Whether none is left.
+    /// Whether no headers remain.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.count == 0
@@ -93,9 +93,10 @@ impl<'a> Iterator for Headers<'a> {
     }
 }
 
-/// The records of an opened payload: as many as the batch's header says, which must fill it.
+/// An iterator over the records of an uncompressed payload. The number of records in the batch
+/// header must fill the payload exactly.
 ///
-/// Ends after one error.
+/// The iteration ends after the first error.
 #[derive(Clone, Debug)]
 pub struct Records<'a> {
     reader: Reader<'a>,
@@ -103,7 +104,7 @@ pub struct Records<'a> {
 }
 
 impl<'a> Records<'a> {
-    /// Over `payload`, which holds `count` records and is not compressed.
+    /// Iterates over the `count` records of an uncompressed `payload`.
     ///
     /// # Errors
     /// When `count` is negative.
@@ -134,7 +135,7 @@ impl<'a> Iterator for Records<'a> {
     }
 }
 
-/// Why a payload is not the records that its batch claims. The texts are Kafka's.
+/// Why a payload does not hold the records that its batch declares. The texts are Kafka's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RecordError {
@@ -150,7 +151,7 @@ pub enum RecordError {
     /// The payload goes on after the last record.
     #[error("Incorrect declared batch size, records still remaining in file")]
     Remaining,
-    /// A record claims more bytes than its payload has left, or fewer than none.
+    /// A record's size is negative, or larger than the rest of the payload.
     #[error(
         "Invalid record size: expected {expected} bytes in record payload, but instead the buffer has only {have} remaining bytes."
     )]
@@ -172,11 +173,8 @@ pub enum RecordError {
     },
     /// A record claims a negative number of headers, or more than it has bytes for.
     #[error("Found invalid number of record headers {count}")]
-    HeaderCount {
-        /// The count.
-        count: i32,
-    },
-    /// A number or a length inside a record reaches outside of it.
+    HeaderCount { count: i32 },
+    /// A varint or a length inside a record runs past the record's end.
     #[error("Found invalid record structure")]
     Structure,
 }
@@ -203,7 +201,7 @@ fn fields(body: &[u8], size: usize) -> Result<Record<'_>, RecordError> {
     let value = reader.nullable().ok_or(structure)?;
     let count = reader.varint().ok_or(structure)?;
     let bytes = reader.rest();
-    // Before the walk: a header takes at least two bytes.
+    // Reject an impossible count before the loop: each header takes at least two bytes.
     let count = u32::try_from(count)
         .ok()
         .filter(|count| *count as usize <= bytes.len())

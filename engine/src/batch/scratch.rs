@@ -4,7 +4,7 @@ use super::header::BatchView;
 use super::search::SearchError;
 use crate::compress::{Codec, Codecs, DecompressError};
 
-/// Codec contexts, and what the last batch opened to. One per core.
+/// Reusable codec contexts and a buffer for the last decompressed batch. One per core.
 #[derive(Debug, Default)]
 pub struct Scratch {
     codecs: Codecs,
@@ -17,11 +17,11 @@ impl Scratch {
         &mut self.codecs
     }
 
-    /// The uncompressed records of `batch`: its own payload, or what it opens to, at most `limit`
-    /// bytes.
+    /// The uncompressed records of `batch`: its own payload, or the payload decompressed to at most
+    /// `limit` bytes.
     ///
     /// # Errors
-    /// When the payload does not open or its codec is unknown.
+    /// If the payload cannot be decompressed, or its codec is unknown.
     pub fn open<'a>(
         &'a mut self,
         batch: &BatchView<'a>,
@@ -34,14 +34,15 @@ impl Scratch {
         }
     }
 
-    /// Gives back what one unusual batch took.
+    /// Frees the buffer if an unusually large batch has grown it.
     pub(super) fn trim(&mut self) {
         if self.opened.capacity() > KEPT_BYTES_MAX {
             self.opened = Vec::new();
         }
     }
 
-    /// What `payload` opens to, at most `limit` bytes, and the codecs to pack it again.
+    /// Decompresses `payload` to at most `limit` bytes. Also returns the codecs, for recompressing
+    /// it.
     pub(super) fn decompress(
         &mut self,
         codec: Codec,

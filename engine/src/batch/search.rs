@@ -1,4 +1,4 @@
-//! Finding a record by its time inside one batch, for ListOffsets.
+//! Finds a record by timestamp inside one batch, for ListOffsets.
 
 use super::header::BatchView;
 use super::records::{RecordError, Records};
@@ -6,19 +6,18 @@ use super::scratch::Scratch;
 use crate::compress::DecompressError;
 use crate::ids::Offset;
 
-/// A record found by time.
+/// The offset and timestamp of a record that was found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Dated {
-    /// Its offset.
     pub offset: Offset,
-    /// Its time in Unix ms.
+    /// The timestamp in Unix ms.
     pub timestamp: i64,
 }
 
 /// The first record of `batch` at or after offset `from` whose time is at least `timestamp`.
 ///
 /// # Errors
-/// When the batch does not open, within `limit` bytes, to the records it claims.
+/// If the batch is malformed, or decompresses to more than `limit` bytes.
 pub fn first_at(
     batch: &BatchView<'_>,
     timestamp: i64,
@@ -43,7 +42,7 @@ pub fn first_at(
 /// The first record of `batch` that has the largest timestamp; `None` when compaction left none.
 ///
 /// # Errors
-/// When the batch does not open, within `limit` bytes, to the records it claims.
+/// If the batch is malformed, or decompresses to more than `limit` bytes.
 pub fn latest(
     batch: &BatchView<'_>,
     scratch: &mut Scratch,
@@ -65,7 +64,7 @@ pub fn latest(
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SearchError {
-    /// Its compressed payload does not open.
+    /// The payload cannot be decompressed.
     #[error(transparent)]
     Compressed(#[from] DecompressError),
     /// The compression id is undefined.
@@ -74,7 +73,7 @@ pub enum SearchError {
         /// Bits 0–2 of the attributes.
         id: u8,
     },
-    /// Its records are not what it claims.
+    /// The records are malformed.
     #[error(transparent)]
     Record(#[from] RecordError),
 }

@@ -1,10 +1,10 @@
-//! What compaction leaves of a batch, by Kafka's rules.
+//! Filters the records of a batch for compaction, by Kafka's rules.
 //!
-//! A batch keeps its base offset, its last offset, its epoch, its producer and its codec, whatever
-//! of its records goes; the records keep their offsets and times. One that loses nothing is kept
-//! byte by byte. The first pass over a batch with a tombstone (or with a marker of a transaction of
-//! which nothing is left) writes into it until when it is to be kept (KIP-534): the base timestamp
-//! becomes that horizon, which attribute bit 6 says, and the records' deltas count from there.
+//! A batch keeps its base offset, last offset, epoch, producer and codec, whichever records are
+//! removed. The records keep their offsets and timestamps. A batch that loses nothing is kept byte
+//! for byte. The first pass over a batch with a tombstone (or with the marker of a transaction that
+//! has no records left) sets its delete horizon (KIP-534): the base timestamp becomes the horizon,
+//! attribute bit 6 is set, and the records' deltas count from the horizon.
 
 use super::header::{
     Attributes, BatchHeader, BatchView, HEADER_BYTES, LENGTH_PREFIX_BYTES, NO_TIMESTAMP,
@@ -16,44 +16,45 @@ use super::search::SearchError;
 use super::varint::{put_varint, put_varlong, varlong_len};
 use crate::compress::{Codec, Compression};
 
-/// How to treat one batch.
+/// How compaction treats one batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SiftRules {
-    /// When nothing is left of it, the batch stays as a header without records.
+    /// If no record is left, keep the batch as a header without records.
     pub(crate) keep_empty: bool,
-    /// None of its records stays.
+    /// Remove all records of the batch.
     pub(crate) discard_records: bool,
-    /// A transaction marker that has outlived its records: it gets a horizon, as tombstones do.
+    /// The batch is the marker of a transaction with no records left: it gets a delete horizon, as
+    /// tombstones do.
     pub(crate) outlived_marker: bool,
-    /// Horizon for a batch that has none yet, Unix ms.
+    /// The delete horizon for a batch that has none yet, in Unix ms.
     pub(crate) horizon_ms: i64,
-    /// Most that a compressed batch may open to.
+    /// The maximum decompressed size of a batch.
     pub(crate) opened_bytes_max: usize,
 }
 
 /// The result for one batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Sifted {
-    /// It is gone.
+    /// The batch was removed.
     Gone,
-    /// It stays as it was.
+    /// The batch was kept unchanged.
     Whole,
-    /// It is another one now, of as many records.
+    /// The batch was rewritten, and has this many records.
     Rewritten(i32),
 }
 
-/// Why a batch could not be looked into.
+/// Why a batch could not be filtered.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SiftError {
     #[error(transparent)]
     Open(#[from] SearchError),
     #[error(transparent)]
     Record(#[from] RecordError),
-    #[error("a batch passes 2 GiB once its records have another base timestamp")]
+    #[error("the batch would exceed 2 GiB when rewritten with a new base timestamp")]
     TooLarge,
 }
 
-/// Memory for sifting, reused from batch to batch.
+/// Buffers for filtering batches, reused from batch to batch.
 #[derive(Debug, Default)]
 pub(crate) struct Sieve {
     keep: Vec<bool>,
@@ -107,8 +108,8 @@ impl Sieve {
         Ok(Sifted::Rewritten(kept))
     }
 
-    /// Writes the records that stay as a batch of their own; `horizon_ms` is its base timestamp,
-    /// or else the first record's.
+    /// Writes the surviving records as a new batch. Its base timestamp is `horizon_ms` if given,
+    /// otherwise that of the first record.
     fn rewrite(
         &mut self,
         batch: &BatchView<'_>,
@@ -154,7 +155,8 @@ impl Sieve {
     }
 }
 
-/// The batch without records: its producer's last sequence and its last offset stay known.
+/// The batch's header without records, which preserves its last offset and its producer's last
+/// sequence.
 fn empty(batch: &BatchView<'_>) -> [u8; HEADER_BYTES] {
     let attributes = Attributes::default()
         .with_timestamp_type(batch.attributes.timestamp_type())
@@ -172,7 +174,7 @@ fn empty(batch: &BatchView<'_>) -> [u8; HEADER_BYTES] {
     bytes
 }
 
-/// Writes a record with another timestamp delta; the rest stays.
+/// Encodes a record with a new timestamp delta and all other fields unchanged.
 pub(super) fn put_record(out: &mut Vec<u8>, record: &Record<'_>, timestamp_delta: i64) {
     let len = |bytes: Option<&[u8]>| {
         bytes.map_or(1, |bytes| varlong_len(bytes.len() as i64) + bytes.len())

@@ -86,7 +86,7 @@ fn append_time_is_sealed_and_dates_every_record() {
 
 #[test]
 fn a_buffer_is_walked_to_its_zeros_and_never_past_an_error() {
-    // No byte of the offset is 0, so that no cut of it looks like an untouched region.
+    // No byte of the offset is 0, so that no prefix of it looks like an unwritten region.
     let one = three(BatchOptions { base_offset: Offset(0x0101_0101_0101_0101), ..options() });
     let len = one.len();
     let two = one.repeat(2);
@@ -181,7 +181,7 @@ fn a_payload_must_hold_exactly_the_records_it_claims() {
     assert_eq!(last(&headers, 1), Some(Err(RecordError::HeaderCount { count: i32::MAX })));
 }
 
-/// Key, value, headers, time: as a test can own them.
+/// An owned record: key, value, headers and timestamp.
 type Owned = (Option<Vec<u8>>, Option<Vec<u8>>, Vec<(Vec<u8>, Option<Vec<u8>>)>, i64);
 
 fn record() -> impl Strategy<Value = Owned> {

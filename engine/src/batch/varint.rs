@@ -1,6 +1,6 @@
-//! Zig-zag varints, the numbers inside records. A reader that can't leave its window.
+//! Zig-zag varints, the numbers inside records, and a bounds-checked reader for them.
 
-/// Reads forward through `rest`; every method answers `None` when the bytes don't reach.
+/// Reads forward through `rest`. Every method returns `None` if too few bytes are left.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Reader<'a> {
     rest: &'a [u8],
@@ -29,7 +29,8 @@ impl<'a> Reader<'a> {
         Some(taken)
     }
 
-    /// At most five bytes; bits that a fifth byte has beyond 32 are dropped, as in Kafka.
+    /// Reads a varint of at most five bytes. Bits beyond 32 in the fifth byte are dropped, as in
+    /// Kafka.
     #[inline]
     pub(super) fn varint(&mut self) -> Option<i32> {
         let first = self.byte()?;
@@ -47,7 +48,7 @@ impl<'a> Reader<'a> {
         None
     }
 
-    /// At most ten bytes.
+    /// Reads a varlong of at most ten bytes.
     #[inline]
     pub(super) fn varlong(&mut self) -> Option<i64> {
         let mut value = 0u64;
@@ -61,7 +62,7 @@ impl<'a> Reader<'a> {
         None
     }
 
-    /// A length and as many bytes; a negative length is null, which `Some(None)` says.
+    /// Reads a length-prefixed byte array. A negative length means null and returns `Some(None)`.
     #[inline]
     pub(super) fn nullable(&mut self) -> Option<Option<&'a [u8]>> {
         match usize::try_from(self.varint()?) {

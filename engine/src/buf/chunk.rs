@@ -1,8 +1,8 @@
-//! Device buffers: what an append fills, what the device writes, what a reader is served from.
+//! Chunks: the buffers that appends fill, the device writes, and reads are served from.
 //!
-//! Owner core only; only [`Slice`]s leave it. A chunk covers a block-aligned stretch of one file.
-//! It is filled from its front, sealed when it goes to the device, and then stays as cache. The
-//! bytes of a chunk that was read from the device are complete from the start.
+//! A chunk stays on its owner core; only [`Slice`]s of it leave. It covers a block-aligned range of
+//! one file. It is filled from the front, sealed when it is submitted to the device, and then kept
+//! as cache. A chunk that was read from the device is complete from the start.
 
 use std::cell::Cell;
 use std::ptr::NonNull;
@@ -12,7 +12,7 @@ use super::lease::{Lease, LeasePool, Memory, PoolUsage};
 use super::slice::Slice;
 use crate::rt::{DmaBuf, Rt};
 
-/// Unit of device writes, and of what a torn write can leave half done at most.
+/// The unit of device writes, and the most that a torn write can leave half written.
 pub(crate) const BLOCK: usize = 4096;
 
 /// Hands out chunks and accounts for their memory.
@@ -29,7 +29,7 @@ pub struct Chunk {
 }
 
 impl ChunkPool {
-    /// A pool over the runtime's buffers, which do the recycling.
+    /// Creates a pool over the runtime's buffers. The runtime recycles them.
     #[must_use]
     pub fn new(rt: Rt) -> Self {
         Self { rt, leases: LeasePool::new(drop) }
@@ -43,7 +43,7 @@ impl ChunkPool {
         Rc::new(chunk)
     }
 
-    /// Bytes read from the file at `start`, as a finished chunk.
+    /// Wraps bytes that were read from file position `start` as a sealed chunk.
     #[must_use]
     pub fn adopt(&self, read: DmaBuf, start: u64) -> Rc<Chunk> {
         let chunk = self.lease(read, start);
@@ -52,7 +52,7 @@ impl ChunkPool {
         Rc::new(chunk)
     }
 
-    /// Bytes held here, and bytes kept only by slices elsewhere.
+    /// The bytes that this core holds, and the bytes that only slices keep alive.
     #[must_use]
     pub fn usage(&self) -> PoolUsage {
         self.leases.usage()
@@ -75,25 +75,26 @@ impl Chunk {
         self.start
     }
 
-    /// File position behind the last byte.
+    /// The file position after the last byte.
     #[must_use]
     pub fn end(&self) -> u64 {
         self.start + self.lease.finished() as u64
     }
 
-    /// Bytes of memory.
+    /// The size of the chunk's buffer.
     #[must_use]
     pub fn capacity(&self) -> usize {
         self.lease.capacity()
     }
 
-    /// Bytes that still fit; none once sealed.
+    /// The bytes that still fit; 0 once the chunk is sealed.
     #[must_use]
     pub fn room(&self) -> usize {
         if self.sealed.get() { 0 } else { self.lease.capacity() - self.lease.finished() }
     }
 
-    /// Lets `fill` write into the room, and counts in what it says it wrote.
+    /// Lets `fill` write into the free space, and extends the chunk by the byte count that it
+    /// returns.
     ///
     /// # Panics
     /// When the chunk is sealed: the device may be reading it.
@@ -111,8 +112,8 @@ impl Chunk {
         })
     }
 
-    /// Ends filling. Returns the buffer and the length to write: the contents padded with zeros
-    /// to whole blocks, since recycled memory is not clean.
+    /// Seals the chunk against further writes. Returns the buffer and the length to write: the
+    /// contents padded with zeros to whole blocks, since recycled memory holds old data.
     pub fn seal(&self) -> (Rc<DmaBuf>, usize) {
         let filled = self.lease.finished();
         let padded = filled.next_multiple_of(BLOCK);
@@ -125,7 +126,6 @@ impl Chunk {
         (Rc::clone(self.lease.memory()), padded)
     }
 
-    /// Whether filling has ended.
     #[must_use]
     pub fn is_sealed(&self) -> bool {
         self.sealed.get()

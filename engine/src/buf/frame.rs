@@ -1,7 +1,8 @@
-//! Buffers for what sockets receive.
+//! Receive buffers for sockets.
 //!
-//! One pool per core. A buffer is filled by its holder, gives away its front as [`Slice`]s (one
-//! frame each) and keeps the rest; its memory returns here after the holder and the last slice.
+//! One pool per core. The holder of a buffer fills it, splits [`Slice`]s off its front (one frame
+//! each) and keeps the rest. The memory returns to the pool once the holder and all slices are
+//! dropped.
 
 use std::alloc::{Layout, alloc_zeroed, dealloc, handle_alloc_error};
 use std::cell::RefCell;
@@ -22,13 +23,13 @@ struct Inner {
 }
 
 struct Free {
-    /// Index = log2 of the size.
+    /// Free buffers by size class; the index is log2 of the size.
     classes: [Vec<Heap>; usize::BITS as usize],
     bytes: usize,
     keep_bytes: usize,
 }
 
-/// A buffer with one holder. Dereferences to the part that was not given away yet.
+/// A buffer with one holder. Dereferences to the part that has not been split off.
 pub struct FrameBuf(Lease<Heap>);
 
 impl FramePool {
@@ -86,7 +87,7 @@ impl Free {
 }
 
 impl FrameBuf {
-    /// Gives away the first `len` bytes for good; the buffer goes on behind them.
+    /// Splits off the first `len` bytes as a slice. The buffer continues after them.
     ///
     /// # Panics
     /// When fewer than `len` bytes are left.
@@ -97,7 +98,7 @@ impl FrameBuf {
         self.0.slice(at, at + len)
     }
 
-    /// Size of the whole buffer, including parts that were cut off.
+    /// The size of the whole buffer, including the parts that were split off.
     #[must_use]
     pub fn capacity(&self) -> usize {
         self.0.capacity()
@@ -153,7 +154,7 @@ impl Drop for Heap {
 
 /// Smallest buffer: a page.
 const SMALLEST: usize = 4096;
-/// Pinned buffers looked at for each new one.
+/// How many pinned buffers are checked for reuse each time a buffer is taken.
 const TAKE_REAP: usize = 4;
 
 #[cfg(test)]

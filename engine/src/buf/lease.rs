@@ -1,8 +1,8 @@
-//! Who owns a region, and when its memory may be used again.
+//! Ownership of memory regions, and when their memory may be reused.
 //!
-//! Owner core only. A [`Lease`] is the right to write a region's unfinished part and to cut slices
-//! of its finished part. When it ends while slices are still out, the memory moves to the pool's
-//! list of pinned regions and comes back once the last of them is gone.
+//! Used on the owner core only. A [`Lease`] is the right to write a region's unfinished part and to
+//! create slices of its finished part. If it ends while slices still exist, the memory moves to the
+//! pool's list of pinned regions, and is recycled once the last slice is dropped.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -17,33 +17,33 @@ use super::slice::{Slice, Token};
 pub(super) trait Memory: 'static {
     fn bytes(&self) -> usize;
 
-    /// Whether sockets may refer to the memory until it is no longer theirs, see [`Lent`].
+    /// Whether the memory may be lent to sockets for zero-copy sends; see [`Lent`].
     ///
     /// [`Lent`]: crate::rt::Lent
     fn is_lendable(&self) -> bool {
         false
     }
 
-    /// They do.
+    /// Notes that the memory has been lent to a socket.
     fn set_lent(&self) {}
 }
 
-/// Bytes of a pool by what they are doing.
+/// The memory of a pool, by state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PoolUsage {
     /// Held by the owner core: being filled, or cached.
     pub leased_bytes: usize,
-    /// Let go of by the owner, kept by slices elsewhere.
+    /// Released by the owner core, but kept alive by slices.
     pub pinned_bytes: usize,
 }
 
-/// Accounts for leases of memory `M` and takes it back when nobody reads it any more.
+/// Accounts for leases of memory `M`, and recycles the memory once no slice refers to it.
 pub(super) struct LeasePool<M: Memory> {
     pinned: RefCell<VecDeque<Pinned<M>>>,
     usage: Cell<PoolUsage>,
-    /// Takes memory that nobody reads any more.
+    /// Receives memory that no slice refers to any more.
     recycle: Box<dyn Fn(M)>,
-    /// Tokens that nobody shares, for the next leases.
+    /// Unshared tokens, kept for the next leases.
     spare: RefCell<Vec<Arc<Token>>>,
 }
 
@@ -52,15 +52,15 @@ struct Pinned<M> {
     token: Arc<Token>,
 }
 
-/// The right to one region. `finished` bytes from its start may be shared and are never written
-/// again; the rest belongs to the holder alone.
+/// The ownership of one region. The first `finished` bytes may be shared and are never written
+/// again; only the holder accesses the rest.
 pub(super) struct Lease<M: Memory> {
     ptr: NonNull<u8>,
     capacity: usize,
     finished: Cell<usize>,
     /// The unfinished part is being written by `extend`.
     filling: Cell<bool>,
-    /// Some until dropped.
+    /// Always `Some` until the lease is dropped.
     memory: Option<M>,
     token: Option<Arc<Token>>,
     pool: Rc<LeasePool<M>>,
@@ -99,7 +99,7 @@ impl<M: Memory> LeasePool<M> {
         }
     }
 
-    /// Looks at up to `limit` pinned regions and recycles those without readers.
+    /// Checks up to `limit` pinned regions, and recycles those without slices.
     pub(super) fn reap(&self, limit: usize) {
         let steps = limit.min(self.pinned.borrow().len());
         for _ in 0..steps {
@@ -130,7 +130,7 @@ impl<M: Memory> LeasePool<M> {
         }
     }
 
-    /// Nobody else has the token.
+    /// Recycles the memory and its token, which must be unshared.
     fn take_back(&self, memory: M, token: Arc<Token>) {
         if token.was_lent() {
             memory.set_lent();
@@ -161,7 +161,8 @@ impl<M: Memory> LeasePool<M> {
 impl<M: Memory> Drop for LeasePool<M> {
     fn drop(&mut self) {
         self.reap(usize::MAX);
-        // The core goes away while others still read: their bytes must stay, so they are leaked.
+        // The core shuts down while other cores still hold slices, so leak the memory to keep them
+        // valid.
         for pin in self.pinned.get_mut().drain(..) {
             mem::forget(pin.memory);
         }
@@ -177,7 +178,8 @@ impl<M: Memory> Lease<M> {
         self.finished.get()
     }
 
-    /// Lets `fill` write the unfinished part; the count it returns becomes finished.
+    /// Lets `fill` write the unfinished part, and marks as finished the number of bytes that it
+    /// returns.
     pub(super) fn extend(&self, fill: impl FnOnce(&mut [u8]) -> usize) -> usize {
         assert!(!self.filling.replace(true), "a region is written by one hand at a time");
         let at = self.finished.get();
@@ -193,14 +195,14 @@ impl<M: Memory> Lease<M> {
         done
     }
 
-    /// The unfinished part, mutably: for a holder that has the lease to itself.
+    /// The unfinished part, for writing. Requires exclusive access to the lease.
     pub(super) fn rest_mut(&mut self) -> &mut [u8] {
         let at = self.finished.get();
         // SAFETY: no slice covers bytes past `finished`; `&mut self` keeps other access away.
         unsafe { std::slice::from_raw_parts_mut(self.ptr.add(at).as_ptr(), self.capacity - at) }
     }
 
-    /// The unfinished part, to look at.
+    /// The unfinished part, for reading.
     pub(super) fn rest(&self) -> &[u8] {
         assert!(!self.filling.get(), "the rest of a region is being written");
         let at = self.finished.get();
@@ -210,7 +212,7 @@ impl<M: Memory> Lease<M> {
         unsafe { std::slice::from_raw_parts(self.ptr.add(at).as_ptr(), self.capacity - at) }
     }
 
-    /// Declares `len` more bytes finished, as they are.
+    /// Marks `len` more bytes as finished, without writing them.
     pub(super) fn finish(&self, len: usize) {
         assert!(!self.filling.get(), "the rest of a region is being written");
         let at = self.finished.get() + len;
@@ -250,8 +252,8 @@ impl<M: Memory> Drop for Lease<M> {
     }
 }
 
-/// Pinned regions looked at for each new lease: enough to keep up with one pinned per lease, small
-/// enough not to show.
+/// How many pinned regions are checked for each new lease: enough to keep up with one pinned region
+/// per lease, and few enough to be cheap.
 const REAP_STEP: usize = 4;
-/// Tokens kept for reuse; one is 40 bytes.
+/// The maximum number of tokens kept for reuse; each takes 40 bytes.
 const TOKENS_KEPT: usize = 256;

@@ -1,13 +1,13 @@
 //! Memory that crosses cores without being copied.
 //!
 //! A region (an append chunk, a window of a cold file, a socket frame) belongs to the pool of the
-//! core that took it. [`Slice`]s of it travel anywhere; each holds one reference on the region's
-//! token, and the owner reuses the memory only once the token is its own again. There is no queue
-//! back and no lock: the owner looks at the tokens of what it has let go of ([`LeasePool::reap`])
-//! whenever it needs memory.
+//! core that allocated it. [`Slice`]s of it may move to any core. Each holds one reference to the
+//! region's token, and the owner reuses the memory only once the token is unshared again. There is
+//! no return queue and no lock: whenever the owner needs memory, it checks the tokens of the
+//! regions that it has released ([`LeasePool::reap`]).
 //!
-//! Sockets do not copy bytes that are read again and again either: they refer to the pages
-//! ([`Slice::lend`]), which are replaced before the memory is used again.
+//! Bytes that are sent many times are not copied into sockets either: the sockets refer to the
+//! pages ([`Slice::lend`]), which are replaced before the memory is reused.
 //!
 //! [`LeasePool::reap`]: lease::LeasePool::reap
 

@@ -8,10 +8,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use crate::rt::Lent;
 
-/// Immutable bytes, cheap to clone and to cut, free to move between cores.
+/// Immutable bytes that are cheap to clone and to subslice, and may move between cores.
 ///
-/// The only memory that cores share. A slice keeps its whole region in memory, so holders that wait
-/// for a peer account for `region_bytes`, not for `len`.
+/// This is the only memory that cores share. A slice keeps its whole region alive, so code that
+/// holds one while it waits for a peer must account for `region_bytes`, not `len`.
 #[derive(Clone)]
 pub struct Slice {
     ptr: NonNull<u8>,
@@ -27,13 +27,13 @@ unsafe impl Send for Slice {}
 
 /// Keeps a region alive; the reference count is the number of slices plus the owner's own.
 pub(super) struct Token {
-    /// Bytes that have no pool behind them.
+    /// Owns the bytes if they do not come from a pool.
     _heap: Option<Box<[u8]>>,
     region_bytes: usize,
     is_lendable: bool,
-    /// Bytes of long slices that were sent, each as often as it was.
+    /// The total size of all sends of long slices of this region, counting repeats.
     sent_bytes: AtomicU64,
-    /// Sockets may refer to the region from now on.
+    /// Set once the region has been lent to a socket.
     lent: AtomicBool,
 }
 
@@ -47,29 +47,29 @@ impl Token {
         Self { _heap: heap, region_bytes, is_lendable, sent_bytes, lent }
     }
 
-    /// `renewed` in the place of a token that is not needed any more.
+    /// Reuses the allocation of a spare token for `renewed`.
     ///
     /// # Panics
-    /// When that is shared.
+    /// If `spare` is shared.
     pub(super) fn renew(mut spare: Arc<Self>, renewed: Self) -> Arc<Self> {
         *Arc::get_mut(&mut spare).expect("tokens are kept when nobody shares them") = renewed;
         spare
     }
 
-    /// Whether sockets may refer to the region. Certain only when nobody shares the token.
+    /// Whether the region has been lent to a socket. Reliable only while the token is unshared.
     pub(super) fn was_lent(&self) -> bool {
         self.lent.load(Ordering::Relaxed)
     }
 }
 
 impl Slice {
-    /// No bytes at all.
+    /// An empty slice.
     #[must_use]
     pub fn empty() -> Self {
         Self::from_vec(Vec::new())
     }
 
-    /// Takes over ordinary heap bytes: for small answers, for tests, and for what a codec made.
+    /// Takes ownership of ordinary heap bytes: for small responses, tests and codec output.
     #[must_use]
     pub fn from_vec(bytes: Vec<u8>) -> Self {
         let mut heap = bytes.into_boxed_slice();
@@ -126,7 +126,7 @@ impl Slice {
         self.slice(at..at + part.len())
     }
 
-    /// The bytes in a form that the socket need not copy; none if copying is cheaper.
+    /// The bytes in a form that the socket can send without a copy; `None` if copying is cheaper.
     ///
     /// Lent memory needs new pages before it can be used again. That takes longer than a copy, so
     /// bytes are lent only after [`COPIES_FIRST`] copies.
@@ -179,11 +179,11 @@ impl fmt::Debug for Slice {
     }
 }
 
-/// Shorter slices are copied: the less there is to copy, the less do two system calls for it save.
+/// Shorter slices are copied, because the two system calls for lending would save too little.
 const LENT_BYTES_MIN: usize = 64 << 10;
 
-/// The leader of three replicas sends each record three times, to two followers and a consumer, and
-/// soon needs the memory again.
+/// How often a region is copied before it is lent. The leader of three replicas sends each record
+/// three times (two followers and a consumer), and soon needs the memory again.
 const COPIES_FIRST: u64 = 3;
 
 #[cfg(test)]

@@ -1,7 +1,8 @@
-//! Windows of older data that readers asked for.
+//! The cold cache: windows of older log data, read from disk on demand.
 //!
-//! A window is an aligned stretch of a segment file, read by one device request, checked against
-//! the sidecar, and kept until newer windows need the room. Reads of one window share one request.
+//! A window is an aligned range of a segment file. It is read by one device request, verified
+//! against the sidecar's checksums, and kept until newer windows need the memory. Concurrent reads
+//! of one window share one request.
 //!
 //! Read-ahead helps only if the windows stay in memory until their readers come. Its distance
 //! adapts: evicting unread windows halves it, and many hits add one.
@@ -17,14 +18,14 @@ use crate::error::LogError;
 use crate::rt::Rt;
 use crate::waiters::Waiters;
 
-/// Bytes of a window: large enough that four in flight keep the device busy.
+/// The size of a window: large enough that four in flight keep the device busy.
 pub(crate) const WINDOW: u64 = 256 * 1024;
 
-/// How many windows are read ahead of a sequential reader at most: two megabytes. While one megabyte is
+/// The maximum read-ahead for a sequential reader, in windows: two megabytes. While one megabyte is
 /// sent, the next but one is read.
 const AHEAD_MAX: u64 = 8;
 
-/// So many windows that their readers found allow for one more ahead.
+/// After this many window hits, the read-ahead grows by one window.
 const FOUND_PER_STEP: u64 = 64;
 
 /// The cold windows of one core.
@@ -32,7 +33,7 @@ pub(crate) struct Cold {
     rt: Rt,
     bytes_max: usize,
     state: RefCell<State>,
-    /// Woken whenever a request ends.
+    /// Woken whenever a disk read completes.
     loads: Waiters,
 }
 
@@ -44,22 +45,23 @@ struct State {
     bytes: usize,
     /// Windows to read ahead of each reader.
     ahead: u64,
-    /// Windows found since that changed.
+    /// The number of window hits since `ahead` last changed.
     found: u64,
 }
 
 type Key = (SegmentUid, u64);
 
-/// Where a request leaves what it read.
+/// The slot for the result of a disk read.
 type Outcome = Rc<Cell<Option<Result<Rc<Chunk>, LogError>>>>;
 
 enum Window {
-    /// Being read; the number tells this request from an earlier one of the same window.
+    /// The window is being read. The number distinguishes this read from an earlier one of the same
+    /// window.
     Loading(u64),
     Ready {
         chunk: Rc<Chunk>,
         used: u64,
-        /// Somebody came for it.
+        /// A reader has used this window.
         found: bool,
     },
 }
@@ -71,7 +73,7 @@ impl Cold {
         Rc::new(Self { rt, bytes_max, state: RefCell::new(state), loads: Waiters::default() })
     }
 
-    /// How many windows are worth reading ahead of a reader.
+    /// The current read-ahead distance, in windows.
     pub(crate) fn ahead(&self) -> u64 {
         self.state.borrow().ahead
     }
@@ -80,7 +82,7 @@ impl Cold {
         self.state.borrow().bytes
     }
 
-    /// The window that holds the byte at `pos`, if it was read.
+    /// The window that holds the byte at `pos`, if it is cached.
     pub(crate) fn find(&self, segment: SegmentUid, pos: u64) -> Option<Rc<Chunk>> {
         let mut state = self.state.borrow_mut();
         let state = &mut *state;
@@ -104,19 +106,19 @@ impl Cold {
         Some(Rc::clone(chunk))
     }
 
-    /// Whether the window of `pos` is there or on its way.
+    /// Whether the window of `pos` is cached or being read.
     pub(crate) fn knows(&self, segment: SegmentUid, pos: u64) -> bool {
         self.state.borrow().windows.contains_key(&(segment, pos / WINDOW))
     }
 
-    /// Whether a request for the window of `pos` is under way.
+    /// Whether the window of `pos` is being read.
     fn is_loading(&self, segment: SegmentUid, pos: u64) -> bool {
         let key = (segment, pos / WINDOW);
         matches!(self.state.borrow().windows.get(&key), Some(Window::Loading(_)))
     }
 
-    /// The window that holds the byte at `pos`, by `read` unless someone reads it already. The
-    /// request runs on when the caller goes away: its result serves the next one.
+    /// Loads the window that holds the byte at `pos` with `read`, or waits for a read in flight.
+    /// The read continues if the caller is dropped, so that its result serves the next caller.
     pub(crate) async fn load<F>(
         self: &Rc<Self>,
         segment: SegmentUid,
@@ -133,7 +135,7 @@ impl Cold {
         let (request, outcome) = self.request(segment, pos, read);
         let key = (segment, pos / WINDOW);
         self.loads.until(0, || (!self.is_request(key, request)).then_some(())).await;
-        // Readers that waited for this window have it already and will not look it up here.
+        // Count this as a hit: the caller gets the window directly and will not look it up.
         let _ = self.find(segment, pos);
         outcome.take().unwrap_or_else(|| Err(LogError::Closed))
     }
@@ -168,7 +170,7 @@ impl Cold {
         (request, outcome)
     }
 
-    /// Forgets all windows of a segment: its file is gone or changed.
+    /// Evicts all windows of a segment whose file is gone or has changed.
     pub(crate) fn forget(&self, segment: SegmentUid) {
         let mut state = self.state.borrow_mut();
         let keys: Vec<Key> =
@@ -178,8 +180,8 @@ impl Cold {
         }
     }
 
-    /// Forgets the windows of a segment that nobody waits for: others took its place, and who is in
-    /// the middle of it goes on.
+    /// Evicts the cached windows of a segment that other segments have replaced. Reads in flight
+    /// continue, so that their readers can finish.
     pub(crate) fn forget_ready(&self, segment: SegmentUid) {
         let mut state = self.state.borrow_mut();
         let windows = state.windows.range((segment, 0)..=(segment, u64::MAX));
@@ -217,7 +219,8 @@ impl Cold {
             let Some((_, oldest)) = state.uses.pop_first() else { break };
             let unread =
                 matches!(state.windows.get(&oldest), Some(Window::Ready { found: false, .. }));
-            // A reader that goes away leaves several, which tell no more than one.
+            // A reader that stops leaves several unread windows, which must halve the distance only
+            // once.
             if unread && state.found >= state.ahead {
                 (state.ahead, state.found) = ((state.ahead / 2).max(1), 0);
             }
@@ -235,7 +238,7 @@ impl State {
     }
 }
 
-/// Ends a request, also one whose task panicked.
+/// A guard that ends a disk read and wakes its waiters, even if the task panicked.
 struct Ended {
     cold: Rc<Cold>,
     key: Key,

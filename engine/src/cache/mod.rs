@@ -1,8 +1,8 @@
-//! What a core keeps of its partitions' files in memory.
+//! A core's in-memory cache of its partitions' files.
 //!
-//! Two budgets that never take from each other: the *tail* of every log, which are the chunks that
-//! appends filled and the device was given, and *cold* windows, which readers of older data caused
-//! to be read. A consumer that starts from the beginning therefore costs nobody else the tail.
+//! There are two independent budgets. The *tail* cache holds the chunks that appends filled and the
+//! device wrote. The *cold* cache holds windows that were read for consumers of older data. So a
+//! consumer that starts from the beginning does not evict anybody's tail.
 
 mod cold;
 mod tail;
@@ -10,7 +10,7 @@ mod tail;
 pub(crate) use cold::{Cold, WINDOW};
 pub(crate) use tail::{Tail, TailBudget};
 
-/// Identifies one segment file on one core for as long as the process runs; never reused, so
-/// nothing cached can be mistaken for a file that took another's name.
+/// Identifies one segment file on one core for the life of the process. It is never reused, so
+/// cached data cannot be mistaken for that of a new file with the same name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct SegmentUid(pub(crate) u64);

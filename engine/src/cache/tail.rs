@@ -1,8 +1,8 @@
 //! The newest chunks of each log.
 //!
-//! Per log the chunks are in file order and without a hole, from some position to the log's end;
-//! a later chunk may start inside an earlier one, because an unfinished block is copied to the
-//! chunk that follows. Across logs, the chunk that came first goes first.
+//! A log's chunks are in file order and without a gap, from some position to the log's end. A later
+//! chunk may start inside an earlier one, because an unfinished block is copied to the next chunk.
+//! Across logs, the oldest chunk is evicted first.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -11,11 +11,11 @@ use std::rc::{Rc, Weak};
 use super::SegmentUid;
 use crate::buf::Chunk;
 
-/// Bytes that all tails of a core may keep.
+/// The memory budget that all tail caches of a core share.
 pub(crate) struct TailBudget {
     bytes_max: usize,
     bytes: Cell<usize>,
-    /// For each cached chunk one reference to its log, in the order of their coming.
+    /// The eviction queue: one reference to its log for each cached chunk, oldest first.
     order: RefCell<VecDeque<Weak<Tail>>>,
 }
 
@@ -24,19 +24,22 @@ pub(crate) struct Tail {
     me: Weak<Self>,
     budget: Rc<TailBudget>,
     chunks: RefCell<VecDeque<Cached>>,
-    /// References to this log in the budget's order; never fewer than chunks.
+    /// The number of this log's entries in the budget's eviction queue; never fewer than its
+    /// chunks.
     claims: Cell<usize>,
 }
 
 struct Cached {
     segment: SegmentUid,
     chunk: Rc<Chunk>,
-    /// The device has it up to here. Nothing is evicted that the device has not.
+    /// The file position up to which the chunk is written to the device. Unwritten bytes are never
+    /// evicted.
     written: u64,
 }
 
 impl Cached {
-    /// An empty chunk does not count: it is about to be filled.
+    /// Whether the device has the whole chunk. False for an empty chunk, which is about to be
+    /// filled.
     fn is_written(&self) -> bool {
         self.chunk.end() > self.chunk.start() && self.written == self.chunk.end()
     }
@@ -51,7 +54,8 @@ impl TailBudget {
         self.bytes.get()
     }
 
-    /// Evicts written chunks, oldest first, until the budget holds or only unwritten ones are left.
+    /// Evicts written chunks, oldest first, until usage is within the budget or only unwritten
+    /// chunks are left.
     fn make_room(&self) {
         let mut looks = self.order.borrow().len();
         while self.bytes.get() > self.bytes_max && looks > 0 {
@@ -75,8 +79,8 @@ impl Tail {
         })
     }
 
-    /// Adds the chunk that takes appends from now on. A chunk with the same start as an older one
-    /// holds all of its bytes and replaces it.
+    /// Adds the chunk that receives appends from now on. A chunk with the same start as an older
+    /// one holds all of its bytes and replaces it.
     pub(crate) fn push(&self, segment: SegmentUid, chunk: &Rc<Chunk>) {
         let superseded = {
             let mut chunks = self.chunks.borrow_mut();
@@ -96,8 +100,8 @@ impl Tail {
         self.budget.make_room();
     }
 
-    /// Notes that the device has `chunk` up to the position `end`: unless it is filled further, it
-    /// may be evicted.
+    /// Notes that `chunk` is written to the device up to position `end`. It may then be evicted,
+    /// unless it is filled further.
     pub(crate) fn mark_written(&self, chunk: &Rc<Chunk>, end: u64) {
         {
             let mut chunks = self.chunks.borrow_mut();
@@ -117,7 +121,8 @@ impl Tail {
         (cached.segment == segment && pos < cached.chunk.end()).then(|| Rc::clone(&cached.chunk))
     }
 
-    /// Forgets everything of `segment` and of later ones: its bytes are about to change.
+    /// Evicts the chunks of `segment` and of later segments, because their bytes are about to
+    /// change.
     pub(crate) fn forget_from(&self, segment: SegmentUid) {
         loop {
             let last = {
@@ -131,7 +136,7 @@ impl Tail {
         }
     }
 
-    /// Forgets the cached chunks of `segment` and of earlier segments: the files are gone.
+    /// Evicts the chunks of `segment` and of earlier segments, because their files are gone.
     pub(crate) fn forget_through(&self, segment: SegmentUid) {
         loop {
             let first = {
@@ -145,7 +150,7 @@ impl Tail {
         }
     }
 
-    /// Forgets the chunks that the device has, except the newest.
+    /// Evicts the chunks that are written to the device, except the newest.
     pub(crate) fn forget_written(&self) {
         loop {
             let first = {
@@ -163,10 +168,11 @@ impl Tail {
         let first = {
             let mut chunks = self.chunks.borrow_mut();
             match chunks.front() {
-                // A claim without a chunk: it was superseded or forgotten.
+                // The queue entry has no chunk: that was replaced or already evicted.
                 None => None,
                 Some(first) if first.is_written() => {
-                    // Nobody would find what it is filled with from now on.
+                    // Seal it, because readers would not find bytes that are appended after the
+                    // eviction.
                     first.chunk.seal();
                     chunks.pop_front()
                 }

@@ -1,4 +1,4 @@
-//! LZ4 frames, as Kafka's Java client reads them: it takes independent blocks only.
+//! LZ4 frames for Kafka's Java client, which accepts only independent blocks.
 
 use std::io::Write;
 

@@ -1,8 +1,8 @@
 //! The five codecs of Kafka's record batches, as its own clients and librdkafka write them.
 //!
-//! Everything here works on whole payloads: a batch is bounded by `max.message.bytes`, and what
-//! it opens to by the caller's limit. Decompression grows its output in steps and stops at the
-//! limit, so a bomb costs at most the limit plus a codec's fixed state (gzip 48 KiB, lz4 two
+//! Everything here works on whole payloads: a batch is bounded by `max.message.bytes`, and its
+//! decompressed size by the caller's limit. Decompression grows its output in steps and stops at
+//! the limit, so a bomb costs at most the limit plus a codec's fixed state (gzip 48 KiB, lz4 two
 //! blocks of at most 4 MiB, zstd 160 KiB; a zstd window never costs anything, because the output
 //! itself is the window).
 //!
@@ -21,7 +21,7 @@ use std::str::FromStr;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum Codec {
-    /// Not at all.
+    /// No compression.
     None = 0,
     /// RFC 1952, one or more members.
     Gzip = 1,
@@ -49,7 +49,7 @@ impl Codec {
         self as u8
     }
 
-    /// Kafka's name: what `compression.type` takes.
+    /// The name that Kafka's `compression.type` uses.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -94,7 +94,7 @@ impl FromStr for Codec {
 #[error("unknown compression {0:?}: none, gzip, snappy, lz4 or zstd")]
 pub struct UnknownCodec(pub String);
 
-/// What to compress to: a codec and how hard it tries.
+/// A codec and its compression level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Compression {
     codec: Codec,
@@ -109,10 +109,10 @@ impl Compression {
         Self { codec, level: None }
     }
 
-    /// `codec` at `level`. The lz4 encoder knows one strength and takes every level as that.
+    /// `codec` at `level`. The lz4 encoder has only one level, and uses it for every value.
     ///
     /// # Errors
-    /// When Kafka's range for the codec does not hold `level`, or the codec has no levels.
+    /// If `level` is outside Kafka's range for the codec, or the codec has no levels.
     pub fn with_level(codec: Codec, level: i32) -> Result<Self, LevelError> {
         let default = codec == Codec::Gzip && level == -1;
         match codec.levels() {
@@ -122,7 +122,6 @@ impl Compression {
         }
     }
 
-    /// The codec.
     #[must_use]
     pub fn codec(self) -> Codec {
         self.codec
@@ -133,44 +132,42 @@ impl Compression {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{codec} does not support compression level {level} (range {range:?})")]
 pub struct LevelError {
-    /// The codec asked for.
     pub codec: Codec,
-    /// The level asked for.
+    /// The requested level.
     pub level: i32,
-    /// What it would take; `None` when the codec has no levels.
+    /// The valid levels; `None` if the codec has no levels.
     pub range: Option<RangeInclusive<i32>>,
 }
 
-/// Why a payload could not be opened.
+/// Why a payload could not be decompressed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum DecompressError {
-    /// The payload opens to more than the caller allows; how much more is not known.
-    #[error("{codec} payload opens to more than {limit} bytes")]
+    /// The decompressed payload exceeds the caller's limit. Its full size is unknown.
+    #[error("{codec} payload decompresses to more than {limit} bytes")]
     TooLarge {
-        /// How it was compressed.
         codec: Codec,
-        /// Bytes allowed.
+        /// The limit in bytes.
         limit: usize,
     },
-    /// The payload is not what its codec writes.
-    #[error("{codec} payload is broken: {reason}")]
+    /// The payload is not valid for its codec.
+    #[error("{codec} payload is corrupt: {reason}")]
     Broken {
-        /// How it was said to be compressed.
+        /// The codec that the batch declares.
         codec: Codec,
-        /// The decoder's complaint.
+        /// The decoder's error.
         reason: io::Error,
     },
 }
 
-/// Reusable codec state: contexts that are dear to build. Owned by one core.
+/// Reusable codec contexts, which are expensive to create. Owned by one core.
 #[derive(Default)]
 pub struct Codecs {
     zstd: zstd::Contexts,
 }
 
 impl Codecs {
-    /// Replaces `out` by what `payload` opens to, at most `limit` bytes.
+    /// Decompresses `payload` into `out`, replacing its contents, up to `limit` bytes.
     ///
     /// # Errors
     /// [`DecompressError`]; `out` is empty then.
@@ -222,7 +219,7 @@ impl fmt::Debug for Codecs {
     }
 }
 
-/// What the codecs below answer; their caller knows codec and limit.
+/// The error of a single codec. The caller adds the codec and the limit.
 #[derive(Debug)]
 enum Refusal {
     TooLarge,
@@ -239,8 +236,8 @@ fn broken(reason: &'static str) -> Refusal {
     Refusal::Broken(io::Error::new(io::ErrorKind::InvalidData, reason))
 }
 
-/// Appends what `source` yields until its end, growing `out` in doublings that never pass
-/// `limit`; one byte more than the limit is a refusal.
+/// Reads `source` to its end into `out`, which doubles in size up to `limit`. Fails if `source`
+/// yields more than that.
 fn read_bounded(mut source: impl Read, limit: usize, out: &mut Vec<u8>) -> Result<(), Refusal> {
     let mut filled = 0;
     loop {
@@ -263,7 +260,7 @@ fn read_bounded(mut source: impl Read, limit: usize, out: &mut Vec<u8>) -> Resul
     }
 }
 
-/// Where the output starts to grow from: the size of a typical producer's batch.
+/// The initial size of the output buffer: that of a typical producer batch.
 const FIRST_STEP_BYTES: usize = 64 * 1024;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Snappy in its two shapes: raw, as librdkafka and Go write it, and in snappy-java's framing.
+//! Snappy in its two forms: raw, as librdkafka and Go write it, and in snappy-java's framing.
 //!
 //! Framing: 16 bytes of header (8 of magic, version, oldest compatible version), then blocks of
 //! {i32 length, raw snappy}. A header may come again where a length is due: streams may be
@@ -18,11 +18,12 @@ pub(super) fn decompress(payload: &[u8], limit: usize, out: &mut Vec<u8>) -> Res
             rest = header(rest)?;
             continue;
         }
-        let (len, after) = rest.split_first_chunk().ok_or_else(|| broken("cut inside a length"))?;
+        let (len, after) =
+            rest.split_first_chunk().ok_or_else(|| broken("truncated inside a block length"))?;
         let len = usize::try_from(i32::from_be_bytes(*len));
         let len = len.map_err(|_| broken("negative block length"))?;
         let (raw, after) =
-            after.split_at_checked(len).ok_or_else(|| broken("cut inside a block"))?;
+            after.split_at_checked(len).ok_or_else(|| broken("truncated inside a block"))?;
         block(&mut decoder, raw, limit, out)?;
         rest = after;
     }
@@ -56,9 +57,9 @@ fn block(
     if plain_len > limit - out.len() {
         return Err(Refusal::TooLarge);
     }
-    // Checked before memory is taken for a length that the bytes cannot fill.
+    // Reject an impossible length before allocating memory for it.
     if plain_len / EXPANSION_MAX > raw.len() {
-        return Err(broken("its length is beyond what its bytes can yield"));
+        return Err(broken("the declared length is more than the block can decompress to"));
     }
     let start = out.len();
     out.resize(start + plain_len, 0);
@@ -70,7 +71,7 @@ fn block(
 /// Checks a stream header and returns what follows it.
 fn header(stream: &[u8]) -> Result<&[u8], Refusal> {
     let (header, rest) =
-        stream.split_first_chunk::<16>().ok_or_else(|| broken("cut inside the header"))?;
+        stream.split_first_chunk::<16>().ok_or_else(|| broken("truncated inside the header"))?;
     let (_, compatible) = header.split_last_chunk::<4>().expect("16 bytes have a last 4");
     if i32::from_be_bytes(*compatible) > VERSION {
         return Err(broken("framing is of a newer version"));

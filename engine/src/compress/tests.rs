@@ -74,7 +74,7 @@ fn a_bomb_costs_no_more_than_the_limit() {
         let mut out = Vec::new();
         let refused = Codecs::default().decompress(codec, &bomb, limit, &mut out);
         let refused = refused.expect_err("too large").to_string();
-        assert_eq!(refused, format!("{codec} payload opens to more than {limit} bytes"));
+        assert_eq!(refused, format!("{codec} payload decompresses to more than {limit} bytes"));
         assert!(out.is_empty() && out.capacity() <= limit, "{codec}: {}", out.capacity());
     }
 }
@@ -92,7 +92,7 @@ fn streamed_zstd_without_a_size_opens_whatever_its_window() {
     }
 }
 
-/// As Kafka's Java client writes: streaming, the size unknown when the header goes out.
+/// Compresses as Kafka's Java client does: streaming, without the content size in the header.
 fn zstd_stream(plain: &[u8], level: i32) -> Vec<u8> {
     let mut encoder = ::zstd::stream::Encoder::new(Vec::new(), level).expect("an encoder");
     for chunk in plain.chunks(16 * 1024) {

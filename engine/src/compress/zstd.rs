@@ -1,12 +1,13 @@
-//! Zstandard, one shot at a time: the output buffer is the window, so a frame that announces a
-//! window of 128 MiB (level 22 does) costs no more than its content.
+//! One-shot Zstandard: the output buffer is the window, so a frame that announces a window of 128
+//! MiB (level 22 does) costs no more than its content.
 
 use zstd::zstd_safe::zstd_sys::ZSTD_ErrorCode;
 use zstd::zstd_safe::{self, CCtx, DCtx, ErrorCode};
 
 use super::{FIRST_STEP_BYTES, Refusal};
 
-/// Contexts, built at first use and kept: 160 KiB to read, about 1 MiB to write at level 3.
+/// The zstd contexts, created at first use and kept: 160 KiB to decompress, about 1 MiB to compress
+/// at level 3.
 #[derive(Default)]
 pub(super) struct Contexts {
     decoder: Option<DCtx<'static>>,
@@ -21,12 +22,12 @@ impl Contexts {
         out: &mut Vec<u8>,
     ) -> Result<(), Refusal> {
         let decoder = self.decoder.get_or_insert_with(DCtx::create);
-        // Writers that stream, as Kafka's do, leave the size out. Then guess, and on refusal
-        // guess four times more: all tries together decode at most 4/3 of the limit.
+        // Streaming writers, such as Kafka's, omit the size. Then guess it, and quadruple the guess
+        // while it is too small: all tries together decode at most 4/3 of the limit.
         let said = zstd_safe::get_frame_content_size(payload).ok().flatten();
         let mut capacity = match said.map(usize::try_from) {
             Some(Ok(said)) if said > limit => return Err(Refusal::TooLarge),
-            // A lie in the header must not take memory that the frame cannot fill.
+            // A false size in the header must not allocate memory that the frame cannot fill.
             Some(Ok(said)) => said.min(payload.len().saturating_mul(GUESS_MAX)),
             _ => payload.len().saturating_mul(GUESS),
         };
@@ -64,10 +65,10 @@ fn is_too_small(code: ErrorCode) -> bool {
     zstd_safe::is_error_kind(code, ZSTD_ErrorCode::ZSTD_error_dstSize_tooSmall)
 }
 
-/// First guess at the ratio of a payload that does not say its size.
+/// The first guess of the compression ratio, for a frame that does not declare its size.
 const GUESS: usize = 8;
 
-/// Most that is believed of a size that a frame does say before it was seen to be true.
+/// The highest compression ratio for which a declared size is allocated at the first try.
 const GUESS_MAX: usize = 64;
 
 /// High levels build tables of tens of MiB; those are not kept between batches.

@@ -1,4 +1,4 @@
-//! Moves what cannot be part of a log out of its way, without losing a byte of it.
+//! Sets aside bytes that cannot be part of a log, without losing any of them.
 
 use std::io;
 use std::ops::Range;
@@ -13,16 +13,17 @@ use crate::buf::BLOCK;
 use crate::error::{LogError, is_full};
 use crate::rt::{File, OpenMode};
 
-/// What became of the bytes behind a segment's end.
+/// What happened to the bytes after a segment's valid end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Tail {
-    /// There were none.
+    /// There were no such bytes.
     None,
-    /// They were zeros.
+    /// The bytes were all zeros and were truncated.
     Zeros,
-    /// They are in a file of their own.
+    /// The bytes were moved to a separate file.
     Aside,
-    /// They are where they were, since the disk has no room for a copy: nothing may be appended.
+    /// The bytes remain in the segment, because the disk has no room for a copy. Nothing may be
+    /// appended.
     InPlace,
 }
 
@@ -46,10 +47,10 @@ pub(super) async fn cut(
     };
     let file = segment.file(&site.cx).await?;
     let data_end = last_nonzero(&file, end, len).await.map_err(failed("read"))?;
-    // The last bytes of a batch may be zeros: whole blocks are kept.
+    // A batch may end in zeros, so keep whole blocks.
     let data_end =
         if data_end > end { data_end.next_multiple_of(BLOCK as u64).min(len) } else { end };
-    // Zeros first: on a full disk this frees the room that the copy needs.
+    // Truncate the zeros first: on a full disk this frees the room that the copy needs.
     if data_end < len {
         file.truncate(data_end).await.map_err(failed("truncate"))?;
     }
@@ -66,7 +67,8 @@ pub(super) async fn cut(
                 position = end,
                 bytes,
                 why,
-                "bytes behind the end of the log stay where they are: the disk is full"
+                "failed to set aside the bytes after the log end because the disk is full; \
+                 appends are rejected until there is room"
             );
             return Ok(Tail::InPlace);
         }
@@ -74,7 +76,7 @@ pub(super) async fn cut(
     };
     tracing::warn!(
         log = &*site.name, segment = segment.base, position = end, bytes, why,
-        kept = %kept.display(), "bytes behind the end of the log were set aside"
+        kept = %kept.display(), "invalid bytes after the log end were set aside"
     );
     report.cut_bytes += bytes;
     report.aside.push(kept);
@@ -94,7 +96,7 @@ pub(super) async fn keep_segment(
     for path in segment.paths() {
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let kept = free_name(site, &name, "unreachable").await;
-        let kept = kept.map_err(|error| LogError::io("look at", &dir, &error))?;
+        let kept = kept.map_err(|error| LogError::io("inspect", &dir, &error))?;
         match rt.rename(&path, &kept).await {
             Ok(()) => report.aside.push(kept),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
@@ -106,7 +108,7 @@ pub(super) async fn keep_segment(
         log = &*site.name,
         segment = segment.base,
         bytes = segment.size(),
-        "a segment behind a damaged one was set aside"
+        "a segment that follows a damaged segment was set aside"
     );
     Ok(())
 }
@@ -124,7 +126,8 @@ pub(super) async fn copy_truncated(
 ) -> Result<(), LogError> {
     let (file, size) = (segment.file(&site.cx).await?, segment.size());
     let copied: io::Result<()> = async {
-        // The caller retries, and must not fill the disk with half a copy each time.
+        // Check for space first: the caller retries, and must not fill the disk with a partial copy
+        // each time.
         if site.cx.rt.space(&site.path()).await?.free_bytes < size - position {
             return Err(io::ErrorKind::StorageFull.into());
         }
@@ -146,7 +149,7 @@ pub(super) async fn rename_truncated(site: &Site, segment: &Segment) -> Result<(
     renamed.map_err(|error| LogError::io("set aside", &path, &error))
 }
 
-/// End of the last byte in `from..len` that is not zero; `from` when all are.
+/// The position after the last nonzero byte in `from..len`, or `from` if all are zero.
 async fn last_nonzero(file: &File, from: u64, len: u64) -> io::Result<u64> {
     let floor = from - from % BLOCK as u64;
     let mut piece_end = len;
@@ -179,7 +182,7 @@ fn last_nonzero_in(bytes: &[u8]) -> Option<usize> {
 
 static ZEROS: [u8; BLOCK] = [0; BLOCK];
 
-/// A name under which nothing is kept yet.
+/// A path for an aside file that does not exist yet.
 async fn free_name(site: &Site, name: &str, label: &str) -> io::Result<PathBuf> {
     let mut number = 0;
     loop {
@@ -201,7 +204,7 @@ pub(super) async fn copy(
     name: &str,
 ) -> io::Result<PathBuf> {
     let into = free_name(site, name, &format!("from-{from}")).await?;
-    // Each byte keeps its place within its block.
+    // Each byte keeps its position within its block.
     let origin = from - from % BLOCK as u64;
     copy_whole(site, file, origin, from..to, &into).await.map(|()| into)
 }
@@ -216,7 +219,7 @@ async fn copy_whole(
 ) -> io::Result<()> {
     let copied = copy_into(site, file, origin, bytes, into).await;
     if copied.is_err() {
-        // Half a copy is worth nothing, and takes room.
+        // A partial copy is useless and takes up space.
         let _ = site.cx.rt.remove_file(into).await;
     }
     copied

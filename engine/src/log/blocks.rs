@@ -1,4 +1,5 @@
-//! A segment's sidecar: kept up while the segment grows, saved behind it, asked on every read.
+//! Maintains a segment's sidecar of block checksums: updated on append, saved later, and checked on
+//! every disk read.
 
 use std::io;
 use std::rc::Rc;
@@ -12,16 +13,16 @@ use crate::cx::EngineCx;
 use crate::error::{LogError, is_bad_sector};
 use crate::rt::OpenMode;
 
-/// Pages on their way to a sidecar's file.
+/// Sidecar pages that are ready to be written to its file.
 pub(super) struct Pages {
     position: u64,
     bytes: Vec<u8>,
-    /// Checksums in the file once these are written.
+    /// The number of checksums in the file once these pages are written.
     count: usize,
 }
 
 impl Pages {
-    /// What the sidecar's file is to hold, if these are all of its pages.
+    /// The complete content of the sidecar file, if these are all of its pages.
     pub(super) fn whole_file(self) -> Result<Vec<u8>, Self> {
         match self.position {
             0 => Ok(self.bytes),
@@ -40,21 +41,22 @@ impl Segment {
         *self.sidecar.borrow_mut() = Some(Sidecar::empty());
     }
 
-    /// Takes in bytes that were appended, or found by recovery, at `position`.
+    /// Adds bytes at `position` to the checksums, after an append or during recovery.
     pub(crate) fn note_bytes(&self, position: u64, bytes: &[u8]) {
         if let Some(sidecar) = &mut *self.sidecar.borrow_mut() {
             sidecar.extend(position, bytes);
         }
     }
 
-    /// The same for bytes whose checksum is known, and how it came about.
+    /// Like `note_bytes`, but reuses the intermediate CRC values in `trail`.
     pub(crate) fn note_summed(&self, position: u64, bytes: &[u8], trail: &CrcTrail) {
         if let Some(sidecar) = &mut *self.sidecar.borrow_mut() {
             sidecar.extend_along(position, bytes, trail);
         }
     }
 
-    /// Covers the segment's end too: nothing is appended to it any more.
+    /// Adds the checksum of the last, incomplete block, because nothing more is appended to the
+    /// segment.
     pub(crate) fn close_sidecar(&self) {
         if let Some(sidecar) = &mut *self.sidecar.borrow_mut() {
             sidecar.close();
@@ -66,7 +68,7 @@ impl Segment {
         self.sidecar.borrow().clone().unwrap_or_default()
     }
 
-    /// Takes in no checksums from `position` on, where the segment is damaged.
+    /// Ends the checksums at `position`, where the segment is damaged.
     pub(crate) fn end_sidecar(&self, position: u64) {
         if let Some(sidecar) = &mut *self.sidecar.borrow_mut() {
             sidecar.cut(position);
@@ -86,20 +88,20 @@ impl Segment {
         let bytes = match cx.rt.read_file(&path, FILE_MAX).await {
             Ok(bytes) => bytes,
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-            // The batches' own checksums do until a scrub writes the file again.
+            // Rely on the batches' own CRCs until a scrub rewrites the sidecar.
             Err(error) if is_bad_sector(&error) && !self.is_pinned() => Vec::new(),
             Err(error) => return Err(LogError::io("read", &path, &error)),
         };
         let sidecar = Sidecar::decode(&bytes, self.page_owner()).unwrap_or_else(|error| {
-            tracing::error!(path = %path.display(), %error, "a sidecar is not used");
+            tracing::error!(path = %path.display(), %error, "ignoring an unreadable block checksum file");
             Sidecar::default()
         });
         self.sidecar.borrow_mut().get_or_insert(sidecar);
         Ok(())
     }
 
-    /// Prepares the sidecar for appends at `end`, if it covers the bytes before: drops the
-    /// checksums behind, and reads the unfinished block again.
+    /// Prepares the sidecar for appends at `end`, if it covers the bytes before that. Drops later
+    /// checksums and rereads the incomplete last block.
     pub(crate) async fn resume_sidecar(&self, cx: &EngineCx, end: u64) -> Result<(), LogError> {
         self.load_sidecar(cx).await?;
         let start = {
@@ -117,14 +119,15 @@ impl Segment {
             let path = self.path(FileKind::Log);
             let read = read.map_err(|error| LogError::io("read", &path, &error))?;
             self.note_bytes(start, &read[..len.min(read.len())]);
-            // The block's new checksum will vouch for these bytes, whatever has become of them.
+            // The block's new checksum will cover these bytes even if they are damaged, so mark
+            // them as unchecked.
             self.health.note_unchecked(start..end);
         }
         Ok(())
     }
 
-    /// Cuts the sidecar's file to what speaks of bytes below `end`. To be durable before those
-    /// behind it change.
+    /// Truncates the sidecar file to the checksums of bytes below `end`. This must be durable
+    /// before later bytes of the segment change.
     pub(crate) async fn cut_sidecar_file(&self, cx: &EngineCx, end: u64) -> Result<(), LogError> {
         self.load_sidecar(cx).await?;
         let keep = {
@@ -146,7 +149,7 @@ impl Segment {
         file.sync().await.map_err(failed)
     }
 
-    /// Pages that the file lacks.
+    /// The sidecar pages that are not in its file yet.
     pub(super) fn pages_to_save(&self) -> Option<Pages> {
         let sidecar = self.sidecar.borrow();
         let sidecar = sidecar.as_ref()?;
@@ -168,12 +171,13 @@ impl Segment {
         Ok(pages.position == 0)
     }
 
-    /// Compares bytes that were read from the disk at `start`, a block's border, with what was
-    /// written there.
+    /// Verifies bytes that were read from disk against their block checksums. `start` is a block
+    /// boundary.
     pub(crate) fn check_blocks(&self, start: u64, bytes: &[u8]) -> Result<(), LogError> {
         let end = start + bytes.len() as u64;
         let sidecar = self.sidecar.borrow();
-        // Sound batches share blocks with a hole.
+        // Skip the check if the segment has holes, because intact batches can share a block with a
+        // hole.
         let Some(sidecar) = sidecar.as_ref().filter(|_| !self.health.has_holes()) else {
             self.health.note_unchecked(start..end);
             return Ok(());

@@ -1,4 +1,4 @@
-//! What a log says of itself in a checkpoint, and what a start believes of it.
+//! Captures a log's state for a checkpoint, and verifies that state at the next start.
 
 use std::io;
 use std::rc::Rc;
@@ -18,8 +18,8 @@ use crate::rt::OpenMode;
 use crate::waiters::FifoGuard;
 
 impl Log {
-    /// Everything known as of now, once it is synced: `None` when nothing changed since the last
-    /// time, or when the log fails meanwhile.
+    /// Captures the log's current state and waits until it is synced. Returns `None` if nothing
+    /// changed since the last capture, or if the log fails meanwhile.
     pub(crate) async fn capture(self: &Rc<Self>) -> Option<Entry> {
         let (appends, files) = self.lock_appends_and_side_files().await;
         if self.check_open().is_err() || !self.changed_since_capture() {
@@ -43,7 +43,7 @@ impl Log {
             self.save_txns(&segment, &txns).await.ok()?;
         }
         if let Err(error) = self.write_tails(&segment, tails).await {
-            tracing::warn!(log = &*self.site.name, %error, "cannot write an index");
+            tracing::warn!(log = &*self.site.name, %error, "failed to write an index file, will retry at the next checkpoint");
             return None;
         }
         if let Some(pages) = pages {
@@ -54,8 +54,8 @@ impl Log {
         Some(entry)
     }
 
-    /// Takes both locks. After a roll the lock of the files is held for long, and appends must not
-    /// wait for it.
+    /// Takes both locks, without holding the append lock while waiting: after a roll,
+    /// `side_files_lock` is held for a long time.
     async fn lock_appends_and_side_files(&self) -> (FifoGuard<'_>, FifoGuard<'_>) {
         for _ in 0..FREE_LOOKS {
             drop(self.side_files_lock.lock().await);
@@ -64,12 +64,13 @@ impl Log {
                 return (appends, files);
             }
         }
-        // It rolls all the time.
+        // The log rolls constantly, so block appends after all.
         let appends = self.append_lock.lock().await;
         (appends, self.side_files_lock.lock().await)
     }
 
-    /// The entry of a log whose everything is synced and written.
+    /// The checkpoint entry for the current state. It is valid only once everything is written and
+    /// synced.
     pub(super) fn entry_now(&self) -> Entry {
         let (index_entries, time_index_entries) =
             self.active().with_indexes(|i| (i.offsets.len(), i.times.len())).unwrap_or_default();
@@ -96,7 +97,7 @@ impl Log {
         }
     }
 
-    /// The entry of a log of which only its existence and its start are certain.
+    /// A checkpoint entry that records only the log's existence and its log start offset.
     pub(crate) fn bare_entry(&self) -> Entry {
         let log_start = self.noted_log_start();
         Entry {
@@ -119,7 +120,7 @@ impl Log {
         }
     }
 
-    /// The log's positions, for the files that Kafka reads.
+    /// The log's offsets for Kafka's checkpoint files.
     pub(crate) fn positions(&self) -> CheckpointOffsets {
         let state = self.state.borrow();
         CheckpointOffsets {
@@ -130,13 +131,13 @@ impl Log {
         }
     }
 
-    /// The log's name as these files have it.
+    /// The log's topic and partition as named in Kafka's checkpoint files.
     pub(crate) fn topic_partition(&self) -> TopicPartition {
         (self.site.topic.clone(), self.site.partition)
     }
 
-    /// The offset below which Kafka need not look: it knows of no journal, and takes what stands
-    /// beside a segment there for complete.
+    /// The offset below which Kafka need not recover. Kafka cannot read the journal, and assumes
+    /// that the side files of segments below this offset are complete.
     fn recovery_point(&self, state: &State) -> i64 {
         let before = self.segments.before(&state.active);
         let unsaved = before.filter(|segment| segment.is_unsaved()).map(|segment| segment.base);
@@ -158,7 +159,7 @@ impl Log {
             buf[..tail.bytes.len()].copy_from_slice(&tail.bytes);
             let len = buf.len();
             file.write_at(Rc::new(buf), len, tail.from).await?;
-            // Kafka takes zeros behind the last entry for entries that went backwards.
+            // Kafka would read zeros after the last entry as out-of-order entries.
             file.truncate(tail.from + tail.bytes.len() as u64).await?;
             file.sync().await?;
             if tail.from == 0 {
@@ -170,11 +171,11 @@ impl Log {
     }
 }
 
-/// The parts of both index files that are not on disk yet, from a block's border on.
+/// The parts of both index files that are not on disk yet, each starting at a block boundary.
 pub(super) struct IndexTails {
     offsets: TailBytes,
     times: TailBytes,
-    /// Entries of each file once these are written.
+    /// The number of entries in each file once these bytes are written.
     entries: (usize, usize),
 }
 
@@ -198,7 +199,7 @@ impl Segment {
     }
 }
 
-/// Bytes from the block in which entry `saved` starts.
+/// The encoded index, starting at the block that contains entry `saved`.
 fn tail(saved: usize, entries: usize, entry: usize, all: impl FnOnce() -> Vec<u8>) -> TailBytes {
     if saved >= entries {
         return TailBytes { from: 0, bytes: Vec::new() };
@@ -207,8 +208,8 @@ fn tail(saved: usize, entries: usize, entry: usize, all: impl FnOnce() -> Vec<u8
     TailBytes { from: from as u64, bytes: all().split_off(from) }
 }
 
-/// Whether the batch in front of an entry's position in a segment's file is the one that the entry
-/// names.
+/// Whether the batch that ends at a checkpoint entry's position in the segment file is the batch
+/// that the entry names.
 pub(super) async fn fits(
     entry: &Entry,
     segment: &Segment,
@@ -226,8 +227,8 @@ pub(super) async fn fits(
     let Some(head) = read.get(at..) else { return Ok(false) };
     let epoch = EpochCache::from_entries(entry.epochs.iter().copied()).at(last.base_offset);
     Ok(stored_header(head).is_ok_and(|header| {
-        // No checksum covers the epoch: a producer may have sent the same batch again to the next leader, after
-        // this log was truncated.
+        // Also compare the leader epoch, which no checksum covers: after this log was truncated, a
+        // producer may have sent the same batch to the next leader.
         let found = header.leader_epoch.0;
         (found < 0 || epoch.is_none_or(|epoch| epoch == found))
             && header.crc == last.crc
@@ -243,5 +244,5 @@ impl LastBatch {
     }
 }
 
-/// How often a checkpoint looks for a moment in which a log writes no files beside its segments.
+/// How many times a checkpoint tries to take both locks without making appends wait.
 const FREE_LOOKS: usize = 8;

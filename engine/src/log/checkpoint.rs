@@ -1,10 +1,10 @@
 //! One core's checkpoint of its logs in one directory: `odradek-core-<n>.checkpoint`.
 //!
-//! It notes how far each log was synced and the state at that point, so that a start reads only
-//! later records. The owner core writes it whole and atomically: after every 64 MiB of appends, on
-//! roll, on DeleteRecords and on close. An entry describes a *prefix* of the log and is valid as
-//! long as the batch in front of `position` is the one named here, which a start checks. So a later
-//! truncation, another core's stale file, or a Kafka that ran in between do no harm.
+//! It records how far each log was synced and the log's state at that point, so that startup reads
+//! only later records. The owner core replaces the file atomically: after every 64 MiB of appends,
+//! on roll, on DeleteRecords and on close. An entry describes a *prefix* of the log. It is valid as
+//! long as the batch that ends at `position` is the one it names, which startup checks. So a later
+//! truncation, another core's stale file, or a Kafka run in between does no harm.
 
 use rkyv::rancor;
 use rkyv::{Archive, Deserialize, Serialize};
@@ -21,20 +21,20 @@ pub(crate) struct Checkpoint {
     pub(crate) entries: Vec<Entry>,
 }
 
-/// The noted state of one log.
+/// The checkpointed state of one log.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub(crate) struct Entry {
     pub(crate) topic_id: [u8; 16],
     pub(crate) partition: i32,
-    /// First readable offset; DeleteRecords moves it only after this was written.
+    /// The log start offset. DeleteRecords advances it only after this entry is written.
     pub(crate) log_start: i64,
-    /// High watermark then; a hint.
+    /// The high watermark at the time of the checkpoint. It is only a hint.
     pub(crate) high_watermark: i64,
-    /// Active segment, and the synced bytes of it that this entry covers; [`Entry::NO_SEGMENT`]
-    /// where only the log start could be noted.
+    /// The active segment's base offset, and in `position` how many of its synced bytes this entry
+    /// covers. [`Entry::NO_SEGMENT`] if only the log start offset could be recorded.
     pub(crate) segment: i64,
     pub(crate) position: u64,
-    /// Offset of the next record there.
+    /// The offset of the next record at `position`.
     pub(crate) offset: i64,
     /// Batch that ends at `position`; `None` in an empty segment.
     pub(crate) last_batch: Option<LastBatch>,
@@ -43,10 +43,10 @@ pub(crate) struct Entry {
     pub(crate) newest_offset: i64,
     /// Timestamp of the segment's first batch.
     pub(crate) first_ms: Option<i64>,
-    /// Entries of the index files that speak of what lies before `position`; synced.
+    /// The number of synced index entries for data before `position`.
     pub(crate) index_entries: u32,
     pub(crate) time_index_entries: u32,
-    /// Entries of the file of aborted transactions, likewise.
+    /// The number of synced entries in the aborted transaction index.
     pub(crate) txn_entries: u32,
     /// Leader epochs and where each starts.
     pub(crate) epochs: Vec<(i32, i64)>,
@@ -54,7 +54,7 @@ pub(crate) struct Entry {
     pub(crate) producers: Vec<ProducerImage>,
 }
 
-/// Recognises a batch.
+/// Identifies a batch by its position, base offset and CRC.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub(crate) struct LastBatch {
     pub(crate) position: u64,
@@ -63,7 +63,7 @@ pub(crate) struct LastBatch {
 }
 
 impl Entry {
-    /// No segment has this base.
+    /// Marks an entry without a segment. No segment has this base offset.
     pub(crate) const NO_SEGMENT: i64 = -1;
 
     /// The log's topic id and partition.
@@ -102,7 +102,7 @@ pub(super) mod tests {
     use super::*;
     use crate::log::own::tests::check_damage;
 
-    /// The entry of some log, for tests.
+    /// A sample entry for tests.
     pub(in crate::log) fn a_log() -> Entry {
         let last_batch = Some(LastBatch { position: 7, base_offset: 98, crc: 0xabcd });
         Entry {

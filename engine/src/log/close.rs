@@ -1,7 +1,7 @@
-//! What a log writes beside its records, and how it ends.
+//! Writes a log's side files (indexes, checksums, snapshots, leader epochs) and closes the log.
 //!
-//! All of it can be made again from the records, so a failure here never stops a log; it makes the
-//! next start longer. None of it is trusted without a check.
+//! All side files can be rebuilt from the records, so a failure here never stops a log; it only
+//! makes the next start slower. No side file is trusted without a check.
 
 use std::io;
 use std::path::PathBuf;
@@ -16,7 +16,7 @@ use super::truncate::remove_if_there;
 use super::{FileKind, Log, text};
 use crate::error::LogError;
 
-/// Where a log ends, and how often its end was cut off before.
+/// A log's end and its truncation count, which together identify its content.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Extent {
     segment: i64,
@@ -25,8 +25,8 @@ pub(super) struct Extent {
 }
 
 impl Log {
-    /// Closes the log in order: syncs everything, cuts files to their data, writes the state.
-    /// Waiting readers and appends are told.
+    /// Closes the log cleanly: syncs everything, truncates files to their data, and writes the
+    /// state. Waiting readers and appends are notified.
     pub(crate) async fn close(self: &Rc<Self>) -> Result<(), LogError> {
         let _segments = self.segments.lock.lock().await;
         let _appends = self.append_lock.lock().await;
@@ -39,8 +39,8 @@ impl Log {
             leaving.cut.extend(cut.then(|| self.site.path()));
         }
         let _files = self.side_files_lock.lock().await;
-        // Aborted transactions cannot wait with the other files: any checkpoint may write this log's entry,
-        // and a start does not read what an entry covers.
+        // Save aborted transactions now, not later with the other files: any checkpoint may write
+        // this log's entry, and startup does not reread what an entry covers.
         let failed =
             |error| LogError::io("save the aborted transactions of", &self.site.path(), &error);
         self.save_txns_left_behind().await.map_err(failed)?;
@@ -65,14 +65,15 @@ impl Log {
         Ok(())
     }
 
-    /// What the files beside the active segment speak of: while it is the same, they need not be
-    /// written again.
+    /// The extent that the active segment's side files describe. While it is unchanged, they need
+    /// not be rewritten.
     pub(super) fn extent(&self) -> Extent {
         let (segment, end) = (self.active().base, self.log_end());
         Extent { segment, end, truncations: self.truncations.get() }
     }
 
-    /// Stops serving at once, whatever is in flight: the files are about to go.
+    /// Stops serving immediately, without waiting for I/O in flight, because the files are about to
+    /// be deleted.
     pub(crate) fn abandon(&self) {
         self.site.dir().unregister(self, None);
         self.state.borrow_mut().closed = true;
@@ -80,7 +81,7 @@ impl Log {
         self.progressed();
     }
 
-    /// Lets go of what closed segments keep in memory, where nobody used them for a while.
+    /// Releases the in-memory state of closed segments that have not been used for a while.
     pub(crate) fn rest_closed(&self) {
         let mut closed = self.segments.all();
         closed.pop();
@@ -93,8 +94,8 @@ impl Log {
         self.fail(&format!("cannot trim a segment: {error}"))
     }
 
-    /// All that is to stand beside the last segment of a log that is closed; what is long is written
-    /// here.
+    /// The side files to write for the active segment when the log closes. A sidecar whose file
+    /// only needs extending is written here instead.
     async fn files_beside(&self, segment: &Rc<Segment>) -> Vec<(PathBuf, Vec<u8>)> {
         let (offsets, times) = segment
             .with_indexes(|indexes| (indexes.offsets.encode(0), indexes.times.encode(0)))
@@ -113,11 +114,12 @@ impl Log {
         files
     }
 
-    /// Writes the files beside a segment's records.
+    /// Writes a segment's side files.
     pub(super) async fn save_segment(&self, segment: &Rc<Segment>) {
         self.save_indexes(segment).await;
         if let Some(txns) = segment.txns_to_save() {
-            // Told there, and noted: nothing says that the segment is done with before they are written.
+            // `save_txns` logs and remembers a failure, so the segment does not count as complete
+            // until they are written.
             let _ = self.save_txns(segment, &txns).await;
         }
         if let Some(pages) = segment.pages_to_save() {
@@ -125,7 +127,7 @@ impl Log {
         }
     }
 
-    /// Writes what the sidecar's file lacks.
+    /// Writes the pages that are missing from the sidecar file.
     pub(super) async fn save_blocks(&self, segment: &Segment, pages: Pages) {
         let rt = &self.site.cx.rt;
         let saved: io::Result<()> = async {
@@ -136,7 +138,7 @@ impl Log {
         }
         .await;
         if let Err(error) = saved {
-            tracing::warn!(log = &*self.site.name, %error, "cannot write block checksums");
+            tracing::warn!(log = &*self.site.name, %error, "failed to write a segment's block checksums");
         }
     }
 
@@ -153,7 +155,7 @@ impl Log {
             segment.set_saved(entries);
             return;
         }
-        // Part of an index would be taken for all of it; without a file it is made again.
+        // A partial index would be mistaken for a complete one, whereas a missing file is rebuilt.
         for kind in [FileKind::Index, FileKind::TimeIndex] {
             let _ = remove_if_there(&self.site.cx.rt, &segment.path(kind)).await;
         }
@@ -189,7 +191,7 @@ impl Log {
         Ok(())
     }
 
-    /// Replaces a file beside a segment; a failure is reported here.
+    /// Replaces one of a segment's side files, and logs a failure.
     pub(super) async fn save(
         &self,
         segment: &Segment,
@@ -199,7 +201,7 @@ impl Log {
         let path = segment.path(kind);
         let saved = self.site.cx.rt.replace_file(&path, bytes).await;
         if let Err(error) = &saved {
-            tracing::warn!(path = %path.display(), %error, "cannot write a file beside the log");
+            tracing::warn!(path = %path.display(), %error, "failed to write a segment's index file");
         }
         saved
     }
@@ -208,24 +210,24 @@ impl Log {
     pub(super) async fn save_snapshot(&self, offset: i64, producers: &[u8]) {
         let path = FileKind::Snapshot.path(&self.site.path(), offset);
         if let Err(error) = self.site.cx.rt.replace_file(&path, producers).await {
-            tracing::warn!(path = %path.display(), %error, "cannot write a producer snapshot");
+            tracing::warn!(path = %path.display(), %error, "failed to write a producer snapshot");
         }
     }
 
-    /// Writes the leader epochs, unless the file has them. One without a record says nothing: whoever
-    /// reads the file, Kafka too, forgets it.
+    /// Writes the leader epochs if the file is out of date. Epochs without records are omitted,
+    /// because every reader of the file, including Kafka, drops them.
     pub(crate) async fn save_epochs(&self) {
         let Some((path, text, checksum)) = self.epochs_to_save() else { return };
         match self.site.cx.rt.replace_file(&path, &text).await {
             Ok(()) => self.state.borrow_mut().epochs_file = Some(checksum),
             Err(error) => {
-                tracing::warn!(path = %path.display(), %error, "cannot write the leader epochs");
+                tracing::warn!(path = %path.display(), %error, "failed to write the leader epoch checkpoint");
             }
         }
     }
 
-    /// The same in the background: not while the log is being closed, which leaves the file under the same
-    /// temporary name.
+    /// Like `save_epochs`, for background tasks. It is skipped while the log is closing, because
+    /// the close writes the file under the same temporary name.
     pub(crate) async fn keep_epochs(&self) {
         let _files = self.side_files_lock.lock().await;
         if self.check_open().is_ok() {
@@ -233,7 +235,7 @@ impl Log {
         }
     }
 
-    /// The file of leader epochs with what it is to hold and the checksum of that, unless it does.
+    /// The path, content and checksum of the leader epoch file, if it needs to be written.
     fn epochs_to_save(&self) -> Option<(PathBuf, Vec<u8>, u32)> {
         let state = self.state.borrow();
         let entries = state.epochs.entries().iter().filter(|(_, start)| *start < state.log_end);

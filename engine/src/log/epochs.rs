@@ -1,7 +1,7 @@
 //! Leader epochs of a log and where each begins (`leader-epoch-checkpoint`, KIP-101).
 //!
-//! Every batch carries its epoch, so what the file lacks behind the checkpoint is learnt again
-//! from the log; an epoch without a batch lives in the file alone.
+//! Every batch carries its epoch, so epochs after the checkpoint are recovered from the log. An
+//! epoch without batches exists only in the file.
 
 use crate::ids::{LeaderEpoch, Offset};
 
@@ -11,17 +11,18 @@ pub(crate) struct EpochCache {
     entries: Vec<(i32, i64)>,
 }
 
-/// Where an epoch ends, as a leader answers it.
+/// The end of a leader epoch, as a leader returns it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochEnd {
-    /// Largest epoch at or below the one asked for.
+    /// The largest epoch at or below the requested one.
     pub epoch: LeaderEpoch,
-    /// Offset behind its last record.
+    /// The offset after the epoch's last record.
     pub end: Offset,
 }
 
 impl EpochCache {
-    /// From entries in a file or checkpoint; those out of order are left out.
+    /// Builds the cache from the entries of a file or checkpoint, skipping those that are out of
+    /// order.
     pub(crate) fn from_entries(entries: impl IntoIterator<Item = (i32, i64)>) -> Self {
         let mut cache = Self::default();
         for (epoch, start) in entries {
@@ -55,7 +56,8 @@ impl EpochCache {
         after.checked_sub(1).map(|at| self.entries[at].0)
     }
 
-    /// End of `asked`, in a log that ends at `log_end`; `None` when it cannot be placed.
+    /// The end of epoch `asked` in a log that ends at `log_end`. `None` if the epoch is negative or
+    /// newer than the latest.
     pub(crate) fn end_of(&self, asked: i32, log_end: i64) -> Option<EpochEnd> {
         let latest = self.latest()?;
         if asked < 0 || asked > latest {
@@ -66,20 +68,20 @@ impl EpochCache {
         }
         let after = self.entries.partition_point(|&(epoch, _)| epoch <= asked);
         let end = self.entries[after].1;
-        // Before the first known epoch nothing is known but where that one starts.
+        // For an epoch before the first known one, return the start of that first epoch.
         let epoch = after.checked_sub(1).map_or(asked, |at| self.entries[at].0);
         Some(EpochEnd { epoch: LeaderEpoch(epoch), end: Offset(end) })
     }
 
-    /// Forgets epochs that start at or behind `log_end`. True when something changed.
+    /// Removes epochs that start at or after `log_end`. Returns whether anything changed.
     pub(crate) fn truncate_end(&mut self, log_end: i64) -> bool {
         let before = self.entries.len();
         self.entries.retain(|&(_, start)| start < log_end);
         self.entries.len() != before
     }
 
-    /// Forgets epochs that end at or before `log_start`; the one in force there starts there.
-    /// True when something changed.
+    /// Removes epochs that end at or before `log_start`, and moves the start of the next one up to
+    /// it. Returns whether anything changed.
     pub(crate) fn truncate_start(&mut self, log_start: i64) -> bool {
         let after = self.entries.partition_point(|&(_, start)| start <= log_start);
         let Some(in_force) = after.checked_sub(1) else { return false };

@@ -19,14 +19,14 @@ use crate::error::LogError;
 use crate::rt::{File, Instant, Timer};
 
 impl Appender {
-    /// Starts the flush task unless it runs, and has it stay until the log comes to rest.
+    /// Starts the flush task if it is not running, and keeps it alive until the log becomes idle.
     pub(super) fn start(self: &Rc<Self>) {
         self.state.borrow_mut().closing = false;
         self.go_on();
     }
 
-    /// The same, but of a log at rest the task ends as soon as it has done what there is: nobody would
-    /// end it later.
+    /// Like `start`, but for an idle log the task exits as soon as its work is done, because
+    /// nothing would stop it later.
     pub(super) fn go_on(self: &Rc<Self>) {
         {
             let mut state = self.state.borrow_mut();
@@ -116,12 +116,12 @@ async fn run(appender: Rc<Appender>) {
     }
 }
 
-/// The appender's file once more, for large writes that are waited for: one request does what a write
-/// and a sync would take two for, each with a thread of the kernel.
+/// A second handle to the appender's file, opened with `O_DSYNC`, for large writes that a caller
+/// waits for. One request then replaces a write and a sync, each of which needs a kernel thread.
 enum Through {
     Closed,
     Open(File),
-    /// It could not be opened, and is not tried again.
+    /// Opening it failed, and is not retried.
     Refused,
 }
 
@@ -134,7 +134,7 @@ impl Through {
         *self = match through.await {
             Ok(file) => Self::Open(file),
             Err(error) => {
-                tracing::debug!(log = &*appender.log, %error, "writes and syncs stay apart");
+                tracing::debug!(log = &*appender.log, %error, "failed to open the segment with O_DSYNC, will use separate writes and syncs");
                 Self::Refused
             }
         };
@@ -144,7 +144,7 @@ impl Through {
         if let Self::Open(file) = self
             && let Err(error) = file.close().await
         {
-            tracing::warn!(log = &*appender.log, %error, "cannot close a segment file");
+            tracing::warn!(log = &*appender.log, %error, "failed to close a segment file");
         }
     }
 }
@@ -156,7 +156,7 @@ async fn sync_file(appender: Rc<Appender>, covered: u64) -> (u64, io::Result<()>
     (covered, result)
 }
 
-/// Grows the file as far as wished, or as far as needed when the disk is nearly full.
+/// Grows the file to the desired length, or only to the required length if the disk is nearly full.
 async fn grow(appender: Rc<Appender>, growth: Growth) -> (Growth, io::Result<u64>) {
     let file = match appender.file().await {
         Ok(file) => file,
@@ -175,7 +175,7 @@ fn poll_fused<F: FusedFuture>(future: Pin<&mut F>, cx: &mut Context<'_>) -> Poll
     if future.is_terminated() { Poll::Pending } else { future.poll(cx) }
 }
 
-/// The timer of a policy that lets data lie unsynced for a while.
+/// The timer for a flush policy that allows data to stay unsynced for a while.
 #[derive(Default)]
 struct Alarm(Option<(Instant, Timer)>);
 
@@ -198,7 +198,7 @@ impl Alarm {
     }
 }
 
-/// A panic in the flush task stops the log, loudly.
+/// Fails the log with an error if the flush task panics.
 struct Guard(Rc<Appender>);
 
 impl Drop for Guard {

@@ -1,8 +1,9 @@
-//! Cuts a log's file to its records once nothing more is appended.
+//! Truncates the preallocated zeros from the active segment of an idle log.
 //!
-//! The file that is appended to grows ahead of its records, by zeros. `kafka-dump-log` takes those for
-//! damage, and so do backup scripts that read a running broker's files. While records come that cannot be
-//! helped; after the last one the file is cut, and grows again with the next.
+//! The active segment's file is extended with zeros ahead of its records. `kafka-dump-log` reports
+//! those as damage, and so do backup scripts that read a running broker's files. That is
+//! unavoidable while records arrive. Once they stop, the file is truncated, and it grows again with
+//! the next append.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -18,16 +19,16 @@ use crate::waiters::Signal;
 /// The logs of one core in one log directory whose files may be longer than their records.
 #[derive(Default)]
 pub(super) struct LongFiles {
-    /// By the time at which to look at them, and a number that tells equal times apart.
+    /// Logs keyed by the time of their next check, and by a counter that breaks ties.
     due: RefCell<BTreeMap<(Instant, u64), Weak<Log>>>,
     noted: Cell<u64>,
-    /// Another one has become the first that is due.
+    /// Raised when a new entry becomes the earliest.
     sooner: Signal,
     running: Cell<bool>,
 }
 
 impl LongFiles {
-    /// Has the file of `log`, which is about to grow, cut when nothing was appended for a while.
+    /// Schedules the file of `log`, which is about to grow, to be truncated once the log is idle.
     pub(super) fn note(self: &Rc<Self>, log: &Rc<Log>) {
         let rt = &log.site.cx.rt;
         self.insert(rt.now() + log.site.idle_after(), log);
@@ -57,8 +58,8 @@ impl LongFiles {
     }
 }
 
-/// Ends when no file is longer than its records. One log after the other: thousands may come to rest at
-/// once, and others are written to meanwhile.
+/// Truncates idle files until none is left. Logs are handled one at a time, because thousands may
+/// become idle at once while others are still written to.
 async fn run(running: Running, rt: Rt) {
     let files = &running.0;
     while let Some(at) = files.first_due() {
@@ -96,8 +97,8 @@ impl Log {
         }
     }
 
-    /// Cuts the file that is appended to to its records, if nothing was appended for a while. Answers when
-    /// to look again, if that is needed.
+    /// Truncates the active segment's file to its records if the log is idle. Returns when to check
+    /// again, if that is needed.
     async fn cut_if_idle(&self) -> Option<Instant> {
         let (rt, time) = (&self.site.cx.rt, self.site.idle_after());
         if self.check_open().is_err() {
@@ -108,9 +109,9 @@ impl Log {
         if let Some(idle_at) = appender.idle_at(time).filter(|at| *at > rt.now()) {
             return Some(idle_at);
         }
-        // What the journal made durable may have been held back until now.
+        // Journaled bytes may not have been written to the file yet.
         appender.write_through(appender.end()).await;
-        // Whoever appends now is not idle.
+        // If the append lock is held, the log is not idle.
         let Some(_appends) = self.append_lock.try_lock() else { return Some(rt.now() + time) };
         if self.check_open().is_err() || self.leftover.borrow().is_some() {
             self.is_long.set(false);
@@ -124,7 +125,7 @@ impl Log {
         match appender.cut().await {
             Ok(_) => self.active().spare_file(),
             Err(error) => {
-                self.fail(&format!("cannot cut a segment to its records: {error}"));
+                self.fail(&format!("cannot truncate a segment to the end of its records: {error}"));
             }
         }
         None

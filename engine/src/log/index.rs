@@ -1,8 +1,8 @@
 //! Sparse indexes of a segment, in Kafka's format.
 //!
-//! Held in memory as on disk, big-endian entries of 8 (offset) and 12 (time) bytes. The active
-//! segment's files trail the log: they are written behind each checkpoint, on roll and on close,
-//! and rebuilt by reading the segment where they do not fit it.
+//! They are held in memory as on disk, with big-endian entries of 8 (offset) and 12 (time) bytes.
+//! The active segment's index files lag behind the log. They are written at each checkpoint, on
+//! roll and on close, and are rebuilt from the segment if they do not match it.
 
 /// Offset to file position, one entry for every `index.interval.bytes` of log. An entry names the
 /// last offset of a batch and the position where that batch starts.
@@ -19,7 +19,7 @@ pub(crate) struct TimeIndex {
     entries: Vec<(i64, u32)>,
 }
 
-/// An index file that cannot belong to its segment.
+/// An index file that does not match its segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("index entry {entry} is out of order or outside of the segment")]
 pub(crate) struct BadIndex {
@@ -62,7 +62,7 @@ impl OffsetIndex {
         self.entries.len()
     }
 
-    /// Drops what lies at or behind `position`.
+    /// Drops the entries at or after `position`.
     pub(crate) fn truncate(&mut self, position: u64) {
         let keep = self.entries.partition_point(|&(_, at)| u64::from(at) < position);
         self.entries.truncate(keep);
@@ -78,8 +78,8 @@ impl OffsetIndex {
         bytes
     }
 
-    /// Reads a file of a segment with `log_bytes` of data. Kafka leaves zeros behind the last
-    /// entry of a live index.
+    /// Parses the index file of a segment with `log_bytes` of data. Kafka leaves zeros after the
+    /// last entry of an active index.
     pub(crate) fn decode(bytes: &[u8], log_bytes: u64) -> Result<Self, BadIndex> {
         let mut index = Self::default();
         for (entry, raw) in bytes.chunks_exact(Self::ENTRY).enumerate() {
@@ -138,7 +138,7 @@ impl TimeIndex {
         self.entries.len()
     }
 
-    /// Drops what speaks of offsets at or behind `relative`.
+    /// Drops the entries for offsets at or after `relative`.
     pub(crate) fn truncate(&mut self, relative: u32) {
         let keep = self.entries.partition_point(|&(_, offset)| offset < relative);
         self.entries.truncate(keep);

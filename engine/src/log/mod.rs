@@ -21,9 +21,10 @@
 //! | memory, open files | `shelf`, `open_files` |
 //! | damage is found and repaired | `scrub`, `repair` |
 //!
-//! Four locks, taken in this order: `rewrite_lock` while compaction or a repair writes segments anew,
-//! `segments_lock` while closed segments are removed or replaced,
-//! `append_lock` while the log's end changes, `side_files_lock` while files beside the segments are written.
+//! There are four locks, taken in this order: `rewrite_lock` while compaction or a repair rewrites
+//! segments, `segments_lock` while closed segments are removed or replaced, `append_lock` while the
+//! log's end changes, and `side_files_lock` while side files (indexes, checksums, snapshots) are
+//! written.
 
 mod appender;
 mod aside;
@@ -98,60 +99,62 @@ use wire::primitives::Uuid;
 
 /// One partition's log.
 ///
-/// Thousands of them are appended to in turn, so each append finds their memory cold: what it touches
-/// comes first, in as few lines of the processor's cache as possible.
+/// Thousands of logs are appended to in turn, so each append finds this struct out of the CPU
+/// cache. The fields that an append touches come first, in as few cache lines as possible.
 #[repr(C)]
 pub(crate) struct Log {
-    /// As the partition last set it; kept for checkpoints.
+    /// The high watermark as last set by the partition, kept for checkpoints.
     pub(crate) high_watermark: Cell<i64>,
     /// Held by appends, rolls, truncations, trims and the close.
     pub(crate) append_lock: FifoLock,
     config: RefCell<Rc<TopicConfig>>,
-    /// Changes that a checkpoint would note, and how many the last one did.
+    /// A counter of changes that a checkpoint would record, and its value at the last checkpoint.
     changes: Cell<u64>,
     captured: Cell<u64>,
     state: RefCell<State>,
     pub(crate) site: Site,
-    /// Until this is out of the way, nothing can be appended.
+    /// Invalid bytes after the log end that could not be set aside yet. They block appends.
     leftover: RefCell<Option<Leftover>>,
-    /// Told when `progress` moved or the log failed.
+    /// Called when `progress` advances or the log fails.
     listener: RefCell<Option<Rc<dyn Fn()>>>,
     pub(crate) segments: Segments,
-    /// Held while files beside the segments are written, after a roll for longer than `append_lock`; taken
-    /// after `append_lock`.
+    /// Held while side files are written, which after a roll outlasts `append_lock`. Taken after
+    /// `append_lock`.
     side_files_lock: Rc<FifoLock>,
-    /// Where the log is to start once that is durable; behind the high watermark only while the log is
-    /// about to begin anew there.
+    /// The log start offset that applies once a checkpoint has it. It exceeds the high watermark
+    /// only while the log is about to restart there.
     intended_start: Cell<i64>,
-    /// Positions of offsets that reads ended at lately: the high watermark, the last stable one.
+    /// Cached file positions of offsets at which recent reads ended: the high watermark and the
+    /// last stable offset.
     ends: Cell<[Option<KnownEnd>; 2]>,
-    /// Records below were compacted; noted for the next start now and then.
+    /// Records below this offset were compacted. It is saved periodically for the next start.
     cleaned_through: Cell<Option<i64>>,
-    /// The log as the files beside its active segment have it, all of them.
+    /// The extent of the log that all side files of the active segment describe.
     saved: Cell<Option<Extent>>,
-    /// The first closed segment whose aborted transactions found no room on the disk. They are in memory
-    /// only, so until they are written a start has to read from there.
+    /// The first closed segment whose aborted transactions could not be saved because the disk was
+    /// full. Until they are saved, recovery must read from that segment.
     unsaved_txns_from: Cell<Option<i64>>,
-    /// How often the log's end was cut off: compaction must not go by what it read before.
+    /// The number of truncations. After one, compaction must not rely on what it read before.
     truncations: Cell<u64>,
     /// Held by compaction and by repairs, which write their segments under the same names.
     rewrite_lock: FifoLock,
     marks: Marks,
-    /// Compaction found damage: it stays away until a repair or the next start.
+    /// Whether compaction found damage. The log is then skipped until a repair or the next start.
     uncleanable: Cell<bool>,
-    /// The log is being copied, which compaction would only delay.
+    /// Whether the log is being copied to another directory, which compaction would only delay.
     pub(crate) moving: Cell<bool>,
-    /// The file that is appended to may be longer than its records, and is cut when no more come.
+    /// Whether the active segment's file may be longer than its records. It is truncated when the
+    /// log becomes idle.
     is_long: Cell<bool>,
-    /// Why the disk last rejected an append, until the broker has taken note.
+    /// The disk error of the last rejected append, kept until the broker has handled it.
     pub(crate) append_error: Cell<Option<Box<LogError>>>,
 }
 
-/// Its fields are in order of use, as those of [`Log`].
+/// Fields are ordered by use for cache locality, as in [`Log`].
 #[repr(C)]
 struct State {
     closed: bool,
-    /// Checksum of the file of epochs, if there is one.
+    /// The checksum of the leader epoch file, if there is one.
     epochs_file: Option<u32>,
     log_start: i64,
     log_end: i64,
@@ -182,7 +185,7 @@ impl Log {
         self.state.borrow().appender.end()
     }
 
-    /// How far appends got on their way to the disk, as offsets.
+    /// How far appends are written and synced, as offsets.
     pub(crate) fn progress(&self) -> Progress {
         self.state.borrow().appender.progress()
     }
@@ -201,12 +204,12 @@ impl Log {
         self.state.borrow().appender.set_policy(flush_policy(config));
     }
 
-    /// Sets who is told of progress and of failure.
+    /// Sets the callback for progress and failure.
     pub(crate) fn listen(&self, listener: Rc<dyn Fn()>) {
         *self.listener.borrow_mut() = Some(listener);
     }
 
-    /// Why the log cannot serve, if it cannot.
+    /// Returns an error if the log has failed or is closed.
     pub(crate) fn check_open(&self) -> Result<(), LogError> {
         let state = self.state.borrow();
         if let Some(error) = state.appender.failure() {
@@ -232,7 +235,7 @@ impl Log {
         self.captured.set(changes);
     }
 
-    /// Notes that the next checkpoint has something new to say.
+    /// Marks the log as changed since the last checkpoint.
     fn note_change(&self) {
         self.changes.set(self.changes.get() + 1);
     }
@@ -250,14 +253,14 @@ impl Log {
         look(&self.state.borrow().epochs)
     }
 
-    /// Notes that leadership `epoch` starts at `start`.
+    /// Records that leader epoch `epoch` starts at offset `start`.
     pub(crate) fn start_epoch(&self, epoch: i32, start: i64) {
         if self.state.borrow_mut().epochs.assign(epoch, start) {
             self.note_change();
         }
     }
 
-    /// Forgets the leaderships that start at `start` or later.
+    /// Removes the leader epochs that start at `start` or later.
     pub(crate) fn forget_epochs_from(&self, start: i64) {
         if self.state.borrow_mut().epochs.truncate_end(start) {
             self.note_change();
@@ -272,28 +275,28 @@ impl Log {
         change(&mut self.state.borrow_mut().producers)
     }
 
-    /// Puts a plan into effect whose batches were appended.
+    /// Updates the producer state after the plan's batches were appended.
     pub(crate) fn producers_applied(&self, plan: AppendPlan) {
-        // Nobody asks when a batch without a producer came.
+        // Skip reading the clock if no batch has a producer id.
         let now = if plan.is_without_producers() { 0 } else { self.site.cx.rt.wall_ms() };
         let aborted = self.producers_mut(|producers| producers.apply(plan, now));
         self.active().note_aborted(&aborted);
     }
 
-    /// Takes a batch that a leader had judged into account.
+    /// Updates the producer state for a batch that a leader has already validated.
     pub(crate) fn replayed(&self, batch: &BatchView<'_>) {
         let now = self.site.cx.rt.wall_ms();
         match self.producers_mut(|producers| producers.replay(batch, now)) {
             Ok(aborted) => self.active().note_aborted(&aborted),
             Err(error) => tracing::warn!(
                 log = &*self.site.name, offset = batch.base_offset.0, %error,
-                "a control batch says nothing that is understood"
+                "ignoring a control batch that cannot be parsed"
             ),
         }
     }
 
-    /// The offset below which an append counts as done here: synced, or with
-    /// `odradek.durability=write-cache` written.
+    /// The offset below which appends count as complete: the synced offset, or the written offset
+    /// with `odradek.durability=write-cache`.
     pub(crate) fn durable_end(&self) -> i64 {
         let progress = self.progress();
         match self.config.borrow().odradek_durability {
@@ -305,24 +308,25 @@ impl Log {
         }
     }
 
-    /// Lets the next checkpoint say that the log starts at `to`, which it does not yet.
+    /// Makes the next checkpoint record `to` as the log start offset, before the log itself
+    /// changes.
     pub(crate) fn intend_log_start(&self, to: i64) {
         self.note_change();
         self.intended_start.set(to.max(self.intended_start.get()));
     }
 
-    /// Takes back what [`Log::intend_log_start`] announced and did not come about.
+    /// Undoes [`Log::intend_log_start`] when the change did not happen.
     pub(crate) fn withdraw_log_start(&self) {
         self.note_change();
         self.intended_start.set(self.log_start());
     }
 
-    /// The log start as a checkpoint has it.
+    /// The log start offset that a checkpoint would record.
     pub(crate) fn noted_log_start(&self) -> i64 {
         self.log_start().max(self.intended_start.get())
     }
 
-    /// Moves the first readable offset up.
+    /// Raises the log start offset.
     pub(crate) fn raise_log_start(&self, to: i64) {
         self.note_change();
         let mut state = self.state.borrow_mut();
@@ -351,7 +355,7 @@ impl Log {
         self.ends.set([Some(KnownEnd { segment: segment.uid, offset, position }), last]);
     }
 
-    /// Takes in that the appender got further, or failed.
+    /// Handles the appender's progress or failure.
     fn progressed(&self) {
         let (segment, appender) = {
             let state = self.state.borrow();
@@ -365,7 +369,7 @@ impl Log {
     }
 }
 
-/// What a topic's settings mean for the appender.
+/// The flush policy that follows from a topic's configuration.
 pub(crate) fn flush_policy(config: &TopicConfig) -> FlushPolicy {
     use std::time::Duration;
 

@@ -1,13 +1,13 @@
 //! Names of files and directories, which are Kafka's.
 //!
-//! Ours beside them end in `.odradek`: Kafka's loader looks at suffixes and passes over a file
-//! whose suffix it does not know, in a partition's directory as in the root.
+//! Our additional files end in `.odradek`. Kafka's loader ignores files with an unknown suffix,
+//! both in a partition's directory and in the root.
 
 use std::path::{Path, PathBuf};
 
 use wire::primitives::Uuid;
 
-/// What a partition's directory holds per segment.
+/// The kinds of files that belong to a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum FileKind {
     /// Record batches.
@@ -48,7 +48,7 @@ impl FileKind {
         dir.join(self.name(base))
     }
 
-    /// As [`FileKind::path`], with a suffix of compaction's behind it.
+    /// Like [`FileKind::path`], with the suffix of a compaction stage appended.
     pub(crate) fn path_at(self, dir: &Path, base: i64, stage: Stage) -> PathBuf {
         dir.join(format!("{}{}", self.name(base), stage.suffix()))
     }
@@ -65,12 +65,12 @@ impl FileKind {
     }
 }
 
-/// How far compaction got with a file that is to take the place of others.
+/// The stage of a compacted file that will replace others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stage {
-    /// Being written: worth nothing yet.
+    /// Still being written, and discarded after a crash.
     Cleaned,
-    /// Whole and durable: the next start finishes the swap.
+    /// Complete and durable: the next start finishes the swap.
     Swap,
 }
 
@@ -91,7 +91,7 @@ impl Stage {
     }
 }
 
-/// What a directory in the root is.
+/// The kind of a subdirectory of a log directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum DirKind {
     /// A partition in use.
@@ -110,11 +110,11 @@ pub(crate) enum DirKind {
         /// Index within the topic.
         partition: i32,
     },
-    /// `-stray`: of no topic, left alone.
+    /// `-stray`: belongs to no topic, and is ignored.
     Parked,
 }
 
-/// What the name of a directory in the root says; `None` for a foreign one.
+/// Classifies a subdirectory by its name. `None` if the name is not recognized.
 pub(crate) fn dir_kind(name: &str) -> Option<DirKind> {
     if let Some(stem) = name.strip_suffix(DELETE_SUFFIX) {
         return stem.rsplit_once('.').map(|_| DirKind::Deleted);
@@ -143,8 +143,8 @@ pub(crate) fn partition_dir(topic: &str, partition: i32) -> String {
     format!("{topic}-{partition}")
 }
 
-/// Name of the directory in which the copy of a partition grows that moves; longer than file systems
-/// take if the topic's name is very long, as in Kafka.
+/// The directory name for the copy of a partition that is being moved. As in Kafka, a very long
+/// topic name makes it exceed the file system's limit.
 pub(crate) fn future_dir(topic: &str, partition: i32, unique: Uuid) -> String {
     let unique: String = unique.0.iter().map(|byte| format!("{byte:02x}")).collect();
     format!("{topic}-{partition}.{unique}{FUTURE_SUFFIX}")
@@ -160,7 +160,7 @@ pub(crate) fn stray_dir(topic: &str, partition: i32, unique: Uuid) -> String {
     renamed_dir(topic, partition, unique, STRAY_SUFFIX)
 }
 
-/// At most 255 bytes, for which Kafka cuts the topic's end.
+/// A directory name with a suffix. As in Kafka, the topic name is shortened to fit into 255 bytes.
 fn renamed_dir(topic: &str, partition: i32, unique: Uuid, suffix: &str) -> String {
     let unique: String = unique.0.iter().map(|byte| format!("{byte:02x}")).collect();
     let suffix = format!("-{partition}.{unique}{suffix}");
@@ -168,7 +168,7 @@ fn renamed_dir(topic: &str, partition: i32, unique: Uuid, suffix: &str) -> Strin
     format!("{}{suffix}", topic.get(..keep).unwrap_or(topic))
 }
 
-/// Where a file goes that waits for removal; Kafka removes such at its start, too.
+/// The name of a file that awaits removal. Kafka also removes such files at startup.
 pub(crate) fn deleted(path: &Path) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(DELETED_SUFFIX);

@@ -31,45 +31,47 @@ use config::TopicConfig;
 
 /// Which log to open.
 pub(crate) struct LogSpec {
-    /// Its directory.
+    /// The partition's directory.
     pub(crate) path: PathBuf,
     pub(crate) dir: Rc<LogDir>,
     pub(crate) topic: String,
     pub(crate) topic_id: TopicId,
     pub(crate) partition: i32,
     pub(crate) config: Rc<TopicConfig>,
-    /// First offset, where an earlier run noted one.
+    /// The log start offset, if an earlier run recorded one.
     pub(crate) log_start: Option<i64>,
-    /// What earlier checkpoints say, best first; each has to prove itself.
+    /// Entries from earlier checkpoints, best first. Each must be verified before use.
     pub(crate) entries: Vec<Entry>,
-    /// Only we used the log since it was made or recovered: every segment but the last is known to
-    /// be whole and synced.
+    /// Whether only Odradek has used the log since it was created or recovered. Then every segment
+    /// but the last is known to be complete and synced.
     pub(crate) ours: bool,
-    /// Offset below which an earlier run compacted everything, where it noted one.
+    /// The offset below which an earlier run compacted everything, if it recorded one.
     pub(crate) cleaned_through: Option<i64>,
-    /// Offset below which an earlier run synced everything, where it noted one.
+    /// The offset below which an earlier run synced everything, if it recorded one.
     pub(crate) recovery_point: Option<i64>,
     /// All names and files in the log directory were durable when this run began.
     pub(crate) settled: bool,
-    /// The last process to use the directory stopped in order.
+    /// Whether the last process to use the directory shut down cleanly.
     pub(crate) closed_in_order: bool,
 }
 
-/// What nobody needs any more in a log's directory: files that waited for removal when the last
-/// process ended, and what stood beside segments that are gone.
+/// Removes leftovers from a log's directory: files that awaited removal when the last process
+/// ended, and side files of segments that no longer exist.
 async fn sweep(cx: &EngineCx, path: &Path, listing: &Listing) {
     for name in &listing.leftovers {
         let gone = path.join(name);
         match cx.rt.remove_file(&gone).await {
-            Ok(()) => tracing::debug!(path = %gone.display(), "a leftover was removed"),
+            Ok(()) => {
+                tracing::debug!(path = %gone.display(), "removed a leftover file from the partition directory")
+            }
             Err(error) => {
-                tracing::warn!(path = %gone.display(), %error, "cannot remove a leftover")
+                tracing::warn!(path = %gone.display(), %error, "failed to remove a leftover file from the partition directory")
             }
         }
     }
 }
 
-/// What a directory holds, before anything in it was opened.
+/// The files in a partition's directory, listed before any is opened.
 pub(super) struct Listing {
     /// Base offset and length of each segment.
     pub(super) segments: BTreeMap<i64, u64>,
@@ -77,15 +79,15 @@ pub(super) struct Listing {
     pub(super) snapshots: Vec<i64>,
     /// Other files of segments.
     pub(super) beside: BTreeSet<(FileKind, i64)>,
-    /// What Kafka's file of leader epochs holds, if it is there.
+    /// The content of Kafka's leader epoch file, if it exists.
     pub(super) epochs: Option<Vec<u8>>,
-    /// Names of files that may go.
+    /// Names of files that can be removed.
     leftovers: Vec<String>,
 }
 
 impl Log {
-    /// Whether the log at `path`, which is never compacted, could be opened, as far as can be told
-    /// without changing anything.
+    /// Checks, without changing anything, that the log at `path` could be opened. The log must be
+    /// one that is never compacted.
     ///
     /// # Errors
     /// As [`Log::open`].
@@ -102,8 +104,8 @@ impl Log {
     /// Opens the log at `spec.path`, creating it if nothing is there.
     ///
     /// # Errors
-    /// When the directory belongs to another topic, or cannot be read or repaired. Nothing was
-    /// deleted then.
+    /// Fails if the directory belongs to another topic, or cannot be read or repaired. Nothing is
+    /// deleted in that case.
     pub(crate) async fn open(
         cx: &Rc<EngineCx>,
         spec: &LogSpec,
@@ -129,7 +131,7 @@ impl Log {
             refuse_if_known(spec)?;
         }
         let mut recovery = Recovery::new(&site, spec);
-        // A creation that failed half-way leaves a log like this, maybe under the name of an older one.
+        // A half-finished creation leaves an empty log, whose hints may be an older log's.
         let untouched = listing.segments.iter().all(|(&base, &bytes)| base == 0 && bytes == 0);
         if fresh || untouched {
             recovery.forget_hints();
@@ -143,12 +145,12 @@ impl Log {
         let reread = found.reread.clone();
         let log = assemble(site, spec, found, marks).await?;
         if stray {
-            // Of records that are not there: believed once the log has grown, it would lie.
+            // A snapshot beyond the log end would be wrongly trusted once the log has grown.
             log.rebuild_producers(log.log_end()).await?;
         }
         if let Err(error) = log.site.create_indexes(&log.active(), &listing.missing_indexes()).await
         {
-            tracing::warn!(log = &*log.site.name, %error, "cannot create an empty index file");
+            tracing::warn!(log = &*log.site.name, %error, "failed to create an empty index file");
         }
         for segment in reread {
             segment.finish_time_index();
@@ -164,7 +166,7 @@ impl Log {
         log.active().spare_file();
         spec.dir.register(&log);
         log.continue_repairs();
-        // Until the log's start is noted, the files that retention has left are all that explains it.
+        // Checkpoint the log start offset first: until then only the leftovers explain it.
         let is_noted = spec.entries.is_empty()
             || spec.entries.iter().any(|entry| entry.log_start >= log.log_start());
         if !is_noted && !listing.leftovers.is_empty() {
@@ -177,7 +179,8 @@ impl Log {
     /// Brings a closed segment's indexes into memory, from their files or by reading the segment.
     pub(super) async fn load_indexes(&self, segment: &Rc<Segment>) -> Result<(), LogError> {
         if !self.segments.starting_at(segment.base).iter().any(|there| Rc::ptr_eq(there, segment)) {
-            // Compaction replaced the segment and the files belong to the new one: look again.
+            // Compaction replaced the segment, and the files belong to the new one. The caller must
+            // look it up again.
             return Ok(());
         }
         let next = self.segments.next_base(segment).unwrap_or_else(|| self.log_end());
@@ -268,7 +271,7 @@ async fn learn_start(site: &Site, active: &Rc<Segment>) -> Result<(), OpenError>
     Ok(())
 }
 
-/// What is in the log's directory, which is made if it is not there; and whether it was made now.
+/// Lists the log's directory, creating it if it is missing. Also returns whether it was created.
 async fn look_or_make(cx: &EngineCx, spec: &LogSpec) -> Result<(DirFiles, bool), OpenError> {
     let Some(mut found) = look(&cx.rt, &spec.path).await? else {
         refuse_if_known(spec)?;
@@ -300,12 +303,13 @@ async fn look_or_make(cx: &EngineCx, spec: &LogSpec) -> Result<(DirFiles, bool),
     Ok((found, false))
 }
 
-/// Whether the directory holds no more than a creation leaves, which a loss of power may have cut short.
+/// Whether the directory holds no data, only the files of a creation that a power loss may have
+/// interrupted.
 fn is_unused(found: &DirFiles) -> bool {
     found.entries.iter().all(|entry| entry.len == 0 || entry.name == METADATA_FILE)
 }
 
-/// What is in a partition's directory; `None` if it is not there.
+/// Lists a partition's directory. `None` if it does not exist.
 async fn look(rt: &Rt, path: &Path) -> Result<Option<DirFiles>, LogError> {
     match rt.look_into(path, &[METADATA_FILE, EPOCHS_FILE, marks::FILE], EPOCHS_MAX).await {
         Ok(found) => Ok(Some(found)),
@@ -314,14 +318,14 @@ async fn look(rt: &Rt, path: &Path) -> Result<Option<DirFiles>, LogError> {
     }
 }
 
-/// Makes the directory of an empty log, with all files that Kafka wants to find after a stop in order.
-/// Nothing of it is durable before [`LogDir::keep_new`].
+/// Creates the directory of an empty log, with all files that Kafka expects after a clean shutdown.
+/// None of it is durable before [`LogDir::keep_new`].
 async fn make(cx: &EngineCx, spec: &LogSpec) -> Result<DirFiles, OpenError> {
     let empty = [FileKind::Index, FileKind::Log, FileKind::TimeIndex].map(|kind| kind.name(0));
     let mut files = vec![(METADATA_FILE.to_owned(), metadata_text(spec))];
     files.extend(empty.iter().map(|name| (name.clone(), Vec::new())));
     if let Err(error) = cx.rt.make_dir_with(&spec.path, files).await {
-        // Half of it would be in the way of the next attempt.
+        // A partly created directory would obstruct the next attempt.
         drop(cx.rt.remove_dir_all(&spec.path).await);
         return Err(LogError::io("create", &spec.path, &error).into());
     }
@@ -330,7 +334,7 @@ async fn make(cx: &EngineCx, spec: &LogSpec) -> Result<DirFiles, OpenError> {
     Ok(DirFiles { entries: entries.into(), files: Vec::new() })
 }
 
-/// Names the topic in a directory that does not, durably.
+/// Durably writes `partition.metadata` into a directory that lacks a valid one.
 async fn write_metadata(cx: &EngineCx, spec: &LogSpec) -> Result<(), OpenError> {
     let written: io::Result<()> = async {
         cx.rt.replace_file(&spec.path.join(METADATA_FILE), &metadata_text(spec)).await?;
@@ -344,8 +348,8 @@ fn metadata_text(spec: &LogSpec) -> Vec<u8> {
     format!("version: 0\ntopic_id: {}", spec.topic_id.0).into()
 }
 
-/// A log that a checkpoint knows was made once, for it is noted before its creation is told: it must
-/// not come back empty.
+/// Fails if a checkpoint lists this log. A log is checkpointed before its creation is reported, so
+/// it existed and must not be recreated empty.
 fn refuse_if_known(spec: &LogSpec) -> Result<(), OpenError> {
     let known = spec.entries.iter().map(|entry| entry.offset).max();
     known
@@ -386,13 +390,13 @@ fn parse_metadata(bytes: &[u8]) -> Result<TopicId, &'static str> {
     id.map(TopicId).ok_or("without a topic id")
 }
 
-/// The topic that the partition's directory `dir` belongs to, where it can be read.
+/// The topic id of the partition directory `dir`, if it can be read.
 pub(super) async fn topic_id(rt: &Rt, dir: &Path) -> Option<TopicId> {
     try_topic_id(rt, dir).await.ok().flatten()
 }
 
-/// The same for callers that discard something: a failed read or a damaged file must not pass for a
-/// deleted topic.
+/// Like `topic_id`, but returns errors. Callers that discard data must not mistake a failed read or
+/// a damaged file for a deleted topic.
 pub(super) async fn try_topic_id(rt: &Rt, dir: &Path) -> Result<Option<TopicId>, DirError> {
     let path = dir.join(METADATA_FILE);
     let reason = match rt.read_file(&path, METADATA_MAX).await.map(|bytes| parse_metadata(&bytes)) {
@@ -408,7 +412,7 @@ pub(super) async fn try_topic_id(rt: &Rt, dir: &Path) -> Result<Option<TopicId>,
     Err(DirError::unreadable(&path, format!("{reason}; {METADATA_REMEDY}")))
 }
 
-/// A log that is never compacted has nothing that a compaction left.
+/// Fails if a log that is never compacted has files left by a compaction.
 async fn refuse_interrupted(rt: &Rt, path: &Path) -> Result<(), OpenError> {
     let entries = match rt.list_dir(path).await {
         Ok(entries) => entries,
@@ -419,20 +423,21 @@ async fn refuse_interrupted(rt: &Rt, path: &Path) -> Result<(), OpenError> {
     match names.into_iter().find(|name| Stage::parse(name).is_some()) {
         Some(name) => Err(OpenError::Unreadable {
             path: path.join(&*name),
-            reason: "left by a compaction, which this log never has; move the file away".to_owned(),
+            reason: "left by a compaction, but this log is never compacted; move the file away"
+                .to_owned(),
         }),
         None => Ok(()),
     }
 }
 
 impl Listing {
-    /// Index files that the last segment should have and has not.
+    /// The index files that the last segment lacks.
     fn missing_indexes(&self) -> Vec<FileKind> {
         let Some((&last, _)) = self.segments.last_key_value() else { return Vec::new() };
         INDEXES.into_iter().filter(|kind| !self.beside.contains(&(*kind, last))).collect()
     }
 
-    /// Whether the files beside the last segment say all there is to say of it.
+    /// Whether the last segment's side files are complete and up to date.
     fn is_complete(&self, log: &Recovered, spec: &LogSpec) -> bool {
         let Some((&base, segment)) = log.segments.last_key_value() else { return false };
         let has = |kind| self.beside.contains(&(kind, base));
@@ -453,7 +458,7 @@ impl Listing {
                 Some((FileKind::Log, base)) => drop(segments.insert(base, entry.len)),
                 Some((FileKind::Snapshot, offset)) => snapshots.push(offset),
                 Some(file) => drop(beside.insert(file)),
-                // KRaft's snapshots are their owner's to delete.
+                // KRaft snapshots are deleted by the metadata log, not here.
                 None if name.ends_with(names::DELETED_SUFFIX) && !name.contains(".checkpoint") => {
                     leftovers.push(name.into_owned());
                 }
@@ -461,7 +466,8 @@ impl Listing {
             }
         }
         snapshots.sort_unstable();
-        // Those of earlier stops: the last one, and those where a segment begins, say as much.
+        // Snapshots from earlier shutdowns are redundant. Keep only the newest, and those at
+        // segment boundaries.
         let newest = snapshots.last().copied();
         let stale =
             snapshots.iter().filter(|at| Some(**at) != newest && !segments.contains_key(at));
@@ -472,7 +478,8 @@ impl Listing {
     }
 }
 
-/// A segment's indexes as its files have them, if they can be those of the segment.
+/// Reads a segment's indexes from their files. `None` if they are missing or do not match the
+/// segment.
 pub(super) async fn indexes_from_files(
     cx: &EngineCx,
     segment: &Segment,
@@ -488,7 +495,7 @@ pub(super) async fn indexes_from_files(
         Ok(indexes) => Ok(Some(indexes)),
         Err(error) => {
             let path = segment.path(FileKind::Index);
-            tracing::warn!(path = %path.display(), %error, "an index is rebuilt");
+            tracing::warn!(path = %path.display(), %error, "index file is invalid, rebuilding it from the segment");
             Ok(None)
         }
     }
@@ -530,7 +537,7 @@ pub(super) async fn indexes_of_entry(
 /// Kafka's file that names the topic.
 pub(super) const METADATA_FILE: &str = "partition.metadata";
 const METADATA_REMEDY: &str = "restore the file, or move the partition's directory away";
-/// It has two short lines.
+/// `partition.metadata` has only two short lines.
 const METADATA_MAX: usize = 4096;
-/// Bytes of a file of leader epochs that has one for every start of a busy broker in decades.
+/// Maximum size of a leader epoch file, enough for decades of restarts of a busy broker.
 const EPOCHS_MAX: usize = 16 << 20;

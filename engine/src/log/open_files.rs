@@ -1,8 +1,8 @@
 //! The open files of one core's active segments.
 //!
-//! Whoever writes or reads opens the file; it stays open for the next, until more are open than the
-//! process can spare. Then the one that was opened first goes, and its next use opens it again. So a
-//! core serves more partitions than the process may open files.
+//! A file is opened on first use and stays open until the core exceeds its share of file
+//! descriptors. Then the file that was opened first is closed, and its next use reopens it. So a
+//! core can serve more partitions than the process may open files.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -21,24 +21,24 @@ impl OpenFiles {
         Self { max: max.max(1), opened: RefCell::default() }
     }
 
-    /// How many may be open.
+    /// The maximum number of open files.
     pub(crate) fn max(&self) -> usize {
         self.max
     }
 
-    /// How many are.
+    /// The number of files that are open now.
     pub(crate) fn count(&self) -> usize {
         let opened = self.opened.borrow();
         opened.iter().filter_map(Weak::upgrade).filter(|it| it.open_file().is_some()).count()
     }
 
-    /// Notes that a segment's file was opened, and lets the first ones go that are too many.
+    /// Records that a segment's file was opened, and closes the oldest files above the limit.
     pub(crate) fn note(&self, segment: &Segment) {
         self.opened.borrow_mut().push_back(segment.weak());
         self.keep(self.max);
     }
 
-    /// Lets half of them go: the process could not open another file.
+    /// Closes half of the files, after the process failed to open another one.
     pub(crate) fn make_room(&self) {
         let open = self.opened.borrow().len();
         self.keep(open / 2);

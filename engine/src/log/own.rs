@@ -1,4 +1,4 @@
-//! The frame of files that only Odradek reads.
+//! The common header of files that only Odradek reads.
 //!
 //! ```text
 //!  0  magic  "odradek\n"
@@ -10,8 +10,8 @@
 //! 32  payload
 //! ```
 //!
-//! A newer version is refused by name, since what it says must not be passed over. A damaged file
-//! is told apart from that: every such file can be made again or done without.
+//! A newer version is rejected with a specific error, because its content must not be ignored.
+//! Damage is a different error: every such file can be rebuilt or is optional.
 
 use crc32fast::Hasher;
 use rkyv::api::high::{HighDeserializer, HighValidator};
@@ -26,19 +26,19 @@ pub(crate) struct Kind {
     pub(crate) version: u32,
 }
 
-/// Why a file of ours is not used.
+/// Why one of Odradek's own files cannot be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum OwnFileError {
     #[error(
         "of version {found}, which a newer release of Odradek wrote; this one knows up to \
-         {known}: use that release, or remove the file if it has to be done without"
+         {known}: use that release, or remove the file to continue without it"
     )]
     Newer { found: u32, known: u32 },
     #[error("damaged")]
     Damaged,
 }
 
-/// Frames `payload`.
+/// Prepends the header to `payload`.
 pub(crate) fn encode(kind: Kind, payload: &[u8]) -> Vec<u8> {
     let mut file = Vec::with_capacity(FRAME + payload.len());
     file.extend_from_slice(MAGIC);
@@ -75,7 +75,7 @@ pub(crate) fn decode(kind: Kind, file: &[u8]) -> Result<&[u8], OwnFileError> {
 /// Reads back what rkyv wrote into a file.
 ///
 /// # Errors
-/// As [`decode`]; and `Damaged` where the payload is no `T`.
+/// As for [`decode`], and `Damaged` if the payload is not a valid `T`.
 pub(crate) fn restore<T>(kind: Kind, file: &[u8]) -> Result<T, OwnFileError>
 where
     T: Archive,

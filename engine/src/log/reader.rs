@@ -1,8 +1,8 @@
 //! Finds batches and hands out their bytes.
 //!
-//! A lookup never waits: it searches the cached windows and either succeeds or returns which window
-//! or index is missing. The caller reads that and looks again while it holds on to what it read, so
-//! the second lookup gets further whatever was evicted meanwhile.
+//! A lookup never waits: it searches the cached windows, and either succeeds or returns which
+//! window or index is missing. The caller loads that and retries while holding on to what it
+//! loaded, so the retry makes progress even if the cache has evicted it meanwhile.
 
 use std::rc::Rc;
 
@@ -18,21 +18,21 @@ use crate::error::LogError;
 use crate::ids::Offset;
 use crate::producer::txn_index::AbortedTxn;
 
-/// What a look at the log lacks.
+/// Why a lookup in memory could not complete.
 #[derive(Clone)]
 pub(crate) enum Missing {
-    /// The windows of these positions.
+    /// The cache windows at these positions must be read from disk.
     Windows(Rc<Segment>, SmallVec<[u64; 8]>),
-    /// The segment's indexes.
+    /// The segment's indexes must be loaded.
     Index(Rc<Segment>),
-    /// The bytes there are no batches.
+    /// The bytes are not valid batches.
     Bad(LogError),
 }
 
-/// Windows that this read already waited for.
+/// The windows that this read has already loaded and holds on to.
 pub(crate) type Windows = SmallVec<[(Rc<Segment>, Rc<Chunk>); 8]>;
 
-/// A batch's place.
+/// A batch's segment, file position and header.
 #[derive(Clone)]
 pub(crate) struct BatchPosition {
     pub(crate) segment: Rc<Segment>,
@@ -43,33 +43,33 @@ pub(crate) struct BatchPosition {
 /// How much to read.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ReadRange {
-    /// An offset inside the first batch.
+    /// The read starts with the batch that contains this offset.
     pub(crate) from: i64,
-    /// Only batches that start below.
+    /// Only batches that start below this offset are returned.
     pub(crate) below: i64,
     pub(crate) max_bytes: u64,
-    /// The first batch even if it is larger than `max_bytes`.
+    /// Whether to return the first batch even if it is larger than `max_bytes`.
     pub(crate) at_least_one: bool,
 }
 
-/// Whole batches.
+/// The result of a read: whole batches.
 #[derive(Default)]
 pub(crate) struct Bytes {
     pub(crate) slices: SmallVec<[Slice; 4]>,
     pub(crate) bytes: usize,
-    /// Offset behind the last batch, or behind that.
+    /// The offset after the last batch, or a later one if a gap follows.
     pub(crate) until: i64,
-    /// Segment, and the bytes of it that were read.
+    /// The segment and the byte range that was read.
     place: Option<(Rc<Segment>, u64, u64)>,
 }
 
 impl Log {
-    /// Reads batches of one segment, with what they take from the disk.
+    /// Reads batches from one segment, going to the disk if necessary.
     pub(crate) async fn read(self: &Rc<Self>, range: ReadRange) -> Result<Bytes, LogError> {
         self.look_until(|log, windows| log.look_for(range, windows)).await
     }
 
-    /// The same where all of it is in memory, `None` elsewhere.
+    /// Like `read`, but returns `None` unless everything is in memory.
     pub(crate) fn read_now(&self, range: ReadRange) -> Option<Result<Bytes, LogError>> {
         match self.look_for(range, &Windows::new()) {
             Ok(read) => Some(Ok(read)),
@@ -83,7 +83,7 @@ impl Log {
         self.site.tail.forget_written();
     }
 
-    /// Counts what a reader was given, and has what it will ask for next read ahead.
+    /// Updates the read metrics, and starts read-ahead for the reader's next request.
     pub(crate) fn note_read(self: &Rc<Self>, read: &Bytes, from_disk: bool) {
         let metrics = &self.site.cx.metrics;
         metrics.reads.inc();
@@ -94,7 +94,7 @@ impl Log {
         }
     }
 
-    /// Lets the windows behind a sequential read of older data be read before they are asked for.
+    /// Prefetches the windows that follow a sequential read of older data.
     fn read_ahead(self: &Rc<Self>, segment: &Rc<Segment>, from: u64, to: u64) {
         if self.site.tail.find(segment.uid, from).is_some() || !segment.goes_on(from, to) {
             return;
@@ -112,7 +112,7 @@ impl Log {
         }
     }
 
-    /// Repeats `look` until it lacks nothing.
+    /// Repeats the lookup `look`, loading whatever it reports as missing, until it succeeds.
     pub(crate) async fn look_until<T>(
         self: &Rc<Self>,
         look: impl Fn(&Self, &Windows) -> Result<T, Missing>,
@@ -190,7 +190,7 @@ impl Log {
         })
     }
 
-    /// Bytes between two offsets, as well as that can be told from memory.
+    /// An estimate of the bytes between two offsets, using only what is in memory.
     pub(crate) fn distance(&self, from: i64, below: i64) -> u64 {
         let mut bytes = 0;
         for segment in self.segments.starting_at(from) {
@@ -238,7 +238,7 @@ impl Log {
         Ok(found)
     }
 
-    /// The same where the segments have them in memory, `None` elsewhere.
+    /// Like `aborted`, but returns `None` unless the transaction indexes are in memory.
     pub(crate) fn aborted_now(&self, from: i64, until: i64) -> Option<Vec<AbortedTxn>> {
         let mut found = Vec::new();
         for segment in self.segments.starting_at(from) {
@@ -306,7 +306,7 @@ impl Log {
         Ok(end)
     }
 
-    /// The last batch border at or before `limit`, from `first` on.
+    /// The last batch boundary at or before `limit`, searching from `first`.
     fn look_boundary(
         &self,
         first: &BatchPosition,
@@ -321,7 +321,8 @@ impl Log {
                 return Ok(position.min(limit));
             }
             let header = self.header_at(segment, position, windows).map_err(|missing| {
-                // The bytes before it will be wanted too: ask for all at once.
+                // The bytes before this header are needed too, so request all their windows at
+                // once.
                 self.with_range(missing, segment, first.position, limit, windows)
             })?;
             let next = position + header.size() as u64;
@@ -374,7 +375,7 @@ impl Log {
         Ok(slices)
     }
 
-    /// Positions, one in each window that is not cached.
+    /// One position in each window of `from..to` that is not cached.
     fn missing(
         &self,
         segment: &Rc<Segment>,
@@ -415,7 +416,8 @@ impl Log {
             have += count;
         }
         match stored_header(&head[..have]) {
-            // Offsets near the limit would overflow, and the bytes of a batch past the end would never come.
+            // Reject offsets so large that they would overflow, and batches that extend past the
+            // segment's end.
             Ok(header)
                 if header.base_offset.0 >> 62 == 0
                     && position + header.size() as u64 <= segment.size() =>

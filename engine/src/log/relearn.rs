@@ -1,4 +1,4 @@
-//! Rebuilds from the records what is known about a log.
+//! Rebuilds a log's indexes and producer state from its records.
 
 use std::io;
 use std::path::Path;
@@ -19,7 +19,8 @@ use crate::producer::{AppendPlan, PlanRules, ProducerLimits, ProducerStates};
 use crate::rt::Rt;
 use smallvec::SmallVec;
 
-/// Takes a batch that was read from disk into account.
+/// Applies a batch that was read from disk to the producer state. Returns the transactions that it
+/// aborts.
 pub(super) fn replay(
     producers: &mut ProducerStates,
     found: &Found,
@@ -33,7 +34,7 @@ pub(super) fn replay(
             Err(reason) => tracing::warn!(
                 offset = found.header.base_offset.0,
                 reason,
-                "a control batch says nothing that is understood"
+                "ignoring a control batch that cannot be parsed"
             ),
         }
     }
@@ -43,7 +44,8 @@ pub(super) fn replay(
     producers.apply(plan, now_ms)
 }
 
-/// The newest whole producer snapshot of those at `offsets`; nothing known at `start` without one.
+/// Loads the newest intact producer snapshot of those at `offsets`. Without one, returns an empty
+/// state at `start`.
 pub(super) async fn load_snapshot(
     rt: &Rt,
     dir: &Path,
@@ -61,7 +63,7 @@ pub(super) async fn load_snapshot(
         match ProducerStates::load(limits, &bytes, Offset(offset), rt.wall_ms()) {
             Ok(producers) => return Ok(producers),
             Err(error) => {
-                tracing::warn!(path = %path.display(), %error, "a producer snapshot is passed over");
+                tracing::warn!(path = %path.display(), %error, "ignoring a damaged producer snapshot");
             }
         }
     }
@@ -69,7 +71,7 @@ pub(super) async fn load_snapshot(
 }
 
 impl Log {
-    /// Reads a closed segment to make its indexes anew, and writes them.
+    /// Rebuilds a closed segment's indexes from its records, and saves them.
     pub(super) async fn rebuild_indexes(&self, segment: &Rc<Segment>) -> Result<(), LogError> {
         let path = segment.path(FileKind::Log);
         let failed = |error: io::Error| LogError::io("read", &path, &error);
@@ -85,15 +87,15 @@ impl Log {
         segment.set_first_timestamp_ms(fresh.first_timestamp_ms());
         segment.set_indexes(fresh.with_indexes(Clone::clone));
         let _files = self.side_files_lock.lock().await;
-        // Another may be about to have the name.
+        // Do not save for a pinned segment: another segment may be about to take its file names.
         if !segment.is_pinned() {
             self.save_indexes(segment).await;
         }
         Ok(())
     }
 
-    /// Learns the largest timestamp of a segment whose end was cut: from its indexes, and from the
-    /// batches behind their last entry.
+    /// Recomputes the largest timestamp of a truncated segment, from its indexes and the batches
+    /// after their last entry.
     pub(super) async fn rescan_newest(&self, segment: &Rc<Segment>) -> Result<(), LogError> {
         let path = segment.path(FileKind::Log);
         let failed = |error: io::Error| LogError::io("read", &path, &error);
@@ -117,7 +119,7 @@ impl Log {
         Ok(())
     }
 
-    /// Forgets what producers did behind `end`, where the log now ends.
+    /// Rebuilds the producer state as of `end`, the new log end offset.
     pub(super) async fn rebuild_producers(&self, end: i64) -> Result<(), LogError> {
         let rt = &self.site.cx.rt;
         let dir = self.site.path();
@@ -157,5 +159,5 @@ impl Log {
     }
 }
 
-/// A snapshot of as many producers as a partition may have, and as many again.
+/// Maximum snapshot size: twice that of a partition with the maximum number of producers.
 const SNAPSHOT_MAX: usize = 64 << 20;

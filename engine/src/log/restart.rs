@@ -1,4 +1,4 @@
-//! Beginning a log anew: without records, at another offset.
+//! Restarts a log empty at another offset.
 
 use std::rc::Rc;
 
@@ -9,13 +9,13 @@ use crate::ids::Offset;
 use crate::producer::ProducerStates;
 
 impl Log {
-    /// Lets the log begin and end at `offset`: records, epochs and producers are forgotten. The caller
-    /// holds the locks of shape and appends, and has later starts know of the new beginning if it lies
-    /// behind the present one. Durable when done.
+    /// Empties the log so that it starts and ends at `offset`, dropping its records, epochs and
+    /// producer state. The change is durable on return. The caller holds the segments and append
+    /// locks, and checkpoints the new log start offset if it is higher than the current one.
     ///
     /// # Errors
-    /// `DiskFull`, after which the log goes on with what is below `offset`. After anything else it has
-    /// failed: nobody could say what it holds.
+    /// After `DiskFull` the log continues with its records below `offset`. Any other error fails
+    /// the log, because its content is then unknown.
     pub(crate) async fn restart_at(self: &Rc<Self>, offset: i64) -> Result<(), LogError> {
         self.truncate_to(offset).await?;
         self.clear_leftover().await?;
@@ -24,16 +24,18 @@ impl Log {
         match self.begin_anew(offset).await {
             Ok(()) => Ok(()),
             Err(full @ LogError::DiskFull { .. }) => Err(full),
-            Err(error) => Err(self.fail(&format!("cannot begin anew at {offset}: {error}"))),
+            Err(error) => {
+                Err(self.fail(&format!("cannot restart the log at offset {offset}: {error}")))
+            }
         }
     }
 
     async fn begin_anew(self: &Rc<Self>, offset: i64) -> Result<(), LogError> {
-        // A segment of the same name may have been here not long ago.
+        // The journal may still have entries for an earlier segment of the same name.
         self.appender().leave_journal().await?;
         let same = self.segments.get(offset);
         if let Some(segment) = same.as_ref().filter(|segment| segment.size() > 0) {
-            // Records below the log's start, whose file has the name that is wanted.
+            // A segment below the log start already has the file name that we need, so empty it.
             self.cut_files(segment, 0, offset).await?;
         }
         let _files = self.side_files_lock.lock().await;
@@ -58,7 +60,7 @@ impl Log {
         let old = self.segments.all();
         let old: Vec<_> = old.into_iter().filter(|s| !Rc::ptr_eq(s, &begun.0)).collect();
         for segment in &old {
-            // An open file outlives its name.
+            // Open the file now, so that readers can still use it after the rename.
             segment.pin(&self.site.cx);
             segment.file(&self.site.cx).await?;
         }
@@ -80,7 +82,7 @@ impl Log {
         rt.sync_dir(&place).await.map_err(|error| LogError::io("sync", &place, &error))
     }
 
-    /// Takes the new segment for the whole log, in memory.
+    /// Makes the new segment the log's only one, in memory.
     fn begin_at(&self, offset: i64, (segment, appender): super::write::Begun) {
         let limits = self.site.cx.producer_limits();
         self.segments.replace_all([(offset, Rc::clone(&segment))].into());

@@ -1,7 +1,7 @@
-//! Letting go of a log's beginning: by age, by size, by DeleteRecords.
+//! Deletes the start of a log: by age, by size, or by DeleteRecords.
 //!
-//! Whole segments go, oldest first. Their files are renamed to `.deleted`, as Kafka does, and
-//! removed `file.delete.delay.ms` later, so that a reader in the middle of one finishes.
+//! Whole segments are deleted, oldest first. As in Kafka, their files are renamed to `.deleted` and
+//! removed `file.delete.delay.ms` later, so that current readers can finish.
 
 use std::path::PathBuf;
 use std::rc::Rc;
@@ -13,8 +13,8 @@ use super::{FileKind, names};
 use crate::error::LogError;
 
 impl Log {
-    /// Removes the segments that `cleanup.policy` and the log start no longer keep, as far as
-    /// they are below `high_watermark`. Answers how many went.
+    /// Deletes the segments below `high_watermark` that are past retention or below the log start
+    /// offset. Returns how many were deleted.
     pub(crate) async fn apply_retention(
         self: &Rc<Self>,
         high_watermark: i64,
@@ -27,20 +27,20 @@ impl Log {
         let _segments = self.segments.lock.lock().await;
         let _appends = self.append_lock.lock().await;
         self.check_open()?;
-        // Looked at again: the lock may have been long in coming.
+        // Check again, because getting the locks may have taken a long time.
         let gone = self.expired(high_watermark, now_ms).await?;
         let mut segments = self.segments.all();
         if gone == segments.len() {
-            // There is always a segment to append to.
+            // Roll first, because a log must always have a segment to append to.
             match self.roll().await {
-                // What goes makes the room for it.
+                // Keep the active segment for now. Deleting the others frees space for the roll.
                 Err(LogError::DiskFull { .. }) => drop(segments.pop()),
                 rolled => rolled?,
             }
         }
         segments.truncate(gone);
-        // A file that is still being written beside one of these segments would reappear under its
-        // old name.
+        // A side file of these segments that is still being written would reappear under its old
+        // name.
         let _files = self.side_files_lock.lock().await;
         for segment in &segments {
             self.remove_segment(segment).await?;
@@ -48,12 +48,13 @@ impl Log {
         let place = self.site.path();
         let synced = self.site.cx.rt.sync_dir(&place).await;
         synced.map_err(|error| LogError::io("sync", &place, &error))?;
-        // A start takes segments that are gone below the noted log start for lost.
+        // Checkpoint the new log start offset, or the next start would consider the deleted
+        // segments lost.
         self.site.dir().checkpoint_soon();
         Ok(segments.len())
     }
 
-    /// How many segments from the front may go.
+    /// The number of oldest segments that may be deleted.
     async fn expired(self: &Rc<Self>, high_watermark: i64, now_ms: i64) -> Result<usize, LogError> {
         let config = self.config();
         let segments = self.segments.all();
@@ -101,14 +102,14 @@ impl Log {
     async fn modified_ms(&self, segment: &Segment) -> Result<i64, LogError> {
         let file = segment.file(&self.site.cx).await?;
         let modified = file.modified_ms().await;
-        modified.map_err(|error| LogError::io("look at", &segment.path(FileKind::Log), &error))
+        modified.map_err(|error| LogError::io("inspect", &segment.path(FileKind::Log), &error))
     }
 
     /// Takes a segment out of the log and renames its files. The caller holds the append lock, and
     /// a later segment exists.
     async fn remove_segment(&self, segment: &Rc<Segment>) -> Result<(), LogError> {
         let Some(next) = self.segments.next_base(segment) else { return Ok(()) };
-        // An open file outlives its name.
+        // Open the file now, so that readers can still use it after the rename.
         segment.pin(&self.site.cx);
         segment.file(&self.site.cx).await?;
         self.segments.remove(segment);
@@ -117,8 +118,7 @@ impl Log {
         self.retire_segment(segment).await
     }
 
-    /// Renames the files of a segment that is no part of the log any more, and leaves their removal to
-    /// the log directory.
+    /// Renames the files of a segment that was removed from the log, and schedules their deletion.
     pub(super) async fn retire_segment(&self, segment: &Segment) -> Result<(), LogError> {
         let rt = &self.site.cx.rt;
         let mut deleted = Vec::new();
@@ -132,7 +132,7 @@ impl Log {
             }
         }
         self.site.cx.metrics.segments_deleted.inc();
-        tracing::info!(log = &*self.site.name, segment = segment.base, "a segment is deleted");
+        tracing::info!(log = &*self.site.name, segment = segment.base, "deleted a segment");
         let delay = u64::try_from(self.config().file_delete_delay_ms).unwrap_or(0);
         self.site.dir().delete_later(deleted, Duration::from_millis(delay));
         Ok(())
@@ -140,26 +140,27 @@ impl Log {
 
     /// Drops the cached chunks of the oldest segment.
     pub(super) fn forget_oldest(&self, segment: &Segment) {
-        // A cleaned one has nothing there, and its number does not tell its age.
+        // A compacted segment has no chunks in the tail cache, and its uid does not reflect its
+        // age.
         if segment.uid < self.active().uid {
             self.site.tail.forget_through(segment.uid);
         }
     }
 
-    /// Renames the log's directory so that it is no partition any more, and leaves its removal to
-    /// the log directory.
+    /// Renames the log's directory so that it no longer counts as a partition, and schedules its
+    /// deletion.
     pub(crate) async fn delete(self: &Rc<Self>, deleted_name: &str) -> Result<(), LogError> {
         self.abandon();
         let _segments = self.segments.lock.lock().await;
         let _appends = self.append_lock.lock().await;
         let _files = self.side_files_lock.lock().await;
         let (cx, rt, active) = (&self.site.cx, &self.site.cx.rt, self.active());
-        // What is still written goes to the file, whatever its name.
+        // Keep the file open, so that pending writes still reach it after the rename.
         active.pin(cx);
         if self.appender().progress().written < self.log_end() {
             active.file(cx).await?;
         }
-        // It may have moved while the locks were waited for.
+        // Read the path only now: the log may have moved while we waited for the locks.
         let (from, dir) = (self.site.path(), self.site.dir());
         let to: PathBuf = dir.path().join(deleted_name);
         rt.rename(&from, &to).await.map_err(|e| LogError::io("rename", &from, &e))?;
@@ -175,7 +176,7 @@ impl Log {
         dir.delete_later(vec![to], Duration::from_millis(delay));
         // A reassignment may bring the partition back, and a start must not replay old bytes into the new log.
         if let Err(error) = self.appender().leave_journal().await {
-            tracing::warn!(path = %from.display(), %error, "the journal keeps records of a deleted log");
+            tracing::warn!(path = %from.display(), %error, "failed to void the commit journal's entries for a deleted partition");
         }
         Ok(())
     }

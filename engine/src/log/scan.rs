@@ -1,7 +1,7 @@
 //! Reads a segment file from front to back, batch by batch, for recovery and verification.
 //!
-//! Several large reads are in flight; a batch may lie across their borders and is checked in
-//! pieces, so nothing is copied but headers and the rare control batch.
+//! Several large reads are in flight. A batch that spans reads is checked in pieces, so only
+//! headers and the rare control batch are copied.
 
 use std::collections::VecDeque;
 use std::io;
@@ -15,13 +15,13 @@ use crate::batch::legacy::{StoredSum, stored_header};
 use crate::buf::BLOCK;
 use crate::rt::{DMA_ALIGN, DmaBuf, File, Rt};
 
-/// A batch of the file.
+/// A batch found in the file.
 #[derive(Clone, Debug)]
 pub(crate) struct Found {
-    /// Byte of the file at which it starts.
+    /// The batch's position in the file.
     pub(crate) position: u64,
     pub(crate) header: BatchHeader,
-    /// All of it, for a control batch.
+    /// The complete bytes, if this is a control batch.
     pub(crate) control: Option<Vec<u8>>,
 }
 
@@ -31,13 +31,13 @@ pub(crate) enum End {
     /// The file ends here.
     #[error("end of file")]
     OfFile,
-    /// Nothing was written from here on, at least for a header's length.
+    /// At least a header's length of zeros follows, so nothing was written here.
     #[error("zeros")]
     Zeros,
-    /// The bytes are no batch.
+    /// The bytes are not a valid batch.
     #[error(transparent)]
     Bad(BatchError),
-    /// The batch's checksum does not hold.
+    /// The batch's checksum does not match.
     #[error("checksum does not hold")]
     Checksum,
 }
@@ -47,9 +47,9 @@ pub(crate) struct Scanner {
     rt: Rt,
     file: File,
     len: u64,
-    /// Next byte to look at.
+    /// The position of the next byte to examine.
     position: u64,
-    /// Buffers that cover `position` and on.
+    /// Buffers with the bytes from `position` on.
     pieces: VecDeque<Piece>,
     reads: FuturesOrdered<ReadFuture>,
     /// Where the next read starts.
@@ -64,7 +64,7 @@ struct Piece {
 type ReadFuture = std::pin::Pin<Box<dyn Future<Output = (u64, io::Result<DmaBuf>)>>>;
 
 impl Scanner {
-    /// From byte `from` to byte `len` of `file`.
+    /// A scanner for bytes `from..len` of `file`.
     pub(crate) fn new(rt: &Rt, file: File, from: u64, len: u64) -> Self {
         Self {
             rt: rt.clone(),
@@ -77,8 +77,8 @@ impl Scanner {
         }
     }
 
-    /// The next batch, or why there is none. `payload` sees the bytes of each batch in order, also
-    /// those of one whose checksum then fails.
+    /// The next batch, or why there is none. `payload` is called with the bytes of each batch in
+    /// order, even if its checksum then fails.
     pub(crate) async fn next(
         &mut self,
         mut payload: impl FnMut(&[u8]),
@@ -216,8 +216,8 @@ impl Scanner {
     }
 }
 
-/// Bytes of one read, and reads in flight: what fills the disks this was measured on.
+/// The size and number of concurrent reads, which saturate the disks that this was measured on.
 const READ_BYTES: usize = 512 * 1024;
 const READS_MAX: usize = 4;
-/// Control batches are small; a larger one is not kept in memory on the word of its header.
+/// Control batches are small. One whose header claims more than this is not kept in memory.
 pub(super) const CONTROL_MAX: usize = 1 << 20;

@@ -1,4 +1,5 @@
-//! Scrubbing: reads what nobody reads, to find damage while other replicas can still repair it.
+//! Scrubbing: reads data that clients do not, to find damage while other replicas can still repair
+//! it.
 
 use std::io;
 
@@ -17,12 +18,13 @@ impl LogDir {
     /// Notes that a scrub has to happen, so that a clean restart does not cancel it.
     ///
     /// # Errors
-    /// What the file system reports.
+    /// Any file system error.
     pub async fn note_scrub_due(&self) -> io::Result<()> {
         self.rt().replace_file(&self.scrub_file(), &[]).await
     }
 
-    /// Examines all of this core's logs once. Returns how many need repair, which the repair task is woken for.
+    /// Examines all of this core's logs once. Returns how many need repair, and wakes the repair
+    /// task for them.
     pub async fn scrub(&self, throttle: &Throttle) -> usize {
         let (mut damaged, mut is_complete) = (0, true);
         for log in self.open_logs() {
@@ -32,13 +34,13 @@ impl LogDir {
                 Err(LogError::Closed) => is_complete = false,
                 Err(error) => {
                     is_complete = false;
-                    tracing::warn!(partition = &*log.site.name, %error, "cannot scrub a partition");
+                    tracing::warn!(partition = &*log.site.name, %error, "failed to scrub a partition");
                 }
             }
             damaged += usize::from(log.needs_repair());
         }
         if is_complete && let Err(error) = remove_if_there(self.rt(), &self.scrub_file()).await {
-            tracing::warn!(%error, "the next start will scrub again");
+            tracing::warn!(%error, "failed to remove the scrub marker file, the next start will scrub again");
         }
         damaged
     }

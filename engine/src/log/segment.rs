@@ -1,4 +1,4 @@
-//! One segment: its files, and the facts about them that need no reading.
+//! One segment: its files and its in-memory state.
 
 use std::cell::{Cell, RefCell};
 use std::io;
@@ -22,10 +22,12 @@ use crate::ids::Offset;
 use crate::producer::txn_index::{AbortedTxn, TxnIndex};
 use crate::rt::{File, Instant, OpenMode};
 
-/// Where a log's directory is now; a delete renames it under everyone's feet.
+/// The current path of a log's directory, shared because a delete or move renames it while it is in
+/// use.
 pub(crate) struct CurrentPath {
     path: RefCell<PathBuf>,
-    /// The segment is being renamed: a file that is not found at its path may be at the new one.
+    /// Whether the directory is being renamed, so that a file that is not found may be at the new
+    /// path.
     moving: Cell<bool>,
 }
 
@@ -47,14 +49,14 @@ impl CurrentPath {
     }
 }
 
-/// A stretch of the log from `base` on, in a file of its own.
-/// Its fields are in order of use, as those of [`Log`](super::Log).
+/// The part of a log from offset `base` on that is stored in one file. Fields are ordered by use
+/// for cache locality, as in [`Log`](super::Log).
 #[repr(C)]
 pub(crate) struct Segment {
     pub(crate) base: i64,
     /// Bytes of whole, appended batches.
     size: Cell<u64>,
-    /// Bytes of index entries that were written to the device.
+    /// Bytes of the segment that have been written to the device.
     on_disk: Cell<u64>,
     bytes_since_index: Cell<u64>,
     newest: Cell<TimestampOffset>,
@@ -62,9 +64,9 @@ pub(crate) struct Segment {
     first_timestamp_ms: Cell<Option<i64>>,
     last_batch: Cell<Option<LastBatch>>,
     created_ms: Cell<i64>,
-    /// Spreads the rolls of segments that were begun together.
+    /// A random value that spreads out the rolls of segments that were created together.
     jitter: u64,
-    /// Checksums of the blocks; `None` while their file was not read.
+    /// The block checksums, or `None` until their file has been read.
     pub(super) sidecar: RefCell<Option<Sidecar>>,
     indexes: RefCell<Option<Indexes>>,
     pub(crate) uid: SegmentUid,
@@ -78,27 +80,28 @@ pub(crate) struct Segment {
     txns_changed: Cell<bool>,
     /// The log directory's generation, which a sidecar must share.
     pub(super) generation: u64,
-    /// Where the last reads of older data ended, to tell readers that go on from others.
+    /// Where recent reads of older data ended, used to detect sequential readers.
     read_ends: Cell<[u64; READERS]>,
     /// When anything of the segment was last used.
     used: Cell<Instant>,
-    /// What it keeps in memory, whatever else there is.
+    /// Which state must stay in memory regardless of memory limits.
     hold: Cell<Hold>,
-    /// Closed, and the files beside it are still being written: the same.
+    /// Whether the segment is closed but its side files are still being written, which also pins
+    /// it.
     unsaved: Cell<bool>,
-    /// Its place in the core's [`Shelf`](super::shelf::Shelf).
+    /// The segment's key in the core's [`Shelf`](super::shelf::Shelf).
     pub(super) shelved: Cell<u64>,
     me: Weak<Self>,
 }
 
-/// What a segment keeps in memory.
+/// Which state a segment must keep in memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Hold {
-    /// Nothing: it is closed, and all of it can be read again.
+    /// Nothing: the segment is closed, and all its state can be reloaded.
     Nothing,
-    /// What is known of it, as it is appended to; its file can be opened again.
+    /// Indexes and checksums, because the segment is appended to. Its file can be reopened.
     Knowledge,
-    /// Its open file, too: it is worked on, and may lose its name.
+    /// Also the open file, because the segment is being worked on and may be renamed.
     All,
 }
 
@@ -121,7 +124,7 @@ impl TimestampOffset {
 }
 
 impl Segment {
-    /// A segment as a directory listing shows it: nothing known but its size.
+    /// A segment from a directory listing, of which only the size is known.
     pub(crate) fn listed(
         cx: &EngineCx,
         log: &Arc<str>,
@@ -173,7 +176,7 @@ impl Segment {
         self.on_disk.set(self.on_disk.get().min(bytes));
     }
 
-    /// Tells that the device has the first `bytes`.
+    /// Records that the first `bytes` have been written to the device.
     pub(crate) fn set_on_disk(&self, bytes: u64) {
         self.on_disk.set(bytes);
     }
@@ -226,7 +229,7 @@ impl Segment {
         i64::try_from(self.jitter.checked_rem(range).unwrap_or(0)).unwrap_or(0)
     }
 
-    /// The offset as the indexes hold it.
+    /// The offset relative to the segment's base, as the indexes store it.
     pub(crate) fn relative(&self, offset: i64) -> Option<u32> {
         u32::try_from(offset - self.base).ok().filter(|&relative| relative <= i32::MAX as u32)
     }
@@ -237,7 +240,7 @@ impl Segment {
         file.map_err(|error| LogError::io("open", &self.path(FileKind::Log), &error))
     }
 
-    /// The same, with the system's own error.
+    /// Like `file`, but returns the raw I/O error.
     pub(super) async fn try_file(&self, cx: &EngineCx) -> io::Result<File> {
         let open = self.open_file();
         if let Some(file) = open {
@@ -277,7 +280,7 @@ impl Segment {
         }
     }
 
-    /// From now on the segment is appended to: it keeps what is known of it.
+    /// Marks the segment as active, which keeps its indexes and checksums in memory.
     pub(super) fn begin_appends(&self, cx: &EngineCx) {
         self.hold.set(Hold::Knowledge);
         cx.shelf.remove(self);
@@ -286,15 +289,15 @@ impl Segment {
         }
     }
 
-    /// Lets go of the file, unless somebody relies on it; the next use opens it again.
+    /// Closes the file unless the segment is fully pinned. The next use reopens it.
     pub(super) fn spare_file(&self) {
         if self.hold.get() != Hold::All {
             self.close_file();
         }
     }
 
-    /// Whether a file that was not found at `path` may be elsewhere now: its directory was renamed
-    /// since, or is just being.
+    /// Whether a file that was not found at `path` has moved because its directory was renamed.
+    /// Waits for a rename in progress.
     async fn has_moved(&self, cx: &EngineCx, kind: FileKind, path: &Path) -> bool {
         while self.place.moving.get() {
             cx.rt.sleep(RENAME_LOOK).await;
@@ -302,13 +305,14 @@ impl Segment {
         self.path(kind) != path
     }
 
-    /// Keeps everything in memory from now on: the segment is worked on, or its files go.
+    /// Keeps all state in memory from now on, because the segment is being worked on or its files
+    /// are about to be removed.
     pub(crate) fn pin(&self, cx: &EngineCx) {
         self.hold.set(Hold::All);
         cx.shelf.remove(self);
     }
 
-    /// Marks the segment as closed, so that it frees memory that was unused for long.
+    /// Marks the segment as closed, so that its memory can be released when it is unused.
     pub(crate) fn unpin(&self, cx: &EngineCx) {
         self.hold.set(Hold::Nothing);
         if self.file.borrow().is_some() || self.memory_bytes() > 0 {
@@ -320,7 +324,7 @@ impl Segment {
         self.hold.get() != Hold::Nothing || self.unsaved.get()
     }
 
-    /// Notes whether the files beside the segment, which is closed, are still to be written.
+    /// Records whether this closed segment's side files still have to be written.
     pub(super) fn set_unsaved(&self, cx: &EngineCx, unsaved: bool) {
         self.unsaved.set(unsaved);
         if !self.is_pinned() {
@@ -336,7 +340,7 @@ impl Segment {
         Weak::clone(&self.me)
     }
 
-    /// Bytes of what can be read again.
+    /// The memory used by state that can be reloaded from disk.
     pub(super) fn memory_bytes(&self) -> usize {
         let indexes = self.with_indexes(|indexes| {
             indexes.offsets.len() * OffsetIndex::ENTRY + indexes.times.len() * TimeIndex::ENTRY
@@ -350,13 +354,14 @@ impl Segment {
         *self.file.borrow_mut() = Some(file);
     }
 
-    /// Lets go of the file; a later read opens it again.
+    /// Closes the file. A later read reopens it.
     pub(crate) fn close_file(&self) {
         let file = self.file.borrow_mut().take();
         drop(file);
     }
 
-    /// Takes in a batch that was appended, or found by recovery, at `position`.
+    /// Updates the size, timestamps and indexes for a batch at `position`, after an append or
+    /// during recovery.
     pub(crate) fn note_batch(&self, header: &BatchHeader, position: u64, interval: u64) {
         let last = header.last_offset().0;
         if header.max_timestamp > self.newest.get().timestamp_ms {
@@ -387,7 +392,7 @@ impl Segment {
         indexes.times.push(newest.timestamp_ms, newest_relative);
     }
 
-    /// Adds the entry that ends the time index of a segment that is appended to no more.
+    /// Adds the final time index entry when the segment is closed.
     pub(crate) fn finish_time_index(&self) {
         let newest = self.newest.get();
         if let Some(relative) = self.relative(newest.offset).filter(|_| newest.timestamp_ms >= 0) {
@@ -396,7 +401,7 @@ impl Segment {
         }
     }
 
-    /// Drops index entries at or behind `position`, where offset `end` would be.
+    /// Drops the index entries at or after `position`, which corresponds to offset `end`.
     pub(crate) fn cut_indexes(&self, position: u64, end: i64) {
         let relative = u32::try_from((end - self.base).max(0)).unwrap_or(u32::MAX);
         let left = self.with_indexes_mut(|indexes| {
@@ -426,7 +431,7 @@ impl Segment {
         *self.txns.borrow_mut() = Some(Rc::default());
     }
 
-    /// Takes in transactions whose abort was appended to this segment.
+    /// Records transactions whose abort markers were appended to this segment.
     pub(crate) fn note_aborted(&self, aborted: &[AbortedTxn]) {
         if aborted.is_empty() {
             return;
@@ -448,7 +453,7 @@ impl Segment {
         self.txns.borrow().is_some()
     }
 
-    /// The file of aborted transactions, if it is behind.
+    /// The encoded aborted transaction index, if its file is out of date.
     pub(crate) fn txns_to_save(&self) -> Option<Vec<u8>> {
         let txns = self.txns.borrow().clone()?;
         self.txns_changed.replace(false).then(|| txns.borrow().encode())
@@ -476,7 +481,7 @@ impl Segment {
             let path = self.path(FileKind::TxnIndex);
             match read_index_file(cx, &path).await? {
                 Some(bytes) => break (path, bytes),
-                // Not found where it is not any more does not mean that there is none.
+                // The directory was renamed, so the file may exist at the new path.
                 None if self.has_moved(cx, FileKind::TxnIndex, &path).await => {}
                 None => break (path, Vec::new()),
             }
@@ -488,7 +493,7 @@ impl Segment {
         Ok(Rc::clone(self.txns.borrow_mut().get_or_insert(txns)))
     }
 
-    /// Whether an index can take no more than `bytes` and is full.
+    /// Whether either index has reached the size limit of `bytes`.
     pub(crate) fn index_full(&self, bytes: u64) -> bool {
         // A batch adds one entry at most, and no index entry is larger than a batch.
         if self.size() < bytes {
@@ -502,8 +507,8 @@ impl Segment {
         .unwrap_or(false)
     }
 
-    /// Notes a read of `from..to`; true when it goes on where one of the last ended, or starts at
-    /// the front.
+    /// Records a read of `from..to`. Returns true if it continues a recent read or starts at the
+    /// segment's beginning.
     pub(crate) fn goes_on(&self, from: u64, to: u64) -> bool {
         let mut ends = self.read_ends.get();
         let slot = ends.iter().position(|&end| end == from);
@@ -513,7 +518,7 @@ impl Segment {
         slot.is_some() || from == 0
     }
 
-    /// Lets go of what can be read again, if nobody used it for `time`. For closed segments.
+    /// Releases a closed segment's reloadable state if it has been unused for `time`.
     pub(crate) fn rest_unless_used(&self, cx: &EngineCx, time: Duration) {
         if !self.is_pinned() && cx.rt.now() - self.used.get() >= time {
             cx.shelf.remove(self);
@@ -521,11 +526,11 @@ impl Segment {
         }
     }
 
-    /// Lets go of what can be read again: the open file, the indexes, the checksums.
+    /// Releases the state that can be reloaded: the open file, the indexes and the checksums.
     pub(super) fn rest(&self) {
         self.close_file();
         let entries = self.with_indexes(|i| (i.offsets.len(), i.times.len()));
-        // What could not be written is only here.
+        // Keep indexes that could not be saved, because they exist only in memory.
         if entries == Some(self.saved.get()) {
             self.set_indexes(None);
         }
@@ -535,12 +540,12 @@ impl Segment {
         }
     }
 
-    /// Notes that the file of aborted transactions is behind.
+    /// Marks the aborted transaction index file as out of date.
     pub(super) fn set_txns_changed(&self) {
         self.txns_changed.set(true);
     }
 
-    /// Reads the cold window at `start`, as far as the device has it.
+    /// Reads the cache window at `start` from disk, as far as it has been written.
     pub(crate) async fn read_window(
         self: Rc<Self>,
         cx: Rc<EngineCx>,
@@ -613,12 +618,12 @@ pub(crate) async fn read_index_file(
     }
 }
 
-/// How often, and after which pauses, a file is opened again while the process has too many.
+/// Retries and pause for opening a file while the process is out of file descriptors.
 const OPEN_ATTEMPTS: u32 = 10;
 const OPEN_PAUSE: Duration = Duration::from_millis(2);
-/// How often a reader looks whether a directory has been renamed.
+/// How often a reader polls for a directory rename to finish.
 const RENAME_LOOK: Duration = Duration::from_millis(1);
-/// Sequential readers of one segment that are told apart.
+/// The number of sequential readers that are tracked per segment.
 const READERS: usize = 4;
 /// Kafka preallocates `segment.index.bytes`, which is an i32.
 const INDEX_FILE_MAX: usize = 1 << 31;

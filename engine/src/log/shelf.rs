@@ -1,7 +1,7 @@
-//! Closed segments that have something in memory, the longest unused first.
+//! An LRU list of the closed segments that hold state in memory.
 //!
-//! Their open files, indexes and checksums can be read again; a core with a hundred thousand of
-//! them must not hold them all. Segments that are appended to, or worked on, are not here.
+//! Their open files, indexes and checksums can be reloaded, and a core with a hundred thousand
+//! segments must not hold them all. Active and pinned segments are not in the list.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -29,7 +29,7 @@ impl Default for ShelfLimits {
 /// One core's closed segments that have something in memory.
 pub(crate) struct Shelf {
     limits: ShelfLimits,
-    /// By the time of their last use.
+    /// The segments, ordered by last use.
     entries: RefCell<BTreeMap<u64, Entry>>,
     bytes: Cell<usize>,
     uses: Cell<u64>,
@@ -45,12 +45,13 @@ impl Shelf {
         Self { limits, entries: RefCell::default(), bytes: Cell::new(0), uses: Cell::new(0) }
     }
 
-    /// Segments and bytes here.
+    /// The number of listed segments, and their memory in bytes.
     pub(crate) fn usage(&self) -> (usize, usize) {
         (self.entries.borrow().len(), self.bytes.get())
     }
 
-    /// Puts a segment behind all others, and lets those at the front rest that are too many.
+    /// Marks a segment as most recently used, and releases the least recently used ones above the
+    /// limits.
     pub(crate) fn touch(&self, segment: &Segment) {
         self.remove(segment);
         if segment.is_pinned() {
@@ -65,7 +66,7 @@ impl Shelf {
         self.shrink();
     }
 
-    /// Takes a segment out, which keeps what it has.
+    /// Removes a segment from the list without releasing its state.
     pub(crate) fn remove(&self, segment: &Segment) {
         if let Some(entry) = self.entries.borrow_mut().remove(&segment.shelved.replace(0)) {
             self.bytes.set(self.bytes.get() - entry.bytes);

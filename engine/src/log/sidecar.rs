@@ -1,9 +1,9 @@
 //! Checksums over what Kafka's format leaves unprotected: `<base>.blocks.odradek`.
 //!
-//! A batch's own checksum covers neither its offset, length and leader epoch nor its place in the
-//! file. The sidecar has a CRC-32C for every [`BLOCK_BYTES`] of the segment. A block enters once it
-//! is full, when it is never written again, or with the segment's end when that is closed; the file
-//! trails the log like the indexes, behind each checkpoint.
+//! A batch's own checksum does not cover its offset, length, leader epoch or position in the file.
+//! The sidecar has a CRC-32C for every [`BLOCK_BYTES`] of the segment. A block is added once it is
+//! full and will never be rewritten, and the last block when the segment is closed. Like the
+//! indexes, the file lags behind the log and is written at each checkpoint.
 //!
 //! ```text
 //! page of 4096 bytes, little-endian:
@@ -12,11 +12,11 @@
 //! 40 crc32 of the page with this field zero u32   44 zero u32   48 count × u32
 //! ```
 //!
-//! Pages stand for themselves: of a torn file the whole ones are used. Those of another generation
-//! are not, since somebody else may have changed the segment.
+//! Pages are self-contained, so the intact pages of a torn file are still used. Pages from another
+//! generation are ignored, because another program may have changed the segment.
 //!
-//! Version 1 had a CRC-32 for each block, for which every byte was read twice: a CRC-32C follows from those
-//! that batches are checked with. A segment keeps the version that it began with.
+//! Version 1 had a CRC-32 per block, which needed a second pass over every byte. A CRC-32C can be
+//! derived from the batch checksums instead. A segment keeps the version that it began with.
 
 use crate::checksum::{Behind, CrcTrail, crc32c_append};
 
@@ -29,9 +29,10 @@ pub(crate) struct Sidecar {
     crcs: Vec<u32>,
     /// Bytes that `crcs` cover: whole blocks, and the segment's end once closed.
     covered: u64,
-    /// The block after `covered`, as far as it was appended; none if bytes before it are missing.
+    /// The running checksum of the incomplete block after `covered`. `None` if earlier bytes are
+    /// missing.
     open: Option<OpenBlock>,
-    /// Checksums that are in the file.
+    /// The number of checksums that are already in the file.
     saved: usize,
 }
 
@@ -41,10 +42,10 @@ struct OpenBlock {
     bytes: u64,
 }
 
-/// What blocks are summed with.
+/// The checksum algorithm for blocks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Code {
-    /// In version 1.
+    /// Used in version 1.
     Crc32,
     #[default]
     Crc32c,
@@ -70,14 +71,14 @@ impl Code {
     }
 }
 
-/// What a page must say to be believed.
+/// The generation and base offset that a page must have to be trusted.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PageOwner {
     pub(crate) generation: u64,
     pub(crate) base: i64,
 }
 
-/// A sidecar of a newer release.
+/// The error for a sidecar written by a newer release.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("block checksums of version {found}, which a newer release of Odradek wrote")]
 pub(crate) struct NewerSidecar {
@@ -85,12 +86,13 @@ pub(crate) struct NewerSidecar {
 }
 
 impl Sidecar {
-    /// Of an empty segment.
+    /// The sidecar of an empty segment.
     pub(crate) fn empty() -> Self {
         Self { open: Some(OpenBlock::default()), ..Self::default() }
     }
 
-    /// Bytes taken in without a gap: the next byte that [`Sidecar::extend`] takes.
+    /// The number of contiguous bytes added so far, which is the position that [`Sidecar::extend`]
+    /// expects next.
     pub(crate) fn end(&self) -> u64 {
         self.covered + self.open.as_ref().map_or(0, |open| open.bytes)
     }
@@ -105,13 +107,13 @@ impl Sidecar {
         if self.covered == len { len } else { self.covered.min(len) / BLOCK_BYTES * BLOCK_BYTES }
     }
 
-    /// Takes in bytes that follow each other in the file. Bytes behind a gap are passed over.
+    /// Adds the next bytes of the file to the checksums. Bytes after a gap are ignored.
     pub(crate) fn extend(&mut self, position: u64, bytes: &[u8]) {
         self.take(position, bytes, None);
     }
 
-    /// As above for bytes that were summed already. They are summed again if they lie elsewhere
-    /// than expected, or in a segment of version 1.
+    /// Like `extend`, but reuses the CRC values in `trail`. They are recomputed if the position is
+    /// not the expected one, or the segment has version 1.
     pub(crate) fn extend_along(&mut self, position: u64, bytes: &[u8], trail: &CrcTrail) {
         let fits = trail.position() == position && self.code == Code::Crc32c;
         self.take(position, bytes, fits.then_some(trail));
@@ -141,7 +143,7 @@ impl Sidecar {
         }
     }
 
-    /// Covers the unfinished block too: the segment is closed.
+    /// Adds the checksum of the incomplete last block, because the segment is closed.
     pub(crate) fn close(&mut self) {
         if let Some(open) = self.open.take().filter(|open| open.bytes > 0) {
             self.crcs.push(open.crc);
@@ -149,8 +151,8 @@ impl Sidecar {
         }
     }
 
-    /// Forgets what lies behind `end`, and the block that it lies in: [`Sidecar::extend`] goes on
-    /// from that block's start, which is returned.
+    /// Drops the checksums from the block that contains `end` on. Returns that block's start, where
+    /// [`Sidecar::extend`] must continue.
     pub(crate) fn cut(&mut self, end: u64) -> u64 {
         let whole = usize::try_from((end / BLOCK_BYTES).min(self.covered / BLOCK_BYTES));
         self.crcs.truncate(whole.expect("fits into memory"));
@@ -160,16 +162,16 @@ impl Sidecar {
         self.covered
     }
 
-    /// Forgets also the checksums of an unfinished page, as the file is about to; answers the
-    /// length of the file then.
+    /// Marks the checksums of the incomplete last page as unsaved, before the file is truncated.
+    /// Returns the file's new length.
     pub(crate) fn cut_to_page(&mut self) -> u64 {
         let pages = self.crcs.len() / PER_PAGE;
         self.saved = self.saved.min(pages * PER_PAGE);
         (pages * PAGE) as u64
     }
 
-    /// The first byte of a block of `bytes`, which start at the block border `start`, that is not
-    /// what it was.
+    /// The position of the first block in `bytes` whose checksum does not match. `start` is the
+    /// block boundary at which `bytes` begin.
     pub(crate) fn first_bad(&self, start: u64, bytes: &[u8]) -> Option<u64> {
         let mut at = start;
         for block in bytes.chunks(BLOCK_BYTES as usize) {
@@ -198,7 +200,7 @@ impl Sidecar {
         Some(((first * PAGE) as u64, bytes))
     }
 
-    /// Checksums there are, to be told to [`Sidecar::set_saved`] once their pages are durable.
+    /// The number of checksums, to pass to [`Sidecar::set_saved`] once their pages are durable.
     pub(crate) fn count(&self) -> usize {
         self.crcs.len()
     }
@@ -207,7 +209,8 @@ impl Sidecar {
         self.saved = count.min(self.crcs.len());
     }
 
-    /// Reads a file; stops at the first page that is not whole or not `owner`'s.
+    /// Parses a sidecar file, stopping at the first page that is damaged or does not belong to
+    /// `owner`.
     pub(crate) fn decode(file: &[u8], owner: PageOwner) -> Result<Self, NewerSidecar> {
         let mut sidecar = Self::default();
         for (at, page) in file.chunks_exact(PAGE).enumerate() {
@@ -289,7 +292,7 @@ const HEAD: usize = 48;
 const PER_PAGE: usize = (PAGE - HEAD) / 4;
 /// For fewer bytes a new sum is faster than deriving it from the batch's checksum.
 const FOLLOWED_MIN: usize = 512;
-/// The longest file there can be: of a segment of 2 GiB, and some.
+/// Maximum size of a sidecar file: that of a 2 GiB segment, plus a margin.
 pub(crate) const FILE_MAX: usize = ((2 << 30) / BLOCK_BYTES as usize / PER_PAGE + 2) * PAGE;
 
 #[cfg(test)]
@@ -334,7 +337,8 @@ mod tests {
     fn follows_from_checksums_of_batches() {
         let bytes = data(300_000);
         let block = BLOCK_BYTES as usize;
-        // Alone in a block; over a border, by little and by much; many blocks; from border to border.
+        // Batch sizes that lie within a block, cross a boundary slightly or far, span many blocks,
+        // or fill one exactly.
         let sizes = [61, 5_000, 16_000, 40_000, 10, 3_000, 100_000, block, 1, 70_000];
         let mut along = Sidecar::empty();
         let mut at = 0;
@@ -345,7 +349,7 @@ mod tests {
         }
         let by_itself = of(&bytes[..at], 999);
         assert_eq!((&along.crcs, along.open), (&by_itself.crcs, by_itself.open));
-        // It came to lie elsewhere: a new segment was begun.
+        // The batch ends up at a different position than expected, as after a roll.
         let mut moved = Sidecar::empty();
         moved.extend_along(0, &bytes, &CrcTrail::follow(0, &bytes, 4711));
         assert_eq!(moved.crcs, of(&bytes, 999).crcs);

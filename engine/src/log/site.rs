@@ -1,4 +1,5 @@
-//! A log's surroundings: everything that creating its files needs before the log exists.
+//! A log's location and shared resources: everything needed to create its files before the `Log`
+//! exists.
 
 use std::cell::{Cell, RefCell};
 use std::io;
@@ -22,12 +23,12 @@ use crate::ids::TopicId;
 use crate::rt::OpenMode;
 use config::TopicConfig;
 
-/// Where a log lives and what it shares with the core's other logs.
-/// Its fields are in order of use, as those of [`Log`](super::Log).
+/// Where a log is stored and what it shares with the core's other logs. Fields are ordered by use
+/// for cache locality, as in [`Log`](super::Log).
 #[repr(C)]
 pub(crate) struct Site {
     pub(crate) cx: Rc<EngineCx>,
-    /// Another one once the log has moved there, as its place is.
+    /// The log directory. Like `place`, it is replaced when the log moves.
     dir: RefCell<Rc<LogDir>>,
     /// Name of the directory, for messages.
     pub(crate) name: Arc<str>,
@@ -40,14 +41,14 @@ pub(crate) struct Site {
     pub(crate) repairs: Cell<u32>,
 }
 
-/// Which log of a log directory.
+/// Identifies a log within a log directory.
 pub(crate) struct SiteSpec {
     pub(crate) name: Arc<str>,
     pub(crate) dir: Rc<LogDir>,
     pub(crate) topic: String,
     pub(crate) topic_id: TopicId,
     pub(crate) partition: i32,
-    /// Its directory.
+    /// The partition's directory.
     pub(crate) path: PathBuf,
 }
 
@@ -75,7 +76,7 @@ impl Site {
         self.place.borrow().get()
     }
 
-    /// Goes on in another log directory; answers the place that was.
+    /// Switches to the log directory of `other`. Returns the previous path.
     pub(crate) fn move_to(&self, other: &Self) -> Rc<CurrentPath> {
         drop(self.dir.replace(other.dir()));
         self.place.replace(other.place())
@@ -93,7 +94,7 @@ impl Site {
         let path = segment.path(FileKind::Log);
         let made: io::Result<()> = async {
             let file = self.cx.rt.open(&path, OpenMode::Create).await?;
-            // Left by an attempt that found the disk full.
+            // The file may be left over from an attempt that failed on a full disk.
             if file.len().await? > 0 {
                 file.truncate(0).await?;
             }
@@ -111,8 +112,8 @@ impl Site {
         }
     }
 
-    /// Makes those of a segment's index files that are `missing`, empty: Kafka has them beside every
-    /// segment from its creation on, and its tools ask for them.
+    /// Creates the `missing` index files of a segment, empty. Kafka creates them with every
+    /// segment, and its tools expect them.
     pub(super) async fn create_indexes(
         &self,
         segment: &Segment,
@@ -124,8 +125,8 @@ impl Site {
         Ok(())
     }
 
-    /// Takes back a segment that was begun at `base` and is not used: the log would go on past its
-    /// name.
+    /// Removes an unused segment that was created at `base`, because the previous segment will grow
+    /// past that offset.
     pub(crate) async fn discard(&self, base: i64) -> Result<(), LogError> {
         let place = self.path();
         for kind in INDEXES.into_iter().chain([FileKind::Log]) {
@@ -135,7 +136,7 @@ impl Site {
         synced.map_err(|error| LogError::io("sync", &place, &error))
     }
 
-    /// The parts for an appender at the end of `segment`, all of which is synced.
+    /// The parameters for an appender at the end of `segment`, which must be fully synced.
     pub(crate) async fn appender_spec(
         &self,
         segment: &Rc<Segment>,
@@ -146,7 +147,7 @@ impl Site {
         let failed = |action, error: io::Error| LogError::io(action, &path, &error);
         let end = segment.size();
         let allocated = match segment.open_file() {
-            // Whoever found it empty did not open it.
+            // Recovery does not open an empty segment, so avoid opening it here too.
             None if end == 0 => 0,
             _ => segment.file(&self.cx).await?.len().await.map_err(|e| failed("measure", e))?,
         };
@@ -174,8 +175,8 @@ impl Site {
         })
     }
 
-    /// The place of a segment in the core's journal. The metadata log has none: what it says is
-    /// needed before any journal is replayed.
+    /// A segment's slot in the core's journal. The metadata log has none, because it must be read
+    /// before any journal is replayed.
     fn slot(&self, base: i64) -> Option<JournalSlot> {
         let dir = self.dir.borrow();
         let journal = dir.journal();

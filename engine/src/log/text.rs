@@ -20,10 +20,10 @@ pub(crate) fn encode(lines: impl ExactSizeIterator<Item = String>) -> String {
 /// The entries' lines of a file.
 ///
 /// # Errors
-/// A sentence about what is wrong with it.
+/// A phrase that describes what is wrong with the file.
 pub(crate) fn decode(bytes: &[u8]) -> Result<Vec<&str>, String> {
     let text = std::str::from_utf8(bytes).map_err(|_| "not text".to_owned())?;
-    // Kafka makes each file empty, and writes it when there is something to say.
+    // Kafka creates each file empty, and writes it only once there are entries.
     if text.is_empty() {
         return Ok(Vec::new());
     }

@@ -1,4 +1,4 @@
-//! Records by their time.
+//! Finds records by timestamp.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -49,7 +49,7 @@ impl Log {
         Ok(None)
     }
 
-    /// The first of the records below offset `below` that has their largest timestamp.
+    /// The first record with the largest timestamp among the records below offset `below`.
     pub(crate) async fn newest_record(
         self: &Rc<Self>,
         below: i64,
@@ -79,7 +79,7 @@ impl Log {
         let view = BatchView::decode(&batch).map_err(|e| bad(&place, &e))?;
         let mut scratch = self.site.cx.scratch.borrow_mut();
         match search::latest(&view, &mut scratch, self.opened_bytes_max()) {
-            // Its header says nearly as much.
+            // The batch is too large to decompress, so approximate the answer from its header.
             Err(SearchError::Compressed(DecompressError::TooLarge { .. })) => {
                 let offset = Offset(place.header.last_offset().0.min(below - 1));
                 Ok(Some(Dated { offset, timestamp: place.header.max_timestamp }))
@@ -134,7 +134,8 @@ impl Log {
         segment.health.confirmed_ms.get() == newest.timestamp_ms && !segment.health.has_holes()
     }
 
-    /// The index knows all but the last few batches below `below`.
+    /// The largest timestamp below offset `below`, from the index and the few batches after its
+    /// last entry.
     fn look_newest(
         &self,
         segment: &Rc<Segment>,
@@ -159,8 +160,8 @@ impl Log {
         Ok(newest)
     }
 
-    /// The first batch at or behind position `from` that holds a record of `at_ms` or later, as far
-    /// as it reaches into `offsets`.
+    /// The first batch at or after position `from` that overlaps `offsets` and has a record at
+    /// `at_ms` or later.
     fn look_newer(
         &self,
         segment: &Rc<Segment>,
@@ -184,12 +185,12 @@ impl Log {
         Ok(None)
     }
 
-    /// What a batch of this log may open to, as an append lets it through.
+    /// The maximum decompressed size of a batch in this log, the same limit as for appends.
     pub(super) fn opened_bytes_max(&self) -> usize {
         opened_bytes_max(usize::try_from(self.config().max_message_bytes).unwrap_or(usize::MAX))
     }
 
-    /// The batch at a place, in format 2.
+    /// Reads the batch at `place`, converted to format 2.
     pub(super) async fn whole_batch(
         self: &Rc<Self>,
         place: &BatchPosition,
@@ -220,7 +221,8 @@ impl Log {
         let mut scratch = self.site.cx.scratch.borrow_mut();
         let from = Offset(log_start);
         match search::first_at(&view, at_ms, from, &mut scratch, self.opened_bytes_max()) {
-            // A reader that starts at the front of the batch misses nothing.
+            // The batch is too large to decompress. Return its first offset, so that the reader
+            // misses nothing.
             Err(SearchError::Compressed(DecompressError::TooLarge { .. })) => {
                 let offset = place.header.base_offset.max(from);
                 Ok(Some(Dated { offset, timestamp: place.header.max_timestamp }))

@@ -1,4 +1,4 @@
-//! Giving up the end of a log.
+//! Truncates the end of a log.
 
 use std::rc::Rc;
 
@@ -11,7 +11,7 @@ use crate::compress::Codec;
 use crate::error::LogError;
 use crate::ids::LeaderEpoch;
 
-/// What becomes of the segments behind a cut.
+/// What happens to the segments after the truncation point.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Later {
     Removed,
@@ -19,20 +19,21 @@ enum Later {
 }
 
 impl Log {
-    /// Cuts the log at `end`, or at the start of the batch that `end` lies in. The caller holds
-    /// the append lock. Durable when done.
+    /// Truncates the log to `end`, or to the start of the batch that contains `end`. The caller
+    /// holds the append lock. The change is durable on return.
     ///
-    /// Later segments go first and from the back, so a crash on the way leaves a longer prefix of
-    /// the same log. A failure stops the log: nobody could say what it holds.
+    /// Later segments are removed first, newest to oldest, so a crash in between leaves a longer
+    /// prefix of the same log. A failure stops the log, because its content is then unknown.
     ///
-    /// The epochs that begin at `end` or later go also where there is no record to cut: a leader that
-    /// never heard of one would send its follower back to the same place for ever.
+    /// Epochs that begin at `end` or later are removed even if no record is truncated. Otherwise a
+    /// leader that does not know such an epoch would make its follower truncate to the same offset
+    /// forever.
     pub(crate) async fn truncate_to(self: &Rc<Self>, end: i64) -> Result<(), LogError> {
         self.truncate_keeping(end, i64::MIN).await
     }
 
-    /// As [`Log::truncate_to`], but a cut below `committed` sets all that it removes aside, and logs an error.
-    /// If the disk has no room for that, the log stays as it is.
+    /// Like [`Log::truncate_to`], but a truncation below `committed` sets aside everything that it
+    /// removes, and logs an error. If the disk has no room for that, the log is unchanged.
     pub(crate) async fn truncate_keeping(
         self: &Rc<Self>,
         end: i64,
@@ -70,10 +71,10 @@ impl Log {
             Some(place) if Rc::ptr_eq(&place.segment, &floor) => {
                 (place.position, self.first_offset(place).await.min(end))
             }
-            // Without a hole, compaction left a gap there.
+            // `end` lies in a hole, or else in a gap left by compaction.
             _ => (in_hole.unwrap_or(floor.size()), end),
         };
-        // Records below the log's start are gone for good: their offsets are not given again.
+        // Never reuse offsets below the log start offset.
         let new_end = new_end.max(self.log_start());
         let failed = |error| self.fail(&format!("cannot truncate: {error}"));
         let committed = committed.min(self.log_end());
@@ -86,7 +87,7 @@ impl Log {
                 copied => copied.map_err(failed)?,
             }
         }
-        // Before the cut, so that a crash cannot leave it unreported.
+        // Report before truncating, so that a crash cannot leave the loss unreported.
         if new_end < committed {
             self.report_lost_commits(new_end, committed);
         }
@@ -107,8 +108,8 @@ impl Log {
         );
     }
 
-    /// The first offset of a batch. Of a compressed message in an old record format the header names the
-    /// last one only.
+    /// The first offset of a batch. For a compressed message in an old format, the header has only
+    /// the last offset.
     async fn first_offset(self: &Rc<Self>, place: &BatchPosition) -> i64 {
         let named = place.header.base_offset.0;
         let packed = place.header.attributes.codec() != Some(Codec::None);
@@ -166,12 +167,13 @@ impl Log {
         segment.set_size(position);
         segment.cut_indexes(position, end);
         segment.health.truncated(end);
-        // A closed segment may not have them in memory.
+        // Load the aborted transactions first, because a closed segment may not have them in
+        // memory.
         segment.txns(&self.site.cx).await?;
         segment.truncate_txns(end);
         segment.resume_sidecar(&self.site.cx, position).await?;
         self.rescan_newest(segment).await?;
-        // Entries behind the new end would be taken for entries of new records.
+        // Stale index entries after the new end would be mistaken for entries of new records.
         self.save_indexes(segment).await;
         let appender = self.make_appender(segment, end).await?;
         self.switch_to(segment, appender, end);
@@ -188,18 +190,19 @@ impl Log {
         state.active = Rc::clone(segment);
         state.appender = appender;
         state.log_end = end;
-        // Behind it only where the log begins anew.
+        // The log start offset exceeds `end` only when the log is being restarted.
         state.log_start = state.log_start.min(end);
         state.epochs.truncate_end(end);
-        // At the same moment: nobody may read or acknowledge what is gone.
+        // Lower the high watermark in the same step, so that truncated records are never read or
+        // acknowledged.
         self.high_watermark.set(self.high_watermark.get().min(end));
         self.ends.set([None; 2]);
         self.truncations.set(self.truncations.get() + 1);
-        // Records from here on are dirty.
+        // Records appended from here on have not been compacted.
         self.cleaned_through.set(self.cleaned_through.get().map(|through| through.min(end)));
     }
 
-    /// Drops everything cached of a segment whose bytes change or go.
+    /// Drops all cached data of a segment whose bytes are changed or removed.
     pub(super) fn forget(&self, segment: &Segment) {
         self.site.tail.forget_from(segment.uid);
         self.site.cx.cold.forget(segment.uid);

@@ -1,4 +1,4 @@
-//! Appending to a log, and beginning its next segment.
+//! Appends to a log and rolls its segments.
 
 use std::rc::Rc;
 
@@ -12,30 +12,31 @@ use crate::checksum::CrcTrail;
 use crate::error::LogError;
 use crate::waiters::OwnedFifoGuard;
 
-/// A segment to append to, and what appends to it.
+/// A new active segment and its appender.
 pub(super) type Begun = (Rc<Segment>, Rc<Appender>);
 
-/// Bytes about to be appended, as far as segments care.
+/// The properties of a pending append that decide whether to roll.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Load {
     pub(crate) bytes: u64,
-    /// Largest timestamp in them.
+    /// The largest timestamp in the append.
     pub(crate) max_timestamp_ms: i64,
-    /// Offset of their last record.
+    /// The offset of the append's last record.
     pub(crate) last_offset: i64,
 }
 
 impl Log {
-    /// Makes sure that `load` can be appended: begins a new segment when it is time, and reserves
-    /// the room. The caller holds the append lock, and appends without waiting in between.
+    /// Prepares for appending `load`: rolls the log if necessary, and reserves the space. The
+    /// caller holds the append lock, and must then append without awaiting anything.
     ///
     /// # Errors
-    /// `DiskFull`, after which the log is as before.
+    /// `DiskFull`, which leaves the log unchanged.
     pub(crate) async fn prepare(self: &Rc<Self>, load: Load) -> Result<(), LogError> {
         self.check_open()?;
         if self.appender().uncommitted() > 0 {
-            // A panic came between. Half an append must not be committed with the next one.
-            return Err(self.fail("an append broke off"));
+            // A panic interrupted an earlier append. Its partial bytes must not be committed with
+            // this one.
+            return Err(self.fail("an earlier append did not complete"));
         }
         if let Some(error) = self.appender().refuses() {
             return Err(error);
@@ -49,8 +50,8 @@ impl Log {
         room
     }
 
-    /// The same, if there is nothing to wait for and nothing in the way; false if there is, and
-    /// nothing is changed.
+    /// Like `prepare`, but returns false and changes nothing if it would have to wait, roll or
+    /// fail.
     pub(crate) fn prepare_now(&self, load: Load) -> bool {
         let appender = self.appender();
         self.check_open().is_ok()
@@ -71,7 +72,7 @@ impl Log {
         appender.reserve(load.bytes).await
     }
 
-    /// Moves bytes out of the way that recovery left behind the log's end, since the disk was full.
+    /// Sets aside the invalid bytes that recovery left after the log end because the disk was full.
     /// The caller holds the append lock.
     pub(super) async fn clear_leftover(&self) -> Result<(), LogError> {
         let Some(Leftover { end, len, why }) = self.leftover.borrow().clone() else {
@@ -88,7 +89,8 @@ impl Log {
         Ok(())
     }
 
-    /// Appends one batch, of whose payload the checksum may be known. [`Log::prepare`] made the room.
+    /// Appends one batch, for which [`Log::prepare`] made room. `trail` has the payload's CRC
+    /// values, if they are known.
     pub(crate) fn append(
         &self,
         head: &[u8; HEADER_BYTES],
@@ -111,7 +113,7 @@ impl Log {
         state.epochs.assign(header.leader_epoch.0, header.base_offset.0);
     }
 
-    /// Releases the appends since the last commit to the device.
+    /// Allows the appends since the last commit to be written to the device.
     pub(crate) fn commit(&self, records: u64) {
         let (appender, log_end) = (self.appender(), self.log_end());
         let was_captured = !self.changed_since_capture();
@@ -122,7 +124,7 @@ impl Log {
         appender.commit(log_end, records);
     }
 
-    /// Kafka's conditions for beginning a new segment.
+    /// Whether to roll to a new segment, by Kafka's conditions.
     fn should_roll(&self, load: Load) -> bool {
         let (segment, config) = (self.active(), self.config());
         let size = segment.size();
@@ -144,20 +146,21 @@ impl Log {
         };
         let mut segment_ms = config.segment_ms;
         if config.cleanup_policy.compact {
-            // An active segment is not cleaned.
+            // The active segment is never compacted, so roll in time for `max.compaction.lag.ms`.
             segment_ms = segment_ms.min(config.max_compaction_lag_ms);
         }
-        // Below the age itself, or a segment would be closed behind its first append.
+        // Keep the jitter below the maximum age, or a segment could roll right after its first
+        // append.
         let jitter_ms = segment.jitter_ms(config.segment_jitter_ms.min(segment_ms));
         segment.size() > 0 && waited > segment_ms - jitter_ms
     }
 
     /// Closes the active segment and begins one at the log's end. The caller holds the lock.
     ///
-    /// A segment is begun only after everything before it is synced, so recovery may take any
-    /// segment that has a successor for whole. What stands beside the old one is written while
-    /// appends go on: the lock on these files is kept until then, and recovery reads the segment
-    /// again if that was not finished.
+    /// A new segment is created only after everything before it is synced, so recovery may treat
+    /// any segment with a successor as complete. The old segment's side files are written in the
+    /// background under `side_files_lock`. If a crash interrupts that, recovery rescans the
+    /// segment.
     pub(crate) async fn roll(self: &Rc<Self>) -> Result<(), LogError> {
         self.clear_leftover().await?;
         let (began, metrics) = (self.site.cx.rt.now(), &self.site.cx.metrics);
@@ -168,7 +171,7 @@ impl Log {
         }
         let base = self.log_end();
         assert!(base > old.base || old.size() == 0, "a segment is begun behind the one before");
-        // Those of the segment before: no more than one is behind.
+        // Wait for the previous roll's side files, so that at most one segment has unsaved ones.
         let files = self.side_files_lock.lock_owned().await;
         let (fresh, next) = match self.begin_segment(base).await {
             Ok(begun) => begun,
@@ -176,7 +179,9 @@ impl Log {
             Err(error) => {
                 // An empty segment in the middle would hide the records appended from here on.
                 if let Err(left) = self.site.discard(base).await {
-                    return Err(self.fail(&format!("a segment is left half begun: {left}")));
+                    return Err(
+                        self.fail(&format!("cannot remove a partly created segment: {left}"))
+                    );
                 }
                 return Err(error);
             }
@@ -197,8 +202,8 @@ impl Log {
         Ok(())
     }
 
-    /// Lets the files beside `old` be written, which ended at `end` just now, and the producers'
-    /// state there.
+    /// Writes the side files of `old`, which was just closed at offset `end`, and the producer
+    /// snapshot there, in the background.
     fn save_closed(self: &Rc<Self>, old: &Rc<Segment>, end: i64, files: OwnedFifoGuard) {
         old.finish_time_index();
         old.close_sidecar();
@@ -208,7 +213,8 @@ impl Log {
         let (log, old) = (Rc::clone(self), Rc::clone(old));
         let saving = async move {
             log.save_segment(&old).await;
-            // Last: recovery takes the segments before a snapshot for done with.
+            // Write the snapshot last, because recovery treats the segments before a snapshot as
+            // complete.
             if log.save_txns_left_behind().await.is_ok() {
                 log.save_snapshot(end, &producers).await;
             }

@@ -1,4 +1,4 @@
-//! A leader's appends.
+//! Appends on the partition leader.
 
 use std::ops::ControlFlow;
 use std::rc::Rc;
@@ -25,35 +25,34 @@ use crate::log::Load;
 use crate::producer::{AppendPlan, AppendedBatch, PlanRules, ProducerError, Step};
 use crate::waiters::FifoGuard;
 
-/// What a producer waits for.
+/// A producer's `acks` setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum Acks {
-    /// Nothing.
+    /// `acks=0`: the producer waits for nothing.
     None,
-    /// The leader's append.
+    /// `acks=1`: the producer waits for the leader's append.
     Leader,
-    /// The high watermark; refused while too few replicas are in sync.
+    /// `acks=all`: the producer waits for the high watermark. Rejected while the ISR is too small.
     #[default]
     All,
 }
 
-/// How to append.
+/// The options of one append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AppendOptions {
-    /// What the producer waits for.
     pub acks: Acks,
-    /// Who appends; decides which checks apply.
+    /// The source of the append, which decides which checks apply.
     pub origin: Origin,
-    /// Only under this leader epoch, if given.
+    /// If given, the append fails under any other leader epoch.
     pub expected_epoch: Option<LeaderEpoch>,
-    /// The transaction coordinator confirmed the producer's transaction while this check was under way.
+    /// The check during which the transaction coordinator verified the producer's transaction.
     pub txn_check: Option<TxnCheckId>,
     /// `transaction.version` under which a marker is written.
     pub transaction_version: i16,
 }
 
 impl Default for AppendOptions {
-    /// A client's `acks=all` without a transaction.
+    /// A client's append with `acks=all` and no transaction.
     fn default() -> Self {
         Self {
             acks: Acks::All,
@@ -65,37 +64,37 @@ impl Default for AppendOptions {
     }
 }
 
-/// Where records are in the log.
+/// The result of an append: where the records are in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Appended {
     /// Offset of the first record.
     pub first: Offset,
     /// Offset of the last record.
     pub last: Offset,
-    /// When the broker dated the records, Unix ms; −1 where producers do.
+    /// The broker's append time in Unix ms; −1 for CreateTime.
     pub log_append_time_ms: i64,
-    /// The log's first offset.
+    /// The log start offset.
     pub log_start: Offset,
-    /// The log had the batch already; this is where.
+    /// The batch was a duplicate. The offsets are those of the original.
     pub duplicate: bool,
     /// The leader epoch in which the records were appended, or found in the log.
     epoch: LeaderEpoch,
 }
 
 impl Appended {
-    /// What [`Partition::acked`] waits for.
+    /// The position to pass to [`Partition::acked`].
     #[must_use]
     pub fn end(&self) -> AppendEnd {
         AppendEnd { epoch: self.epoch, last: self.last }
     }
 }
 
-/// Batches that may be appended, and where they go.
+/// Batches that passed all checks, with their assigned offsets.
 struct Admitted {
-    /// Of the leadership under which they may.
+    /// The leader epoch in which the batches were admitted.
     epoch: LeaderEpoch,
     validated: Validated,
-    /// Their headers as they will be stored.
+    /// The batches' headers as they will be stored.
     placed: SmallVec<[BatchHeader; 1]>,
     plan: AppendPlan,
 }
@@ -112,12 +111,12 @@ impl Admitted {
 }
 
 impl Partition {
-    /// Appends what a client, a coordinator or the controller sent. Appends of one partition take
-    /// effect in the order of their first poll. Done when the records are in the log's memory;
-    /// [`Partition::acked`] waits for more.
+    /// Appends batches from a client, a coordinator or the controller. Appends to one partition
+    /// take effect in the order of their first poll. Returns when the records are in the log's
+    /// memory; [`Partition::acked`] waits for their acknowledgement.
     ///
     /// # Errors
-    /// Nothing was appended. After `DiskFull` the partition goes on once there is room.
+    /// Nothing was appended. After `DiskFull` the partition continues once there is space.
     pub async fn append_as_leader(
         self: &Rc<Self>,
         records: Slice,
@@ -129,9 +128,9 @@ impl Partition {
         self.end_append(appends, appended)
     }
 
-    /// As above but without waiting, if nothing has to be waited for: a new segment, file growth, a
-    /// full device queue, another append, or a search of the log. Returns `None` in these cases; then nothing has
-    /// happened.
+    /// Like [`Partition::append_as_leader`], but never waits. Returns `None`, having done nothing,
+    /// if the append would have to wait for a new segment, file growth, a full device queue,
+    /// another append, or a search of the log.
     pub fn append_now(
         self: &Rc<Self>,
         records: &Slice,
@@ -186,7 +185,8 @@ impl Partition {
         appended
     }
 
-    /// Checks what came, and decides where it goes; a batch that the log has already is known.
+    /// Validates the batches and assigns their offsets. Returns `Break` for a duplicate of a batch
+    /// in the log.
     fn admit(
         &self,
         records: &Slice,
@@ -271,7 +271,8 @@ impl Partition {
         validate(records, &options, &mut self.cx.scratch.borrow_mut())
     }
 
-    /// The headers as they will be stored, except for checksums.
+    /// Assigns offsets and the epoch. Returns the headers as they will be stored, except for
+    /// checksums.
     pub(super) fn place(
         &self,
         validated: &Validated,
@@ -325,7 +326,8 @@ impl Partition {
         Ok(ControlFlow::Continue(plan))
     }
 
-    /// Only a client's sequences are checked, and it appends one batch at a time.
+    /// Plans a batch again after a sequence error, if the gap may be skipped. Only client sequences
+    /// are checked, and a client appends one batch at a time.
     #[cold]
     fn plan_after_gap(
         &self,
@@ -380,7 +382,7 @@ impl Partition {
     }
 }
 
-/// What `compression.type` asks batches to be stored as; `None` for "as they came".
+/// The compression that `compression.type` requires; `None` keeps the producer's.
 fn compression(config: &TopicConfig) -> Option<Compression> {
     let (codec, level) = match config.compression_type {
         config::CompressionType::Producer => return None,
@@ -394,7 +396,7 @@ fn compression(config: &TopicConfig) -> Option<Compression> {
     Some(leveled.unwrap_or_else(|| Compression::new(codec)))
 }
 
-/// What a control batch of a producer says.
+/// The transaction marker in `batch`, if it is a producer's control batch.
 fn marker(records: &Slice, batch: &AppendBatch) -> Option<EndTxnMarker> {
     let header = batch.header();
     if !header.attributes.is_control() || !header.has_producer() {

@@ -1,7 +1,8 @@
-//! A follower's side: appends what its leader has, and gives up what its leader has not.
+//! The follower's side of a partition: appends the leader's records, and truncates records that the
+//! leader does not have.
 //!
-//! Each call names the epoch of the leader that was asked. What was fetched from an earlier one says
-//! nothing about this one's log, so it is refused.
+//! Each call names the epoch of the leader that was fetched from. A response of an earlier leader
+//! says nothing about the current leader's log, so it is rejected.
 
 use std::future::Future;
 use std::ops::Range;
@@ -20,14 +21,14 @@ use crate::ids::{LeaderEpoch, Offset};
 use crate::log::{EpochEnd, Load};
 use crate::rt::sim::Plant;
 
-/// What the answer to a fetch says of the leader's log.
+/// The state of the leader's log, from a fetch response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaderLog {
-    /// The epoch in which it was asked.
+    /// The leader epoch in which the fetch was sent.
     pub epoch: LeaderEpoch,
-    /// Its high watermark.
+    /// The leader's high watermark.
     pub high_watermark: Offset,
-    /// Its first offset.
+    /// The leader's log start offset.
     pub log_start: Offset,
 }
 
@@ -40,17 +41,17 @@ enum Keep {
 }
 
 impl Partition {
-    /// Appends what a fetch from the leader returned, with the leader's offsets and epochs, and takes
-    /// over its high watermark and log start, as far as this log is durable. Records may be none.
-    /// Answers the log's end, from which to fetch next. What is durable is told by
-    /// [`Partition::durable_past`]; too much that is not makes appends wait.
+    /// Appends fetched batches with the leader's offsets and epochs, and adopts the leader's high
+    /// watermark and log start offset, as far as this log is durable. `records` may be empty.
+    /// Returns the log end offset, from which to fetch next. [`Partition::durable_past`] reports
+    /// what is durable; appends wait while too much is not.
     ///
-    /// Only for an answer that says that this log does not leave the leader's: its high watermark is
-    /// believed.
+    /// Call this only for a response without a diverging epoch, because its high watermark is
+    /// trusted.
     ///
     /// # Errors
-    /// When the batches do not continue this log, or the log cannot take them. What came before the
-    /// first that does not is appended.
+    /// If the batches do not continue this log, or the append fails. The batches before the first
+    /// bad one are appended.
     pub async fn append_as_follower(
         self: &Rc<Self>,
         records: Slice,
@@ -67,15 +68,16 @@ impl Partition {
         appended?;
         self.learn(leader)?;
         if self.log.log_end() < leader.high_watermark.0 {
-            // Nobody reads a backlog here, and it would evict other partitions from the tail cache.
+            // Nobody reads the backlog of a lagging follower, and it would evict other partitions
+            // from the tail cache.
             self.log.forget_cached_tail();
         }
         Ok(Offset(self.log.log_end()))
     }
 
-    /// Where the first batch begins, if this log ends inside of it and has nothing that the leader still has.
-    /// DeleteRecords may have a leader's log start inside a batch: a follower that begins there, or was cut
-    /// to there, gets the whole of it.
+    /// The base offset of the first batch, if this log ends inside that batch and has no records
+    /// that the leader still has. After DeleteRecords the leader's log may start inside a batch,
+    /// and a follower that starts there, or was truncated to there, receives the whole batch.
     fn begins_inside(&self, records: &Slice, leader_start: Offset) -> Option<Offset> {
         let Offsets { log_start, log_end, .. } = self.offsets();
         if log_start != log_end && log_end > leader_start {
@@ -100,7 +102,7 @@ impl Partition {
         while !rest.is_empty() {
             let (together, behind) = rest.split_at(fit_together(rest, segment_bytes));
             self.log.prepare(self.check_continues(together)?).await?;
-            // That may have taken long.
+            // The role may have changed while we waited.
             self.check_following(epoch)?;
             self.write_replicated(records, together);
             rest = behind;
@@ -108,7 +110,7 @@ impl Partition {
         Ok(())
     }
 
-    /// Whether `batches`, which are in order, continue the log; answers what they add.
+    /// Checks that `batches`, which are in order, continue the log. Returns what they add to it.
     fn check_continues(&self, batches: &[AppendBatch]) -> Result<Load, FollowError> {
         let mut newest = self.log.epochs(|epochs| epochs.latest()).unwrap_or(-1);
         let expected = Offset(self.log.log_end());
@@ -118,7 +120,7 @@ impl Partition {
             if header.base_offset < expected {
                 return Err(FollowError::Misplaced { found: header.base_offset, expected });
             }
-            // A start after a crash would take it for something that was left from before.
+            // Recovery would mistake a batch with an older epoch for leftover data.
             if header.leader_epoch.0 >= 0 && header.leader_epoch.0 < newest {
                 let (found, newest) = (header.leader_epoch, LeaderEpoch(newest));
                 return Err(FollowError::OldEpoch { found, newest, offset: header.base_offset });
@@ -147,7 +149,7 @@ impl Partition {
         unfinished.done();
     }
 
-    /// Takes in what a leader says of itself, of whose log this one is a part.
+    /// Adopts the high watermark and log start offset of a leader whose log matches this one.
     fn learn(self: &Rc<Self>, leader: LeaderLog) -> Result<(), FollowError> {
         self.check_following(leader.epoch)?;
         *self.role.borrow_mut() = Role::Follower(Following {
@@ -159,8 +161,8 @@ impl Partition {
         Ok(())
     }
 
-    /// Lets the log start where the leader's does. A later start after a crash would show records that
-    /// somebody deleted; so it is noted first.
+    /// Raises the log start offset to the leader's, in a background task. The new offset is
+    /// persisted first, or a restart after a crash would show deleted records.
     pub(super) fn follow_log_start(self: &Rc<Self>) {
         if self.wanted_log_start().is_none() || self.moves_start.replace(true) {
             return;
@@ -168,7 +170,7 @@ impl Partition {
         let me = Rc::clone(self);
         let moving = async move {
             while let Some((epoch, to)) = me.wanted_log_start() {
-                // With the next answer of the leader it is tried again.
+                // After a failure, the leader's next response triggers a retry.
                 if me.note_log_start_if_room(to).await.is_err()
                     || !me.raise_log_start(epoch, to).await
                 {
@@ -194,16 +196,17 @@ impl Partition {
         }
     }
 
-    /// Gives up everything from `end` on, down to a batch border, because the leader of `epoch` has
-    /// other records there or none; also the epochs that began there. Durable when done, and done also
-    /// when the caller goes away. Answers the log's end.
+    /// Truncates the log to `end`, rounded down to a batch boundary, because the leader of `epoch`
+    /// has different records there or none. Also removes the leader epochs that began there. The
+    /// truncation is durable on return, and completes even if the caller is dropped. Returns the
+    /// log end offset.
     ///
     /// If that removes records which this replica knows to be committed, they are set aside and an error is
     /// logged: it may have the last copy.
     ///
     /// # Errors
-    /// When this broker does not follow that leader any more, or the disk has no room for what is to be set
-    /// aside. When the log could not be cut, after which it serves no more.
+    /// If this broker no longer follows that leader, or the disk has no space for the records to
+    /// set aside. Also if the truncation itself fails, after which the log stops serving.
     pub async fn truncate_to(
         self: &Rc<Self>,
         epoch: LeaderEpoch,
@@ -214,7 +217,8 @@ impl Partition {
             .await
     }
 
-    /// As [`Partition::truncate_to`], at damage that no other replica can repair. All that goes is set aside.
+    /// Like [`Partition::truncate_to`], for damage that no other replica can repair. All removed
+    /// records are set aside.
     ///
     /// # Errors
     /// As [`Partition::truncate_to`].
@@ -227,9 +231,9 @@ impl Partition {
         self.finish("truncation", async move { me.truncate(epoch, |_| end, Keep::All).await }).await
     }
 
-    /// As [`Partition::truncate_to`], where the leader says that this log leaves its own: at `leaves`,
-    /// the end of the largest epoch that it knows up to the one that it was told. The next fetch tells
-    /// whether that was far enough.
+    /// Like [`Partition::truncate_to`], when the leader reports a diverging epoch. `leaves` is the
+    /// end of the leader's largest epoch up to the one in our fetch. The next fetch shows whether
+    /// that was far enough.
     ///
     /// # Errors
     /// As [`Partition::truncate_to`].
@@ -244,8 +248,9 @@ impl Partition {
             .await
     }
 
-    /// As [`Partition::truncate_by_epoch`], for the metadata log, and sets nothing aside. Its leader's high
-    /// watermark is only its own durable end, so the caller must check the cut against the quorum's.
+    /// Like [`Partition::truncate_by_epoch`], for the metadata log, and sets nothing aside. That
+    /// log's high watermark on the leader is only its own durable end, so the caller must check the
+    /// truncation against the quorum's high watermark.
     ///
     /// # Errors
     /// As [`Partition::truncate_to`].
@@ -260,11 +265,12 @@ impl Partition {
             .await
     }
 
-    /// Where [`Partition::truncate_by_epoch`] would cut the log.
+    /// The offset to which [`Partition::truncate_by_epoch`] would truncate the log.
     #[must_use]
     pub fn common_end(&self, leaves: EpochEnd) -> Offset {
         match self.epoch_end(leaves.epoch) {
-            // This log lacks the leader's epoch: behind an earlier one nothing is the leader's.
+            // This log lacks the leader's epoch, so everything after the end of our earlier epoch
+            // diverges.
             Some(own) if own.epoch != leaves.epoch => own.end,
             Some(own) => own.end.min(leaves.end),
             None => leaves.end,
@@ -292,7 +298,8 @@ impl Partition {
         };
         unfinished.done();
         truncated?;
-        // What producers did was learnt again; transactions that end below are replicated.
+        // The producer state was rebuilt; mark the transactions that end below the high watermark
+        // as replicated.
         let high_watermark = Offset(self.log.high_watermark.get());
         self.log.producers_mut(|producers| producers.on_high_watermark(high_watermark));
         self.changed();
@@ -304,19 +311,19 @@ impl Partition {
     fn known_committed(&self) -> i64 {
         let own = self.log.high_watermark.get();
         match *self.role.borrow() {
-            // This replica's own stops at what it has synced.
+            // Our own high watermark stops at what is synced, so the leader's may be higher.
             Role::Follower(following) => own.max(following.high_watermark),
             _ => own,
         }
     }
 
-    /// Begins the log anew at `offset`, without a record: the leader of `epoch` has nothing any more
-    /// that would continue it, or a snapshot stands for all before. Done also when the caller goes
-    /// away. After a crash meanwhile the log is as before or has lost its end, or begins there.
+    /// Empties the log and restarts it at `offset`, because the leader of `epoch` no longer has the
+    /// records that would continue it, or a snapshot replaces them. Completes even if the caller is
+    /// dropped. A crash in between leaves the log unchanged, truncated, or starting at `offset`.
     ///
     /// # Errors
-    /// When this broker does not follow that leader any more, or the disk is full: then the log goes on
-    /// as it is. When it could not be begun, after which it serves no more.
+    /// If this broker no longer follows that leader, or the disk is full; the log is then
+    /// unchanged. Also if the restart itself fails, after which the log stops serving.
     pub async fn restart_at(
         self: &Rc<Self>,
         epoch: LeaderEpoch,
@@ -326,8 +333,8 @@ impl Partition {
         self.finish("restart of a log", async move { me.restart(epoch, offset.0).await }).await
     }
 
-    /// Brings the log to where the leader of `epoch` can go on with it, which has nothing at its end: cuts
-    /// it to the leader's end, or begins it anew at the leader's start. Answers the log's end.
+    /// Handles an out-of-range fetch from the leader of `epoch`: truncates the log to the leader's
+    /// log end offset, or restarts it at the leader's log start offset. Returns the log end offset.
     ///
     /// # Errors
     /// As [`Partition::truncate_to`] and [`Partition::restart_at`].
@@ -352,7 +359,8 @@ impl Partition {
         self.settled().await;
         self.check_following(epoch)?;
         let noted = match offset > self.log.log_start() {
-            // A start that finds old segments and a new one must not take them for one log.
+            // Persist the new start first, so that recovery does not join old segments and the new
+            // one.
             true => self.note_log_start(offset).await,
             false => Ok(()),
         };
@@ -387,7 +395,8 @@ impl Partition {
         Ok(())
     }
 
-    /// Runs a change of the log that must not stay half done, whatever becomes of the caller.
+    /// Runs a change of the log in its own task, so that it completes even if the caller is
+    /// dropped.
     async fn finish<T: 'static>(
         &self,
         what: &'static str,
@@ -399,8 +408,8 @@ impl Partition {
         }
     }
 
-    /// Epoch of the last record; none in a log without records. A follower says it when it fetches, for
-    /// the leader to see whether their logs agree.
+    /// The leader epoch of the last record; `None` in an empty log. A follower sends it in its
+    /// fetches, so that the leader can detect divergence.
     #[must_use]
     pub fn last_epoch(&self) -> Option<LeaderEpoch> {
         let log_end = self.log.log_end();
@@ -409,8 +418,8 @@ impl Partition {
     }
 }
 
-/// How many of `batches`, one at least, go into a log as one append: it needs one sync, and one entry of
-/// the journal.
+/// How many of `batches` (at least one) are written as one append, which needs only one sync and
+/// one journal entry.
 fn fit_together(batches: &[AppendBatch], segment_bytes: u64) -> usize {
     let most = segment_bytes.min(APPEND_BYTES_MAX);
     let mut bytes = 0;
@@ -421,5 +430,5 @@ fn fit_together(batches: &[AppendBatch], segment_bytes: u64) -> usize {
     batches.iter().take_while(fits).count().max(1)
 }
 
-/// What a follower appends at once is at most as much as a producer may, by default.
+/// The most that a follower appends at once: a producer's default limit.
 const APPEND_BYTES_MAX: u64 = 1 << 20;

@@ -1,4 +1,5 @@
-//! Whether this replica has lost its end, or cannot append: what its broker must tell the controller.
+//! Whether this replica has lost records at its end or cannot append. The broker reports both to
+//! the controller.
 
 use super::Partition;
 use crate::error::LogError;
@@ -16,7 +17,8 @@ impl Partition {
         let entries = dir.entries(spec.topic_id, index);
         // Records above the high watermark may have been truncated since.
         let committed = entries.iter().map(|entry| entry.offset.min(entry.high_watermark)).max();
-        // Kafka's file knows a topic by its name only.
+        // Kafka's checkpoint file identifies a topic only by name, so its entry may be for an
+        // earlier topic.
         let is_namesake =
             entries.is_empty() && self.log.log_end() == 0 && contents.holds(&spec.topic, index);
         let counts = contents.clean.is_some()
@@ -26,8 +28,9 @@ impl Partition {
         committed.max(closed_at.filter(|end| counts || *end == 0)).map(Offset)
     }
 
-    /// Takes the error of the last append that the disk rejected, on a log that stays open and readable.
-    /// [`EngineCx::rejected_appends`](crate::cx::EngineCx::rejected_appends) tells when to look.
+    /// Takes the error of the last append that the disk rejected while the log stayed open and
+    /// readable. Poll this when
+    /// [`EngineCx::rejected_appends`](crate::cx::EngineCx::rejected_appends) has risen.
     #[must_use]
     pub fn take_append_error(&self) -> Option<LogError> {
         self.log.append_error.take().map(|error| *error)

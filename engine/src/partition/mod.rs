@@ -1,25 +1,25 @@
 //! One replica of one topic's partition: the unit that a core owns.
 //!
-//! Four positions are kept apart, each an offset behind the last record it covers:
+//! A partition tracks these offsets, each pointing just past the last record that it covers:
 //!
 //! ```text
 //! log start ≤ last stable ≤ high watermark ≤ synced ≤ log end        (durability `sync`)
 //!                                      └ written ≤ log end           (durability `write-cache`)
 //! ```
 //!
-//! - *log end*: appended; only replicas read up to here.
-//! - *synced*: survives a power loss here.
-//! - *high watermark*: acknowledged; consumers read up to here. A leader counts itself in at what
-//!   it made durable, the others as far as it is [told](Partition::set_ack_limit). A follower has it
-//!   from its leader, and is never ahead of what itself made durable.
+//! - *log end*: appended records. Only replicas read up to here.
+//! - *synced*: records that survive a power loss on this broker.
+//! - *high watermark*: acknowledged records. Consumers read up to here. On a leader it is limited
+//!   by the leader's durable end and by [the other replicas](Partition::set_ack_limit). A follower
+//!   takes it from its leader, but never goes past its own durable end.
 //! - *last stable*: no open transaction before it; `read_committed` consumers read up to here.
 //!
-//! This order holds for leaders and followers, and is checked whenever one of them moves: a partition
-//! in which it does not hold stops serving.
+//! This order holds for leaders and followers, and is checked whenever an offset moves. A partition
+//! that violates it stops serving.
 //!
-//! Everything that changes the log goes through the log's append lock, in the order in which it
-//! asked, changes of role included. Whoever waits meanwhile looks again at the role under which it began.
-//! Reads never wait for the lock. No borrow is held across an await.
+//! Every change to the log, including a change of role, takes the log's append lock, in FIFO order.
+//! A change that had to wait checks its role again. Reads never wait for the lock. No borrow is
+//! held across an await.
 
 mod append;
 mod follow;
@@ -77,13 +77,11 @@ use txn_check::TxnChecks;
 /// Which partition to open, and where.
 #[derive(Clone)]
 pub struct PartitionSpec {
-    /// Topic name.
     pub topic: String,
     /// The topic's id; the directory must carry the same.
     pub topic_id: TopicId,
-    /// Index within the topic.
     pub partition: PartitionId,
-    /// The log directory that holds it, or will.
+    /// The log directory that holds the partition, or in which it is created.
     pub log_dir: Rc<LogDir>,
     /// The topic's effective configuration.
     pub config: Rc<TopicConfig>,
@@ -95,34 +93,35 @@ pub struct PartitionSpec {
 pub struct Partition {
     log: Rc<Log>,
     role: RefCell<Role>,
-    /// Waiting for acknowledgement.
+    /// Tasks that wait for an acknowledgement.
     acks: Waiters,
-    /// Waiting for data, by how far they may see.
+    /// Readers that wait for data, indexed by [`ReadBound`].
     readers: [Waiters; 3],
-    /// Waiting for this replica to make something durable.
+    /// Tasks that wait for this replica's durable end to advance.
     durable: Waiters,
     cx: Rc<EngineCx>,
     txn_checks: TxnChecks,
     traffic: Traffic,
-    /// Counts changes that waiters have to know of although no offset moved.
+    /// Counts the changes that waiters must notice although no offset moved.
     changes: Cell<u64>,
     spec: PartitionSpec,
     recovery: RecoveryReport,
-    /// The move to another log directory that is under way.
+    /// The move to another log directory, if one is in progress.
     moving: RefCell<Option<Rc<Relocation>>>,
-    /// The log start that a crash does not undo.
+    /// The log start offset that has been persisted, and so survives a crash.
     noted_start: Cell<i64>,
-    /// How often a start that was noted has been taken back.
+    /// How often a persisted log start offset has been withdrawn.
     start_withdrawals: Cell<u64>,
-    /// What was acknowledged when it only had to be written, and may not be synced.
+    /// The high watermark reached under `write-cache` durability. Records below it may not be
+    /// synced.
     acked_unsynced: Cell<i64>,
-    /// A task lets the log start where the leader's does.
+    /// Whether a task is raising the log start offset to the leader's.
     moves_start: Cell<bool>,
 }
 
 impl Partition {
-    /// Whether the partition in the directory `path` could be opened, as far as can be told without
-    /// changing anything.
+    /// Checks, without changing anything, whether the partition in the directory `path` could be
+    /// opened.
     ///
     /// # Errors
     /// As [`Partition::open`].
@@ -130,8 +129,8 @@ impl Partition {
         Log::inspect(rt, path, topic_id).await
     }
 
-    /// Opens the partition's log, creating it when it is not there, and recovers it when the last
-    /// process did not close it. It has no role yet: it serves nothing.
+    /// Opens the partition's log. Creates it if it does not exist, and recovers it after an unclean
+    /// shutdown. The partition serves nothing until it gets a role.
     ///
     /// # Errors
     /// When the directory is offline, belongs to another topic, or cannot be repaired. Nothing was
@@ -145,8 +144,9 @@ impl Partition {
         Ok(partition)
     }
 
-    /// As [`Partition::open`], but one that is new must not be used before [`LogDir::keep_new`] has
-    /// ended well, once for all that are opened together. Also answers whether it is new.
+    /// Like [`Partition::open`], and also returns whether the partition is new. A new one must not
+    /// be used until [`LogDir::keep_new`] has succeeded; one call covers all partitions opened
+    /// together.
     ///
     /// # Errors
     /// As [`Partition::open`].
@@ -163,7 +163,7 @@ impl Partition {
         opened
     }
 
-    /// Lets go of a new partition that could not be made durable.
+    /// Abandons a new partition that could not be made durable.
     pub fn give_up(&self) {
         self.log.abandon();
         let spec = &self.spec;
@@ -182,7 +182,7 @@ impl Partition {
         let path = dir.partition_path(&spec.topic, spec.partition.0);
         let note = match dir.contents().holds(&spec.topic, spec.partition.0) {
             true => Note::read(&cx.rt, &path).await?,
-            // It comes with a move, and is read at the next start.
+            // A note appears only through a move, and is then read at the next start.
             false => None,
         };
         let entries = entries_of(&spec, note.as_ref());
@@ -199,8 +199,8 @@ impl Partition {
             topic_id: spec.topic_id,
             partition: spec.partition.0,
             config: Rc::clone(&spec.config),
-            // Kafka's files know a topic by its name only, which may have been another one's; our
-            // entries know its id.
+            // Kafka's files identify a topic only by name, which an earlier topic may have had; our
+            // entries have its id.
             log_start: noted(&dir.contents().log_starts),
             entries,
             ours,
@@ -214,7 +214,7 @@ impl Partition {
         let known = noted_high_watermark.max(log.high_watermark.get());
         let high_watermark = known.clamp(log.log_start(), log.log_end());
         log.high_watermark.set(high_watermark);
-        // Transactions whose end is replicated hold nothing back any more.
+        // Transactions whose markers are replicated no longer hold back the last stable offset.
         log.producers_mut(|producers| producers.on_high_watermark(Offset(high_watermark)));
         let partition = Rc::new(Self::without_role(cx, &log, recovery, spec));
         let me = Rc::downgrade(&partition);
@@ -255,19 +255,16 @@ impl Partition {
         }
     }
 
-    /// Topic name.
     #[must_use]
     pub fn topic(&self) -> &str {
         &self.spec.topic
     }
 
-    /// The topic's id.
     #[must_use]
     pub fn topic_id(&self) -> TopicId {
         self.spec.topic_id
     }
 
-    /// Index within the topic.
     #[must_use]
     pub fn partition(&self) -> PartitionId {
         self.spec.partition
@@ -279,13 +276,13 @@ impl Partition {
         self.log.site.dir()
     }
 
-    /// What opening had to repair.
+    /// What recovery repaired when the partition was opened.
     #[must_use]
     pub fn recovery(&self) -> &RecoveryReport {
         &self.recovery
     }
 
-    /// Bytes of the log.
+    /// The size of the log in bytes.
     #[must_use]
     pub fn size_bytes(&self) -> u64 {
         self.log.size_bytes()
@@ -297,19 +294,19 @@ impl Partition {
         &self.traffic
     }
 
-    /// Who waits for something to be acknowledged, and who for something to read.
+    /// The numbers of tasks that wait for an acknowledgement, and for data to read.
     #[must_use]
     pub fn waiting(&self) -> (usize, usize) {
         (self.acks.len(), self.readers.iter().map(Waiters::len).sum())
     }
 
-    /// The configuration in force.
+    /// The topic configuration in effect.
     #[must_use]
     pub fn config(&self) -> Rc<TopicConfig> {
         self.log.config()
     }
 
-    /// Puts another configuration in force.
+    /// Applies a new topic configuration.
     pub fn set_config(self: &Rc<Self>, config: &Rc<TopicConfig>) {
         if self.log.config().odradek_durability == Durability::WriteCache {
             self.acked_unsynced.set(self.log.high_watermark.get());
@@ -324,20 +321,20 @@ impl Partition {
         self.log.check_open().err()
     }
 
-    /// Gives the partition up, whose directory has failed: nothing is served any more, and who waits
-    /// is told.
+    /// Takes the partition offline because its log directory has failed. Waiting requests get the
+    /// error.
     pub fn fail(&self, reason: &str) {
         drop(self.log.fail(reason));
         self.end_role();
     }
 
-    /// The producers that the log remembers.
+    /// The producers that the log has state for.
     #[must_use]
     pub fn producers(&self) -> Vec<ActiveProducer> {
         self.log.producers(|producers| producers.active().collect())
     }
 
-    /// Whether a transaction has records here and no end yet.
+    /// Whether a transaction has records in this partition but no marker yet.
     #[must_use]
     pub fn has_open_transactions(&self) -> bool {
         self.log.producers(|producers| producers.has_open_transactions())
@@ -350,23 +347,25 @@ impl Partition {
         self.log.epochs(|epochs| epochs.end_of(epoch.0, log_end))
     }
 
-    /// Closes the log in order: everything synced, files trimmed to their data, state noted.
+    /// Closes the log cleanly: syncs everything, trims the files to their data, and saves the
+    /// state.
     ///
     /// # Errors
-    /// When something could not be written; the next start then recovers.
+    /// If something could not be written. The next start then runs recovery.
     pub async fn close(&self) -> Result<(), LogError> {
         self.end_role();
         self.log.close().await
     }
 
-    /// Name for messages: the directory's.
+    /// The name to use in messages: that of the partition's directory.
     #[must_use]
     pub fn name(&self) -> Arc<str> {
         Arc::clone(&self.log.site.name)
     }
 }
 
-/// The noted state of a partition: from checkpoints and, if it moved here, from the move.
+/// The checkpoint entries of a partition, plus the entry that a move to this directory left, if
+/// any.
 fn entries_of(spec: &PartitionSpec, note: Option<&Note>) -> Vec<Entry> {
     let dir = &spec.log_dir;
     let mut entries = dir.entries(spec.topic_id, spec.partition.0);
@@ -377,8 +376,8 @@ fn entries_of(spec: &PartitionSpec, note: Option<&Note>) -> Vec<Entry> {
     entries
 }
 
-/// Has the checkpoint know of a log soon. True for one that may have been made just now: it is known
-/// before anyone may use it, so that from then on it cannot get lost unnoticed.
+/// Schedules a checkpoint that includes this log. Returns true if the log may have just been
+/// created: it must be checkpointed before it is used, so that it can never get lost unnoticed.
 fn note_first(log: &Log) -> bool {
     let dir = log.site.dir();
     let is_new = log.log_end() == log.log_start();

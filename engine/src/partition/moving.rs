@@ -1,4 +1,4 @@
-//! A partition on its way to another log directory of its core.
+//! Moves a partition to another log directory of its core.
 
 use std::rc::Rc;
 
@@ -9,41 +9,41 @@ use crate::log::Throttle;
 use crate::log::dir::LogDir;
 use crate::log::relocate::{Ended, Relocation, forget_note};
 
-/// A move that has begun; the holder runs it.
+/// A move that has begun. Its holder must call [`Move::run`].
 #[must_use]
 pub struct Move {
     partition: Rc<Partition>,
     to: Rc<Relocation>,
 }
 
-/// The copy of a partition that moves.
+/// The future replica: the copy of a partition in the target directory of a move.
 #[derive(Clone)]
 pub struct FutureReplica {
-    /// Where it is.
+    /// The target log directory.
     pub log_dir: Rc<LogDir>,
-    /// Bytes that it has.
+    /// The bytes copied so far.
     pub size_bytes: u64,
-    /// Offset below which it has everything.
+    /// The offset up to which the copy is complete.
     pub log_end: Offset,
 }
 
 /// How a move ended.
 #[derive(Clone)]
 pub enum MoveOutcome {
-    /// The partition is there. What its old directory noted of it is to be
-    /// [forgotten](LogDir::forget) once the controller knows.
+    /// The partition is in the target directory. Its entries in the old directory must be
+    /// [removed](LogDir::forget) once the controller knows.
     Moved {
-        /// Where it was.
+        /// The old log directory.
         from: Rc<LogDir>,
     },
-    /// Nobody wanted it any more.
+    /// The move was cancelled.
     Cancelled,
-    /// The partition was closed first; a start finds what there is of the copy.
+    /// The partition was closed first. The next start finds the partial copy.
     Interrupted,
 }
 
 impl Partition {
-    /// The copy that the partition is about to move to, if there is one.
+    /// The future replica, if a move is in progress.
     #[must_use]
     pub fn future(&self) -> Option<FutureReplica> {
         let moving = self.moving.borrow();
@@ -52,9 +52,9 @@ impl Partition {
         Some(FutureReplica { log_dir, size_bytes: to.size_bytes(), log_end })
     }
 
-    /// Begins to move the partition to `target`, which is known to later starts when this returns;
-    /// whatever move there was is cancelled. `None` where there is nothing to do: it is there, or
-    /// on its way.
+    /// Begins to move the partition to `target`, and cancels any other move. On return the move is
+    /// recorded on disk, so a restart resumes it. Returns `None` if the partition is already in
+    /// `target` or moving there.
     ///
     /// # Errors
     /// When the copy cannot be made, or the log is closed.
@@ -72,27 +72,27 @@ impl Partition {
         }
         let to = Relocation::begin(&self.log, target).await?;
         if Rc::ptr_eq(&self.log_dir(), target) {
-            // Another move to there was about to end.
+            // An earlier move to the same directory has finished meanwhile.
             discard(&to).await;
             return Ok(None);
         }
-        // Others may have asked meanwhile: the last one counts.
+        // Another move may have been requested meanwhile: the last request wins.
         self.call_off_move().await;
         *self.moving.borrow_mut() = Some(Rc::clone(&to));
         self.log.moving.set(true);
         Ok(Some(Move { partition: Rc::clone(self), to }))
     }
 
-    /// Cancels the move that is under way, if there is one; later starts do not continue it. A move
-    /// at its last step finishes first.
+    /// Cancels the current move, if there is one, so that a restart does not resume it. A move in
+    /// its last step finishes first.
     pub async fn call_off_move(&self) {
         let Some(to) = self.cancel_move() else { return };
         drop(self.log.append_lock.lock().await);
         discard(&to).await;
     }
 
-    /// Gives up the move that is under way, if there is one. The copy goes if it can, and else is
-    /// found by the next start.
+    /// Stops the current move, if there is one, without waiting. The copy is deleted if possible;
+    /// otherwise the next start finds it.
     pub fn interrupt_move(&self) {
         drop(self.cancel_move());
     }
@@ -112,10 +112,11 @@ impl Move {
         &self.partition
     }
 
-    /// Moves the partition, at `throttle`, while it is served.
+    /// Moves the partition at the rate of `throttle`, while it keeps serving.
     ///
     /// # Errors
-    /// The partition is where it was, and serves on there but after [`LogError::Failed`].
+    /// The partition stays in its old directory and keeps serving, except after
+    /// [`LogError::Failed`].
     pub async fn run(self, throttle: &Throttle) -> Result<MoveOutcome, LogError> {
         let Self { partition, to } = self;
         let from = partition.log_dir();
@@ -136,7 +137,7 @@ impl Move {
                 Ok(MoveOutcome::Cancelled)
             }
             Err(LogError::Closed) => Ok(MoveOutcome::Interrupted),
-            // Where the log failed, the next start begins again.
+            // If the log failed, keep the copy: the next start resumes the move.
             Err(error @ LogError::Failed { .. }) => Err(error),
             Err(error) => {
                 discard(&to).await;
@@ -146,7 +147,8 @@ impl Move {
     }
 }
 
-/// Has the new directory know what the note says, which then goes.
+/// Writes a checkpoint of the new directory, then deletes the move's note, which is no longer
+/// needed.
 pub(super) async fn keep(partition: &Partition) {
     let (dir, place) = (partition.log_dir(), partition.log.site.path());
     let kept = match dir.checkpoint().await {
@@ -157,13 +159,18 @@ pub(super) async fn keep(partition: &Partition) {
         Ok(()) | Err(LogError::Closed) => {}
         Err(error) => {
             let name = &*partition.name();
-            tracing::warn!(partition = name, "what was noted of its move stays: {error}");
+            tracing::warn!(
+                partition = name,
+                "failed to checkpoint the moved partition and delete the note of its move: {error}"
+            );
         }
     }
 }
 
 pub(super) async fn discard(to: &Relocation) {
     if let Err(error) = to.discard().await {
-        tracing::warn!("the copy of a move that did not come about stays: {error}");
+        tracing::warn!(
+            "failed to delete the future replica of a move that did not complete: {error}"
+        );
     }
 }

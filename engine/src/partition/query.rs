@@ -1,4 +1,4 @@
-//! ListOffsets: offsets by their place or by their records' time.
+//! ListOffsets: looks up offsets by position in the log or by timestamp.
 
 use std::rc::Rc;
 
@@ -7,7 +7,7 @@ use super::read::ReadBound;
 use crate::error::ReadError;
 use crate::ids::{LeaderEpoch, Offset};
 
-/// Which offset is asked for.
+/// The offset that a ListOffsets request looks up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OffsetQuery {
     /// First offset of the log (−2).
@@ -18,35 +18,36 @@ pub enum OffsetQuery {
     MaxTimestamp,
     /// First offset that is on local disk (−4).
     EarliestLocal,
-    /// Last offset in remote storage (−5): there is none yet.
+    /// The last offset in remote storage (−5). Always absent, as there is no tiered storage.
     LatestTiered,
-    /// First offset that waits for its upload (−6): there is none yet.
+    /// The first offset that waits for its upload (−6). Always absent, as there is no tiered
+    /// storage.
     EarliestPendingUpload,
     /// The first record at or after this time, Unix ms.
     AtTime(i64),
 }
 
 impl OffsetQuery {
-    /// Whether the newest records matter to the answer.
+    /// Whether the result depends on the newest records.
     fn depends_on_end(self) -> bool {
         matches!(self, Self::Latest | Self::MaxTimestamp | Self::AtTime(_))
     }
 }
 
-/// The answer to an [`OffsetQuery`].
+/// The result of an [`OffsetQuery`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FoundOffset {
-    /// The offset.
     pub offset: Offset,
-    /// The record's time; −1 where the answer is no record.
+    /// The record's timestamp; −1 if the query is not about a record.
     pub timestamp_ms: i64,
     /// Leader epoch at the offset, where it is known.
     pub epoch: Option<LeaderEpoch>,
 }
 
 impl Partition {
-    /// Answers `query` for a reader that may see records below `up_to`; `None` if none of them
-    /// matches. Unacknowledged records may still vanish, so consumers are not sent there.
+    /// Runs `query` for a reader that may see records below `up_to`; `None` if none of them
+    /// matches. Unacknowledged records may still be truncated, so consumers never get their
+    /// offsets.
     ///
     /// # Errors
     /// When the log cannot be read.

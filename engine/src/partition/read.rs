@@ -1,4 +1,4 @@
-//! Reads, and what could be read without reading.
+//! Reads from a partition, and estimates of the readable bytes without I/O.
 
 use std::rc::Rc;
 
@@ -20,7 +20,7 @@ pub enum ReadBound {
     LogEnd = 0,
     /// Consumers: acknowledged records.
     HighWatermark = 1,
-    /// `read_committed` consumers: what no open transaction holds back.
+    /// `read_committed` consumers: records below the last stable offset.
     LastStable = 2,
 }
 
@@ -29,29 +29,28 @@ pub enum ReadBound {
 pub struct ReadSpec {
     /// First offset wanted; the batch that holds it is returned whole.
     pub from: Offset,
-    /// Whole batches up to this many bytes.
+    /// The size limit. Only whole batches are returned.
     pub max_bytes: usize,
-    /// The first batch even if it alone is larger.
+    /// Return the first batch even if it exceeds `max_bytes`.
     pub at_least_one: bool,
     /// How far the reader may see.
     pub up_to: ReadBound,
 }
 
-/// Batches, and where the partition stood when they were read.
+/// The batches that were read, and the partition's offsets at that time.
 #[derive(Clone, Debug)]
 pub struct ReadResult {
-    /// Whole batches in order; a border between slices may lie anywhere.
+    /// Whole batches in order. A batch may span several slices.
     pub slices: SmallVec<[Slice; 4]>,
-    /// Bytes of the slices.
+    /// The total size of the slices.
     pub bytes: usize,
-    /// The partition's positions.
     pub offsets: Offsets,
     /// Aborted transactions with records in the batches; only for [`ReadBound::LastStable`].
     pub aborted: Vec<AbortedTxn>,
 }
 
 impl ReadSpec {
-    /// Whether the reader is to learn which transactions were aborted.
+    /// Whether the result needs the list of aborted transactions.
     fn has_aborted(&self, read: &Bytes) -> bool {
         self.up_to == ReadBound::LastStable && read.bytes > 0
     }
@@ -64,8 +63,8 @@ impl ReadResult {
 }
 
 impl Partition {
-    /// Reads whole batches from `spec.from` on, from memory where they are, from disk otherwise.
-    /// Empty where nothing is visible yet.
+    /// Reads whole batches starting at `spec.from`, from the cache or from disk. The result is
+    /// empty if nothing is visible yet.
     ///
     /// # Errors
     /// When the offset is outside of the log, or the log cannot be read there.
@@ -77,7 +76,7 @@ impl Partition {
         }
     }
 
-    /// [`Partition::read`] where all of it is in memory, `None` elsewhere.
+    /// Like [`Partition::read`] if all data is in memory; `None` otherwise.
     pub fn read_now(self: &Rc<Self>, spec: ReadSpec) -> Option<Result<ReadResult, ReadError>> {
         let (offsets, range) = match self.wanted(spec) {
             Ok((offsets, Some(range))) => (offsets, range),
@@ -108,7 +107,7 @@ impl Partition {
         Ok(self.result(offsets, read, aborted))
     }
 
-    /// Where the partition stands, and what to read if anything can be seen.
+    /// The partition's offsets, and the range to read if any records are visible.
     fn wanted(&self, spec: ReadSpec) -> Result<(Offsets, Option<ReadRange>), ReadError> {
         self.check_range(spec.from)?;
         let below = self.visible(spec.up_to);
@@ -140,11 +139,11 @@ impl Partition {
         Ok(usize::try_from(self.log.distance(from.0, below)).unwrap_or(usize::MAX))
     }
 
-    /// Where the log of a replica, or of a reader, leaves this one: it reads from `from`, and its record
-    /// before that is of `last_epoch`. `None` if it does not, as far as can be told (KIP-595).
+    /// Where a fetcher's log diverges from this one (KIP-595), given that it fetches at `from` and
+    /// its last record has `last_epoch`. `None` if no divergence is found.
     ///
     /// # Errors
-    /// `OutOfRange` also where this log cannot place the epoch.
+    /// `OutOfRange`, also if this log cannot determine where the epoch ends.
     pub fn leaves(
         &self,
         from: Offset,

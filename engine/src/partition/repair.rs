@@ -33,9 +33,9 @@ impl Partition {
         self.log.site.repairs.get()
     }
 
-    /// Sets the last batch aside if its leader epoch is damaged: it lies after `current`, the partition's. No
-    /// checksum covers that field. Such a log would win every election, and could neither lead nor follow. To be
-    /// called before the partition has a role.
+    /// Sets the last batch aside if its leader epoch is damaged, that is, higher than the
+    /// partition's `current` epoch. No checksum covers that field. Such a log would win every
+    /// election, and could neither lead nor follow. Call this before the partition has a role.
     ///
     /// # Errors
     /// When the log cannot be truncated.
@@ -58,7 +58,7 @@ impl Partition {
         Ok(())
     }
 
-    /// Whether opening has taken bytes off the log's end.
+    /// Whether bytes were removed from the log's end when it was opened.
     #[must_use]
     pub fn was_cut(&self) -> bool {
         let is_gone = |(_, offset): (i32, i64)| offset >= self.log.log_end();
@@ -78,7 +78,7 @@ impl Partition {
         }
     }
 
-    /// Reads the whole log, and notes the damage in it.
+    /// Reads the whole log and records any damage found.
     ///
     /// # Errors
     /// When the log is closed, or a part of it could not be examined.
@@ -86,18 +86,19 @@ impl Partition {
         self.log.scrub(throttle).await
     }
 
-    /// Finds out what is damaged in the segments that a read or the recovery has doubted.
+    /// Finds the damaged ranges in the segments that a read or recovery has marked as suspect.
     ///
     /// # Errors
-    /// What the file system reports; the segments stay suspect.
+    /// On a file system error. The segments stay suspect.
     pub async fn examine(self: &Rc<Self>, throttle: &Throttle) -> Result<(), LogError> {
         self.log.examine_suspects(throttle).await
     }
 
-    /// Replaces the damaged ranges that other replicas have. Appends and reads go on, in any role.
+    /// Replaces damaged ranges with data from other replicas. Appends and reads continue meanwhile,
+    /// in any role.
     ///
     /// # Errors
-    /// What the file system reports, or `Retry` if the log changed meanwhile. What was repaired stays so.
+    /// On a file system error, or `Retry` if the log changed meanwhile. Completed repairs are kept.
     pub async fn repair(
         self: &Rc<Self>,
         replicas: &dyn OtherReplicas,
@@ -109,8 +110,8 @@ impl Partition {
         repaired
     }
 
-    /// Gives up for good the damaged records that `replicas` cannot supply now, so that consumers and followers
-    /// pass over them. Their bytes are set aside. Returns their offsets.
+    /// Permanently discards the damaged records that `replicas` cannot supply now, so that
+    /// consumers and followers skip them. Their bytes are set aside. Returns their offsets.
     ///
     /// # Errors
     /// As [`Partition::repair`].

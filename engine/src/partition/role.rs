@@ -1,12 +1,11 @@
-//! Who leads the partition, as the controller says, and what follows from it for the log.
+//! The partition's role, leader or follower, as the controller assigns it.
 //!
-//! The engine knows of a leadership its epoch, where it began, and how far it may acknowledge. Which
-//! replicas are in sync, and what that allows, is decided above it (`replication::isr`).
+//! Of a leadership the engine knows only the epoch, the start offset, and how far it may
+//! acknowledge. The ISR, and what it allows, is managed in `replication::isr`.
 //!
-//! A role ends as soon as another one is asked for: from then on nothing more is appended or
-//! acknowledged under it, and whoever waits is told. The new one begins once the log's append lock is free, when
-//! the append or truncation that is under way has come to its end. So an epoch starts where the log really
-//! ends.
+//! A role ends as soon as another one is requested: nothing more is appended or acknowledged under
+//! it, and waiting requests are woken. The new role begins once the log's append lock is free,
+//! after the append or truncation in progress. So an epoch starts at the true log end offset.
 
 use std::rc::Rc;
 
@@ -16,12 +15,12 @@ use crate::error::{AppendError, EpochHeld};
 use crate::ids::{LeaderEpoch, Offset};
 use crate::rt::sim::Plant;
 
-/// What a leader is told when it takes office.
+/// The parameters of a new leadership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaderSpec {
     /// The epoch of this leadership.
     pub epoch: LeaderEpoch,
-    /// How far it may acknowledge; see [`Partition::set_ack_limit`].
+    /// How far the leader may acknowledge; see [`Partition::set_ack_limit`].
     pub acks: AckLimit,
 }
 
@@ -30,34 +29,34 @@ pub struct LeaderSpec {
 pub struct AckLimit {
     /// The high watermark stays at or below this offset, however much is durable here.
     pub high_watermark: Offset,
-    /// Set while too few replicas are in sync: the high watermark stands still, and `acks=all` is
-    /// refused.
+    /// Set while the ISR is too small: the high watermark does not advance, and `acks=all` is
+    /// rejected.
     pub shortage: Option<Shortage>,
 }
 
-/// Fewer replicas in sync than `acks=all` asks for.
+/// An ISR that is smaller than `acks=all` requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Shortage {
-    /// Members of the in-sync set.
+    /// The size of the ISR.
     pub isr: u32,
     /// `min.insync.replicas`, at most the replica count.
     pub min: u32,
 }
 
-/// What a follower is told.
+/// The parameters of the follower role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FollowerSpec {
-    /// The epoch of the leadership that is followed.
+    /// The epoch of the leader to follow.
     pub epoch: LeaderEpoch,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Role {
-    /// Opened, or closed.
+    /// The partition has no role: it was just opened, or is closed.
     None,
     Leader(Leadership),
     Follower(Following),
-    /// Asked for, and in force for the next holder of the append lock.
+    /// A role was requested, and takes effect when the append lock is next acquired.
     Next {
         next: NextRole,
         /// Epoch of the role that ended.
@@ -69,7 +68,7 @@ pub(super) enum Role {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Following {
     pub(super) epoch: LeaderEpoch,
-    /// The leader's, as of the last answer that this log took in; may be behind this log's end.
+    /// The leader's high watermark from the last applied response. It may be beyond this log's end.
     pub(super) high_watermark: i64,
     pub(super) log_start: i64,
 }
@@ -81,7 +80,7 @@ pub(super) enum NextRole {
 }
 
 impl LeaderSpec {
-    /// The leader of a partition without another replica in sync, which are enough.
+    /// A leader that is the only member of the ISR, which satisfies `min.insync.replicas`.
     #[must_use]
     pub fn alone(epoch: LeaderEpoch) -> Self {
         Self { epoch, acks: AckLimit::ALONE }
@@ -89,7 +88,7 @@ impl LeaderSpec {
 }
 
 impl AckLimit {
-    /// Nobody else counts.
+    /// No other replica limits the high watermark.
     pub const ALONE: Self = Self { high_watermark: Offset(i64::MAX), shortage: None };
 }
 
@@ -103,15 +102,15 @@ impl NextRole {
 }
 
 impl Partition {
-    /// Takes the lead in a new epoch, which starts at the log's end; under the same epoch only what it
-    /// may acknowledge changes. The role is in force at once unless something is under way in the log:
-    /// see [`Partition::settled`].
+    /// Becomes the leader in a new epoch, which starts at the log end offset. For the current epoch
+    /// only the acknowledgement limit changes. The role takes effect at once unless the append lock
+    /// is held: see [`Partition::settled`].
     ///
     /// # Errors
-    /// When the log holds the epoch already, or a later one: this broker led in it before a restart,
-    /// which may have lost records that others have. The role stays as it was. (A log may have lost
-    /// everything of an epoch. So the caller takes no role from metadata that is older than this
-    /// broker's own registration, by which all its former leaderships end.)
+    /// If the log already has this epoch or a later one: this broker led in it before a restart,
+    /// which may have lost records that other replicas have. The role is unchanged. (A log may also
+    /// have lost all records of an epoch. So the caller accepts no role from metadata older than
+    /// this broker's registration, which ends all its former leaderships.)
     pub fn become_leader(self: &Rc<Self>, spec: LeaderSpec) -> Result<(), EpochHeld> {
         if self.update_leader(spec) {
             return Ok(());
@@ -125,8 +124,9 @@ impl Partition {
         Ok(())
     }
 
-    /// Follows the leader of `spec.epoch` from now on. Whoever waits here is told to go there. In force
-    /// as [`Partition::become_leader`] says; an epoch that is over is passed over.
+    /// Becomes a follower of the leader of `spec.epoch`. Waiting requests are told that this broker
+    /// is not the leader. Takes effect as described at [`Partition::become_leader`]. An old epoch
+    /// is ignored.
     pub fn become_follower(self: &Rc<Self>, spec: FollowerSpec) {
         let follows = match *self.role.borrow() {
             Role::Follower(now) => now.epoch == spec.epoch,
@@ -138,23 +138,25 @@ impl Partition {
         }
     }
 
-    /// Changes how far the leader of `epoch` may acknowledge; that of another epoch may not know.
+    /// Changes how far the leader of `epoch` may acknowledge. Ignored if this broker does not lead
+    /// in that epoch.
     pub fn set_ack_limit(self: &Rc<Self>, epoch: LeaderEpoch, acks: AckLimit) {
         self.update_leader(LeaderSpec { epoch, acks });
     }
 
-    /// Resolves when the role that was asked for last is in force.
+    /// Waits until the most recently requested role has taken effect.
     pub async fn settled(&self) {
         self.acks.until(i64::MIN, || self.is_settled().then_some(())).await;
     }
 
-    /// Whether the role that was asked for last is in force.
+    /// Whether the most recently requested role has taken effect.
     #[must_use]
     pub fn is_settled(&self) -> bool {
         !matches!(*self.role.borrow(), Role::Next { .. })
     }
 
-    /// Takes in what concerns the leadership that there is, or that comes next; false if it is another.
+    /// Updates the acknowledgement limit of the current or pending leadership. Returns false if
+    /// `spec` is for neither.
     fn update_leader(self: &Rc<Self>, spec: LeaderSpec) -> bool {
         match &mut *self.role.borrow_mut() {
             Role::Leader(now) if now.epoch == spec.epoch => now.acks = spec.acks,
@@ -175,7 +177,8 @@ impl Partition {
         };
         *self.role.borrow_mut() = Role::Next { next, before };
         if waits {
-            // The next holder of the append lock takes what was asked for last.
+            // A role change is already pending; the next holder of the append lock applies the
+            // newest one.
             return;
         }
         if let Some(appends) = self.log.append_lock.try_lock() {
@@ -193,7 +196,7 @@ impl Partition {
         self.cx.rt.spawn("change of role", beginning).detach();
     }
 
-    /// To be called by whoever just got the log's append lock: a role that was asked for begins.
+    /// Applies a pending role change. Call this right after acquiring the log's append lock.
     #[inline]
     pub(super) fn begin_pending_role(self: &Rc<Self>) {
         if !self.is_settled() {
@@ -216,8 +219,8 @@ impl Partition {
                 Role::Leader(Leadership { epoch, start, acks: spec.acks })
             }
             NextRole::Follower(spec) => {
-                // An epoch without a record says nothing about the log, and the leader may never have
-                // heard of it.
+                // Drop epochs without records: they say nothing about the log, and the leader may
+                // not know them.
                 self.log.forget_epochs_from(self.log.log_end());
                 self.txn_checks.outdate();
                 Role::Follower(Following { epoch: spec.epoch, high_watermark: 0, log_start: 0 })
@@ -234,7 +237,7 @@ impl Partition {
         self.changed();
     }
 
-    /// The epoch of the role that was asked for last; [`LeaderEpoch::NONE`] without one.
+    /// The epoch of the most recently requested role; [`LeaderEpoch::NONE`] without a role.
     #[must_use]
     pub fn leader_epoch(&self) -> LeaderEpoch {
         self.role.borrow().epoch()
@@ -246,7 +249,7 @@ impl Partition {
         matches!(*self.role.borrow(), Role::Leader(_))
     }
 
-    /// The leadership in force; none where this broker does not lead.
+    /// The current leadership; `None` if this broker is not the leader.
     #[must_use]
     pub fn leadership(&self) -> Option<Leadership> {
         self.leader().ok()

@@ -9,14 +9,14 @@ use crate::ids::{Offset, ProducerId};
 use crate::producer::{GapVerdict, MARKS, ProducerError};
 
 impl Partition {
-    /// Tells the first producer id that the cluster had not allocated when the log was opened. Producers
-    /// from there on must begin at sequence 0.
+    /// Sets the first producer id that the cluster had not allocated when the log was opened.
+    /// Producers with this or a higher id must begin at sequence 0.
     pub fn set_first_new_producer_id(&self, id: ProducerId) {
         self.log.producers_mut(|producers| producers.set_first_new_id(id));
     }
 
-    /// Applies the rule for gaps to a batch that was rejected with `error`. `Ok` means that its producer
-    /// was forgotten, and may go on with it.
+    /// Applies the rule for sequence gaps to a batch that was rejected with `error`. `Ok` means
+    /// that the producer's state was lost, and it may resume with this batch.
     #[cold]
     pub(super) fn judge_gap(
         &self,
@@ -29,8 +29,8 @@ impl Partition {
             error,
             ProducerError::OutOfOrderSequence { .. } | ProducerError::NotFirstOfEpoch { .. }
         );
-        // Under protocol 2 each transaction begins at 0, and one that is open is never forgotten. Its
-        // clients retry this error when a batch before it has failed.
+        // Under protocol 2 each transaction begins at sequence 0, and an open one never expires.
+        // Its clients retry this error when an earlier batch has failed.
         let must_begin = txn_check.is_some_and(|check| self.txn_checks.has_epoch_per_txn(check))
             && self.log.producers(|producers| producers.get(producer_id).is_none());
         if !is_gap || must_begin {
@@ -46,7 +46,8 @@ impl Partition {
         }
     }
 
-    /// An append has failed. If the cause passes, the batches behind it must not run out of time.
+    /// Restarts the gap timers after a transient append error, so that the batches after the failed
+    /// one do not time out.
     #[cold]
     pub(super) fn note_rejection(&self, error: &AppendError) {
         if matches!(
@@ -57,8 +58,8 @@ impl Partition {
         }
     }
 
-    /// If `records` may be a client's retry that is not remembered: their header, and the offset below
-    /// which to search.
+    /// If `records` may be a client's retry of a batch that is no longer cached: its header, and
+    /// the offset below which to search the log.
     #[cold]
     pub(super) fn retry_to_search(
         &self,
@@ -70,8 +71,8 @@ impl Partition {
         Some((batch, self.log.producers(|producers| producers.unremembered_below(&batch))?))
     }
 
-    /// Reads the log backwards from `below`, and remembers the last batches of the producer of `retry`.
-    /// The caller holds the append lock, so that nothing is truncated meanwhile.
+    /// Reads the log backwards from `below`, and caches the last batches of the producer of
+    /// `retry`. The caller holds the append lock, so that nothing is truncated meanwhile.
     pub(super) async fn remember_older_batches(
         self: &Rc<Self>,
         retry: &BatchHeader,
@@ -88,7 +89,7 @@ impl Partition {
             let (first, found) = match self.batches_of(retry, from, below, &mut budget).await {
                 Ok(found) => found,
                 Err(ReadError::Log(error)) => return Err(error.into()),
-                // Retention has removed them.
+                // Retention has deleted the older records.
                 Err(_) => break,
             };
             older.extend(found.into_iter().rev());
@@ -124,7 +125,7 @@ impl Partition {
                 }
             }
             if from == before {
-                // Records of an old format, which has no producers.
+                // No progress: these are records of an old format, which has no producer ids.
                 break;
             }
         }
@@ -132,7 +133,7 @@ impl Partition {
     }
 }
 
-/// Appends wait during the search, which happens once for a producer. Batches that were in flight together
-/// lie close to each other.
+/// The most that one search reads. Appends wait during the search, which happens once per producer.
+/// Batches that were in flight together are close to each other in the log.
 const SEARCH_BYTES_MAX: usize = 32 << 20;
 const READ_BYTES: usize = 256 << 10;

@@ -1,4 +1,4 @@
-//! A partition's positions: how far each kind of reader may see, and what moves them.
+//! A partition's offsets: how far each kind of reader may see, and what advances them.
 
 use std::rc::Rc;
 
@@ -12,31 +12,31 @@ use crate::rt::sim::Plant;
 /// The leadership of this broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Leadership {
-    /// Its epoch.
+    /// The leader epoch.
     pub epoch: LeaderEpoch,
-    /// Where the log ended when it began: the offset of its first record.
+    /// The log end offset when the leadership began, and so the offset of its first record.
     pub start: Offset,
-    /// How far it may acknowledge.
+    /// How far the leader may acknowledge.
     pub acks: AckLimit,
 }
 
-/// The positions of a partition.
+/// The offsets of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Offsets {
     /// First offset that may be read.
     pub log_start: Offset,
     /// The offset that the next record gets.
     pub log_end: Offset,
-    /// Everything below survives a power loss on this broker.
+    /// Records below this offset survive a power loss on this broker.
     pub synced: Offset,
-    /// Everything below is acknowledged.
+    /// Records below this offset are acknowledged.
     pub high_watermark: Offset,
-    /// No transaction is undecided below.
+    /// No transaction below this offset is undecided.
     pub last_stable: Offset,
 }
 
 impl Partition {
-    /// All positions, as of now.
+    /// The partition's current offsets.
     #[must_use]
     pub fn offsets(&self) -> Offsets {
         let high_watermark = self.log.high_watermark.get();
@@ -50,8 +50,8 @@ impl Partition {
         }
     }
 
-    /// The offset below which this replica has everything as safely as the topic's
-    /// `odradek.durability` asks for: synced, or written. What a follower tells its leader.
+    /// The offset below which this replica's records are as durable as the topic's
+    /// `odradek.durability` requires: synced, or written. A follower reports it to its leader.
     #[must_use]
     pub fn durable_end(&self) -> Offset {
         Offset(self.log.durable_end())
@@ -71,7 +71,8 @@ impl Partition {
         }
     }
 
-    /// Takes in that the log got further or failed, or that others allow more.
+    /// Updates the high watermark and wakes waiters, after the log advanced or failed, or the
+    /// acknowledgement limit changed.
     pub(super) fn on_progress(self: &Rc<Self>) {
         if self.log.check_open().is_err() {
             self.changed();
@@ -109,7 +110,7 @@ impl Partition {
         self.readers[ReadBound::LastStable as usize].wake_below(stable);
     }
 
-    /// Wakes everyone: something other than an offset changed.
+    /// Wakes all waiters, because something other than an offset changed.
     pub(super) fn changed(&self) {
         self.changes.set(self.changes.get() + 1);
         self.acks.wake_all();
@@ -123,8 +124,9 @@ impl Partition {
         self.log.check_open()
     }
 
-    /// Stops the partition if its positions are not in the order that this module's picture shows:
-    /// whatever it answered after that could be wrong. (The last stable offset follows from the others.)
+    /// Stops the partition if its offsets violate the order in the docs of the `partition` module,
+    /// because any further response could be wrong. (The last stable offset is derived from the
+    /// others.)
     pub(super) fn check_order(&self) {
         let (log_start, log_end) = (self.log.log_start(), self.log.log_end());
         let (high_watermark, durable) = (self.log.high_watermark.get(), self.log.durable_end());

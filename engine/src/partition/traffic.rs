@@ -1,15 +1,15 @@
-//! What goes into a partition and comes out of it.
+//! The traffic counters of a partition.
 
 use crate::meter::Counter;
 
-/// Counted where it happens, added up by topic when somebody asks. Starts anew when the partition is
-/// opened.
+/// Counted per partition, and summed by topic on demand. The counters start at zero when the
+/// partition is opened.
 #[derive(Debug, Default)]
 pub struct Traffic {
     /// Bytes of batches that a leader appended.
     pub bytes_in: Counter,
-    /// Records in them.
+    /// The number of records in those batches.
     pub records_in: Counter,
-    /// Bytes of batches that were read, by whomever.
+    /// Bytes of batches read, by consumers or replicas.
     pub bytes_out: Counter,
 }

@@ -1,13 +1,15 @@
-//! A transaction's first records in a partition, and the coordinator's word that it is open.
+//! Verifies with the coordinator that a transaction is open before its first records are appended
+//! to a partition.
 //!
 //! ```text
 //! check_txn ──▶ the coordinator confirms ──▶ append with the check
 //!      └──────── a marker in between: the append is rejected ────────┘
 //! ```
 //!
-//! Without the check, records that were on their way while their transaction ended would begin one that
-//! nobody ends (KIP-890). A new leader epoch changes nothing. But a follower's markers do not pass here, so
-//! after a time as follower the producer has to retry.
+//! Without the check, records that were in flight while their transaction ended would begin a
+//! hanging transaction (KIP-890). A new leader epoch does not affect a check. But markers that a
+//! follower replicates bypass this code, so if the broker was a follower meanwhile, the producer
+//! has to retry.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -17,17 +19,17 @@ use crate::batch::header::BatchHeader;
 use crate::error::AppendError;
 use crate::ids::{ProducerEpoch, ProducerId};
 
-/// Names a check that is under way in one partition.
+/// Identifies a check in progress in one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TxnCheckId(pub u64);
 
-/// A check under way. Dropped, it counts no more.
+/// A check in progress. Dropping it cancels the check.
 pub struct TxnCheck {
     partition: Rc<Partition>,
     id: TxnCheckId,
 }
 
-/// The checks of one partition; mostly none.
+/// The checks in progress in one partition; usually none.
 #[derive(Default)]
 pub(super) struct TxnChecks {
     open: RefCell<Vec<Open>>,
@@ -39,14 +41,14 @@ struct Open {
     id: TxnCheckId,
     producer: ProducerId,
     epoch: ProducerEpoch,
-    /// Each transaction has an epoch of its own.
+    /// The producer bumps its epoch for each transaction (protocol 2).
     epoch_per_txn: bool,
-    /// This broker has not led all the time since the check began.
+    /// This broker has not been the leader for the whole time since the check began.
     is_outdated: bool,
 }
 
 impl TxnCheck {
-    /// For [`AppendOptions::txn_check`](super::AppendOptions::txn_check).
+    /// The id to pass in [`AppendOptions::txn_check`](super::AppendOptions::txn_check).
     #[must_use]
     pub fn id(&self) -> TxnCheckId {
         self.id
@@ -60,9 +62,9 @@ impl Drop for TxnCheck {
 }
 
 impl Partition {
-    /// To be called before the coordinator is asked whether the producer's transaction is open. None if
-    /// the transaction has records here: then nobody has to be asked. `epoch_per_txn` says that the
-    /// producer's epoch rises with each transaction.
+    /// Begins a check. Call it before asking the coordinator whether the producer's transaction is
+    /// open. Returns `None` if the transaction already has records here, so that no request is
+    /// needed. `epoch_per_txn` says that the producer bumps its epoch for each transaction.
     pub fn check_txn(
         self: &Rc<Self>,
         producer: ProducerId,
@@ -108,12 +110,14 @@ impl TxnChecks {
         self.find(id).is_some_and(|open| open.epoch_per_txn)
     }
 
-    /// This broker follows another leader, whose markers may end what is being checked.
+    /// Invalidates all checks when this broker becomes a follower: the new leader's markers may end
+    /// their transactions.
     pub(super) fn outdate(&self) {
         self.open.borrow_mut().iter_mut().for_each(|open| open.is_outdated = true);
     }
 
-    /// A marker is in the log: it ends what is being checked, unless that is the transaction after it.
+    /// Cancels the producer's checks after its marker was appended, except those for its next
+    /// transaction.
     pub(super) fn end(&self, marker: &BatchHeader) {
         let mut open = self.open.borrow_mut();
         if !open.is_empty() {

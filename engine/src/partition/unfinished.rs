@@ -2,9 +2,9 @@
 
 use crate::log::Log;
 
-/// Held while the log is neither as before nor as it will be. Nothing may be appended to what an
-/// interrupted change leaves, and nothing of it acknowledged: dropping this before
-/// [`Unfinished::done`], by a panic or because the task that awaited was given up, stops the log.
+/// A guard that is held while the log is half changed. After an interrupted change nothing may be
+/// appended or acknowledged. So dropping the guard before [`Unfinished::done`], in a panic or
+/// because the task was cancelled, fails the log.
 #[must_use]
 pub(super) struct Unfinished<'a> {
     log: &'a Log,
@@ -13,12 +13,12 @@ pub(super) struct Unfinished<'a> {
 }
 
 impl<'a> Unfinished<'a> {
-    /// Begins `what`.
+    /// Begins a change. `what` names it in the error message.
     pub(super) fn begin(log: &'a Log, what: &'static str) -> Self {
         Self { log, what, done: false }
     }
 
-    /// The log is whole again.
+    /// Marks the change as complete.
     pub(super) fn done(mut self) {
         self.done = true;
     }
@@ -27,7 +27,7 @@ impl<'a> Unfinished<'a> {
 impl Drop for Unfinished<'_> {
     fn drop(&mut self) {
         if !self.done {
-            // Told where the log fails.
+            // `fail` reports the error itself.
             let _ = self.log.fail(&format!("{} was interrupted", self.what));
         }
     }

@@ -1,4 +1,5 @@
-//! What a partition does in the background, and how it ends.
+//! A partition's background work (retention, compaction, producer expiry), DeleteRecords, and its
+//! deletion.
 
 use std::io::ErrorKind;
 use std::rc::Rc;
@@ -11,8 +12,8 @@ use crate::ids::{LeaderEpoch, Offset};
 use crate::log::{Cleaned, Cleaner, DirtyLog, deleted_dir_name};
 
 impl Partition {
-    /// Forgets producers that were idle for too long by the present limits; returns how many.
-    /// Called by the core's background task; `now_ms` is the wall clock.
+    /// Expires producers that have been idle for longer than the current limit, and returns how
+    /// many. Called by the core's background task; `now_ms` is the wall clock.
     pub fn expire_producers(&self, now_ms: i64) -> usize {
         let limits = self.cx.producer_limits();
         self.log.producers_mut(|producers| {
@@ -21,11 +22,11 @@ impl Partition {
         })
     }
 
-    /// Removes what retention lets go, writes what lags behind. Called by
-    /// the core's background task every few seconds to minutes; `now_ms` is the wall clock.
+    /// Applies retention and writes state that is not saved yet. Called by the core's background
+    /// task every few seconds to minutes; `now_ms` is the wall clock.
     ///
     /// # Errors
-    /// What the file system reports; the partition serves on.
+    /// On a file system error. The partition keeps serving.
     pub async fn housekeep(self: &Rc<Self>, now_ms: i64) -> Result<(), LogError> {
         self.check_open()?;
         let high_watermark = self.log.high_watermark.get();
@@ -49,18 +50,18 @@ impl Partition {
         self.log.dirty_log(self.offsets().last_stable.0, now_ms).await
     }
 
-    /// Whether the log is compacted no more, because of damage that a pass has met.
+    /// Whether compaction has stopped for this log, because a pass found damage.
     #[must_use]
     pub fn is_uncleanable(&self) -> bool {
         self.log.is_uncleanable()
     }
 
-    /// Compacts the log, in the background: appends and reads go on. One caller at a time.
+    /// Compacts the log while appends and reads continue. Only one call may run at a time.
     ///
     /// # Errors
-    /// What the file system reports; what was done until then stays, and the partition serves on
-    /// but after [`LogError::Failed`]. [`LogError::Corrupt`] on damage, after which the log is
-    /// compacted no more until the next start.
+    /// On a file system error: completed work is kept, and the partition keeps serving except after
+    /// [`LogError::Failed`]. [`LogError::Corrupt`] on damage, after which the log is not compacted
+    /// until the next start.
     pub async fn clean(
         self: &Rc<Self>,
         cleaner: &Cleaner,
@@ -70,12 +71,12 @@ impl Partition {
         self.log.clean(cleaner, dirty_log, now_ms).await
     }
 
-    /// Moves the log's start to `before` (−1 for the high watermark): older records are readable
-    /// no more, also after a crash, and their segments go with the next housekeeping. Answers the
-    /// log's start. On a full disk the crash alone is not provided for.
+    /// Raises the log start offset to `before` (−1 for the high watermark) and returns it. Older
+    /// records are no longer readable, even after a crash, and the next housekeeping deletes their
+    /// segments. On a full disk the new offset applies, but may not survive a crash.
     ///
     /// # Errors
-    /// `OutOfRange` behind the high watermark; not on a follower.
+    /// `OutOfRange` for an offset above the high watermark; `NotLeader` on a follower.
     pub async fn delete_records(self: &Rc<Self>, before: Offset) -> Result<Offset, ReadError> {
         self.check_open()?;
         let leader = self.leader().map_err(|_: AppendError| ReadError::NotLeader)?;
@@ -90,24 +91,26 @@ impl Partition {
                 log_end: offsets.high_watermark,
             });
         }
-        // Also when the start was moved on a full disk.
+        // Persist the current start too: it may have been raised on a full disk.
         let to = to.max(self.log.log_start());
         self.note_log_start_if_room(to).await?;
         if !self.raise_log_start(leader.epoch, to).await {
             return Err(ReadError::NotLeader);
         }
-        // Another deletion may have taken the note back meanwhile, together with its own.
+        // Persist again: a concurrent deletion may have withdrawn our start offset along with its
+        // own.
         self.note_log_start_if_room(to).await?;
         Ok(Offset(self.log.log_start()))
     }
 
-    /// Has later starts know that the log begins at `to`: nobody sees a start that a crash may undo.
+    /// Persists `to` as the log start offset before it takes effect, so that no client sees a start
+    /// offset that a crash could undo.
     pub(super) async fn note_log_start(&self, to: i64) -> Result<(), LogError> {
         if to > self.noted_start.get() {
             self.log.intend_log_start(to);
             let withdrawals = self.start_withdrawals.get();
             self.log_dir().checkpoint().await?;
-            // Another deletion may have taken the note back while this one was written.
+            // A concurrent deletion may have withdrawn the start offset during the write.
             if self.start_withdrawals.get() == withdrawals {
                 self.noted_start.set(to.max(self.noted_start.get()));
             }
@@ -115,7 +118,8 @@ impl Partition {
         Ok(())
     }
 
-    /// The same; on a full disk nothing is noted. Deleting is how room comes back: it must not need any.
+    /// Like `note_log_start`, but succeeds without persisting on a full disk: deleting frees space,
+    /// so it must not need any.
     pub(super) async fn note_log_start_if_room(&self, to: i64) -> Result<(), LogError> {
         match self.note_log_start(to).await {
             Err(LogError::Io { kind: ErrorKind::StorageFull, .. }) => Ok(()),
@@ -123,15 +127,16 @@ impl Partition {
         }
     }
 
-    /// Moves the log's start up to `to`, which was noted, under the append lock; false if the role under
-    /// which that was decided has ended, after which the log may have lost its end.
+    /// Raises the log start offset to the persisted `to`, under the append lock. Returns false if
+    /// the role in `epoch` has ended, because the log may have been truncated since.
     pub(super) async fn raise_log_start(&self, epoch: LeaderEpoch, to: i64) -> bool {
         let _appends = self.log.append_lock.lock().await;
         let same = self.is_settled() && self.leader_epoch() == epoch && self.check_open().is_ok();
         if !same || to > self.log.high_watermark.get() {
             self.log.withdraw_log_start();
             self.start_withdrawals.set(self.start_withdrawals.get() + 1);
-            // The next checkpoint has the old start: whoever asks again has to note the new one again.
+            // The next checkpoint has the old start, so the next request must persist the new one
+            // again.
             self.noted_start.set(self.log.log_start());
             return false;
         }
@@ -143,8 +148,8 @@ impl Partition {
         true
     }
 
-    /// Ends the partition for good: it stops serving, its directory is renamed so that a restart
-    /// does not find it, and the log directory removes it after `file.delete.delay.ms`.
+    /// Deletes the partition: it stops serving, its directory is renamed so that a restart does not
+    /// find it, and the log directory removes it after `file.delete.delay.ms`.
     ///
     /// # Errors
     /// When the directory could not be renamed.

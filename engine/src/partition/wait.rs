@@ -1,5 +1,5 @@
-//! Futures of those who wait for a partition. Each holds one registration and no memory else;
-//! dropping one takes it back.
+//! Futures that wait for a partition. Each holds one registration and no other memory; dropping it
+//! removes the registration.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -16,15 +16,16 @@ use crate::error::AckError;
 use crate::ids::{LeaderEpoch, Offset};
 use crate::waiters::Ticket;
 
-/// The end of what a leader has appended, with the leader epoch in which it did. Only this can be waited
-/// for: after a change of leader the same offsets may hold other records.
+/// The last offset of a leader's append, with its leader epoch. Waiting needs both, because after a
+/// leader change the same offsets may hold other records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AppendEnd {
     pub(super) epoch: LeaderEpoch,
     pub(super) last: Offset,
 }
 
-/// Resolves when an [`AppendEnd`] is committed in its own epoch, or when that epoch is over here.
+/// Resolves when an [`AppendEnd`] is committed in its own epoch, or when this broker stops leading
+/// in that epoch.
 ///
 /// Many appends of one partition are best awaited by one future for the last of them.
 #[must_use]
@@ -35,8 +36,8 @@ pub struct AckFuture {
     ticket: Option<Ticket>,
 }
 
-/// Resolves when there is something to read from an offset on, or when the caller should look
-/// again: another role, another log start, a failed or closed log.
+/// Resolves when there are records to read at an offset, or when the caller should check again: the
+/// role or the log start offset changed, or the log failed or was closed.
 #[must_use]
 pub struct ReadableFuture {
     partition: Rc<Partition>,
@@ -57,16 +58,16 @@ impl Partition {
         }
     }
 
-    /// All that the log holds now, for a caller that acts as the leader of `epoch`. To wait for it fails
-    /// if this broker is not that leader.
+    /// The current end of the log as an [`AppendEnd`] of `epoch`. Waiting for it fails if this
+    /// broker is not the leader in that epoch.
     #[must_use]
     pub fn log_end_in(&self, epoch: LeaderEpoch) -> AppendEnd {
         AppendEnd { epoch, last: Offset(self.log.log_end() - 1) }
     }
 
-    /// Waits until consumers may see what was appended until now, if only this broker's disk is missing.
-    /// A producer with `acks=1` has its answer before that, and looks for its records at once. Where other
-    /// replicas are in sync it would not find them in Kafka either.
+    /// Waits until consumers can see all appended records, if only this broker's sync is
+    /// outstanding. A producer with `acks=1` gets its response before that, and may look for its
+    /// records at once. With other replicas in the ISR it would not find them in Kafka either.
     pub(super) async fn settle(self: &Rc<Self>) {
         let log_end = self.log.log_end();
         let is_alone = self.leader().is_ok_and(|leadership| leadership.acks == AckLimit::ALONE);
@@ -82,8 +83,8 @@ impl Partition {
         ReadableFuture { partition, from: from.0, up_to, changes, ticket: None }
     }
 
-    /// Waits until more than what is below `offset` is [durable](Partition::durable_end) here, or until
-    /// something other than an offset changed; answers what is durable then.
+    /// Waits until this replica's [durable end](Partition::durable_end) passes `offset`, or until
+    /// something other than an offset changes. Returns the durable end.
     pub async fn durable_past(&self, offset: Offset) -> Offset {
         let changes = self.changes.get();
         let moved = || {
@@ -152,5 +153,5 @@ impl Drop for ReadableFuture {
     }
 }
 
-/// A disk that takes longer for a sync must not hold up who only asks.
+/// The longest wait in `settle`: a slow sync must not hold up a request that only queries offsets.
 const SETTLE_MAX: Duration = Duration::from_secs(1);

@@ -17,8 +17,8 @@ pub struct ProducerEntry {
     pub last_timestamp: i64,
     /// First offset of the open transaction.
     pub current_txn_first: Option<Offset>,
-    /// When this broker last took a batch of the producer or read this entry. Unix ms; not kept
-    /// on disk.
+    /// When this broker last appended a batch of the producer or loaded this entry, in Unix ms. Not
+    /// stored on disk.
     pub(super) last_seen: i64,
     /// The entry was loaded from a file, so the log may hold older batches than `marks`.
     pub(super) is_partial: bool,
@@ -27,7 +27,7 @@ pub struct ProducerEntry {
 }
 
 impl ProducerEntry {
-    /// A producer that nothing is known of.
+    /// The entry of an unknown producer.
     pub(super) fn unknown() -> Self {
         Self {
             epoch: NO_EPOCH,
@@ -52,7 +52,7 @@ impl ProducerEntry {
         self.marks.last().map(|mark| mark.last_offset)
     }
 
-    /// The remembered batch with exactly these sequences.
+    /// The cached batch with exactly these sequence numbers.
     pub(super) fn find(&self, first_sequence: i32, last_sequence: i32) -> Option<AppendedBatch> {
         let same = |mark: &&BatchMark| {
             mark.first_sequence() == first_sequence && mark.last_sequence == last_sequence
@@ -60,7 +60,7 @@ impl ProducerEntry {
         self.marks.iter().find(same).map(BatchMark::appended)
     }
 
-    /// A new epoch forgets the batches of the old one.
+    /// Switches to `epoch`. A new epoch drops the cached batches of the old one.
     pub(super) fn enter(&mut self, epoch: ProducerEpoch) {
         if self.epoch != epoch {
             self.marks.clear();
@@ -76,7 +76,7 @@ impl ProducerEntry {
         self.last_timestamp = mark.timestamp;
     }
 
-    /// Adds the batches of `other` that are older than all remembered here, as far as there is room.
+    /// Adds the cached batches of `other` that are older than all of ours, as far as there is room.
     pub(super) fn keep_batches_of(&mut self, other: &Self) {
         let Some(oldest) = self.marks.first().filter(|_| self.epoch == other.epoch) else { return };
         let older = other.marks.partition_point(|mark| mark.last_offset < oldest.last_offset);
@@ -107,23 +107,23 @@ impl ProducerEntry {
     }
 }
 
-/// Where a batch that was sent again went the first time.
+/// The position of the original of a duplicate batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AppendedBatch {
     /// Offset of its first record.
     pub first: Offset,
     /// Offset of its last record.
     pub last: Offset,
-    /// Its largest timestamp, Unix ms: the append time where the broker dates records.
+    /// The batch's largest timestamp in Unix ms. With LogAppendTime, that is the append time.
     pub timestamp: i64,
 }
 
-/// A batch that was appended.
+/// The cached metadata of an appended batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct BatchMark {
     pub(super) last_sequence: i32,
     pub(super) last_offset: Offset,
-    /// Last offset less first offset; with that, also last sequence less first sequence.
+    /// The last offset minus the first. It also equals the last sequence minus the first.
     pub(super) offset_delta: i32,
     pub(super) timestamp: i64,
 }
@@ -152,5 +152,5 @@ impl BatchMark {
 /// "No epoch", as the format writes it.
 pub(super) const NO_EPOCH: ProducerEpoch = ProducerEpoch(-1);
 
-/// Batches remembered: as many as a producer may have in flight with idempotence.
+/// The number of cached batches per producer: as many as an idempotent producer may have in flight.
 pub(crate) const MARKS: usize = 5;

@@ -16,8 +16,8 @@
 //! | unknown, above every id that this log may have forgotten | the same: it must begin at sequence 0 |
 //! | unknown, possibly forgotten | goes on at its lowest sequence after [`RETRIES_TO_RESUME`] retries |
 //!
-//! A log cannot know whom it forgot before it was opened, or who wrote to a deleted topic of its name. It
-//! assumes every id that had been allocated by then.
+//! A log cannot know which producers expired before it was opened, or which wrote to a deleted
+//! topic of the same name. So it treats every id allocated by then as possibly forgotten.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -30,14 +30,14 @@ use crate::rt::Instant;
 /// What to do with a batch whose sequence is not the expected one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GapVerdict {
-    /// The batches before it may still arrive.
+    /// Return a retriable error: the missing batches may still arrive.
     Retry {
         /// The sequence that the log waits for.
         expected: i32,
     },
-    /// It is out of order.
+    /// Reject the batch as out of order.
     Reject,
-    /// The log has forgotten the producer, which goes on with this batch.
+    /// The log has lost the producer's state, so the producer resumes with this batch.
     Resume,
 }
 
@@ -47,7 +47,8 @@ pub(super) struct Gaps {
     open: BTreeMap<ProducerId, Gap>,
     /// The highest id whose entry was removed since the log was opened.
     removed_max: Option<ProducerId>,
-    /// Ids from here on were allocated after the log was opened; `None` until the metadata says so.
+    /// The first producer id allocated after the log was opened; `None` until the metadata provides
+    /// it.
     new_from: Option<ProducerId>,
 }
 
@@ -64,7 +65,7 @@ struct Gap {
 }
 
 impl ProducerStates {
-    /// Decides about a client's batch that was found to be out of sequence.
+    /// Decides how to handle a client's batch that is out of sequence.
     pub fn judge_gap(&mut self, batch: &BatchHeader, now: Instant) -> GapVerdict {
         let known = self.entries.get(&batch.producer_id);
         let same_epoch = known.filter(|entry| entry.epoch == batch.producer_epoch);
@@ -91,24 +92,25 @@ impl ProducerStates {
         }
     }
 
-    /// Starts the timeout of every gap anew: the log could not have accepted the missing batches.
+    /// Restarts the timeout of every gap, because the log could not have accepted the missing
+    /// batches.
     pub fn restart_gaps(&mut self) {
         self.gaps.open.clear();
     }
 
-    /// Tells the first producer id that was not allocated when the log was opened.
+    /// Sets the first producer id that was not yet allocated when the log was opened.
     pub fn set_first_new_id(&mut self, id: ProducerId) {
         self.gaps.new_from.get_or_insert(id);
     }
 }
 
 impl Gaps {
-    /// The entry of a producer was removed.
+    /// Notes that a producer's entry was removed.
     pub(super) fn note_removed(&mut self, id: ProducerId) {
         self.removed_max = self.removed_max.max(Some(id));
     }
 
-    /// A producer is known from now on.
+    /// Closes the gap of a producer that now has an entry.
     pub(super) fn close(&mut self, id: ProducerId) {
         self.open.remove(&id);
     }
@@ -117,7 +119,8 @@ impl Gaps {
         Some(id) <= self.removed_max || self.new_from.is_none_or(|first| id < first)
     }
 
-    /// `None` if there is no room. The producer then retries until there is.
+    /// The producer's gap, opened if needed. `None` if too many gaps are open; the producer then
+    /// retries until there is room.
     fn find_or_open(
         &mut self,
         batch: &BatchHeader,
@@ -145,12 +148,14 @@ pub(super) fn is_before(sequence: i32, other: i32) -> bool {
     sequence.wrapping_sub(other) << 1 < 0
 }
 
-/// Several of a client's longest pauses between retries, which are one second by default.
+/// How long a gap may stay open: several times a client's maximum retry backoff, which is one
+/// second by default.
 pub(super) const GAP_TIMEOUT: Duration = Duration::from_secs(5);
-/// Clients retry their oldest batch first, so a batch that keeps coming has none before it. Sarama gives up
-/// after three retries by default.
+/// Clients retry their oldest batch first, so a batch that is retried this often has none before
+/// it. Sarama gives up after three retries by default.
 const RETRIES_TO_RESUME: u32 = 3;
 /// The default `request.timeout.ms`: a producer that is silent for so long has no batch in flight.
 pub(super) const GAP_IDLE_MAX: Duration = Duration::from_secs(30);
-/// About 64 KiB. Far more producers than a change of leader catches between two batches.
+/// The maximum number of open gaps (about 64 KiB). Far more producers than a leader change catches
+/// between two batches.
 pub(super) const GAPS_MAX: usize = 1_024;

@@ -1,4 +1,4 @@
-//! All that is remembered of a partition's producers, for the log's own checkpoint.
+//! The full producer state of a partition, in the form that our own checkpoint stores.
 //!
 //! Kafka's snapshot file keeps one batch of each producer. After a crash a client sends again what
 //! it had in flight, up to five batches, so the checkpoint keeps them all.
@@ -9,7 +9,7 @@ use super::entry::{BatchMark, MARKS, ProducerEntry};
 use super::{ProducerLimits, ProducerStates};
 use crate::ids::{Offset, ProducerEpoch, ProducerId};
 
-/// One producer.
+/// The stored state of one producer.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct ProducerImage {
     id: i64,
@@ -21,7 +21,7 @@ pub struct ProducerImage {
     marks: Vec<MarkImage>,
 }
 
-/// One of its newest batches.
+/// The stored metadata of one of a producer's newest batches.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct MarkImage {
     last_sequence: i32,
@@ -37,7 +37,8 @@ impl ProducerStates {
         self.entries.iter().map(|(id, entry)| image_of(*id, entry)).collect()
     }
 
-    /// The producers of an image that was made at `end`. Replay the log from there.
+    /// Restores the producers from an image taken at offset `end`. The caller replays the log from
+    /// there.
     #[must_use]
     pub fn from_image(
         limits: ProducerLimits,
@@ -82,7 +83,7 @@ fn entry_of(image: &ProducerImage, now: i64) -> (ProducerId, ProducerEntry) {
     entry.current_txn_first =
         (image.current_txn_first >= 0).then_some(Offset(image.current_txn_first));
     entry.last_seen = now;
-    // The image may have been made of what a snapshot held.
+    // The image may have been built from a snapshot, which has only one batch per producer.
     entry.is_partial = true;
     entry.marks = image.marks.iter().take(MARKS).map(mark_of).collect();
     (ProducerId(image.id), entry)

@@ -1,4 +1,4 @@
-//! What a partition remembers of its idempotent and transactional producers.
+//! A partition's state for its idempotent and transactional producers.
 //!
 //! ```text
 //!            ┌ duplicate ─► the answer of the first time
@@ -10,13 +10,14 @@
 //! the log appends between [`AppendPlan::add`] and [`ProducerStates::apply`], keeps snapshot files
 //! and transaction indexes, and replays batches after a load ([`ProducerStates::replay`]).
 //!
-//! Rules are those of Kafka 4.3 (`ProducerAppendInfo`, `ProducerStateManager`), but for three:
+//! The rules are those of Kafka 4.3 (`ProducerAppendInfo`, `ProducerStateManager`), with three
+//! differences:
 //! - a gap in a sequence first gets a retriable error, and a new producer must begin at 0 (see `gaps`);
-//! - a producer expires when neither its batches' timestamps nor the time it was last heard of (or
-//!   read from disk) is recent. Kafka looks at timestamps only, and so forgets a producer of old
-//!   records, and with it the protection against duplicates, within minutes;
-//! - at most [`ProducerLimits::entries_max`] producers are remembered; the ones heard of longest
-//!   ago go first.
+//! - a producer expires when neither its batches' timestamps nor the time of its last append (or
+//!   load from disk) is recent. Kafka checks only timestamps, and so expires a producer of old
+//!   records within minutes, and with it the protection against duplicates;
+//! - at most [`ProducerLimits::entries_max`] producers are kept; the least recently seen are
+//!   evicted first.
 
 mod entry;
 mod gaps;
@@ -48,12 +49,13 @@ use crate::batch::header::{BatchHeader, BatchView};
 use crate::batch::validate::Origin;
 use crate::ids::{Offset, ProducerEpoch, ProducerId};
 
-/// How much and how long producers are remembered.
+/// Limits on how many producers a partition tracks, and for how long.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProducerLimits {
-    /// `producer.id.expiration.ms`: idle time after which a producer is forgotten.
+    /// `producer.id.expiration.ms`: the idle time after which a producer's state expires.
     pub expiration_ms: i64,
-    /// Producers of one partition; those with an open transaction are kept beyond it.
+    /// The maximum number of producers per partition. Those with an open transaction are never
+    /// evicted.
     pub entries_max: usize,
 }
 
@@ -65,12 +67,12 @@ impl Default for ProducerLimits {
 
 /// The producers of one partition, as of [`ProducerStates::end`].
 ///
-/// What every append looks at comes first, as in the log that this is a part of.
+/// The fields that every append reads come first, as in the log that contains this struct.
 #[derive(Clone, Debug)]
 #[repr(C)]
 pub struct ProducerStates {
     txns: Transactions,
-    /// Offset after the last batch that was taken into account.
+    /// The offset after the last batch that was applied.
     end: Offset,
     /// A tree, not a hash: clients choose the ids, and order makes snapshots comparable.
     entries: BTreeMap<ProducerId, ProducerEntry>,
@@ -86,10 +88,12 @@ impl ProducerStates {
         Self { limits, entries: BTreeMap::new(), txns, end: start, gaps }
     }
 
-    /// The producers that the `.snapshot` file of offset `end` holds. Replay the log from there.
+    /// Loads the producers from the `.snapshot` file of offset `end`. The caller replays the log
+    /// from there.
     ///
     /// # Errors
-    /// When `file` is not a whole and known snapshot; an older one may do, or replay alone.
+    /// If `file` is damaged or has an unknown version. The caller can use an older snapshot, or
+    /// replay the whole log.
     pub fn load(
         limits: ProducerLimits,
         file: &[u8],
@@ -112,8 +116,8 @@ impl ProducerStates {
         self.limits = limits;
     }
 
-    /// Puts a plan into effect once its batches are in the log. What it answers belongs into the
-    /// transaction index of the segment that took them, in this order.
+    /// Applies a plan once its batches are in the log. Returns the aborted transactions, which go
+    /// into the transaction index of that segment in this order.
     pub fn apply(&mut self, plan: AppendPlan, now: i64) -> SmallVec<[AbortedTxn; 1]> {
         if plan.is_without_producers() {
             self.end = self.end.max(plan.end());
@@ -152,7 +156,7 @@ impl ProducerStates {
         aborted
     }
 
-    /// Takes a batch of the log into account without judging it: recovery, and followers.
+    /// Applies a batch from the log without validating it, in recovery and on followers.
     ///
     /// # Errors
     /// When a control batch of a producer holds no transaction marker.
@@ -178,41 +182,42 @@ impl ProducerStates {
         self.txns.replicated_to(high_watermark);
     }
 
-    /// The log starts later now. Producers stay until they expire.
+    /// Notes a higher log start offset. Producers stay until they expire.
     pub fn on_log_start(&mut self, log_start: Offset) {
         self.txns.replicated_to(log_start);
         self.end = self.end.max(log_start);
     }
 
-    /// Takes over the batches that were remembered `before` a truncation and are still in the log, and
-    /// who was forgotten. A snapshot holds one batch of a producer, which may yet retry five.
+    /// After a truncation, copies from the state `before` it the cached batches that are still in
+    /// the log, and which producers were removed. A snapshot holds one batch per producer, but the
+    /// producer may retry five.
     pub fn keep_batches_of(&mut self, before: &Self) {
         self.gaps = before.gaps.clone();
         for (id, before) in &before.entries {
             match self.entries.get_mut(id) {
                 Some(entry) => entry.keep_batches_of(before),
-                // Its batches were truncated, or lie before the log's start.
+                // The producer's batches were truncated, or lie before the log start offset.
                 None => self.gaps.note_removed(*id),
             }
         }
     }
 
-    /// The offset below which the log may hold `batch` although it is not remembered: its producer was
-    /// loaded from a snapshot, with fewer batches than it may retry.
+    /// The offset below which the log may hold a duplicate of `batch` that is not cached, because
+    /// its producer was loaded from a snapshot with fewer batches than it may retry.
     #[must_use]
     pub fn unremembered_below(&self, batch: &BatchHeader) -> Option<Offset> {
         self.get(batch.producer_id)?.unremembered_below(batch)
     }
 
-    /// Remembers `older` batches of a producer, found in the log and given newest first. From now on the
-    /// producer counts as complete.
+    /// Caches `older` batches of a producer, found in the log and given newest first. The
+    /// producer's entry then counts as complete.
     pub fn remember_older(&mut self, id: ProducerId, older: &[BatchHeader]) {
         if let Some(entry) = self.entries.get_mut(&id) {
             entry.remember_older(older);
         }
     }
 
-    /// Forgets producers that were idle for too long; answers how many.
+    /// Expires producers that have been idle for too long, and returns how many.
     pub fn expire(&mut self, now: i64) -> usize {
         let before = self.entries.len();
         let expiration_ms = self.limits.expiration_ms;
@@ -226,25 +231,24 @@ impl ProducerStates {
         before - self.entries.len()
     }
 
-    /// Offset after the last batch that was taken into account: the name of a snapshot file.
+    /// The offset after the last batch that was applied. Snapshot files are named after it.
     #[must_use]
     pub fn end(&self) -> Offset {
         self.end
     }
 
-    /// The `.snapshot` file of [`ProducerStates::end`].
+    /// Encodes the `.snapshot` file for offset [`ProducerStates::end`].
     #[must_use]
     pub fn snapshot(&self) -> Vec<u8> {
         snapshot::encode(self.entries.iter())
     }
 
-    /// Producers remembered.
+    /// The number of producers with state.
     #[must_use]
     pub fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// Whether no producer is remembered.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
@@ -274,8 +278,8 @@ impl ProducerStates {
         self.txns.first_open().is_some()
     }
 
-    /// First offset whose outcome a reader of committed records can't know yet: of an open
-    /// transaction, or of one whose end is not replicated.
+    /// The first unstable offset: the start of the oldest transaction that is open, or whose marker
+    /// is not replicated yet.
     #[must_use]
     pub fn first_unstable(&self) -> Option<Offset> {
         self.txns.first_unstable()
@@ -290,8 +294,8 @@ impl ProducerStates {
         }
     }
 
-    /// When the producer of the oldest open transaction was last heard of, Unix ms: old means
-    /// that the transaction hangs.
+    /// The last timestamp of the producer of the oldest open transaction, in Unix ms. An old value
+    /// means that the transaction hangs.
     #[must_use]
     pub fn oldest_txn_timestamp(&self) -> Option<i64> {
         let id = self.txns.oldest_open()?;
@@ -304,7 +308,7 @@ impl ProducerStates {
         }
         let idle = self.entries.iter().filter(|(_, entry)| entry.current_txn_first.is_none());
         let mut idle: Vec<_> = idle.map(|(id, entry)| (entry.last_seen, *id)).collect();
-        // A sixteenth at once, so that a stream of new producers pays for the scan once per many.
+        // Evict a sixteenth at once, so that a stream of new producers rarely pays for the scan.
         let victims = (self.limits.entries_max / 16).max(1).min(idle.len());
         if victims > 0 {
             idle.select_nth_unstable(victims - 1);
@@ -319,9 +323,7 @@ impl ProducerStates {
 /// One producer, as DescribeProducers shows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ActiveProducer {
-    /// Its id.
     pub producer_id: ProducerId,
-    /// Its epoch.
     pub producer_epoch: ProducerEpoch,
     /// Sequence of its last record; −1 when that is not known.
     pub last_sequence: i32,
@@ -333,5 +335,6 @@ pub struct ActiveProducer {
     pub current_txn_first: Option<Offset>,
 }
 
-/// 65 536 producers take some 14 MiB; a topic's partitions have tens.
+/// The default limit of producers per partition. 65 536 take about 14 MiB; a typical partition has
+/// tens.
 const ENTRIES_MAX: usize = 65_536;

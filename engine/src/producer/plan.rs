@@ -1,4 +1,4 @@
-//! Judging batches before they are appended, without changing anything yet.
+//! Checks batches against the producer state before an append, without changing that state yet.
 
 use smallvec::SmallVec;
 
@@ -10,10 +10,11 @@ use crate::batch::header::{BatchHeader, NO_SEQUENCE};
 use crate::batch::validate::Origin;
 use crate::ids::{Offset, ProducerEpoch, ProducerId};
 
-/// Facts about an append beside its batches.
+/// The context of an append that the producer checks need.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PlanRules {
-    /// Who appends: a client's sequences are checked, a replica's batches are not judged.
+    /// The source of the append. A client's sequences are checked; a replica's batches are not
+    /// validated.
     pub origin: Origin,
     /// Whether the transaction coordinator confirmed that the producer's transaction is open and
     /// holds this partition (KIP-890). Without that a transaction can't begin here.
@@ -26,7 +27,8 @@ pub struct PlanRules {
 }
 
 impl PlanRules {
-    /// For batches that somebody else has judged, or that belong to no transaction.
+    /// The rules for batches that were already validated elsewhere, or that belong to no
+    /// transaction.
     #[must_use]
     pub fn trusting(origin: Origin) -> Self {
         Self { origin, verified: false, transaction_version: 0, may_resume: true }
@@ -36,13 +38,14 @@ impl PlanRules {
 /// What to do with a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Append it.
+    /// Append the batch.
     Append,
-    /// It is in the log already: append nothing of the request and answer this.
+    /// The batch is a duplicate: append nothing of the request, and respond with the original's
+    /// position.
     Duplicate(AppendedBatch),
 }
 
-/// What the producers will be once the batches judged so far are in the log.
+/// The changes to the producer state that apply once the checked batches are in the log.
 #[derive(Debug)]
 pub struct AppendPlan {
     rules: PlanRules,
@@ -54,7 +57,7 @@ pub struct AppendPlan {
 #[derive(Debug)]
 struct Change {
     id: ProducerId,
-    /// What the log holds before this plan: −1 for an unknown producer.
+    /// The producer's epoch before this plan; −1 for an unknown producer.
     epoch_before: ProducerEpoch,
     entry: ProducerEntry,
 }
@@ -75,11 +78,12 @@ impl AppendPlan {
         Self { rules, changes, events, end: Offset(i64::MIN) }
     }
 
-    /// Judges `batch`, whose header says where it will be. `marker` is what a control batch with
-    /// a producer id says; `None` also when compaction emptied it.
+    /// Checks `batch`, whose header has its final offsets, and adds it to the plan. `marker` is the
+    /// content of a control batch with a producer id; it is also `None` if compaction emptied that
+    /// batch.
     ///
     /// # Errors
-    /// Why nothing of the request may be appended.
+    /// The batch is rejected, and nothing of the request may be appended.
     pub fn add(
         &mut self,
         states: &ProducerStates,
@@ -107,7 +111,7 @@ impl AppendPlan {
         Ok(Step::Append)
     }
 
-    /// Whether no producer numbered any of the batches.
+    /// Whether no batch has a producer id.
     #[must_use]
     pub fn is_without_producers(&self) -> bool {
         self.changes.is_empty() && self.events.is_empty()
@@ -134,7 +138,7 @@ impl AppendPlan {
 }
 
 impl Change {
-    /// A transaction begins only with the coordinator's knowledge.
+    /// Checks that a new transaction was verified with the coordinator.
     fn check_transaction(
         &self,
         rules: PlanRules,
@@ -197,7 +201,7 @@ impl Change {
                 current,
             });
         }
-        // A marker without records before it moves no stable offset and is not indexed.
+        // A marker without earlier records does not move the last stable offset and is not indexed.
         let completed = self.entry.current_txn_first.take().map(|first| CompletedTxn {
             producer_id: self.id,
             first,
@@ -210,8 +214,8 @@ impl Change {
         Ok(completed.map(TxnEvent::Completed))
     }
 
-    /// `newer`: the batch must come from a newer epoch, unless it repeats a marker that took
-    /// effect (KAFKA-19999).
+    /// Checks the producer epoch. With `newer` it must be higher than the current one, unless the
+    /// batch repeats a marker that was applied (KAFKA-19999).
     fn check_epoch(
         &self,
         rules: PlanRules,
@@ -280,28 +284,26 @@ pub enum ProducerError {
         "Epoch of producer {producer_id} at offset {offset} is {epoch}, which is smaller than the last seen epoch {current}"
     )]
     InvalidProducerEpoch {
-        /// The producer.
         producer_id: ProducerId,
-        /// Where the batch would go.
+        /// The offset that the batch would get.
         offset: Offset,
-        /// The batch's.
+        /// The epoch in the batch.
         epoch: ProducerEpoch,
-        /// The newest seen.
+        /// The producer's current epoch.
         current: ProducerEpoch,
     },
-    /// OUT_OF_ORDER_SEQUENCE_NUMBER: batches are missing before this one, or it came late and is
-    /// none of those remembered.
+    /// OUT_OF_ORDER_SEQUENCE_NUMBER: batches are missing before this one, or it is an old batch
+    /// that is no longer cached.
     #[error(
         "Out of order sequence number for producer {producer_id} at offset {offset}: {sequence} (incoming seq. number), {last} (current end sequence number)"
     )]
     OutOfOrderSequence {
-        /// The producer.
         producer_id: ProducerId,
-        /// Where the batch would go.
+        /// The offset that the batch would get.
         offset: Offset,
-        /// Of the batch's first record.
+        /// The batch's first sequence number.
         sequence: i32,
-        /// Of the last record in the log.
+        /// The producer's last sequence number in the log.
         last: i32,
     },
     /// NOT_ENOUGH_REPLICAS, which every client retries without looking for another leader: batches are
@@ -310,55 +312,48 @@ pub enum ProducerError {
         "Producer {producer_id} sent sequence {sequence}, but this partition expects {expected}; the replicas are healthy, retry the batches in order"
     )]
     SequenceGap {
-        /// The producer.
         producer_id: ProducerId,
-        /// Of the batch's first record.
+        /// The batch's first sequence number.
         sequence: i32,
         /// The next sequence that the log accepts.
         expected: i32,
     },
-    /// OUT_OF_ORDER_SEQUENCE_NUMBER: a new epoch counts from 0.
+    /// OUT_OF_ORDER_SEQUENCE_NUMBER: a new epoch must start at sequence 0.
     #[error(
         "Invalid sequence number for new epoch of producer {producer_id} at offset {offset}: {epoch} (request epoch), {sequence} (seq. number), {current} (current producer epoch)"
     )]
     NotFirstOfEpoch {
-        /// The producer.
         producer_id: ProducerId,
-        /// Where the batch would go.
+        /// The offset that the batch would get.
         offset: Offset,
-        /// The batch's.
+        /// The epoch in the batch.
         epoch: ProducerEpoch,
-        /// Of the batch's first record.
+        /// The batch's first sequence number.
         sequence: i32,
-        /// The newest seen.
+        /// The producer's current epoch.
         current: ProducerEpoch,
     },
     /// INVALID_TXN_STATE: records without the transactional bit inside a transaction.
     #[error("Expected transactional write from producer {producer_id} at offset {offset}")]
     OutsideTransaction {
-        /// The producer.
         producer_id: ProducerId,
-        /// Where the batch would go.
+        /// The offset that the batch would get.
         offset: Offset,
     },
     /// INVALID_TXN_STATE: records of a transaction that the coordinator did not confirm.
     #[error("Record was not part of an ongoing transaction")]
-    NotInTransaction {
-        /// The producer.
-        producer_id: ProducerId,
-    },
-    /// TRANSACTION_COORDINATOR_FENCED: the marker comes from a coordinator that lost its office.
+    NotInTransaction { producer_id: ProducerId },
+    /// TRANSACTION_COORDINATOR_FENCED: the marker comes from a coordinator that has been replaced.
     #[error(
         "Invalid coordinator epoch for producerId {producer_id} at offset {offset}: {epoch} (zombie), {current} (current)"
     )]
     CoordinatorFenced {
-        /// The producer.
         producer_id: ProducerId,
-        /// Where the marker would go.
+        /// The offset that the marker would get.
         offset: Offset,
-        /// The marker's.
+        /// The coordinator epoch in the marker.
         epoch: i32,
-        /// The newest seen.
+        /// The newest coordinator epoch seen.
         current: i32,
     },
 }

@@ -6,10 +6,10 @@
 //!           timestamp i64 · coordinatorEpoch i32 · currentTxnFirstOffset i64 }
 //! ```
 //!
-//! Written by the partition's owner core when it rolls a segment and on a clean stop; the file's
-//! name is the offset it holds for. Of a producer's batches only the newest is kept: Kafka's
-//! loader lets a second entry of an id replace the first. Older ones are looked up in the log when a
-//! producer retries them.
+//! The partition's owner core writes it when it rolls a segment and at a clean shutdown. The file
+//! is named after the offset of its state. Only a producer's newest batch is stored, because
+//! Kafka's loader lets a second entry of an id replace the first. Older batches are looked up in
+//! the log when a producer retries them.
 
 use crate::batch::header::NO_SEQUENCE;
 use crate::checksum::crc32c;
@@ -21,26 +21,23 @@ use super::entry::{BatchMark, ProducerEntry};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum SnapshotError {
-    /// It was written by something newer, or never was a snapshot.
+    /// The version is unknown: the file is from a newer release, or is not a snapshot.
     #[error("producer snapshot has unknown version {version}")]
-    Version {
-        /// What it says.
-        version: i16,
-    },
-    /// Its bytes changed.
+    Version { version: i16 },
+    /// The file fails its checksum.
     #[error("producer snapshot is corrupt: stored crc {stored}, computed crc {computed}")]
     Checksum {
-        /// What it says.
+        /// The checksum in the file.
         stored: u32,
-        /// What its bytes give.
+        /// The checksum of the file's contents.
         computed: u32,
     },
     /// The length does not match the number of entries.
     #[error("producer snapshot of {len} bytes does not hold {count} entries")]
     Length {
-        /// Bytes of the file.
+        /// The file's size in bytes.
         len: usize,
-        /// Entries claimed; −1 when not even that is there.
+        /// The declared number of entries; −1 if the file ends before that field.
         count: i32,
     },
 }
@@ -134,7 +131,7 @@ fn take<const N: usize>(rest: &mut &[u8]) -> [u8; N] {
 
 const VERSION: i16 = 1;
 
-/// Version and checksum: what the checksum does not cover.
+/// The size of the version and checksum fields, which the checksum does not cover.
 const PREFIX_BYTES: usize = 6;
 
 const ENTRY_BYTES: usize = 46;

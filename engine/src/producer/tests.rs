@@ -12,7 +12,7 @@ use crate::ids::LeaderEpoch;
 
 const NOW: i64 = 1_700_000_000_000;
 
-/// A partition without a disk: what a log does around the producers.
+/// A log without a disk, which drives the producer state as a real log does.
 struct Log {
     states: ProducerStates,
     /// Every batch, to replay.
@@ -129,7 +129,7 @@ fn sequences_go_on_and_gaps_are_refused() {
     }
     assert_eq!(log.client(send(1, 0, 5, 1)), Ok(Step::Append));
     assert_eq!(log.end(), Offset(6));
-    // Records without a producer move the end alone.
+    // Records without a producer id only advance the end offset.
     assert_eq!(log.client(send(-1, -1, -1, 4)), Ok(Step::Append));
     assert_eq!((log.end(), log.states.len()), (Offset(10), 1));
 }
@@ -146,12 +146,12 @@ fn the_last_five_batches_are_answered_again() {
         let timestamp = NOW + i64::from(i) * 1_000 + 9;
         assert_eq!(log.client(send(1, 0, i * 10, 10)), Ok(appended(first, first + 9, timestamp)));
     }
-    // Forgotten, or cut differently than the first time.
+    // Batches that are no longer cached, or have other boundaries than the originals.
     for (sequence, count) in [(0, 10), (10, 10), (20, 9), (61, 9), (60, 11)] {
         let refused = log.client(send(1, 0, sequence, count));
         assert!(matches!(refused, Err(ProducerError::OutOfOrderSequence { .. })));
     }
-    // Only clients repeat themselves.
+    // Only client batches are checked for duplicates.
     let again = log.bytes(send(1, 0, 60, 10));
     assert_eq!(log.append(again, Log::rules(Origin::Coordinator)), Ok(Step::Append));
 }
@@ -164,7 +164,7 @@ fn sequences_wrap_after_the_largest() {
     assert_eq!(log.client(send(1, 0, 0, 1)), Ok(Step::Append));
     assert_eq!(log.client(send(1, 0, 1, 1)), Ok(Step::Append));
     assert_eq!(log.client(send(1, 0, i32::MAX - 1, 2)), Ok(appended(0, 1, NOW + 1)));
-    // One batch across the wrap.
+    // A batch whose sequence numbers wrap around.
     let mut log = Log::new();
     assert_eq!(log.client(send(1, 0, i32::MAX - 1, 5)), Ok(Step::Append));
     assert_eq!(log.states.get(ProducerId(1)).expect("known").last_sequence(), 2);
@@ -182,7 +182,7 @@ fn a_newer_epoch_fences_and_starts_from_zero() {
     ));
     assert!(matches!(log.client(send(1, 4, 2, 1)), Err(ProducerError::NotFirstOfEpoch { .. })));
     assert_eq!(log.client(send(1, 4, 0, 2)), Ok(Step::Append));
-    // The same numbers under the old epoch are not a repetition.
+    // The same sequence numbers under the old epoch are not a duplicate.
     assert!(matches!(
         log.client(send(1, 3, 0, 2)),
         Err(ProducerError::InvalidProducerEpoch { .. })
@@ -196,7 +196,7 @@ fn a_producer_that_may_resume_starts_anywhere() {
     assert_eq!(log.client(send(1, 5, 77, 1)), Ok(Step::Append));
     assert_eq!(log.client(send(1, 5, 78, 1)), Ok(Step::Append));
     assert!(log.client(send(1, 5, 80, 1)).is_err());
-    // Forgotten, it is unknown again.
+    // After expiry the producer is unknown again.
     log.now += 86_400_000;
     assert_eq!(log.states.expire(log.now - 1), 0);
     assert_eq!(log.states.expire(log.now), 1);
@@ -232,7 +232,7 @@ fn a_producer_of_old_records_is_not_forgotten_early() {
     assert_eq!(log.append(bytes.clone(), Log::rules(Origin::Client)), Ok(Step::Append));
     assert_eq!(log.states.expire(NOW + 1_000), 0);
     assert_eq!(log.append(bytes, Log::rules(Origin::Client)), Ok(appended(0, 0, 5)));
-    // Nor by a restart.
+    // A restart does not expire the producer either.
     let file = log.states.snapshot();
     let limits = ProducerLimits::default();
     let mut loaded = ProducerStates::load(limits, &file, Offset(1), NOW).expect("a snapshot");
@@ -270,7 +270,7 @@ fn open_transactions_hold_back_committed_readers() {
     log.client(txn(1, 2)).expect("goes on");
     assert_eq!((log.lso(), log.states.oldest_txn_timestamp()), (2, Some(NOW + 1)));
     log.marker(1, 0, false).expect("aborts");
-    // Decided, but not replicated.
+    // The transaction is decided, but its marker is not replicated.
     assert_eq!(log.lso(), 2);
     log.states.on_high_watermark(Offset(8));
     assert_eq!(log.lso(), 2, "the marker itself is at 8");
@@ -305,7 +305,7 @@ fn a_transaction_is_entered_and_left_only_as_it_should() {
     assert!(matches!(log.client(send(1, 0, 2, 1)), Err(ProducerError::OutsideTransaction { .. })));
     log.marker(1, 0, true).expect("commits");
     assert_eq!(log.client(send(1, 0, 2, 1)), Ok(Step::Append));
-    // A transaction that has records stays for ever: it is not idle, it hangs.
+    // A producer with an open transaction never expires.
     log.client(txn(3)).expect("begins");
     assert_eq!(log.states.expire(i64::MAX), 0);
 }
@@ -332,7 +332,7 @@ fn markers_are_fenced_by_producer_and_coordinator_epochs() {
         log.marker_of(1, 7, false, 2, second),
         Err(ProducerError::CoordinatorFenced { current: 3, epoch: 2, .. })
     ));
-    // A follower takes what its leader took.
+    // A follower accepts whatever its leader accepted.
     log.marker_of(1, 5, false, 1, Log::rules(Origin::Replica)).expect("replicated");
     assert_eq!(log.index.entries().len(), 1);
 }
@@ -346,7 +346,7 @@ fn several_batches_are_judged_together() {
         let bytes = log.bytes(send(1, 0, sequence, 2));
         let batch = BatchView::decode(&bytes).expect("a batch");
         let placed = BatchHeader { base_offset: Offset(offset), ..*batch.header() };
-        // An unknown producer's numbers are taken as they come, within one append too.
+        // An unknown producer's sequence numbers are accepted as they come, also within one append.
         assert_eq!(plan.add(&log.states, &placed, None), Ok(Step::Append), "{ok}");
         offset += 2;
     }
@@ -423,7 +423,7 @@ fn a_transaction_index_finds_what_overlaps() {
     assert_eq!(found(105, 106), (vec![1, 2], true));
     let kept = index.clone().truncate(Offset(140));
     assert_eq!(kept, 2 * ENTRY_BYTES);
-    // A cut entry is left out, a foreign one refused.
+    // A truncated entry is ignored, and an entry from another segment is rejected.
     assert_eq!(TxnIndex::decode(&file[..70], Offset(0)).expect("two").entries().len(), 2);
     assert!(matches!(TxnIndex::decode(&file, Offset(111)), Err(TxnIndexError::Order { .. })));
     let mut newer = file;
@@ -431,7 +431,7 @@ fn a_transaction_index_finds_what_overlaps() {
     assert_eq!(TxnIndex::decode(&newer, Offset(0)), Err(TxnIndexError::Version { version: 1 }));
 }
 
-/// The rules once more, as a reader of KIP-98 would write them down.
+/// An independent model of the rules, written from KIP-98.
 #[derive(Default)]
 struct Model {
     /// (id, epoch, first sequence, last sequence, first offset), newest last.
@@ -509,7 +509,7 @@ fn answer(outcome: Result<Step, ProducerError>) -> Answer {
     }
 }
 
-/// A small generator of its own: a failing seed replays without any file.
+/// A small random number generator, so that a failing seed can be replayed without any file.
 struct Seed(u64);
 
 impl Seed {
@@ -568,7 +568,7 @@ fn play(seed: u64) {
     assert_eq!(aborted, model.aborted, "seed {seed}");
 }
 
-/// What a restart makes of the same log: by replay alone, and by a snapshot on the way.
+/// Checks the state after a restart: rebuilt by replay alone, and from a snapshot plus replay.
 fn restart(log: &Log, dice: &mut Seed, seed: u64) {
     let mut states = ProducerStates::new(ProducerLimits::default(), Offset::ZERO);
     let mut index = TxnIndex::default();
@@ -605,7 +605,7 @@ proptest! {
     fn garbage_files_never_panic(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
         prop_assert!(snapshot::decode(&bytes).is_err());
         let mut index = bytes;
-        // Past the version check.
+        // Zero the version fields, so that decoding gets past the version check.
         index.chunks_mut(ENTRY_BYTES).for_each(|entry| entry.iter_mut().take(2).for_each(|b| *b = 0));
         let _ = TxnIndex::decode(&index, Offset(0));
     }

@@ -12,19 +12,18 @@ use crate::ids::{Offset, ProducerId};
 /// One aborted transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AbortedTxn {
-    /// Its producer.
     pub producer_id: ProducerId,
     /// Offset of its first record.
     pub first: Offset,
     /// Offset of its marker.
     pub last: Offset,
-    /// The last stable offset that the marker made possible. Transactions of later entries begin
-    /// at or after it, so a search that has reached it is over.
+    /// The last stable offset after this marker. Transactions of later entries begin at or after
+    /// it, so a search can stop when it reaches this offset.
     pub last_stable: Offset,
 }
 
 impl AbortedTxn {
-    /// The entry's bytes.
+    /// Encodes the entry.
     #[must_use]
     pub fn encode(&self) -> [u8; ENTRY_BYTES] {
         let mut bytes = [0; ENTRY_BYTES];
@@ -61,8 +60,8 @@ pub struct TxnIndex {
 }
 
 impl TxnIndex {
-    /// Reads the file of the segment with this base offset. An entry that was cut at the end is
-    /// left out: its marker is behind the last sync, and recovery writes it again.
+    /// Decodes the file of the segment with this base offset. A truncated entry at the end is
+    /// ignored: its marker came after the last sync, and recovery writes the entry again.
     ///
     /// # Errors
     /// When an entry is of a newer version, or out of order: rebuild the index.
@@ -80,7 +79,7 @@ impl TxnIndex {
         Ok(Self { entries })
     }
 
-    /// The whole file.
+    /// Encodes the whole file.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         self.entries.iter().flat_map(AbortedTxn::encode).collect()
@@ -89,15 +88,15 @@ impl TxnIndex {
     /// Adds an entry, whose marker is the newest of the segment.
     ///
     /// # Panics
-    /// When it is not.
+    /// If the entry's marker is not the newest.
     pub fn push(&mut self, entry: AbortedTxn) {
         let newest = self.entries.last().is_none_or(|last| last.last < entry.last);
         assert!(newest, "aborted transactions are indexed in the order of their markers");
         self.entries.push(entry);
     }
 
-    /// Adds to `found` the transactions with records in `from..until`. `true`: later segments
-    /// hold no more of them.
+    /// Adds to `found` the aborted transactions with records in `from..until`. Returns true if
+    /// later segments cannot have any more.
     pub fn collect(&self, from: Offset, until: Offset, found: &mut Vec<AbortedTxn>) -> bool {
         for entry in &self.entries {
             if entry.last >= from && entry.first < until {
@@ -110,15 +109,14 @@ impl TxnIndex {
         false
     }
 
-    /// Drops what a log that ends at `end` has no marker of; answers the bytes that the file
-    /// keeps.
+    /// Drops the entries whose marker is at or after `end`. Returns the new file size in bytes.
     pub fn truncate(&mut self, end: Offset) -> usize {
         let kept = self.entries.partition_point(|entry| entry.last < end);
         self.entries.truncate(kept);
         kept * ENTRY_BYTES
     }
 
-    /// The entries, by marker.
+    /// The entries, in the order of their markers.
     #[must_use]
     pub fn entries(&self) -> &[AbortedTxn] {
         &self.entries
@@ -131,16 +129,13 @@ impl TxnIndex {
 pub enum TxnIndexError {
     /// An entry of a version that is not known.
     #[error("aborted transaction has unknown version {version}")]
-    Version {
-        /// What it says.
-        version: i16,
-    },
+    Version { version: i16 },
     /// Entries are not ordered by their markers, or one lies before its segment.
     #[error("aborted transaction ends at {last}, not after {before}")]
     Order {
-        /// The entry's marker.
+        /// The offset of the entry's marker.
         last: Offset,
-        /// The marker before it, or the offset before the segment.
+        /// The offset of the previous marker, or the offset before the segment.
         before: Offset,
     },
 }

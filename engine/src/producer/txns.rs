@@ -1,4 +1,4 @@
-//! Which transactions are undecided, and how far committed readers may read because of them.
+//! The undecided transactions of a partition, which determine its last stable offset.
 
 use std::collections::BTreeMap;
 
@@ -7,22 +7,20 @@ use crate::ids::{Offset, ProducerId};
 /// A transaction whose marker is in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CompletedTxn {
-    /// Its producer.
     pub producer_id: ProducerId,
     /// Offset of its first record.
     pub first: Offset,
     /// Offset of its marker.
     pub last: Offset,
-    /// Whether its records take no effect.
     pub aborted: bool,
 }
 
 /// The transactions that hold back the last stable offset.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Transactions {
-    /// First offset → producer, of those without a marker.
+    /// The transactions without a marker: first offset → producer id.
     open: BTreeMap<Offset, ProducerId>,
-    /// First offset → marker's offset, of those whose marker is not replicated yet.
+    /// The transactions whose marker is not replicated yet: first offset → marker offset.
     unreplicated: BTreeMap<Offset, Offset>,
 }
 
@@ -31,8 +29,8 @@ impl Transactions {
         self.open.insert(first, id);
     }
 
-    /// The last stable offset that `txn`'s end makes possible: the first record of the next open
-    /// transaction of anybody else, or what follows the marker.
+    /// The last stable offset once `txn` has ended: the first offset of the oldest open transaction
+    /// of another producer, or else the offset after the marker.
     pub(super) fn last_stable_after(&self, txn: &CompletedTxn) -> Offset {
         let other = self.open.iter().find(|(_, id)| **id != txn.producer_id);
         other.map_or(txn.last.plus(1), |(first, _)| *first)

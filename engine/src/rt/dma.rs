@@ -1,13 +1,12 @@
 //! Aligned buffers for direct I/O, recycled per core.
 //!
-//! The first touch of a fresh page costs more than copying it, so a buffer returns to its core's
-//! pool when dropped and is handed out again with whatever it held. The pool keeps classes of
-//! powers of two and at most a budget of idle bytes; [`DmaPool::trim`] gives back what has not been
-//! wanted since the last trim.
+//! The first touch of a fresh page costs more than copying it, so a dropped buffer returns to its
+//! core's pool and is reused with its old contents. The pool has power-of-two size classes and a
+//! budget for idle bytes. [`DmaPool::trim`] frees the buffers that were not needed since the last
+//! trim.
 //!
-//! Where the bytes are depends on the form of the runtime: the simulator's are plain allocations;
-//! a real core's are glommio's [`DmaBuffer`]s, so that a file writes them without a copy, and what
-//! a read returned stays where glommio put it.
+//! The backing memory depends on the runtime. The simulator uses plain allocations. A real core
+//! uses glommio's [`DmaBuffer`]s, so that file writes and reads need no copy.
 
 use std::{
     alloc::{Layout, alloc_zeroed, dealloc, handle_alloc_error},
@@ -27,10 +26,10 @@ pub const DMA_ALIGN: usize = 4096;
 /// An aligned buffer of a multiple of 4096 bytes; its contents when handed out are unspecified
 /// (zero, or what an earlier user of this core left). Not `Send`: it returns to its core's pool.
 pub struct DmaBuf {
-    /// `None` only inside its drop.
+    /// The backing memory. It is `None` only during drop.
     memory: Option<Memory>,
     len: usize,
-    /// Sockets may refer to the pages after the buffer was dropped.
+    /// Whether sockets may still refer to the pages after the buffer is dropped.
     lent: Cell<bool>,
     pool: DmaPool,
 }
@@ -56,20 +55,22 @@ struct Idle {
 #[derive(Default)]
 struct Class {
     idle: Vec<Memory>,
-    /// The fewest idle buffers seen since the last trim: nobody needed these.
+    /// The lowest number of idle buffers since the last trim. That many were never needed.
     low_water: usize,
 }
 
-/// Where a buffer's bytes are. All of them are initialised, or glommio gave them out as if they were.
+/// A buffer's backing memory. All bytes are initialised, or glommio handed them out as if they
+/// were.
 enum Memory {
-    /// A plain allocation: the simulator's.
+    /// A plain allocation, used by the simulator.
     Plain(Plain),
     /// A buffer that a file can write. It is shared while a write is in flight: the kernel may
     /// still read it after its owner has dropped it.
     Device(Rc<DmaBuffer>),
-    /// glommio's own memory, for one write of as much as the buffer is cut to; it goes back there.
+    /// glommio's own memory, for a single write of the buffer's truncated length. It returns to
+    /// glommio afterwards.
     Once(Rc<DmaBuffer>),
-    /// What a read returned, and how many bytes were asked for. Never written.
+    /// The result of a read, and the requested length. It is never written to.
     Read(ReadResult, usize),
 }
 
@@ -93,7 +94,7 @@ impl DmaBuf {
     pub fn truncate(&mut self, len: usize) {
         assert!(len <= self.len, "truncate a buffer of {} bytes to {len}", self.len);
         self.len = len;
-        // A write takes the whole of glommio's buffer or a copy.
+        // glommio writes its whole buffer or else makes a copy, so trim that buffer too.
         if let Some(Memory::Once(buffer)) = &mut self.memory
             && let Some(buffer) = Rc::get_mut(buffer)
         {
@@ -101,13 +102,13 @@ impl DmaBuf {
         }
     }
 
-    /// Where the bytes are; stable for as long as nobody borrows the buffer to write to it.
+    /// The address of the bytes. It is stable until the buffer is borrowed mutably.
     #[must_use]
     pub fn as_ptr(&self) -> *const u8 {
         self.memory().as_ptr()
     }
 
-    /// What glommio can write without a copy, if that is just the first `len` bytes.
+    /// The glommio buffer to write without a copy, if it is exactly `len` bytes long.
     pub(in crate::rt) fn device(&self, len: usize) -> Option<&Rc<DmaBuffer>> {
         match self.memory() {
             Memory::Device(buffer) | Memory::Once(buffer) if buffer.len() == len => Some(buffer),
@@ -115,13 +116,14 @@ impl DmaBuf {
         }
     }
 
-    /// Whether [`DmaBuf::set_lent`] does what it says: not for memory that is glommio's to reuse.
+    /// Whether [`DmaBuf::set_lent`] works for this buffer. It does not for memory that glommio
+    /// reuses.
     pub(crate) fn is_lendable(&self) -> bool {
         matches!(self.memory(), Memory::Plain(_) | Memory::Device(_))
     }
 
-    /// Sockets may refer to the buffer's pages after it is dropped. The next owner of the memory
-    /// gets other pages, so the old ones are never written.
+    /// Marks that sockets may refer to the buffer's pages after it is dropped. The memory gets new
+    /// pages before it is reused, so the old ones are never written.
     pub(crate) fn set_lent(&self) {
         self.lent.set(true);
     }
@@ -196,7 +198,7 @@ impl DmaPool {
         Self::made_by(idle_bytes_max, |size| Memory::Plain(Plain::new(size)))
     }
 
-    /// The same, of buffers that glommio's files can write.
+    /// Like `new`, for buffers that glommio's files can write.
     pub(super) fn device(idle_bytes_max: usize) -> Self {
         Self::made_by(idle_bytes_max, |size| Memory::Device(Rc::new(zeroed(size))))
     }
@@ -222,7 +224,7 @@ impl DmaPool {
         DmaBuf { memory: Some(memory), len, lent: Cell::new(false), pool: self.clone() }
     }
 
-    /// A buffer for one write, of glommio's memory.
+    /// Wraps glommio's memory as a buffer for a single write.
     pub(super) fn once(&self, buffer: DmaBuffer) -> DmaBuf {
         let len = buffer.len();
         self.buf(Memory::Once(Rc::new(buffer)), len)
@@ -235,7 +237,7 @@ impl DmaPool {
         self.buf(Memory::Read(read, asked), len)
     }
 
-    /// Frees the idle buffers that were not needed since the last call; how many bytes that were.
+    /// Frees the idle buffers that were not needed since the last call. Returns the bytes freed.
     pub(super) fn trim(&self) -> usize {
         self.0.lent.take().into_iter().for_each(|memory| self.put(memory, true));
         let mut freed = Vec::new();
@@ -250,8 +252,8 @@ impl DmaPool {
         bytes
     }
 
-    /// Sees whether memory that was lent can be used again. It cannot be where the system locks all
-    /// memory or makes it of huge pages only.
+    /// Checks that lent memory can be reused. That fails if the system locks all memory or uses
+    /// only huge pages.
     pub(super) fn check_lending(&self) -> io::Result<()> {
         (self.0.make)(CHECKED_BYTES).replace_pages(false)
     }
@@ -267,7 +269,8 @@ impl DmaPool {
             return;
         }
         if memory.exclusive().is_none() {
-            // What a write in flight still refers to is freed with it, or looked at again later.
+            // A write in flight still refers to this memory. It is freed with that write or, if
+            // lent, checked again later.
             if lent {
                 self.0.lent.borrow_mut().push(memory);
             }
@@ -275,11 +278,14 @@ impl DmaPool {
         }
         let is_kept = self.0.idle.borrow().has_room(size);
         if lent && let Err(error) = memory.replace_pages(is_kept) {
-            tracing::error!(bytes = size, "memory that was sent from is lost: {error}");
+            tracing::error!(
+                bytes = size,
+                "failed to recycle a zero-copy send buffer, so its memory is leaked: {error}"
+            );
             return mem::forget(memory);
         }
         let surplus = self.0.idle.borrow_mut().keep(memory);
-        // Freeing takes the system's time, and nobody has to wait for that with the pool borrowed.
+        // Free the surplus after the pool's borrow has ended, because freeing is slow.
         drop(surplus);
     }
 }
@@ -295,8 +301,9 @@ impl Idle {
         self.bytes + size <= self.bytes_max
     }
 
-    /// Adds `memory` to the pool and returns buffers that exceed the budget: of the size with the
-    /// most idle bytes, or those would keep wanted sizes out until the next trim.
+    /// Adds `memory` to the pool and returns the buffers that exceed the budget. These come from
+    /// the size class with the most idle bytes, which would otherwise crowd out needed sizes until
+    /// the next trim.
     fn keep(&mut self, memory: Memory) -> Vec<Memory> {
         let size = memory.size();
         if size > self.bytes_max {
@@ -358,7 +365,7 @@ impl Memory {
         }
     }
 
-    /// Where to write, if nobody else refers to these bytes.
+    /// A pointer for writing, if nothing else refers to these bytes.
     fn exclusive(&mut self) -> Option<NonNull<u8>> {
         match self {
             Self::Plain(plain) => Some(plain.start),
@@ -369,8 +376,8 @@ impl Memory {
         }
     }
 
-    /// Puts pages of zeros in the place of the buffer's, which live on for as long as the kernel
-    /// refers to them. With `now` they are there at once, not one by one when they are written.
+    /// Replaces the buffer's pages with zeroed ones. The old pages live on while the kernel refers
+    /// to them. With `now`, the new pages are faulted in immediately instead of on first write.
     fn replace_pages(&mut self, now: bool) -> io::Result<()> {
         let size = self.size();
         // A simulated socket has copied what it was lent.
@@ -381,7 +388,7 @@ impl Memory {
         unsafe {
             madvise(start, size, Advice::LinuxDontNeed)?;
             if now {
-                // Kernels before 5.14 do not know it.
+                // Kernels before 5.14 do not support this advice, so ignore the error.
                 let _ = madvise(start, size, Advice::LinuxPopulateWrite);
             }
         }
@@ -406,8 +413,8 @@ impl Drop for Plain {
     }
 }
 
-/// Fresh memory from the heap, not from the little that glommio registers with the kernel: this
-/// may be kept for long.
+/// Allocates zeroed memory from the heap. It may be kept for long, so it must not come from
+/// glommio's small registered pool.
 fn zeroed(size: usize) -> DmaBuffer {
     let mut buffer = glommio::allocate_dma_buffer_global(size);
     // SAFETY: the buffer owns `size` bytes from there on.
@@ -415,10 +422,11 @@ fn zeroed(size: usize) -> DmaBuffer {
     buffer
 }
 
-/// Lent memory is checked after this many bytes.
+/// The size of the test buffer that `check_lending` uses.
 const CHECKED_BYTES: usize = 128 << 10;
 
-/// What glommio allocates for a core at its start, to read into and to write parts of buffers from.
+/// The memory that glommio allocates for a core at startup, used for reads and for writes of
+/// partial buffers.
 pub(super) const GLOMMIO_BYTES: usize = 8 << 20;
 
 impl fmt::Debug for DmaPool {

@@ -15,9 +15,9 @@ pub enum OpenMode {
     Create,
     /// New file, reads and writes; `AlreadyExists` if the name is taken.
     CreateNew,
-    /// Existing file, reads and writes; what a write wrote is durable when it completes (`O_DSYNC`).
-    /// One request does what a write and a [`File::sync`] would take two for, and no kernel thread
-    /// waits for it. After an error it is like after a failed sync.
+    /// Existing file, reads and writes. Each write is durable when it completes (`O_DSYNC`). One
+    /// request replaces a write and a [`File::sync`], and needs no kernel thread. Treat a write
+    /// error like a failed sync.
     WriteThrough,
 }
 
@@ -60,8 +60,8 @@ pub(super) enum FileForm {
 pub struct FileLock(#[expect(dead_code, reason = "held for its drop")] pub(super) FileLockForm);
 
 impl FileLock {
-    /// Locks a real file, created if need be, from outside of any core. Brokers lock their
-    /// directories so, Apache Kafka's among them.
+    /// Locks a real file, creating it if necessary, from outside any core. Both Odradek and Apache
+    /// Kafka lock their directories this way.
     ///
     /// # Errors
     /// `WouldBlock` when another process, or another holder in this one, has it.
@@ -80,7 +80,7 @@ impl File {
     /// range's contents are unknown. Extends the file if need be.
     ///
     /// # Errors
-    /// What the device or file system reports; `StorageFull` when there is no room.
+    /// Any device or file system error, such as `StorageFull`.
     ///
     /// # Panics
     /// When `len` or `pos` is not a multiple of 4096 or `len` exceeds the buffer.
@@ -97,7 +97,7 @@ impl File {
     /// end of the file.
     ///
     /// # Errors
-    /// What the device or file system reports.
+    /// Any device or file system error.
     ///
     /// # Panics
     /// When `len` or `pos` is not a multiple of 4096 or `len` is 0.
@@ -109,10 +109,10 @@ impl File {
         }
     }
 
-    /// The same file opened once more, as by [`OpenMode::WriteThrough`].
+    /// Opens the same file again with [`OpenMode::WriteThrough`].
     ///
     /// # Errors
-    /// What the system reports, as when too many files are open.
+    /// Any system error, such as too many open files.
     pub async fn write_through(&self) -> io::Result<Self> {
         Ok(Self(match &self.0 {
             FileForm::Real(file) => FileForm::Real(Rc::new(file.write_through().await?)),
@@ -123,8 +123,8 @@ impl File {
     /// Makes durable every write and length change that completed before this call (fdatasync).
     ///
     /// # Errors
-    /// What the device reports. The kernel forgets what it could not write: after an error never
-    /// sync again and believe it.
+    /// Any device error. The kernel drops the data that it could not write, so never trust a later
+    /// sync after an error.
     pub async fn sync(&self) -> io::Result<()> {
         match &self.0 {
             FileForm::Real(file) => file.sync().await,
@@ -135,7 +135,7 @@ impl File {
     /// Cuts the file to `len` bytes, or extends it with zeros. Durable after [`File::sync`].
     ///
     /// # Errors
-    /// What the file system reports.
+    /// Any file system error.
     pub async fn truncate(&self, len: u64) -> io::Result<()> {
         match &self.0 {
             FileForm::Real(file) => file.truncate(len).await,
@@ -147,7 +147,7 @@ impl File {
     /// A shorter `len` changes nothing.
     ///
     /// # Errors
-    /// `StorageFull` when there is no room; what the file system reports.
+    /// Any file system error, such as `StorageFull`.
     pub async fn allocate(&self, len: u64) -> io::Result<()> {
         match &self.0 {
             FileForm::Real(file) => file.allocate(len).await,
@@ -158,7 +158,7 @@ impl File {
     /// The file's length in bytes.
     ///
     /// # Errors
-    /// What the file system reports.
+    /// Any file system error.
     pub async fn len(&self) -> io::Result<u64> {
         match &self.0 {
             FileForm::Real(file) => file.len(),
@@ -169,7 +169,7 @@ impl File {
     /// When the file last changed, in Unix milliseconds.
     ///
     /// # Errors
-    /// What the file system reports.
+    /// Any file system error.
     pub async fn modified_ms(&self) -> io::Result<i64> {
         match &self.0 {
             FileForm::Real(file) => file.modified_ms(),
@@ -177,11 +177,11 @@ impl File {
         }
     }
 
-    /// Closes the file if this is its last clone, and waits for that; otherwise only lets go of
-    /// this clone.
+    /// Closes the file and waits for that, if this is its last clone. Otherwise only drops this
+    /// clone.
     ///
     /// # Errors
-    /// What the file system reports.
+    /// Any file system error.
     pub async fn close(self) -> io::Result<()> {
         match self.0 {
             FileForm::Real(file) => match Rc::try_unwrap(file) {
@@ -218,7 +218,7 @@ impl fmt::Debug for FileLock {
     }
 }
 
-/// The refusal to read a "small" file that is not small.
+/// The error for a file that exceeds the size limit of a whole-file read.
 pub(super) fn too_large(path: &Path, len: u64, len_max: usize) -> io::Error {
     let path = path.display();
     let text = format!("{path} has {len} bytes, at most {len_max} are expected");

@@ -35,13 +35,13 @@ impl BuildHasher for HashState {
     }
 }
 
-/// 128 bits of a hash whose key nobody outside knows: SipHash behind two secret prefixes. Whoever
-/// chooses what is hashed cannot choose two that are alike.
+/// A 128-bit keyed hash: SipHash with two secret prefixes. A client that chooses the input cannot
+/// choose collisions.
 #[derive(Clone, Debug)]
 pub struct WideHash([DefaultHasher; 2]);
 
 impl WideHash {
-    /// Hashes the same way for the same seeds.
+    /// A hasher that gives the same results for the same seeds.
     #[must_use]
     pub fn with_seeds(seeds: [[u64; 2]; 2]) -> Self {
         Self(seeds.map(|seed| {

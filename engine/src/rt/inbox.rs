@@ -1,4 +1,4 @@
-//! The inbox: how the node's one ordinary thread talks to a core.
+//! The inbox: a queue from the node's one ordinary thread to a core.
 
 use std::fmt;
 
@@ -32,7 +32,7 @@ impl<T: Send> InboxSender<T> {
     /// Sends if there is room now.
     ///
     /// # Errors
-    /// With the message, when the inbox is full or its core has stopped.
+    /// Returns the message if the inbox is full or its core has stopped.
     pub fn try_send(&self, message: T) -> Result<(), super::TrySendError<T>> {
         self.0.try_send(message).map_err(|e| match e {
             flume::TrySendError::Full(message) => super::TrySendError::Full(message),

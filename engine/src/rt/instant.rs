@@ -1,4 +1,4 @@
-//! Monotonic time as the runtime tells it.
+//! The runtime's monotonic time.
 
 use std::{
     fmt,

@@ -1,9 +1,9 @@
-//! Bytes that are sent from where they are.
+//! Bytes for zero-copy sends.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Bytes that a socket may refer to instead of copying them: for as long as the peer has not taken
-/// them, which may be after the call that sent them, after their connection, and after the last
+/// Bytes that a socket may refer to instead of copying them. The reference lasts until the peer has
+/// read them, which may outlive the send call, the connection, and the last
 /// [`Slice`](crate::buf::Slice) of them.
 #[derive(Clone, Copy)]
 pub struct Lent<'a> {
@@ -13,13 +13,13 @@ pub struct Lent<'a> {
 
 impl<'a> Lent<'a> {
     /// # Safety
-    /// Once `mark` is set, nobody writes to the pages of `bytes` any more: their memory is given
-    /// others before it is used again.
+    /// Once `mark` is set, nothing may write to the pages of `bytes`. Their memory must get new
+    /// pages before it is reused.
     pub(crate) unsafe fn new(bytes: &'a [u8], mark: &'a AtomicBool) -> Self {
         Self { bytes, mark }
     }
 
-    /// The bytes, to look at or to copy.
+    /// The bytes, for reading or copying only.
     pub(super) fn bytes(self) -> &'a [u8] {
         self.bytes
     }
@@ -33,7 +33,7 @@ impl<'a> Lent<'a> {
     /// The first `len` bytes, and the rest.
     ///
     /// # Panics
-    /// When there are fewer.
+    /// If there are fewer than `len` bytes.
     #[must_use]
     pub fn split_at(self, len: usize) -> (Self, Self) {
         let (front, rest) = self.bytes.split_at(len);

@@ -1,22 +1,22 @@
-//! Operations on many small files and directories: one trip to the pool of threads, or one sync of the
-//! file system, does for all of them what would else take one for each.
+//! Batched operations on many small files and directories. One job on the thread pool, or one sync
+//! of the file system, replaces one per file.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
 use super::{DirEntry, OpenMode, Rt, RtForm};
 
-/// What is in a directory.
+/// A directory listing with the contents of selected files.
 #[derive(Clone, Debug, Default)]
 pub struct DirFiles {
-    /// Ordered by name.
+    /// The directory's entries, ordered by name.
     pub entries: Vec<DirEntry>,
-    /// Names and contents of the files that were asked for, as far as they are there.
+    /// The names and contents of the requested files that exist.
     pub files: Vec<(&'static str, Vec<u8>)>,
 }
 
 impl DirFiles {
-    /// The contents of a file that was asked for, if it is there.
+    /// The contents of a requested file, if it exists.
     #[must_use]
     pub fn file(&self, name: &str) -> Option<&[u8]> {
         self.files.iter().find(|(found, _)| *found == name).map(|(_, bytes)| &**bytes)
@@ -27,7 +27,7 @@ impl Rt {
     /// Lists a directory and reads those of its small files that are `wanted`.
     ///
     /// # Errors
-    /// `FileTooLarge` when one of them is longer than `len_max` bytes; what the file system reports.
+    /// `FileTooLarge` if a requested file is longer than `len_max` bytes, or any file system error.
     pub async fn look_into(
         &self,
         dir: &Path,
@@ -50,7 +50,7 @@ impl Rt {
     /// Creates a directory with these files in it. None of it is durable before [`Rt::sync_trees`].
     ///
     /// # Errors
-    /// What the file system reports; an existing directory or file is none.
+    /// Any file system error. An existing directory or file is not an error.
     pub async fn make_dir_with(&self, dir: &Path, files: Vec<(String, Vec<u8>)>) -> io::Result<()> {
         if let RtForm::Real(core) = &self.0 {
             return core.make_dir_with(dir, files).await;
@@ -68,12 +68,12 @@ impl Rt {
         Ok(())
     }
 
-    /// Makes durable what the directories `dirs` of `root` hold: their names, the names in them, and
-    /// their files; one that is not there is passed over. Of many it is done by one sync of the file system, which takes along whatever else
-    /// waits there, of other programs too.
+    /// Syncs the directories `dirs` of `root`: their own names, their entries and their files.
+    /// Missing ones are skipped. For many directories this is one sync of the file system, which
+    /// also flushes other programs' data.
     ///
     /// # Errors
-    /// What the file system reports: nothing of it may then be believed.
+    /// Any file system error. None of the data may then be considered durable.
     pub async fn sync_trees(&self, root: &Path, dirs: Vec<PathBuf>) -> io::Result<()> {
         if let RtForm::Real(core) = &self.0 {
             return core.sync_trees(root, dirs).await;
@@ -94,7 +94,7 @@ impl Rt {
     /// Replaces many small files, each as [`Rt::replace_file`] does, all on the file system of `root`.
     ///
     /// # Errors
-    /// What the file system reports; each of them is the old one or the new one then.
+    /// Any file system error. Each file then has either its old or its new content.
     pub async fn replace_files(
         &self,
         root: &Path,
@@ -112,5 +112,5 @@ impl Rt {
     }
 }
 
-/// From so many files on one sync of the file system is cheaper than one for each.
+/// With at least this many files, one sync of the file system is cheaper than one sync per file.
 pub(super) const MANY: usize = 8;

@@ -1,12 +1,12 @@
 //! The mesh: bounded mailboxes between the cores of one node, without locks.
 //!
 //! Every core has one mailbox that all the others write into. Messages from one core to another
-//! arrive in the order they were accepted; messages of different senders interleave. The mesh is
-//! the same code on a real and on a simulated node: wakers carry the difference.
+//! arrive in the order they were accepted; messages of different senders interleave. Real and
+//! simulated nodes use the same mesh code, and differ only in their wakers.
 //!
-//! Two cores that each wait for room in the other's full mailbox stand still, so the task that
-//! receives must never wait in [`MeshPort::send`] itself: it hands the work to another task, or
-//! uses [`MeshPort::try_send`] and keeps what did not fit.
+//! Two cores that each wait for room in the other's full mailbox would deadlock. So the receiving
+//! task must never wait in [`MeshPort::send`] itself: it hands the work to another task, or uses
+//! [`MeshPort::try_send`] and keeps what did not fit.
 
 use std::{
     cell::RefCell,
@@ -30,7 +30,7 @@ use crate::ids::CoreId;
 #[error("core {0} has stopped")]
 pub struct MeshClosed(pub CoreId);
 
-/// Why a message was not taken at once; it is handed back.
+/// Why a message could not be sent immediately. It holds the message.
 #[derive(Debug, PartialEq, Eq)]
 pub enum TrySendError<M> {
     /// The mailbox is full now.
@@ -42,9 +42,9 @@ pub enum TrySendError<M> {
 /// One core's end of the mesh. Made before the cores start, moved to its core, used only there.
 pub struct MeshPort<M: Send + 'static> {
     core: CoreId,
-    /// By core, our own among them.
+    /// All cores' mailboxes, including our own, indexed by core.
     mailboxes: Arc<[Mailbox<M>]>,
-    /// Taken from the mailbox in one go, not yet handed out.
+    /// Messages taken from the mailbox in one batch and not yet returned.
     batch: RefCell<VecDeque<(CoreId, M)>>,
     /// By receiving core: our tasks that wait for room there.
     queues: RefCell<Vec<Queue>>,
@@ -52,14 +52,15 @@ pub struct MeshPort<M: Send + 'static> {
 
 struct Mailbox<M> {
     messages: ArrayQueue<(CoreId, M)>,
-    /// The receiver has found nothing and wants to be woken.
+    /// Whether the receiver found the mailbox empty and must be woken.
     asleep: AtomicBool,
     receiver: AtomicWaker,
-    /// Sending cores that wait for room; at the index of each, the first of its tasks.
+    /// The number of sending cores that wait for room. `senders` has the waker of each core's first
+    /// waiting task.
     blocked: AtomicUsize,
     senders: Box<[AtomicWaker]>,
     closed: AtomicBool,
-    /// Ports that can still send here, without the mailbox's own.
+    /// The number of other ports that can still send here.
     others: AtomicUsize,
 }
 
@@ -103,8 +104,8 @@ impl<M: Send + 'static> MeshPort<M> {
         self.mailboxes.len()
     }
 
-    /// Sends, waiting for room; tasks of one core that wait get it in turn. A core may send to
-    /// itself. A future that is dropped has not sent.
+    /// Sends a message, waiting for room. Waiting tasks of one core are served in order. A core may
+    /// send to itself. If the future is dropped, the message is not sent.
     ///
     /// # Errors
     /// When the receiving core has stopped; the message is lost.
@@ -116,7 +117,7 @@ impl<M: Send + 'static> MeshPort<M> {
     /// Sends if there is room now and no task of this core waits for it.
     ///
     /// # Errors
-    /// With the message, when there is none or the core has stopped.
+    /// Returns the message if there is no room or the core has stopped.
     pub fn try_send(&self, to: CoreId, message: M) -> Result<(), TrySendError<M>> {
         if self.queues.borrow()[to.index()].waiting.is_empty() {
             self.push(to, message)
@@ -157,7 +158,7 @@ impl<M: Send + 'static> MeshPort<M> {
             return Some(next);
         }
         let own = self.own();
-        // No more than fit: a fast sender must not keep us here.
+        // Take at most one mailbox's worth, so that a fast sender cannot keep us in this loop.
         let first = own.messages.pop()?;
         batch.extend(std::iter::from_fn(|| own.messages.pop()).take(own.messages.capacity()));
         drop(batch);
@@ -220,7 +221,7 @@ struct Sending<'a, M: Send + 'static> {
     port: &'a MeshPort<M>,
     to: CoreId,
     message: Option<M>,
-    /// Our place among the waiting tasks.
+    /// Our ticket in the queue of waiting tasks.
     ticket: Option<u64>,
 }
 
@@ -265,7 +266,7 @@ impl<M: Send + 'static> Sending<'_, M> {
         queues[self.to.index()].waiting.front().map(|(ticket, _)| *ticket) == self.ticket
     }
 
-    /// Takes a place in the queue, or keeps it.
+    /// Joins the queue of waiting tasks, or updates our waker in it.
     fn wait(&mut self, waker: &Waker) {
         let mut queues = self.port.queues.borrow_mut();
         let queue = &mut queues[self.to.index()];
@@ -286,7 +287,7 @@ impl<M: Send + 'static> Sending<'_, M> {
         }
     }
 
-    /// Gives up our place; the next in line tries.
+    /// Leaves the queue and wakes the next task in line.
     fn leave(&mut self) {
         let Some(ticket) = self.ticket.take() else { return };
         let next = {
@@ -315,9 +316,9 @@ impl<M: Send + 'static> Drop for MeshPort<M> {
     fn drop(&mut self) {
         let own = self.own();
         own.closed.store(true, Ordering::Release);
-        // A sender that waits either sees that, or is woken.
+        // A waiting sender either sees `closed`, or is woken below.
         fence(Ordering::SeqCst);
-        // What nobody will read is dropped now, with the resources it carries.
+        // Drop unread messages now, to release the resources that they hold.
         while own.messages.pop().is_some() {}
         own.senders.iter().for_each(AtomicWaker::wake);
         for (to, mailbox) in self.mailboxes.iter().enumerate() {

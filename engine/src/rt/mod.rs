@@ -1,5 +1,5 @@
-//! The runtime seam: everything that touches a clock, randomness, a file, a socket or another core
-//! goes through [`Rt`].
+//! The runtime abstraction: all access to clocks, randomness, files, sockets and other cores goes
+//! through [`Rt`].
 //!
 //! ```text
 //!                      Rt · File · Stream · Timer · JoinHandle · MeshPort
@@ -98,7 +98,7 @@ impl Rt {
         }
     }
 
-    /// Processor time that the core's thread has used; nothing takes any in the simulator.
+    /// CPU time that the core's thread has used. It is always zero in the simulator.
     #[must_use]
     pub fn busy(&self) -> Duration {
         match &self.0 {
@@ -149,7 +149,7 @@ impl Rt {
 /// Tasks.
 impl Rt {
     /// Runs `f` as a task of this core. Dropping the handle detaches it. A panic is caught, logged
-    /// with `name` and given to who awaits the handle; it never reaches the executor.
+    /// with `name` and returned through the handle; it never reaches the executor.
     ///
     /// The task starts when the present one waits or ends, not before.
     pub fn spawn<T: 'static>(
@@ -193,9 +193,9 @@ impl Rt {
         }
     }
 
-    /// Lets others run if this core has gone without looking at its sockets and disks for more
-    /// than 500 µs, returns at once otherwise. Every loop that can stay ready calls it per request
-    /// or per 64 KiB of work. In the simulator every call is a scheduling point.
+    /// Yields if this core has not polled its sockets and disks for more than 500 µs, and otherwise
+    /// returns immediately. Every loop that can stay ready calls it per request or per 64 KiB of
+    /// work. In the simulator every call is a scheduling point.
     pub async fn yield_now(&self) {
         match &self.0 {
             RtForm::Real(core) => core.yield_now().await,
@@ -203,15 +203,15 @@ impl Rt {
         }
     }
 
-    /// Says that a task which was just spawned is going to read or write a file.
+    /// Hints that a task which was just spawned will read or write a file.
     pub(crate) fn expect_io(&self) {
         if let RtForm::Real(core) = &self.0 {
             core.expect_io();
         }
     }
 
-    /// Submits pending disk operations and returns at once if there are none. Call it before long
-    /// computations: a disk hears of its work only when this core looks at its rings.
+    /// Submits pending disk operations, or returns immediately if there are none. Call it before
+    /// long computations, because operations reach the disk only when this core polls its rings.
     pub async fn begin_io(&self) {
         match &self.0 {
             RtForm::Real(core) => core.begin_io().await,
@@ -219,7 +219,7 @@ impl Rt {
         }
     }
 
-    /// Goes behind the tasks that are ready now.
+    /// Yields to the tasks that are ready now.
     pub async fn pass(&self) {
         task::yield_once().await;
     }
@@ -255,9 +255,9 @@ impl Rt {
         }
     }
 
-    /// A buffer like [`Rt::alloc`]'s for one write: once [truncated](DmaBuf::truncate) to what it
-    /// holds it is written without a copy. There is memory for a few megabytes of them at a time; more
-    /// are slow to get.
+    /// Like [`Rt::alloc`], for a single write. Once [truncated](DmaBuf::truncate) to its content,
+    /// the buffer is written without a copy. A few megabytes of such buffers are cheap; more are
+    /// slow to allocate.
     ///
     /// # Panics
     /// When `len` is not a power of two of at least 4096.
@@ -270,7 +270,7 @@ impl Rt {
         }
     }
 
-    /// How many files the process may have open, of all cores.
+    /// The process's limit on open files, shared by all cores.
     #[must_use]
     pub fn open_files_max(&self) -> u64 {
         match &self.0 {
@@ -279,7 +279,8 @@ impl Rt {
         }
     }
 
-    /// A buffer for one [`File::write_at`]: these bytes, and zeros to whole blocks; with its length.
+    /// Copies `bytes` into a buffer for one [`File::write_at`], padded with zeros to whole blocks.
+    /// Also returns the padded length.
     #[must_use]
     pub fn copied(&self, bytes: &[u8]) -> (Rc<DmaBuf>, usize) {
         let copy = match &self.0 {
@@ -293,7 +294,7 @@ impl Rt {
     /// Opens a file for direct I/O.
     ///
     /// # Errors
-    /// What the file system reports.
+    /// Any file system error.
     pub async fn open(&self, path: &Path, mode: OpenMode) -> io::Result<File> {
         match &self.0 {
             RtForm::Real(core) => {
@@ -308,7 +309,7 @@ impl Rt {
     /// Creates a directory and its missing parents.
     ///
     /// # Errors
-    /// What the file system reports; an existing directory is none.
+    /// Any file system error. An existing directory is not an error.
     pub async fn create_dir_all(&self, path: &Path) -> io::Result<()> {
         match &self.0 {
             RtForm::Real(core) => core.create_dir_all(path).await,
@@ -319,7 +320,7 @@ impl Rt {
     /// Renames a file or directory; an existing file at `to` is replaced atomically.
     ///
     /// # Errors
-    /// What the file system reports.
+    /// Any file system error.
     pub async fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         match &self.0 {
             RtForm::Real(core) => core.rename(from, to).await,
@@ -330,7 +331,7 @@ impl Rt {
     /// Removes a file's name; open files stay readable.
     ///
     /// # Errors
-    /// What the file system reports.
+    /// Any file system error.
     pub async fn remove_file(&self, path: &Path) -> io::Result<()> {
         match &self.0 {
             RtForm::Real(core) => core.remove_file(path).await,
@@ -341,7 +342,7 @@ impl Rt {
     /// Removes a directory with all it holds. Not atomic: a crash may leave part of it.
     ///
     /// # Errors
-    /// What the file system reports.
+    /// Any file system error.
     pub async fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
         match &self.0 {
             RtForm::Real(core) => core.remove_dir_all(path).await,
@@ -352,7 +353,7 @@ impl Rt {
     /// The directory's entries, ordered by name.
     ///
     /// # Errors
-    /// What the file system reports.
+    /// Any file system error.
     pub async fn list_dir(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
         match &self.0 {
             RtForm::Real(core) => core.list_dir(path).await,
@@ -364,7 +365,7 @@ impl Rt {
     /// before this call. Says nothing about the name of the directory itself in its parent.
     ///
     /// # Errors
-    /// What the file system reports.
+    /// Any file system error.
     pub async fn sync_dir(&self, path: &Path) -> io::Result<()> {
         match &self.0 {
             RtForm::Real(core) => core.sync_dir(path).await,
@@ -372,12 +373,12 @@ impl Rt {
         }
     }
 
-    /// Makes durable every write to `files` that completed before this call, as a [`File::sync`] of
-    /// each does, by one sync of the file system that they and `dir` are on (syncfs). That takes
-    /// along whatever else waits there, of other programs too.
+    /// Makes all completed writes to `files` durable, with one sync of the file system that holds
+    /// them and `dir` (syncfs). This also flushes everything else on that file system, including
+    /// other programs' data.
     ///
     /// # Errors
-    /// As for [`File::sync`]: none of the files may then be believed.
+    /// As for [`File::sync`]. None of the files may then be considered durable.
     pub async fn sync_files(&self, dir: &Path, files: &[File]) -> io::Result<()> {
         match &self.0 {
             RtForm::Real(core) => core.sync_file_system(dir).await,
@@ -388,7 +389,7 @@ impl Rt {
     /// True if there is a file or directory at `path`.
     ///
     /// # Errors
-    /// When that can't be told; "not found" is `Ok(false)`.
+    /// Fails if existence cannot be determined. "Not found" is `Ok(false)`.
     pub async fn exists(&self, path: &Path) -> io::Result<bool> {
         match &self.0 {
             RtForm::Real(core) => core.exists(path).await,
@@ -399,7 +400,7 @@ impl Rt {
     /// Reads a small file whole.
     ///
     /// # Errors
-    /// `FileTooLarge` when it is longer than `max_len` bytes; what the file system reports.
+    /// `FileTooLarge` if the file is longer than `max_len` bytes, or any file system error.
     pub async fn read_file(&self, path: &Path, max_len: usize) -> io::Result<Vec<u8>> {
         match &self.0 {
             RtForm::Real(core) => core.read_file(path, max_len).await,
@@ -411,7 +412,7 @@ impl Rt {
     /// may leave any mixture; see [`Rt::replace_file`].
     ///
     /// # Errors
-    /// What the file system reports.
+    /// Any file system error.
     pub async fn write_file(&self, path: &Path, contents: &[u8]) -> io::Result<()> {
         match &self.0 {
             RtForm::Real(core) => core.write_file(path, contents).await,
@@ -423,8 +424,8 @@ impl Rt {
     /// contents, and the new ones once this returned. Uses the name `<path>.tmp` meanwhile.
     ///
     /// # Errors
-    /// What the file system reports; the old file is untouched then, unless only the sync of the
-    /// directory failed.
+    /// Any file system error. The old file is then untouched, unless only the sync of the directory
+    /// failed.
     pub async fn replace_file(&self, path: &Path, contents: &[u8]) -> io::Result<()> {
         let mut temporary = path.as_os_str().to_owned();
         temporary.push(".tmp");
@@ -438,7 +439,7 @@ impl Rt {
     /// Room on the file system that holds `path`.
     ///
     /// # Errors
-    /// What the file system reports.
+    /// Any file system error.
     pub async fn space(&self, path: &Path) -> io::Result<Space> {
         match &self.0 {
             RtForm::Real(core) => core.space(path).await,
@@ -450,7 +451,7 @@ impl Rt {
     /// core for two system calls: for start-up.
     ///
     /// # Errors
-    /// `WouldBlock` when it is held by another; what the file system reports.
+    /// `WouldBlock` if the lock is already held, or any file system error.
     pub fn lock_file(&self, path: &Path) -> io::Result<FileLock> {
         match &self.0 {
             RtForm::Real(_) => FileLock::take(path),
@@ -464,14 +465,14 @@ impl Rt {
     /// Listens on `addr`; port 0 chooses a free one.
     ///
     /// # Errors
-    /// `AddrInUse` when the port is taken, also by another process; what the system reports.
+    /// `AddrInUse` if the port is taken, even by another process, or any other system error.
     pub async fn listen(&self, addr: SocketAddr, backlog: u32) -> io::Result<Listener> {
         let listener = self.bind(addr, backlog)?;
         listener.open()?;
         Ok(listener)
     }
 
-    /// Takes a port, and refuses who connects there until [`Listener::open`].
+    /// Binds a port. Connections are refused until [`Listener::open`].
     ///
     /// # Errors
     /// Those of [`Rt::listen`].
@@ -509,7 +510,7 @@ impl Rt {
     /// Connects to `addr`.
     ///
     /// # Errors
-    /// `ConnectionRefused`, `TimedOut` and what else the system reports.
+    /// `ConnectionRefused`, `TimedOut` or any other system error.
     pub async fn connect(&self, addr: SocketAddr) -> io::Result<Stream> {
         match &self.0 {
             RtForm::Real(core) => {

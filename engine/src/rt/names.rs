@@ -29,7 +29,7 @@ struct Entry {
     result: Result<Vec<SocketAddr>, String>,
     /// When the last lookup began.
     began: Instant,
-    /// Disconnects when that lookup ends.
+    /// A channel that disconnects when the last lookup ends.
     ended: flume::Receiver<()>,
 }
 
@@ -111,9 +111,10 @@ fn too_many() -> String {
     format!("{NAMES_MAX} other names are being looked up; check the name service")
 }
 
-/// A result is reused for so long. It is short because a restarted pod has a new address.
+/// How long a result is reused. It is short because a restarted pod has a new address.
 const FRESH: Duration = Duration::from_millis(250);
-/// Callers use the last good result once a lookup has taken so long. A healthy name service is faster.
+/// Callers use the last good result once a lookup has taken this long. A healthy name service is
+/// faster.
 const STALE_AFTER: Duration = Duration::from_millis(50);
 /// More than the brokers and controllers of any cluster.
 const NAMES_MAX: usize = 4096;
@@ -137,7 +138,7 @@ mod tests {
     fn cores_share_one_lookup_and_keep_the_last_good_result() {
         let world = World::new(1, SimOptions::default());
         let node = world.add_node(2);
-        // The results of 20 callers on two cores, unless they take a second.
+        // Resolves the name for 20 callers on two cores, allowing them one second.
         let resolve = || {
             let callers = (0..20).map(|caller| {
                 let rt = world.rt(node, CoreId(caller % 2));

@@ -28,14 +28,14 @@ pub(super) enum HandoffForm {
 pub enum Outgoing<'a> {
     /// Copied into the socket's memory.
     Copied(&'a [u8]),
-    /// Referred to by the socket.
+    /// Sent by reference, without a copy.
     Lent(Lent<'a>),
 }
 
 /// A connected socket of this core. Clones share it; the last one closes the connection, both
 /// directions at once.
 ///
-/// One task may receive while another sends; not two of a kind.
+/// One task may receive while another sends, but two tasks must not both receive or both send.
 #[derive(Clone)]
 pub struct Stream(pub(super) StreamForm);
 
@@ -111,8 +111,8 @@ impl Stream {
         }
     }
 
-    /// Lets go of the connection so that another core can adopt it. Nothing may be in flight, and
-    /// bytes already received are the caller's to carry along.
+    /// Releases the connection so that another core can adopt it. No operation may be in flight,
+    /// and the caller must pass along any bytes already received.
     ///
     /// # Errors
     /// When clones exist, or no descriptor is free; the connection is closed then.
@@ -228,7 +228,7 @@ impl<'a> Outgoing<'a> {
     /// The first `len` bytes, and the rest.
     ///
     /// # Panics
-    /// When there are fewer.
+    /// If there are fewer than `len` bytes.
     #[must_use]
     pub fn split_at(self, len: usize) -> (Self, Self) {
         match self {

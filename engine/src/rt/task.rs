@@ -1,4 +1,4 @@
-//! Tasks: the handle to one, and the fence that keeps its panics inside.
+//! Task handles, and the wrapper that catches a task's panics.
 
 use std::{
     any::Any,
@@ -50,8 +50,8 @@ impl<T: 'static> JoinHandle<T> {
         self.0.borrow().result.is_some()
     }
 
-    /// The handle, and the future to run as the task: `f` with its panics caught and its result
-    /// handed to the handle. A panic is logged and told to `witness`.
+    /// Returns the handle and the future to run as the task. The future runs `f`, catches its
+    /// panics and passes the result to the handle. A panic is logged and reported to `witness`.
     pub(super) fn pair(
         name: &'static str,
         f: Body<T>,
@@ -122,14 +122,14 @@ pub(super) fn panic_message(payload: &(dyn Any + Send)) -> String {
     }
 }
 
-/// What a task does.
+/// The future that a task runs.
 ///
-/// Boxed so that it can be dropped inside the fence, and of any type, or the executor would be
-/// compiled anew for each of some hundred tasks. Tasks are spawned per connection and per partition,
-/// not per request.
+/// It is boxed so that it can be dropped inside `catch_unwind`, and type-erased so that the
+/// executor is not compiled again for each of some hundred tasks. The allocation is cheap, because
+/// tasks are spawned per connection and per partition, not per request.
 pub(super) type Body<T> = Pin<Box<dyn Future<Output = T>>>;
 
-/// Goes to the end of the queue; in a simulation the scheduler chooses again.
+/// Yields to the end of the run queue. In a simulation the scheduler picks the next task at random.
 pub(super) fn yield_once() -> impl Future<Output = ()> {
     let mut yielded = false;
     std::future::poll_fn(move |cx| {
@@ -141,7 +141,7 @@ pub(super) fn yield_once() -> impl Future<Output = ()> {
     })
 }
 
-/// Who is told of a panic.
+/// A callback that is notified of a task's panic.
 pub(super) type Witness = Box<dyn FnOnce(&TaskPanicked)>;
 
 /// A future whose panics, also those of its drop, become its output.

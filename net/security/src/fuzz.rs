@@ -10,7 +10,7 @@ use crate::plain::Credentials;
 use crate::scram::{Challenge, ClientFirst, Credential, Hash, ScramClient};
 use crate::tls::{PrincipalRules, describe, principal_mistake, read_identity, read_trusted};
 
-/// Places in an input, each with the number of bytes to remove there and the bytes to insert.
+/// Positions in an input, each with the number of bytes to remove there and the bytes to insert.
 #[derive(Clone, Debug)]
 pub(crate) struct Damage(Vec<(Index, usize, Vec<u8>)>);
 
@@ -53,7 +53,8 @@ impl Damage {
     }
 }
 
-/// Runs a SCRAM login whose four messages pass through `carry`; none if either side refuses.
+/// Runs a SCRAM login whose four messages pass through `carry`. Returns the user, or `None` if
+/// either side rejects it.
 fn scram(mut carry: impl FnMut(usize, Vec<u8>) -> Vec<u8>) -> Option<String> {
     let (hash, salt) = (Hash::Sha256, b"salt".to_vec());
     let salted = hash.salt_password("hers", &salt, 1);
@@ -73,7 +74,7 @@ fn property_tests_have_a_fixed_seed() {
     assert!(matches!(seed, RngSeed::Fixed(_)), ".cargo/config.toml sets PROPTEST_RNG_SEED");
 }
 
-/// Lines of a broker's file with a secret, as key and rest.
+/// Lines of a broker's config file that contain a secret, split into the key and the rest.
 const SECRET_LINES: &[(&str, &str)] = &[
     ("ssl.keystore.password", "=zebra7\n"),
     ("odradek.admin.token", " = ${env:A}zebra7${env:A} # old\n"),

@@ -1,9 +1,9 @@
-//! How clients prove who they are: the SASL mechanisms and TLS, the server's side without I/O, the client's
-//! ([`client`]) with what blocking commands need.
+//! Authentication: the SASL mechanisms and TLS. The server side does no I/O; the client side
+//! ([`client`]) includes the blocking I/O that commands need.
 //!
-//! What a mechanism needs to know (passwords, credentials, random bits) is handed in, and what it
-//! decides is handed back. Errors say for the log what was wrong; what the client is told is up to the
-//! caller, and must not say whether a user exists.
+//! A mechanism gets its inputs (passwords, credentials, random bytes) as arguments and returns its
+//! decision. Errors are meant for the log. The caller decides what the client is told, which must
+//! not reveal whether a user exists.
 
 #![forbid(unsafe_code)]
 

@@ -1,12 +1,13 @@
-//! OAUTHBEARER (RFC 7628): the client shows a token (JWT, RFC 7519) that somebody else has signed.
+//! OAUTHBEARER (RFC 7628): the client presents a token (JWT, RFC 7519) that an identity provider
+//! has signed.
 //!
 //! ```text
 //! client  n,,^Aauth=Bearer <token>^A^A      Bearer::read
 //! server  (empty), or {"status":"invalid_token"}, upon which the client sends ^A and is refused
 //! ```
 //!
-//! Which algorithms a signature may have follows from the key, never from the token: one with `none`, or
-//! with a secret in place of a key pair, is believed by nobody.
+//! The key, never the token, determines the allowed signature algorithms. Tokens with `alg: none`,
+//! or signed with a shared secret instead of a key pair, are always rejected.
 
 mod keys;
 
@@ -17,64 +18,64 @@ use serde_json::{Map, Value};
 
 pub use self::keys::{KeySet, SkippedKey};
 
-/// What a client shows.
+/// The client's OAUTHBEARER message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Bearer<'a> {
     token: &'a str,
-    /// As whom it wants to act, where it says so.
+    /// The authorization identity (the user to act as), if the client gives one.
     identity: Option<&'a str>,
 }
 
-/// What a token has to say.
+/// The requirements on a token's claims.
 #[derive(Clone, Copy, Debug)]
 pub struct Claims<'a> {
-    /// For whom: one of these; where there are none, for nobody in particular.
+    /// The token must be for one of these audiences. If the list is empty, it must name none.
     pub audiences: &'a [String],
-    /// By whom.
+    /// The required issuer, if any.
     pub issuer: Option<&'a str>,
-    /// By how much clocks may differ, seconds.
+    /// The allowed clock skew, in seconds.
     pub skew_s: i64,
-    /// Which claim is the user's name.
+    /// The name of the claim that holds the user name.
     pub user: &'a str,
-    /// Which claim is the scope.
+    /// The name of the claim that holds the scope.
     pub scope: &'a str,
 }
 
-/// Who a token stands for.
+/// The identity that a valid token proves.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Proven {
     /// The user's name.
     pub user: String,
-    /// Until when, Unix seconds.
+    /// When the login expires, in Unix seconds.
     pub until_s: i64,
 }
 
-/// Why a token is not believed; it is never shown.
+/// Why a token is rejected. The error never contains the token.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum OAuthError {
-    /// Not in this form.
-    #[error("a message of OAUTHBEARER cannot be read: {0}")]
+    /// The message or the token is malformed.
+    #[error("malformed OAUTHBEARER message: {0}")]
     Malformed(&'static str),
-    /// Nobody signed it.
-    #[error("its token is not signed (alg: none)")]
+    /// The token has no signature.
+    #[error("the token is not signed (alg: none)")]
     Unsigned,
-    /// No key is for this algorithm.
-    #[error("its token is signed by {0}, which none of the keys is for")]
+    /// No key supports the token's algorithm.
+    #[error("the token is signed with {0}, which none of the keys supports")]
     Algorithm(String),
-    /// The key is not in the set, perhaps not yet.
+    /// The token's key is not in the key set, perhaps not yet.
     #[error(
-        "its token is signed by a key that sasl.oauthbearer.jwks.endpoint.url does not have: {0}"
+        "the token is signed by a key that sasl.oauthbearer.jwks.endpoint.url does not have: {0}"
     )]
     UnknownKey(String),
-    /// The key is in the set, and of no use here.
-    #[error("its token cannot be checked, because {0}")]
+    /// The token's key is in the key set, but cannot be used.
+    #[error("the token cannot be checked, because {0}")]
     UnusableKey(SkippedKey),
-    /// Somebody changed it, or another key signed it.
-    #[error("the signature of its token is wrong")]
+    /// The token was modified, or signed by another key.
+    #[error("the signature of the token is wrong")]
     Forged,
-    /// A claim is missing or other than it should be.
-    #[error("its token {0}")]
+    /// A claim is missing or has a wrong value.
+    #[error("the token {0}")]
     Claim(String),
 }
 
@@ -82,14 +83,14 @@ impl<'a> Bearer<'a> {
     /// Reads the client's message.
     ///
     /// # Errors
-    /// If it has another form.
+    /// If the message is malformed.
     pub fn read(message: &'a [u8]) -> Result<Self, OAuthError> {
         let malformed = OAuthError::Malformed;
         if message.len() > MESSAGE_LEN_MAX {
             return Err(malformed("it is too long"));
         }
-        let text = std::str::from_utf8(message).map_err(|_| malformed("it is no text"))?;
-        let (head, pairs) = text.split_once('\u{1}').ok_or(malformed("it has no parts"))?;
+        let text = std::str::from_utf8(message).map_err(|_| malformed("it is not UTF-8"))?;
+        let (head, pairs) = text.split_once('\u{1}').ok_or(malformed("it has no separators"))?;
         let head = head.strip_prefix("n,").and_then(|head| head.strip_suffix(','));
         let identity = match head.ok_or(malformed("channel binding is not offered"))? {
             "" => None,
@@ -100,21 +101,21 @@ impl<'a> Bearer<'a> {
         let (scheme, token) =
             auth.and_then(|auth| auth.split_once(' ')).ok_or(malformed("the token is missing"))?;
         if !scheme.eq_ignore_ascii_case("bearer") {
-            return Err(malformed("the token is no bearer's"));
+            return Err(malformed("the scheme is not Bearer"));
         }
         Ok(Self { token: token.trim(), identity })
     }
 
-    /// The client's message with a token.
+    /// Builds the client's message for a token.
     #[must_use]
     pub fn message(token: &str) -> Vec<u8> {
         format!("n,,\u{1}auth=Bearer {token}\u{1}\u{1}").into_bytes()
     }
 
-    /// Whom the token stands for at `now_s`, Unix seconds.
+    /// Verifies the token at `now_s` (Unix seconds) and returns the identity that it proves.
     ///
     /// # Errors
-    /// If it is not believed.
+    /// If the token is rejected.
     pub fn check(
         &self,
         keys: &KeySet,
@@ -125,33 +126,33 @@ impl<'a> Bearer<'a> {
         let (signed, signature) =
             self.token.rsplit_once('.').ok_or(malformed("the token has no signature"))?;
         let (header, payload) =
-            signed.split_once('.').ok_or(malformed("the token has two parts"))?;
+            signed.split_once('.').ok_or(malformed("the token has only two parts"))?;
         let signature = decode(signature).ok_or(malformed("the token's signature"))?;
         let header = object(header).ok_or(malformed("the token's header"))?;
         keys.verify(&header, signed.as_bytes(), &signature)?;
         let payload = object(payload).ok_or(malformed("the token's claims"))?;
         let proven = claims.check(&payload, now_s)?;
         match self.identity {
-            Some(identity) if identity != proven.user => {
-                Err(OAuthError::Claim("stands for another user than the client asks to be".into()))
-            }
+            Some(identity) if identity != proven.user => Err(OAuthError::Claim(
+                "is for a different user than the client asks to act as".into(),
+            )),
             _ => Ok(proven),
         }
     }
 }
 
 impl Claims<'_> {
-    /// Kafka's rules.
+    /// Checks the claims by the same rules as Kafka.
     fn check(&self, token: &Map<String, Value>, now_s: i64) -> Result<Proven, OAuthError> {
         let wrong = |why: &str| Err(OAuthError::Claim(why.to_owned()));
         let (Some(until_s), Some(issued_s)) = (time(token, "exp"), time(token, "iat")) else {
-            return wrong("lacks exp or iat, which say how long it holds");
+            return wrong("lacks exp or iat, which give its lifetime");
         };
         if until_s <= issued_s || now_s >= until_s.saturating_add(self.skew_s) {
             return wrong("has expired");
         }
         if time(token, "nbf").is_some_and(|begins| begins.saturating_sub(self.skew_s) > now_s) {
-            return wrong("does not hold yet");
+            return wrong("is not valid yet");
         }
         let audience = texts(token.get("aud"));
         let is_meant = match self.audiences.is_empty() {
@@ -178,24 +179,25 @@ impl Claims<'_> {
             return wrong("has an empty scope");
         }
         match token.get(self.user).and_then(Value::as_str) {
-            // It has expired, but by less than clocks may differ: it holds until that time is over, too.
+            // The token has expired, but within the clock skew: it stays valid until the skew has
+            // passed.
             Some(user) if !user.trim().is_empty() && until_s <= now_s => {
                 Ok(Proven { user: user.to_owned(), until_s: until_s.saturating_add(self.skew_s) })
             }
             Some(user) if !user.trim().is_empty() => Ok(Proven { user: user.to_owned(), until_s }),
-            _ => Err(OAuthError::Claim(format!("has no {}, which would be the user", self.user))),
+            _ => Err(OAuthError::Claim(format!("has no {} claim with the user name", self.user))),
         }
     }
 }
 
-/// A time in Unix seconds, perhaps with a fraction.
+/// Reads a time claim in Unix seconds, which may have a fraction.
 fn time(token: &Map<String, Value>, name: &str) -> Option<i64> {
     let value = token.get(name)?;
-    // Beyond the range of the integer it is the end of that.
+    // The cast saturates for values outside the range of `i64`.
     value.as_i64().or_else(|| value.as_f64().map(|seconds| seconds as i64))
 }
 
-/// One text or a list of them.
+/// Reads a claim that is either one string or a list of strings.
 fn texts(value: Option<&Value>) -> Vec<&str> {
     match value {
         Some(Value::String(text)) => vec![text],
@@ -215,17 +217,17 @@ fn decode(text: &str) -> Option<Vec<u8>> {
     BASE64.decode(text).ok()
 }
 
-/// Of what a stranger says, in the log.
+/// Truncates text from an unauthenticated client, for the log.
 fn shown(text: &str) -> String {
     text.chars().take(SHOWN_MAX).collect()
 }
 
-/// Some issuers pad keys.
+/// Accepts Base64 with or without padding, because some issuers pad their keys.
 const BASE64: GeneralPurpose = GeneralPurpose::new(
     &URL_SAFE,
     GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
 );
-/// Tokens have a few kilobytes.
+/// Limit on the client's message. Tokens have a few kilobytes.
 const MESSAGE_LEN_MAX: usize = 64 << 10;
 const SHOWN_MAX: usize = 100;
 

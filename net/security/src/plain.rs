@@ -3,26 +3,26 @@
 use ring::digest::{SHA256, digest};
 use subtle::ConstantTimeEq;
 
-/// Who wants to be who, by which password.
+/// The user name and password from a PLAIN message.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Credentials<'a> {
-    /// The user.
+    /// The user name.
     pub user: &'a str,
     password: &'a str,
 }
 
-/// What is wrong with a login.
+/// Why a PLAIN login fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum PlainError {
-    /// Not in this form.
+    /// The message is malformed.
     #[error("the message is not a user and a password in UTF-8")]
     Malformed,
-    /// A user wants to act as another.
-    #[error("the user asks to act as another one")]
+    /// The authorization identity differs from the user.
+    #[error("the client asks to act as a different user")]
     OtherIdentity,
-    /// No such user, or another password.
-    #[error("there is no such user, or the password is another")]
+    /// Unknown user or wrong password.
+    #[error("unknown user or wrong password")]
     Denied,
 }
 
@@ -30,7 +30,7 @@ impl<'a> Credentials<'a> {
     /// Reads the client's message.
     ///
     /// # Errors
-    /// If it has another form, or asks for another identity than the user's.
+    /// If the message is malformed, or its authorization identity differs from the user.
     pub fn read(message: &'a [u8]) -> Result<Self, PlainError> {
         let text = std::str::from_utf8(message).map_err(|_| PlainError::Malformed)?;
         let mut parts = text.split('\0');
@@ -46,10 +46,11 @@ impl<'a> Credentials<'a> {
         }
     }
 
-    /// Compares with the user's password; `None` is a user that does not exist, and takes as long.
+    /// Compares with the user's password. `None` stands for an unknown user, and takes the same
+    /// time.
     ///
     /// # Errors
-    /// If they differ.
+    /// If the password is wrong or the user is unknown.
     pub fn check(&self, password: Option<&str>) -> Result<(), PlainError> {
         match password.is_some() & is_same_secret(password.unwrap_or_default(), self.password) {
             true => Ok(()),

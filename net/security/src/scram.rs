@@ -1,4 +1,4 @@
-//! SCRAM (RFC 5802, 7677), the server's side: the password never travels, and is not kept.
+//! The server side of SCRAM (RFC 5802, 7677). The password is never sent or stored.
 //!
 //! ```text
 //! client  n,,n=alice,r=<client nonce>                      ClientFirst::read
@@ -7,8 +7,9 @@
 //! server  v=<signature>
 //! ```
 //!
-//! Kafka's way: no channel binding, passwords are their UTF-8 bytes without SASLprep. A user that does
-//! not exist is challenged like any other, with a [decoy](Credential::decoy), and fails at the end.
+//! As in Kafka, there is no channel binding, and passwords are their UTF-8 bytes without SASLprep.
+//! An unknown user is challenged like any other, with a [decoy](Credential::decoy), and fails at
+//! the last step.
 
 mod client;
 
@@ -30,14 +31,14 @@ pub enum Hash {
     Sha512,
 }
 
-/// What a server keeps of a password.
+/// What a server stores instead of a password.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Credential {
-    /// Random.
+    /// The random salt.
     pub salt: Vec<u8>,
-    /// Rounds that make guessing slow.
+    /// The number of PBKDF2 iterations, which make guessing slow.
     pub iterations: u32,
-    /// Tells the right proof.
+    /// Verifies the client's proof.
     pub stored_key: Vec<u8>,
     /// Proves to the client that the server knows the password, too.
     pub server_key: Vec<u8>,
@@ -46,20 +47,20 @@ pub struct Credential {
 /// The client's first message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientFirst<'a> {
-    /// Who wants to log in; for a delegation token its id.
+    /// The user name or, for a delegation token, the token id.
     pub user: String,
     /// Whether `user` is the id of a delegation token.
     pub is_token: bool,
     nonce: &'a str,
-    /// Without what is before the user: this part is signed.
+    /// The message from the user name on (`client-first-message-bare`), which is signed.
     bare: &'a str,
 }
 
-/// A client has been challenged, and its proof is awaited.
+/// The server's state between sending its challenge and receiving the client's proof.
 #[derive(Clone)]
 pub struct Challenge {
     hash: Hash,
-    /// The server's own.
+    /// The server's part of the nonce.
     nonce: String,
     /// The messages so far, as they are signed.
     signed: String,
@@ -67,20 +68,20 @@ pub struct Challenge {
     server_key: Vec<u8>,
 }
 
-/// What is wrong with a login.
+/// Why a SCRAM login fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ScramError {
-    /// Not in this form.
-    #[error("a SCRAM message cannot be read: {0}")]
+    /// A message is malformed.
+    #[error("malformed SCRAM message: {0}")]
     Malformed(&'static str),
-    /// A user wants to act as another.
-    #[error("the user asks to act as another one")]
+    /// The authorization identity differs from the user.
+    #[error("the client asks to act as a different user")]
     OtherIdentity,
-    /// Another password, or no such user.
-    #[error("there is no such user for this mechanism, or the password is another")]
+    /// Unknown user or wrong password.
+    #[error("unknown user for this mechanism, or wrong password")]
     Denied,
-    /// The server does not know the password either.
+    /// The server's signature is wrong, so it does not know the password.
     #[error("the server could not prove that it knows the password")]
     Impostor,
 }
@@ -101,8 +102,8 @@ impl Hash {
         hmac::sign(&hmac::Key::new(self.hmac(), key), message).as_ref().to_vec()
     }
 
-    /// The password after `iterations` rounds with the salt: what clients send when they set one.
-    /// Takes milliseconds.
+    /// Derives the salted password with PBKDF2, which is what clients send when they set a
+    /// password. Takes milliseconds.
     #[must_use]
     pub fn salt_password(self, password: &str, salt: &[u8], iterations: u32) -> Vec<u8> {
         let algorithm = match self {
@@ -117,7 +118,7 @@ impl Hash {
 }
 
 impl Credential {
-    /// What to keep of a password that was salted.
+    /// Derives the stored credential from a salted password.
     #[must_use]
     pub fn new(hash: Hash, salt: Vec<u8>, iterations: u32, salted_password: &[u8]) -> Self {
         let client_key = hash.sign(salted_password, b"Client Key");
@@ -129,9 +130,9 @@ impl Credential {
         }
     }
 
-    /// The credential of a user that does not exist: no password fits it. It looks like `model`, a real
-    /// one, and is the same whenever it is asked for, as that of a real user would be. `secret` must
-    /// stay so: who knows it can tell the two apart.
+    /// A decoy credential for an unknown user, which matches no password. It looks like the real
+    /// credential `model` and, like a real one, is the same on every call. Keep `secret` private:
+    /// it allows decoys to be told from real credentials.
     #[must_use]
     pub fn decoy(hash: Hash, secret: &[u8], user: &str, model: Option<&Self>) -> Self {
         let (salt_len, iterations) =
@@ -155,7 +156,7 @@ impl<'a> ClientFirst<'a> {
     /// Reads the message.
     ///
     /// # Errors
-    /// If it has another form, or asks for channel binding or another identity.
+    /// If the message is malformed, or asks for channel binding or another authorization identity.
     pub fn read(message: &'a [u8]) -> Result<Self, ScramError> {
         let text = text_of(message)?;
         let malformed = ScramError::Malformed;
@@ -179,7 +180,7 @@ impl<'a> ClientFirst<'a> {
 }
 
 impl Challenge {
-    /// Challenges the client, and the message to send. `nonce` must not be foreseeable.
+    /// Creates the challenge, and the message to send. `nonce` must be unpredictable.
     #[must_use]
     pub fn new(
         hash: Hash,
@@ -200,29 +201,31 @@ impl Challenge {
         (challenge, message.into_bytes())
     }
 
-    /// Checks the client's proof; the server's own, to send back.
+    /// Verifies the client's proof. Returns the final message, with the server's signature.
     ///
     /// # Errors
-    /// If the message has another form, or the proof is of another password.
+    /// If the message is malformed, or the proof does not match the password.
     pub fn answer(&self, message: &[u8]) -> Result<Vec<u8>, ScramError> {
         let text = text_of(message)?;
         let malformed = ScramError::Malformed;
         let (unproved, proof) = text.rsplit_once(",p=").ok_or(malformed("the proof is missing"))?;
         let mut parts = unproved.split(',');
-        // Kafka's clients always say `biws` here; it is signed like the rest.
+        // Kafka's clients always send `biws` here. The value is not checked, but is signed like the
+        // rest.
         let binding = parts.next().and_then(|part| part.strip_prefix("c="));
         binding.ok_or(malformed("c= is missing"))?;
         let nonce = parts.next().and_then(|part| part.strip_prefix("r="));
-        // As Kafka looks at it: librdkafka before 2.10 repeats its own part. All of it is signed.
+        // Check only the end, as Kafka does: librdkafka before 2.10 repeats its own part. The whole
+        // nonce is signed.
         if !nonce.is_some_and(|nonce| nonce.ends_with(&self.nonce)) {
-            return Err(malformed("the nonce is another"));
+            return Err(malformed("the nonce does not match"));
         }
         let proof = STANDARD.decode(proof).map_err(|_| malformed("the proof"))?;
         let signed = format!("{},{unproved}", self.signed);
         let signature = self.hash.sign(&self.stored_key, signed.as_bytes());
         let client_key: Vec<u8> = proof.iter().zip(&signature).map(|(a, b)| a ^ b).collect();
         let stored_key = digest::digest(self.hash.digest(), &client_key);
-        // A decoy has no key, which equals nothing.
+        // A decoy's stored key is empty, so it never matches.
         let same = stored_key.as_ref().ct_eq(&self.stored_key);
         if proof.len() != signature.len() || !bool::from(same) {
             return Err(ScramError::Denied);
@@ -255,7 +258,7 @@ fn is_nonce(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_graphic())
 }
 
-/// A name in which `=2C` is a comma and `=3D` is `=`.
+/// Decodes a SCRAM user name, in which `=2C` is a comma and `=3D` is `=`.
 fn unescape(name: &str) -> Option<String> {
     let mut plain = String::new();
     let mut parts = name.split('=');
@@ -272,9 +275,10 @@ fn unescape(name: &str) -> Option<String> {
     (!plain.is_empty()).then_some(plain)
 }
 
-/// A name, two nonces, extensions. The connection keeps it until the login is over.
+/// Limit on a message: enough for a name, two nonces and extensions. The connection keeps the
+/// message until the login is over.
 const MESSAGE_LEN_MAX: usize = 4096;
-/// As Kafka's tools choose them.
+/// The salt length, iteration count and salt alphabet that Kafka's tools use.
 const SALT_LEN: usize = 25;
 const ITERATIONS: u32 = 4096;
 const LETTERS: &[u8; 36] = b"0123456789abcdefghijklmnopqrstuvwxyz";
@@ -307,7 +311,7 @@ mod tests {
         assert_eq!(challenge.answer(other.as_bytes()), Err(ScramError::Denied));
     }
 
-    /// A client of its own, for both hashes and any password.
+    /// An independent minimal client, for both hashes and any password.
     fn log_in(hash: Hash, credential: &Credential, password: &str) -> Result<Vec<u8>, ScramError> {
         let bare = "n=a=2Cb,r=abc,ext=1";
         let message = format!("n,a=a=2Cb,{bare}");

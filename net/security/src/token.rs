@@ -1,5 +1,5 @@
-//! Delegation tokens (KIP-48): who has one logs in by SCRAM as the token's id, with a password that follows
-//! from it and from a secret that all nodes share.
+//! Delegation tokens (KIP-48). The holder logs in with SCRAM, using the token id as the user name.
+//! The password is derived from the id and a secret that all nodes share.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -7,19 +7,19 @@ use ring::hmac::{self, HMAC_SHA512, Key};
 
 use crate::scram::{Credential, Hash};
 
-/// What clients show to prolong or end the token.
+/// The token's HMAC, which clients send to renew or expire it.
 #[must_use]
 pub fn hmac(secret: &str, id: &str) -> Vec<u8> {
     hmac::sign(&Key::new(HMAC_SHA512, secret.as_bytes()), id.as_bytes()).as_ref().to_vec()
 }
 
-/// Whether it is that of the token; takes as long either way.
+/// Whether `hmac` belongs to the token `id`. Compares in constant time.
 #[must_use]
 pub fn is_of(hmac: &[u8], secret: &str, id: &str) -> bool {
     hmac::verify(&Key::new(HMAC_SHA512, secret.as_bytes()), id.as_bytes(), hmac).is_ok()
 }
 
-/// What a login with the token is checked by. Takes milliseconds.
+/// The SCRAM credential that verifies a login with the token. Takes milliseconds.
 #[must_use]
 pub fn credential(hash: Hash, secret: &str, id: &str, salt: Vec<u8>) -> Credential {
     let password = STANDARD.encode(hmac(secret, id));
@@ -27,7 +27,8 @@ pub fn credential(hash: Hash, secret: &str, id: &str, salt: Vec<u8>) -> Credenti
     Credential::new(hash, salt, ITERATIONS, &salted)
 }
 
-/// The fewest that clients take: nobody guesses 64 random bytes.
+/// The lowest iteration count that clients accept. It is enough, as the password is 64 random
+/// bytes.
 const ITERATIONS: u32 = 4096;
 
 #[cfg(test)]

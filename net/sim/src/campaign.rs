@@ -1,4 +1,4 @@
-//! Many seeds over the machine's cores.
+//! Runs many seeds in parallel on the machine's cores.
 
 use std::collections::BTreeMap;
 use std::panic::catch_unwind;
@@ -13,15 +13,15 @@ use crate::run::{Options, Outcome, run};
 /// Results of many runs.
 #[derive(Clone, Debug, Default)]
 pub struct Summary {
-    /// Runs.
+    /// The number of runs.
     pub seeds: u64,
-    /// Requests that were answered, over all runs.
+    /// Requests that got a response, over all runs.
     pub operations: u64,
     /// Faults injected into nodes, with their counts.
     pub faults: BTreeMap<Fault, u64>,
-    /// Runs in which partitions changed their roles while the node served.
+    /// Runs in which a partition changed its leader or leader epoch while the node was serving.
     pub role_changes: u64,
-    /// Runs that violated something, by seed.
+    /// The violations of the runs that failed, by seed.
     pub failed: BTreeMap<u64, Vec<Violation>>,
 }
 
@@ -53,7 +53,7 @@ pub fn campaign(
     summary.into_inner().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// A run whose panics are violations too.
+/// Runs one seed, and reports a panic as a violation.
 fn fenced(seed: u64, options: Options) -> Outcome {
     catch_unwind(|| run(seed, options)).unwrap_or_else(|payload| {
         let text = payload.downcast_ref::<String>().map(String::as_str);
@@ -86,7 +86,7 @@ impl Summary {
     }
 }
 
-/// How to see a run again.
+/// The command line that replays a run.
 #[must_use]
 pub fn replay_command(seed: u64, options: Options) -> String {
     let nodes = match (options.nodes, options.controllers) {

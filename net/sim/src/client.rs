@@ -1,4 +1,4 @@
-//! A Kafka client's connection: requests out, answers in, with a limit to its patience.
+//! A simulated Kafka client's connection: sends requests and receives responses, with timeouts.
 
 use std::io;
 use std::net::SocketAddr;
@@ -12,7 +12,7 @@ use wire::cursor::Cursor;
 use wire::error::DecodeError;
 use wire::schema::Message;
 
-/// One connection. A client that loses it makes another.
+/// One connection to a node. A client that loses it opens a new one.
 #[derive(Debug)]
 pub(crate) struct Connection {
     rt: Rt,
@@ -20,28 +20,28 @@ pub(crate) struct Connection {
     client: Client,
 }
 
-/// Why there is no answer.
+/// Why a request got no response.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Lost {
     /// The connection broke, was refused, or was closed.
     #[error(transparent)]
     Broken(#[from] io::Error),
-    /// The node did not answer in time.
-    #[error("no answer in time")]
+    /// The node did not respond in time.
+    #[error("the request timed out")]
     Silence,
-    /// The node answered nonsense.
-    #[error("the answer cannot be read: {0}")]
+    /// The response cannot be decoded.
+    #[error("malformed response: {0}")]
     Nonsense(String),
 }
 
 impl Connection {
-    /// Connects.
+    /// Connects to the node at `addr`, with a timeout.
     pub(crate) async fn open(rt: &Rt, addr: SocketAddr) -> Result<Self, Lost> {
         let stream = in_time(rt, CONNECT_PATIENCE, rt.connect(addr)).await??;
         Ok(Self { rt: rt.clone(), stream, client: Client::new("sim") })
     }
 
-    /// Sends a request; its answer comes after those of the requests before it.
+    /// Sends a request without waiting. Responses arrive in request order.
     pub(crate) async fn send<'q, Q: Message<'q>>(
         &mut self,
         version: i16,
@@ -53,7 +53,7 @@ impl Connection {
         Ok(sent)
     }
 
-    /// The answer to the oldest request that has none yet, which must be `sent`.
+    /// Receives the response to the oldest pending request, which must be `sent`.
     pub(crate) async fn answer<T>(
         &self,
         sent: Sent,
@@ -67,7 +67,7 @@ impl Connection {
         Ok(value)
     }
 
-    /// Sends a request and waits for its answer.
+    /// Sends a request and waits for its response.
     pub(crate) async fn ask<'q, Q: Message<'q>, T>(
         &mut self,
         version: i16,
@@ -106,8 +106,8 @@ async fn recv_exact(stream: &Stream, bytes: &mut [u8]) -> io::Result<()> {
     Ok(())
 }
 
-/// Longer than any answer of a healthy node takes, delays of slow links included.
+/// The request timeout: longer than any response of a healthy node takes, even over a slow link.
 const PATIENCE: Duration = Duration::from_secs(5);
 const CONNECT_PATIENCE: Duration = Duration::from_secs(1);
-/// No answer of the workload comes near.
+/// Limit on a response frame, far above any that the workload causes.
 const FRAME_MAX: usize = 16 << 20;

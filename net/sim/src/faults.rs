@@ -1,4 +1,5 @@
-//! What goes wrong: a plan drawn from the seed, carried out between the clients' operations.
+//! The kinds of faults, and the plan of faults for a run. The plan is drawn from the seed and
+//! carried out between the clients' operations.
 
 use std::fmt;
 use std::path::Path;
@@ -11,7 +12,7 @@ use crate::rng::Rng;
 /// A kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fault {
-    /// The first start of all is cut short: by a crash, at times on a disk that has no room.
+    /// The node crashes during its very first start, sometimes on a full disk.
     CrashInFormat,
     /// The process is killed.
     Kill,
@@ -19,36 +20,37 @@ pub enum Fault {
     PowerLoss,
     /// One crash, and another while the node recovers from it.
     CrashInRecovery,
-    /// The node is stopped in order and started again: every partition changes its leader epoch.
+    /// The node shuts down cleanly and restarts, so every partition changes its leader epoch.
     Restart,
     /// Writes fail; the process or the machine goes down later.
     FailedWrite,
-    /// Syncs fail; the process or the machine goes down later, and the machine after that.
+    /// Syncs fail. Later the process or the machine goes down, and after that the machine loses
+    /// power.
     FailedSync,
     /// Reads fail.
     FailedRead,
     /// Creating, renaming, removing or truncating files fails.
     FailedMeta,
-    /// The disk has no room for a while, and then the node goes down.
+    /// The disk is full for a while, and then the node goes down.
     FullDisk,
-    /// The disk fills up for a while, and the node goes on.
+    /// The disk is full for a while, and the node keeps running.
     NoRoom,
     /// A bit flips in old data, and later flips back.
     FlippedBit,
-    /// Nothing passes between clients and node for a while.
+    /// The network between the clients and the node is cut for a while.
     Cut,
-    /// Small pieces arrive, late.
+    /// The network delivers data late and in small pieces.
     SlowLink,
     /// All connections break.
     Reset,
-    /// Cores stand still, the first for longer than the controller waits for a sign of life: it
-    /// takes the lead of every partition from this broker, and gives it back.
+    /// Cores pause, the first for longer than the broker session. The controller takes the
+    /// leadership of every partition from this broker, and later gives it back.
     Pause,
     /// All nodes of a cluster lose power at once.
     Blackout,
-    /// Nothing passes between one node and the others, which clients reach as before.
+    /// One node is cut off from the other nodes. Clients still reach all of them.
     Isolation,
-    /// Nothing passes from one node to another; the other way is open.
+    /// The network drops traffic from one node to another, in one direction only.
     OneWayCut,
     /// A disk takes a hundred times as long for everything.
     SlowDisk,
@@ -56,7 +58,7 @@ pub enum Fault {
     ClockJump,
     /// A node returns with an empty disk.
     EmptyDisk,
-    /// A broker returns with the disk that it had before an earlier start.
+    /// A broker restarts with an old copy of its disk.
     OldDisk,
     /// The partitions on one broker's disk are damaged, at times while all nodes are down.
     DamagedReplicas,
@@ -66,7 +68,7 @@ pub enum Fault {
     VoterChange,
     /// The active controller returns at another address, and its successor dies.
     MovedVoter,
-    /// The other nodes refuse the connections of a voter, which they reach as before.
+    /// The other nodes refuse a voter's connections, but can still connect to it.
     RefusedVoter,
     /// A voter goes down, at times with all other nodes, and returns with damage in its metadata log.
     DamagedVoter,
@@ -74,18 +76,19 @@ pub enum Fault {
     Reassignment,
     /// Lookups of host names take seconds, and may then fail.
     SlowResolver,
-    /// While one Produce request waits for a partition, its other partitions go to another leader and return.
+    /// While one Produce request waits for one partition, its other partitions move to another
+    /// leader and back.
     LeaderReturns,
     /// A leader is isolated and replaced. Then the other nodes die, and clients reach only the old leader.
     DeposedLeaderAlone,
-    /// A broker's disk fails for good.
+    /// A broker's disk fails permanently.
     BrokenDisk,
     /// All nodes lose power, and one broker never returns.
     LostBroker,
 }
 
 impl Fault {
-    /// Every kind that happens to one node alone.
+    /// All faults for single-node runs.
     pub const ALL: [Self; 16] = [
         Self::CrashInFormat,
         Self::Kill,
@@ -105,7 +108,7 @@ impl Fault {
         Self::Pause,
     ];
 
-    /// Every kind that happens to several nodes.
+    /// All faults that are drawn for cluster runs.
     pub const OF_CLUSTERS: [Self; 29] = [
         Self::Kill,
         Self::PowerLoss,
@@ -138,7 +141,7 @@ impl Fault {
         Self::DeposedLeaderAlone,
     ];
 
-    /// Those before it are of a time before clients are there.
+    /// Index in `ALL` of the first fault that can happen while clients are running.
     const FIRST: usize = 1;
 
     /// The disk operation that fails.
@@ -195,8 +198,8 @@ impl fmt::Display for Fault {
     }
 }
 
-/// The faults, each with the number of operations before it: at least one that affects the disk,
-/// and one that changes roles.
+/// Draws the faults of a single-node run, each with the number of operations before it. At least
+/// one affects the disk, and one changes leadership.
 pub(crate) fn plan(rng: &mut Rng, operations: u32) -> Vec<(u32, Fault)> {
     let mut plan = Vec::new();
     let disk = [
@@ -216,7 +219,8 @@ pub(crate) fn plan(rng: &mut Rng, operations: u32) -> Vec<(u32, Fault)> {
     plan
 }
 
-/// The faults of a cluster, each with the number of operations before it: one at least is a crash.
+/// Draws the faults of a cluster run, each with the number of operations before it. At least one is
+/// a crash.
 pub(crate) fn plan_for_cluster(rng: &mut Rng, operations: u32) -> Vec<(u32, Fault)> {
     let crashes = [Fault::Kill, Fault::Kill, Fault::PowerLoss, Fault::Blackout];
     let mut plan = vec![(moment(rng, operations), *rng.pick(&crashes))];
@@ -231,17 +235,17 @@ fn moment(rng: &mut Rng, operations: u32) -> u32 {
     u32::try_from(rng.between(5, 95)).expect("a percentage") * operations / 100
 }
 
-/// A kind of crash.
+/// A random kind of crash.
 pub(crate) fn crash(rng: &mut Rng) -> Crash {
     *rng.pick(&[Crash::Kill, Crash::PowerLoss])
 }
 
-/// How long a machine is down.
+/// A random time for a machine to stay down.
 pub(crate) fn downtime(rng: &mut Rng) -> Duration {
     Duration::from_micros(rng.below(*rng.clone().pick(&[100, 5_000, 100_000])))
 }
 
-/// Where the node's data is.
+/// The node's log directory.
 pub(crate) fn data_dir() -> &'static Path {
     Path::new("/data")
 }

@@ -1,4 +1,5 @@
-//! What clients did and saw, in the order of virtual time: all that the invariants look at.
+//! The history of a run: what clients did and saw, in order of virtual time. The invariants check
+//! only this.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -18,16 +19,16 @@ use crate::record::RecordId;
 pub(crate) struct Place {
     /// The topic's id.
     pub topic: Uuid,
-    /// Index in the topic.
+    /// The partition index.
     pub partition: i32,
 }
 
 /// A batch that a client sent, over all its attempts.
 #[derive(Clone, Debug)]
 pub(crate) struct Batch {
-    /// Where it was to go.
+    /// The partition that it was sent to.
     pub place: Place,
-    /// What the client waited for: 0, 1 or −1 for all.
+    /// The request's `acks`: 0, 1 or −1 for all.
     pub acks: i16,
     /// Id, epoch and first sequence of an idempotent producer.
     pub producer: Option<(i64, i16, i32)>,
@@ -35,11 +36,11 @@ pub(crate) struct Batch {
     pub records: Vec<RecordId>,
     /// How often it was sent.
     pub attempts: u32,
-    /// When it was sent first.
+    /// When it was first sent.
     pub sent: Option<Duration>,
-    /// Offset of the first record, once a client was told.
+    /// The offset of the first record, once the batch was acknowledged.
     pub acked: Option<i64>,
-    /// The last error that the node answered.
+    /// The last error code that the node returned.
     pub refused: Option<ErrorCode>,
 }
 
@@ -56,48 +57,48 @@ pub(crate) struct ReadBatch {
     pub records: Vec<RecordId>,
 }
 
-/// One partition's part of an answer to a fetch.
+/// One partition of a Fetch response.
 #[derive(Clone, Debug)]
 pub(crate) struct Read {
     /// The partition read.
     pub place: Place,
-    /// When the request was sent, and when its answer came.
+    /// When the request was sent.
     pub sent: Duration,
-    /// See `sent`.
+    /// When the response arrived.
     pub got: Duration,
-    /// The offset asked for.
+    /// The fetch offset.
     pub from: i64,
-    /// The leader epoch that the client named; −1 for none.
+    /// The leader epoch that the client sent; −1 for none.
     pub known_epoch: i32,
-    /// As answered.
+    /// The high watermark in the response.
     pub high_watermark: i64,
-    /// As answered.
+    /// The log start offset in the response.
     pub log_start: i64,
-    /// As answered.
+    /// The batches in the response.
     pub batches: Vec<ReadBatch>,
 }
 
-/// A partition read from its start to its end, when nothing else went on.
+/// A partition read from start to end while no other client was active.
 #[derive(Clone, Debug)]
 pub(crate) struct Audit {
     /// The partition read.
     pub place: Place,
-    /// First offset that could be read.
+    /// The first offset that could be read.
     pub log_start: i64,
-    /// The end of what could be read.
+    /// The offset after the last one that could be read.
     pub high_watermark: i64,
     /// The record at each offset.
     pub records: BTreeMap<i64, RecordId>,
 }
 
-/// What a node says of a partition's leader.
+/// A partition's leader and replicas, as one node reports them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Lead {
-    /// Which partition.
+    /// The partition.
     pub place: Place,
-    /// Goes up with every leader.
+    /// The leader epoch.
     pub epoch: i32,
-    /// `node.id`; −1 for nobody.
+    /// The leader's `node.id`; −1 for none.
     pub leader: i32,
     /// Ids of all replicas.
     pub replicas: Vec<i32>,
@@ -105,18 +106,18 @@ pub(crate) struct Lead {
     pub in_sync: Vec<i32>,
 }
 
-/// What one replica of a partition has.
+/// The contents of one replica of a partition.
 #[derive(Clone, Debug)]
 pub(crate) struct Copy {
-    /// `node.id`
+    /// The `node.id` of the replica's broker.
     pub node: i32,
-    /// The partition, as this replica gave it to a reader.
+    /// The partition as read from this replica.
     pub audit: Audit,
-    /// The number of the audit to compare with, from 0.
+    /// The index of the audit to compare with.
     pub original: usize,
 }
 
-/// From an audit's first attempt to append until it succeeded or gave up.
+/// The time from an audit's first attempt to append until it succeeded or gave up.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct AppendWait {
     pub place: Place,
@@ -129,197 +130,198 @@ pub(crate) struct AppendWait {
 pub(crate) enum Step {
     /// A node reported a fact.
     Reported(BrokerId, Fact),
-    /// The batch of this number was acknowledged with `acks=all`.
+    /// The batch with this number was acknowledged with `acks=all`.
     Acked(usize),
 }
 
-/// Something that is no batch and no read.
+/// Anything in the history other than a produced batch or a read.
 #[derive(Clone, Debug)]
 pub(crate) enum Event {
     /// A topic was created.
     Created {
-        /// Its name.
+        /// The topic's name.
         name: String,
-        /// Its id.
+        /// The topic's id.
         id: Uuid,
     },
-    /// A topic's deletion was asked for.
+    /// A request to delete a topic was sent.
     DeleteSent {
-        /// Its id.
+        /// The topic's id.
         id: Uuid,
     },
     /// A topic was deleted.
     Deleted {
-        /// Its id.
+        /// The topic's id.
         id: Uuid,
     },
     /// All topics were listed.
     Listed {
-        /// When that was asked for.
+        /// When the request was sent.
         sent: Duration,
-        /// Names and ids.
+        /// The topics' names and ids.
         topics: Vec<(String, Uuid)>,
     },
-    /// An offset was found by a timestamp, or a special one: ListOffsets.
+    /// ListOffsets returned an offset, for a timestamp or a special value.
     Found {
-        /// Where.
+        /// The partition.
         place: Place,
-        /// When that was asked for.
+        /// When the request was sent.
         sent: Duration,
-        /// The timestamp asked for.
+        /// The timestamp in the request.
         timestamp: i64,
-        /// The answer.
+        /// The offset in the response.
         offset: i64,
     },
-    /// An offset was sent to be kept.
+    /// An offset commit was sent.
     CommitSent {
-        /// Whose.
+        /// The group id.
         group: String,
-        /// Where.
+        /// The partition.
         place: Place,
-        /// Goes up with each of a reign.
+        /// The offset, which grows with each commit of a reign.
         offset: i64,
-        /// Of the member that has the partition; 0 of one who is no member.
+        /// Identifies the period in which one member owns the partition; 0 for a commit by a
+        /// non-member.
         reign: u64,
     },
-    /// It was acknowledged.
+    /// An offset commit was acknowledged.
     Committed {
-        /// Whose.
+        /// The group id.
         group: String,
-        /// Where.
+        /// The partition.
         place: Place,
-        /// The same.
+        /// The offset, as in `CommitSent`.
         offset: i64,
-        /// The same.
+        /// The period of ownership, as in `CommitSent`.
         reign: u64,
     },
-    /// A group told how far it has come.
+    /// OffsetFetch returned a group's committed offset.
     OffsetFetched {
-        /// Which.
+        /// The group id.
         group: String,
-        /// Where.
+        /// The partition.
         place: Place,
-        /// When that was asked for.
+        /// When the request was sent.
         sent: Duration,
-        /// −1 for nowhere.
+        /// The committed offset; −1 for none.
         offset: i64,
     },
-    /// A member was told what it has.
+    /// A member received its assignment.
     Told(Told),
-    /// A classic member is about to join. A consumer group (KIP-848) accepts a member that it has
-    /// forgotten, as Kafka does; then the old member's promises need not hold for the new one.
+    /// A classic member is about to join. As in Kafka, a consumer group (KIP-848) accepts a member
+    /// that it has already removed; the old member's guarantees then need not hold for the new one.
     Joins {
-        /// Which.
+        /// The member's number.
         member: u64,
     },
-    /// A member has something no more, by its own account.
+    /// A member gave up partitions, by its own account.
     GaveUp {
-        /// Which.
+        /// The member's number.
         member: u64,
-        /// What.
+        /// The partitions that it gave up.
         places: Vec<Place>,
     },
-    /// A group has answered somebody as its member.
+    /// The coordinator accepted a request from a member, so it was still in the group.
     Vouched {
-        /// Whom.
+        /// The member's number.
         member: u64,
-        /// When that was asked for.
+        /// When the request was sent.
         asked: Duration,
     },
-    /// The disk has no room from now on.
+    /// The disk is full from now on.
     DiskFull,
-    /// Records below an offset were asked to be deleted; −1 for all.
+    /// A DeleteRecords request was sent.
     TrimSent {
-        /// Where.
+        /// The partition.
         place: Place,
-        /// Below what.
+        /// The offset below which records are to be deleted; −1 for all.
         before: i64,
     },
-    /// They were.
+    /// A DeleteRecords request succeeded.
     Trimmed {
-        /// Where.
+        /// The partition.
         place: Place,
-        /// First offset that is left.
+        /// The new log start offset.
         log_start: i64,
         /// Whether every replica was up. As in Kafka, one that was down still has the records, and may lead later.
         by_all: bool,
     },
 }
 
-/// What a group tells one of its members.
+/// An assignment that a group's coordinator sent to a member.
 #[derive(Clone, Debug)]
 pub(crate) struct Told {
-    /// Which.
+    /// The group id.
     pub group: String,
-    /// Another one for each id that a member has had.
+    /// The member's number. Each new member id gets a new number.
     pub member: u64,
-    /// When that was asked for.
+    /// When the request was sent.
     pub asked: Duration,
-    /// Or the member's epoch.
+    /// The generation or, in a consumer group, the member epoch.
     pub generation: i32,
-    /// All that come to the group speak the same protocol.
+    /// Whether all members of the group use the same protocol.
     pub alike: bool,
-    /// All that the member has from now on, with the numbers of its reigns: another one whenever a
-    /// partition comes to a member. What it had besides it is to give up.
+    /// The member's partitions from now on; it must give up all others. Each comes with its reign,
+    /// a number that is new whenever a partition is assigned to a member.
     pub has: Vec<(Place, u64)>,
 }
 
-/// A property that does not hold.
+/// A violation of an invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// The invariant: the name of its file.
+    /// The invariant's name, which is the name of its file.
     pub invariant: &'static str,
-    /// The observation.
+    /// What was observed.
     pub message: String,
 }
 
-/// All of it.
+/// Everything recorded during one run.
 #[derive(Debug, Default)]
 pub(crate) struct History {
-    /// When, and what.
+    /// The events, each with its virtual time.
     pub events: Vec<(Duration, Event)>,
-    /// By number; a record's id names its batch.
+    /// The batches by number. A record's id contains the number of its batch.
     pub batches: Vec<Batch>,
-    /// In the order in which answers came.
+    /// The reads, in the order in which their responses arrived.
     pub reads: Vec<Read>,
-    /// The last one of a partition counts most.
+    /// The audits. Most invariants use the last one of each partition.
     pub audits: Vec<Audit>,
-    /// Violations that were obvious as soon as they were seen.
+    /// Violations that were detected during the run.
     pub violations: Vec<Violation>,
     /// Tasks of the node that panicked.
     pub panics: Vec<String>,
     /// Whether the cluster has several nodes.
     pub several: bool,
-    /// Whether a node may have served for a while without knowing what the others had decided.
+    /// Whether a node may have served with stale metadata for a while.
     pub outdated: bool,
-    /// Whether all replicas were back since the last fault.
+    /// Whether all replicas have recovered since the last fault.
     pub whole: bool,
-    /// Since when all nodes know the same, at the end of the run.
+    /// The time, near the end of the run, since which all nodes have the same metadata.
     pub calm_since: Option<Duration>,
     /// The broker that was cut off at the end of the run, for longer than its session.
     pub cut_off: Option<BrokerId>,
     /// The fault that never heals, with which the run ends, and when it began.
     pub permanent_fault: Option<(Fault, Duration)>,
-    /// How long audits waited for partitions to take a record.
+    /// How long audits waited for partitions to accept a record.
     pub append_waits: Vec<AppendWait>,
-    /// Who was told to lead, by partition and epoch.
+    /// The brokers that were reported as leader, by partition and leader epoch.
     pub leaders: BTreeMap<(Place, i32), BTreeSet<i32>>,
-    /// What nodes reported and what producers were told, in the order of time.
+    /// The facts that nodes reported and the acknowledgements that producers got, in order of time.
     pub steps: Vec<Step>,
-    /// What each replica of a partition had, when nothing else went on.
+    /// The contents of each replica, read while no other client was active.
     pub copies: Vec<Copy>,
-    /// Where to print what happens.
+    /// Prints trace lines, if tracing is on.
     pub(crate) trace: Option<fn(&str)>,
 }
 
 impl History {
-    /// Notes an event.
+    /// Records an event.
     pub(crate) fn note(&mut self, now: Duration, event: Event) {
         self.say(now, || format!("{event:?}"));
         self.events.push((now, event));
     }
 
-    /// Notes who is said to lead.
+    /// Records the leaders that a node reported.
     pub(crate) fn note_leads(&mut self, leads: &[Lead]) {
         for lead in leads.iter().filter(|lead| lead.leader >= 0) {
             self.leaders.entry((lead.place, lead.epoch)).or_default().insert(lead.leader);
@@ -352,24 +354,24 @@ impl History {
         })
     }
 
-    /// Whether an answer to what was asked then has to know all that was answered before: not if it came
-    /// from a node that had lost touch with the others.
+    /// Whether the response to a request sent at `asked` must reflect all earlier responses. That
+    /// is not so if a node with stale metadata may have served it.
     pub(crate) fn is_current(&self, asked: Duration) -> bool {
         !self.outdated || self.is_calm(asked)
     }
 
-    /// Whether that was when all nodes knew the same.
+    /// Whether all nodes had the same metadata at time `asked`.
     pub(crate) fn is_calm(&self, asked: Duration) -> bool {
         self.calm_since.is_some_and(|since| since <= asked)
     }
 
-    /// Notes a violation that shows at once.
+    /// Records a violation that was detected during the run.
     pub(crate) fn violate(&mut self, now: Duration, invariant: &'static str, message: String) {
         self.say(now, || format!("VIOLATION of {invariant}: {message}"));
         self.violations.push(Violation { invariant, message });
     }
 
-    /// Prints a line, if anyone listens.
+    /// Prints a trace line, if tracing is on.
     pub(crate) fn say(&self, now: Duration, line: impl FnOnce() -> String) {
         if let Some(print) = self.trace {
             print(&format!("{:>12.6} {}", now.as_secs_f64(), line()));

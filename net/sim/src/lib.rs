@@ -1,5 +1,6 @@
-//! The real node on simulated cores, disks and links, under one seed: clients work, things break,
-//! and what the clients saw is held against what must be true.
+//! A deterministic simulator. It runs the real node on simulated cores, disks and links from one
+//! seed: clients send requests, faults are injected, and what the clients saw is checked against
+//! invariants.
 //!
 //! ```text
 //! seed ─▶ run ─▶ nodes (net, replication, engine as shipped, on engine::rt::sim)
@@ -8,15 +9,16 @@
 //!          └─▶ invariants/<property>: verdict      campaign: many seeds, all CPUs
 //! ```
 //!
-//! `run` has one node. In `cluster` several replicate, elect and fail over; clients find leaders and
-//! coordinators as Kafka's do, and the copies that nodes have are compared.
+//! `run` simulates one node. `cluster` simulates several that replicate, elect leaders and fail
+//! over; its clients find leaders and coordinators as Kafka's do, and the replicas are compared.
 //!
-//! The same seed and options give the same history, to the last scheduling decision:
-//! [`Outcome::hash`] says so. A failure names its seed; [`replay_command`] shows it again with
-//! everything that happened. That the invariants would notice is shown by planted bugs, see
+//! The same seed and options give the same history, down to the last scheduling decision, which
+//! [`Outcome::hash`] confirms. A failure names its seed, and [`replay_command`] replays it with a
+//! full trace. Planted bugs show that the invariants catch real faults; see
 //! [`engine::rt::sim::Plant`].
 //!
-//! To add a property, see `invariants`; a fault, [`Fault`], `run` and `cluster::harm`; a client, `workload`.
+//! To add an invariant, see `invariants`. To add a fault, see [`Fault`], `run` and `cluster::harm`.
+//! To add a client, see `workload`.
 
 mod campaign;
 mod client;

@@ -1,4 +1,4 @@
-//! A node under test: the real one, on simulated cores, over disks that outlive it.
+//! A node under test: the real code on simulated cores, with a disk that survives its restarts.
 
 use std::cell::RefCell;
 use std::net::SocketAddr;
@@ -11,7 +11,7 @@ use engine::ids::CoreId;
 use engine::rt::sim::{Crash, NodeId, World};
 use net::boot::{self, BootError, Handle};
 
-/// One node with its present incarnation.
+/// One node, with its current process if it has been started.
 pub(crate) struct Node {
     pub(crate) world: Rc<World>,
     pub(crate) machine: NodeId,
@@ -22,11 +22,11 @@ pub(crate) struct Node {
     starts: u32,
 }
 
-/// An incarnation.
+/// One process of a node, from its start until it is crashed.
 struct Life {
     handle: Handle,
     ready: Arc<AtomicBool>,
-    /// How core 0 ended.
+    /// The result of core 0, once it has exited.
     outcome: Rc<RefCell<Option<Result<(), BootError>>>>,
 }
 
@@ -38,19 +38,19 @@ impl Node {
         Self { world, machine, addr, settings, life: None, cores: 0, starts: 0 }
     }
 
-    /// Adds settings, which win over those before.
+    /// Adds settings, which override earlier ones.
     pub(crate) fn set(&mut self, settings: impl IntoIterator<Item = String>) {
         self.settings.extend(settings);
     }
 
-    /// The value that a key was given last; empty if none.
+    /// The value that a key was last set to; empty if it was never set.
     pub(crate) fn setting(&self, key: &str) -> &str {
         let mut values =
             self.settings.iter().filter_map(|it| it.strip_prefix(key)?.strip_prefix('='));
         values.next_back().unwrap_or_default()
     }
 
-    /// Starts the node, which is down, on so many cores.
+    /// Starts the node, which must be down, on `cores` cores.
     pub(crate) fn start(&mut self, cores: usize) {
         self.starts += 1;
         self.cores = u16::try_from(cores).expect("few");
@@ -78,12 +78,12 @@ impl Node {
         self.life = Some(Life { handle, ready, outcome });
     }
 
-    /// How often it was started.
+    /// How many times the node was started.
     pub(crate) fn starts(&self) -> u32 {
         self.starts
     }
 
-    /// Cores that it was started on last.
+    /// The number of cores of its latest start.
     pub(crate) fn cores(&self) -> u16 {
         self.cores
     }
@@ -94,37 +94,37 @@ impl Node {
         self.life.as_ref().is_some_and(ready)
     }
 
-    /// Whether the node has ended by itself; why, if that is known.
+    /// Whether the node is not running: it has exited, was crashed, or was never started.
     pub(crate) fn has_ended(&self) -> bool {
         self.life.as_ref().is_none_or(Life::has_ended)
     }
 
-    /// Whether it was started and has not been crashed since, in whatever state it is.
+    /// Whether the node was started and not crashed since, even if it has exited by itself.
     pub(crate) fn is_begun(&self) -> bool {
         self.life.is_some()
     }
 
-    /// Why it ended, if it did and not in order.
+    /// The error with which the node exited; `None` while it runs or after a clean shutdown.
     pub(crate) fn why_ended(&self) -> Option<String> {
         let outcome = self.life.as_ref()?.outcome.borrow();
         outcome.as_ref()?.as_ref().err().map(ToString::to_string)
     }
 
-    /// Whether it ended because its controllers did not let it join in time.
+    /// Whether the node exited because it could not join the cluster in time.
     pub(crate) fn has_given_up(&self) -> bool {
         let gave_up =
             |life: &Life| matches!(*life.outcome.borrow(), Some(Err(BootError::Cluster(_))));
         self.life.as_ref().is_some_and(gave_up)
     }
 
-    /// Asks the node to stop in order.
+    /// Requests a clean shutdown.
     pub(crate) fn stop(&self) {
         if let Some(life) = &self.life {
             life.handle.stop();
         }
     }
 
-    /// Ends the node at once, whatever it does.
+    /// Crashes the node at once.
     pub(crate) fn crash(&mut self, kind: Crash) {
         self.life = None;
         self.world.crash(self.machine, kind);
@@ -137,5 +137,5 @@ impl Life {
     }
 }
 
-/// Cores that a node may have.
+/// The most cores that a simulated node has.
 pub(crate) const CORES_MAX: usize = 3;

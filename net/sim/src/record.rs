@@ -1,4 +1,4 @@
-//! Records that know themselves: an id that is used once, filler that follows from it, a checksum.
+//! Self-checking record values: a unique id, filler derived from the id, and a checksum.
 //!
 //! ```text
 //! id u64 · filler · a sum over both, u64
@@ -6,7 +6,7 @@
 
 use twox_hash::XxHash3_64;
 
-/// A record's id: the number of its batch, and its index in it.
+/// A record's id: the number of its batch, and its index in the batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct RecordId(pub u64);
 
@@ -22,7 +22,7 @@ impl RecordId {
         usize::try_from(self.0 >> INDEX_BITS).expect("a batch number")
     }
 
-    /// The value to send, with so many bytes of filler.
+    /// The value to send, with `filler` bytes of filler.
     pub(crate) fn value(self, filler: usize) -> Vec<u8> {
         let mut value = Vec::with_capacity(filler + 16);
         value.extend(self.0.to_be_bytes());
@@ -37,7 +37,7 @@ impl RecordId {
         value
     }
 
-    /// The id in a value that was read; `None` when the value is not one of ours, whole.
+    /// The id in a value that was read; `None` if the value is damaged or not one of ours.
     pub(crate) fn read(value: &[u8]) -> Option<Self> {
         let (rest, sum) = value.split_last_chunk::<8>()?;
         let id = rest.first_chunk::<8>()?;
@@ -46,21 +46,22 @@ impl RecordId {
     }
 }
 
-/// What filler is cut from: no codec finds much to compress in it.
+/// Pseudo-random bytes that filler is cut from, so that it hardly compresses.
 static NOISE: [u8; NOISE_BYTES] = noise();
 
 const fn noise() -> [u8; NOISE_BYTES] {
     let (mut noise, mut state, mut at) = ([0; NOISE_BYTES], 1_u64, 0);
     while at < NOISE_BYTES {
         state = state.wrapping_mul(0x5851_f42d_4c95_7f2d).wrapping_add(1);
-        // The upper half of such a number is random enough.
+        // The high bits of this generator are random enough.
         noise[at] = (state >> 40) as u8;
         at += 1;
     }
     noise
 }
 
-/// More than LZ4 and Snappy look back, so that filler that begins again does not shrink either.
+/// Larger than the windows of LZ4 and Snappy, so that filler that wraps around does not compress
+/// either.
 const NOISE_BYTES: usize = 128 << 10;
 const INDEX_BITS: u32 = 8;
 

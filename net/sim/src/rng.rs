@@ -1,5 +1,5 @@
-//! The workload's and the faults' randomness: forked from the seed, apart from the world's own, so
-//! that what clients do does not depend on how tasks interleave.
+//! Randomness for the workload and the faults. It is derived from the seed but separate from the
+//! world's, so that what clients do does not depend on how tasks interleave.
 
 /// Split-mix generator; the same seed gives the same numbers on every platform.
 #[derive(Clone, Debug)]
@@ -22,7 +22,7 @@ impl Rng {
         z ^ (z >> 31)
     }
 
-    /// A number below `end`, which is not 0.
+    /// A number below `end`, which must not be 0.
     pub(crate) fn below(&mut self, end: u64) -> u64 {
         self.next() % end
     }
@@ -32,12 +32,12 @@ impl Rng {
         low + self.below(high - low + 1)
     }
 
-    /// True once in `n` times.
+    /// True with a probability of 1 in `n`.
     pub(crate) fn one_in(&mut self, n: u64) -> bool {
         self.below(n) == 0
     }
 
-    /// One of `items`, which has some.
+    /// A random element of `items`, which must not be empty.
     pub(crate) fn pick<'a, T>(&mut self, items: &'a [T]) -> &'a T {
         let index = usize::try_from(self.below(items.len() as u64)).expect("an index");
         &items[index]

@@ -1,4 +1,5 @@
-//! One run: a node, its clients, its faults, and the verdict.
+//! One simulated run of a single node: its clients, its faults, and the final check of the
+//! invariants.
 //!
 //! ```text
 //! start ─ clients at work ─ fault ─ fault ─ … ─ clients done ─ calm ─ audit ─ power loss ─ settle ─ audit
@@ -23,26 +24,27 @@ use crate::workload::member::{Crews, settle};
 use crate::workload::transactions;
 use crate::workload::{Client, Scene};
 
-/// How to run.
+/// The options of a run.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
-    /// Brokers of the cluster. One alone has other faults than several.
+    /// The number of brokers. A single node gets different faults than a cluster.
     pub nodes: u16,
-    /// Controllers on machines of their own; with 0 every broker is a controller too. By default the seed
-    /// chooses 0, 1 or 3. A single node is always its own controller.
+    /// The number of dedicated controllers; with 0, every broker is a controller too. By default
+    /// the seed chooses 0, 1 or 3. A single node is always its own controller.
     pub controllers: Option<u16>,
-    /// Answered requests before the clients end.
+    /// The number of completed requests after which the clients stop.
     pub operations: u32,
-    /// A bug to plant, to see it found.
+    /// A bug to plant, to check that the invariants find it.
     pub plant: Option<Plant>,
-    /// In a cluster, a fault that takes the place of those that the seed plans: for a bug that needs a rare one.
+    /// In a cluster, a fault that replaces all that the seed plans. Use it for a bug that needs a
+    /// rare fault.
     pub fault: Option<Fault>,
-    /// Gets a line for everything that happens.
+    /// Called with a trace line for everything that happens.
     pub trace: Option<fn(&str)>,
 }
 
 impl Options {
-    /// Runs without a planted bug or a trace.
+    /// Options for a run without a planted bug or a trace.
     #[must_use]
     pub const fn new(nodes: u16, operations: u32) -> Self {
         Self { nodes, controllers: None, operations, plant: None, fault: None, trace: None }
@@ -52,11 +54,11 @@ impl Options {
 /// The result of a run.
 #[derive(Clone, Debug)]
 pub struct Outcome {
-    /// The seed that leads to it.
+    /// The run's seed.
     pub seed: u64,
-    /// Equal for equal histories.
+    /// A hash of the run, which is equal for equal histories.
     pub hash: u64,
-    /// Requests that were answered.
+    /// Requests that got a response.
     pub operations: u32,
     /// Faults injected into the node, with their counts.
     pub faults: BTreeMap<Fault, u32>,
@@ -66,7 +68,7 @@ pub struct Outcome {
     pub polls: u64,
     /// Virtual time that passed.
     pub virtual_time: Duration,
-    /// Empty if all is well.
+    /// The violated invariants; empty if the run passed.
     pub violations: Vec<Violation>,
 }
 
@@ -87,7 +89,7 @@ struct Run {
     scene: Rc<Scene>,
     crews: Crews,
     clients: NodeId,
-    /// What becomes of a node that ends by itself, before it is started again.
+    /// The kind of crash applied to a node that exits by itself, before it is restarted.
     end: Crash,
     faults: BTreeMap<Fault, u32>,
     role_changes: u32,
@@ -102,7 +104,7 @@ impl Run {
             ..SimOptions::default()
         };
         let world = Rc::new(World::new(seed, settings));
-        // The first machine of the world.
+        // The clients run on the world's first machine.
         let rt = world.client_rt();
         let clients = NodeId(0);
         let mut crews = Crews::draw(seed);
@@ -161,7 +163,7 @@ impl Run {
         }
     }
 
-    // The node.
+    // Starting and stopping the node.
 
     fn start(&mut self) {
         let cores = self.cores();
@@ -169,7 +171,8 @@ impl Run {
         self.node.start(cores);
     }
 
-    /// The first start of all, at times cut short: the next one must serve all the same.
+    /// The node's very first start, sometimes interrupted by a crash. The next start must still
+    /// succeed.
     fn start_first(&mut self) {
         while self.rng.one_in(3) {
             self.note(Fault::CrashInFormat);
@@ -195,7 +198,7 @@ impl Run {
         self.node.crash(kind);
     }
 
-    /// Waits until the node, which meets no faults, serves.
+    /// Waits until the node serves. No fault may be active.
     fn come_up(&self) {
         let node = &self.node;
         self.world.run_until(BOOT_MAX, || node.is_ready() || node.has_ended());
@@ -206,8 +209,8 @@ impl Run {
         self.scene.violate("alive", format!("the node does not start: {why}"));
     }
 
-    /// Lets time pass until `done`; a node that ends by itself is started again, as a service
-    /// manager would.
+    /// Lets time pass until `done`. A node that exits by itself is restarted, as a service manager
+    /// would do.
     fn drive(&mut self, mut done: impl FnMut() -> bool) {
         let limit = self.scene.now() + RUN_MAX;
         loop {
@@ -237,7 +240,7 @@ impl Run {
         self.world.run_for(time);
     }
 
-    // Faults.
+    // Injecting faults.
 
     fn inject(&mut self, fault: Fault) {
         self.note(fault);
@@ -261,7 +264,8 @@ impl Run {
                 self.world.set_disk(node, dir, |disk| disk.total_bytes = 0);
                 self.wait_a_little(200_000);
                 self.world.set_disk(node, dir, |disk| disk.total_bytes = 1 << 40);
-                // Files that could not be made at the time need a new start.
+                // Restart, because files that could not be created meanwhile are only created at a
+                // start.
                 self.bounce_somehow();
             }
             Fault::NoRoom => self.fill_disk(),
@@ -323,11 +327,11 @@ impl Run {
         self.bounce(Crash::Kill);
     }
 
-    /// Some operations of a kind fail, and later the node goes down: by then a partition that saw
-    /// it has stopped, and its clients wait.
+    /// Makes some disk operations of one kind fail, and later crashes the node. By then, a
+    /// partition that hit the error has stopped, and its clients are waiting.
     ///
-    /// Where only the process goes down and comes back, the machine follows: what a failed sync
-    /// left behind can be read until then, and no later sync of it alone writes it.
+    /// After failed syncs, a power loss follows the restart. Until then the unsynced data can still
+    /// be read, although a later sync alone would never write it.
     fn fail_disk(&mut self, fault: Fault) {
         let op = fault.disk_op().expect("a fault of the disk");
         for _ in 0..self.rng.between(1, 3) {
@@ -347,8 +351,8 @@ impl Run {
         }
     }
 
-    /// The disk fills up, and later has room again. The node keeps running: it serves and deletes
-    /// existing records, and accepts new ones again without a restart.
+    /// Fills the disk, and frees the space again later. The node keeps running: it serves and
+    /// deletes existing records, and accepts new ones again without a restart.
     fn fill_disk(&mut self) {
         let Some(epochs) = self.leader_epochs().filter(|_| self.node.is_ready()) else { return };
         let places: Vec<Place> = epochs.into_keys().collect();
@@ -367,7 +371,8 @@ impl Run {
         self.check(&places, |mut client, places| async move { client.check_full(&places).await });
         self.world.set_disk(node, dir, |disk| disk.total_bytes = ROOM);
         self.scene.say(|| "there is room again".to_owned());
-        // Also those whose files could not be made at the time.
+        // List the partitions again, to include those whose files could not be created on the full
+        // disk.
         let now = self.leader_epochs().map(|epochs| epochs.into_keys().collect());
         let places: Vec<Place> = now.unwrap_or(places);
         self.check(&places, |mut client, places| async move { client.check_room(&places).await });
@@ -376,7 +381,7 @@ impl Run {
         }
     }
 
-    /// Has a client look at places, in time.
+    /// Runs the check `with` on these partitions with a new client. A timeout is a violation.
     fn check<F: Future<Output = ()> + 'static>(
         &mut self,
         places: &[Place],
@@ -389,15 +394,15 @@ impl Run {
         }
     }
 
-    /// Cores stand still until the controller has taken this broker for gone. Whether it has, or
-    /// hears of it in time after all, depends on which task comes first: some tries are needed.
+    /// Pauses cores until the controller fences this broker. Whether it does, or still gets a
+    /// heartbeat in time, depends on which task runs first, so this takes a few tries.
     fn change_roles(&mut self) {
         for _ in 0..ROLE_TRIES {
             let (node, cores) = (self.node.machine, self.node.cores());
             let Some(before) = self.leader_epochs() else { return };
             let longest = self.rng.between(SILENCE_MS, SILENCE_MS + 3_000);
             for core in (0..cores).map(CoreId) {
-                // At times others go on meanwhile, or stand still for longer.
+                // Sometimes the other cores keep running, or pause for longer.
                 let ms = match (core, self.rng.below(3)) {
                     (CoreId(0), _) | (_, 0) => longest,
                     (_, 1) => self.rng.below(longest + 1_000),
@@ -418,7 +423,7 @@ impl Run {
         }
     }
 
-    /// The leader epochs as Metadata tells them; `None` if the node has ended.
+    /// The leader epochs that Metadata returns; `None` if the node has exited.
     fn leader_epochs(&mut self) -> Option<BTreeMap<Place, i32>> {
         let mut client = Client::new(&self.scene, self.rng.fork());
         let epochs = self.world.block_on(BOOT_MAX, async move {
@@ -444,7 +449,7 @@ impl Run {
         let (path, len) = self.rng.pick(&files).clone();
         let (at, bit) = (self.rng.below(len), self.rng.below(8) as u8);
         self.scene.say(|| format!("bit {bit} of byte {at} of {} turns", path.display()));
-        // The file may go at any time.
+        // The file may be deleted at any time.
         let turn = |world: &World| drop(world.flip_bit(node, &path, at, bit));
         turn(&self.world);
         let scene = Rc::clone(&self.scene);
@@ -454,7 +459,7 @@ impl Run {
         self.bounce_somehow();
     }
 
-    // The end.
+    // The end of a run.
 
     fn calm(&mut self) {
         self.world.heal_all();
@@ -465,8 +470,8 @@ impl Run {
         self.come_up();
     }
 
-    /// The groups come to rest. A fault of the disk may have stopped their partition: only now it is
-    /// sure to be led again.
+    /// Lets the groups become stable. A disk fault may have stopped their coordinator's partition,
+    /// which is sure to have a leader again only now.
     fn settle(&self) {
         let done = self.world.block_on(AUDIT_MAX, settle(Rc::clone(&self.scene)));
         if done.is_none() {
@@ -487,7 +492,7 @@ impl Run {
     }
 }
 
-/// The partitions' segments that are appended to no more, with their lengths.
+/// The closed segments of all partitions, with their lengths.
 async fn closed_segments(rt: Rt) -> Vec<(PathBuf, u64)> {
     let mut found = Vec::new();
     let root = faults::data_dir();
@@ -507,30 +512,31 @@ async fn closed_segments(rt: Rt) -> Vec<(PathBuf, u64)> {
     found
 }
 
-/// Small files, so that all that goes with many and large ones happens.
+/// Settings with small files and limits, so that a short run reaches the code paths for many and
+/// large files.
 pub(crate) fn node_settings(rng: &mut Rng) -> Vec<String> {
     let mut settings = vec![
         "auto.create.topics.enable=false".to_owned(),
         "offsets.topic.num.partitions=2".to_owned(),
         "transaction.state.log.num.partitions=2".to_owned(),
-        // An idle controller's records are of no interest here.
+        // Few no-op records: an idle controller is of no interest here.
         "metadata.max.idle.interval.ms=20000".to_owned(),
         format!("log.index.interval.bytes={}", rng.pick(&[0, 100, 4_096])),
     ];
-    // Reached by who pipelines large batches.
+    // A client that pipelines large batches reaches this size.
     settings.push("log.segment.bytes=1048576".to_owned());
     if rng.one_in(2) {
         settings.push(format!("queued.max.request.bytes={}", rng.pick(&[150_000, 600_000])));
     }
-    // A journal of the smallest size, in most of the runs.
+    // Most runs use a journal of the smallest size.
     settings.push(format!("odradek.journal.bytes={}", rng.pick(&[0, 1, 1])));
     settings.push(format!("odradek.journal.partitions.min={}", rng.pick(&[1, 2, 4])));
     let largest = rng.pick(&[200, 65_536, 131_072]);
     settings.push(format!("odradek.journal.append.max.bytes={largest}"));
-    // Many short segments, in half of the runs.
+    // Half of the runs roll many short segments.
     if rng.one_in(2) {
         settings.push(format!("log.roll.ms={}", rng.pick(&[50, 300, 2_000])));
-        // Committed offsets are in a compacted topic.
+        // Compact often: committed offsets are in a compacted topic.
         settings.push(format!("log.cleaner.backoff.ms={}", rng.pick(&[20, 200, 15_000])));
         settings.push("log.cleaner.min.cleanable.ratio=0".to_owned());
         settings.push(format!("log.cleaner.delete.retention.ms={}", rng.pick(&[0, 86_400_000])));
@@ -538,24 +544,24 @@ pub(crate) fn node_settings(rng: &mut Rng) -> Vec<String> {
     settings
 }
 
-/// Starting and stopping take milliseconds; with hiccups of the disk, more.
+/// Timeout for a start or a shutdown. These take milliseconds, or longer with a slow disk.
 const BOOT_MAX: Duration = Duration::from_secs(60);
-/// Clients do their operations in seconds, waiting for faults to pass included.
+/// Timeout for the workload. Clients normally need seconds, even with the waits for faults to pass.
 const RUN_MAX: Duration = Duration::from_secs(900);
 const AUDIT_MAX: Duration = Duration::from_secs(300);
-/// A service manager starts a service again after this time.
+/// The delay before the simulated service manager restarts a node.
 const SERVICE_DELAY: Duration = Duration::from_millis(20);
-/// A first start takes most of this.
+/// The window in which the first start is interrupted. That start takes most of this time.
 const FIRST_START_MICROS: u64 = 15_000;
-/// Of a disk that is not full.
+/// The size of a disk that is not full.
 const ROOM: u64 = 1 << 40;
 const EIO: i32 = 5;
-/// Past the controller's patience with a broker, 9 s.
+/// A pause just longer than the broker session timeout of 9 s.
 const SILENCE_MS: u64 = 9_100;
-/// More than a change of roles ever takes.
+/// More tries than a leader change has ever needed.
 const ROLE_TRIES: u32 = 6;
-/// A run takes some hundreds of polls for each operation, and some 100 000 to start, recover and
-/// be audited.
+/// The budget of task polls per operation. A run normally needs a few hundred, and about 100 000
+/// for starts, recovery and audits.
 const POLLS_PER_OPERATION_MAX: u64 = 100_000;
-/// See [`POLLS_PER_OPERATION_MAX`].
+/// The base budget of task polls, added to that of [`POLLS_PER_OPERATION_MAX`].
 const POLLS_MAX: u64 = 50_000_000;

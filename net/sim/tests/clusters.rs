@@ -1,4 +1,4 @@
-//! Clusters of three nodes: a few seeds hold, and a seed says it all.
+//! Three-node clusters: the invariants hold for a few seeds, and a seed determines the whole run.
 
 use sim::{Fault, Options, campaign, replay_command, run};
 

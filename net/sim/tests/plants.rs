@@ -1,4 +1,4 @@
-//! The simulation finds bugs: some of the first seeds find each bug that can be planted.
+//! Shows that the simulator finds bugs: each planted bug is found by one of the first seeds.
 
 use std::sync::Mutex;
 use std::thread;
@@ -22,7 +22,7 @@ fn find(plants: &[Plant], options: Options) {
         for _ in 0..thread::available_parallelism().map_or(1, usize::from) {
             scope.spawn(|| {
                 loop {
-                    // Not held while it hunts.
+                    // Release the lock before the search.
                     let next = queue.lock().expect("no one panics with it").pop();
                     let Some(plant) = next else { return };
                     match hunt(plant, options) {
@@ -49,7 +49,7 @@ fn hunt(plant: Plant, options: Options) -> Option<Outcome> {
     })
 }
 
-/// The fault that shows the bug, where the plans of the first seeds may lack it.
+/// The fault that exposes the bug, if the plans of the first seeds may lack it.
 fn needed_fault(plant: Plant) -> Option<Fault> {
     match plant {
         Plant::ForgottenVotes => Some(Fault::SplitVote),
@@ -60,7 +60,8 @@ fn needed_fault(plant: Plant) -> Option<Fault> {
     }
 }
 
-/// The invariant that has to find the bug, where another one might do so too and hide that it is blind.
+/// The invariant that must find the bug. Another one might find it too, and hide that this one
+/// misses it.
 fn watcher(plant: Plant) -> Option<&'static str> {
     match plant {
         Plant::EarlyStrays => Some("removals"),
@@ -75,5 +76,5 @@ fn watcher(plant: Plant) -> Option<&'static str> {
     }
 }
 
-/// Without a plant these pass: `seeds` runs them too.
+/// How many seeds to try. They pass without a planted bug, as the `seeds` test shows.
 const SEEDS: u64 = 100;

@@ -1,4 +1,4 @@
-//! Many seeds: no invariant is violated, and a seed says it all.
+//! Single nodes: the invariants hold for many seeds, and a seed determines the whole run.
 
 use sim::{Options, Summary, campaign, replay_command, run};
 
@@ -15,7 +15,7 @@ fn a_thousand_seeds_hold() {
     assert_eq!(summary.seeds, SEEDS);
     assert!(summary.operations >= SEEDS * u64::from(OPTIONS.operations));
     assert!(summary.faults.values().sum::<u64>() >= SEEDS);
-    // A node that its faults keep from serving at the time changes none.
+    // Not all runs: a node that other faults keep from serving at that time changes no leader.
     assert!(summary.role_changes >= SEEDS * 19 / 20, "roles changed in {}", summary.role_changes);
 }
 

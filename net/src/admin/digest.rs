@@ -1,4 +1,4 @@
-//! What the counters of all cores come to.
+//! Aggregates the counters of all cores into the metrics page.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -17,18 +17,18 @@ use super::families::{
 use super::text::{Form, Page, Row};
 use crate::calls::counts::{Counts, PartitionCounts};
 
-/// How many series there may be.
+/// Upper limits on the number of time series.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Limits {
     pub(super) topics: usize,
     pub(super) lags: usize,
 }
 
-/// What the page says of topics beyond the limit.
+/// The topic label under which topics beyond the limit are summed.
 pub(super) const OTHER: &str = "other";
 
-/// The topics that have metrics of their own: once one has, it keeps them while it lives, or its
-/// counters would seem to begin anew whenever a topic with an earlier name came.
+/// The topics that have their own series. A topic keeps them until it is deleted; otherwise its
+/// counters would appear to reset whenever a topic with an earlier name is created.
 #[derive(Debug, Default)]
 pub(super) struct Shown(BTreeSet<TopicId>);
 
@@ -46,7 +46,7 @@ impl Shown {
     }
 }
 
-/// The page that says all of it.
+/// Renders the metrics page.
 pub(super) fn page(
     report: &Report,
     process: &ProcessMetrics,
@@ -100,7 +100,7 @@ fn certificates(page: &mut Page, report: &Report) {
     page.table(&rows.iter().map(|(listener, it)| (vec![*listener], it)).collect::<Vec<_>>());
 }
 
-/// One snapshot for each key, of all cores.
+/// Merges the snapshots of all cores into one per key.
 fn merged<'a, K: Ord + Copy + 'a>(
     rows: impl Iterator<Item = &'a (K, Snapshot)>,
 ) -> BTreeMap<K, Snapshot> {
@@ -257,7 +257,7 @@ fn controller(report: &Report) -> ControllerMetrics {
     metrics
 }
 
-/// What the kernel says of the process; what it does not say is 0.
+/// Reads the process metrics from `/proc`. Values that are unavailable are 0.
 pub(super) fn process(started_seconds: i64) -> ProcessMetrics {
     let metrics = ProcessMetrics::default();
     metrics.up.set(1);

@@ -1,4 +1,4 @@
-//! Every metric, including values that are computed when somebody asks.
+//! The list of all metrics, and the declarations of those that are computed at scrape time.
 
 use std::fmt::Write as _;
 
@@ -11,33 +11,33 @@ engine::metrics! {
     /// The load of one core.
     pub(crate) CoreMetrics by [core] {
         busy: Time "Processor time that the core's thread used, spinning included; the rest of the time it slept or waited for a processor",
-        requests: Counter "Requests answered",
+        requests: Counter "Requests served",
         connections: Gauge "Connections now",
         partitions: Gauge "Partitions open now",
-        messages_queued: Gauge "Messages of other cores that it has not looked at",
+        messages_queued: Gauge "Messages from other cores that this core has not processed yet",
         messages_late: Gauge "Messages to other cores that wait for room in their mailboxes",
-        calls_waiting: Gauge "Its calls to other cores that wait for their answer",
-        calls_held: Gauge "Calls of other cores that wait here for something to happen",
+        calls_waiting: Gauge "Calls to other cores that await a response",
+        calls_held: Gauge "Calls from other cores that are parked on this core, waiting for an event",
         deadlines: Gauge "Requests that wait with a deadline",
-        ack_waiters: Gauge "Produce requests, by partition, that wait until it is durable",
-        read_waiters: Gauge "Fetch requests, by partition, that wait for something new",
+        ack_waiters: Gauge "Produce requests, by partition, that wait for their records to become durable",
+        read_waiters: Gauge "Fetch requests, by partition, that wait for new records",
     }
 }
 
 engine::metrics! {
-    /// What the commit journals hold.
+    /// Usage of the commit journals.
     pub(crate) JournalMetrics {
-        used_bytes: Gauge "Bytes of the commit journals in use: the files of their logs may not have them yet",
+        used_bytes: Gauge "Bytes of the commit journals in use, which may not be in the segment files yet",
     }
 }
 
 engine::metrics! {
-    /// What the caches hold.
+    /// Memory usage of the caches.
     pub(crate) CacheMetrics {
-        tail_bytes: Gauge "Memory that the newest records of all logs take",
-        cold_bytes: Gauge "Memory that older records take, which somebody has read",
-        dirty_bytes: Gauge "Bytes appended that the device has not taken yet",
-        index_bytes: Gauge "Memory that indexes and checksums of closed segments take",
+        tail_bytes: Gauge "Memory used to cache the newest records of all logs",
+        cold_bytes: Gauge "Memory used to cache older records that were read",
+        dirty_bytes: Gauge "Bytes appended but not yet written to the device",
+        index_bytes: Gauge "Memory used by indexes and checksums of closed segments",
     }
 }
 
@@ -45,12 +45,12 @@ engine::metrics! {
     /// A topic on this broker.
     pub(crate) TopicMetrics by [topic] {
         bytes_in: Counter "Bytes of batches appended by leaders here",
-        records_in: Counter "Records in them",
+        records_in: Counter "Records appended by leaders here",
         bytes_out: Counter "Bytes of batches read",
         partitions: Gauge "Partitions open here",
         log_bytes: Gauge "Bytes of the logs",
-        log_offsets: Gauge "Offsets between the first and the last of the logs",
-        uncompacted_bytes: Gauge "Bytes of logs due for compaction that were never compacted, when it looked last",
+        log_offsets: Gauge "Log end offset minus log start offset, summed over the logs",
+        uncompacted_bytes: Gauge "Bytes of logs due for compaction that were never compacted, as of the cleaner's last check",
         under_min_isr: Gauge "Partitions led here with fewer replicas in sync than min.insync.replicas",
     }
 }
@@ -62,7 +62,7 @@ engine::metrics! {
         led: Gauge "Partitions led here",
         unopened: Gauge "Partitions that could not be opened",
         failed: Gauge "Partitions that have stopped after a failed write or sync",
-        uncleanable: Gauge "Partitions that are compacted no more until the next start, because their logs are damaged",
+        uncleanable: Gauge "Partitions that are not compacted until the next start, because their logs are damaged",
         under_replicated: Gauge "Partitions led here with replicas that are not in sync",
         under_min_isr: Gauge "Partitions led here with fewer replicas in sync than min.insync.replicas",
         log_dirs_offline: Gauge "Log directories that are offline",
@@ -77,27 +77,27 @@ engine::metrics! {
 }
 
 engine::metrics! {
-    /// What groups do and take.
+    /// Activity and memory usage of groups.
     pub(crate) GroupMetrics {
-        rebalances: Counter "Rebalances begun: members of a classic group are to join again, or those of a consumer group are assigned anew",
-        memory_bytes: Gauge "Memory that groups take, by estimate",
-        memory_max_bytes: Gauge "Memory that they may take, odradek.group.memory.bytes; each core refuses what is beyond its part",
+        rebalances: Counter "Rebalances started: members of a classic group must rejoin, or a consumer group gets a new assignment",
+        memory_bytes: Gauge "Estimated memory used by groups",
+        memory_max_bytes: Gauge "Memory limit for groups, odradek.group.memory.bytes; each core rejects requests that exceed its share",
     }
 }
 
 engine::metrics! {
     /// How far a group is behind in a topic.
     pub(crate) LagMetrics by [group, topic] {
-        records: Gauge "Records between what the group has committed and the high watermark, over the partitions that this broker leads",
+        records: Gauge "Records between the group's committed offset and the high watermark, over the partitions that this broker leads",
     }
 }
 
 engine::metrics! {
-    /// What groups have committed.
+    /// The state of committed offsets.
     pub(crate) OffsetsMetrics {
         partitions_loading: Gauge "Partitions of __consumer_offsets whose groups are being loaded",
-        partitions_unreadable: Gauge "Partitions of __consumer_offsets whose groups could not be loaded, which is tried again",
-        lags_untold: Gauge "Pairs of group and topic beyond odradek.metrics.lags.max, whose lag is not told",
+        partitions_unreadable: Gauge "Partitions of __consumer_offsets whose groups failed to load; loading is retried",
+        lags_untold: Gauge "Pairs of group and topic beyond odradek.metrics.lags.max, whose lag is not reported",
     }
 }
 
@@ -106,33 +106,33 @@ engine::metrics! {
     pub(crate) TransactionMetrics {
         ids: Gauge "Transactional ids known",
         open: Gauge "Transactions that their producers have not ended",
-        ending: Gauge "Transactions that are decided and not ended in all of their partitions",
+        ending: Gauge "Transactions that are committing or aborting, whose markers are not all written yet",
         partitions_loading: Gauge "Partitions of __transaction_state whose transactional ids are being loaded",
-        partitions_unreadable: Gauge "Partitions of __transaction_state whose transactional ids could not be loaded, which is tried again",
-        memory_bytes: Gauge "Memory that transactional ids take, by estimate",
-        memory_max_bytes: Gauge "Memory that they may take, odradek.transaction.memory.bytes; each core refuses what is beyond its part",
+        partitions_unreadable: Gauge "Partitions of __transaction_state whose transactional ids failed to load; loading is retried",
+        memory_bytes: Gauge "Estimated memory used by transactional ids",
+        memory_max_bytes: Gauge "Memory limit for transactional ids, odradek.transaction.memory.bytes; each core rejects requests that exceed its share",
     }
 }
 
 engine::metrics! {
-    /// The cluster as this node's metadata has it.
+    /// The cluster according to this node's metadata image.
     pub(crate) ControllerMetrics {
-        active: Gauge "1 where this node is the active controller, else 0",
-        epoch: Gauge "Epoch of the metadata's leader, where this node is it",
+        active: Gauge "1 if this node is the active controller, else 0",
+        epoch: Gauge "Leader epoch of the metadata quorum, if this node is its leader",
         brokers: Gauge "Brokers registered and not fenced",
         brokers_fenced: Gauge "Brokers registered and fenced",
         topics: Gauge "Topics",
         partitions: Gauge "Partitions",
         partitions_offline: Gauge "Partitions without a leader",
-        partitions_not_preferred: Gauge "Partitions that another than the preferred replica leads",
-        metadata_end: Gauge "Offset behind the last record of the metadata that is in effect",
+        partitions_not_preferred: Gauge "Partitions whose leader is not the preferred replica",
+        metadata_end: Gauge "Offset after the last metadata record that this node has applied",
     }
 }
 
 engine::metrics! {
     /// The certificate of a listener.
     pub(crate) CertificateMetrics by [listener] {
-        expiry_seconds: Gauge "When the certificate that new connections get expires, seconds of Unix time",
+        expiry_seconds: Gauge "Expiry of the certificate used for new connections, in Unix seconds",
     }
 }
 
@@ -142,7 +142,7 @@ engine::metrics! {
         cpu: Time "Processor time of all threads",
         resident_bytes: Gauge "Memory that is resident",
         open_files: Gauge "File descriptors open, sockets among them",
-        started_seconds: Gauge "When it was started, seconds of Unix time",
+        started_seconds: Gauge "Start time of the process, in Unix seconds",
         up: Gauge "1",
     }
 }
@@ -154,7 +154,7 @@ engine::metrics! {
     }
 }
 
-/// Every family of metrics by where it comes from.
+/// All metric families, grouped by source.
 const FAMILIES: &[(&str, &[Description])] = &[
     ("Requests by API", ApiMetrics::DESCRIPTIONS),
     ("Errors by API and code", AnswerMetrics::DESCRIPTIONS),
@@ -195,7 +195,7 @@ pub fn reference() -> String {
             let (name, kind, help) = (metric.full_name(), type_of(metric.kind), metric.help);
             let labels: Vec<_> = metric.labels.iter().map(|label| format!("`{label}`")).collect();
             writeln!(page, "| `{name}` | {kind} | {} | {help}. |", labels.join(" "))
-                .expect("a String takes all");
+                .expect("writing to a String cannot fail");
         }
     }
     page
@@ -210,10 +210,9 @@ pub(super) fn type_of(kind: Kind) -> &'static str {
     }
 }
 
-const INTRODUCTION: &str = "\
-# Metrics
+const INTRODUCTION: &str = "# Metrics
 
-What `http://<odradek.admin.listener>/metrics` tells, in Prometheus' text format. Rendered from the
+What `http://<odradek.admin.listener>/metrics` reports, in Prometheus' text format. Rendered from the
 metrics' declarations by `odradek metrics reference`.
 
 Metrics without a label `core` are sums over the cores of the node. Counters begin at 0 with the

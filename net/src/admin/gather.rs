@@ -1,4 +1,4 @@
-//! The cores' side: each copies out what it counts, core 0 puts it together.
+//! Collects metrics on the cores: each core copies its counters, and core 0 combines them.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -26,14 +26,14 @@ use crate::core::metrics::ReplicationMetrics;
 use crate::core::{Core, Serve};
 use crate::error_codes::name_of;
 
-/// Answers questions to core 0, for ever.
+/// Serves the admin port's report requests on core 0, forever.
 pub(crate) async fn serve_reports(
     core: Rc<ApiCore>,
     admin_requests: Inbox<ReportRequest>,
     serving: Rc<Cell<bool>>,
 ) {
     while let Some(ReportRequest { counts, answer }) = admin_requests.recv().await {
-        // A client that gave up needs no answer.
+        // Skip the work if the HTTP client has disconnected.
         if !answer.is_disconnected() {
             let report = report(&core, counts, serving.get()).await;
             drop(answer.try_send(report));
@@ -167,7 +167,7 @@ async fn count_groups(core: &ApiCore, lags_max: usize, counts: &mut Counts) {
     }
 }
 
-/// Adds the offsets of a group, which come by topic.
+/// Adds a group's committed offsets, which must be grouped by topic.
 fn add_committed<'a>(
     group: &str,
     offsets: impl Iterator<Item = (&'a str, i32, i64)>,
@@ -196,7 +196,7 @@ fn add_committed<'a>(
     }
 }
 
-/// Errors in answers, by API and Kafka's name.
+/// Counts of errors in responses, by API and Kafka's error name.
 fn errors(core: &Core) -> Vec<((&'static str, &'static str), Snapshot)> {
     let errors = core.requests.error_snapshots().into_iter();
     errors.map(|((api, code), snapshot)| ((api, name_of(code)), snapshot)).collect()
@@ -272,9 +272,10 @@ fn level(of: usize) -> i64 {
     i64::try_from(of).unwrap_or(i64::MAX)
 }
 
-/// Offsets of groups that a core tells: some megabytes, some milliseconds.
+/// Maximum number of committed offsets that one core reports. That costs a few megabytes and
+/// milliseconds.
 const OFFSETS_MAX: usize = 200_000;
-/// A core that has not answered by then does not serve anybody else either.
+/// How long to wait for a core's report. A core that takes longer is not serving clients either.
 pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Partitions that are looked at before others have their turn: some ten microseconds.
+/// Partitions to visit before yielding to other tasks; this takes tens of microseconds.
 const PARTITIONS_A_TURN: usize = 256;

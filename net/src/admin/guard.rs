@@ -1,4 +1,4 @@
-//! Who may use the admin port: TLS, and a bearer token.
+//! Access control for the admin port: TLS and a bearer token.
 
 use std::sync::Arc;
 
@@ -29,8 +29,8 @@ pub(super) async fn renew(certificates: Arc<Certificates>, settings: Tls) {
     }
 }
 
-/// Refuses a request without the token. Load balancers and orchestrators seldom can keep a secret, so they get
-/// the status of a health check, without the reasons.
+/// Rejects requests without the token. Load balancers and orchestrators can seldom keep a secret,
+/// so health checks return their status code without a token, but no details.
 pub(super) async fn check_token(
     State(token): State<Option<Secret>>,
     request: Request,

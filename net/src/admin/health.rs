@@ -1,11 +1,11 @@
-//! Whether a node is alive, and whether clients may come.
+//! Liveness and readiness checks.
 
 use replication::image::{ConfigResource, Topic, directory};
 
 use super::{Phase, Report};
 
-/// Reasons why the process should be restarted: cores that do not answer. Nothing else counts,
-/// because a supervisor kills a process that is not alive.
+/// Reasons to restart the process: cores that do not respond. Nothing else counts, because a
+/// supervisor kills a process that fails the liveness check.
 pub(super) fn missing_for_life(report: &Report) -> Vec<String> {
     let silent = report.cores.iter().enumerate().filter(|(_, shot)| shot.is_none());
     silent.map(|(core, _)| format!("core {core} does not answer")).collect()
@@ -28,7 +28,7 @@ pub(crate) fn missing(report: &Report) -> Vec<String> {
     let mut failed: Vec<_> =
         report.cores.iter().flatten().flat_map(|shot| shot.failed_dirs.iter()).collect();
     failed.sort_unstable();
-    // Each core notices by itself.
+    // Each core reports a failed directory separately.
     failed.dedup_by(|later, first| later.0 == first.0);
     missing.extend(
         failed.iter().map(|(path, reason)| format!("log directory {path} is offline: {reason}")),
@@ -37,8 +37,8 @@ pub(crate) fn missing(report: &Report) -> Vec<String> {
     missing
 }
 
-/// Replicas that have given up leadership and the ISR. Those of tiered topics never serve, and must not keep the
-/// node from being ready for good.
+/// Describes the replicas that have left leadership and the ISR because they cannot serve. Replicas
+/// of tiered topics are skipped: they never serve, and would keep the node unready forever.
 fn lost_replicas(report: &Report) -> Option<String> {
     let is_tiered = |topic: &Topic| {
         let configs = report.image.configs().get(&ConfigResource::topic(&topic.name));

@@ -1,9 +1,10 @@
-//! The admin port: HTTP/1.1, with TLS or without, one request to a connection.
+//! The admin port: HTTP/1.1 with optional TLS, one request per connection.
 //!
-//! The server is for a few clients, and many must not harm it: at most [`CONNECTIONS_MAX`]
-//! connections, of which the oldest is closed when another comes; a request's head is short and
-//! arrives within [`HEAD_LIMIT`], its body is not read; every connection ends within
-//! [`LIFE_LIMIT`]. All of this runs on the ordinary thread, for which no Kafka client waits.
+//! The server is meant for a few clients and must survive many. It keeps at most
+//! [`CONNECTIONS_MAX`] connections, and closes the oldest when another arrives. Request headers
+//! must be short and arrive within [`HEAD_LIMIT`], bodies are not read, and every connection ends
+//! within [`LIFE_LIMIT`]. All this runs outside the cores, on a thread that no Kafka client waits
+//! for.
 
 use std::collections::VecDeque;
 use std::io;
@@ -35,7 +36,7 @@ use super::reporter::{Reporter, Verdict};
 use super::text::Form;
 use crate::core::certificates::Certificates;
 
-/// The port, bound.
+/// The bound admin port.
 #[derive(Debug)]
 pub(crate) struct Port {
     listener: TcpListener,
@@ -43,11 +44,11 @@ pub(crate) struct Port {
     tls: Option<Arc<Certificates>>,
 }
 
-/// Binds `odradek.admin.listener`; none where it is empty, or where it is taken and nobody asked for
-/// it by name.
+/// Binds `odradek.admin.listener`. Returns `None` if it is empty, or if it is left at its default
+/// and cannot be bound.
 ///
 /// # Errors
-/// Why it cannot be bound.
+/// If an explicitly configured address cannot be bound.
 pub(crate) fn bind(
     config: &Config,
     tls: Option<Arc<Certificates>>,
@@ -75,8 +76,8 @@ pub(crate) fn bind(
         Err(error) => {
             tracing::warn!(
                 address,
-                "no metrics and health: {error}; set odradek.admin.listener to another address, or \
-                 to nothing"
+                "no metrics and health checks, because the admin port cannot be opened: {error}; \
+                 set odradek.admin.listener to another address, or to nothing"
             );
             Ok(None)
         }
@@ -105,16 +106,20 @@ fn listen(address: &str, tries: u32) -> io::Result<TcpListener> {
 }
 
 impl Port {
-    /// Where it is.
+    /// The bound address.
     pub(crate) fn address(&self) -> Option<SocketAddr> {
         self.listener.local_addr().ok()
     }
 
-    /// Serves for ever. Runs on the ordinary thread's runtime.
+    /// Serves forever. Runs on the Tokio runtime, outside the cores.
     pub(crate) async fn serve(self, node: NodeChannel) {
         let listener = match tokio::net::TcpListener::from_std(self.listener) {
             Ok(listener) => listener,
-            Err(error) => return tracing::error!("no metrics and health: {error}"),
+            Err(error) => {
+                return tracing::error!(
+                    "no metrics and health checks, because the admin port cannot be opened: {error}"
+                );
+            }
         };
         let reporter = Arc::new(Reporter::new(node, &self.config, self.tls.clone()));
         let token = self.config.admin_token().cloned();
@@ -126,7 +131,7 @@ impl Port {
         }
         let mut connections: VecDeque<AbortHandle> = VecDeque::new();
         loop {
-            // A failed accept is the want of descriptors: they come back as connections end.
+            // Accept fails when file descriptors run out; closing connections frees them.
             let Ok((stream, _)) = listener.accept().await else {
                 sleep(ACCEPT_PAUSE).await;
                 continue;
@@ -152,7 +157,8 @@ async fn connect(stream: TcpStream, tls: Option<Arc<Certificates>>, routes: Rout
     }
 }
 
-/// A connection with TLS or without. As a trait object, so that the HTTP server is compiled once.
+/// A connection with or without TLS. Used as a trait object, so that the HTTP server is compiled
+/// once.
 trait Io: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> Io for T {}
@@ -167,7 +173,7 @@ async fn serve_connection(stream: Box<dyn Io>, routes: Router) {
         .serve_connection(TokioIo::new(stream), service)
         .await;
     if let Err(error) = served {
-        tracing::debug!("admin connection: {error}");
+        tracing::debug!("a connection to the admin port failed: {error}");
     }
 }
 
@@ -208,17 +214,17 @@ const LINKS: &str = "<!doctype html>
 <ul>
 <li><a href=\"/metrics\">metrics</a>, for Prometheus
 <li><a href=\"/healthz\">healthz</a>: whether the process is alive
-<li><a href=\"/readyz\">readyz</a>: whether clients may come
+<li><a href=\"/readyz\">readyz</a>: whether the node is ready for clients
 </ul>
 ";
 
-/// A scraper, a probe or two, and people.
+/// Enough for a scraper, a few probes and some people.
 const CONNECTIONS_MAX: usize = 32;
-/// From the connection to the end of the request's head.
+/// Time allowed from connecting to the end of the request headers.
 const HEAD_LIMIT: Duration = Duration::from_secs(5);
-/// Of the request's head; hyper's least.
+/// Maximum size of the request headers; the smallest that hyper allows.
 const HEAD_BYTES_MAX: usize = 8192;
-/// From the connection to the last byte of the answer.
+/// Time allowed from connecting to the last byte of the response.
 const LIFE_LIMIT: Duration = Duration::from_secs(30);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// Two seconds in all, as for Kafka's listeners.

@@ -1,4 +1,4 @@
-//! Metrics and health: gathered from all cores, told over HTTP.
+//! Metrics and health checks: gathered from all cores and served over HTTP.
 //!
 //! ```text
 //! GET /metrics ─▶ http ─▶ reporter ── Ask ─▶ core 0: gather ── GatherCounts ─▶ every core ── CoreReport ─┐
@@ -6,15 +6,15 @@
 //!       text ◀─ digest ─────┴────────────────────── Report ◀─────────────────────────────────────────┘
 //! ```
 //!
-//! - `http`: the port, on the ordinary thread: few connections, short ones, nothing that is kept.
-//! - `reporter`: asks the node, one question at a time; what it heard a moment ago it tells again.
-//! - `gather`: the cores' side: each copies its counters out, and never works on anybody's labels.
-//! - `digest`: what the counters of all cores come to, by topic, group and so on.
-//! - `families`: every metric there is; `text`: the form in which Prometheus takes them.
+//! - `http`: the admin port, served outside the cores, with few and short-lived connections.
+//! - `reporter`: requests one report at a time from the node, and caches it briefly.
+//! - `gather`: runs on the cores; each copies its counters, and does no work on labels.
+//! - `digest`: aggregates the counters of all cores by topic, group and so on.
+//! - `families`: the list of all metrics; `text`: Prometheus' text format.
 //! - `health`: whether the node is alive, and ready.
 //!
-//! A core answers between two tasks, like any call of the mesh, and lets others have their turn
-//! after some hundred partitions: asking often costs it little, and asking in parallel nothing more.
+//! A core serves the request between two tasks, like any call of the mesh, and yields every few
+//! hundred partitions. So frequent scrapes cost it little, and parallel scrapes cost nothing extra.
 
 mod digest;
 mod families;
@@ -40,10 +40,10 @@ pub(crate) use self::guard::certificates;
 pub(crate) use self::http::{Port, bind};
 use crate::calls::counts::CoreReport;
 
-/// A question of the admin port to the node.
+/// The admin port's request for a report from the node.
 #[derive(Debug)]
 pub(crate) struct ReportRequest {
-    /// Not only whether all is well.
+    /// Whether to include the counters, and not only the health state.
     pub(crate) counts: bool,
     pub(crate) answer: flume::Sender<Report>,
 }
@@ -53,36 +53,35 @@ pub(crate) struct ReportRequest {
 pub(crate) struct NodeChannel(pub(crate) InboxSender<ReportRequest>);
 
 impl NodeChannel {
-    /// Asks core 0; the answer comes when every core has answered or has taken too long. None if
-    /// core 0 has not taken the previous question yet, or has stopped.
+    /// Requests a report from core 0. It arrives once every core has responded or timed out. `None`
+    /// if core 0 has not picked up earlier requests yet, or has stopped.
     pub(crate) fn ask(&self, counts: bool) -> Option<flume::Receiver<Report>> {
         let (answer, report) = flume::bounded(1);
         self.0.try_send(ReportRequest { counts, answer }).ok().map(|()| report)
     }
 }
 
-/// What a node says of itself.
+/// A node's health state and metrics.
 #[derive(Clone, Debug)]
 pub(crate) struct Report {
     pub(crate) phase: Phase,
-    /// Of each core what it says, if it says anything.
+    /// Each core's report; `None` if the core did not respond.
     pub(crate) cores: Vec<Option<CoreReport>>,
-    /// The metadata that is in effect; empty at first.
+    /// The current metadata image; empty at startup.
     pub(crate) image: Arc<Image>,
-    /// The quorum, where this node leads it.
+    /// The state of the quorum, if this node is its leader.
     pub(crate) quorum: Option<QuorumDescription>,
-    /// This node.
     pub(crate) node: engine::ids::BrokerId,
     /// When its certificates expire, in Unix seconds by listener.
     pub(crate) certificates: Vec<(String, i64)>,
 }
 
-/// How far a node is.
+/// The phase of a node's life cycle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Phase {
-    /// It reads the metadata, recovers its logs, registers.
+    /// The node is reading the metadata, recovering its logs or registering.
     Starting,
-    /// Clients may come.
+    /// The node serves clients.
     Serving,
     /// The node finishes requests that have begun.
     Stopping,

@@ -1,7 +1,7 @@
-//! Asks the node for whoever comes by HTTP.
+//! Requests reports from the node on behalf of HTTP clients.
 //!
-//! One question at a time, and not one more of its kind until the last answer is no longer [fresh]:
-//! however many ask, and however often, the cores copy their counters once a second at most.
+//! One request runs at a time, and its result is reused while it is [fresh]. So however many
+//! clients scrape, and however often, the cores copy their counters at most once a second.
 //!
 //! [fresh]: PAGE_FRESH
 
@@ -22,7 +22,7 @@ use super::{Report, health};
 use crate::calls::counts::CoreReport;
 use crate::core::certificates::Certificates;
 
-/// See the module.
+/// Requests reports from the node and caches them.
 #[derive(Debug)]
 pub(super) struct Reporter {
     node: NodeChannel,
@@ -33,22 +33,22 @@ pub(super) struct Reporter {
     cached: Mutex<Cached>,
 }
 
-/// What was heard last.
+/// The cached responses.
 #[derive(Debug, Default)]
 struct Cached {
-    /// The node has answered at least once.
+    /// The node has responded at least once.
     ever: bool,
     health: Option<(Instant, Option<Arc<Report>>)>,
-    /// By form.
+    /// The rendered page in each format.
     pages: [Option<(Instant, Option<Bytes>)>; 2],
     shown: Shown,
-    /// What each core said last.
+    /// The last report of each core.
     shots: Vec<Option<CoreReport>>,
 }
 
 impl Cached {
-    /// Takes for a core that does not answer what it said before: without it the sums over all
-    /// cores would fall, and seem to begin anew when it answers again.
+    /// Uses the previous report for a core that does not respond. Otherwise the sums over all cores
+    /// would drop, and the counters would appear to reset.
     fn fill_in(&mut self, report: &mut Report) {
         for (core, shot) in report.cores.iter_mut().enumerate().filter(|(_, shot)| shot.is_none()) {
             *shot = self.shots.get_mut(core).and_then(Option::take);
@@ -56,7 +56,7 @@ impl Cached {
     }
 }
 
-/// Whether something is as it should be, and in words.
+/// The result of a health check, with the text of the response.
 pub(super) type Verdict = Result<String, String>;
 
 impl Reporter {
@@ -74,7 +74,7 @@ impl Reporter {
         }
     }
 
-    /// The page of metrics; none where the node does not answer.
+    /// The metrics page; `None` if the node does not respond.
     pub(super) async fn page(&self, form: Form) -> Option<Bytes> {
         let mut cached = self.cached.lock().await;
         if let Some((at, page)) = &cached.pages[form as usize]
@@ -96,7 +96,8 @@ impl Reporter {
         page
     }
 
-    /// Whether every core answers. A node that has not come that far as to answer at all is alive.
+    /// Checks that every core responds. A node that is still too early in startup to respond counts
+    /// as alive.
     pub(super) async fn alive(&self) -> Verdict {
         let (report, ever) = self.health().await;
         match report {
@@ -109,12 +110,12 @@ impl Reporter {
         }
     }
 
-    /// Whether clients may come.
+    /// Checks that the node is ready for clients.
     pub(super) async fn ready(&self) -> Verdict {
         let (report, ever) = self.health().await;
         let missing = match report {
             None if ever => vec![SILENT.to_owned()],
-            None => vec!["it is starting: its directories are being looked at".to_owned()],
+            None => vec!["it is starting: its directories are being checked".to_owned()],
             Some(report) => health::missing(&report),
         };
         match missing.is_empty() {
@@ -147,11 +148,11 @@ fn describe(what: &str, missing: &[String]) -> String {
 }
 
 const SILENT: &str = "core 0 does not answer";
-/// Counters that were copied so recently are told again: the cost grows with the partitions.
+/// How long a metrics page is cached. The cost of gathering it grows with the number of partitions.
 const PAGE_FRESH: Duration = Duration::from_secs(1);
-/// The same for how the node is, which costs a message to each core.
+/// How long a health report is cached. Gathering it costs a message to each core.
 const HEALTH_FRESH: Duration = Duration::from_millis(250);
-/// Core 0 itself gives the others up before.
+/// How long to wait for core 0. Longer than core 0's own timeout for the other cores.
 const TIMEOUT: Duration = RESPONSE_TIMEOUT.saturating_add(Duration::from_secs(1));
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The page as who scrapes it reads it.
+//! Tests the metrics page as a scraper reads it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -25,8 +25,8 @@ struct Scraped {
 }
 
 impl Scraped {
-    /// Reads a page, and refuses what Prometheus would: a line that is none, a series that comes
-    /// twice, a family that is not in one piece or not declared.
+    /// Parses a page, and rejects what Prometheus would: malformed lines, duplicate series, and
+    /// families that are split or undeclared.
     fn read(page: &str) -> Self {
         let mut scraped = Self::default();
         let mut family = String::new();
@@ -125,7 +125,7 @@ fn buckets_add_up_to_the_count() {
     assert!(buckets.is_sorted(), "{buckets:?}");
     assert_eq!(buckets[0], (0.000_016_384, 0.0));
     assert_eq!(buckets[1], (0.000_032_768, 5.0));
-    // A minute is past the last of them.
+    // One minute is beyond the last finite bucket.
     assert_eq!(buckets[buckets.len() - 2].1, 5.0);
     assert_eq!(*buckets.last().expect("some"), (f64::INFINITY, 6.0));
     let of = r#"{house="h",door="d"}"#;
@@ -147,7 +147,7 @@ fn openmetrics_names_families_without_their_suffix_and_ends() {
     Scraped::read(&text);
 }
 
-/// Asks a simulated node for all it counts.
+/// Requests a full report from a simulated node.
 fn report(whole: &Whole) -> Report {
     whole.ask(true).expect("the node answers")
 }
@@ -191,12 +191,12 @@ fn a_node_tells_what_its_cores_count() {
     assert_eq!(scraped.get("odradek_controller_active"), 1.0);
     assert_eq!(scraped.get("odradek_controller_brokers"), 1.0);
     assert_eq!(scraped.get("odradek_controller_partitions_offline"), 0.0);
-    // Every core reports its own load, and the sum is the requested one.
+    // Every core reports its own load, and the cores add up to the requests sent.
     let asked: f64 = (0..2)
         .map(|core| scraped.get(&format!("odradek_core_requests_total{{core=\"{core}\"}}")))
         .sum();
     assert_eq!(asked, 6.0);
-    // Whatever is told is in the reference, as that type.
+    // Every metric on the page is in the reference, with the same type.
     let known: BTreeMap<_, _> = families::all()
         .map(|metric| (metric.full_name(), families::type_of(metric.kind)))
         .collect();
@@ -226,7 +226,7 @@ fn topics_beyond_the_limit_are_added_up_and_those_shown_stay() {
     let records = |topic: &str| format!("odradek_topic_records_in_total{{topic=\"{topic}\"}}");
     let scraped = scrape(&report_with(&["m", "n"]));
     assert!(!scraped.series.contains_key(&records("other")));
-    // Topics whose names come first take no place from those.
+    // New topics with earlier names do not displace the topics already shown.
     let scraped = scrape(&report_with(&["a", "b", "c"]));
     assert_eq!(scraped.get(&records("m")), 1.0);
     assert_eq!(scraped.get(&records("n")), 1.0);
@@ -339,7 +339,7 @@ fn named(text: &str) -> impl Iterator<Item = &str> {
     text.split(move |b| !is_part(b)).filter(|word| word.starts_with("odradek_"))
 }
 
-/// Checks that a metric exists, and as what it is used.
+/// Checks that a metric exists, and that the query uses it according to its type.
 fn check_named(name: &str, query: &str) -> &'static [&'static str] {
     let metric = families::all().find(|metric| {
         let full = metric.full_name();

@@ -1,4 +1,4 @@
-//! Prometheus' text format, version 0.0.4, and OpenMetrics 1.0 for who asks for that.
+//! Prometheus' text format 0.0.4, and OpenMetrics 1.0 for clients that request it.
 
 use std::fmt::Write as _;
 
@@ -6,18 +6,18 @@ use engine::meter::{Description, Kind, Metric, Snapshot, Value};
 
 use super::families::type_of;
 
-/// Which of the two formats.
+/// The format of the metrics page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub(super) enum Form {
     /// Text 0.0.4.
     #[default]
     Prometheus,
-    /// The same with fewer freedoms.
+    /// OpenMetrics 1.0, a stricter variant of the same format.
     OpenMetrics,
 }
 
 impl Form {
-    /// What a client takes that sends this `Accept`.
+    /// Chooses the format from a client's `Accept` header.
     pub(super) fn accepted(accept: &str) -> Self {
         match accept.contains("application/openmetrics-text") {
             true => Self::OpenMetrics,
@@ -33,7 +33,7 @@ impl Form {
     }
 }
 
-/// Values of a struct's labels, in their order, and the struct.
+/// The label values of a metrics struct, in declaration order, and its snapshot.
 pub(super) type Row<'a> = (Vec<&'a str>, &'a Snapshot);
 
 /// A page being written.
@@ -53,11 +53,10 @@ impl Page {
         self.table(&[(Vec::new(), snapshot)]);
     }
 
-    /// Writes every metric of structs of one kind: each metric of all of them together, as the
-    /// format wants it.
+    /// Writes several instances of one metrics struct, grouped by metric as the format requires.
     ///
     /// # Panics
-    /// When a row does not have the values of the struct's labels.
+    /// If a row does not have one value for each label of the struct.
     pub(super) fn table(&mut self, rows: &[Row<'_>]) {
         let Some((_, first)) = rows.first() else { return };
         for (at, metric) in first.metrics.iter().enumerate() {
@@ -118,11 +117,11 @@ impl Page {
     }
 
     fn line(&mut self, line: std::fmt::Arguments<'_>) {
-        writeln!(self.text, "{line}").expect("a String takes all");
+        writeln!(self.text, "{line}").expect("writing to a String cannot fail");
     }
 }
 
-/// As a label's value, or help.
+/// Escapes a label value or a help text.
 fn escaped(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for letter in text.chars() {

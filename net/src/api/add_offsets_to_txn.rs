@@ -1,5 +1,5 @@
-//! AddOffsetsToTxn (25), v0–4: a transaction is about to commit offsets of a group. Adds the group's
-//! partition of `__consumer_offsets`.
+//! AddOffsetsToTxn (25), v0–4: a transaction is about to commit a group's offsets. Adds the group's
+//! partition of `__consumer_offsets` to the transaction.
 
 use coordinator::txn::{Producer, Protocol};
 use wire::error_code::ErrorCode;

@@ -1,7 +1,8 @@
 //! AddPartitionsToTxn (24), v0–5: a transaction is about to write to partitions.
 //!
-//! Up to v3 producers send it themselves, and all partitions are added or none. From v4 on it comes from
-//! brokers that lead the partitions. Runs on the core that owns the id's partition of `__transaction_state`.
+//! Up to v3, producers send this request, and all partitions are added or none. From v4 on,
+//! partition leaders send it. Runs on the core that owns the transactional id's partition of
+//! `__transaction_state`.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -73,13 +74,15 @@ async fn handle_brokers(cx: &Cx, request: AddPartitionsToTxnRequest<'_>) -> Repl
     })
 }
 
-/// Whether all partitions can be added. If not, a code for each: the others were not attempted.
+/// Checks that all partitions can be added. Otherwise returns an error code for each partition:
+/// OPERATION_NOT_ATTEMPTED for the valid ones.
 fn check(cx: &Cx, id: &str, topics: &Topics<'_>) -> Result<(), Vec<ErrorCode>> {
     txns::permits(cx, id).map_err(|code| codes(topics, Err(code), |code| code))?;
     let image = cx.image();
     let mut codes = Vec::new();
     for topic in topics {
-        // Offsets join a transaction by AddOffsetsToTxn, which checks the group.
+        // Internal topics are denied: offsets are added by AddOffsetsToTxn, which authorizes the
+        // group.
         let permitted = !names::is_internal(topic.name)
             && cx.allows(Operation::Write, ResourceKind::Topic, topic.name);
         codes.extend(topic.partitions.iter().map(|partition| match permitted {
@@ -119,7 +122,7 @@ async fn add(
     cx.call(core, call).await.unwrap_or(Err(ErrorCode::COORDINATOR_NOT_AVAILABLE))
 }
 
-/// A code for each partition.
+/// Turns the coordinator's result into one error code per partition.
 fn codes(
     topics: &Topics<'_>,
     told: AddedToTxn,
@@ -154,7 +157,7 @@ fn results<'a>(
     results.collect()
 }
 
-/// The owner's side.
+/// Runs on the core that owns the transaction's coordinator.
 impl Serve<ApiCore> for AddToTxn {
     async fn serve(core: Rc<ApiCore>, call: Self) -> AddedToTxn {
         let Self { shard, id, producer, protocol, verify_only, partitions } = call;
@@ -168,7 +171,8 @@ impl Serve<ApiCore> for AddToTxn {
                 all.iter().map(|(topic, partition)| (&**topic, partition)).zip(told).collect();
             return Ok(named().map(|it| told[&it].map_err(|error| error.code())).collect());
         }
-        // What this core does not know yet it would take for deleted when the transaction ends.
+        // Reject partitions that this core's metadata image lacks so far: at the end of the
+        // transaction they would be mistaken for deleted ones.
         let image = core.image();
         if !named().all(|(topic, partition)| exists(&image, topic, partition)) {
             return Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
@@ -182,5 +186,5 @@ impl Serve<ApiCore> for AddToTxn {
     }
 }
 
-/// Version from which on brokers send it.
+/// The first version that brokers send, instead of producers.
 const BROKERS: i16 = 4;

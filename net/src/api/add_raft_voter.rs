@@ -1,4 +1,4 @@
-//! AddRaftVoter (80), v0–1: an observer of the metadata quorum gets a vote (KIP-853).
+//! AddRaftVoter (80), v0–1: makes an observer of the metadata quorum a voter (KIP-853).
 
 use engine::ids::BrokerId;
 use replication::image::LevelRange;
@@ -15,7 +15,7 @@ pub(super) async fn handle(cx: &Cx, request: AddRaftVoterRequest<'_>) -> Reply {
     let directory = request.voter_directory_id;
     let key = ReplicaKey { id: BrokerId(request.voter_id), directory };
     let endpoints = request.listeners.iter().map(|it| endpoint(it.name, it.host, it.port));
-    // Its levels it is asked for.
+    // A placeholder: the new voter is asked for its supported `kraft.version` range later.
     let kraft_version = LevelRange { min: 0, max: 0 };
     let voter = Voter { directory, endpoints: endpoints.collect(), kraft_version };
     let timeout = millis(request.timeout_ms.into());

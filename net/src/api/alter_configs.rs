@@ -1,4 +1,4 @@
-//! AlterConfigs (33), v0–2: replaces all configs of what it names, decided by the controller.
+//! AlterConfigs (33), v0–2: replaces all configs of the named resources. The controller decides.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +19,7 @@ use crate::error_codes::Failure;
 
 mod remainder;
 
-/// What became of one resource.
+/// The outcome for one resource.
 pub(super) struct Altered {
     resource: ConfigResource,
     failure: Option<Failure>,
@@ -50,12 +50,13 @@ fn change(resource: &AlterConfigsResource<'_>) -> ConfigsChange {
     ConfigsChange::Replace(configs.collect())
 }
 
-/// A resource as the protocol names it, and what shall change.
+/// Builds the change for one resource from its protocol type and name.
 pub(super) fn resource(kind: i8, name: &str, change: ConfigsChange) -> AlterResource {
     AlterResource { resource: ConfigResource::new(ResourceKind::from_code(kind), name), change }
 }
 
-/// Checks what only this broker can, and has the controller decide the rest; also for IncrementalAlterConfigs.
+/// Runs the checks that only this broker can do, then passes the remaining resources to the
+/// controller. IncrementalAlterConfigs uses this too.
 pub(super) async fn alter(
     cx: &Cx,
     resources: Vec<AlterResource>,
@@ -82,7 +83,7 @@ pub(super) async fn alter(
     Ok(altered)
 }
 
-/// Has this node's controller alter what the principal may alter.
+/// Authorizes each resource and submits the allowed changes to this node's controller.
 async fn alter_here(cx: &Cx, resources: Vec<AlterResource>, validate_only: bool) -> Vec<Altered> {
     let (mut altered, mut allowed) = (Vec::new(), Vec::new());
     for asked in resources {
@@ -103,7 +104,8 @@ async fn alter_here(cx: &Cx, resources: Vec<AlterResource>, validate_only: bool)
     altered
 }
 
-/// Refuses new key and trust stores that this broker cannot use. The controller does not see its files.
+/// Rejects new key stores and trust stores that this broker cannot use. The controller cannot check
+/// that, because it does not see the broker's files.
 async fn check_stores(cx: &Cx, asked: &AlterResource) -> Result<(), Failure> {
     if asked.resource.kind != ResourceKind::Broker || asked.resource.name.is_empty() {
         return Ok(());
@@ -120,7 +122,7 @@ async fn check_stores(cx: &Cx, asked: &AlterResource) -> Result<(), Failure> {
     if listeners.is_empty() {
         return Ok(());
     }
-    // The error would tell anybody which files exist.
+    // Authorize first, or the error would reveal to any client which files exist.
     let (operation, kind) = (Operation::AlterConfigs, authz::ResourceKind::Cluster);
     if !cx.may(operation, kind, CLUSTER) {
         cx.log_denial(operation, kind, CLUSTER);
@@ -128,7 +130,8 @@ async fn check_stores(cx: &Cx, asked: &AlterResource) -> Result<(), Failure> {
     }
     match configs::check_broker_name(cx.core.node.id, &asked.resource.name) {
         Ok(()) => {}
-        // That broker has checked them and forwards the request, or an operator goes around it on purpose.
+        // Either the named broker has checked the stores and forwarded the request, or an operator
+        // bypasses that broker on purpose.
         Err(_) if cx.conn.for_controllers => return Ok(()),
         Err(refusal) => return Err(refusal.into()),
     }

@@ -1,4 +1,4 @@
-//! AlterPartition (56), v2–3: a leader asks the active controller for other in-sync replicas.
+//! AlterPartition (56), v2–3: a partition leader asks the active controller to change the ISR.
 
 use engine::ids::{BrokerId, LeaderEpoch, PartitionId, TopicId};
 use replication::controller::isr::{AlterIsr, AlterIsrOutcome, AlterPartition};
@@ -32,7 +32,7 @@ pub(super) async fn handle(cx: &Cx, request: AlterPartitionRequest<'_>) -> Reply
             return cx.reply(&AlterPartitionResponse { throttle_time_ms, error_code, topics });
         }
     };
-    // In the order of the request.
+    // The outcomes are in request order, so those of one topic are adjacent.
     let topics = outcomes.chunk_by(|a, b| a.topic == b.topic).map(|of_topic| TopicResult {
         topic_id: of_topic[0].topic.0,
         partitions: of_topic.iter().map(result).collect(),
@@ -82,5 +82,5 @@ fn result(outcome: &AlterIsrOutcome) -> PartitionResult<'static> {
     }
 }
 
-/// Version from which on members of the ISR come with the epochs that they fetch with.
+/// The first version in which each ISR member comes with the broker epoch of its fetches.
 const MEMBERS_HAVE_EPOCHS: i16 = 3;

@@ -1,4 +1,4 @@
-//! AlterPartitionReassignments (45), v0–1: where replicas shall be, decided by the controller.
+//! AlterPartitionReassignments (45), v0–1: starts or cancels reassignments. The controller decides.
 
 use engine::ids::{BrokerId, PartitionId};
 use replication::controller::reassign::{AlterReassignments, Reassign};

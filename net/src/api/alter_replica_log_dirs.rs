@@ -1,11 +1,12 @@
 //! AlterReplicaLogDirs (34), v1–2: moves partitions of this node to other log directories.
 //!
-//! v2 flexible
+//! v2 is the first flexible version.
 //!
-//! Answered once a move is begun: DescribeLogDirs tells how far it is. For the directory that a
-//! partition is in, whatever move there is is given up. A partition that this node does not have
-//! gets REPLICA_NOT_AVAILABLE, which Kafka's tools repeat, and one that does not exist
-//! UNKNOWN_TOPIC_OR_PARTITION; both go to the directory named should they come, as in Kafka.
+//! The response is sent once the move has begun; DescribeLogDirs reports its progress. Naming a
+//! partition's current directory cancels any move in progress. A partition that is not on this node
+//! gets REPLICA_NOT_AVAILABLE, which Kafka's tools retry, and one that does not exist gets
+//! UNKNOWN_TOPIC_OR_PARTITION. As in Kafka, both are placed in the named directory if they arrive
+//! later.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -25,7 +26,7 @@ use crate::conn::reply::Reply;
 use crate::error_codes::Coded;
 
 pub(super) async fn handle(cx: &Cx, request: AlterReplicaLogDirsRequest<'_>) -> Reply {
-    // Of a partition that is named twice the last directory counts.
+    // If a partition is named twice, the last directory wins.
     let mut wanted: BTreeMap<(&str, i32), &str> = BTreeMap::new();
     for dir in &request.dirs {
         for topic in &dir.topics {
@@ -61,7 +62,7 @@ pub(super) async fn handle(cx: &Cx, request: AlterReplicaLogDirsRequest<'_>) -> 
         });
     }
     if !absent.is_empty() {
-        // That a core has stopped is told by what it does not serve.
+        // Ignore a failed call: a stopped core shows up in the other requests that it fails.
         let _ = cx.call(CoreId(0), PreferDirectories(absent)).await;
     }
     for (slot, outcome) in scatter.ask(cx, |parts| MovePartitions(parts.into_vec())).await {
@@ -83,13 +84,13 @@ pub(super) async fn handle(cx: &Cx, request: AlterReplicaLogDirsRequest<'_>) -> 
     })
 }
 
-/// The directory of this path.
+/// Returns the index of the log directory at `path`, if the partition can be moved there.
 fn find_dir(cx: &Cx, topic: &str, partition: i32, path: &str) -> Result<usize, ErrorCode> {
-    // Kafka's name of a copy's directory: a dot, 32 digits, "-future".
+    // Kafka names a future replica's directory with 40 more bytes: a dot, 32 digits, "-future".
     if format!("{topic}-{partition}").len() + 40 > FILE_NAME_MAX {
         return Err(ErrorCode::INVALID_TOPIC_EXCEPTION);
     }
-    // Paths are equal by their parts: a slash at the end makes no other directory.
+    // Paths are compared by component, so a trailing slash makes no difference.
     let found = cx.core.node.dirs.iter().position(|dir| dir.path == Path::new(path));
     let dir = found.ok_or(ErrorCode::LOG_DIR_NOT_FOUND)?;
     match cx.core.dirs[dir].failure() {
@@ -98,5 +99,5 @@ fn find_dir(cx: &Cx, topic: &str, partition: i32, path: &str) -> Result<usize, E
     }
 }
 
-/// Of a file system.
+/// The longest file name that a file system allows.
 const FILE_NAME_MAX: usize = 255;

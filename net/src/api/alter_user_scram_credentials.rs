@@ -1,8 +1,8 @@
 //! AlterUserScramCredentials (51), v0: sets and removes the credentials of users, decided by the
 //! controller.
 //!
-//! Clients send the salted password. What is kept follows from it here, so that nobody who reads the
-//! metadata can log in with it.
+//! Clients send the salted password. Only keys derived from it here are stored, so that reading the
+//! metadata is not enough to log in.
 
 use replication::controller::credentials::{AlterCredentials, CredentialChange};
 use replication::image::ScramCredential;
@@ -46,7 +46,8 @@ pub(super) async fn handle(cx: &Cx, request: AlterUserScramCredentialsRequest<'_
     cx.reply(&AlterUserScramCredentialsResponse { throttle_time_ms: cx.throttle_ms(), results })
 }
 
-/// Without keys where there is nothing to make them from: the controller refuses that.
+/// Derives the keys from the salted password. An empty password gives empty keys, which the
+/// controller rejects.
 fn credential(asked: &ScramCredentialUpsertion<'_>) -> ScramCredential {
     let hash = match asked.mechanism {
         1 => Hash::Sha256,

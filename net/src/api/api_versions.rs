@@ -1,7 +1,8 @@
-//! ApiVersions (18), v0–4: what can be said to this listener, rendered from the table.
+//! ApiVersions (18), v0–4: lists the APIs and versions that this listener serves, from the API
+//! table.
 //!
-//! Any version is answered: an unknown one with UNSUPPORTED_VERSION and the list, in v0. Runs
-//! where the connection is.
+//! Every request version gets a response: an unknown one gets UNSUPPORTED_VERSION and the list, in
+//! v0. Runs on the connection's core.
 
 use std::sync::atomic::Ordering;
 
@@ -36,7 +37,7 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
 
 fn build_response(cx: &Cx, version: i16, error: ErrorCode) -> Reply {
     let image = cx.image();
-    // It is in the quorum's control records, not in the image.
+    // `kraft.version` is stored in the quorum's control records, not in the metadata image.
     let kraft_version = Some((KRAFT_VERSION, cx.core.node.kraft_version.load(Ordering::Relaxed)));
     let levels = image.features().iter().map(|(name, level)| (&**name, level));
     let levels = levels.chain(kraft_version.filter(|(_, level)| *level > 0));
@@ -76,7 +77,8 @@ fn advertised(key: ApiKey) -> ApiVersion {
     ApiVersion { api_key: key.key(), min_version: *versions.start(), max_version: *versions.end() }
 }
 
-/// Kafka's pattern: `[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?`.
+/// Whether `text` matches Kafka's pattern for a client's software name and version:
+/// `[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?`.
 fn is_valid(text: &str) -> bool {
     let edge = |byte: Option<&u8>| byte.is_some_and(u8::is_ascii_alphanumeric);
     let bytes = text.as_bytes();

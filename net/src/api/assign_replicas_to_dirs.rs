@@ -27,7 +27,7 @@ pub(super) async fn handle(cx: &Cx, request: AssignReplicasToDirsRequest<'_>) ->
         Ok(outcomes) => cx.reply(&AssignReplicasToDirsResponse {
             throttle_time_ms,
             error_code: ErrorCode::NONE.into(),
-            // In the order of the request.
+            // The outcomes are in request order, so those of one directory are adjacent.
             directories: outcomes
                 .chunk_by(|a, b| a.directory == b.directory)
                 .map(|of| DirectoryResult { id: of[0].directory, topics: topics(of) })

@@ -1,4 +1,4 @@
-//! Who may do what: the place where the authorizer is asked.
+//! Authorization of requests: all calls to the authorizer are here.
 //!
 //! The dispatcher checks permissions on the cluster ([`gate`](super::gate)). Those on topics, groups and
 //! transactional ids are checked for each resource: a denied one gets an error code of its own, and the rest of
@@ -14,8 +14,8 @@ pub(crate) use crate::core::authorizer::{CLUSTER, Operation, ResourceKind};
 use crate::error_codes::Failure;
 
 impl Cx {
-    /// Whether the principal of this request may do `operation` to the resource.
-    /// What is denied is logged.
+    /// Whether the request's principal may do `operation` on the resource. Logs denials, and
+    /// allowed operations that change something.
     pub(crate) fn allows(&self, operation: Operation, kind: ResourceKind, name: &str) -> bool {
         let allowed = self.may(operation, kind, name);
         if allowed && operation.changes() {
@@ -27,7 +27,7 @@ impl Cx {
         allowed
     }
 
-    /// Logs who was denied what, from where.
+    /// Logs a denial with the principal and the client's address.
     pub(super) fn log_denial(&self, operation: Operation, kind: ResourceKind, name: &str) {
         if let Some(suppressed) = self.core.log_limits.denials.pass(self.core.rt.now()) {
             let identity = self.conn.identity.borrow();
@@ -36,14 +36,14 @@ impl Cx {
             tracing::info!(%principal, %peer, api, suppressed, "denied: {operation:?} on {kind:?} {name:?}");
             if operation == Operation::ClusterAction {
                 tracing::warn!(
-                    "{api} is a request between nodes. If {peer} is a node of this cluster, the ACLs lock it out: \
-                     add {principal} to super.users on every node"
+                    "denied {api}, a request between nodes. If {peer} is a node of this cluster, \
+                     the ACLs lock it out: add {principal} to super.users on every node"
                 );
             }
         }
     }
 
-    /// Logs who changes what, from where.
+    /// Logs an allowed change with the principal and the client's address.
     pub(crate) fn note(&self, operation: Operation, kind: ResourceKind, name: &str) {
         if let Some(suppressed) = self.core.log_limits.changes.pass(self.core.rt.now()) {
             let identity = self.conn.identity.borrow();
@@ -53,7 +53,8 @@ impl Cx {
         }
     }
 
-    /// Whether the principal may do `operation` to the resource, where it is only left out of an answer.
+    /// Whether the principal may do `operation` on the resource. Logs nothing: use it where a
+    /// denied resource is just omitted from the response.
     pub(crate) fn may(&self, operation: Operation, kind: ResourceKind, name: &str) -> bool {
         let (authorizer, last) = (&self.core.authorizer, &mut self.conn.last_grant.borrow_mut());
         authorizer.remembering(last, (operation, kind, name), || {
@@ -68,12 +69,14 @@ impl Cx {
         })
     }
 
-    /// Whether the principal may do what nodes do: it has CLUSTER_ACTION. A denial is not logged.
+    /// Whether the principal has CLUSTER_ACTION, which requests between nodes need. A denial is not
+    /// logged.
     pub(super) fn is_node(&self) -> bool {
         self.may(Operation::ClusterAction, ResourceKind::Cluster, CLUSTER)
     }
 
-    /// The same by other ACLs than the published ones. If they replace lost ones, a missing ACL proves nothing.
+    /// Like `is_node`, but checks `acls` instead of the published ACLs. If the metadata log was
+    /// lost, a missing ACL proves nothing, so only an explicit grant counts.
     pub(super) fn is_node_by(&self, acls: &Acls, is_log_lost: bool) -> bool {
         let (operation, kind) = (Operation::ClusterAction, ResourceKind::Cluster);
         self.ask(|_, requester| match is_log_lost {
@@ -82,7 +85,7 @@ impl Cx {
         })
     }
 
-    /// What the API's row demands of this request.
+    /// The permission rule that the API table sets for this request.
     pub(super) fn rule(&self) -> Rule {
         self.row.permission.rule(self.conn.for_controllers, self.version)
     }
@@ -94,7 +97,8 @@ impl Cx {
         self.core.with_image(|image| decide(image.acls(), requester))
     }
 
-    /// Without an authorizer nobody may look at ACLs or change them, as they would count for nothing.
+    /// Fails if no authorizer is configured. ACLs would have no effect then, so they may be neither
+    /// described nor changed.
     pub(crate) fn has_authorizer(&self) -> Result<(), Failure> {
         if !self.core.authorizer.is_on() {
             let text = "No Authorizer is configured; set authorizer.class.name on the broker";
@@ -103,7 +107,7 @@ impl Cx {
         Ok(())
     }
 
-    /// Whether the principal may do to the topic what the API's row asks for, as a code.
+    /// Checks the topic permission that the API table requires for this API.
     pub(crate) fn permits_topic(&self, name: &str) -> Result<(), ErrorCode> {
         match self.permits(name) {
             true => Ok(()),
@@ -111,7 +115,7 @@ impl Cx {
         }
     }
 
-    /// Whether the principal may do to the group what the API's row asks for, as a code.
+    /// Checks the group permission that the API table requires for this API.
     pub(crate) fn permits_group(&self, name: &str) -> Result<(), ErrorCode> {
         match self.permits(name) {
             true => Ok(()),
@@ -119,7 +123,7 @@ impl Cx {
         }
     }
 
-    /// Whether the principal may do `operation` to the configuration of a resource, as a code.
+    /// Checks that the principal may do `operation` on the configs of a resource.
     pub(crate) fn permits_config(
         &self,
         operation: Operation,
@@ -134,7 +138,7 @@ impl Cx {
         if self.allows(operation, kind, name) { Ok(()) } else { Err(code) }
     }
 
-    /// Whether the principal may do to the resource what the API's row asks for.
+    /// Whether the principal has the permission on resource `name` that the API table requires.
     pub(crate) fn permits(&self, name: &str) -> bool {
         let needed = self.row.permission.per_resource;
         needed.is_some_and(|(operation, kind)| self.allows(operation, kind, name))
@@ -179,7 +183,7 @@ impl Cx {
     }
 }
 
-/// Of a name that somebody made up, in the log.
+/// Resource names come from clients, so log lines truncate them to this length.
 const NAME_LEN_SHOWN: usize = 200;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! BeginQuorumEpoch (53), v0–1: another controller leads the metadata quorum from now on.
+//! BeginQuorumEpoch (53), v0–1: another controller announces that it now leads the metadata quorum.
 
 use engine::ids::{BrokerId, LeaderEpoch};
 use replication::quorum::{ReplicaKey, Request};
@@ -54,7 +54,7 @@ pub(super) async fn handle(cx: &Cx, request: BeginQuorumEpochRequest<'_>) -> Rep
     })
 }
 
-/// Version from which on the sender learns where the leader is.
+/// The first version whose response contains the leader's endpoint.
 const ENDPOINTS: i16 = 1;
-/// Far more listeners than a controller has.
+/// Limit on the leader's endpoints in a request, far above what a controller has.
 const LISTENERS_MAX: usize = 64;

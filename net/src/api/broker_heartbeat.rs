@@ -1,7 +1,8 @@
-//! BrokerHeartbeat (63), v0–2: a broker says that it lives; the active controller, what it is to do.
+//! BrokerHeartbeat (63), v0–2: a broker reports that it is alive, and the active controller
+//! responds whether it is fenced or should shut down.
 //!
-//! The connection is remembered as this broker's: if it ends without the broker having left, the
-//! controller looks whether the broker's process is gone.
+//! The connection is marked as this broker's. If it closes although the broker has not shut down,
+//! the controller probes whether the broker's process has died.
 
 use engine::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, TopicId};
 use replication::controller::heartbeat::Heartbeat;

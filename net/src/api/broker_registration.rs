@@ -1,4 +1,4 @@
-//! BrokerRegistration (62), v0–4: a broker introduces itself to the active controller.
+//! BrokerRegistration (62), v0–4: a broker registers with the active controller.
 
 use engine::ids::BrokerId;
 use replication::controller::brokers::RegisterBroker;
@@ -14,7 +14,7 @@ pub(super) async fn handle(cx: &Cx, request: BrokerRegistrationRequest<'_>) -> R
     let registered = cx.decide(registration(&request)).await;
     if let Err(failure) = &registered {
         let peer = cx.conn.identity.borrow().peer;
-        tracing::warn!(broker = id, %peer, "a broker was not registered: {failure}");
+        tracing::warn!(broker = id, %peer, "failed to register a broker: {failure}");
     }
     let (error_code, broker_epoch) = match registered {
         Ok(epoch) => (ErrorCode::NONE, epoch),

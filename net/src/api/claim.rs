@@ -1,8 +1,8 @@
-//! What a request takes in memory beside its frame: bounded by how many things it names, claimed
-//! before it is worked on, and kept for its answer until that is sent.
+//! Memory accounting for requests. Besides its frame, a request needs memory in proportion to its
+//! array elements. That memory is reserved before processing and held until the response is sent.
 //!
-//! An element of an array is a few bytes on the wire and hundreds once it is planned, looked up and
-//! answered, so a frame of 100 MiB could ask for gigabytes.
+//! An array element takes a few bytes on the wire, but hundreds while it is processed. Without a
+//! limit, a frame of 100 MiB could need gigabytes.
 
 use wire::api_key::ApiKey;
 use wire::cursor::Cursor;
@@ -14,14 +14,14 @@ use crate::conn::read::Frame;
 use crate::conn::reply::RequestError;
 
 impl Cx {
-    /// Decodes the body of the request and waits for the memory that it will take. What follows the
-    /// known fields is ignored, as in Kafka.
+    /// Decodes the request body and waits until the memory to process it is reserved. Bytes after
+    /// the known fields are ignored, as in Kafka.
     pub(crate) async fn decode<'a, M: Message<'a>>(
         &self,
         frame: &'a Frame,
     ) -> Result<M, RequestError> {
         let (len, max) = (frame.bytes.len(), BYTES_MAX);
-        // Produce passes slices of its frame on; what others name is copied.
+        // Produce passes on slices of its frame; other APIs copy the names and values.
         let copied = if self.row.key == ApiKey::Produce { 0 } else { len };
         if copied > max {
             return Err(RequestError::TooLong { api: self.row.key.name(), len, max });
@@ -40,21 +40,22 @@ impl Cx {
         Ok(message)
     }
 
-    /// Waits in line for the memory that an answer with so many elements takes, in place of what
-    /// was claimed before. For requests that ask for more than they name.
+    /// Waits to reserve memory for a response with this many elements, replacing the earlier
+    /// reservation. For requests whose response has more elements than the request.
     pub(crate) async fn claim(&self, elements: usize) {
         self.claim_bytes(elements * ELEMENT_BYTES).await;
     }
 
     async fn claim_bytes(&self, bytes: usize) {
-        // Who waits in line for more holds nothing that others in line wait for.
+        // Release the old reservation first: a waiting request must not hold memory that others in
+        // the queue wait for.
         drop(self.claimed.take());
         let ticket = self.core.conns.working.acquire(bytes).await;
         self.claimed.replace(Some(ticket));
     }
 
-    /// How many elements a request may have: any number of partitions may be asked for that there
-    /// are, with their replicas, and some that there are not.
+    /// The limit on array elements in a request. It is high enough to name every existing partition
+    /// with its replicas, and some that do not exist.
     fn elements_max(&self) -> usize {
         let image = self.image();
         let partitions = image.topics().iter().map(|topic| topic.partition_count()).sum::<usize>();
@@ -62,14 +63,15 @@ impl Cx {
     }
 }
 
-/// Longest request but Produce: names and settings of [`ELEMENTS_MAX`] things are far shorter.
+/// Size limit for all requests except Produce. The names and configs of [`ELEMENTS_MAX`] elements
+/// take far less.
 const BYTES_MAX: usize = 16 << 20;
-/// Elements that one request may have in its arrays, whatever there is.
+/// Array elements that a request may always have, however few partitions exist.
 const ELEMENTS_MAX: usize = 50_000;
-/// As many per partition that there is: topic, partition and replicas of an assignment.
+/// Array elements allowed per existing partition: an assignment's topic, partition and replicas.
 const ELEMENTS_PER_PARTITION: usize = 5;
-/// What an element takes from when it is planned until it is answered. A partition of a Fetch, the
-/// largest, is 0.6 KiB.
+/// Memory that one element needs until the response is sent. The largest, a partition of a Fetch,
+/// takes 0.6 KiB.
 const ELEMENT_BYTES: usize = 640;
-/// How often the names and values of a request are in memory at the same time, beside its frame.
+/// How many copies of a request's names and values exist at the same time, besides its frame.
 const COPIES: usize = 3;

@@ -67,7 +67,7 @@ pub(super) async fn handle(cx: &Cx, request: ConsumerGroupDescribeRequest<'_>) -
     cx.reply(&ConsumerGroupDescribeResponse { throttle_time_ms: cx.throttle_ms(), groups })
 }
 
-/// Whether a member reads or has what the caller may not know of.
+/// Whether the member subscribes to, or is assigned, a topic that the principal may not describe.
 fn is_hidden(cx: &Cx, image: &Image, member: &ConsumerMemberDescription) -> bool {
     let hidden = |topic: &str| !cx.allows(Operation::Describe, ResourceKind::Topic, topic);
     let mut ids = member.assignment.iter().chain(&member.target).map(|(id, _)| *id);
@@ -104,7 +104,7 @@ fn described<'a>(
     }
 }
 
-/// Topics that are gone have no names.
+/// Converts an assignment for the response. Deleted topics are omitted, as their names are unknown.
 fn assignment<'a>(image: &'a Image, owned: &'a OwnedPartitions) -> Assignment<'a> {
     let topics = owned.iter().filter_map(|(topic_id, partitions)| {
         let topic_name = &*image.topics().get(TopicId(*topic_id))?.name;
@@ -113,7 +113,7 @@ fn assignment<'a>(image: &'a Image, owned: &'a OwnedPartitions) -> Assignment<'a
     Assignment { topic_partitions: topics.collect() }
 }
 
-/// The owner's side.
+/// Runs on the core that owns the groups' coordinators.
 impl Serve<ApiCore> for DescribeConsumerGroups {
     async fn serve(core: Rc<ApiCore>, Self(groups): Self) -> ConsumerGroupDescriptions {
         let describe = async |(shard, group): (i32, String)| {
@@ -124,9 +124,9 @@ impl Serve<ApiCore> for DescribeConsumerGroups {
     }
 }
 
-/// A member's protocol: the classic one, or this.
+/// The values of `member_type`: the classic protocol, or the consumer protocol of KIP-848.
 const CLASSIC: i8 = 0;
 const CONSUMER: i8 = 1;
-/// As Kafka says it.
+/// Kafka's error message, verbatim.
 const HIDDEN: &str =
     "The group has described topic(s) that the client is not authorized to describe.";

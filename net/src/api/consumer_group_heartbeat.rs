@@ -1,7 +1,7 @@
-//! ConsumerGroupHeartbeat (68), v0–1: a member of a consumer group says what it reads and has, and is
-//! told what it is to have (KIP-848).
+//! ConsumerGroupHeartbeat (68), v0–1: a member of a consumer group reports its subscription and
+//! owned partitions, and receives its assignment (KIP-848).
 //!
-//! Runs on the core that owns the group's partition of `__consumer_offsets`: one hop. Answers when
+//! Runs on the core that owns the group's partition of `__consumer_offsets`: one hop. Responds when
 //! the changes are durable.
 
 use std::rc::Rc;
@@ -69,7 +69,7 @@ async fn beat(cx: &Cx, request: &ConsumerGroupHeartbeatRequest<'_>) -> ConsumerG
 fn read(cx: &Cx, request: &ConsumerGroupHeartbeatRequest<'_>) -> ConsumerHeartbeat {
     let text = |text: Option<&str>| text.map(str::to_owned);
     let member = match request.member_id {
-        // Since version 1 members make their ids themselves.
+        // Only in v0 does the broker generate the member id; from v1 on, members do.
         "" if cx.version == 0 && request.member_epoch == 0 => fresh_id(cx),
         id => id.to_owned(),
     };
@@ -96,14 +96,14 @@ fn read(cx: &Cx, request: &ConsumerGroupHeartbeatRequest<'_>) -> ConsumerHeartbe
     }
 }
 
-/// A random id of the form that Kafka gives.
+/// A random member id in Kafka's format.
 fn fresh_id(cx: &Cx) -> String {
     let (high, low) = (cx.core.rt.random_u64(), cx.core.rt.random_u64());
     let (high, low) = ((high & !0xf000) | 0x4000, (low & (u64::MAX >> 2)) | 1 << 63);
     Uuid((u128::from(high) << 64 | u128::from(low)).to_be_bytes()).to_string()
 }
 
-/// The owner's side.
+/// Runs on the core that owns the group's coordinator.
 impl Serve<ApiCore> for ConsumerGroupBeat {
     async fn serve(core: Rc<ApiCore>, Self { shard, beat }: Self) -> ConsumerGroupBeatOutcome {
         let unserved = |error: crate::coordinator::NoHost| Failure::bare(error.code());
@@ -123,7 +123,7 @@ impl Serve<ApiCore> for ConsumerGroupBeat {
                 };
                 Failure::new(error.code(), message)
             }),
-            _ => unreachable!("a heartbeat is answered in kind"),
+            _ => unreachable!("a heartbeat gets a heartbeat response"),
         }
     }
 }

@@ -1,5 +1,5 @@
-//! ControllerRegistration (70), v0: a controller tells the active one where it listens and which
-//! feature levels it knows.
+//! ControllerRegistration (70), v0: a controller registers its endpoints and supported feature
+//! levels with the active controller.
 
 use engine::ids::BrokerId;
 use replication::controller::activate::RegisterController;

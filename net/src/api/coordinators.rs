@@ -1,4 +1,4 @@
-//! Where the coordinator of a group or transactional id is.
+//! Finds the coordinator of a group or transactional id.
 
 use engine::ids::{BrokerId, CoreId, PartitionId};
 use replication::cores::PartitionKey;
@@ -6,8 +6,8 @@ use replication::cores::PartitionKey;
 use crate::coordinator::partition_of;
 use crate::core::Core;
 
-/// Where the coordinator of a group or transactional id is: its partition of `topic`, and the core that
-/// owns that. None if it is not on this node.
+/// The partition of `topic` that coordinates a group or transactional id, and the core that owns
+/// it. `None` if the partition is not on this node.
 pub(crate) fn home_of(core: &Core, topic: &str, key: &str) -> Option<(i32, CoreId)> {
     let image = core.image();
     let topic = image.topics().named(topic)?;
@@ -16,7 +16,8 @@ pub(crate) fn home_of(core: &Core, topic: &str, key: &str) -> Option<(i32, CoreI
     Some((partition, core.partitions.home(key)?.core))
 }
 
-/// The other broker whose coordinator has a group or transactional id. None if this one has it, or nobody.
+/// The other broker that coordinates a group or transactional id. `None` if this broker is the
+/// coordinator, or there is none.
 pub(crate) fn remote_coordinator(core: &Core, topic: &str, key: &str) -> Option<BrokerId> {
     let image = core.image();
     let topic = image.topics().named(topic)?;

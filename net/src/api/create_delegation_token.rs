@@ -1,4 +1,5 @@
-//! CreateDelegationToken (38), v1–3: makes a token that stands for a user, decided by the controller.
+//! CreateDelegationToken (38), v1–3: creates a token that authenticates as a user. The controller
+//! decides.
 
 use replication::controller::tokens::CreateToken;
 use wire::error_code::ErrorCode;
@@ -112,5 +113,5 @@ fn empty_response<'a>(
     }
 }
 
-/// Version from which on a token may have another owner than who asks for it.
+/// The first version in which a token's owner may differ from its requester.
 pub(super) const OWNERS: i16 = 3;

@@ -1,4 +1,4 @@
-//! CreatePartitions (37), v0–3: topics grow, decided by the controller.
+//! CreatePartitions (37), v0–3: adds partitions to topics. The controller decides.
 
 use engine::ids::BrokerId;
 use replication::controller::grow::{CreatePartitions, GrowTopic};

@@ -1,7 +1,7 @@
-//! CreateTopics (19), v2–7: each topic whole or not at all, decided by the controller.
+//! CreateTopics (19), v2–7: creates each topic completely or not at all. The controller decides.
 //!
-//! The answer leaves when every core has the topics. The effective configuration that v5 and later
-//! may tell is withheld where the client may not see it.
+//! The response is sent once every core knows the topics. From v5 on it contains the effective
+//! configs, unless the client may not describe them.
 
 use config::Described;
 use engine::ids::{BrokerId, PartitionId};
@@ -66,14 +66,16 @@ pub(super) async fn handle(cx: &Cx, request: CreateTopicsRequest<'_>) -> Reply {
     cx.reply(&CreateTopicsResponse { throttle_time_ms: cx.throttle_ms(), topics: results.into() })
 }
 
-/// Brokers create internal topics, and others on first use, in their own name. CLUSTER_ACTION gains nothing
-/// by this: at a controller's listener it can send an Envelope in anybody's name.
+/// Whether a broker sent the request as itself, to create an internal topic or auto-create a topic.
+/// Allowing that gives CLUSTER_ACTION no new power: on a controller listener it can already send an
+/// Envelope as any principal.
 fn is_from_broker(cx: &Cx) -> bool {
     let is_direct = cx.conn.identity.borrow().origin == Origin::Direct;
     cx.conn.for_controllers && is_direct && cx.is_node()
 }
 
-/// Charges the topic's partitions to the client's `controller_mutation_rate`, unless it is there already.
+/// Charges the topic's partitions to the client's `controller_mutation_rate`, unless the topic
+/// already exists.
 fn is_in_quota(cx: &Cx, topic: &CreatableTopic<'_>) -> Result<(), ErrorCode> {
     if cx.core.with_image(|image| image.topics().named(topic.name).is_some()) {
         return Ok(());

@@ -1,4 +1,4 @@
-//! What a handler knows about its request, and how it answers.
+//! The context of a request: what a handler knows about it, and how it responds.
 
 use std::cell::Cell;
 use std::future::poll_fn;
@@ -36,7 +36,7 @@ use crate::core::Serve;
 use crate::core::node::Listening;
 use crate::mesh::CallError;
 
-/// One request in service.
+/// The context of one request that is being served.
 pub(crate) struct Cx {
     /// The core that serves the connection.
     pub(crate) core: Rc<ApiCore>,
@@ -44,24 +44,25 @@ pub(crate) struct Cx {
     pub(crate) conn: Rc<Conn>,
     /// The API's row in the table.
     pub(crate) row: &'static Row,
-    /// Version of the request, and of its answer.
+    /// The API version of the request and its response.
     pub(crate) version: i16,
     pub(crate) correlation_id: i32,
-    /// Empty where the client sent none.
+    /// Empty if the client sent none.
     pub(crate) client_id: Rc<str>,
     /// When the request was read.
     pub(crate) started: Instant,
-    /// What it takes of the core's memory beside its frame; its answer takes it over.
+    /// Memory reserved for the request besides its frame. The response takes over the reservation.
     pub(crate) claimed: Cell<Option<Ticket>>,
 }
 
 impl Cx {
-    /// The metadata as this core sees it now. Hold it for the whole request, not for longer.
+    /// This core's current metadata image. Hold it for the whole request, but no longer.
     pub(crate) fn image(&self) -> Arc<Image> {
         self.core.image()
     }
 
-    /// The id of a topic that the request names, or from version `by_id` on gives by id.
+    /// Resolves and authorizes a topic that the request gives by name, or from version `by_id` on
+    /// by id.
     pub(crate) fn topic_id(&self, name: &str, id: Uuid, by_id: i16) -> Result<TopicId, ErrorCode> {
         let image = self.image();
         let (known, unknown) = match self.version >= by_id {
@@ -73,14 +74,14 @@ impl Cx {
         known.map(|topic| topic.id).ok_or(unknown)
     }
 
-    /// The id of a topic that another node names. Nodes need no permission on topics.
+    /// Resolves a topic name in a request from another node. Nodes need no permission on topics.
     pub(super) fn topic_id_for_node(&self, name: &str) -> Result<TopicId, ErrorCode> {
         let id = self.core.with_image(|image| image.topics().named(name).map(|topic| topic.id));
         id.ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
     }
 
-    /// The core that owns a partition. If another broker leads it the client's metadata is old:
-    /// NOT_LEADER_OR_FOLLOWER.
+    /// Finds the core that owns a partition. Returns NOT_LEADER_OR_FOLLOWER if the partition is on
+    /// another broker, which means that the client's metadata is stale.
     pub(crate) fn home(
         &self,
         topic: TopicId,
@@ -96,8 +97,8 @@ impl Cx {
         }
     }
 
-    /// Which partition of `__consumer_offsets` a group is in, and the core that owns it: the
-    /// connection moves there if it goes on asking for that core's groups, as members do.
+    /// The group's partition of `__consumer_offsets`, and the core that owns it. The connection
+    /// migrates to that core if it keeps sending requests for its groups, as members do.
     pub(crate) fn group_home(&self, group: &str) -> Result<(i32, CoreId), ErrorCode> {
         let home = home_of(&self.core, CONSUMER_OFFSETS, group);
         let (partition, core) = home.ok_or(ErrorCode::NOT_COORDINATOR)?;
@@ -105,7 +106,7 @@ impl Cx {
         Ok((partition, core))
     }
 
-    /// The same request once more, for what is left to do when it was served.
+    /// A copy of this context, for work that continues after the request was served.
     pub(super) fn duplicate(&self) -> Self {
         Self {
             core: Rc::clone(&self.core),
@@ -116,17 +117,18 @@ impl Cx {
         }
     }
 
-    /// The listener that the client came in by.
+    /// The listener that the client connected to.
     pub(crate) fn listener(&self) -> &Listening {
         self.core.node.listening(self.conn.identity.borrow().listener)
     }
 
-    /// Whether this is a message of a login without a header.
+    /// Whether this is a raw SASL message, without a request header.
     pub(super) fn is_bare(&self) -> bool {
         self.version == BARE
     }
 
-    /// Whether the client has logged in, where it has to, or asks for what comes before.
+    /// Checks that the client has authenticated if the listener requires it, or that this API is
+    /// allowed before authentication.
     pub(crate) fn admitted(&self) -> Result<(), RequestError> {
         let identity = self.conn.identity.borrow();
         let Some(login) = &identity.login else { return Ok(()) };
@@ -138,7 +140,7 @@ impl Cx {
         })
     }
 
-    /// What to say of a client that does not log in.
+    /// The reason for closing the connection of a client that has not authenticated.
     pub(super) fn unauthenticated(&self) -> RequestError {
         let listener = self.listener();
         let mechanisms = listener.logins.iter().flat_map(|logins| &logins.mechanisms);
@@ -159,9 +161,9 @@ impl Cx {
         F::of(&self.core).call(to, call)
     }
 
-    /// Forwards what the client asks to the controller. A change is answered when it is committed and
-    /// every core has it. What comes in by a controller's listener is for this node's: who asks looks
-    /// for the active one itself.
+    /// Submits a change to the controller. Returns when it is committed and every core has applied
+    /// it. A request on a controller listener only goes to this node's controller: its sender must
+    /// find the active controller itself.
     pub(crate) async fn change<C, T>(&self, request: C) -> Result<T, Failure>
     where
         C: Serve<ControllerCore, Answer = Decided<T>>,
@@ -180,7 +182,7 @@ impl Cx {
         self.call(link::CONTROLLER, GetQuorumLeader).await == Ok(Some(self.core.node.id))
     }
 
-    /// Asks the controller for a decision that it may refuse as a whole.
+    /// Like `change`, for a request that the controller may reject as a whole.
     pub(crate) async fn decide<C, T>(&self, request: C) -> Result<T, Failure>
     where
         C: Serve<ControllerCore, Answer = Decided<Result<T, replication::controller::Refusal>>>,
@@ -188,12 +190,12 @@ impl Cx {
         self.change(request).await?.map_err(Failure::from)
     }
 
-    /// Has the controller on another node answer the client's request.
+    /// Forwards the client's request to the controller on another node, and returns the response.
     pub(super) async fn forward(&self, request: Forward) -> Result<Vec<u8>, Failure> {
         ControllerLink::of(&self.core.controller).forward(request).await
     }
 
-    /// Answers with a whole answer, header included, that another node has given.
+    /// Relays another node's complete response, header included.
     pub(super) fn pass_on(&self, answer: &[u8]) -> Reply {
         let mut writer = self.core.conns.writers.take();
         let frame = writer.begin_frame();
@@ -207,13 +209,14 @@ impl Cx {
         }
     }
 
-    /// Whether waiting on the client's behalf has lost its point: it has gone, or the node stops
-    /// and wants to answer now.
+    /// Whether waiting for this request is pointless: the client has disconnected, or the node is
+    /// shutting down and must respond now.
     pub(crate) fn is_lost(&self) -> bool {
         self.conn.watch.is_gone() || self.core.is_draining()
     }
 
-    /// Whether a long poll shall end with what there is: [`Cx::is_lost`], or others wait for it.
+    /// Whether a long poll should return now with what it has: [`Cx::is_lost`], or other requests
+    /// wait behind it.
     pub(crate) fn is_hurried(&self) -> bool {
         self.is_lost() || self.conn.watch.is_hurried()
     }
@@ -229,17 +232,17 @@ impl Cx {
     }
 
     async fn when(&self, so: impl Fn(&Self) -> bool) {
-        // Polled whenever the connection's task is, which all these events wake.
+        // No waker is needed: all these events wake the connection's task, which polls this.
         poll_fn(|_| if so(self) { Poll::Ready(()) } else { Poll::Pending }).await;
     }
 
-    /// Answers with `message`.
+    /// Responds with `message`.
     pub(crate) fn reply<'m>(&self, message: &impl Message<'m>) -> Reply {
         self.reply_with(message, Records::default(), None)
     }
 
-    /// Answers with `message`, whose `Records::Spliced` tokens are runs of `records`. `pinned` is
-    /// what they keep of the caches until the answer is sent.
+    /// Responds with `message`, whose `Records::Spliced` tokens refer to runs of `records`.
+    /// `pinned` accounts for the cache memory that they hold until the response is sent.
     pub(crate) fn reply_with<'m>(
         &self,
         message: &impl Message<'m>,
@@ -249,12 +252,12 @@ impl Cx {
         self.build_response(self.version, message, records, pinned)
     }
 
-    /// Answers in another version than the request's: ApiVersions alone does.
+    /// Responds in a version other than the request's. Only ApiVersions does that.
     pub(super) fn reply_in<'m>(&self, version: i16, message: &impl Message<'m>) -> Reply {
         self.build_response(version, message, Records::default(), None)
     }
 
-    /// Answers with these bytes alone: a message of a login.
+    /// Responds with a raw SASL message, without a response header.
     pub(super) fn reply_bare(&self, bytes: &[u8]) -> Reply {
         let mut writer = self.core.conns.writers.take();
         let frame = writer.begin_frame();
@@ -282,7 +285,12 @@ impl Cx {
             Err(error) => {
                 if let Some(suppressed) = self.core.log_limits.responses.pass(self.core.rt.now()) {
                     let api = self.row.key.name();
-                    tracing::error!(api, version, suppressed, "no answer possible: {error}");
+                    tracing::error!(
+                        api,
+                        version,
+                        suppressed,
+                        "failed to encode the response, closing the connection: {error}"
+                    );
                 }
                 Reply::Close(RequestError::Unencodable(error))
             }

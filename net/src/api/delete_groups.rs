@@ -1,4 +1,4 @@
-//! DeleteGroups (42), v0–2: forgets groups that have no members, and their offsets.
+//! DeleteGroups (42), v0–2: deletes groups that have no members, and their offsets.
 //!
 //! Runs on the cores that own the groups' partitions of `__consumer_offsets`: one call per core.
 
@@ -29,7 +29,7 @@ pub(super) async fn handle(cx: &Cx, request: DeleteGroupsRequest<'_>) -> Reply {
     cx.reply(&DeleteGroupsResponse { throttle_time_ms: cx.throttle_ms(), results })
 }
 
-/// The owner's side.
+/// Runs on the core that owns the groups' coordinators.
 impl Serve<ApiCore> for DeleteGroups {
     async fn serve(core: Rc<ApiCore>, Self(groups): Self) -> GroupsDeleted {
         join_all(groups.into_iter().map(|(shard, group)| delete(&core, shard, group))).await
@@ -40,6 +40,6 @@ async fn delete(core: &ApiCore, shard: i32, group: String) -> Result<(), ErrorCo
     let host = core.coordinator.groups.host(shard)?;
     match host.ask(|shard, _, ticket| shard.delete_group(ticket, &group)).await? {
         Answer::Parts(outcome) => outcome.map(drop).map_err(|error| error.code()),
-        _ => unreachable!("a deletion is answered in kind"),
+        _ => unreachable!("a group deletion gets a deletion response"),
     }
 }

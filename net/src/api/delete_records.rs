@@ -1,8 +1,8 @@
-//! DeleteRecords (21), v0–2: raises the first offset of partitions. Runs on the owners: one call
-//! per core.
+//! DeleteRecords (21), v0–2: raises the log start offset of partitions. Runs on the owner cores:
+//! one call per core.
 //!
-//! The answer comes when every replica that serves begins there, too: whichever of them leads next, what was
-//! deleted does not come back.
+//! The response is sent once every live replica has the new log start offset too, so that deleted
+//! records do not come back after a leader change.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -82,7 +82,9 @@ pub(crate) async fn delete_before(
     key: PartitionKey,
     before: Offset,
 ) -> Result<(), String> {
-    let Some(home) = core.partitions.home(key) else { return Err("not on this node".into()) };
+    let Some(home) = core.partitions.home(key) else {
+        return Err("the partition is not on this node".into());
+    };
     let call = DeleteRecords { parts: vec![(key, before)], timeout: TIMEOUT_MAX };
     let outcome = core.call(home.core, call).await;
     match outcome.map_err(|error| error.code()).map(|mut starts| starts.pop()) {
@@ -92,7 +94,7 @@ pub(crate) async fn delete_before(
     }
 }
 
-/// The owner's side.
+/// Runs on the core that owns the partitions.
 impl Serve<ApiCore> for DeleteRecords {
     async fn serve(core: Rc<ApiCore>, Self { parts, timeout }: Self) -> NewStarts {
         let give_up = core.rt.now() + timeout;
@@ -100,8 +102,8 @@ impl Serve<ApiCore> for DeleteRecords {
     }
 }
 
-/// Deletes here, and waits until the other replicas have deleted the same. Only the leadership that deleted
-/// can tell: the set of followers ends with it.
+/// Deletes the records locally, then waits until the followers have done the same. Fails if the
+/// leader epoch changes, because the followers' state is dropped with it.
 async fn delete(
     core: &ApiCore,
     key: PartitionKey,
@@ -127,7 +129,7 @@ async fn delete(
     Err(ErrorCode::NOT_LEADER_OR_FOLLOWER)
 }
 
-/// Longest wait for the other replicas, whatever a client asks for.
+/// Upper limit on the wait for the followers, whatever timeout the client sends.
 const TIMEOUT_MAX: Duration = Duration::from_secs(60);
-/// Followers tell where they start with each fetch.
+/// How often to check the followers' log start offsets, which they report with each fetch.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);

@@ -1,6 +1,6 @@
 //! DeleteTopics (20), v1–6: by name, from v6 on also by id; decided by the controller.
 //!
-//! The answer leaves when no core serves the topics any more.
+//! The response is sent once no core serves the topics any more.
 
 use engine::ids::TopicId;
 use replication::controller::delete::TopicRef;
@@ -41,7 +41,7 @@ pub(super) async fn handle(cx: &Cx, request: DeleteTopicsRequest<'_>) -> Reply {
         let code = failure.as_ref().map_or(ErrorCode::NONE, |failure| failure.code);
         let message = Failure::message_of(failure.as_ref());
         DeletableTopicResult {
-            // Up to v5 a topic is always asked for by its name.
+            // Up to v5 topics are always given by name, so the name must not be null.
             name: topic.name.as_deref().or((cx.version < 6).then_some("")),
             topic_id: topic.id.map_or(Uuid::ZERO, |id| id.0),
             error_code: code.into(),

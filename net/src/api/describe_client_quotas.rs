@@ -13,9 +13,9 @@ use super::Cx;
 use crate::conn::reply::Reply;
 use crate::error_codes::Failure;
 
-/// What one part of an entity has to be.
+/// What one component of a quota entity must match.
 enum Wanted<'a> {
-    /// This name; none is "all the others".
+    /// Exactly this name. `None` matches the default entity.
     Name(Option<&'a str>),
     Any,
 }
@@ -50,7 +50,7 @@ pub(super) async fn handle(cx: &Cx, request: DescribeClientQuotasRequest<'_>) ->
     })
 }
 
-/// The filter by type of entity, or Kafka's complaint.
+/// Parses the filter, keyed by entity type. An invalid filter gets the error that Kafka returns.
 fn read<'a>(
     request: &DescribeClientQuotasRequest<'a>,
 ) -> Result<BTreeMap<&'a str, Wanted<'a>>, Failure> {
@@ -65,8 +65,10 @@ fn read<'a>(
             (0, Some(name)) => Wanted::Name(Some(name)),
             (1, None) => Wanted::Name(None),
             (2, None) => Wanted::Any,
-            (0, None) => return invalid("an exact match needs a name".to_owned()),
-            (1 | 2, Some(_)) => return invalid("only an exact match has a name".to_owned()),
+            (0, None) => return invalid("an exact match needs an entity name".to_owned()),
+            (1 | 2, Some(_)) => {
+                return invalid("only an exact match may have an entity name".to_owned());
+            }
             (other, _) => return invalid(format!("Unknown match type {other}")),
         };
         if filter.insert(entity_type, wanted).is_some() {
@@ -74,7 +76,9 @@ fn read<'a>(
         }
     }
     if filter.contains_key("ip") && filter.len() > 1 {
-        return invalid("an ip has no user and no client-id beside it".to_owned());
+        return invalid(
+            "an ip filter cannot be combined with a user or client-id filter".to_owned(),
+        );
     }
     Ok(filter)
 }

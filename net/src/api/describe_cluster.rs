@@ -1,5 +1,5 @@
-//! DescribeCluster (60), v0–2: the brokers of the cluster and its controller; at a controller's listener,
-//! its controllers.
+//! DescribeCluster (60), v0–2: lists the cluster's brokers and its controller id. On a controller
+//! listener it lists the controllers.
 
 use engine::ids::BrokerId;
 use replication::image::{Endpoint, Image};
@@ -23,7 +23,7 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
     let for_controllers = cx.conn.for_controllers;
     let throttle_time_ms = cx.throttle_ms();
     let endpoint_type = if for_controllers { CONTROLLERS } else { BROKERS };
-    // Version 0 does not say what it wants.
+    // Version 0 has no endpoint type in the request.
     let wanted = if cx.version == 0 { endpoint_type } else { request.endpoint_type };
     if wanted != endpoint_type {
         let (code, message) = other_endpoint(endpoint_type, wanted);
@@ -43,7 +43,7 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
     };
     cx.reply(&DescribeClusterResponse {
         throttle_time_ms,
-        // Version 0 can encode only the default.
+        // Version 0 can encode only the default endpoint type.
         endpoint_type: if cx.version == 0 { BROKERS } else { endpoint_type },
         cluster_id: &cx.core.node.cluster_id,
         controller_id: controller.map_or(-1, |controller| controller.0),
@@ -94,7 +94,7 @@ fn reached(id: BrokerId, endpoint: &Endpoint) -> DescribeClusterBroker<'_> {
     }
 }
 
-/// What to tell who asks a listener for something else than it is for.
+/// The error for a request that wants another endpoint type than this listener's.
 fn other_endpoint(own: i8, wanted: i8) -> (ErrorCode, String) {
     let name = |kind| if kind == BROKERS { "BROKER" } else { "CONTROLLER" };
     match wanted {

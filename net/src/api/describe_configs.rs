@@ -1,8 +1,8 @@
-//! DescribeConfigs (32), v1–4: every key of a topic, broker, group or telemetry subscription with its
-//! value, and where that is from; and the levels of this broker's loggers.
+//! DescribeConfigs (32), v1–4: every config of a topic, broker, group or telemetry subscription,
+//! with its value and source. Also the levels of this broker's loggers.
 //!
-//! Brokers answer for themselves and, under the empty name, for the values set for all brokers. A
-//! group or subscription need not exist to be described.
+//! A broker describes itself and, under the empty name, the cluster-wide defaults. A group or
+//! subscription need not exist to be described.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,9 +22,9 @@ use super::resources::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC};
 use crate::conn::reply::Reply;
 use crate::error_codes::Failure;
 
-/// What a resource has.
+/// The configs found for one resource.
 enum Found {
-    /// Keys of the table.
+    /// Ordinary config keys with their values.
     Keys(Vec<Described>),
     /// This broker's loggers.
     Loggers,
@@ -32,7 +32,7 @@ enum Found {
 
 pub(super) async fn handle(cx: &Cx, request: DescribeConfigsRequest<'_>) -> Reply {
     let image = cx.image();
-    // An answer is far larger than the question: each resource is answered once.
+    // The response is far larger than the request, so a repeated resource is described only once.
     let mut seen = BTreeSet::new();
     let mut new = |asked: &DescribeConfigsResource<'_>| {
         let name = asked.resource_name;
@@ -98,12 +98,12 @@ fn find(cx: &Cx, image: &Image, asked: &DescribeConfigsResource<'_>) -> Result<F
         CLIENT_METRICS => Ok(Found::Keys(cx.core.config().describe_subscription(set))),
         GROUP if name.is_empty() => Err(invalid("Group name must not be empty".to_owned())),
         GROUP => Ok(Found::Keys(cx.core.config().describe_group(set))),
-        // In Kafka's words, for a kind that its client library does not know.
+        // An unknown resource type gets Kafka's error message.
         _ => Err(invalid(ErrorCode::INVALID_REQUEST.message().to_owned())),
     }
 }
 
-/// Whether `name` is this broker.
+/// Checks that `name` is this broker's id.
 fn own_id(cx: &Cx, name: &str, expectation: &str) -> Result<(), Failure> {
     let own = cx.core.node.id.0;
     match name.parse::<i32>() {
@@ -120,7 +120,7 @@ fn invalid(message: String) -> Failure {
     Failure::new(ErrorCode::INVALID_REQUEST, message)
 }
 
-/// The keys asked for; without any, all.
+/// The configs that the request names, or all of them if it names none.
 fn configs<'a, C: FromIterator<DescribeConfigsResourceResult<'a>>>(
     cx: &Cx,
     found: &'a Found,
@@ -164,5 +164,5 @@ fn config<'a>(
     }
 }
 
-/// Keys of a topic, nearly.
+/// Roughly how many configs a topic has. Used to reserve memory for the response.
 const KEYS: usize = 40;

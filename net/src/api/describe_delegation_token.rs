@@ -1,5 +1,5 @@
-//! DescribeDelegationToken (41), v1–3: the tokens that a user may see, with their HMACs: who sees one can
-//! log in with it.
+//! DescribeDelegationToken (41), v1–3: lists the tokens that a user may see. The response includes
+//! their HMACs, so seeing a token is enough to log in with it.
 
 use replication::image::DelegationToken;
 use wire::msg::describe_delegation_token::{

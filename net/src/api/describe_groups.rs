@@ -36,7 +36,7 @@ pub(super) async fn handle(cx: &Cx, request: DescribeGroupsRequest<'_>) -> Reply
         match found {
             Ok(Ok(group)) => DescribedGroup { authorized_operations, ..described(name, group) },
             Ok(Err(_)) => match unknown(cx, name, message) {
-                // What goes with an error is its code alone, as in Kafka.
+                // As in Kafka, an error comes without the authorized operations.
                 failed if failed.error_code != 0 => failed,
                 dead => DescribedGroup { authorized_operations, ..dead },
             },
@@ -51,7 +51,7 @@ pub(super) async fn handle(cx: &Cx, request: DescribeGroupsRequest<'_>) -> Reply
     cx.reply(&DescribeGroupsResponse { throttle_time_ms: cx.throttle_ms(), groups })
 }
 
-/// A group that is not known is dead, which was no error before version 6.
+/// Describes an unknown group as "Dead". From version 6 on that is also an error.
 fn unknown<'a>(cx: &Cx, group_id: &'a str, message: &'a str) -> DescribedGroup<'a> {
     let (error_code, error_message) = match cx.version {
         ..=5 => (ErrorCode::NONE, None),
@@ -85,7 +85,7 @@ fn described<'a>(group_id: &'a str, group: &'a Description) -> DescribedGroup<'a
     }
 }
 
-/// The owner's side.
+/// Runs on the core that owns the groups' coordinators.
 impl Serve<ApiCore> for DescribeGroups {
     async fn serve(core: Rc<ApiCore>, Self(groups): Self) -> GroupDescriptions {
         let describe = async |(shard, group): (i32, String)| {

@@ -1,6 +1,6 @@
-//! DescribeLogDirs (35), v1–5: what this node's log directories hold, and the room left.
+//! DescribeLogDirs (35), v1–5: the replicas in this node's log directories, and the free space.
 //!
-//! Every core says what it owns; the metadata log is not listed, as in Kafka.
+//! Each core reports the replicas that it owns. As in Kafka, the metadata log is not listed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -42,7 +42,7 @@ pub(super) async fn handle(cx: &Cx, request: DescribeLogDirsRequest<'_>) -> Repl
     let cores: Vec<_> = cx.core.mesh.cores().collect();
     let call = DescribeLogDirs { only, with_damage: request.with_damage };
     let calls = cores.into_iter().map(|core| cx.call(core, call.clone()));
-    // A core that cannot answer serves nothing either: what it had is not listed.
+    // A core that does not respond serves no partitions either, so its replicas are omitted.
     let parts: Vec<Replicas> = join_all(calls.collect::<Vec<_>>())
         .await
         .into_iter()
@@ -95,7 +95,7 @@ fn topic<'a>((name, mut replicas): (&'a str, Vec<&Replica>)) -> DescribeLogDirsT
     DescribeLogDirsTopic { name, partitions: partitions.collect() }
 }
 
-/// Every core's side.
+/// Runs on every core, for the replicas that it owns.
 impl Serve<ApiCore> for DescribeLogDirs {
     async fn serve(core: Rc<ApiCore>, Self { only, with_damage }: Self) -> Replicas {
         let is_wanted = |key: &PartitionKey| only.as_ref().is_none_or(|only| only.contains(key));

@@ -1,4 +1,4 @@
-//! DescribeProducers (61), v0: the producers that partitions remember. Runs on the owners: one call
+//! DescribeProducers (61), v0: the producer state of partitions. Runs on the owner cores: one call
 //! per core.
 
 use std::collections::BTreeSet;
@@ -25,7 +25,7 @@ use crate::error_codes::Coded;
 pub(super) async fn handle(cx: &Cx, request: DescribeProducersRequest<'_>) -> Reply {
     let mut found = Vec::new();
     let mut scatter = Scatter::new();
-    // A partition's producers are far more than its number: they are told once.
+    // A partition's producer list is far larger than its entry in the request, so reject repeats.
     let mut seen = BTreeSet::new();
     for topic in &request.topics {
         let id = cx.topic_id(topic.name, Uuid::ZERO, i16::MAX);
@@ -87,7 +87,7 @@ fn producer_state(producer: ActiveProducer) -> ProducerState {
     }
 }
 
-/// The owner's side.
+/// Runs on the core that owns the partitions.
 impl Serve<ApiCore> for ListProducers {
     async fn serve(core: Rc<ApiCore>, Self(parts): Self) -> Producers {
         let find = |key: PartitionKey| {

@@ -1,6 +1,7 @@
-//! DescribeQuorum (55), v0–2: who leads the metadata log, and how far its voters are.
+//! DescribeQuorum (55), v0–2: the leader of the metadata log, and the progress of its voters and
+//! observers.
 //!
-//! Core 0 knows. With one voter, which leads, there is nobody behind.
+//! The state comes from core 0. A single voter is the leader itself, so no voter lags.
 
 use replication::quorum::ReplicaDescription;
 use wire::error_code::ErrorCode;
@@ -88,5 +89,5 @@ fn reject(cx: &Cx, request: &DescribeQuorumRequest<'_>, code: ErrorCode) -> Repl
 }
 
 const METADATA_TOPIC: &str = "__cluster_metadata";
-/// Version from which on nodes and directories are told.
+/// The first version whose response contains node endpoints and directory ids.
 const NODES_NAMED: i16 = 2;

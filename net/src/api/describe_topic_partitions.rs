@@ -1,8 +1,8 @@
 //! DescribeTopicPartitions (75), v0: topics with their partitions, page by page (KIP-966).
 //!
-//! Topics in order of name, from the cursor on. A page holds at most as many partitions as the
-//! client asks for and `max.request.partition.size.limit` allows; its cursor is where the next one
-//! begins.
+//! Topics are sorted by name, starting at the request's cursor. A page holds at most as many
+//! partitions as the client asks for and `max.request.partition.size.limit` allows. The response's
+//! cursor points to the start of the next page.
 
 use std::collections::BTreeSet;
 
@@ -61,7 +61,7 @@ pub(super) async fn handle(cx: &Cx, request: DescribeTopicPartitionsRequest<'_>)
     })
 }
 
-/// The answer to a cursor that points nowhere.
+/// The response to a request with an invalid cursor.
 fn reject(cx: &Cx, request: &DescribeTopicPartitionsRequest<'_>) -> Reply {
     let topics = request.topics.iter().map(|topic| DescribeTopicPartitionsResponseTopic {
         error_code: ErrorCode::INVALID_REQUEST.into(),
@@ -77,9 +77,9 @@ fn reject(cx: &Cx, request: &DescribeTopicPartitionsRequest<'_>) -> Reply {
 
 #[derive(Clone, Copy)]
 enum Missing {
-    /// The topic was deleted while it was listed.
+    /// Omit the topic: the request lists all topics, and did not name this one.
     PassOver,
-    /// The client named it.
+    /// Return an error for the topic, because the request named it.
     Say,
 }
 
@@ -94,9 +94,9 @@ struct Page<'a> {
 }
 
 impl<'a> Page<'a> {
-    /// Adds a topic from partition `first` on; whether there is room for more.
+    /// Adds a topic, from partition `first` on. Returns whether the page has room for more.
     fn add(&mut self, name: &'a str, first: i32, missing: Missing) -> bool {
-        // Who may not see a topic does not learn whether it exists, not from the cursor either.
+        // An unauthorized client must not learn whether the topic exists, not even from the cursor.
         if !self.cx.may(Operation::Describe, ResourceKind::Topic, name) {
             if let Missing::Say = missing {
                 self.topics.push(DescribeTopicPartitionsResponseTopic {

@@ -1,5 +1,5 @@
-//! DescribeTransactions (65), v0: the newest transactions of transactional ids. Runs on the cores that own
-//! the ids' partitions of `__transaction_state`: one call per core.
+//! DescribeTransactions (65), v0: the latest transaction of each transactional id. Runs on the
+//! cores that own the ids' partitions of `__transaction_state`: one call per core.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -32,7 +32,7 @@ pub(super) async fn handle(cx: &Cx, request: DescribeTransactionsRequest<'_>) ->
             None => ErrorCode::NOT_COORDINATOR,
             Some((shard, core)) => {
                 scatter.add(core, slot, (shard, id.to_owned()));
-                // Until it is answered.
+                // A placeholder until the coordinator responds.
                 ErrorCode::COORDINATOR_NOT_AVAILABLE
             }
         }));
@@ -83,7 +83,7 @@ fn state<'a>(cx: &Cx, transactional_id: &'a str, txn: &'a TxnDescription) -> Tra
     }
 }
 
-/// The owner's side.
+/// Runs on the core that owns the transactions' coordinators.
 impl Serve<ApiCore> for DescribeTxns {
     async fn serve(core: Rc<ApiCore>, Self(ids): Self) -> TxnDescriptions {
         let describe = |(shard, id): (i32, String)| {

@@ -1,4 +1,5 @@
-//! DescribeUserScramCredentials (50), v0: by which mechanisms users can log in. Keys are never told.
+//! DescribeUserScramCredentials (50), v0: the SCRAM mechanisms that users have credentials for.
+//! Keys are never returned.
 
 use std::collections::BTreeMap;
 

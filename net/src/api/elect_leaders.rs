@@ -1,4 +1,5 @@
-//! ElectLeaders (43), v0–2: of the partitions named, or of all; decided by the controller.
+//! ElectLeaders (43), v0–2: elects leaders for the named partitions, or for all. The controller
+//! decides.
 
 use std::collections::BTreeMap;
 
@@ -55,13 +56,13 @@ pub(super) async fn handle(cx: &Cx, request: ElectLeadersRequest<'_>) -> Reply {
     });
     cx.reply(&ElectLeadersResponse {
         throttle_time_ms: cx.throttle_ms(),
-        // Version 0 has only the codes of the partitions.
+        // Version 0 has no top-level error code, only those of the partitions.
         error_code: if cx.version >= 1 { failed.into() } else { 0 },
         replica_election_results: topics.collect(),
     })
 }
 
-/// The same failure for everything that was named.
+/// The same failure for every partition in the request.
 fn all(
     asked: Option<Vec<(String, PartitionId)>>,
     failure: &Failure,

@@ -1,4 +1,5 @@
-//! EndQuorumEpoch (54), v0–1: the leader of the metadata quorum resigns, and names who should follow.
+//! EndQuorumEpoch (54), v0–1: the leader of the metadata quorum resigns and names its preferred
+//! successors.
 
 use engine::ids::{BrokerId, LeaderEpoch};
 use replication::quorum::{ReplicaKey, Request};
@@ -58,6 +59,6 @@ pub(super) async fn handle(cx: &Cx, request: EndQuorumEpochRequest<'_>) -> Reply
     })
 }
 
-/// Version from which on successors come with their directories, and the sender learns where the leader
-/// is.
+/// The first version in which successors have directory ids and the response contains the leader's
+/// endpoint.
 const DIRECTORIES: i16 = 1;

@@ -1,7 +1,7 @@
 //! EndTxn (26), v0–5: commits or aborts a transaction.
 //!
-//! Runs on the core that owns the id's partition of `__transaction_state`. Answered when the decision is
-//! durable; the markers are written after that.
+//! Runs on the core that owns the transactional id's partition of `__transaction_state`. Responds
+//! when the decision is durable; the markers are written after that.
 
 use std::rc::Rc;
 
@@ -44,11 +44,11 @@ async fn end(cx: &Cx, request: EndTxnRequest<'_>) -> TxnProducer {
     cx.call(core, call).await.unwrap_or(Err(ErrorCode::COORDINATOR_NOT_AVAILABLE))
 }
 
-/// The owner's side.
+/// Runs on the core that owns the transaction's coordinator.
 impl Serve<ApiCore> for EndTxn {
     async fn serve(core: Rc<ApiCore>, call: Self) -> TxnProducer {
         let Self { shard, id, producer, commit, protocol } = call;
-        // One that has used up its epochs goes on with another id.
+        // A producer that has exhausted its epochs continues with a new producer id.
         let ended = init_producer_id::call_with_ids(&core, shard, |shard, now, ticket| {
             shard.end_txn(now, ticket, txn::EndTxn { id: &id, producer, commit, protocol });
         });

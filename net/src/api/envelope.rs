@@ -1,5 +1,6 @@
-//! Envelope (58), v0: a request that a broker forwards for its client. It is served as if the client
-//! had come here itself, with the client's principal, and its answer goes back in the envelope.
+//! Envelope (58), v0: a request that a broker forwards for its client. It is served with the
+//! client's principal, as if the client had sent it directly, and the response is returned in the
+//! envelope.
 
 use std::cell::Cell;
 use std::future::Future;
@@ -25,7 +26,7 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
         Err(refusal) => return Reply::Close(refusal),
     };
     if !cx.leads().await {
-        // Said of the envelope, it has the broker look for the controller and ask again.
+        // This error on the envelope makes the broker find the active controller and retry.
         return reject(cx, ErrorCode::NOT_CONTROLLER);
     }
     let (inner, body) = match open(cx, &frame, &request) {
@@ -36,11 +37,11 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
         // The broker retries this, whereas the client would give up on a rejection.
         return reject(cx, ErrorCode::NOT_CONTROLLER);
     }
-    // Not as it is: an envelope is one of the requests that this may lead to.
+    // Boxed because the call is recursive: `dispatch` also serves Envelope requests.
     let serving: Pin<Box<dyn Future<Output = Reply>>> = Box::pin(super::dispatch(inner, body));
     let answer = match serving.await {
         Reply::Send(answer) => answer,
-        // A login is none of the requests that are passed on.
+        // Neither occurs for a request that may be forwarded: logins, for example, never are.
         Reply::Silent | Reply::Last(..) => return reject(cx, ErrorCode::INVALID_REQUEST),
         Reply::Close(RequestError::Unencodable(_)) => {
             return reject(cx, ErrorCode::UNKNOWN_SERVER_ERROR);
@@ -61,7 +62,7 @@ fn reject(cx: &Cx, code: ErrorCode) -> Reply {
     cx.reply(&EnvelopeResponse { response_data: None, error_code: code.into() })
 }
 
-/// The client's request, and its body.
+/// Unwraps the envelope: returns the context and the body of the client's request.
 fn open(cx: &Cx, frame: &Frame, request: &EnvelopeRequest<'_>) -> Result<(Cx, Frame), ErrorCode> {
     let principal = request.request_principal.and_then(read_principal);
     let (principal, by_token) = principal.ok_or(ErrorCode::PRINCIPAL_DESERIALIZATION_FAILURE)?;
@@ -91,7 +92,8 @@ fn open(cx: &Cx, frame: &Frame, request: &EnvelopeRequest<'_>) -> Result<(Cx, Fr
     Ok((inner, Frame { bytes: frame.bytes.subslice_of(cur.rest()), ticket: None }))
 }
 
-/// As Kafka's brokers write it: version, type, name, and whether a token proved it.
+/// Decodes a principal in Kafka's format: version, type, name, and whether it authenticated with a
+/// delegation token.
 fn read_principal(bytes: &[u8]) -> Option<(Principal, bool)> {
     let (version, rest) = bytes.split_first_chunk::<2>()?;
     if i16::from_be_bytes(*version) != 0 {
@@ -100,7 +102,7 @@ fn read_principal(bytes: &[u8]) -> Option<(Principal, bool)> {
     let (kind, rest) = compact_string(rest)?;
     let (name, rest) = compact_string(rest)?;
     let by_token = *rest.first()? != 0;
-    // Kafka's authorizer knows no other type, and neither does this one.
+    // Like Kafka's authorizer, ours knows only the principal type `User`.
     (kind == "User").then(|| (Principal::user(name), by_token))
 }
 
@@ -129,9 +131,9 @@ fn read_address(bytes: &[u8]) -> Option<IpAddr> {
     }
 }
 
-/// Of a frame; the answer in an envelope has none.
+/// The size of a frame's length prefix, which the response inside an envelope does not have.
 const LENGTH_PREFIX: usize = 4;
-/// Of a length that fits into a frame.
+/// The longest varint needed for a length that fits into a frame.
 const VARINT_BYTES_MAX: usize = 5;
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! ExpireDelegationToken (40), v1–2: ends a token, or lets it end earlier, decided by the controller.
+//! ExpireDelegationToken (40), v1–2: expires a token now or shortens its life. The controller
+//! decides.
 
 use wire::msg::expire_delegation_token::{
     ExpireDelegationTokenRequest, ExpireDelegationTokenResponse,

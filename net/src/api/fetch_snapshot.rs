@@ -1,5 +1,5 @@
-//! FetchSnapshot (59), v0–1: a snapshot of the metadata, in parts, for a replica whose log begins before
-//! this one's.
+//! FetchSnapshot (59), v0–1: sends a metadata snapshot, in chunks, to a replica that is behind this
+//! node's log start offset.
 
 use std::sync::Arc;
 
@@ -40,7 +40,7 @@ pub(super) async fn handle(cx: &Cx, request: FetchSnapshotRequest<'_>) -> Reply 
         listener: Arc::from(cx.listener().name.as_str()),
     };
     let Ok(Some(read)) = cx.call(CONTROLLER, read).await else {
-        // The node starts or stops.
+        // The node is starting or shutting down.
         return reject(cx, ErrorCode::BROKER_NOT_AVAILABLE);
     };
     let known = read.leader.known;
@@ -83,7 +83,7 @@ fn reject(cx: &Cx, code: ErrorCode) -> Reply {
     })
 }
 
-/// Version from which on a replica learns where the leader is.
+/// The first version whose response contains the leader's endpoint.
 const ENDPOINTS: i16 = 1;
-/// `controller.quorum.fetch.snapshot.max.bytes` by default.
+/// Upper limit on one chunk: the default of `controller.quorum.fetch.snapshot.max.bytes`.
 const BYTES_MAX: usize = 1 << 20;

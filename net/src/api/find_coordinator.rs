@@ -1,8 +1,8 @@
 //! FindCoordinator (10), v0–6: which broker coordinates a group or a transactional id.
 //!
-//! `__consumer_offsets` or `__transaction_state` is made when the first is looked for; the answer waits for
-//! that, where Kafka's sends the client away for a moment. Share groups have no coordinator until there are
-//! any, and are refused as INVALID_REQUEST.
+//! The first lookup creates `__consumer_offsets` or `__transaction_state`. The response waits for
+//! that, whereas Kafka makes the client retry. Share groups are not implemented, so their lookups
+//! are rejected with INVALID_REQUEST.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -70,7 +70,7 @@ pub(super) async fn handle(cx: &Cx, request: FindCoordinatorRequest<'_>) -> Repl
     cx.reply(&FindCoordinatorResponse {
         throttle_time_ms,
         error_code: found.error_code,
-        // These versions have a text for success as well.
+        // Up to v3 the response has an error message even on success.
         error_message: found.error_message.or(Some(ErrorCode::NONE.name())),
         node_id: found.node_id,
         host: found.host,
@@ -102,13 +102,14 @@ fn coordinator<'a>(key: &'a str, place: &'a Result<NodeAddress, Failure>) -> Coo
 
 fn unsupported(kind: i8) -> Failure {
     let message = match kind {
-        SHARE => Cow::from("share groups are not built yet"),
+        SHARE => Cow::from("share groups are not supported yet"),
         other => format!("there is no coordinator of type {other}").into(),
     };
     Failure::new(ErrorCode::INVALID_REQUEST, message)
 }
 
-/// The leader of the key's partition of `topic`, at the address of the listener that the client came in by.
+/// The leader of the key's partition of `topic`, with its address on the listener that the client
+/// connected to.
 fn coordinator_address(
     cx: &Cx,
     image: &Image,
@@ -126,7 +127,7 @@ fn coordinator_address(
     Ok((broker.id.0, endpoint.host.to_string(), i32::from(endpoint.port)))
 }
 
-/// The metadata once it has the topic of coordinators.
+/// Returns a metadata image that contains the internal `topic`, creating the topic if needed.
 pub(super) async fn image_with_topic(cx: &Cx, topic: &str) -> Result<Arc<Image>, Failure> {
     let image = cx.image();
     if image.topics().named(topic).is_some() {
@@ -145,7 +146,7 @@ pub(super) async fn image_with_topic(cx: &Cx, topic: &str) -> Result<Arc<Image>,
         Ok(outcomes) => {
             for outcome in outcomes {
                 match outcome.result {
-                    // Somebody else was faster.
+                    // Another request created the topic first.
                     Err(refusal) if refusal.kind == ErrorKind::TopicAlreadyExists => {}
                     Err(refusal) => {
                         return Err(unavailable(refusal.code(), refusal.message.as_deref()));

@@ -1,5 +1,5 @@
-//! Requests that are the controller's to decide, where that is another node: they are passed on as they
-//! came, by Kafka's Envelope (KIP-590), with who sent them.
+//! Forwards requests to the active controller when that is another node. They are sent unchanged in
+//! an Envelope (KIP-590), with the client's principal and address.
 
 use std::net::IpAddr;
 
@@ -12,9 +12,9 @@ use crate::calls::metadata::Forward;
 use crate::conn::read::Frame;
 use crate::conn::reply::{Reply, RequestError};
 
-/// Whether the request is for a controller on another node.
+/// Whether the request must be forwarded to a controller on another node.
 pub(super) async fn is_controller_remote(cx: &Cx) -> bool {
-    assert!(cx.row.forwarding != Forwarding::Never, "only the row has a request forwarded");
+    assert!(cx.row.forwarding != Forwarding::Never, "the API table must mark a forwarded API");
     let node = &cx.core.node;
     if cx.conn.for_controllers || node.decides_alone() {
         return false;
@@ -22,7 +22,8 @@ pub(super) async fn is_controller_remote(cx: &Cx) -> bool {
     !(node.config.roles().controller && cx.leads().await)
 }
 
-/// The controller's response; none if the request is for this node.
+/// Forwards the request and returns the controller's response, or `None` if this node must serve
+/// it.
 pub(super) async fn to_controller(cx: &Cx, frame: &Frame) -> Option<Reply> {
     if !is_controller_remote(cx).await {
         return None;
@@ -31,8 +32,8 @@ pub(super) async fn to_controller(cx: &Cx, frame: &Frame) -> Option<Reply> {
     Some(response.map_or_else(Reply::Close, |response| cx.pass_on(&response)))
 }
 
-/// Forwards a body of the request's API and version. Returns the response with its header, or none if this
-/// node has become the active controller meanwhile.
+/// Forwards `body` with the request's API and version. Returns the response with its header, or
+/// `None` if this node has meanwhile become the active controller.
 pub(super) async fn send(cx: &Cx, body: &[u8]) -> Result<Option<Vec<u8>>, RequestError> {
     let header = RequestHeader {
         api: cx.row.key,
@@ -52,12 +53,12 @@ pub(super) async fn send(cx: &Cx, body: &[u8]) -> Result<Option<Vec<u8>>, Reques
     match cx.forward(call).await {
         Ok(response) => Ok(Some(response)),
         Err(_) if cx.leads().await => Ok(None),
-        // As in Kafka: the client tries again, maybe at another broker.
+        // Close the connection, as Kafka does: the client retries, maybe at another broker.
         Err(failure) => Err(RequestError::NotForwarded(failure.to_string())),
     }
 }
 
-/// As Kafka's `DefaultKafkaPrincipalBuilder` writes it, version 0.
+/// Encodes a principal as Kafka's `DefaultKafkaPrincipalBuilder` does, in version 0.
 fn serialized(principal: &Principal, by_token: bool) -> Vec<u8> {
     let mut writer = Writer::new();
     writer.i16(0);
@@ -82,7 +83,7 @@ fn address(ip: IpAddr) -> Vec<u8> {
 mod tests {
     use super::*;
 
-    /// Bytes as Kafka 4.3.1 takes them.
+    /// The expected bytes are those that Kafka 4.3.1 accepts.
     #[test]
     fn principals_are_written_as_kafka_does() {
         let written = serialized(&Principal::anonymous(), false);

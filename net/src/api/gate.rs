@@ -1,9 +1,10 @@
-//! What the dispatcher does before a handler runs: it forwards the request or checks its permission, as
-//! the API's row says.
+//! What the dispatcher does before a handler runs: it forwards the request or checks its
+//! permission, as the API table specifies.
 //!
-//! A controller's listener opens before the ACLs are loaded, because loading them takes a quorum. Until then
-//! it serves only super users, as Kafka does. Unlike Kafka it also serves requests between nodes if the ACLs in
-//! this node's own log allow them, so that a cluster can start although its nodes are no super users.
+//! A controller listener opens before the ACLs are loaded, because loading them needs a quorum.
+//! Until then it serves only super users, as Kafka does. Unlike Kafka, it also serves requests
+//! between nodes if the ACLs in this node's own log allow them, so that a cluster can start even if
+//! its nodes are not super users.
 
 use std::rc::Rc;
 
@@ -22,9 +23,9 @@ use crate::conn::reply::Reply;
 use crate::controller::link::CONTROLLER;
 use crate::core::Serve;
 
-/// The controller's response or a rejection; none if the handler is to run.
+/// Returns the controller's response or a rejection, or `None` if the handler should run.
 pub(super) async fn intercept(cx: &Cx, frame: &Frame) -> Option<Reply> {
-    // The controller checks what is forwarded, as in Kafka: this broker's ACLs may be older.
+    // As in Kafka, the controller authorizes forwarded requests: this broker's ACLs may be stale.
     if cx.row.forwarding == Forwarding::ByDispatcher
         && let Some(reply) = forward::to_controller(cx, frame).await
     {
@@ -50,10 +51,10 @@ async fn check(cx: &Cx) -> Result<(), ErrorCode> {
     }
 }
 
-/// How far the ACLs are that decide this request. Super users need none.
+/// Whether the ACLs needed to authorize this request are loaded yet. Super users need none.
 pub(super) async fn acl_state(cx: &Cx) -> AclState {
     let authorizer = &cx.core.authorizer;
-    // Other listeners open when the ACLs are loaded.
+    // Only controller listeners open before the ACLs are loaded.
     if !cx.conn.for_controllers
         || authorizer.is_loaded()
         || authorizer.allows_everything(&cx.conn.identity.borrow().principal)
@@ -81,19 +82,20 @@ fn check_while_loading(cx: &Cx, rule: Rule, state: &AclState) -> Result<(), Erro
     if is_between_nodes {
         cx.log_denial(first, ResourceKind::Cluster, CLUSTER);
     }
-    // This node's log may lack the ACL that allows it, and a denial would end a Kafka node's process.
+    // Do not deny: this node's log may just lack the ACL so far, and a Kafka node exits when it is
+    // denied.
     Err(NOT_LOADED)
 }
 
 fn check_cluster(cx: &Cx, first: Operation, second: Option<Operation>) -> Result<(), ErrorCode> {
     let may = |operation: &Operation| cx.may(*operation, ResourceKind::Cluster, CLUSTER);
     let Some(granted) = Some(first).filter(may).or_else(|| second.filter(may)) else {
-        // Nodes send this request too, and the denial of ClusterAction names their remedy.
+        // If nodes send this request too, log ClusterAction: that log line gives their remedy.
         let denied = second.filter(|it| *it == Operation::ClusterAction).unwrap_or(first);
         cx.log_denial(denied, ResourceKind::Cluster, CLUSTER);
         return Err(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
     };
-    // DescribeCluster needs ALTER at a controller, and changes nothing.
+    // DescribeCluster needs ALTER on a controller, but changes nothing, so it is not logged.
     if granted.changes() && cx.row.key != ApiKey::DescribeCluster {
         cx.note(granted, ResourceKind::Cluster, CLUSTER);
     }
@@ -104,7 +106,7 @@ fn check_own_login(cx: &Cx) -> Result<(), ErrorCode> {
     let identity = cx.conn.identity.borrow();
     let has_own_login = match (identity.origin, cx.listener().security) {
         _ if identity.is_by_token() => false,
-        // The broker has checked the client's listener. This one is the broker's.
+        // The forwarding broker has checked the client's listener; this connection is the broker's.
         (Origin::Envelope { .. }, _) => true,
         (Origin::Direct, ListenerSecurity::Plaintext) => false,
         (Origin::Direct, ListenerSecurity::Ssl) => identity.principal != Principal::anonymous(),
@@ -119,7 +121,8 @@ impl Serve<ApiCore> for GetAclState {
             return AclState::Loaded;
         }
         let Some(replayed) = core.authorizer.replayed() else { return AclState::Unread };
-        // A node that starts on an old or empty disk learns newer ACLs before it has loaded all metadata.
+        // A node that starts with an old or empty disk may receive newer ACLs before it has loaded
+        // all metadata. Use whichever image is newer.
         let committed = core.quorum.replica.get().map(|replica| replica.image());
         let newer = committed.filter(|image| image.provenance().end >= replayed.provenance().end);
         let image = Box::new(newer.unwrap_or(replayed));

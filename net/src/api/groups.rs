@@ -1,4 +1,4 @@
-//! What requests about groups have in common.
+//! Helpers shared by the group APIs.
 
 use coordinator::group::Answer;
 use engine::ids::CoreId;
@@ -12,8 +12,8 @@ use crate::calls::groups::PartOutcomes;
 use crate::core::Serve;
 use crate::error_codes::Coded;
 
-/// Whether consumer groups whose broker assigns (KIP-848) are served, which the cluster can turn off.
-/// Kafka looks at this before all else; groups there are stay, and are listed.
+/// Checks that the cluster has enabled the consumer group protocol (KIP-848). Kafka checks this
+/// first of all. If it is disabled, existing groups remain and are still listed.
 pub(super) fn broker_assigns(cx: &Cx) -> Result<(), ErrorCode> {
     match cx.image().features().level(GROUP_VERSION) {
         ..1 => Err(ErrorCode::UNSUPPORTED_VERSION),
@@ -21,14 +21,14 @@ pub(super) fn broker_assigns(cx: &Cx) -> Result<(), ErrorCode> {
     }
 }
 
-/// Where a group is that the principal may ask for: its partition of `__consumer_offsets`, and the
-/// core that owns that.
+/// Authorizes the group, then returns its partition of `__consumer_offsets` and the core that owns
+/// it.
 pub(super) fn home(cx: &Cx, group: &str) -> Result<(i32, CoreId), ErrorCode> {
     cx.permits_group(group)?;
     cx.group_home(group)
 }
 
-/// The same of a group that has members, or had: those have names.
+/// Like `home`, for requests about members, which reject an empty group id.
 pub(super) fn home_of_members(cx: &Cx, group: &str) -> Result<(i32, CoreId), ErrorCode> {
     cx.permits_group(group)?;
     match group.is_empty() {
@@ -37,7 +37,8 @@ pub(super) fn home_of_members(cx: &Cx, group: &str) -> Result<(i32, CoreId), Err
     }
 }
 
-/// Asks for several groups, on one call per core; `call` takes them with their partitions.
+/// Sends a request about several groups with one call per core. `call` builds that call from the
+/// groups and their partitions of `__consumer_offsets`.
 pub(super) async fn ask<C, T>(
     cx: &Cx,
     names: &[&str],
@@ -51,7 +52,7 @@ where
     for (slot, name) in names.iter().enumerate() {
         outcomes.push(home(cx, name).and_then(|(shard, core)| {
             scatter.add(core, slot, (shard, (*name).to_owned()));
-            // Until it is answered.
+            // A placeholder until the coordinator responds.
             Err(ErrorCode::COORDINATOR_NOT_AVAILABLE)
         }));
     }
@@ -61,18 +62,19 @@ where
     outcomes
 }
 
-/// An answer that has parts.
+/// Converts a coordinator's response that has one outcome per member or partition.
 pub(super) fn parts(answer: Answer) -> PartOutcomes {
     match answer {
         Answer::Parts(Ok(parts)) => {
             Ok(parts.into_iter().map(|part| part.map_err(|error| error.code())).collect())
         }
         Answer::Parts(Err(error)) => Err(error.code()),
-        _ => unreachable!("what has parts is answered with parts"),
+        _ => unreachable!("a request with parts gets an outcome per part"),
     }
 }
 
-/// A code for each part of a request: the one it was refused with at once, or what became of it.
+/// One error code per part of a request: its early rejection from `refused`, or else the next
+/// outcome from `parts`.
 pub(super) fn codes(
     refused: Vec<Option<ErrorCode>>,
     parts: Vec<Result<(), ErrorCode>>,

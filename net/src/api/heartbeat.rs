@@ -1,4 +1,4 @@
-//! Heartbeat (12), v0–4: a member of a classic group says that it is alive.
+//! Heartbeat (12), v0–4: a member of a classic group reports that it is alive.
 //!
 //! Runs on the core that owns the group's partition of `__consumer_offsets`: one hop.
 
@@ -16,7 +16,7 @@ use crate::error_codes::Coded;
 
 pub(super) async fn handle(cx: &Cx, request: HeartbeatRequest<'_>) -> Reply {
     let outcome = match beat(cx, &request).await {
-        // Its session begins anew when the groups are loaded; there is nothing to do about it.
+        // Not an error for the member: its session restarts once the groups are loaded.
         Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS) => Ok(()),
         outcome => outcome,
     };
@@ -38,7 +38,7 @@ async fn beat(cx: &Cx, request: &HeartbeatRequest<'_>) -> ClassicHeartbeatOutcom
     cx.call(core, call).await.unwrap_or(Err(ErrorCode::COORDINATOR_NOT_AVAILABLE))
 }
 
-/// The owner's side.
+/// Runs on the core that owns the group's coordinator.
 impl Serve<ApiCore> for GroupHeartbeat {
     async fn serve(core: Rc<ApiCore>, call: Self) -> ClassicHeartbeatOutcome {
         let Self { shard, group, generation, member, instance } = call;

@@ -1,5 +1,5 @@
-//! IncrementalAlterConfigs (44), v0–1: changes some configs (KIP-339), decided by the controller; and
-//! levels of this broker's loggers (KIP-412).
+//! IncrementalAlterConfigs (44), v0–1: changes individual configs (KIP-339), which the controller
+//! decides, and the levels of this broker's loggers (KIP-412).
 
 use std::collections::BTreeMap;
 
@@ -42,7 +42,7 @@ pub(super) async fn handle(cx: &Cx, request: IncrementalAlterConfigsRequest<'_>)
     })
 }
 
-/// Loggers are this process's own.
+/// Changes logger levels. They are local to this process, so the controller is not involved.
 fn alter_loggers(cx: &Cx, asked: Vec<AlterResource>, validate_only: bool) -> Vec<Altered> {
     let mut counts: BTreeMap<ConfigResource, usize> = BTreeMap::new();
     for AlterResource { resource, .. } in &asked {

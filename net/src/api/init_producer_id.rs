@@ -1,9 +1,9 @@
-//! InitProducerId (22), v0–5: a producer id and epoch to produce with.
+//! InitProducerId (22), v0–5: gives a producer its id and epoch.
 //!
-//! Ids come in blocks of 1000 from the controller; each core hands out its own. An idempotent producer that
-//! asks to go on (v3 and later) gets a new id, as from Kafka; it names both its id and its epoch. With a
-//! transactional id the answer comes from its coordinator, on the core that owns its partition of
-//! `__transaction_state`.
+//! The controller allocates ids in blocks of 1000, and each core has its own block. As in Kafka, an
+//! idempotent producer that sends its current id and epoch (v3 and later; both or neither) gets a
+//! new id. A request with a transactional id goes to its coordinator, on the core that owns its
+//! partition of `__transaction_state`.
 
 use std::rc::Rc;
 
@@ -75,15 +75,15 @@ async fn wait_for_ids(core: &Rc<ApiCore>) -> Result<(), ErrorCode> {
     outcome.map_err(|failure| failure.code)
 }
 
-/// Calls a coordinator that may need a new producer id. Only if it does, and the core has none, does the
-/// request depend on the controller.
+/// Calls a coordinator that may need a new producer id. The controller is contacted only if an id
+/// is needed and this core has none left.
 pub(super) async fn call_with_ids(
     core: &Rc<ApiCore>,
     shard: i32,
     call: impl Fn(&mut Shard, Now, Ticket),
 ) -> TxnProducer {
     let outcome = txns::ask(core, shard, &call).await;
-    // A coordinator that is still loading gives the same code.
+    // A coordinator that is still loading returns the same error code.
     if outcome != Err(TxnError::NoProducerId.code())
         || core.coordinator.transactions.host(shard).is_err()
     {
@@ -93,7 +93,7 @@ pub(super) async fn call_with_ids(
     txns::ask(core, shard, &call).await
 }
 
-/// The owner's side.
+/// Runs on the core that owns the transaction's coordinator.
 impl Serve<ApiCore> for InitTxnProducer {
     async fn serve(core: Rc<ApiCore>, call: Self) -> TxnProducer {
         let Self { shard, id, timeout_ms, current } = call;

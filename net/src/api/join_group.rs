@@ -1,9 +1,9 @@
-//! JoinGroup (11), v0–9: become or stay a member of a classic group.
+//! JoinGroup (11), v0–9: a member joins or rejoins a classic group.
 //!
-//! Runs on the core that owns the group's partition of `__consumer_offsets`: one hop. The answer
-//! comes when all members have joined, which may take minutes; meanwhile the request holds nothing
-//! but its place among the members. Who goes away is not waited for, and stays a member until its
-//! session ends.
+//! Runs on the core that owns the group's partition of `__consumer_offsets`: one hop. The response
+//! is sent when all members have joined, which may take minutes; meanwhile the request holds no
+//! memory beyond its member entry. If the client disconnects, the handler stops waiting, but the
+//! member stays until its session expires.
 
 use std::rc::Rc;
 
@@ -62,7 +62,7 @@ fn read(cx: &Cx, request: &JoinGroupRequest<'_>) -> JoinRequest {
     }
 }
 
-/// A random UUID as Java writes it.
+/// A random UUID, formatted as Java does.
 fn random_uuid(core: &Core) -> String {
     let (high, low) = (core.rt.random_u64(), core.rt.random_u64());
     let (high, low) = ((high & !0xf000) | 0x4000, (low & (u64::MAX >> 2)) | 1 << 63);
@@ -85,7 +85,7 @@ async fn build_response(cx: &Cx, outcome: JoinOutcome) -> Reply {
                 throttle_time_ms,
                 error_code: code.into(),
                 member_id: &member,
-                // Versions that can say that there is none.
+                // The protocol name is nullable only from v7 on.
                 protocol_name: if cx.version >= 7 { None } else { Some("") },
                 ..JoinGroupResponse::default()
             });
@@ -110,7 +110,7 @@ async fn build_response(cx: &Cx, outcome: JoinOutcome) -> Reply {
     })
 }
 
-/// The owner's side.
+/// Runs on the core that owns the group's coordinator.
 impl Serve<ApiCore> for JoinGroup {
     async fn serve(core: Rc<ApiCore>, Self { shard, request }: Self) -> JoinOutcome {
         let member = request.member.clone();
@@ -121,7 +121,7 @@ impl Serve<ApiCore> for JoinGroup {
         match told {
             Ok(Answer::Joined(Ok(joined))) => Ok(joined),
             Ok(Answer::Joined(Err((error, member)))) => Err((error.code(), member)),
-            Ok(_) => unreachable!("a join is answered in kind"),
+            Ok(_) => unreachable!("a join gets a join response"),
             Err(error) => Err((error.code(), member)),
         }
     }

@@ -1,18 +1,19 @@
-//! Where to turn to, for a client that knows an old leader (KIP-951): the answer to its request names
-//! the partition's leader, with an address, so that it need not ask for metadata first.
+//! Leader hints for clients with stale metadata (KIP-951): the response names the partition's
+//! current leader and its address, which saves the client a Metadata request.
 
 use engine::ids::BrokerId;
 use replication::image::{Broker, Endpoint, Image, Partition};
 
 use super::Cx;
 
-/// The leaders that one answer names.
+/// Collects the leaders that one response names.
 pub(super) struct Leaders<'a> {
     image: &'a Image,
-    /// The listener that the client came in by.
+    /// The listener that the client connected to.
     listener: &'a str,
     named: Vec<BrokerId>,
-    /// This broker, while it may have been replaced without knowing it.
+    /// This broker's id if its session has expired: it may have been replaced as leader
+    /// unknowingly.
     doubted: Option<BrokerId>,
 }
 
@@ -23,9 +24,11 @@ impl<'a> Leaders<'a> {
         Self { image, listener: &cx.listener().name, named: Vec::new(), doubted }
     }
 
-    /// The partition's leader, −1 for none, and its epoch.
+    /// Returns the partition's leader id (−1 for none) and leader epoch, and remembers the leader
+    /// for `endpoints`.
     pub(super) fn name(&mut self, partition: &Partition) -> (i32, i32) {
-        // franz-go follows any hint without asking for metadata, and would come straight back.
+        // Do not name this broker: franz-go follows hints without refreshing its metadata, and
+        // would come straight back.
         if self.doubted.is_some() && partition.leader == self.doubted {
             return (-1, -1);
         }
@@ -37,7 +40,7 @@ impl<'a> Leaders<'a> {
         (partition.leader.map_or(-1, |leader| leader.0), partition.leader_epoch.0)
     }
 
-    /// Those that were named, each with its address at the client's listener.
+    /// The leaders named so far, each with its endpoint on the client's listener.
     pub(super) fn endpoints(&self) -> impl Iterator<Item = (&'a Broker, &'a Endpoint)> {
         self.named.iter().filter_map(|id| {
             let broker = self.image.brokers().get(*id)?;

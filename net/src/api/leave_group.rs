@@ -60,7 +60,7 @@ async fn leave(cx: &Cx, request: &LeaveGroupRequest<'_>) -> PartOutcomes {
     cx.call(core, call).await.unwrap_or(Err(ErrorCode::COORDINATOR_NOT_AVAILABLE))
 }
 
-/// The owner's side.
+/// Runs on the core that owns the group's coordinator.
 impl Serve<ApiCore> for LeaveGroup {
     async fn serve(core: Rc<ApiCore>, Self { shard, group, leavers }: Self) -> PartOutcomes {
         let host = core.coordinator.groups.host(shard)?;

@@ -1,4 +1,4 @@
-//! ListConfigResources (74), v0–1: names of the things that have configs, or may have.
+//! ListConfigResources (74), v0–1: lists the resources that have or can have configs.
 
 use replication::image::ResourceKind;
 use wire::error_code::ErrorCode;

@@ -1,4 +1,4 @@
-//! ListGroups (16), v0–5: the groups that this node coordinates. Every core tells its own.
+//! ListGroups (16), v0–5: the groups that this node coordinates. Each core lists its own.
 
 use std::rc::Rc;
 
@@ -49,14 +49,14 @@ pub(super) async fn handle(cx: &Cx, request: ListGroupsRequest<'_>) -> Reply {
     cx.reply(&ListGroupsResponse { throttle_time_ms, error_code, groups })
 }
 
-/// This core's.
+/// Runs on every core, and lists the groups that it coordinates.
 impl Serve<ApiCore> for ListGroups {
     async fn serve(core: Rc<ApiCore>, _: Self) -> GroupListing {
         let mut reads = Vec::new();
         for host in core.coordinator.groups.all() {
             match host.check_serving() {
                 Err(error @ (NoHost::Loading | NoHost::CutOff)) => return Err(error.into()),
-                // Its groups are nowhere.
+                // This coordinator is not hosted here, so there are no groups to list.
                 Err(NoHost::Elsewhere) => {}
                 Ok(()) => {
                     reads.push(async move { host.read(|shard| shard.list().collect()).await })

@@ -1,7 +1,7 @@
-//! ListOffsets (2), v1–11: offsets by time, and the special places of a log.
+//! ListOffsets (2), v1–11: offsets by timestamp, and special offsets such as earliest and latest.
 //!
-//! Nothing is tiered, so the earliest local offset is the earliest, the latest tiered none. Runs
-//! on the owners: one call per core.
+//! There is no tiered storage, so the earliest local offset is the earliest offset, and there is no
+//! latest tiered offset. Runs on the owner cores: one call per core.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -36,7 +36,8 @@ pub(super) async fn handle(cx: &Cx, request: ListOffsetsRequest<'_>) -> Reply {
     let named_twice = named_twice(&request);
     let mut found = Vec::new();
     let mut scatter = Scatter::new();
-    // Kafka demands DESCRIBE even of a follower, which may fetch the whole log without it.
+    // Nodes need no topic permission here. Kafka demands DESCRIBE even of a follower, although that
+    // may fetch the whole log without it.
     let is_node = request.replica_id != -1 && cx.is_node();
     for topic in &request.topics {
         let id = match is_node {
@@ -79,7 +80,7 @@ pub(super) async fn handle(cx: &Cx, request: ListOffsetsRequest<'_>) -> Reply {
     cx.reply(&ListOffsetsResponse { throttle_time_ms: cx.throttle_ms(), topics: topics.collect() })
 }
 
-/// Partitions that the request names more than once: none of its entries for them is answered.
+/// The partitions that the request names more than once. All their entries are rejected.
 fn named_twice<'a>(request: &ListOffsetsRequest<'a>) -> BTreeSet<(&'a str, i32)> {
     let (mut seen, mut twice) = (BTreeSet::new(), BTreeSet::new());
     for topic in &request.topics {
@@ -131,7 +132,7 @@ fn partition_response(
         Err(code) => ListOffsetsPartitionResponse {
             partition_index,
             error_code: match code {
-                // Older clients do not know it.
+                // Clients before v5 do not know this error code.
                 ErrorCode::OFFSET_NOT_AVAILABLE if version < 5 => ErrorCode::LEADER_NOT_AVAILABLE,
                 code => code,
             }
@@ -141,7 +142,7 @@ fn partition_response(
     }
 }
 
-/// The owner's side.
+/// Runs on the core that owns the partitions.
 impl Serve<ApiCore> for ListOffsets {
     async fn serve(core: Rc<ApiCore>, Self(parts): Self) -> FoundOffsets {
         join_all(parts.into_iter().map(|part| find(&core, part))).await
@@ -154,8 +155,8 @@ async fn find(core: &ApiCore, part: ListOffset) -> Result<Option<FoundOffset>, E
     let partition = leadership::open(&core.broker, part.key, access)?;
     let found = partition.list_offset(part.query, part.up_to).await;
     let found = found.map_err(|error| error.code())?;
-    // Of a former leader's records the new one may not know yet which were acknowledged. An offset
-    // never goes back.
+    // A new leader may not know yet which of its predecessor's records were committed. It must not
+    // return a lower offset than that leader did.
     let is_behind = |leads: Leadership| partition.offsets().high_watermark < leads.start;
     let depends_on_end = match part.query {
         OffsetQuery::Latest => true,

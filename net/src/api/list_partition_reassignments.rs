@@ -1,5 +1,5 @@
-//! ListPartitionReassignments (46), v0: partitions whose replicas are on the move, as this core's
-//! image has them.
+//! ListPartitionReassignments (46), v0: the reassignments in progress, from this core's metadata
+//! image.
 
 use engine::ids::PartitionId;
 use replication::image::{Partition, Topic};

@@ -1,4 +1,5 @@
-//! ListTransactions (66), v0–2: the transactional ids that this broker coordinates. Asks every core.
+//! ListTransactions (66), v0–2: the transactional ids that this broker coordinates. Calls every
+//! core.
 
 use std::rc::Rc;
 
@@ -24,7 +25,7 @@ pub(super) async fn handle(cx: &Cx, request: ListTransactionsRequest<'_>) -> Rep
     for name in &request.state_filters {
         match TxnState::named(name) {
             Some(state) => states.push(state),
-            // No transactional id is ever in these.
+            // Valid names, but no transactional id is ever in these states here.
             None if IN_MEMORY.contains(&name) => {}
             None => unknown.push(name),
         }
@@ -74,7 +75,7 @@ pub(super) async fn handle(cx: &Cx, request: ListTransactionsRequest<'_>) -> Rep
     })
 }
 
-/// The owner's side.
+/// Runs on every core, and lists the transactions that it coordinates.
 impl Serve<ApiCore> for ListTxns {
     async fn serve(core: Rc<ApiCore>, asked: Self) -> TxnListings {
         let Self { states, producer_ids, open_for_ms, pattern } = asked;
@@ -84,7 +85,8 @@ impl Serve<ApiCore> for ListTxns {
         for host in core.coordinator.transactions.all() {
             match host.check_serving() {
                 Ok(()) => host.with(|shard, now| listed.extend(shard.list(now, &filter))),
-                // Nobody can say which ones there are.
+                // This coordinator's transactions are not known now, so the list would be
+                // incomplete.
                 Err(error @ (NoHost::Loading | NoHost::CutOff)) => return Err(error.code()),
                 Err(NoHost::Elsewhere) => {}
             }
@@ -94,5 +96,5 @@ impl Serve<ApiCore> for ListTxns {
     }
 }
 
-/// States that Kafka has in memory alone.
+/// Transaction states that exist only in Kafka's memory, never in the log.
 const IN_MEMORY: [&str; 2] = ["Dead", "PrepareEpochFence"];

@@ -1,5 +1,5 @@
-//! The resource BROKER_LOGGER: levels of what this broker logs. They are the process's own, so no
-//! controller is asked, and they are forgotten when it ends.
+//! The BROKER_LOGGER config resource: this broker's log levels. They are local to the process, so
+//! the controller is not involved and they are lost at a restart.
 
 use std::borrow::Cow;
 
@@ -14,7 +14,7 @@ use super::authz::Operation;
 use crate::error_codes::Failure;
 use crate::loggers::{self, Loggers, ROOT, Severity};
 
-/// Every logger with the level that is in force, as DescribeConfigs tells it.
+/// Every logger with its effective level, in the form of DescribeConfigs.
 pub(super) fn describe(cx: &Cx) -> Vec<DescribeConfigsResourceResult<'static>> {
     let Some(levels) = &cx.core.node.loggers else { return Vec::new() };
     let told = loggers::names().into_iter().map(|name| DescribeConfigsResourceResult {
@@ -26,7 +26,7 @@ pub(super) fn describe(cx: &Cx) -> Vec<DescribeConfigsResourceResult<'static>> {
     told.collect()
 }
 
-/// Carries out operations on the loggers of the broker that the resource names: this one.
+/// Changes logger levels. The resource must name this broker.
 pub(super) fn alter(
     cx: &Cx,
     resource: &ConfigResource,
@@ -49,8 +49,8 @@ pub(super) fn alter(
     if let Some(levels) = levels.filter(|_| !validate_only) {
         levels.set(&changes);
         for (name, level) in changes {
-            let level = level.map_or("that of the logger above", Severity::name);
-            tracing::warn!(logger = name, level, "the level of what is logged was changed");
+            let level = level.map_or("inherited from the parent logger", Severity::name);
+            tracing::warn!(logger = name, level, "changed the level of a logger");
         }
     }
     Ok(())

@@ -1,7 +1,7 @@
-//! Metadata (3), v0–13: brokers, topics and leaders, as this core's image has them.
+//! Metadata (3), v0–13: brokers, topics and leaders, from this core's metadata image.
 //!
-//! A topic that does not exist is created where the client and `auto.create.topics.enable` allow
-//! it. The answer then has it: creation is confirmed by every core first.
+//! A missing topic is created if the client and `auto.create.topics.enable` allow it. The response
+//! then includes it, because the handler waits until every core knows the topic.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,13 +24,14 @@ use crate::coordinator;
 use crate::error_codes::Coded;
 
 pub(super) async fn handle(cx: &Cx, request: MetadataRequest<'_>) -> Reply {
-    // Versions 10 and 11 have the fields, but no way to answer for a topic without a name.
+    // Versions 10 and 11 have a topic id field, but their response cannot hold a topic without a
+    // name.
     let mut asked = request.topics.iter().flat_map(|topics| topics.iter());
     if cx.version < 12 && asked.any(|it| it.name.is_none() || !it.topic_id.is_zero()) {
         return reject(cx, &request);
     }
     let refused = create_missing(cx, &request).await;
-    // In version 0 an empty list asks for all, later null does.
+    // In version 0 an empty list means all topics; in later versions null does.
     let all = match &request.topics {
         None => true,
         Some(topics) => cx.version == 0 && topics.is_empty(),
@@ -43,7 +44,8 @@ pub(super) async fn handle(cx: &Cx, request: MetadataRequest<'_>) -> Reply {
         true => cx.allowed_operations(ResourceKind::Topic, name),
         false => i32::MIN,
     };
-    // A topic is far larger than its name: each is answered once, as in Kafka.
+    // A topic's metadata is far larger than its name, so a repeated topic is listed once, as in
+    // Kafka.
     let mut seen = BTreeSet::new();
     let asked = request.topics.iter().flat_map(|topics| topics.iter()).map(TopicRef::of);
     let asked: Vec<_> = asked.filter(|it| seen.insert(*it)).collect();
@@ -77,10 +79,10 @@ pub(super) async fn handle(cx: &Cx, request: MetadataRequest<'_>) -> Reply {
     })
 }
 
-/// Who leads partitions that the answer will have.
+/// The leaders of the partitions that the response will list.
 fn leaders(image: &Image, request: &MetadataRequest<'_>, all: bool) -> BTreeSet<BrokerId> {
     let mut leaders = BTreeSet::new();
-    // A broker that is alone has nobody to look after.
+    // A single broker has no other leaders to probe.
     if image.brokers().unfenced().nth(1).is_none() {
         return leaders;
     }
@@ -95,7 +97,7 @@ fn leaders(image: &Image, request: &MetadataRequest<'_>, all: bool) -> BTreeSet<
     leaders
 }
 
-/// As Kafka answers a request that asks by id before there was asking by id.
+/// Rejects, as Kafka does, a request that uses topic ids in a version that does not support them.
 fn reject(cx: &Cx, request: &MetadataRequest<'_>) -> Reply {
     let topics = request.topics.iter().flat_map(|topics| topics.iter());
     let refused = topics.map(|topic| MetadataResponseTopic {
@@ -109,7 +111,8 @@ fn reject(cx: &Cx, request: &MetadataRequest<'_>) -> Reply {
     cx.reply(&MetadataResponse { throttle_time_ms, topics, ..MetadataResponse::default() })
 }
 
-/// Brokers that serve, or did until just now, at the address of the listener that the client came in by.
+/// The live brokers and those that left just now, with their addresses on the listener that the
+/// client connected to.
 fn brokers<'a, C: FromIterator<MetadataResponseBroker<'a>>>(cx: &Cx, image: &'a Image) -> C {
     let listener = &cx.listener().name;
     let (now, departed) = (cx.core.rt.now(), &cx.core.broker.departed);
@@ -158,7 +161,7 @@ async fn create_missing(cx: &Cx, request: &MetadataRequest<'_>) -> BTreeMap<Stri
             match coordinator::new_topic(&name, &cx.core.config(), &image, cx.core.broker.uptime())
             {
                 Some(topic) => topics.push(topic),
-                // Other internal topics are made by their coordinators, with settings of their own.
+                // Other internal topics are created by their coordinators, with their own configs.
                 None if names::is_internal(&name) => {}
                 None => topics.push(NewTopic {
                     name,
@@ -178,12 +181,12 @@ async fn create_missing(cx: &Cx, request: &MetadataRequest<'_>) -> BTreeMap<Stri
         Ok(outcomes) => refused.extend(outcomes.into_iter().filter_map(|outcome| {
             match outcome.result {
                 Ok(_) => None,
-                // Somebody else was faster.
+                // Another request created the topic first.
                 Err(refusal) if refusal.kind == ErrorKind::TopicAlreadyExists => None,
                 Err(refusal) => Some((outcome.name, refusal.code())),
             }
         })),
-        // The client asks again.
+        // LEADER_NOT_AVAILABLE makes the client retry.
         Err(_) => {
             refused.extend(wanted.into_iter().map(|it| (it, ErrorCode::LEADER_NOT_AVAILABLE)))
         }
@@ -199,7 +202,8 @@ enum TopicRef<'a> {
 }
 
 impl<'a> TopicRef<'a> {
-    /// An id that is not zero decides: some clients send no name beside it, Java's an empty one.
+    /// A non-zero id takes precedence: some clients send no name with it, the Java client an empty
+    /// one.
     fn of(topic: MetadataRequestTopic<'a>) -> Self {
         match topic.name {
             Some(name) if topic.topic_id.is_zero() => Self::Name(name),
@@ -207,8 +211,8 @@ impl<'a> TopicRef<'a> {
         }
     }
 
-    /// The answer about a topic that the client may not see, whether it exists or not. Ids are no
-    /// secret, names are.
+    /// The error entry for a topic that the client may not describe, whether it exists or not. It
+    /// never reveals the name that belongs to an id.
     fn hidden<'i>(
         self,
         image: &Image,
@@ -261,12 +265,12 @@ fn requested_topic<'a>(
     MetadataResponseTopic { error_code, name, topic_id, ..MetadataResponseTopic::default() }
 }
 
-/// Elements of the answer about these topics.
+/// How many array elements the response needs for these topics.
 fn elements<'a>(topics: impl Iterator<Item = &'a Arc<Topic>>) -> usize {
     topics.map(|topic| 1 + topic.partition_count()).sum()
 }
 
-/// Replicas that cannot be served: their broker is not there, or the log directory that they are in.
+/// Replicas whose broker or log directory is offline.
 pub(super) fn offline_replicas<'a>(
     image: &'a Image,
     partition: &'a Partition,

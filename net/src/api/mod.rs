@@ -1,8 +1,8 @@
-//! The Kafka APIs: one row in [the table](TABLE), one handler file, one schema file each.
+//! The Kafka APIs. Each has one row in [the table](TABLE), one handler file and one schema file.
 //!
 //! # How to add an API
-//! 1. The schema: `wire::msg::<api>` (net/wire/src/msg), with its row in `wire::msg`, and one with key and
-//!    versions in `wire::api_key`.
+//! 1. The schema: `wire::msg::<api>` (net/wire/src/msg), with a row in `wire::msg`, and a row with
+//!    its key and versions in `wire::api_key`.
 //! 2. The handler: `net/src/api/<api>.rs` with
 //!    ```text
 //!    pub(super) async fn handle(cx: &Cx, req: XxxRequest<'_>) -> Reply {
@@ -11,37 +11,36 @@
 //!    }
 //!    ```
 //!    The response may borrow from the request, from an image held in a local, or from any local:
-//!    [`Cx::reply`] encodes before the handler returns. A field that the version lacks is dropped
-//!    or refused by the schema, not by the handler.
-//! 3. The row below: `Xxx: xxx(XxxRequest) ordered, needs(cluster(Alter)), budget(64 KiB);`.
-//!    From it come ApiVersions, the checks of version and [`permission`], the order, the memory charge and the
-//!    hostile-input tests. Clients' listeners serve it; `on(Controllers)` or `on(Both)` says otherwise, and
-//!    `forwarded(ByDispatcher)` has brokers forward it. The dispatcher checks a permission on the cluster
-//!    before the handler runs, and responds from [`reject`]: add a line there. `tests/permissions/kafka.rs`
-//!    lists what Kafka demands, and a test compares every row with it.
+//!    [`Cx::reply`] encodes it before the handler returns. A field that the version lacks is
+//!    dropped or rejected by the schema, not by the handler.
+//! 3. The row below: `Xxx: xxx(XxxRequest) ordered, needs(cluster(Alter)), budget(64 KiB);`. The
+//!    row drives ApiVersions, the version and [`permission`] checks, the request order, the memory
+//!    charge and the hostile-input tests. Broker listeners serve the API, unless `on(Controllers)`
+//!    or `on(Both)` says otherwise; `forwarded(ByDispatcher)` makes brokers forward it. The
+//!    dispatcher checks a permission on the cluster before the handler runs, and builds the error
+//!    response in [`reject`]: add a line there. `tests/permissions/kafka.rs` lists the permissions
+//!    that Kafka demands, and a test compares every row with it.
 //! 4. Errors of the engine and of the controller become Kafka's codes in [`crate::error_codes`], only there.
 //!
-//! **Order.** `ordered` handlers run alone on their connection: everything before is answered.
-//! `pipelined` ones (Produce) run beside each other, but are first polled in order; `serial` ones
-//! (Fetch) too, one at a time.
+//! **Order.** An `ordered` handler runs alone on its connection, after all earlier requests have
+//! their responses. `pipelined` handlers (Produce) run concurrently, but are first polled in
+//! request order. `serial` handlers (Fetch) run concurrently with those, but one at a time.
 //!
-//! **Where it runs.** On the connection's core. A partition's owner is [`Cx::owner`]; work there is
-//! a call: plain data in [`crate::calls`], with a row in its table, that the handler's file serves by
-//! `impl Serve for Xxx`. Group all partitions of one core into one call. Changes of metadata go to
-//! core 0 with [`Cx::change`], one call for each operation of the controller
-//! ([`crate::calls::metadata`]); `create_topics` shows it. [`Cx::topic_id`], [`Cx::home`]
-//! and [`Scatter`](scatter::Scatter) sort by owner; `produce` and `list_offsets` show it.
+//! **Where it runs.** A handler runs on the connection's core. Work on a partition's owner core is
+//! a call: plain data in [`crate::calls`], with a row in its table, which the handler's file serves
+//! with `impl Serve for Xxx`. Group all partitions of one core into one call. Metadata changes go
+//! to core 0 with [`Cx::change`], one call per controller operation ([`crate::calls::metadata`]);
+//! see `create_topics`. [`Cx::topic_id`], [`Cx::home`] and [`Scatter`](scatter::Scatter) group
+//! partitions by owner core; see `produce` and `list_offsets`.
 //!
-//! **`whole`** rows get the [`Frame`] undecoded and decode it themselves
-//! ([`Cx::decode`]): for a handler that waits for long and must not
-//! keep the request's buffer, for Produce, which passes slices of it on, and for ApiVersions,
-//! which answers versions it can't read.
+//! **`whole`** rows get the undecoded [`Frame`] and decode it themselves ([`Cx::decode`]). That is
+//! for handlers that wait long and must not keep the request's buffer, for Produce, which passes on
+//! slices of it, and for ApiVersions, which responds to versions that it cannot decode.
 //!
-//! **Rules.** No borrow of shared state across an await. Nothing unbounded: answers are bounded by
-//! the request's own size or by a limit that is configured, and what they take is claimed before
-//! they are built ([`Cx::claim`]). A handler is never dropped half way,
-//! so it may be written without cancellation in mind; one that waits for news races
-//! [`Cx::hurried`].
+//! **Rules.** Never hold a borrow of shared state across an await. Nothing is unbounded: a response
+//! is bounded by the request's size or by a configured limit, and its memory is reserved before it
+//! is built ([`Cx::claim`]). A handler is never dropped half way, so it need not be cancellation
+//! safe. A handler that long-polls must also wake on [`Cx::hurried`].
 
 pub(crate) mod authz;
 mod claim;
@@ -156,33 +155,34 @@ use crate::conn::Order;
 use crate::conn::read::Frame;
 use crate::conn::reply::Reply;
 
-/// One API: everything known before its request is decoded.
+/// One row of the API table: everything known about an API before its request is decoded.
 #[derive(Debug)]
 pub(crate) struct Row {
     /// Key, name and versions.
     pub(crate) key: ApiKey,
     /// Which listeners serve it.
     pub(crate) on: On,
-    /// How requests may pass each other on one connection.
+    /// Whether its requests may run concurrently with others of the same connection.
     pub(crate) order: Order,
-    /// Whether a broker forwards it. An Envelope may hold only such requests.
+    /// Whether a broker forwards it to the controller. An Envelope may hold only such requests.
     forwarding: Forwarding,
-    /// What a principal must be allowed.
+    /// The permission that a principal needs.
     permission: Permission,
-    /// Whether [`gate`] has work at a broker's listener. Derived once, as Produce and Fetch pass here.
+    /// Whether [`gate`] must run on a broker listener. Precomputed, because every Produce and Fetch
+    /// checks it.
     is_gated: bool,
-    /// Bytes that a handler may take beside the frame, charged while it runs.
+    /// Memory that a handler may use besides the frame. It is charged while the handler runs.
     pub(crate) budget_bytes: usize,
 }
 
 /// Listeners that serve an API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum On {
-    /// Those of `listeners` that are for clients and other brokers.
+    /// The listeners for clients and other brokers.
     Brokers,
-    /// Those of `controller.listener.names`.
+    /// The listeners in `controller.listener.names`.
     Controllers,
-    /// All. A broker passes such a request on where the controller has to decide.
+    /// All listeners. A broker forwards such a request if the controller has to decide it.
     Both,
 }
 
@@ -190,20 +190,20 @@ pub(crate) enum On {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Forwarding {
     Never,
-    /// As it came, before any check.
+    /// The dispatcher forwards it unchanged, before any check.
     ByDispatcher,
-    /// After checks that only the client's broker can make.
+    /// The handler forwards it, after checks that only the client's broker can make.
     ByHandler,
 }
 
 impl Row {
-    /// Whether a request of this version is served. ApiVersions takes any: its answer is how a
-    /// client learns which ones there are.
+    /// Whether a request of this version is served. ApiVersions accepts any version, because its
+    /// response is how a client learns the supported ones.
     pub(crate) fn accepts(&self, version: i16) -> bool {
         self.key == ApiKey::ApiVersions || self.key.supports(version)
     }
 
-    /// Whether a listener serves it that is for controllers, or is not.
+    /// Whether the API is served on a controller listener (`true`) or a broker listener (`false`).
     pub(crate) fn is_on(&self, for_controllers: bool) -> bool {
         match self.on {
             On::Brokers => !for_controllers,
@@ -213,15 +213,15 @@ impl Row {
     }
 }
 
-/// In place of the version: a message of a login without a header.
+/// A pseudo version that marks a raw SASL message, which has no request header.
 pub(crate) const BARE: i16 = -1;
 
-/// The row of an API, if a listener serves it that is for controllers, or is not.
+/// The row of an API, if it is served on this kind of listener.
 pub(crate) fn row(key: ApiKey, for_controllers: bool) -> Option<&'static Row> {
     TABLE.iter().find(|row| row.key == key && row.is_on(for_controllers))
 }
 
-/// The place of a row in the table.
+/// The index of a row in the table.
 pub(crate) fn row_index(row: &'static Row) -> usize {
     TABLE.element_offset(row).expect("rows are of the table")
 }
@@ -242,10 +242,10 @@ macro_rules! apis {
             budget_bytes: $budget << 10,
         },)*];
 
-        /// Their keys, in the same order.
+        /// The keys of the rows of [`TABLE`], in the same order.
         pub(crate) static KEYS: &[ApiKey] = &[$(ApiKey::$key),*];
 
-        /// Runs the handler of a request, unless its row has it forwarded or rejected.
+        /// Runs the request's handler, unless the request is forwarded or rejected first.
         pub(crate) async fn dispatch(cx: Cx, frame: Frame) -> Reply {
             if (cx.row.is_gated || cx.conn.for_controllers)
                 && let Some(reply) = Box::pin(gate::intercept(&cx, &frame)).await
@@ -265,8 +265,8 @@ macro_rules! apis {
     (@order ordered) => { Order::Ordered };
     (@forwarding) => { Forwarding::Never };
     (@forwarding $by:ident) => { Forwarding::$by };
-    // Produce lives in the connection's own boxes; the others are boxed here, so that the largest of
-    // them does not size every request.
+    // The connection boxes the Produce future itself. The others are boxed here, so that the
+    // largest of them does not set the size of every request's future.
     (@run pipelined $module:ident whole $cx:ident $frame:ident) => {
         apis!(@handle $module whole $cx $frame)
     };

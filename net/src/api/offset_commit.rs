@@ -1,6 +1,6 @@
-//! OffsetCommit (8), v2–10: notes how far a group has come.
+//! OffsetCommit (8), v2–10: stores a group's committed offsets.
 //!
-//! Runs on the core that owns the group's partition of `__consumer_offsets`: one hop. Answered when
+//! Runs on the core that owns the group's partition of `__consumer_offsets`: one hop. Responds when
 //! the offsets are durable.
 
 use std::pin::pin;
@@ -26,7 +26,7 @@ use crate::conn::reply::Reply;
 use crate::core::Serve;
 
 pub(super) async fn handle(cx: &Cx, request: OffsetCommitRequest<'_>) -> Reply {
-    // A code for each partition; those without one are committed, in order.
+    // An error code per rejected partition; those with `None` are committed, in order.
     let mut codes: Vec<Option<ErrorCode>> = Vec::new();
     let mut offsets = Vec::new();
     let group = cx.permits_group(request.group_id);
@@ -65,7 +65,8 @@ pub(super) async fn handle(cx: &Cx, request: OffsetCommitRequest<'_>) -> Reply {
     build_response(cx, &request, groups::codes(codes, parts))
 }
 
-/// A topic that may be committed to. From version `by_id` on the client gives its id instead of its name.
+/// Looks up and authorizes a topic for an offset commit. From version `by_id` on the client gives
+/// its id instead of its name.
 pub(super) fn find(cx: &Cx, name: &str, id: Uuid, by_id: i16) -> Result<Arc<Topic>, ErrorCode> {
     let image = cx.image();
     let (known, unknown) = match cx.version >= by_id {
@@ -95,7 +96,7 @@ async fn commit(
     };
     let told = cx.call(core, CommitOffsets { shard, request }).await;
     match told.unwrap_or(Err(ErrorCode::COORDINATOR_NOT_AVAILABLE)) {
-        // Clients that do not know that a group may not exist.
+        // Clients before v9 do not expect GROUP_ID_NOT_FOUND here.
         Err(ErrorCode::GROUP_ID_NOT_FOUND) if cx.version < 9 => Err(ErrorCode::ILLEGAL_GENERATION),
         told => told,
     }
@@ -122,7 +123,7 @@ fn build_response(
     cx.reply(&OffsetCommitResponse { throttle_time_ms: cx.throttle_ms(), topics })
 }
 
-/// The owner's side.
+/// Runs on the core that owns the group's coordinator.
 impl Serve<ApiCore> for CommitOffsets {
     async fn serve(core: Rc<ApiCore>, Self { shard, request }: Self) -> PartOutcomes {
         let host = core.coordinator.groups.host(shard)?;
@@ -130,7 +131,7 @@ impl Serve<ApiCore> for CommitOffsets {
         let late = core.deadlines.at(core.rt.now() + host.commit_timeout());
         let told = match select(pin!(committed), late).await {
             Either::Left((told, _)) => told?,
-            // It may yet be kept.
+            // Timed out, but the commit may still become durable.
             Either::Right(_) => return Err(ErrorCode::COORDINATOR_NOT_AVAILABLE),
         };
         groups::parts(told)

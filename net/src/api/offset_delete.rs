@@ -1,4 +1,5 @@
-//! OffsetDelete (47), v0: forgets how far a group has come, but in topics that it reads.
+//! OffsetDelete (47), v0: deletes a group's committed offsets, except for topics that it subscribes
+//! to.
 //!
 //! Runs on the core that owns the group's partition of `__consumer_offsets`: one hop.
 
@@ -20,7 +21,7 @@ use crate::core::Serve;
 
 pub(super) async fn handle(cx: &Cx, request: OffsetDeleteRequest<'_>) -> Reply {
     let throttle_time_ms = cx.throttle_ms();
-    // A code for each partition; the offsets of those without one are forgotten, in order.
+    // An error code per rejected partition; the offsets of those with `None` are deleted, in order.
     let mut codes: Vec<Option<ErrorCode>> = Vec::new();
     let mut places = Vec::new();
     let image = cx.image();
@@ -69,7 +70,7 @@ async fn delete(cx: &Cx, group: &str, places: Vec<(String, i32)>) -> PartOutcome
     cx.call(core, call).await.unwrap_or(Err(ErrorCode::COORDINATOR_NOT_AVAILABLE))
 }
 
-/// The owner's side.
+/// Runs on the core that owns the group's coordinator.
 impl Serve<ApiCore> for DeleteOffsets {
     async fn serve(core: Rc<ApiCore>, Self { shard, group, places }: Self) -> PartOutcomes {
         let host = core.coordinator.groups.host(shard)?;

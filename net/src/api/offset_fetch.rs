@@ -1,4 +1,4 @@
-//! OffsetFetch (9), v1–10: how far groups have come.
+//! OffsetFetch (9), v1–10: returns the committed offsets of groups.
 //!
 //! Runs on the cores that own the groups' partitions of `__consumer_offsets`: one call per core.
 //! Returns durable offsets. An unknown group has no offsets, which is no error.
@@ -29,23 +29,23 @@ use crate::error_codes::Coded;
 /// A group of the request.
 struct Group<'a> {
     id: &'a str,
-    /// A member of a consumer group, and its epoch.
+    /// The requesting member of a consumer group, and its member epoch.
     member: Option<&'a str>,
     epoch: i32,
-    /// None for all.
+    /// `None` means all topics.
     topics: Option<Vec<Topic<'a>>>,
 }
 
-/// A topic of the request, and of the answer.
+/// A topic of the request.
 struct Topic<'a> {
     name: &'a str,
     id: Uuid,
-    /// The topic's name and id, or why nothing may be said about it.
+    /// The topic's name and id, or the error to return for it.
     known: Result<(String, Uuid), ErrorCode>,
     partitions: Vec<i32>,
 }
 
-/// A topic of the answer.
+/// A topic of the response.
 struct TopicResponse {
     name: String,
     id: Uuid,
@@ -112,7 +112,8 @@ fn groups<'a>(cx: &Cx, image: &Image, request: &OffsetFetchRequest<'a>) -> Vec<G
     groups.collect()
 }
 
-/// A topic as the offsets know it. A deleted topic may have left some.
+/// Authorizes a topic and returns the name and id to look its offsets up by. An unknown name is no
+/// error, because a deleted topic may have left offsets behind.
 fn known(cx: &Cx, image: &Image, name: &str, id: Uuid) -> Result<(String, Uuid), ErrorCode> {
     let topics = image.topics();
     let by_id = cx.version >= 10;
@@ -166,7 +167,7 @@ fn answer(
             for (name, partition, offset) in offsets {
                 if topics.last().is_none_or(|topic| topic.name != name) {
                     let known = image.topics().named(&name).map(|topic| topic.id.0);
-                    // Version 10 has ids only, so a name without an id cannot be answered.
+                    // Version 10 has only topic ids, so a topic without an id must be omitted.
                     let hidden = cx.version >= 10 && known.is_none();
                     if hidden || !cx.allows(Operation::Describe, ResourceKind::Topic, &name) {
                         continue;
@@ -188,7 +189,7 @@ fn answer(
     }
 }
 
-/// What a partition is told.
+/// The response fields of one partition: offset, leader epoch, metadata and error code.
 fn parts(told: &Result<Option<CommittedOffset>, ErrorCode>) -> (i64, i32, &str, ErrorCode) {
     match told {
         Ok(Some(it)) => (it.offset, it.leader_epoch, &it.metadata, ErrorCode::NONE),
@@ -197,7 +198,8 @@ fn parts(told: &Result<Option<CommittedOffset>, ErrorCode>) -> (i64, i32, &str, 
     }
 }
 
-/// Version 1 has no place for an error of the group but in its partitions.
+/// Builds the single-group response of v1–7. Version 1 has no group error code, so each partition
+/// carries the error.
 fn reply_for_one(
     cx: &Cx,
     group: &Group<'_>,
@@ -276,7 +278,7 @@ fn partition(
     }
 }
 
-/// The owner's side.
+/// Runs on the core that owns the groups' coordinators.
 impl Serve<ApiCore> for FetchOffsets {
     async fn serve(core: Rc<ApiCore>, Self(asks): Self) -> OffsetsOfGroups {
         asks.into_iter().map(|ask| committed_offsets(&core, ask)).collect()

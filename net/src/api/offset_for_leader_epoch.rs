@@ -1,5 +1,5 @@
-//! OffsetForLeaderEpoch (23), v2–4: where a leader epoch ended. Runs on the owners: one call per
-//! core.
+//! OffsetForLeaderEpoch (23), v2–4: the end offset of a leader epoch. Runs on the owner cores: one
+//! call per core.
 
 use std::rc::Rc;
 
@@ -70,7 +70,7 @@ fn epoch_end(partition: i32, found: Result<Option<EpochEnd>, ErrorCode>) -> Epoc
     }
 }
 
-/// The owner's side.
+/// Runs on the core that owns the partitions.
 impl Serve<ApiCore> for FindEpochEnds {
     async fn serve(core: Rc<ApiCore>, Self(parts): Self) -> EpochEnds {
         let find = |part: FindEpochEnd| {

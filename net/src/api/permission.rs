@@ -2,32 +2,34 @@
 
 use super::authz::{Operation, ResourceKind};
 
-/// What an API demands, by type of listener and by version.
+/// The permission that an API requires, by kind of listener and by version.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Permission {
     at_brokers: Rule,
     at_controllers: Rule,
-    /// Replaces both from this version on.
+    /// From this version on, this rule replaces both rules above.
     since: Option<(i16, Rule)>,
-    /// What [`Rule::PerResource`] demands on each resource.
+    /// The operation and resource type that [`Rule::PerResource`] checks.
     pub(super) per_resource: Option<(Operation, ResourceKind)>,
 }
 
-/// What one request needs.
+/// The permission that one request needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Rule {
-    /// Nothing, also before the ACLs are loaded.
+    /// No permission: served even before the ACLs are loaded.
     Open,
-    /// The operation on the cluster, or else the second one. The dispatcher rejects the whole request.
+    /// Either of these operations on the cluster. Without one, the dispatcher rejects the whole
+    /// request.
     Cluster(Operation, Option<Operation>),
-    /// An operation on each resource that the request names. The other resources are still served, so the
-    /// check is in the lookups by which a handler finds a topic, group or transactional id.
+    /// An operation on each resource that the request names. The allowed resources are still
+    /// served, so the check is made when a handler looks up a topic, group or transactional id.
     PerResource,
-    /// A login by more than a delegation token. Otherwise one token could be turned into others without end.
+    /// The client must have authenticated by other means than a delegation token. Otherwise one
+    /// token could be used to create new ones forever.
     OwnLogin,
 }
 
-/// Everybody is served.
+/// No permission is needed.
 pub(super) const NOTHING: Permission = Permission::of(Rule::Open);
 /// See [`Rule::OwnLogin`].
 pub(super) const OWN_LOGIN: Permission = Permission::of(Rule::OwnLogin);
@@ -52,12 +54,12 @@ impl Permission {
         Self { at_brokers: rule, at_controllers: rule, since: None, per_resource: None }
     }
 
-    /// A controller's listener demands `other` instead.
+    /// On a controller listener, requires `other` instead.
     pub(super) const fn at_controllers(self, other: Self) -> Self {
         Self { at_controllers: other.at_controllers, ..self }
     }
 
-    /// From `version` on the API demands `other` instead.
+    /// From `version` on, requires `other` instead.
     pub(super) const fn since(self, version: i16, other: Self) -> Self {
         Self { since: Some((version, other.at_brokers)), ..self }
     }

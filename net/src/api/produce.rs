@@ -6,8 +6,9 @@
 //! gather, encode, answer                   ◀──  acks=all: when the high watermark has passed
 //! ```
 //!
-//! v7 zstd: a batch in it is refused before · v10 the leader is named to who asks another broker (KIP-951) ·
-//! v12 partitions join their transaction by themselves (KIP-890), see `in_txn`
+//! Versions: zstd batches are rejected before v7. From v10 on, a broker that is not the leader
+//! names the leader (KIP-951). From v12 on, partitions are added to their transaction implicitly
+//! (KIP-890); see `in_txn`.
 
 mod commit;
 mod in_txn;
@@ -46,7 +47,7 @@ use crate::core::deadlines::millis;
 use crate::core::{Core, Serve};
 use crate::error_codes::{Coded, check_codec};
 
-/// A partition of the request, and what became of it.
+/// A partition of the request, and its outcome.
 struct Slot<'a> {
     index: i32,
     topic: &'a str,
@@ -79,8 +80,8 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
         plan.add(&topic, acks.err());
     }
     let Plan { mut slots, scatter, is_transactional, .. } = plan;
-    // As in Kafka, the batches decide whether the id counts. Without this check, a user who names no id
-    // could append to another user's open transaction.
+    // As in Kafka, the batches decide whether the transactional id counts. Otherwise a user who
+    // sends no id could append to another user's open transaction.
     let txn_id = request.transactional_id.filter(|_| is_transactional);
     if is_transactional && txn_id.is_none_or(|id| txns::permits(cx, id).is_err()) {
         let denied = || Failure::bare(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED).into();
@@ -106,7 +107,7 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
     build_response(cx, &request, &slots)
 }
 
-/// Sorts the partitions of a request by owner.
+/// Groups the partitions of a request by owner core.
 struct Plan<'a> {
     cx: &'a Cx,
     frame: &'a Frame,
@@ -122,8 +123,8 @@ impl<'a> Plan<'a> {
             Some(code) => Err(code),
             None => self.cx.topic_id(topic.name, topic.topic_id, 13),
         };
-        // What the broker keeps for itself must be what it wrote; as in Kafka, an administrator's client
-        // may mend it.
+        // Clients must not write to internal topics. As in Kafka, the admin client id may, for
+        // repairs.
         let internal = *self.cx.client_id != *ADMIN_CLIENT
             && id.is_ok_and(|id| {
                 let image = self.cx.image();
@@ -198,7 +199,8 @@ fn build_response(cx: &Cx, request: &ProduceRequest<'_>, slots: &[Slot<'_>]) -> 
     })
 }
 
-/// Tells the leader of each partition that is not led here; answers where they are.
+/// Fills in `current_leader` for each partition that this broker does not lead. Returns those
+/// leaders' endpoints.
 fn name_leaders<'a>(
     image: &'a Image,
     cx: &'a Cx,
@@ -234,7 +236,7 @@ fn name_leaders<'a>(
 
 fn partition_response<'a>(slot: &'a Slot<'_>) -> PartitionProduceResponse<'a> {
     let index = slot.index;
-    match slot.outcome.as_ref().expect("every slot was answered") {
+    match slot.outcome.as_ref().expect("every slot has an outcome") {
         Ok(appended) => PartitionProduceResponse {
             index,
             base_offset: appended.first.0,
@@ -261,7 +263,7 @@ fn partition_response<'a>(slot: &'a Slot<'_>) -> PartitionProduceResponse<'a> {
     }
 }
 
-/// The owner's side: appends every part, and for acks=all waits until consumers may see it.
+/// Runs on the owner core: appends every part, and for acks=all waits for the high watermark.
 impl Serve<ApiCore> for ProduceCall {
     async fn serve(core: Rc<ApiCore>, call: Self) -> Produced {
         let Self { acks, timeout, parts, txn } = call;
@@ -279,7 +281,7 @@ impl Serve<ApiCore> for ProduceCall {
     }
 }
 
-/// A begun append and its partition.
+/// An append that may not be committed yet, and its partition.
 type Begun = Result<(Appended, Rc<Partition>), ProduceRejection>;
 
 async fn append_all(core: &ApiCore, mut parts: Parts<ProducePart>, acks: Acks) -> Parts<Begun> {
@@ -287,14 +289,14 @@ async fn append_all(core: &ApiCore, mut parts: Parts<ProducePart>, acks: Acks) -
     let mut appends = Parts::with_capacity(parts.len());
     appends.extend(parts.iter().map_while(|part| append_now(core, part, options)));
     if appends.len() < parts.len() {
-        // Appends behind one that has to wait start after it, in their order.
+        // Once one append has to wait, the following ones start after it, in order.
         let rest = parts.drain(appends.len()..).map(|part| append(core, part, options));
         appends.extend(join_all(rest).await);
     }
     appends
 }
 
-/// Appends without waiting; `None` where that is not possible.
+/// Appends without waiting. Returns `None` if the append would have to wait.
 fn append_now(core: &ApiCore, part: &ProducePart, options: AppendOptions) -> Option<Begun> {
     let partition = match writable(core, part.key) {
         Ok(partition) => partition,
@@ -337,7 +339,10 @@ fn rejection(core: &Core, partition: &Partition, error: &AppendError) -> Produce
     if let AppendError::Log(error) = error
         && let Some(suppressed) = core.log_limits.storage.pass(core.rt.now())
     {
-        tracing::error!(suppressed, "append refused: {error}");
+        tracing::error!(
+            suppressed,
+            "failed to append produced records to a partition's log: {error}"
+        );
     }
     let failure = match error {
         AppendError::NotLeader => Failure::bare(error.code()),
@@ -352,5 +357,5 @@ fn rejection(core: &Core, partition: &Partition, error: &AppendError) -> Produce
 
 /// Client id of Kafka's administration tools.
 const ADMIN_CLIENT: &str = "__admin_client";
-/// Version from which on clients understand `current_leader`.
+/// The first version in which clients understand `current_leader`.
 const LEADERS_NAMED: i16 = 10;

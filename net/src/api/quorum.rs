@@ -1,4 +1,5 @@
-//! What voters of the metadata quorum ask of each other, apart from its form on the wire.
+//! Shared handling of the requests between voters of the metadata quorum, apart from their
+//! encoding.
 
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use crate::calls::quorum::{ChangeVoters, DescribeLeader, KnownLeader, VoterReque
 use crate::controller::link::CONTROLLER;
 use crate::error_codes::Failure;
 
-/// The partition that a request is about, if it is the metadata log of this cluster.
+/// Checks the request's cluster id, and that it names the metadata partition, which is returned.
 pub(super) fn check<P>(
     cx: &Cx,
     cluster_id: Option<&str>,
@@ -22,10 +23,10 @@ pub(super) fn check<P>(
     partition.ok_or(ErrorCode::INVALID_REQUEST)
 }
 
-/// What this voter says.
+/// This voter's response.
 pub(super) struct VoterStatus {
     pub(super) answer: Answer,
-    /// Why it did not take the request.
+    /// The error code, if it rejected the request.
     pub(super) code: ErrorCode,
     leader: KnownLeader,
 }
@@ -39,14 +40,14 @@ impl VoterStatus {
         self.answer.known.epoch.0
     }
 
-    /// The leader's id, host and port, where the sender understands them.
+    /// The leader's id, host and port, if the response version has fields for them (`is_told`).
     pub(super) fn endpoint(&self, is_told: bool) -> Option<(i32, &str, u16)> {
         let (host, port) = self.leader.endpoint.as_ref().filter(|_| is_told)?;
         Some((self.leader.known.leader?.0, host, *port))
     }
 }
 
-/// Has the voters changed, if this node leads.
+/// Changes the set of voters. Fails unless this node is the quorum's leader.
 pub(super) async fn change_voters(
     cx: &Cx,
     cluster_id: Option<&str>,
@@ -60,18 +61,18 @@ pub(super) async fn change_voters(
     changed.unwrap_or_else(|_| Err(Failure::bare(ErrorCode::BROKER_NOT_AVAILABLE)))
 }
 
-/// The leader and epoch that this node knows; none while it starts or stops.
+/// The leader and epoch that this node knows; `None` while it starts or shuts down.
 pub(super) async fn known_leader(cx: &Cx) -> Option<KnownLeader> {
     let listener = cx.listener().name.as_str().into();
     cx.call(CONTROLLER, DescribeLeader { listener }).await.ok()?
 }
 
-/// Asks this node's replica of the metadata log.
+/// Passes the request to this node's replica of the metadata log.
 pub(super) async fn ask(cx: &Cx, request: Request) -> Result<VoterStatus, ErrorCode> {
     ask_as_leader(cx, request, Vec::new()).await
 }
 
-/// The same for a leader that says where it listens.
+/// Like `ask`, for a request in which a leader gives its endpoints.
 pub(super) async fn ask_as_leader(
     cx: &Cx,
     request: Request,
@@ -80,7 +81,7 @@ pub(super) async fn ask_as_leader(
     let listener = cx.listener().name.as_str().into();
     match cx.call(CONTROLLER, VoterRequest { request, leader_endpoints, listener }).await {
         Ok(Some((answer, code, leader))) => Ok(VoterStatus { answer, code, leader }),
-        // The node starts or stops.
+        // The node is starting or shutting down.
         Ok(None) | Err(_) => Err(ErrorCode::BROKER_NOT_AVAILABLE),
     }
 }

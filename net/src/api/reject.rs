@@ -1,6 +1,7 @@
-//! The response to a request that the dispatcher rejects as a whole, with the error code where Kafka has it.
+//! Builds the response to a request that the dispatcher rejects as a whole, with the error code in
+//! the field where Kafka puts it.
 //!
-//! Every API is here that needs more than a permission per resource, or that controllers serve.
+//! This covers every API that needs more than a per-resource permission, or that controllers serve.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +13,8 @@ use super::Cx;
 use crate::conn::read::Frame;
 use crate::conn::reply::{Reply, RequestError};
 
-/// Responses that have one error code for the whole request. In braces: their other fields that are set.
+/// Builds the responses that have one error code for the whole request. Braces list the other
+/// fields to set.
 macro_rules! whole {
     ($cx:ident, $code:ident; $($key:ident: $module:ident::$response:ident $({ $($field:ident),* })?,)*) => {
         match $cx.row.key {
@@ -95,7 +97,7 @@ fn with_one_code(cx: &Cx, code: ErrorCode) -> Option<Reply> {
     }
 }
 
-/// Builds the responses that repeat the error for each thing that the request names.
+/// Builds the responses that repeat the error for each topic, partition or resource in the request.
 #[derive(Clone, Copy)]
 struct Rejection<'a> {
     cx: &'a Cx,
@@ -114,7 +116,7 @@ impl Rejection<'_> {
             high_watermark: -1,
             ..PartitionData::default()
         };
-        // Kafka lists the partitions only in the versions that name topics.
+        // Kafka lists the partitions only in the versions that identify topics by name.
         let topics = request.topics.iter().filter(|_| cx.version < 13);
         let topics = topics.map(|topic| FetchableTopicResponse {
             topic: topic.topic,

@@ -1,4 +1,4 @@
-//! RemoveRaftVoter (81), v0: a voter of the metadata quorum loses its vote (KIP-853).
+//! RemoveRaftVoter (81), v0: removes a voter from the metadata quorum (KIP-853).
 
 use std::time::Duration;
 
@@ -25,5 +25,5 @@ pub(super) async fn handle(cx: &Cx, request: RemoveRaftVoterRequest<'_>) -> Repl
     })
 }
 
-/// The request names no time.
+/// How long to wait for the change to commit. The request has no timeout field.
 const TIMEOUT: Duration = Duration::from_secs(10);

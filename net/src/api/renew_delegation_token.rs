@@ -1,4 +1,4 @@
-//! RenewDelegationToken (39), v1–2: lets a token hold longer, decided by the controller.
+//! RenewDelegationToken (39), v1–2: extends a token's expiry time. The controller decides.
 
 use wire::msg::renew_delegation_token::{
     RenewDelegationTokenRequest, RenewDelegationTokenResponse,

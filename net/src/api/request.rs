@@ -1,4 +1,4 @@
-//! A frame that has become a request: header read, row of the API table found.
+//! A received request: a frame with its header decoded and its row of the API table looked up.
 
 use std::cell::Cell;
 use std::future::poll_fn;
@@ -26,9 +26,9 @@ use crate::conn::{Conn, ConnCore, Order};
 pub(crate) struct ApiRequest {
     cx: Cx,
     frame: Frame,
-    /// In line for the frame's share of the core's memory.
+    /// The pending wait for the frame's share of the core's memory.
     turn: Option<BudgetWait>,
-    /// Its frame came with a ticket of its full size.
+    /// Whether the frame is a large one, which already has a ticket for its full size.
     large: bool,
 }
 
@@ -46,8 +46,8 @@ impl Service for ApiCore {
 }
 
 impl ApiRequest {
-    /// Reads the header. An API or version that is not served ends the connection, as in Kafka:
-    /// the peer could not read an answer.
+    /// Decodes the header. An unsupported API or version closes the connection, as in Kafka,
+    /// because the peer could not parse a response.
     fn read(core: &Rc<ApiCore>, conn: &Rc<Conn>, mut frame: Frame) -> Result<Self, RequestError> {
         core.metrics.bytes_received.add(frame.bytes.len() as u64);
         if conn.is_bare() {
@@ -83,7 +83,7 @@ impl ApiRequest {
         Ok(Self { cx, frame, turn, large })
     }
 
-    /// A message of a login that comes without a header, as after SaslHandshake 0.
+    /// A raw SASL message without a request header, as sent after SaslHandshake v0.
     fn bare(core: &Rc<ApiCore>, conn: &Rc<Conn>, frame: Frame) -> Self {
         let row = super::row(ApiKey::SaslAuthenticate, conn.for_controllers).expect("it is served");
         let cx = Cx {

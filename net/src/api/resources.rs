@@ -1,4 +1,4 @@
-//! Resources that have a configuration, as the protocol numbers them (`ConfigResource.Type`).
+//! The protocol's codes for config resource types (`ConfigResource.Type`).
 
 pub(crate) const TOPIC: i8 = 2;
 pub(crate) const BROKER: i8 = 4;
@@ -6,5 +6,5 @@ pub(crate) const BROKER_LOGGER: i8 = 8;
 pub(crate) const CLIENT_METRICS: i8 = 16;
 pub(crate) const GROUP: i8 = 32;
 
-/// All of them.
+/// All config resource types.
 pub(super) const KINDS: &[i8] = &[TOPIC, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP];

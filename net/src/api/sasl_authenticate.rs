@@ -1,8 +1,8 @@
-//! SaslAuthenticate (36), v0–2: a step of a login.
+//! SaslAuthenticate (36), v0–2: one step of SASL authentication.
 //!
-//! v1 tells how long the login holds (KIP-368). After SaslHandshake 0 the same messages come and go as
-//! bare frames. Runs where the connection is; a failed login is answered late, and the connection
-//! closed.
+//! From v1 on, the response gives the session lifetime (KIP-368). After SaslHandshake v0, the same
+//! SASL messages travel as raw frames without a header. Runs on the connection's core. A failed
+//! login gets a delayed response, and the connection is closed.
 
 mod steps;
 
@@ -19,21 +19,21 @@ use crate::conn::read::Frame;
 use crate::conn::reply::{Reply, RequestError};
 use crate::core::deadlines::millis;
 
-/// What a client's message leads to.
+/// The result of processing one SASL message from the client.
 enum Step {
-    /// The login goes on.
+    /// Send a challenge; the exchange continues.
     Ask { exchange: Exchange, message: Vec<u8> },
-    /// The client is known.
+    /// The client is authenticated.
     Done { known: Authenticated, message: Vec<u8> },
 }
 
-/// Who a client is.
+/// The identity of an authenticated client.
 struct Authenticated {
     user: String,
     mechanism: Mechanism,
-    /// How long what it has shown holds; none is for ever.
+    /// The remaining lifetime of its credential; `None` if that does not expire.
     rest: Option<Duration>,
-    /// By a delegation token.
+    /// Whether it authenticated with a delegation token.
     by_token: bool,
 }
 
@@ -71,7 +71,7 @@ async fn authenticate(cx: &Cx, message: &[u8]) -> Reply {
         }
         Step::Ask { exchange, message } => {
             let mut identity = cx.conn.identity.borrow_mut();
-            identity.login.as_mut().expect("looked above").exchange = exchange;
+            identity.login.as_mut().expect("checked above").exchange = exchange;
             Ok((message, 0))
         }
     });
@@ -86,11 +86,13 @@ async fn authenticate(cx: &Cx, message: &[u8]) -> Reply {
     }
 }
 
-/// No mechanism was chosen, or the client has logged in already.
+/// Rejects a SaslAuthenticate that comes before SaslHandshake, or after the login is complete.
 fn out_of_turn(cx: &Cx) -> Reply {
     let reply = cx.reply(&SaslAuthenticateResponse {
         error_code: ErrorCode::ILLEGAL_SASL_STATE.into(),
-        error_message: Some("SaslAuthenticate is for after SaslHandshake, on listeners with SASL"),
+        error_message: Some(
+            "SaslAuthenticate is only valid after SaslHandshake, on a SASL listener",
+        ),
         ..SaslAuthenticateResponse::default()
     });
     let is_unauthenticated =
@@ -101,17 +103,20 @@ fn out_of_turn(cx: &Cx) -> Reply {
     }
 }
 
-/// The client is known from here on; returns for how long, in milliseconds.
+/// Marks the connection as authenticated. Returns the session lifetime in milliseconds, or 0 if it
+/// is unlimited.
 fn begin_session(cx: &Cx, known: &Authenticated) -> Result<i64, Failed> {
     let Authenticated { user, mechanism, rest, by_token } = known;
     let mut identity = cx.conn.identity.borrow_mut();
     let principal = Principal::user(user);
-    let login = identity.login.as_ref().expect("it is under way");
+    let login = identity.login.as_ref().expect("a login is in progress");
     if let Some(before) = login.session {
         let same = identity.principal == principal && before.mechanism == mechanism.kind;
         if !same {
-            let why =
-                format!("it logged in as {} before, by another way or name", identity.principal);
+            let why = format!(
+                "re-authentication cannot change the user ({}) or mechanism",
+                identity.principal
+            );
             return Err(Failed { user: user.clone(), mechanism: mechanism.kind, why });
         }
     }
@@ -119,7 +124,7 @@ fn begin_session(cx: &Cx, known: &Authenticated) -> Result<i64, Failed> {
     let lifetime = longest.map(Duration::from_millis).into_iter().chain(*rest).min();
     let now = cx.core.rt.now();
     let ends = lifetime.map(|lifetime| now + lifetime);
-    let login = identity.login.as_mut().expect("it is under way");
+    let login = identity.login.as_mut().expect("a login is in progress");
     let (mechanism, by_token) = (mechanism.kind, *by_token);
     login.session = Some(Session { mechanism, since: now, ends, by_token });
     login.is_bare = false;
@@ -128,11 +133,11 @@ fn begin_session(cx: &Cx, known: &Authenticated) -> Result<i64, Failed> {
     cx.conn.frame_bytes_max.set(cx.core.conns.memory.frame_bytes_max);
     cx.core.metrics.logins.inc();
     let (peer, listener) = (identity.peer, &cx.core.node.listening(identity.listener).name);
-    tracing::debug!(%peer, listener, user, mechanism = mechanism.name(), "logged in");
+    tracing::debug!(%peer, listener, user, mechanism = mechanism.name(), "client logged in");
     Ok(lifetime.map_or(0, |lifetime| i64::try_from(lifetime.as_millis()).unwrap_or(i64::MAX)))
 }
 
-/// Answers a failed login, after a while, and closes the connection.
+/// Responds to a failed login after the configured delay, and closes the connection.
 async fn reject(cx: &Cx, failed: Failed) -> Reply {
     cx.core.metrics.logins_failed.inc();
     let delay = cx.core.config().connection_failed_authentication_delay_ms;
@@ -142,7 +147,7 @@ async fn reject(cx: &Cx, failed: Failed) -> Reply {
     if cx.is_bare() {
         return Reply::Close(refusal);
     }
-    // Kafka's texts, which say the same whether there is such a user or not.
+    // Kafka's messages, which do not reveal whether the user exists.
     let text = match failed.mechanism {
         MechanismKind::Plain => "Authentication failed: Invalid username or password".to_owned(),
         _ => format!(
@@ -165,5 +170,5 @@ impl Failed {
     }
 }
 
-/// Of a name that somebody made up, in the log.
+/// User names come from clients, so log lines truncate them to this length.
 const USER_LEN_SHOWN: usize = 200;

@@ -1,7 +1,7 @@
-//! SaslHandshake (17), v0–1: a client names the mechanism by which it will log in.
+//! SaslHandshake (17), v0–1: a client chooses its SASL mechanism.
 //!
-//! After v0 its messages come as bare frames, after v1 as SaslAuthenticate. Runs where the connection
-//! is.
+//! After v0 the SASL messages come as raw frames, after v1 in SaslAuthenticate requests. Runs on
+//! the connection's core.
 
 use config::logins::{Logins, Mechanism};
 use wire::error_code::ErrorCode;
@@ -48,5 +48,5 @@ fn build_response(cx: &Cx, error: ErrorCode, mechanisms: &[&str]) -> Reply {
     cx.reply(&SaslHandshakeResponse { error_code: error.into(), mechanisms: mechanisms.into() })
 }
 
-/// RFC 4422 allows 20.
+/// The longest mechanism name that RFC 4422 allows.
 const MECHANISM_LEN_MAX: usize = 20;

@@ -1,5 +1,5 @@
-//! A request's parts, sorted by the core that owns their partition, and its answers put back in
-//! the request's order.
+//! Scatter and gather: groups a request's parts by the core that owns their partition, and matches
+//! the results back to the parts.
 
 use engine::ids::CoreId;
 use futures_util::future::join_all;
@@ -9,7 +9,7 @@ use crate::calls::Parts;
 use crate::core::Serve;
 use crate::mesh::CallError;
 
-/// Parts of one request. A slot is the caller's number for a part.
+/// The parts of one request, grouped by core. A slot is the caller's index for a part.
 #[derive(Debug)]
 pub(crate) struct Scatter<P> {
     cores: Parts<PerCore<P>>,
@@ -36,7 +36,7 @@ impl<P> Scatter<P> {
         });
         let PerCore { slots, parts, .. } = &mut self.cores[at];
         if parts.len() == 1 {
-            // Where there are two there are more: one step instead of several.
+            // A second part usually means more will follow: grow once instead of several times.
             slots.reserve(ROOM);
             parts.reserve(ROOM);
         }
@@ -49,7 +49,7 @@ impl<P> Scatter<P> {
         self.cores.iter().map(|per_core| (per_core.core, per_core.parts.as_slice()))
     }
 
-    /// Asks every core once, all side by side, and returns each slot's outcome.
+    /// Sends one call to each core, concurrently, and returns each slot's outcome.
     pub(crate) async fn ask<C, F, O>(
         mut self,
         cx: &Cx,
@@ -85,12 +85,12 @@ impl<P> PerCore<P> {
             Err(error) => slots.map(|slot| (slot, Err(error))).collect(),
             Ok(outcomes) => {
                 let mut outcomes = outcomes.into_iter();
-                let mut next = || outcomes.next().expect("a core answers for every part");
+                let mut next = || outcomes.next().expect("a core returns a result for every part");
                 slots.map(|slot| (slot, Ok(next()))).collect()
             }
         }
     }
 }
 
-/// Parts that a core has room for at once beyond its first.
+/// How many more parts to reserve room for when a core gets its second one.
 const ROOM: usize = 15;

@@ -102,5 +102,6 @@ pub(super) fn encode(report: &DamageReport) -> describe_log_dirs::DamageReport<'
     }
 }
 
-/// Ranges of one replica in a response. The log names all of them when they are found.
+/// Limit on one replica's damaged ranges in a response. The broker logs all of them when it finds
+/// them.
 const RANGES_MAX: usize = 100;

@@ -1,4 +1,4 @@
-//! SyncGroup (14), v0–5: a member's assignment, once the leader has brought it.
+//! SyncGroup (14), v0–5: returns a member's assignment, once the group leader has sent it.
 //!
 //! Runs on the core that owns the group's partition of `__consumer_offsets`: one hop. Waits as
 //! JoinGroup does.
@@ -75,13 +75,13 @@ fn read(request: &SyncGroupRequest<'_>) -> SyncRequest {
     }
 }
 
-/// The owner's side.
+/// Runs on the core that owns the group's coordinator.
 impl Serve<ApiCore> for SyncGroup {
     async fn serve(core: Rc<ApiCore>, Self { shard, request }: Self) -> SyncOutcome {
         let host = core.coordinator.groups.host(shard)?;
         match host.ask(|shard, now, ticket| shard.sync(now, ticket, request)).await? {
             Answer::Synced(synced) => synced.map_err(|error| error.code()),
-            _ => unreachable!("a sync is answered in kind"),
+            _ => unreachable!("a sync gets a sync response"),
         }
     }
 }

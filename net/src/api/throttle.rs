@@ -1,5 +1,5 @@
-//! Quotas in the life of a request: what it used is charged when its answer is made, the answer tells the
-//! client how long to hold back, and its connection reads no further request for as long.
+//! Applies quotas to a request. Its usage is charged when the response is built. The response gives
+//! the client its throttle time, and the connection reads no further request for that long.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -13,12 +13,12 @@ use super::permission::Rule;
 use crate::conn::read::Frame;
 use crate::core::quotas::{Limit, Limits, Quota, Turn};
 
-/// Counts what one request uses, on a node with quotas. It reads the coarse clock: the exact one would be most of
-/// its cost, and quotas are averages over seconds.
+/// Measures the usage of one request, on a node with quotas. It reads the coarse clock, because the
+/// exact one would be most of its cost and quotas are averages over seconds.
 pub(crate) struct Meter {
     cx: Cx,
     turn: Turn,
-    /// Whether the client has a `request_percentage`.
+    /// Whether the client has a `request_percentage` quota.
     is_timed: bool,
 }
 
@@ -29,7 +29,7 @@ impl Meter {
         Self { cx: cx.duplicate(), turn, is_timed }
     }
 
-    /// The request's handler is about to be polled.
+    /// Called before each poll of the request's handler.
     #[inline]
     pub(crate) fn enter(&self) {
         let core = &self.cx.core;
@@ -38,12 +38,12 @@ impl Meter {
             .set(Turn { since: self.is_timed.then(|| core.rt.coarse_now()), ..self.turn });
     }
 
-    /// The handler has returned.
+    /// Called after each poll of the request's handler.
     #[inline]
     pub(crate) fn leave(&mut self, is_done: bool) {
         let core = &self.cx.core;
         if is_done && core.quotas.turn.get().told.is_none() {
-            // Where there is no answer to tell it in, the client waits all the same.
+            // Throttle the client even if no response reports the throttle time.
             self.cx.throttle_ms();
         }
         self.turn = core.quotas.turn.take();
@@ -54,13 +54,14 @@ impl Meter {
 }
 
 impl Cx {
-    /// How long the client is asked to hold back; its connection is muted for as long.
+    /// Charges the request and returns the client's throttle time. The connection is muted for that
+    /// long.
     #[inline]
     pub(crate) fn throttle_ms(&self) -> i32 {
         self.throttle_ms_for(|| 0)
     }
 
-    /// The same for an answer with so many bytes of records.
+    /// Like `throttle_ms`, for a response with `bytes` of records.
     #[inline]
     pub(crate) fn throttle_ms_for(&self, bytes: impl FnOnce() -> usize) -> i32 {
         match self.core.quotas.is_on() {
@@ -69,19 +70,21 @@ impl Cx {
         }
     }
 
-    /// Most bytes that the client's quota has for one Fetch, so that no wait becomes long.
+    /// The most bytes that one Fetch may return under the client's quota, which keeps throttle
+    /// times short.
     pub(crate) fn fetch_bytes_max(&self) -> usize {
         if !self.core.quotas.is_on() {
             return usize::MAX;
         }
         let limits = self.limits();
         let earned = |limit: &Limit| limit.per_second * self.burst().as_secs_f64().max(1.0);
-        // Saturates.
+        // The cast to `usize` saturates.
         limits.of(Quota::Fetch).map_or(usize::MAX, |limit| earned(limit) as usize)
     }
 
-    /// Whether the client may have so many partitions created or deleted now. Up to the version before
-    /// `strict_from` it may, and waits afterwards.
+    /// Charges the creation or deletion of `partitions` to the controller mutation quota. From
+    /// version `strict_from` on, a client over its quota is rejected; older versions succeed and
+    /// are throttled afterwards.
     pub(crate) fn may_change(&self, partitions: usize, strict_from: i16) -> Result<(), ErrorCode> {
         if !self.core.quotas.is_on() || partitions == 0 {
             return Ok(());
@@ -109,7 +112,7 @@ impl Cx {
         }
     }
 
-    /// What the request used is charged once, however often it is asked for.
+    /// Charges the request's usage and returns the throttle time. Repeated calls charge only once.
     #[cold]
     fn charge(&self, response_bytes: usize) -> i32 {
         let mut turn = self.core.quotas.turn.get();
@@ -156,12 +159,12 @@ impl Cx {
             let (principal, peer) = (&identity.principal, identity.peer);
             let (client_id, api) = (&*self.client_id, self.row.key.name());
             let wait_ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
-            tracing::debug!(%principal, %peer, client_id, api, quota, wait_ms, suppressed, "held back by a quota");
+            tracing::debug!(%principal, %peer, client_id, api, quota, wait_ms, suppressed, "throttled a client that exceeded its quota");
         }
         wait
     }
 
-    /// What the cluster does for itself has no quota, and neither has who is not known yet.
+    /// Requests between nodes and requests before authentication are exempt from quotas.
     fn is_exempt(&self) -> bool {
         let identity = self.conn.identity.borrow();
         let is_unauthenticated =
@@ -185,7 +188,7 @@ impl Cx {
         Rc::clone(known.insert(Rc::new(found)))
     }
 
-    /// For how long a client may exceed its quota after a rest.
+    /// How long a client that has been idle may exceed its quota.
     fn burst(&self) -> Duration {
         let config = &self.core.node.config;
         secs(config.quota_window_num - 1, config.quota_window_size_seconds)
@@ -196,5 +199,6 @@ fn secs(windows: u32, each: u32) -> Duration {
     Duration::from_secs(u64::from(windows) * u64::from(each))
 }
 
-/// Clients give up on a connection that is silent for longer. What is left then stays owed.
+/// Upper limit on a throttle time, as clients close a connection that is silent for longer. The
+/// rest of the debt carries over.
 const WAIT_MAX: Duration = Duration::from_secs(20);

@@ -1,4 +1,4 @@
-//! What the APIs of delegation tokens have in common.
+//! Helpers shared by the delegation token APIs.
 
 use std::sync::Arc;
 
@@ -12,30 +12,30 @@ use crate::calls::Failure;
 use crate::conn::read::Frame;
 use crate::conn::reply::Reply;
 
-/// What becomes of a request to prolong or end a token.
+/// The outcome of a request to renew or expire a token.
 pub(super) enum Changed {
-    /// When it ends, Unix milliseconds; -1 with an error.
+    /// The token's new expiry time in Unix milliseconds, or -1 and an error.
     Until(i64, ErrorCode),
-    /// The controller on another node has answered.
+    /// The response of the controller on another node.
     Elsewhere(Box<Reply>),
 }
 
-/// From which the passwords of tokens follow, where there are tokens.
+/// The secret key from which token passwords are derived. Fails if tokens are disabled.
 pub(super) fn secret(cx: &Cx) -> Result<&Secret, ErrorCode> {
     cx.core.node.config.token_secret().ok_or(ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED)
 }
 
-/// The client, as tokens name it.
+/// The client's principal, in the form that tokens store.
 pub(super) fn requester(cx: &Cx) -> String {
     cx.conn.identity.borrow().principal.to_string()
 }
 
-/// `User:name` as a type and a name.
+/// Splits `User:name` into the principal's type and name.
 pub(super) fn principal(text: &str) -> (&str, &str) {
     text.split_once(':').unwrap_or((USER, text))
 }
 
-/// Prolongs the token with this HMAC, or ends it.
+/// Renews or expires the token with this HMAC.
 pub(super) async fn change(cx: &Cx, frame: &Frame, hmac: &[u8], hold_ms: Option<i64>) -> Changed {
     let failed = |code| Changed::Until(-1, code);
     if let Some(reply) = forward::to_controller(cx, frame).await {
@@ -54,12 +54,12 @@ pub(super) async fn change(cx: &Cx, frame: &Frame, hmac: &[u8], hold_ms: Option<
     }
 }
 
-/// The HMACs are not kept: each is made again to compare it.
+/// Finds a token by its HMAC. HMACs are not stored, so each token's is recomputed to compare it.
 fn find(cx: &Cx, secret: &Secret, hmac: &[u8]) -> Option<Arc<DelegationToken>> {
     let image = cx.image();
     let mut tokens = image.tokens().iter();
     tokens.find(|token| security::token::is_of(hmac, secret.reveal(), &token.id)).cloned()
 }
 
-/// The only type of principal that there is.
+/// The only supported principal type.
 pub(super) const USER: &str = "User";

@@ -1,7 +1,8 @@
-//! TxnOffsetCommit (28), v0–6: notes how far a group has come, if and when a transaction is committed.
+//! TxnOffsetCommit (28), v0–6: commits a group's offsets in a transaction. They take effect only
+//! when the transaction commits.
 //!
-//! Runs on the core that owns the group's partition of `__consumer_offsets`: one hop, and another one to the
-//! transaction's coordinator for its first offsets. v6 names topics by id.
+//! Runs on the core that owns the group's partition of `__consumer_offsets`: one hop. A
+//! transaction's first offsets need another hop, to its coordinator. v6 identifies topics by id.
 
 use std::pin::pin;
 use std::rc::Rc;
@@ -30,7 +31,7 @@ use crate::core::Serve;
 
 pub(super) async fn handle(cx: &Cx, request: TxnOffsetCommitRequest<'_>) -> Reply {
     let permitted = permits(cx, &request);
-    // A code for each partition; those without one are committed, in order.
+    // An error code per rejected partition; those with `None` are committed, in order.
     let mut codes: Vec<Option<ErrorCode>> = Vec::new();
     let mut offsets = Vec::new();
     for topic in &request.topics {
@@ -115,7 +116,7 @@ async fn commit(
     })
 }
 
-/// The owner's side.
+/// Runs on the core that owns the group's coordinator.
 impl Serve<ApiCore> for CommitTxnOffsets {
     async fn serve(core: Rc<ApiCore>, call: Self) -> PartOutcomes {
         let Self { shard, request, txn, producer } = call;
@@ -136,7 +137,7 @@ impl Serve<ApiCore> for CommitTxnOffsets {
         let late = core.deadlines.at(core.rt.now() + host.commit_timeout());
         let told = match select(pin!(committed), late).await {
             Either::Left((told, _)) => told?,
-            // It may yet be kept.
+            // Timed out, but the commit may still become durable.
             Either::Right(_) => return Err(ErrorCode::COORDINATOR_NOT_AVAILABLE),
         };
         drop::<Option<TxnCheck>>(check);

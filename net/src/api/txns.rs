@@ -1,4 +1,4 @@
-//! What requests about transactions have in common.
+//! Helpers shared by the transaction APIs.
 
 use std::pin::pin;
 use std::rc::Rc;
@@ -26,14 +26,14 @@ pub(super) fn permits(cx: &Cx, id: &str) -> Result<(), ErrorCode> {
     }
 }
 
-/// Where a transactional id is that the principal may write with: its partition of `__transaction_state`,
-/// and the core that owns that.
+/// Authorizes the transactional id, then returns its partition of `__transaction_state` and the
+/// core that owns it.
 pub(super) fn home(cx: &Cx, id: &str) -> Result<(i32, CoreId), ErrorCode> {
     permits(cx, id)?;
     locate(cx, id)
 }
 
-/// As [`home`], without the permission: brokers need none on the id.
+/// Like [`home`], without authorization: brokers need no permission on the id.
 pub(super) fn locate(cx: &Cx, id: &str) -> Result<(i32, CoreId), ErrorCode> {
     match id.is_empty() {
         true => Err(ErrorCode::INVALID_REQUEST),
@@ -41,13 +41,13 @@ pub(super) fn locate(cx: &Cx, id: &str) -> Result<(i32, CoreId), ErrorCode> {
     }
 }
 
-/// The protocol that a producer follows which sends the request in this version, if `v2` is the first
-/// version of those that follow the second one.
+/// The transaction protocol that a request `version` implies. `v2` is the API's first version that
+/// uses protocol 2 (KIP-890).
 pub(super) fn protocol(version: i16, v2: i16) -> Protocol {
     if version >= v2 { Protocol::V2 } else { Protocol::V1 }
 }
 
-/// PRODUCER_FENCED, or INVALID_PRODUCER_EPOCH to clients that do not know it.
+/// Replaces PRODUCER_FENCED with INVALID_PRODUCER_EPOCH for clients that do not know it.
 pub(super) fn fenced(code: ErrorCode, is_known: bool) -> ErrorCode {
     match code {
         ErrorCode::PRODUCER_FENCED if !is_known => ErrorCode::INVALID_PRODUCER_EPOCH,
@@ -55,7 +55,7 @@ pub(super) fn fenced(code: ErrorCode, is_known: bool) -> ErrorCode {
     }
 }
 
-/// Asks a coordinator of this core, and waits for as long as a client may.
+/// Calls a transaction coordinator on this core, and waits up to its commit timeout.
 pub(super) async fn ask(
     core: &ApiCore,
     shard: i32,
@@ -65,13 +65,14 @@ pub(super) async fn ask(
     let late = core.deadlines.at(core.rt.now() + host.commit_timeout());
     match select(pin!(host.ask(call)), late).await {
         Either::Left((told, _)) => told?.map_err(|error| error.code()),
-        // It may yet be kept.
+        // Timed out, but the change may still become durable.
         Either::Right(_) => Err(ErrorCode::COORDINATOR_NOT_AVAILABLE),
     }
 }
 
-/// On behalf of a partition's leader: has the coordinator say that the producer's transaction is open and
-/// has these partitions, or with protocol 2 add them. A code for each, as producers are told.
+/// For a partition leader: asks the coordinator to verify that the producer's transaction is open
+/// and includes these partitions or, with protocol 2, to add them. Returns each partition's error
+/// code for the producer.
 pub(super) async fn confirm(
     core: &Rc<ApiCore>,
     txn: &ProducingTxn,

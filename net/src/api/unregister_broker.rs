@@ -1,4 +1,5 @@
-//! UnregisterBroker (64), v0: forgets a broker that is gone for good, decided by the controller.
+//! UnregisterBroker (64), v0: removes the registration of a broker that is permanently gone. The
+//! controller decides.
 
 use engine::ids::BrokerId;
 use wire::msg::unregister_broker::{UnregisterBrokerRequest, UnregisterBrokerResponse};

@@ -1,4 +1,5 @@
-//! UnregisterController (94), v0: forgets a controller that is gone for good, which holds up new feature levels.
+//! UnregisterController (94), v0: removes the registration of a controller that is permanently
+//! gone, which would otherwise block feature upgrades.
 
 use engine::ids::BrokerId;
 use wire::msg::unregister_controller::{UnregisterControllerRequest, UnregisterControllerResponse};

@@ -1,4 +1,4 @@
-//! UpdateFeatures (57), v0–2: feature levels go up or down, decided by the controller.
+//! UpdateFeatures (57), v0–2: upgrades or downgrades feature levels. The controller decides.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -30,7 +30,7 @@ pub(super) async fn handle(cx: &Cx, request: UpdateFeaturesRequest<'_>) -> Reply
         validate_only: request.validate_only,
     };
     let failure = set_levels(cx, change).await.err();
-    // Who is told of each feature by itself is so only when all went well, as in Kafka.
+    // As in Kafka, the per-feature results of v0–1 are returned only on success.
     let each = request.feature_updates.iter().filter(|_| failure.is_none() && cx.version < 2);
     let each = each.map(|asked| UpdatableFeatureResult {
         feature: asked.feature,
@@ -48,8 +48,8 @@ pub(super) async fn handle(cx: &Cx, request: UpdateFeaturesRequest<'_>) -> Reply
 async fn set_levels(cx: &Cx, change: UpdateFeatures) -> Result<(), Failure> {
     let raised = change.updates.get(KRAFT_VERSION).is_some_and(|update| update.level > 0);
     if raised && !change.validate_only && cx.core.node.kraft_version.load(Ordering::Relaxed) < 1 {
-        // The quorum's own level is not in the controller's records. It cannot go back, so everything
-        // else is judged before.
+        // `kraft.version` is stored by the quorum, not in the controller's records. Its upgrade
+        // cannot be undone, so validate all other updates first.
         decide(cx, UpdateFeatures { validate_only: true, ..change.clone() }).await?;
         let upgraded = change_voters(cx, None, VoterChange::Upgrade, Some(TIMEOUT)).await;
         upgraded.map_err(told)?;

@@ -1,5 +1,5 @@
-//! UpdateRaftVoter (82), v0: a voter tells the leader where it listens and which levels of `kraft.version`
-//! it knows (KIP-853).
+//! UpdateRaftVoter (82), v0: a voter sends the leader its endpoints and its supported
+//! `kraft.version` range (KIP-853).
 
 use std::time::Duration;
 

@@ -1,6 +1,6 @@
-//! Vote (52), v0–2: a controller asks this one for its vote, or how an election would end.
+//! Vote (52), v0–2: a candidate asks this controller for its vote or pre-vote.
 //!
-//! The vote is on disk before it is answered.
+//! A vote is written to disk before the response is sent.
 
 use engine::ids::{BrokerId, LeaderEpoch, Offset};
 use replication::quorum::{ReplicaKey, Request, VoteRequest as Asked};
@@ -59,5 +59,5 @@ pub(super) async fn handle(cx: &Cx, request: VoteRequest<'_>) -> Reply {
     })
 }
 
-/// Version from which on the sender learns where the leader is.
+/// The first version whose response contains the leader's endpoint.
 const ENDPOINTS: i16 = 1;

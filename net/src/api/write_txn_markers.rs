@@ -1,7 +1,8 @@
 //! WriteTxnMarkers (27), v1–2: ends transactions in partitions that this broker leads. Transaction
 //! coordinators of other brokers send it, and `kafka-transactions --abort`.
 //!
-//! The group coordinator writes the markers of its own partitions, as they make offsets count.
+//! Markers for `__consumer_offsets` go through the group coordinator, because they make pending
+//! offsets take effect.
 
 use coordinator::host::TxnEnd;
 use coordinator::txn::Producer;

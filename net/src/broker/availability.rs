@@ -1,5 +1,5 @@
-//! Which replicas of one core cannot serve. Core 0 is told, and has the controller take them out of leadership and
-//! the ISR: see [`super::directories`].
+//! Tracks which replicas of one core cannot serve, and reports them to core 0. Core 0 asks the
+//! controller to remove them from leadership and the ISR: see [`super::directories`].
 //!
 //! | cause | the replica returns |
 //! |---|---|
@@ -40,7 +40,7 @@ pub(crate) fn set_damaged(core: &Rc<BrokerCore>, key: PartitionKey, damaged: boo
     }
 }
 
-/// Forgets a replica that is deleted.
+/// Drops the state of a deleted replica.
 pub(super) fn forget(core: &Rc<BrokerCore>, key: PartitionKey) {
     set_damaged(core, key, false);
     let state = &core.availability;
@@ -52,7 +52,7 @@ pub(super) fn forget(core: &Rc<BrokerCore>, key: PartitionKey) {
 
 fn impairment(state: &Availability, key: PartitionKey, owned: &Owned) -> Option<Impairment> {
     match owned {
-        // Its directory may not exist yet, and the assignment is what says where to create it.
+        // Its directory may not exist yet. Keep the assignment, which says where to create it.
         Owned::Offline { reopen: Reopen::WithRoom, .. } => Some(Impairment::Degraded),
         Owned::Offline { .. } => Some(Impairment::Offline),
         Owned::Open(log) if matches!(log.failure(), Some(LogError::Failed { .. })) => {
@@ -88,14 +88,14 @@ pub(crate) async fn watch(core: Rc<BrokerCore>) {
     }
 }
 
-/// Tells core 0, unless all was and is well.
+/// Reports this core's impaired replicas to core 0, unless there are none and were none last time.
 pub(super) async fn report(core: &Rc<BrokerCore>) {
     let state = &core.availability;
     let impaired = core.partitions.select(|key, owned| impairment(state, key, owned));
     if !state.has_impaired.replace(!impaired.is_empty()) && impaired.is_empty() {
         return;
     }
-    // Core 0 ends last.
+    // The call cannot fail in practice: core 0 stops last.
     let _ = core.call(CoreId(0), ReportImpaired { core: core.id(), impaired }).await;
 }
 
@@ -109,7 +109,8 @@ fn note_rejected_appends(core: &BrokerCore) {
     }
 }
 
-/// Lets logs return whose backoff is over and whose disk has room. Returns whether there were any.
+/// Puts unwritable replicas back in service if their backoff has expired and their disk has space.
+/// Returns whether there were any.
 async fn retry_unwritable(core: &BrokerCore) -> bool {
     let (state, now) = (&core.availability, core.rt.now());
     let due: Vec<_> =
@@ -134,7 +135,7 @@ async fn retry_unwritable(core: &BrokerCore) -> bool {
     has_returned
 }
 
-/// A quarter of the second within which a replica gives up.
+/// The polling interval. A failed replica should give up leadership within a second.
 const POLL: Duration = Duration::from_millis(250);
-/// With less room a replica would soon have to leave again.
+/// Free space required before a replica returns. With less, it would soon fail again.
 const ROOM_MIN: u64 = 64 << 20;

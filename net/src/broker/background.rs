@@ -1,4 +1,4 @@
-//! What a core does when nobody asks.
+//! A core's background tasks: connection timeouts, retention and compaction.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -14,10 +14,10 @@ use crate::broker::{dir_failure, reopen};
 use crate::core::Core;
 use crate::core::deadlines::millis;
 
-/// Lets every partition of the core roll and delete old segments and producers, for ever.
+/// Rolls segments, applies retention and expires producers in every partition of the core, forever.
 pub(crate) async fn housekeep(core: Rc<BrokerCore>) {
-    // As in Kafka the first look at retention does not wait for the interval: a disk may be full, and a
-    // broker that is restarted often would never delete.
+    // As in Kafka, the first retention check does not wait for the interval: a disk may be full,
+    // and a broker that is restarted often would never delete.
     let mut due = core.rt.now() + check_interval(&core).min(FIRST_CHECK);
     let forget_every = millis(core.config().producer_id_expiration_check_interval_ms);
     let mut forget_at = core.rt.now() + forget_every;
@@ -54,7 +54,8 @@ pub(crate) async fn housekeep(core: Rc<BrokerCore>) {
                 tracing::error!(
                     partition = &*partition.name(),
                     suppressed,
-                    "upkeep failed: {error}"
+                    "failed to roll or delete segments, will retry at the next retention check: \
+                     {error}"
                 );
             }
             core.rt.yield_now().await;
@@ -62,7 +63,7 @@ pub(crate) async fn housekeep(core: Rc<BrokerCore>) {
     }
 }
 
-/// Compacts the partitions of the core that need it, the one with most to gain first, for ever.
+/// Compacts the partitions of the core that need it, dirtiest first, forever.
 pub(crate) async fn compact(core: Rc<BrokerCore>) {
     let cleaner = Cleaner::new(&core.rt, cleaner_limits(&core));
     loop {
@@ -125,7 +126,7 @@ async fn dirtiest(
 
 fn note_failure(core: &Core, partition: &Partition, error: &LogError) {
     if matches!(error, LogError::Closed | LogError::Retry) {
-        // It was deleted, truncated or is being closed: the next look tells.
+        // The log was deleted or truncated, or is being closed. The next round checks it again.
         return;
     }
     if let Some(suppressed) = core.log_limits.storage.pass(core.rt.now()) {
@@ -133,7 +134,7 @@ fn note_failure(core: &Core, partition: &Partition, error: &LogError) {
     }
 }
 
-/// This core's share of what compaction may take.
+/// This core's share of the cleaner's memory and I/O limits.
 fn cleaner_limits(core: &Core) -> CleanerLimits {
     let config = core.config();
     let cores = core.node.cores.max(1);
@@ -147,11 +148,11 @@ fn check_interval(core: &Core) -> Duration {
     millis(core.config().log_retention_check_interval_ms)
 }
 
-/// Least time between two looks for a log to compact.
+/// Minimum time between two searches for a log to compact.
 const LEAST: Duration = Duration::from_millis(10);
-/// Time from the start to the first look at retention: enough to correct a setting.
+/// Delay of the first retention check after startup: long enough to correct a wrong setting.
 const FIRST_CHECK: Duration = Duration::from_secs(30);
-/// How often partitions that lack room are tried again.
+/// How often to retry opening partitions that failed for lack of resources.
 const OPEN_AGAIN: Duration = Duration::from_secs(5);
 /// How late a delayed delete, or a change of the interval, may be noticed.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

@@ -1,7 +1,7 @@
-//! What the logs of all cores leave in their directories for who comes next: the offset files that
-//! Kafka reads, and at the end the mark of a stop in order.
+//! Writes the files that the next start needs in each log directory: Kafka's offset checkpoint
+//! files and, at shutdown, the clean shutdown marker.
 //!
-//! A directory's files have one writer, core 0; every core tells it what its logs say.
+//! Only core 0 writes these files. The other cores send it the offsets of their logs.
 
 use std::pin::pin;
 use std::rc::Rc;
@@ -18,7 +18,7 @@ use crate::core::Serve;
 impl Serve<BrokerCore> for GatherPositions {
     async fn serve(core: Rc<BrokerCore>, call: Self) -> PositionsByDir {
         let dirs = core.dirs.iter().map(async |dir| {
-            // Nothing is to be had from a directory that has failed.
+            // A failed directory has no offsets to report.
             if dir.failure().is_some() {
                 return Ok(DirPositions { failed: true, ..DirPositions::default() });
             }
@@ -51,13 +51,13 @@ pub(crate) async fn keep(core: Rc<BrokerCore>, stopped: flume::Receiver<()>) {
     }
 }
 
-/// Has the offset files forget logs that were deleted: they know a topic by its name only, and the
-/// next one of the name starts anew.
+/// Rewrites the offset checkpoint files without the deleted logs. The files identify topics by name
+/// only, so a new topic of the same name would inherit the old offsets.
 pub(crate) async fn forget_deleted(core: &Rc<BrokerCore>) {
     write(core, &mut Vec::new()).await;
 }
 
-/// Writes the offset files unless they say what was `written`.
+/// Writes the offset checkpoint files, unless the offsets are still those in `written`.
 async fn write(core: &Rc<BrokerCore>, written: &mut Vec<DirPositions>) {
     let _turn = core.offset_files.lock().await;
     let Ok(found) = collect(core, false).await else { return };
@@ -69,14 +69,17 @@ async fn write(core: &Rc<BrokerCore>, written: &mut Vec<DirPositions>) {
             && let Some(suppressed) = core.log_limits.storage.pass(core.rt.now())
         {
             let path = contents.path.display();
-            tracing::error!(suppressed, "cannot write the offset files of {path}: {error}");
+            tracing::error!(
+                suppressed,
+                "cannot write the offset checkpoint files of {path}: {error}"
+            );
         }
     }
     *written = found;
 }
 
-/// Marks every directory as stopped in order, with this registration's epoch. A directory with a
-/// log that could not be opened is left as after a crash, so that the next start recovers it.
+/// Writes the clean shutdown marker, with the broker epoch, to every directory. A directory with a
+/// log that could not be opened gets none, so that the next start recovers it.
 pub(crate) async fn seal(core: &Rc<BrokerCore>, broker_epoch: i64) -> Result<(), String> {
     let _turn = core.offset_files.lock().await;
     let found = collect(core, true).await?;
@@ -91,7 +94,7 @@ pub(crate) async fn seal(core: &Rc<BrokerCore>, broker_epoch: i64) -> Result<(),
     Ok(())
 }
 
-/// The logs of all cores, by directory.
+/// Collects the offsets of all cores' logs, by directory.
 async fn collect(core: &Rc<BrokerCore>, last: bool) -> Result<Vec<DirPositions>, String> {
     let mut merged = vec![DirPositions::default(); core.dirs.len()];
     let calls = core.mesh.cores().map(|id| core.call(id, GatherPositions { last }));

@@ -1,4 +1,5 @@
-//! Notices a wall clock that differs from the active controller's, by the timestamps of new metadata.
+//! Detects clock skew between this node and the active controller, from the timestamps of new
+//! metadata records.
 
 use replication::image::Provenance;
 
@@ -11,8 +12,8 @@ pub(super) struct ClockCheck {
 }
 
 impl ClockCheck {
-    /// How many milliseconds this node is ahead, once each time that the clocks have come apart. One look is not
-    /// enough: a broker that was cut off applies old records first.
+    /// Returns how many milliseconds this node's clock is ahead, once per period of skew. One
+    /// sample is not enough: a broker that was disconnected applies old records first.
     pub(super) fn check(&mut self, applied: Provenance, wall_ms: i64) -> Option<i64> {
         if self.last.replace(applied) == Some(applied) {
             return None;
@@ -24,7 +25,8 @@ impl ClockCheck {
     }
 }
 
-/// Far more than the time between two heartbeats, by which the newest record may be old.
+/// The tolerated skew. It is far above the heartbeat interval, which is how old the newest record
+/// may be.
 const SKEW_MAX_MS: u64 = 60_000;
 const LOOKS: u32 = 3;
 

@@ -1,8 +1,9 @@
-//! Brokers that have just stopped serving: Metadata names them for some seconds more to clients that may know
-//! them.
+//! Brokers that were just fenced. Metadata responses keep listing them for a few seconds to clients
+//! that may know them.
 //!
-//! librdkafka drops a broker that an answer leaves out while it still moves the broker's partitions to the
-//! new leaders that the same answer names. A partition that loses this race is not written to for a second.
+//! librdkafka drops a broker that a response omits while it is still moving that broker's
+//! partitions to their new leaders from the same response. A partition that loses this race gets no
+//! writes for a second.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -12,12 +13,12 @@ use engine::ids::BrokerId;
 use engine::rt::Instant;
 use replication::image::{Broker, Image};
 
-/// Which brokers, and since when.
+/// The recently fenced brokers, and when each was fenced.
 #[derive(Default)]
 pub(crate) struct Departed(RefCell<BTreeMap<BrokerId, Instant>>);
 
 impl Departed {
-    /// Notes who serves no more by the new metadata.
+    /// Records the brokers that the new image fences.
     pub(super) fn published(&self, now: Instant, before: &Image, after: &Image) {
         let is_fenced = |id| after.brokers().get(id).is_some_and(|broker| broker.fenced);
         let mut since = self.0.borrow_mut();
@@ -26,12 +27,12 @@ impl Departed {
         since.extend(left.map(|broker| (broker.id, now)));
     }
 
-    /// Whether Metadata names this broker to a client that has `connected` then.
+    /// Whether Metadata responses list this broker for a client that connected at `connected`.
     pub(crate) fn names(&self, now: Instant, connected: Instant, broker: &Broker) -> bool {
         let left = self.0.borrow().get(&broker.id).copied();
         !broker.fenced || left.is_some_and(|at| connected < at && now.since(at) < NAMED_FOR)
     }
 }
 
-/// Clients have other leaders within a fraction of this.
+/// How long a fenced broker stays listed. Clients switch to the new leaders in a fraction of this.
 const NAMED_FOR: Duration = Duration::from_secs(5);

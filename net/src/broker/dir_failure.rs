@@ -1,10 +1,11 @@
-//! A log directory that has failed goes offline with all its partitions; the others serve on.
+//! Takes a failed log directory offline with all its partitions. The other directories keep
+//! serving.
 //!
-//! A log that could not be written fails by itself. Whether the directory has, its core finds out by
-//! writing a file of ours there: a disk that is gone or has become read-only takes none. Then every
-//! core is told, and gives up what it has there; the controller moves those leaderships to other
-//! replicas. The directory of the metadata log is not given up as a whole, because a node cannot go on without it:
-//! its logs [step back](super::availability) one by one.
+//! A write error fails only that log. Its core then probes the directory by writing a file, which
+//! fails if the disk is gone or read-only. In that case every core takes its partitions there
+//! offline, and the controller moves their leadership to other replicas. The directory of the
+//! metadata log never goes offline as a whole, because the node cannot run without it: its logs
+//! [give up leadership](super::availability) one by one.
 
 use std::io;
 use std::rc::Rc;
@@ -24,8 +25,8 @@ use crate::core::Serve;
 use crate::core::deadlines::millis;
 use crate::core::partitions::{Owned, Reopen};
 
-/// Looks whether the directories of logs that failed since have failed too. `seen` is how many had
-/// failed the last time.
+/// Probes the directories of failed logs, if a log has failed since the last call. `seen` is the
+/// number of failed logs at that call.
 pub(crate) async fn check(core: &Rc<BrokerCore>, seen: &mut u64) {
     let failed = core.engine.metrics.logs_failed.get();
     if failed == *seen {
@@ -51,13 +52,13 @@ pub(crate) async fn check(core: &Rc<BrokerCore>, seen: &mut u64) {
             let cores: Vec<CoreId> = core.mesh.cores().collect();
             let failed = FailDirectory { dir, reason };
             let told = cores.into_iter().map(|id| core.call(id, failed.clone()));
-            // A core that does not answer has ended.
+            // A core that does not respond has stopped.
             drop(join_all(told).await);
         }
     }
 }
 
-/// Whether the directory takes a file. Room alone is no reason to give it up.
+/// Checks that a file can be written to the directory. A full disk does not count as a failure.
 async fn probe(core: &Rc<BrokerCore>, dir: usize) -> io::Result<()> {
     let file = core.dirs[dir].path().join(format!("odradek-probe-{}", core.id().0));
     match core.rt.replace_file(&file, b"").await {
@@ -67,8 +68,9 @@ async fn probe(core: &Rc<BrokerCore>, dir: usize) -> io::Result<()> {
     }
 }
 
-/// Stops the node if it still leads a partition of the failed directory that another replica could lead, after
-/// `log.dir.failure.timeout.ms`. The controller notices a broker that is gone without being told.
+/// Stops the node if, after `log.dir.failure.timeout.ms`, it still leads a partition of the failed
+/// directory that another replica could lead. The controller detects a stopped broker even if it
+/// cannot be notified.
 async fn stop_unless_replaced(broker: Rc<Broker>, dir: usize) {
     let (core, me) = (&broker.core, broker.core.node.id);
     let timeout_ms = core.node.config.log_dir_failure_timeout_ms;
@@ -88,7 +90,7 @@ async fn stop_unless_replaced(broker: Rc<Broker>, dir: usize) {
     }
 }
 
-/// Gives up what this core has in the directory.
+/// Takes this core's partitions in the directory offline.
 impl Serve<BrokerCore> for FailDirectory {
     async fn serve(core: Rc<BrokerCore>, Self { dir, reason }: Self) {
         let _turn = core.partitions.change_lock.lock().await;

@@ -1,7 +1,9 @@
-//! Keeps the controller's assignment of this broker's replicas to log directories right; on core 0.
+//! Keeps the controller up to date on which log directory holds each replica of this broker. Runs
+//! on core 0.
 //!
-//! A replica that cannot serve is assigned to Kafka's *lost* directory id. Every controller, Apache Kafka's too,
-//! then takes it out of leadership and the ISR, and elects it no more until it is assigned back.
+//! A replica that cannot serve is assigned to Kafka's *lost* directory id. Any controller,
+//! including Apache Kafka's, then removes it from leadership and the ISR, and does not elect it
+//! until it is assigned back.
 //!
 //! The queue holds partitions, not requests: what to send is worked out from the newest metadata each time. So it
 //! has one entry for each replica at most, and a request that arrives late is corrected like any other change.
@@ -27,7 +29,7 @@ use crate::calls::broker::{
 use crate::controller::link::ControllerLink;
 use crate::core::Serve;
 
-/// Sends assignments until the node stops, each until the controller has taken it.
+/// Sends directory assignments until the node stops, retrying each until the controller accepts it.
 pub(super) async fn run(broker: Rc<Broker>) {
     let mut is_logged = false;
     while !broker.core.is_draining() {
@@ -39,8 +41,8 @@ pub(super) async fn run(broker: Rc<Broker>) {
             Err(failure) => {
                 if !std::mem::replace(&mut is_logged, true) {
                     tracing::warn!(
-                        "cannot tell the controller where replicas are and which cannot serve; retrying: \
-                         {failure}"
+                        "failed to send replica directory assignments to the controller, will \
+                         retry: {failure}"
                     );
                 }
                 broker.core.rt.sleep(RETRY).await;
@@ -50,7 +52,8 @@ pub(super) async fn run(broker: Rc<Broker>) {
 }
 
 impl Broker {
-    /// Empties the queue. After an error it still holds everything that the controller may not have.
+    /// Sends all queued assignments. After an error, those that the controller may have missed stay
+    /// queued.
     pub(super) async fn send_assignments(&self) -> Result<(), Failure> {
         loop {
             let assignments = self.next_assignments();
@@ -85,7 +88,7 @@ impl Broker {
         due.take(ASSIGNMENTS_MAX).collect()
     }
 
-    /// The directory id to send for a partition, if the controller needs to hear it.
+    /// The directory id to send for a partition, or `None` if the controller needs no update.
     fn assignment(&self, image: &Image, key: PartitionKey) -> Option<Uuid> {
         let me = self.core.node.id;
         let partition = image.topics().partition(key.topic, key.partition)?;
@@ -113,7 +116,7 @@ fn steps_back(impairment: Impairment, partition: &Partition, me: BrokerId) -> bo
         Impairment::Offline => partition.replicas.iter().any(is_other),
         // The last in-sync replica serves what it can.
         Impairment::Degraded => partition.isr.iter().any(is_other),
-        // Other controllers compare no logs, and would elect it for having been the last leader.
+        // Kafka's controllers do not compare logs, and would elect it as the last known leader.
         Impairment::Short => {
             let stays = |id: &BrokerId| is_other(id) && !partition.removing.contains(id);
             partition.leader.is_none() && partition.replicas.iter().any(stays)
@@ -121,7 +124,7 @@ fn steps_back(impairment: Impairment, partition: &Partition, me: BrokerId) -> bo
     }
 }
 
-/// On core 0: replaces that core's last report.
+/// On core 0: replaces the sending core's previous report of impaired replicas.
 impl Serve<BrokerCore> for ReportImpaired {
     async fn serve(core: Rc<BrokerCore>, Self { core: from, impaired }: Self) {
         let Some(broker) = core.broker.get() else { return };
@@ -138,7 +141,8 @@ impl Serve<BrokerCore> for ReportImpaired {
     }
 }
 
-/// On core 0: has the controller know; true if it does soon.
+/// On core 0: notifies the controller of the new directory. Returns whether the metadata shows it
+/// in time.
 impl Serve<BrokerCore> for PartitionMoved {
     async fn serve(core: Rc<BrokerCore>, Self { key, dir }: Self) -> bool {
         let Some(broker) = core.broker.get() else { return false };
@@ -152,7 +156,7 @@ impl Serve<BrokerCore> for PartitionMoved {
     }
 }
 
-/// On core 0: chooses a directory for each partition whose own is gone.
+/// On core 0: chooses a new directory for each partition whose directory is gone.
 impl Serve<BrokerCore> for ChooseNewDirectories {
     async fn serve(core: Rc<BrokerCore>, Self(keys): Self) -> Vec<(PartitionKey, usize)> {
         let Some(broker) = core.broker.get() else { return Vec::new() };
@@ -162,7 +166,7 @@ impl Serve<BrokerCore> for ChooseNewDirectories {
     }
 }
 
-/// On core 0: keeps it in mind until the next stop.
+/// On core 0: remembers the preferred directories until the node stops.
 impl Serve<BrokerCore> for PreferDirectories {
     async fn serve(core: Rc<BrokerCore>, Self(wishes): Self) {
         let Some(broker) = core.broker.get() else { return };
@@ -174,5 +178,5 @@ impl Serve<BrokerCore> for PreferDirectories {
 /// Partitions in one request, as in Kafka.
 const ASSIGNMENTS_MAX: usize = 2048;
 const RETRY: Duration = Duration::from_millis(100);
-/// How long the next move waits for the controller to take note of the one before.
+/// How long a move waits for the controller to record it before the next move starts.
 const MOVE_TIMEOUT: Duration = Duration::from_secs(4);

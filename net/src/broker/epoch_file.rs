@@ -1,5 +1,5 @@
-//! The epoch of this broker's registration, in each of its log directories. With it the next start tells
-//! its own directories from a copy made before the broker's last start, which has an older epoch.
+//! Stores the broker epoch in each log directory. The next start uses it to detect a directory
+//! restored from a copy made before the broker's last start, which has an older epoch.
 //!
 //! The controller commits a registration before the broker can write its epoch. A broker that crashes in between
 //! would look like an older copy. So a starting broker first adds
@@ -33,22 +33,22 @@ pub(super) async fn read(rt: &Rt, dirs: &Dirs, registered: Option<&Broker>) -> O
     agreed
 }
 
-/// Notes that this process is about to register as `incarnation`.
+/// Records in each directory that this process is about to register as `incarnation`.
 pub(super) async fn announce(rt: &Rt, dirs: &Dirs, registered: Option<&Broker>, incarnation: Uuid) {
     for dir in &dirs.contents {
         let text = with_start(&text(rt, &dir.path).await, registered.map(identity), incarnation);
-        // A disk that fails here fails again when the epoch is written, which warns.
+        // Ignore errors: the later write of the epoch fails too, and logs a warning.
         drop(rt.replace_file(&dir.path.join(FILE), text.as_bytes()).await);
     }
 }
 
-/// Notes the epoch, before anything is acknowledged in it. A directory that is full gets it when it has room:
-/// without it, the start after a crash takes the directory for an older copy.
+/// Writes the broker epoch, before any record is acknowledged under it. A full directory is retried
+/// until it has space; otherwise a start after a crash would mistake it for an older copy.
 pub(super) async fn write(rt: &Rt, dirs: &Dirs, epoch: i64) {
     for dir in &dirs.contents {
         let (file, text) = (dir.path.join(FILE), format!("{epoch}\n"));
         let Err(error) = rt.replace_file(&file, text.as_bytes()).await else { continue };
-        tracing::warn!(file = %file.display(), "the broker's epoch is not noted: {error}");
+        tracing::warn!(file = %file.display(), "failed to write the broker epoch file: {error}");
         let own = rt.clone();
         let retry = async move {
             let is_full = |error: io::Error| error.kind() == io::ErrorKind::StorageFull;
@@ -60,8 +60,8 @@ pub(super) async fn write(rt: &Rt, dirs: &Dirs, epoch: i64) {
     }
 }
 
-/// Empty without the file. A read that fails is repeated, because a start without the epoch cannot recognize an
-/// older copy.
+/// Reads the epoch file; empty if there is none. A failed read is retried, because a start without
+/// the epoch cannot recognize an older copy.
 async fn text(rt: &Rt, dir: &Path) -> String {
     let file = dir.join(FILE);
     for _ in 0..READS_MAX {
@@ -95,7 +95,7 @@ fn with_start(text: &str, registered: Option<(Uuid, i64)>, incarnation: Uuid) ->
     earlier.fold(format!("{epoch}\n{incarnation}\n"), |text, line| text + line + "\n")
 }
 
-/// A plain file of ours: Kafka passes over it.
+/// An Odradek file that Kafka ignores.
 const FILE: &str = "odradek-broker-epoch";
 const AGAIN: Duration = Duration::from_millis(200);
 const READS_MAX: usize = 5;

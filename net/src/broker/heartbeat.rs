@@ -1,5 +1,5 @@
-//! Heartbeats: what tells the controller that this broker is alive, how far it is, and which of its log
-//! directories have failed.
+//! Heartbeats, which report to the controller that this broker is alive, which metadata offset it
+//! has applied, and which of its log directories have failed.
 
 use std::pin::pin;
 use std::rc::Rc;
@@ -18,7 +18,7 @@ use crate::controller::link::ControllerLink;
 use crate::core::deadlines::millis;
 
 impl Broker {
-    /// Tells the controller; it says what this broker is to do.
+    /// Sends one heartbeat. The response says whether this broker is fenced or may shut down.
     pub(super) async fn send_heartbeat(
         &self,
         want_shutdown: bool,
@@ -37,7 +37,8 @@ impl Broker {
         ControllerLink::of(&self.core.controller).heartbeat(beat).await
     }
 
-    /// Has the next heartbeat sent without waiting for its time, because an election may depend on it.
+    /// Sends the next heartbeat without waiting for the interval, because an election may depend on
+    /// it.
     pub(super) fn heartbeat_soon(&self) {
         let _ = self.heartbeat_due.0.try_send(());
     }
@@ -47,14 +48,16 @@ impl Broker {
         failed.filter_map(|dir| dir.contents().meta.directory_id).collect()
     }
 
-    /// The controller's setting decides how long a session lasts. A broker with long heartbeat intervals may
-    /// have kept the default of its own.
+    /// Estimates the session timeout, which the controller's setting decides. A broker with a long
+    /// heartbeat interval may have left its own timeout at the default, so assume two intervals at
+    /// least.
     fn session(&self) -> Duration {
         let config = &self.core.node.config;
         millis(config.broker_session_timeout_ms.max(2 * config.broker_heartbeat_interval_ms))
     }
 
-    /// Sends one heartbeat, and tells the cores if the session expires at `session_end` before it is accepted.
+    /// Sends one heartbeat. If it is not accepted by `session_end`, marks the session as expired
+    /// for all cores.
     async fn renew_session(&self, session_end: &mut Instant) -> Result<(), Failure> {
         let (core, sent) = (&self.core, self.core.rt.now());
         let reply = pin!(self.send_heartbeat(false));
@@ -62,8 +65,9 @@ impl Broker {
             Either::Left(((), reply)) => {
                 if !core.node.session_has_expired.swap(true, Ordering::Relaxed) {
                     tracing::warn!(
-                        "no controller has accepted a heartbeat within broker.session.timeout.ms; partitions \
-                         with a silent follower answer NOT_LEADER_OR_FOLLOWER until one does"
+                        "no controller has accepted a heartbeat within \
+                         broker.session.timeout.ms; partitions with an unresponsive follower \
+                         return NOT_LEADER_OR_FOLLOWER until one does"
                     );
                 }
                 reply.await
@@ -76,13 +80,14 @@ impl Broker {
         Ok(())
     }
 
-    /// Whether it leads a partition that another replica could take over.
+    /// Whether this broker leads a partition that another replica could take over.
     fn leads_for_others(&self) -> bool {
         let (image, me) = (self.core.image(), self.core.node.id);
         image.topics().partitions().any(|(.., it)| it.leader == Some(me) && it.isr.len() > 1)
     }
 
-    /// A controlled shutdown: gives up what it leads, and keeps trying for `odradek.drain.timeout.ms`.
+    /// Controlled shutdown: hands over this broker's leaderships, trying for up to
+    /// `odradek.drain.timeout.ms`.
     pub(crate) async fn leave(&self) {
         if self.epoch.get() < 0 {
             return;
@@ -92,17 +97,19 @@ impl Broker {
         let deadline = self.core.rt.now() + millis(config.odradek_drain_timeout_ms);
         for tries in 1.. {
             let reply = self.send_heartbeat(true).await;
-            // What it gave up has to be in effect before the next heartbeat says so.
+            // Leadership changes must be applied before the next heartbeat reports them.
             self.replica.waiting.settled().await;
             match reply {
                 Ok(HeartbeatReply { should_shut_down: true, .. }) => break,
                 Ok(_) if tries > LEAVE_TRIES && self.core.rt.now() >= deadline => {
-                    tracing::warn!("the broker stops before others have all that it led");
+                    tracing::warn!(
+                        "controlled shutdown timed out; stopping before all leaderships have moved to other brokers"
+                    );
                     break;
                 }
                 // One heartbeat starts the shutdown; other brokers may take their time.
                 Ok(_) => self.core.rt.sleep(LEAVE_PAUSE).await,
-                // The controllers may be electing another.
+                // The controllers may be electing a new leader.
                 Err(_)
                     if self.displaced().is_none()
                         && self.core.rt.now() < deadline
@@ -112,7 +119,8 @@ impl Broker {
                 }
                 Err(failure) => {
                     tracing::warn!(
-                        "the broker stops without having given up what it leads: {failure}"
+                        "controlled shutdown failed; stopping without handing over leadership: \
+                         {failure}"
                     );
                     break;
                 }
@@ -121,13 +129,13 @@ impl Broker {
     }
 }
 
-/// Runs for ever.
+/// Sends heartbeats until the broker shuts down.
 pub(super) async fn run(broker: Rc<Broker>) {
     let (mut told, mut clock) = (None, ClockCheck::default());
     let mut session_end = broker.core.rt.now() + broker.session();
     loop {
         let interval = broker.core.node.config.broker_heartbeat_interval_ms;
-        // A session ends soon after a lost heartbeat.
+        // Retry quickly, because the session expires soon after a lost heartbeat.
         let pause = if told.is_some() { AGAIN } else { millis(interval) };
         select(broker.core.rt.sleep(pause), pin!(broker.heartbeat_due.1.recv_async())).await;
         if broker.core.is_draining() || broker.is_leaving.get() {
@@ -135,7 +143,7 @@ pub(super) async fn run(broker: Rc<Broker>) {
         }
         let failed = broker.renew_session(&mut session_end).await.err();
         if let Some(failure) = failed.as_ref().filter(|failure| told.as_ref() != Some(*failure)) {
-            tracing::warn!("the controller took no heartbeat of this broker: {failure}");
+            tracing::warn!("failed to send a heartbeat to the controller, will retry: {failure}");
         }
         told = failed;
         let applied = broker.replica.committed(|loader| loader.image().provenance());
@@ -149,9 +157,9 @@ pub(super) async fn run(broker: Rc<Broker>) {
     }
 }
 
-/// Wait after a heartbeat that the controller did not take.
+/// Delay after a failed heartbeat.
 const AGAIN: Duration = Duration::from_millis(200);
-/// Heartbeats that are sent before a broker stops in any case.
+/// Heartbeats that a controlled shutdown may send even if its timeout has expired.
 const LEAVE_TRIES: usize = 5;
-/// Wait between them.
+/// Delay between the heartbeats of a controlled shutdown.
 const LEAVE_PAUSE: Duration = Duration::from_millis(20);

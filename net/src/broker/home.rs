@@ -1,11 +1,11 @@
-//! Where partitions go on this node: which core owns them, and which log directory holds them.
+//! Assigns each partition of this node its home: an owner core and a log directory.
 //!
-//! Cores come from [`CoreMap`], kept in a file of ours in the metadata directory and stable over
-//! restarts. If the file is damaged or newer, a new map is made, and the log says so. The directory
-//! of a partition is the one that holds or held it, then the controller's assignment, then the one
-//! with the fewest partitions; the controller is told. So if a directory is lost, its partitions
-//! are reported missing, not created again elsewhere, unless another broker has their records: then they are
-//! fetched from there.
+//! Owner cores come from [`CoreMap`], which is saved in the metadata directory and stable across
+//! restarts. If that file is damaged or of a newer format, a new map is built and a warning is
+//! logged. A partition's directory is, in order of preference, the one that holds or held it, the
+//! controller's assignment, or the one with the fewest partitions; the controller is notified. So
+//! the partitions of a lost directory are reported missing and not recreated elsewhere, unless
+//! another broker has their records to fetch.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -22,63 +22,67 @@ use wire::primitives::Uuid;
 use crate::calls::broker::{Holder, Home};
 use crate::dirs::{Dirs, METADATA_TOPIC};
 
-/// Decides homes, on core 0.
+/// Chooses the owner core and log directory of each partition. Lives on core 0.
 pub(crate) struct Homes {
     broker: BrokerId,
     map: CoreMap,
     file: PathBuf,
     /// Directory id and number of partitions, by index.
     dirs: Vec<(Uuid, usize)>,
-    /// Indices of directories that take no more.
+    /// Indices of failed directories, which get no new partitions.
     failed: BTreeSet<usize>,
     contents: Vec<Arc<DirContents>>,
     /// Partitions found on disk at start and not claimed yet, by name.
     found: BTreeMap<(String, i32), usize>,
-    /// What holds every partition that has a home.
+    /// The log directory of every partition that has been placed.
     settled: BTreeMap<PartitionKey, Holder>,
-    /// Directories for partitions that this node does not have yet, as somebody asked for.
+    /// Directories that a client requested for partitions that this node does not have yet.
     preferred: BTreeMap<(String, i32), usize>,
 }
 
 /// What a change of the metadata means for the partitions of this node.
 pub(crate) struct Settled {
-    /// New ones, and where they go.
+    /// New partitions, with their owner core and log directory.
     pub(crate) placed: Vec<(PartitionKey, Home)>,
-    /// Those that go on without a replica here.
+    /// Partitions that still exist but no longer have a replica on this node.
     pub(crate) left: Vec<(Arc<Topic>, PartitionId)>,
 }
 
 impl Homes {
-    /// Reads the map, and what the directories hold.
+    /// Loads the map of owner cores, and lists the partitions in each log directory.
     pub(crate) async fn load(rt: &Rt, broker: BrokerId, cores: usize, dirs: &Dirs) -> Self {
         let cores = u16::try_from(cores).expect("cores are numbered by a u16");
         let file = dirs.metadata_dir().path.join(FILE);
         let mut map = match rt.read_file(&file, FILE_MAX).await {
             Ok(bytes) => CoreMap::decode(&bytes).unwrap_or_else(|error| {
                 let file = file.display();
-                tracing::warn!(%file, "partitions are spread over the cores anew: {error}");
+                tracing::warn!(%file, "cannot read the map of partitions to cores, so a new one is built: {error}");
                 CoreMap::new(cores)
             }),
             Err(error) => {
                 if error.kind() != io::ErrorKind::NotFound {
                     let file = file.display();
-                    tracing::warn!(%file, "partitions are spread over the cores anew: {error}");
+                    tracing::warn!(%file, "cannot read the map of partitions to cores, so a new one is built: {error}");
                 }
                 CoreMap::new(cores)
             }
         };
         let moved = map.resize(cores).len();
         if moved > 0 {
-            tracing::info!(partitions = moved, cores, "moved to other cores: their number changed");
+            tracing::info!(
+                partitions = moved,
+                cores,
+                "moved partitions between cores because the number of cores changed"
+            );
         }
         let evened = map.rebalance(EVENED_MAX).len();
         if evened > 0 {
-            tracing::info!(partitions = evened, "moved to other cores, which had less to do");
+            tracing::info!(partitions = evened, "moved partitions to less loaded cores");
         }
         let mut found = BTreeMap::new();
         for (index, dir) in dirs.contents.iter().enumerate() {
             for place in &dir.partitions {
-                // A partition that exists twice is refused when it is opened.
+                // A partition that exists in two directories is rejected when it is opened.
                 found.entry(place.clone()).or_insert(index);
             }
         }
@@ -90,7 +94,7 @@ impl Homes {
         Self { broker, map, file, dirs, failed, contents, found, settled, preferred }
     }
 
-    /// Homes for every partition of this node that `delta` brings; frees those it takes away.
+    /// Places every partition that `delta` adds to this node, and releases those that it removes.
     pub(crate) fn settle(&mut self, delta: &Delta) -> Settled {
         for topic in &delta.topics_deleted {
             for (partition, _) in topic.partitions() {
@@ -107,7 +111,7 @@ impl Homes {
             left.map(|change| (Arc::clone(&change.topic), change.partition)).collect();
         for (topic, partition) in &left {
             self.free(PartitionKey { topic: topic.id, partition: *partition });
-            // Should it come back, it begins anew.
+            // If the partition is reassigned here later, it starts empty.
             self.contents.iter().for_each(|dir| dir.forget(topic.id, *partition));
         }
         let mut fresh = Vec::new();
@@ -140,14 +144,14 @@ impl Homes {
         }
     }
 
-    /// Partitions on disk that nothing has claimed yet, of the topics that `of` takes:
-    /// `(index in log.dirs, topic, partition)`.
+    /// Unclaimed partitions on disk, of the topics that `of` accepts: `(index in log.dirs, topic,
+    /// partition)`.
     pub(crate) fn found(&self, of: impl Fn(&str) -> bool) -> Vec<(usize, String, i32)> {
         let found = self.found.iter().filter(|((topic, _), _)| of(topic));
         found.map(|((topic, partition), dir)| (*dir, topic.clone(), *partition)).collect()
     }
 
-    /// A partition has moved to another directory, whose id is returned.
+    /// Records that a partition has moved to `dir`, and returns that directory's id.
     pub(crate) fn moved(&mut self, key: PartitionKey, dir: usize) -> Option<Uuid> {
         let before = self.settled.get_mut(&key)?;
         if let Holder::Dir(before) = std::mem::replace(before, Holder::Dir(dir)) {
@@ -158,24 +162,25 @@ impl Homes {
         Some(*id)
     }
 
-    /// A partition that is to go to `dir`, should it come.
+    /// Records the preferred directory for a partition that this node may get later.
     pub(crate) fn prefer(&mut self, topic: String, partition: i32, dir: usize) {
         if self.preferred.len() < PREFERRED_MAX {
             self.preferred.insert((topic, partition), dir);
         }
     }
 
-    /// A directory has failed: nothing new goes there.
+    /// Marks a directory as failed, so that it gets no new partitions.
     pub(crate) fn fail(&mut self, dir: usize) {
         self.failed.insert(dir);
     }
 
-    /// A directory was offline at the start, so it is not in the list. It has the index behind the others.
+    /// Records that a directory was offline at startup. It is not in the list, so it gets the index
+    /// after the last.
     pub(crate) fn fail_unlisted(&mut self) {
         self.fail(self.dirs.len());
     }
 
-    /// A partition is not on disk any more.
+    /// Records that a partition is no longer on disk.
     pub(crate) fn lose(&mut self, topic: &str, partition: i32) {
         self.found.remove(&(topic.to_owned(), partition));
     }
@@ -190,12 +195,12 @@ impl Homes {
         unclaimed.map(|((topic, partition), dir)| (dir, topic, partition)).collect()
     }
 
-    /// Bytes a second that partitions have moved.
+    /// Records the partitions' traffic, in bytes per second.
     pub(crate) fn note_loads(&mut self, loads: &[(PartitionKey, u64)]) {
         loads.iter().for_each(|(key, load)| self.map.note_load(*key, *load));
     }
 
-    /// The map as a file, and where it goes.
+    /// The path and contents of the file that stores the map.
     pub(crate) fn file(&self) -> (PathBuf, Vec<u8>) {
         (self.file.clone(), self.map.encode())
     }
@@ -210,7 +215,8 @@ impl Homes {
         self.settled.get(&key) == Some(&Holder::Dir(dir))
     }
 
-    /// A new directory for a partition whose own is gone, and whose records another broker has.
+    /// Chooses a new directory for a partition whose directory is gone and whose records another
+    /// broker has.
     pub(crate) fn replace(&mut self, key: PartitionKey) -> Option<usize> {
         let dir = Some(self.emptiest()).filter(|_| self.failed.is_empty())?;
         self.moved(key, dir).map(|_| dir)
@@ -237,17 +243,18 @@ impl Homes {
         Holder::Dir(dir)
     }
 
-    /// Whether a partition whose directory is gone begins anew here: its disk was replaced, and another
-    /// broker has its records. A directory that has failed may come back with its records.
+    /// Whether a partition whose directory is gone is recreated empty: its disk was replaced, and
+    /// another broker has its records. Not while a directory has failed, because that may come back
+    /// with the records.
     fn is_replaced(&self, topic: &Topic, partition: PartitionId) -> bool {
         let can_refill = topic.partition(partition).is_some_and(|it| it.can_refill(self.broker));
         self.failed.is_empty() && can_refill
     }
 
-    /// Whether records that only this broker may have could be in a directory that was offline at the start, although
-    /// the controller was never told so.
+    /// Whether the partition's only copy may be in a directory that was offline at startup,
+    /// although the controller has no directory assignment for it.
     fn may_be_offline(&self, topic: &Topic, partition: PartitionId) -> bool {
-        // The metadata log is among those found until the start is over. Later partitions are new.
+        // The metadata log stays in `found` until startup ends. Later partitions are new.
         let is_starting = !self.found.is_empty();
         let can_refill = topic.partition(partition).is_some_and(|it| it.can_refill(self.broker));
         is_starting && self.failed.contains(&self.dirs.len()) && !can_refill
@@ -264,15 +271,17 @@ impl Homes {
     fn emptiest(&self) -> usize {
         let well = self.dirs.iter().enumerate().filter(|(index, _)| !self.failed.contains(index));
         let emptiest = well.min_by_key(|(_, (_, count))| *count);
-        emptiest.map(|(index, _)| index).expect("the one of the metadata log is never given up")
+        emptiest
+            .map(|(index, _)| index)
+            .expect("the directory of the metadata log never goes offline")
     }
 }
 
-/// A plain file of ours: Kafka passes over it.
+/// An Odradek file that Kafka ignores.
 const FILE: &str = "odradek-cores";
-/// Wishes that are kept in mind: far more than a tool has for one reassignment.
+/// Maximum number of preferred directories to remember: far more than one reassignment needs.
 const PREFERRED_MAX: usize = 100_000;
-/// Partitions that one start moves to even out the cores.
+/// Maximum number of partitions that one start moves to balance the cores.
 const EVENED_MAX: usize = 64;
-/// A map of two million partitions.
+/// Maximum size of the map's file: enough for two million partitions.
 const FILE_MAX: usize = 64 << 20;

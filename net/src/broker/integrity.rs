@@ -1,5 +1,5 @@
-//! What a start finds out about each log, and the reports from which the controller elects the most complete
-//! replica (`replication::controller::recovery`).
+//! Assesses at startup whether each log is complete, and builds the reports from which the
+//! controller elects the most complete replica (`replication::controller::recovery`).
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -22,7 +22,8 @@ use crate::core::Serve;
 use crate::core::partitions::{Owned, Reopen};
 
 impl Broker {
-    /// The reports for the next heartbeat. Has another one sent at once if they do not all fit.
+    /// The log end reports for the next heartbeat. Triggers another heartbeat at once if they do
+    /// not all fit.
     pub(super) async fn log_ends(&self) -> Vec<LogEnd> {
         let mut by_core: BTreeMap<CoreId, Vec<PartitionKey>> = BTreeMap::new();
         for key in self.leaderless.borrow_mut().next_batch() {
@@ -56,8 +57,9 @@ impl Serve<BrokerCore> for GatherLogEnds {
     }
 }
 
-/// `None` while nothing can be said: a log that cannot be read now may yet be the most complete. One that stays
-/// unreadable counts as the bad disk, or the election would wait for ever.
+/// The report for one leaderless partition, or `None` if it is too early: a log that cannot be read
+/// now may still be the most complete. A log that stays unreadable is reported as lost, or the
+/// election would wait forever.
 fn log_end(core: &BrokerCore, key: PartitionKey) -> Option<LogEnd> {
     let leader_epoch = core.with_image(|image| {
         let partition = image.topics().partition(key.topic, key.partition)?;
@@ -85,7 +87,8 @@ fn log_end(core: &BrokerCore, key: PartitionKey) -> Option<LogEnd> {
     }
 }
 
-/// Judges a log that was just opened, and logs what it has lost. Returns whether it may be incomplete.
+/// Assesses a log that was just opened, and logs any loss of records. Returns whether it may be
+/// incomplete.
 pub(super) fn judge(
     core: &BrokerCore,
     key: PartitionKey,
@@ -93,7 +96,7 @@ pub(super) fn judge(
     registered: &image::Partition,
 ) -> bool {
     let me = core.node.id;
-    // A registration ends all memberships of a led ISR, so this replica is new.
+    // Registering removes a broker from every ISR with a leader, so this replica is new.
     if is_in_sync(registered, me) || core.rt.planted(Plant::CleanAfterLoss) {
         return false;
     }
@@ -128,7 +131,7 @@ pub(super) fn judge(
     integrity != Integrity::Whole
 }
 
-/// Forgets what the start found, once the replica is in sync again.
+/// Drops the startup assessment of a replica once it is back in the ISR.
 pub(super) fn forget_if_in_sync(
     core: &BrokerCore,
     key: PartitionKey,
@@ -141,7 +144,7 @@ pub(super) fn forget_if_in_sync(
     }
 }
 
-/// Whether the controller would elect this broker without a comparison.
+/// Whether the controller would elect this broker without comparing logs.
 pub(super) fn is_eligible(registered: &image::Partition, me: BrokerId) -> bool {
     registered.isr.contains(&me) || registered.elr.contains(&me)
 }

@@ -1,9 +1,10 @@
-//! This broker joins the cluster: registered, its partitions opened, unfenced.
+//! Joins the cluster: the broker registers, opens its partitions and gets unfenced.
 //!
-//! A registration claims a clean shutdown only after one. Logs are opened after it, because only metadata that
-//! includes it may delete anything, and because it takes a crashed leader's partitions away at once. If recovery
-//! then finds a log incomplete, the broker registers again without the claim. It is fenced until all that is done,
-//! so the controller knows what it has lost before it can elect it.
+//! A registration claims a clean shutdown only if there was one. Logs are opened after registering,
+//! for two reasons: only metadata that includes the registration may delete anything, and
+//! registering moves a crashed leader's partitions to other brokers at once. If recovery then finds
+//! a log incomplete, the broker registers again without the claim. It stays fenced throughout, so
+//! the controller learns of any loss before it can elect the broker.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -47,14 +48,14 @@ impl Broker {
             tracing::warn!(
                 "a log is incomplete or cannot be opened, so this broker withdraws its claim of a clean shutdown"
             );
-            // A controller takes a registration of the same incarnation for a repetition.
+            // The controller treats a registration with the same incarnation id as a retry.
             self.incarnation.set(random_id(&core.rt));
             self.enter(dirs, -1).await?;
             self.publish(|| ()).await;
         }
         self.unfence().await?;
         let serves = |image: &Image| image.brokers().get(id).is_some_and(|broker| !broker.fenced);
-        self.wait_for("that it serves", |image| serves(image) || core.gives_up()).await?;
+        self.wait_for("that it is unfenced", |image| serves(image) || core.gives_up()).await?;
         self.publish(|| ()).await;
         core.rt.spawn("directories", directories::run(Rc::clone(self))).detach();
         Ok(())
@@ -69,7 +70,8 @@ impl Broker {
         }
         let epoch = self.register(&self.registration(dirs, previous_epoch)).await?;
         self.epoch.set(epoch);
-        // What the metadata said before is of an earlier time: by it, data might seem to belong to nobody.
+        // Wait for metadata that includes the registration. Older metadata could make partitions on
+        // disk look like strays.
         let is_registered =
             |image: &Image| image.brokers().get(id).is_some_and(|broker| broker.epoch == epoch);
         self.wait_for("its registration", |image| is_registered(image) || core.gives_up()).await?;
@@ -80,7 +82,8 @@ impl Broker {
         Ok(())
     }
 
-    /// Refuses a cluster that needs what this broker does not serve, and warns of an old or empty disk.
+    /// Rejects a cluster that uses features this broker lacks, and warns about an outdated or empty
+    /// disk.
     async fn check_cluster(&self, dirs: &Dirs) -> Result<(), String> {
         if self.core.node.decides_alone() {
             return Ok(());
@@ -123,17 +126,17 @@ impl Broker {
     async fn unfence(&self) -> Result<(), BootError> {
         let deadline = self.core.rt.now() + METADATA_TIMEOUT;
         loop {
-            // Replicas that cannot serve must not be elected.
+            // Send assignments first, so that replicas that cannot serve are not elected.
             let reply = match self.send_assignments().await {
                 Ok(()) => self.send_heartbeat(false).await,
                 Err(failure) => Err(failure),
             };
             let why = match reply {
                 Ok(reply) if !reply.is_fenced => return Ok(()),
-                // Its logs are open by now, so the node goes on to stop in order.
+                // The logs are open by now, so continue and let the node shut down cleanly.
                 _ if self.core.gives_up() => return Ok(()),
                 Ok(_) => "this broker stays fenced".to_owned(),
-                // The controllers may be electing another.
+                // The controllers may be electing a new leader.
                 Err(failure) => failure.to_string(),
             };
             if self.has_own_controller() {
@@ -163,7 +166,7 @@ impl Broker {
     }
 
     async fn previous_epoch(&self, dirs: &Dirs) -> i64 {
-        // Nobody knows what an offline directory still holds.
+        // An offline directory may have lost records, so claim no clean shutdown.
         if dirs.has_offline {
             return -1;
         }
@@ -176,11 +179,11 @@ impl Broker {
         });
         let known = match self.core.node.decides_alone() {
             true => self.own(&published.image).map(|known| known.epoch),
-            // The metadata came from others: it says nothing about what these directories hold.
+            // The metadata came from other nodes, so it says nothing about these directories.
             false => epoch_file::read(&self.core.rt, dirs, self.own(&published.image)).await,
         };
-        // After a crash a log may lack its end without a trace. That matters only where another replica could be
-        // made to drop what this one lacks.
+        // After a crash, a log may have lost its tail undetectably. That matters only if another
+        // replica could be made to truncate the records that this one lacks.
         let mut own = published.image.topics().partitions_of(self.core.node.id);
         let is_replicated = own.any(|(.., partition)| partition.replicas.len() > 1)
             && !self.core.rt.planted(Plant::CleanAfterLoss);
@@ -202,37 +205,46 @@ impl Broker {
             self.core.rt.report(|| Fact::Removed { topic: topic.to_string(), partition });
             match log_dir.discard(&topic, partition).await {
                 Ok(()) => self.homes.borrow_mut().lose(&topic, partition),
-                Err(error) => tracing::error!(topic, partition, "not deleted: {error}"),
+                Err(error) => tracing::error!(
+                    topic,
+                    partition,
+                    "failed to remove the directory of a deleted partition: {error}"
+                ),
             }
         }
     }
 
-    /// Sets directories aside that belong to no topic any more, as Kafka does; nothing is deleted.
+    /// Sets aside stray partition directories, which belong to no topic, as Kafka does. Nothing is
+    /// deleted.
     async fn park_strays(&self) {
         let strays = self.homes.borrow_mut().forget();
         for (dir, topic, partition) in strays {
             self.core.rt.report(|| Fact::Removed { topic: topic.to_string(), partition });
             if let Err(error) = self.core.dirs[dir].set_aside(&topic, partition).await {
-                tracing::error!(topic, partition, "of no topic, and cannot be set aside: {error}");
+                tracing::error!(
+                    topic,
+                    partition,
+                    "failed to set aside a stray partition directory: {error}"
+                );
             }
         }
     }
 }
 
-/// For each directory, the epoch in which the broker stopped in order.
+/// For each directory, the broker epoch in its clean shutdown marker.
 fn stops(dirs: &Dirs) -> impl Iterator<Item = Option<i64>> {
     dirs.contents.iter().map(|dir| dir.clean.map(|clean| clean.broker_epoch))
 }
 
-/// Epoch of the incarnation before, if that one lost nothing of what it had acknowledged: it marked
-/// every directory as it stopped in order, or everything it acknowledged was `synced`, whatever
-/// became of it. −1 otherwise.
+/// The previous broker epoch if that process lost no acknowledged record, otherwise −1. It lost
+/// none if it left a clean shutdown marker in every directory, or if it synced everything before
+/// acknowledging (`synced`), however it stopped.
 fn clean_shutdown_epoch(mut stops: impl Iterator<Item = Option<i64>>, synced: Option<i64>) -> i64 {
     let first = stops.next().flatten();
     first.filter(|_| stops.all(|other| other == first)).max(synced).unwrap_or(-1)
 }
 
-/// How long metadata may take to get here that the controller has committed.
+/// How long to wait for committed metadata to reach this broker.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(60);
 const HEARTBEAT_PAUSE: Duration = Duration::from_millis(50);
 

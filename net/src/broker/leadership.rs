@@ -1,8 +1,9 @@
-//! The way to a partition for every request that reads or checks its leader's state.
+//! Leadership checks for every request that reads a partition or its leader's state.
 //!
-//! A leader that was replaced without hearing of it has an old log. What it would report from there makes
-//! consumers reset their position, and is fatal for idempotent producers. So a leader that has reason to
-//! doubt gives only retriable errors. Coordinators do the same in `Host::check_serving`.
+//! A leader that was replaced without learning of it has a stale log. Reporting from that log would
+//! make consumers reset their position, and is fatal for idempotent producers. So a leader that may
+//! have been replaced returns only retriable errors. Coordinators do the same in
+//! `Host::check_serving`.
 
 use std::cmp::Ordering;
 use std::rc::Rc;
@@ -16,21 +17,21 @@ use super::BrokerCore;
 use crate::core::deadlines::millis;
 use crate::error_codes::Coded;
 
-/// Who sends a request, and what it knows about the partition.
+/// The kind of sender of a request, and the leader epochs that it knows.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Access {
-    /// The leader epoch in its metadata; −1 for any.
+    /// The leader epoch in the sender's metadata; −1 skips the check.
     pub(crate) current_epoch: LeaderEpoch,
-    /// The leader epoch of records that it has read; −1 if it does not say.
+    /// The leader epoch of the last records that the sender read; −1 if it gives none.
     pub(crate) read_epoch: LeaderEpoch,
-    /// A follower may serve it too.
+    /// Whether a follower may serve the request too.
     pub(crate) from_followers: bool,
-    /// It fetches as a replica. That is how a leader learns that it is not cut off.
+    /// Whether the sender is a follower. Followers' fetches show a leader that it is not cut off.
     pub(crate) is_replica: bool,
 }
 
 impl Access {
-    /// A client that needs the leader, and names no epoch.
+    /// Access for a client that needs the leader and gives no epoch.
     pub(crate) const LEADER: Self = Self {
         current_epoch: LeaderEpoch::NONE,
         read_epoch: LeaderEpoch::NONE,
@@ -66,8 +67,9 @@ pub(crate) fn open(
     Ok(partition)
 }
 
-/// Fails for a leader that has lost both its session and a follower in the ISR. One that has lost only the
-/// controllers goes on serving. An append needs no more than this, as it checks the role itself.
+/// Fails if this leader has lost both its session with the controller and a follower in the ISR. A
+/// leader that has lost only the controllers keeps serving. An append needs only this check, as it
+/// checks the leader role itself.
 #[inline]
 pub(crate) fn check_not_cut_off(core: &BrokerCore, key: PartitionKey) -> Result<(), ErrorCode> {
     match core.isr.is_cut_off(core, key) {
@@ -76,9 +78,10 @@ pub(crate) fn check_not_cut_off(core: &BrokerCore, key: PartitionKey) -> Result<
     }
 }
 
-/// A client has read records of a later epoch than this leader's. Either there is a new leader, or the
-/// records were those of a deleted topic or another cluster, and the client must be told to reset. A leader
-/// that keeps its session for a whole session timeout after the first such request knows that it is the latter.
+/// Whether this leader may be stale, given that a client has read records of a later leader epoch.
+/// Either there is a new leader, or the records came from a deleted topic or another cluster, and
+/// the client must reset its position. If this broker keeps its session for a whole session timeout
+/// after the first such request, it is the latter.
 #[cold]
 fn may_have_missed_an_epoch(core: &BrokerCore, key: PartitionKey) -> bool {
     let has_other_replicas = core.isr.leader_epoch(key).is_some();

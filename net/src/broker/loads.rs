@@ -1,4 +1,4 @@
-//! How much partitions move, measured for who places them on the cores.
+//! Measures the traffic of each partition, which guides the assignment of partitions to cores.
 //!
 //! New partitions go to cores with less load. A start balances the cores, because moving costs
 //! nothing while no core owns anything.
@@ -48,7 +48,7 @@ impl Meter {
     pub(crate) async fn read(&mut self, core: &Rc<BrokerCore>) {
         let Some(broker) = core.broker.get() else { return };
         let calls = core.mesh.cores().map(|id| core.call(id, MeasureLoads));
-        // A core that does not answer is at its end.
+        // A core that does not respond has stopped.
         let moved = join_all(calls).await.into_iter().flatten().flatten();
         let now = core.rt.now();
         let millis = u64::try_from(now.since(self.since).as_millis()).unwrap_or(u64::MAX).max(1);
@@ -71,9 +71,10 @@ impl Meter {
 }
 
 impl Reading {
-    /// Half of what it was and half of what it is: a minute is not all there is to a partition.
+    /// Averages the previous rate with the new measurement, because one minute is not
+    /// representative.
     fn next(self, bytes: u64, millis: u64) -> Self {
-        // A partition that was reopened counts from there.
+        // The counter of a reopened partition restarts at 0.
         let moved = bytes.checked_sub(self.bytes).unwrap_or(bytes);
         let measured = moved.saturating_mul(1000) / millis;
         Self { bytes, bytes_per_s: self.bytes_per_s / 2 + measured / 2 }
@@ -91,7 +92,7 @@ mod tests {
         assert_eq!(first.bytes_per_s, 500_000);
         assert_eq!(first.next(120_000_000, minute).bytes_per_s, 750_000);
         assert_eq!(first.next(60_000_000, minute).bytes_per_s, 250_000);
-        // Opened anew meanwhile.
+        // The partition was reopened in between.
         assert_eq!(first.next(6_000_000, minute).bytes_per_s, 300_000);
     }
 }

@@ -1,8 +1,9 @@
-//! This broker's life: it registers, opens its partitions, leads or follows them, moves them between
-//! log directories and deletes them. On core 0; what every core does about it are calls.
+//! The broker's life cycle: it registers, opens its partitions, leads or follows them, moves them
+//! between log directories and deletes them. Core 0 drives this, and sends calls to the other
+//! cores.
 //!
-//! What it needs of the controller it asks by the [link](crate::controller::link), and what the
-//! controller has decided it learns from the committed image alone.
+//! The broker sends requests to the controller through the [link](crate::controller::link), and
+//! learns the controller's decisions only from the committed metadata image.
 
 pub(crate) mod availability;
 pub(crate) mod background;
@@ -43,34 +44,35 @@ use crate::dirs::Dirs;
 use crate::quorum::MetadataReplica;
 use crate::quorum::replay::Removed;
 
-/// The broker.
+/// This node's broker role; lives on core 0.
 pub(crate) struct Broker {
     core: Rc<BrokerCore>,
     replica: Rc<MetadataReplica>,
     homes: RefCell<Homes>,
-    /// Held while the file of the cores is written.
+    /// Held while the map of partitions to cores is saved.
     saving: Mutex<()>,
-    /// Random, new with every registration.
+    /// A random id, new for every registration.
     incarnation: Cell<Uuid>,
-    /// Epoch of the registration.
+    /// The broker epoch; −1 until the broker is registered.
     epoch: Cell<i64>,
     /// Partitions that could not be opened.
     offline: Cell<usize>,
     /// Whether recovery has contradicted the clean shutdown that the registration claimed.
     has_incomplete_log: Cell<bool>,
-    /// Whether the log directories have missed a registration of this broker.
+    /// Whether the log directories are a copy from before this broker's last registration.
     is_old_copy: Cell<bool>,
     /// Whether the controlled shutdown has begun. An ordinary heartbeat would unfence the broker again.
     is_leaving: Cell<bool>,
     assignments: Assignments,
     leaderless: RefCell<Leaderless>,
-    /// Holds one signal at most: the next heartbeat should not wait for its time.
+    /// Signals that the next heartbeat should be sent at once. Holds one signal at most.
     heartbeat_due: (flume::Sender<()>, flume::Receiver<()>),
 }
 
 impl Broker {
-    /// Registers, and puts the metadata into effect: when this returns, every core serves its
-    /// partitions. `removed` are topics that the metadata log deletes, `wanted` wakes for commits.
+    /// Registers the broker and applies the metadata. When this returns, every core serves its
+    /// partitions. `removed` lists the topics that the metadata log deletes, and `wanted` signals
+    /// new commits.
     pub(crate) async fn start(
         core: &Rc<BrokerCore>,
         replica: &Rc<MetadataReplica>,
@@ -87,8 +89,8 @@ impl Broker {
         Ok(broker)
     }
 
-    /// Has every core know the metadata on a node that is no broker: it registers nowhere, and no
-    /// partition is ever its own.
+    /// Starts publishing the metadata to every core on a controller-only node, which never
+    /// registers as a broker and owns no partitions.
     pub(crate) async fn start_controller_only(
         core: &Rc<BrokerCore>,
         replica: &Rc<MetadataReplica>,
@@ -128,7 +130,7 @@ impl Broker {
         })
     }
 
-    /// Epoch of the registration.
+    /// The broker epoch; −1 until the broker is registered.
     pub(crate) fn epoch(&self) -> i64 {
         self.epoch.get()
     }

@@ -1,8 +1,8 @@
-//! Partitions on their way between log directories: one at a time on each core, in the order in
-//! which that was asked for.
+//! Moves partitions between log directories, one at a time on each core, in the order requested.
 //!
-//! The controller is told where a partition is once it is there. Until it knows, the old directory
-//! does not forget: a start without the new one then misses the partition instead of making it anew.
+//! The controller is notified after a move. Until it has recorded the move, the old directory
+//! remembers the partition, so that a start without the new directory reports the partition missing
+//! instead of recreating it.
 
 mod begin;
 pub(super) mod state;
@@ -55,23 +55,24 @@ async fn run(core: Rc<BrokerCore>) {
             Ok(MoveOutcome::Moved { from }) => {
                 let to = partition.log_dir();
                 let (there, before) = (to.path().display(), from.path().display());
-                tracing::info!(partition = &*name, from = %before, to = %there, "has moved");
+                tracing::info!(partition = &*name, from = %before, to = %there, "moved the partition to another log directory");
                 settle(&core, key, &partition).await;
             }
             Ok(MoveOutcome::Cancelled) => {
-                tracing::info!(partition = &*name, "a move was given up");
+                tracing::info!(partition = &*name, "cancelled the move to another log directory");
             }
             Ok(MoveOutcome::Interrupted) => {}
             Err(error) => tracing::error!(
                 partition = &*name,
-                "a move failed, the partition stays where it is: {error}"
+                "failed to move the partition to another log directory, so it stays where it is: \
+                 {error}"
             ),
         }
     }
     drop(guard);
 }
 
-/// Notes where a partition is now, and has the controller know.
+/// Records a partition's new directory, and notifies the controller.
 async fn settle(core: &Rc<BrokerCore>, key: PartitionKey, partition: &Partition) {
     let here = partition.log_dir();
     let Some(dir) = core.dirs.iter().position(|dir| Rc::ptr_eq(dir, &here)) else { return };
@@ -87,8 +88,8 @@ async fn settle(core: &Rc<BrokerCore>, key: PartitionKey, partition: &Partition)
     }
 }
 
-/// Goes on with the moves that the last process did not finish. On core 0, once every partition was
-/// opened.
+/// Resumes the moves that the previous process did not finish. Runs on core 0, after all partitions
+/// are opened.
 pub(crate) async fn resume(core: &Rc<BrokerCore>) {
     for (index, dir) in core.dirs.iter().enumerate() {
         for ((topic, partition), path) in &dir.contents().futures {
@@ -96,7 +97,7 @@ pub(crate) async fn resume(core: &Rc<BrokerCore>) {
             let named = image.topics().named(topic);
             let of = dir.topic_of_future(path).await;
             let Some(known) = named.filter(|known| Some(known.id) == of) else {
-                tracing::warn!(path = %path.display(), "left alone: a copy of no topic's partition");
+                tracing::warn!(path = %path.display(), "ignoring a future replica that belongs to no known topic");
                 continue;
             };
             let key = PartitionKey { topic: known.id, partition: PartitionId(*partition) };
@@ -106,25 +107,25 @@ pub(crate) async fn resume(core: &Rc<BrokerCore>) {
                 Holder::Missing(_) => false,
             };
             if !served {
-                tracing::warn!(path = %path.display(), "left alone: what it is a copy of is missing");
+                tracing::warn!(path = %path.display(), "ignoring a future replica whose current replica is missing");
                 continue;
             }
-            // Begun anew: how much of it is durable, nobody knows.
+            // Restart the copy from scratch, because it is unknown how much of it is durable.
             match core.call(home.core, MovePartitions(vec![(key, index)])).await.as_deref() {
                 Ok([Ok(())]) => {}
                 _ => {
-                    tracing::error!(path = %path.display(), "left alone: it cannot be gone on with");
+                    tracing::error!(path = %path.display(), "failed to resume a move between log directories; its future replica stays on disk");
                     continue;
                 }
             }
             if let Err(error) = dir.discard_future(path).await {
-                tracing::warn!(path = %path.display(), "an unfinished copy stays: {error}");
+                tracing::warn!(path = %path.display(), "failed to delete an unfinished future replica: {error}");
             }
         }
     }
 }
 
-/// This core's share of what moves may take, bytes per second.
+/// This core's share of the throttle for moves, in bytes per second.
 fn rate(core: &Core) -> f64 {
     let all = core.config().replica_alter_log_dirs_io_max_bytes_per_second;
     all as f64 / core.node.cores.max(1) as f64

@@ -1,11 +1,11 @@
-//! Puts a new state of the metadata into effect on one core.
+//! Applies a new metadata image on one core.
 //!
-//! Core 0 sends every core the same [`Change`] and waits for all before the next, so the steps of
-//! two changes never mix. First new partitions are opened ([`OpenPartitions`]). When they are open
-//! on all cores, changed partitions take their roles and the image is swapped, core by core. A
-//! client that sees a topic in the new image can use it at once, whichever core it asks. When all
-//! cores have the image, deleted partitions are removed ([`DeletePartitions`]), and those that another broker
-//! has instead.
+//! Core 0 sends every core the same [`Change`] and waits for all of them, so the steps of two
+//! changes never interleave. First, new partitions are opened ([`OpenPartitions`]). Once they are
+//! open on all cores, each core gives changed partitions their roles and swaps the image. So a
+//! client that sees a topic in the new image can use it at once, on any core. Last, once all cores
+//! have the image, partitions that were deleted or reassigned away are removed
+//! ([`DeletePartitions`]).
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -34,8 +34,8 @@ use crate::core::{Core, Serve};
 impl Serve<BrokerCore> for OpenPartitions {
     async fn serve(core: Rc<BrokerCore>, Self(change): Self) -> Opened {
         let _turn = core.partitions.change_lock.lock().await;
-        // Metadata still arrives while the node stops. A log opened now would be written to in a directory that
-        // is marked as closed in order. The next start opens it.
+        // Metadata still arrives during shutdown. A log opened now would write to a directory that
+        // is marked as cleanly shut down, so the next start opens it instead.
         if core.partitions.are_closed.get() {
             return Opened::default();
         }
@@ -74,7 +74,7 @@ impl Serve<BrokerCore> for ApplyChange {
         }
         core.joined.get_or_init(|| core.rt.now());
         if !change.delta.brokers_changed.is_empty() {
-            // Nobody waits for a follower that is fenced.
+            // Leaders should stop waiting for a fenced follower at once.
             core.isr.tick(&core);
         }
         reconfigure(&core, image, &change.delta);
@@ -96,8 +96,8 @@ impl Serve<BrokerCore> for DeletePartitions {
     }
 }
 
-/// Opens those of `placed` that are this core's, several at a time. What was not there before is made durable for
-/// all at once, and served then.
+/// Opens this core's partitions among `placed`, several at a time. New partitions are made durable
+/// together, and only then served.
 pub(super) async fn open_all(
     core: &Rc<BrokerCore>,
     published: &Published,
@@ -154,7 +154,7 @@ impl TopicConfigs<'_> {
     }
 }
 
-/// A topic's configuration under the metadata given.
+/// A topic's effective configuration under the given metadata.
 pub(crate) fn effective(published: &Published, topic: &Topic) -> TopicConfig {
     let overrides = published.image.configs().get(&ConfigResource::topic(&topic.name));
     match overrides {
@@ -163,7 +163,8 @@ pub(crate) fn effective(published: &Published, topic: &Topic) -> TopicConfig {
     }
 }
 
-/// Gives a partition what the metadata says now, which may have changed while it was opened.
+/// Applies the current configuration and role to a partition. They may have changed while it was
+/// being opened.
 pub(super) fn catch_up(core: &Rc<BrokerCore>, key: PartitionKey) {
     let published = core.published();
     if let Some(Owned::Open(partition)) = core.partitions.owned(key)
@@ -180,20 +181,25 @@ pub(super) fn catch_up(core: &Rc<BrokerCore>, key: PartitionKey) {
 struct OpenedLog {
     topic: Arc<Topic>,
     partition: Rc<Partition>,
-    /// Index of its log directory, where it must be kept first, as it was not there before.
+    /// For a new partition, the index of the log directory that must make it durable before it is
+    /// served.
     new_in: Option<usize>,
 }
 
-/// A partition could not be opened; why was told.
+/// A partition could not be opened; the reason has been logged.
 struct Offline {
-    /// It is of a kind that is not served, and nothing is wrong with it.
+    /// The partition is undamaged, but of an unsupported kind (tiered).
     is_untouched: bool,
 }
 
 fn reject(core: &Core, key: PartitionKey, topic: &Topic, reason: &str, reopen: Reopen) -> Offline {
     let offline = Owned::Offline { reason: reason.into(), reopen };
     if core.partitions.insert(key, offline).is_none() {
-        tracing::error!(topic = &*topic.name, partition = key.partition.0, "offline: {reason}");
+        tracing::error!(
+            topic = &*topic.name,
+            partition = key.partition.0,
+            "the partition is offline: {reason}"
+        );
     }
     Offline { is_untouched: reason == TIERED }
 }
@@ -221,8 +227,9 @@ async fn open_log(
         Holder::Dir(dir) => dir,
         Holder::Missing(id) => {
             let reason = format!(
-                "its log directory, of directory.id {id}, is none of log.dirs: put it back and restart the \
-                 node; the log is created anew only when another replica has its records"
+                "its log directory, of directory.id {id}, is not in log.dirs: put it back and \
+                 restart the node; the log is created anew only when another replica has its \
+                 records"
             );
             return Err(reject(core, key, &topic, &reason, Reopen::Empty));
         }
@@ -243,7 +250,7 @@ async fn open_log(
     let is_stray = match &opened {
         // An earlier topic of this name, whose deletion never reached this directory.
         Err(OpenError::OtherTopic { .. }) => true,
-        // Nobody can tell whose it is, and the leader has the records.
+        // Its topic id cannot be read, and the leader has the records.
         Err(OpenError::Unreadable { path, .. }) => {
             can_refill && path.ends_with("partition.metadata")
         }
@@ -255,7 +262,7 @@ async fn open_log(
             Err(error) => return Err(reject(core, key, &topic, &error.to_string(), Reopen::Later)),
         }
     }
-    // A reassignment took the log away and brings it back, or somebody removed it.
+    // The log was reassigned away and back, or removed by hand.
     if let Err(OpenError::Missing { path, .. }) = &opened
         && can_refill
     {
@@ -275,7 +282,7 @@ async fn open_log(
     }
 }
 
-/// Looks for damage at the end of a log before an election or a follower relies on that end.
+/// Checks the end of a log for damage before an election or a follower relies on it.
 async fn check_tail(
     partition: &Rc<Partition>,
     topic: &Topic,
@@ -289,8 +296,8 @@ async fn check_tail(
     Ok(())
 }
 
-/// Serves a partition, unless it is new and its log directory, of those in `kept`, could not keep it. Returns
-/// whether its log may be incomplete.
+/// Starts serving a partition, unless it is new and its log directory failed to make it durable
+/// (see `kept`). Returns whether its log may be incomplete.
 fn serve_log(
     core: &Rc<BrokerCore>,
     key: PartitionKey,
@@ -304,7 +311,7 @@ fn serve_log(
         return Err(reject(core, key, &topic, &error.to_string(), reopen));
     }
     let image = core.image();
-    // The metadata may have moved on while a log was reopened.
+    // The metadata may have changed while a log was reopened.
     let states =
         [topic.partition(key.partition), image.topics().partition(key.topic, key.partition)];
     let mut is_incomplete = false;
@@ -318,7 +325,8 @@ fn serve_log(
     Ok(is_incomplete)
 }
 
-/// Which directories a partition is in, if there are several: nobody can tell which one is right.
+/// An error message if the partition exists in several directories, because the broker cannot know
+/// which copy is right.
 fn twice_here(core: &Core, topic: &Topic, key: PartitionKey) -> Option<String> {
     let (name, number) = (&*topic.name, key.partition.0);
     let holders: Vec<_> =
@@ -331,7 +339,7 @@ fn twice_here(core: &Core, topic: &Topic, key: PartitionKey) -> Option<String> {
     Some(format!("{name}-{number} is in {one} and in {other}; move the one that is wrong away"))
 }
 
-/// Leads or follows, as the controller says.
+/// Makes the replica leader or follower, according to the metadata.
 fn take_role(
     core: &Rc<BrokerCore>,
     key: PartitionKey,
@@ -346,12 +354,12 @@ fn take_role(
     core.isr.forget(key);
     core.followed.follow(core, key, partition, registered);
     if registered.directory_of(core.node.id) == Some(directory::LOST) {
-        // Its leader would add it to the ISR again.
+        // Stop fetching, or the leader would add this replica to the ISR again.
         core.followed.forget(core, key);
     }
 }
 
-/// Lets coordinators follow a partition's role, once that is in force.
+/// Notifies the group and transaction coordinators of a partition's role, once it is in effect.
 fn coordinators_follow(core: &Rc<BrokerCore>, partition: &Rc<Partition>) {
     core.notify_coordinators(|it| it.role_changed(partition));
     if !partition.is_settled() {
@@ -411,11 +419,15 @@ async fn delete(core: &Rc<BrokerCore>, topic: &Topic, partition: PartitionId) {
     };
     if let Err(error) = deleted {
         let (topic, partition) = (&*topic.name, partition.0);
-        tracing::error!(topic, partition, "deleted at the next start: {error}");
+        tracing::error!(
+            topic,
+            partition,
+            "failed to delete partition, will retry at the next start: {error}"
+        );
     }
 }
 
-/// Deletes what could not be opened, if it is the topic's.
+/// Deletes the directory of a partition that could not be opened, if it belongs to this topic.
 async fn discard(
     core: &Rc<BrokerCore>,
     home: Home,

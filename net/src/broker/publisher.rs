@@ -1,9 +1,9 @@
-//! From the committed image to every core, by a task of its own: several changes that were
-//! committed meanwhile are one step.
+//! The task that publishes the committed metadata image to every core. Changes that were committed
+//! in the meantime are published in one step.
 //!
-//! Clients that wait for a change are answered when every core has it. Deleted partitions are
-//! removed from the disks after that, and before the next step: a topic of the same name finds
-//! nothing in its way. New leaders do not wait for that: see [`Pending`].
+//! Clients that wait for a change get their response once every core has it. Deleted partitions are
+//! removed from disk after that and before the next step, so a new topic of the same name finds no
+//! old directories. Leader changes do not wait for the disk: see [`Pending`].
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -25,7 +25,7 @@ use crate::calls::broker::{ApplyChange, Change, DeletePartitions, OpenPartitions
 use crate::core::Floor;
 use crate::quorum::MetadataReplica;
 
-/// Publishes for ever.
+/// Publishes each new commit, until the node stops.
 pub(super) async fn run(broker: Rc<Broker>, wanted: flume::Receiver<()>) {
     let ending = Ending(Rc::clone(&broker.replica));
     while let Ok(()) = wanted.recv_async().await {
@@ -40,7 +40,7 @@ pub(super) async fn run(broker: Rc<Broker>, wanted: flume::Receiver<()>) {
     drop(ending);
 }
 
-/// Has nobody wait for a publisher that is no more.
+/// Fails the waiting requests when the publisher task ends.
 struct Ending(Rc<MetadataReplica>);
 
 impl Drop for Ending {
@@ -60,7 +60,8 @@ impl Broker {
             return answer();
         }
         if before.provenance().epoch != image.provenance().epoch {
-            // A new controller elects no eligible replica before it has heard from its broker.
+            // A new controller elects a replica from the ELR only after a heartbeat from its
+            // broker.
             self.heartbeat_soon();
         }
         let mut pending = Pending::new(self, image.clone());
@@ -70,7 +71,7 @@ impl Broker {
         self.put_into_effect(image, &mut pending, answer).await;
     }
 
-    /// One step, from what the cores have to `image`.
+    /// Takes all cores from their current image to `image`.
     async fn put_into_effect(
         &self,
         image: Image,
@@ -107,14 +108,14 @@ impl Broker {
         let calls: Vec<_> = self.core.mesh.cores().map(apply).collect();
         for (core, outcome) in join_all(calls).await.into_iter().enumerate() {
             if let Err(error) = outcome {
-                tracing::error!(core, "does not have the newest metadata: {error}");
+                tracing::error!(core, "failed to apply the newest metadata on a core: {error}");
             }
         }
         self.follow_up(&change.delta);
         self.core.rt.report(|| Fact::Published(Image::clone(&change.published.image)));
     }
 
-    /// Deletes the partitions that this node has no more.
+    /// Deletes the partitions that this node no longer has.
     async fn remove(&self, change: &Arc<Change>) {
         let delete = |core| self.core.call(core, DeletePartitions(Arc::clone(change)));
         // A stopped core cannot delete directories; the next start does it.
@@ -122,7 +123,7 @@ impl Broker {
         checkpoint_files::forget_deleted(&self.core).await;
     }
 
-    /// Queues what the controller may have to hear because of a change that every core has.
+    /// Queues the directory assignments and log end reports that a published change may require.
     fn follow_up(&self, delta: &Delta) {
         let note = |topic: &Topic, partition, now: Option<&image::Partition>| {
             let key = PartitionKey { topic: topic.id, partition };
@@ -145,7 +146,7 @@ impl Broker {
         }
     }
 
-    /// Has new partitions opened, before any core shows them.
+    /// Opens new partitions before any core shows them to clients.
     async fn prepare(&self, change: &Arc<Change>) {
         let open = |core| self.core.call(core, OpenPartitions(Arc::clone(change)));
         let calls: Vec<_> = self.core.mesh.cores().map(open).collect();
@@ -155,28 +156,30 @@ impl Broker {
                     self.offline.set(self.offline.get() + opened.offline.len());
                     self.has_incomplete_log.update(|any| any || opened.has_incomplete_log);
                 }
-                Err(error) => tracing::error!(core, "opens no new partitions: {error}"),
+                Err(error) => {
+                    tracing::error!(core, "failed to open new partitions on a core: {error}")
+                }
             }
         }
     }
 
-    /// Writes the map of cores. It may be lost: places are a matter of speed alone.
+    /// Saves the map of partitions to cores. Losing it affects only performance.
     async fn save_homes(&self) {
         let _turn = self.saving.lock().await;
         let (file, bytes) = self.homes.borrow().file();
         if let Err(error) = self.core.rt.replace_file(&file, &bytes).await {
             let file = file.display();
-            tracing::warn!(%file, "the places of partitions are not kept: {error}");
+            tracing::warn!(%file, "failed to save the map of partitions to cores: {error}");
         }
     }
 
-    /// Partitions have moved so many bytes a second.
+    /// Records the partitions' traffic in bytes per second, and saves the map.
     pub(super) async fn note_loads(&self, loads: &[(PartitionKey, u64)]) {
         self.homes.borrow_mut().note_loads(loads);
         self.save_homes().await;
     }
 
-    /// The node's configuration under the dynamic keys of the image.
+    /// The node's configuration with the image's dynamic settings applied.
     pub(super) fn dynamic_config(&self, image: &Image) -> Config {
         let of = |resource: &ConfigResource| -> BTreeMap<String, String> {
             image.configs().get(resource).map(|map| (**map).clone()).unwrap_or_default()
@@ -185,14 +188,15 @@ impl Broker {
         let broker = of(&ConfigResource::broker(self.core.node.id));
         let (config, errors) = self.core.node.config.with_dynamic(&cluster, &broker);
         for error in errors {
-            tracing::warn!("a dynamic setting is passed over: {error}");
+            tracing::warn!("ignoring an invalid dynamic setting: {error}");
         }
         config
     }
 }
 
-/// `before` without the topics whose names belong to other topics in `after`; none if there are no
-/// such. An old topic's partitions have to be gone before new ones can take their directories.
+/// `before` without the topics whose names belong to other topics in `after`; `None` if there are
+/// no such topics. An old topic's partitions must be deleted before new ones can use their
+/// directories.
 fn without_replaced(before: &Image, after: &Image) -> Option<Image> {
     let delta = image::delta(before, after);
     let replaced = delta.topics_deleted.iter();
@@ -221,7 +225,7 @@ impl<'a> Pending<'a> {
         Self { broker, image, is_overtaken: false }
     }
 
-    /// Runs `slow`, and gives the cores the newest leaders meanwhile.
+    /// Runs `slow`, and publishes the newest leaders to the cores while it waits.
     async fn during(&mut self, slow: impl Future<Output = ()>) {
         let (broker, mut slow, mut given) = (self.broker, pin!(slow), None);
         while let Either::Right(_) = select(slow.as_mut(), broker.core.rt.sleep(TIMEOUT)).await {
@@ -230,14 +234,16 @@ impl<'a> Pending<'a> {
                 continue;
             }
             (given, self.is_overtaken) = (Some(newest.provenance()), true);
-            // By way of the pending image: a replica that it is about to delete must not rejoin the ISR.
+            // Merge through the pending image: a replica that it is about to delete must not rejoin
+            // the ISR.
             let image = broker.core.image().with_leaders_of(&self.image.with_leaders_of(&newest));
             let published = Published { image: Arc::new(image), config: broker.core.config() };
             broker.apply(&self.change_to(published)).await;
         }
     }
 
-    /// `change`, without taking back the leaders that have overtaken it.
+    /// Returns `change` with the newer leaders that the cores already have, so that they are not
+    /// reverted.
     fn rebased(&self, change: &Arc<Change>) -> Arc<Change> {
         if !self.is_overtaken {
             return Arc::clone(change);
@@ -252,5 +258,6 @@ impl<'a> Pending<'a> {
     }
 }
 
-/// Longer than a healthy disk takes for a few partitions, and small beside a failover.
+/// How long leader changes wait for the disk: longer than a healthy disk takes for a few
+/// partitions, and short compared with a failover.
 const TIMEOUT: Duration = Duration::from_millis(20);

@@ -1,4 +1,5 @@
-//! What this broker still has to tell the controller; on core 0. Each holds one entry for a replica at most.
+//! Queues of what this broker still has to report to the controller, on core 0. Each has at most
+//! one entry per replica.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,7 +16,7 @@ pub(super) struct Assignments {
     /// Partitions whose assignment may be wrong.
     pub(super) queue: RefCell<BTreeSet<PartitionKey>>,
     pub(super) impaired: RefCell<BTreeMap<PartitionKey, (CoreId, Impairment)>>,
-    /// Holds one signal at most: the queue has grown.
+    /// Signals that the queue has grown. Holds one signal at most.
     pub(super) grown: (flume::Sender<()>, flume::Receiver<()>),
 }
 
@@ -24,7 +25,7 @@ impl Assignments {
         Self { queue: RefCell::default(), impaired: RefCell::default(), grown: flume::bounded(1) }
     }
 
-    /// Has a partition's assignment checked.
+    /// Queues a check of a partition's directory assignment.
     pub(super) fn push(&self, key: PartitionKey) {
         self.queue.borrow_mut().insert(key);
         let _ = self.grown.0.try_send(());
@@ -35,12 +36,12 @@ impl Assignments {
 #[derive(Default)]
 pub(super) struct Leaderless {
     keys: BTreeSet<PartitionKey>,
-    /// Where the last heartbeat stopped, if not all fitted.
+    /// The last partition in the previous heartbeat, if not all fitted.
     pub(super) resume_after: Option<PartitionKey>,
 }
 
 impl Leaderless {
-    /// Takes in a partition's new state; returns whether it is to be reported.
+    /// Records a partition's new state. Returns whether it must be reported.
     pub(super) fn update(&mut self, key: PartitionKey, now: Option<&image::Partition>) -> bool {
         let is_leaderless = now.is_some_and(|it| it.leader.is_none() && it.replicas.len() > 1);
         match is_leaderless {
@@ -59,5 +60,5 @@ impl Leaderless {
     }
 }
 
-/// Logs in one heartbeat: about 400 KB.
+/// Maximum number of log end reports in one heartbeat: about 400 KB.
 const REPORTS_MAX: usize = 10_000;

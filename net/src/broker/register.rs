@@ -1,4 +1,4 @@
-//! Registration at the controller, which may be on another node, and of another mind.
+//! Registers the broker with the controller, which may be on another node and may reject it.
 
 use std::time::Duration;
 
@@ -12,8 +12,8 @@ use crate::controller::link::ControllerLink;
 use crate::core::deadlines::millis;
 
 impl Broker {
-    /// Registers; returns the epoch. A controller on another node is asked until it agrees, for
-    /// `initial.broker.registration.timeout.ms` at most.
+    /// Registers and returns the broker epoch. With a controller on another node, retries for up to
+    /// `initial.broker.registration.timeout.ms`.
     pub(super) async fn register(&self, request: &RegisterBroker) -> Result<i64, BootError> {
         let (core, link) = (&self.core, ControllerLink::of(&self.core.controller));
         let config = &core.node.config;
@@ -42,14 +42,15 @@ impl Broker {
         }
     }
 
-    /// Whether this node's controller took office before the broker started, so that a refusal is final. A node
-    /// that learns during its start that it is the last voter has to elect itself first.
+    /// Whether this node's controller became active before the broker started, so that a rejection
+    /// is final. A node that learns during startup that it is the last voter has to elect itself
+    /// first.
     pub(super) fn has_own_controller(&self) -> bool {
         self.core.node.decides_alone() && self.core.controller.active.get().is_some()
     }
 
-    /// Says so if another process has registered under this broker's id since. This one must not go on: the
-    /// metadata would make both the leader of the same partitions.
+    /// An error message if another process has since registered with this broker's id. This process
+    /// must then stop, or both would lead the same partitions.
     pub(super) fn displaced(&self) -> Option<String> {
         let (id, own) = (self.core.node.id, self.epoch());
         self.replica.committed(|loader| {
@@ -70,12 +71,12 @@ impl Broker {
         let id = self.core.node.id.0;
         match failure.code {
             ErrorCode::DUPLICATE_BROKER_REGISTRATION => format!(
-                "another process is registered as broker {id} and was heard of within its session \
-                 (broker.session.timeout.ms); if it is not this broker's former one, give this broker a \
-                 node.id of its own"
+                "another process is registered as broker {id} and has sent a heartbeat within \
+                 its session (broker.session.timeout.ms); if it is not this broker's former one, \
+                 give this broker a node.id of its own"
             ),
             ErrorCode::INCONSISTENT_CLUSTER_ID => format!(
-                "the controllers are of another cluster than this node, whose cluster.id is {}",
+                "the controllers belong to another cluster than this node, whose cluster.id is {}",
                 self.core.node.cluster_id
             ),
             ErrorCode::UNSUPPORTED_VERSION => format!(
@@ -91,7 +92,7 @@ impl Broker {
     }
 }
 
-/// Whether asking again is of no use.
+/// Whether retrying is pointless.
 fn is_final(failure: &Failure) -> bool {
     matches!(
         failure.code,

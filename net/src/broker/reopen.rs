@@ -1,4 +1,4 @@
-//! Opens logs that could not be opened before, and creates missing ones anew once they can be fetched.
+//! Retries logs that failed to open, and recreates missing logs once their records can be fetched.
 
 use std::rc::Rc;
 
@@ -37,7 +37,7 @@ pub(crate) async fn retry(core: &Rc<BrokerCore>) {
     for key in keys {
         match core.partitions.open(key) {
             Ok(partition) => {
-                tracing::info!(partition = &*partition.name(), "online");
+                tracing::info!(partition = &*partition.name(), "the partition is online again");
                 publish::catch_up(core, key);
             }
             Err(_) => core.availability.back_off(key, core.rt.now()),
@@ -54,7 +54,8 @@ fn due(core: &BrokerCore) -> Vec<PartitionKey> {
             Reopen::Never => false,
             Reopen::WithRoom => true,
             Reopen::Later => core.availability.is_due(key, now),
-            // Not to see whether it is back: somebody may be half-way through restoring it.
+            // Do not check whether the log is back: an operator may be halfway through restoring
+            // it.
             Reopen::Empty => {
                 image.topics().partition(key.topic, key.partition)?.can_refill(core.node.id)
             }

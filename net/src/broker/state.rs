@@ -34,21 +34,21 @@ pub(crate) struct BrokerCore {
     pub(super) broker: Role<Broker>,
     /// When the broker first published metadata, right after it registered.
     pub(super) joined: OnceCell<Instant>,
-    /// Which of its replicas cannot serve.
+    /// Which of this core's replicas cannot serve.
     pub(super) availability: Availability,
     pub(crate) repairs: Repairs,
-    /// Who follows the partitions that this core leads.
+    /// The ISRs of the partitions that this core leads.
     pub(crate) isr: IsrTable,
     /// The partitions that this core fetches from their leaders.
     pub(crate) followed: Followed,
-    /// Of logs that are due for compaction, bytes that were never compacted; as it looked last.
+    /// Uncompacted bytes of each log that is due for compaction, as of the cleaner's last check.
     pub(crate) uncompacted: RefCell<BTreeMap<PartitionKey, u64>>,
-    /// Partitions on their way to other log directories.
+    /// Partitions that are being moved to other log directories.
     pub(super) moves: Moves,
-    /// Whose turn it is to write the offset files, on core 0.
+    /// Held on core 0 while the offset checkpoint files are written.
     pub(super) offset_files: Mutex<()>,
     pub(crate) replication: ReplicationMetrics,
-    /// Brokers that have just stopped serving.
+    /// Brokers that were just fenced.
     pub(crate) departed: Departed,
     /// Weak, because the coordinators hold this struct.
     coordinators: OnceCell<Weak<dyn Coordinators>>,

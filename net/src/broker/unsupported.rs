@@ -1,4 +1,4 @@
-//! Clusters of Apache Kafka that this broker must not join, because they use what it does not serve.
+//! Keeps this broker from joining Apache Kafka clusters that use features it does not support.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use wire::msg::list_groups::{ListGroupsRequest, ListGroupsResponse};
 use super::BrokerCore;
 use crate::peer::Endpoint;
 
-/// Refuses what the metadata shows.
+/// Rejects unsupported features that the metadata reveals.
 pub(super) fn check_metadata(image: &Image) -> Result<(), String> {
     if let Some(broker) = image.brokers().iter().find(|it| it.migrating_zk && !it.fenced) {
         return Err(format!(
@@ -28,7 +28,8 @@ pub(super) fn check_metadata(image: &Image) -> Result<(), String> {
     Ok(())
 }
 
-/// Asks the other brokers for share groups and streams groups: this broker could become their coordinator.
+/// Rejects the cluster if other brokers list share groups or streams groups, because this broker
+/// could become their coordinator.
 pub(super) async fn check_groups(core: &BrokerCore, image: &Image) -> Result<(), String> {
     let others = image.brokers().iter().filter(|it| it.is_active() && it.id != core.node.id);
     let asking = others.map(async |broker| {
@@ -65,14 +66,14 @@ async fn groups_of(core: &BrokerCore, broker: &image::Broker) -> Result<Vec<Stri
     let answer = answer.map_err(|error| error.to_string())?;
     let listed = answer.read::<ListGroupsResponse<'_>>().map_err(|error| error.to_string())?;
     if listed.error_code != 0 {
-        return Err(format!("it answers {}", ErrorCode(listed.error_code).name()));
+        return Err(format!("it responded with {}", ErrorCode(listed.error_code).name()));
     }
     let groups =
         listed.groups.iter().filter(|group| TYPES.contains(&&*group.group_type.to_lowercase()));
     Ok(groups.map(|group| format!("{} group {}", group.group_type, group.group_id)).collect())
 }
 
-/// Kafka makes it when the first share group comes to be.
+/// Kafka creates this topic with the first share group.
 const SHARE_GROUP_STATE: &str = "__share_group_state";
 const TYPES: [&str; 2] = ["share", "streams"];
 const NAMED_MAX: usize = 20;

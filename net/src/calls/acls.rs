@@ -1,11 +1,11 @@
-//! How far a starting node is with its ACLs.
+//! The call that reports how far a starting node has loaded its ACLs.
 
 use replication::image::Image;
 
-/// To core 0, which reads the metadata log.
+/// Requests the state of the ACLs from core 0, which reads the metadata log.
 pub(crate) struct GetAclState;
 
-/// What there is to decide by.
+/// Which ACLs are available for authorization.
 pub(crate) enum AclState {
     /// The metadata log has not been read yet.
     Unread,

@@ -1,5 +1,5 @@
-//! What core 0 has every core do for the broker, and what they tell it: partitions that open, change
-//! and go, and the log directories that hold them.
+//! Calls between core 0 and the other cores for the broker role: opening, changing and deleting
+//! partitions, and managing their log directories.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,15 +12,15 @@ use replication::image::{Delta, Image, Topic};
 use wire::error_code::ErrorCode;
 use wire::primitives::Uuid;
 
-/// The metadata that a core works with; swapped whole.
+/// The metadata that a core works with; always replaced as a whole.
 #[derive(Clone, Debug)]
 pub(crate) struct Published {
     pub(crate) image: Arc<Image>,
-    /// The node's configuration with the dynamic keys of the image.
+    /// The node's configuration with the image's dynamic settings applied.
     pub(crate) config: Config,
 }
 
-/// Where a partition lives on this node.
+/// A partition's owner core and log directory on this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Home {
     /// The core that owns it.
@@ -29,43 +29,44 @@ pub(crate) struct Home {
     pub(crate) holder: Holder,
 }
 
-/// What holds a partition's files.
+/// The log directory that holds a partition's files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Holder {
     /// A log directory: its index in `log.dirs`.
     Dir(usize),
-    /// The log directory of this id, which `log.dirs` does not have now.
+    /// A log directory with this id, which is currently not in `log.dirs`.
     Missing(Uuid),
 }
 
-/// From one state of the metadata to the next.
+/// The change from one metadata image to the next.
 pub(crate) struct Change {
     pub(crate) published: Published,
     pub(crate) delta: Delta,
-    /// Partitions that are new on this node, and where they go.
+    /// Partitions that are new on this node, with their owner core and log directory.
     pub(crate) placed: Vec<(PartitionKey, Home)>,
-    /// Partitions that go on without a replica on this node.
+    /// Partitions that still exist but no longer have a replica on this node.
     pub(crate) left: Vec<(Arc<Topic>, PartitionId)>,
 }
 
-/// Opens the partitions that a change adds, before anyone sees them.
+/// Opens the partitions that a change adds, before clients can see them.
 pub(crate) struct OpenPartitions(pub(crate) Arc<Change>);
 
-/// What opening them led to on one core.
+/// The result of [`OpenPartitions`] on one core.
 #[derive(Debug, Default)]
 pub(crate) struct Opened {
     /// Partitions that could not be opened.
     pub(crate) offline: Vec<PartitionKey>,
-    /// Whether the controller takes a log for complete that may not be, while other replicas exist.
+    /// Whether a replicated partition's log may be incomplete although the controller considers it
+    /// complete.
     pub(crate) has_incomplete_log: bool,
 }
 
-/// Why a replica cannot do its whole job.
+/// Why a replica cannot serve fully.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Impairment {
     /// Its log has failed, or could not be opened.
     Offline,
-    /// It is damaged or cannot append, and is better than no leader at all.
+    /// It is damaged or cannot append, but is still better than having no leader.
     Degraded,
     /// It has lost committed records from its end.
     Short,
@@ -77,7 +78,7 @@ pub(crate) struct ReportImpaired {
     pub(crate) impaired: Vec<(PartitionKey, Impairment)>,
 }
 
-/// Requests the ends of these logs, of partitions without a leader.
+/// Requests the log end reports of these leaderless partitions.
 pub(crate) struct GatherLogEnds(pub(crate) Vec<PartitionKey>);
 
 /// To core 0: partitions whose log directory is gone. The response has the index of a new one for each.
@@ -86,57 +87,60 @@ pub(crate) struct ChooseNewDirectories(pub(crate) Vec<PartitionKey>);
 /// See [`ChooseNewDirectories`].
 pub(crate) type Placed = Vec<(PartitionKey, usize)>;
 
-/// Puts a change into effect.
+/// Applies a metadata change on one core.
 pub(crate) struct ApplyChange(pub(crate) Arc<Change>);
 
-/// Has partitions go from the disk that a change deletes or takes from this node, once every core has it.
+/// Deletes from disk the partitions that a change removes from this node. Sent once every core has
+/// applied the change.
 pub(crate) struct DeletePartitions(pub(crate) Arc<Change>);
 
-/// Gives up a log directory that has failed.
+/// Takes a failed log directory offline.
 #[derive(Clone, Debug)]
 pub(crate) struct FailDirectory {
-    /// Its index in `log.dirs`.
+    /// The directory's index in `log.dirs`.
     pub(crate) dir: usize,
     pub(crate) reason: Arc<str>,
 }
 
-/// Moves partitions to other log directories: the index of the directory that each is to go to.
+/// Moves partitions to other log directories, each given by its index in `log.dirs`.
 pub(crate) struct MovePartitions(pub(crate) Vec<(PartitionKey, usize)>);
 
-/// What became of each partition to be moved, in their order.
+/// Whether each move was started, in request order.
 pub(crate) type MovesBegun = Vec<Result<(), ErrorCode>>;
 
-/// To core 0: a partition is in another log directory now. Answers true once the controller knows.
+/// To core 0: a partition has moved to another log directory. Returns true once the controller has
+/// recorded it.
 pub(crate) struct PartitionMoved {
     pub(crate) key: PartitionKey,
     /// Index of the directory.
     pub(crate) dir: usize,
 }
 
-/// To core 0: topic, partition and index of the directory that it is to go to, should it come to
-/// this node.
+/// To core 0: preferred directories for partitions that this node may get later, as (topic,
+/// partition, directory index).
 pub(crate) struct PreferDirectories(pub(crate) Vec<(String, i32, usize)>);
 
-/// Asks a core for the positions of its logs, for the files that all cores share.
+/// Requests the offsets of a core's logs, for the offset checkpoint files that all cores share.
 pub(crate) struct GatherPositions {
-    /// Every log is closed: the core also writes its last checkpoint.
+    /// Set at shutdown, when all logs are closed: the core also writes its last checkpoint.
     pub(crate) last: bool,
 }
 
-/// For each log directory what the core's logs say, or why its last checkpoint could not be written.
+/// For each log directory, the offsets of the core's logs, or why its last checkpoint could not be
+/// written.
 pub(crate) type PositionsByDir = Vec<Result<DirPositions, String>>;
 
-/// Facts about the logs of one directory.
+/// The offsets and state of the logs in one directory.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct DirPositions {
     pub(crate) positions: BTreeMap<TopicPartition, CheckpointOffsets>,
-    /// Some log there could not be opened: what it holds is not known to be whole.
+    /// A log in the directory could not be opened, so it is not known to be intact.
     pub(crate) unopened: bool,
-    /// The directory has failed: it stays as it is.
+    /// The directory has failed, so nothing is written to it.
     pub(crate) failed: bool,
 }
 
-/// Asks a core how many bytes its partitions have moved.
+/// Requests the traffic counters of a core's partitions.
 pub(crate) struct MeasureLoads;
 
 /// Bytes written and read by partition, since it was opened.

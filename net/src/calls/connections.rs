@@ -1,4 +1,4 @@
-//! A connection on its way to another core.
+//! Calls and state for moving a connection to another core.
 
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
@@ -22,35 +22,35 @@ pub(crate) struct Handover {
 /// The keys and buffers of a connection with TLS.
 pub(crate) struct TlsSession {
     pub(crate) tls: Connection,
-    /// Received, and not decrypted yet from `taken` on.
+    /// Received bytes; those from index `taken` on are not decrypted yet.
     pub(crate) received: Vec<u8>,
     pub(crate) taken: usize,
 }
 
-/// Who is at the other end, and how they came in.
+/// Who the client is and how it connected.
 #[derive(Clone, Debug)]
 pub(crate) struct Identity {
     /// The peer's address.
     pub(crate) peer: SocketAddr,
     /// Index of the listener in the node's list.
     pub(crate) listener: usize,
-    /// Who the peer is to the authorizer.
+    /// The principal that the authorizer checks.
     pub(crate) principal: Principal,
     pub(crate) origin: Origin,
-    /// On a listener where clients log in.
+    /// The SASL state, on listeners that require authentication.
     pub(crate) login: Option<Box<Login>>,
     /// Library and version, from ApiVersions 3 and later.
     pub(crate) software: Option<(String, String)>,
-    /// The connection's place in the limits.
+    /// The connection's slot in the connection limits.
     pub(crate) slot: ConnectionSlot,
     /// How often it moved to another core; each move makes the next one harder.
     pub(crate) moves: u32,
-    /// The broker that sends its heartbeats by it.
+    /// The broker that sends its heartbeats over this connection, if any.
     pub(crate) broker: Option<BrokerOf>,
 }
 
 impl Identity {
-    /// Whether it is known by a delegation token alone.
+    /// Whether the client authenticated with a delegation token.
     pub(crate) fn is_by_token(&self) -> bool {
         let session = self.login.as_ref().and_then(|login| login.session);
         session.is_some_and(|session| session.by_token)
@@ -61,26 +61,26 @@ impl Identity {
 /// How a principal's requests reach this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Origin {
-    /// By its own connection.
+    /// Over the client's own connection.
     Direct,
-    /// A broker forwards them, and says whether the client logged in by a delegation token.
+    /// Forwarded by a broker in an Envelope, which says whether the client used a delegation token.
     Envelope { by_token: bool },
 }
 
-/// A broker in one registration.
+/// A broker id with its broker epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct BrokerOf {
     pub(crate) id: BrokerId,
     pub(crate) epoch: i64,
 }
 
-/// To core 0: the connection ended by which a broker sent its heartbeats.
+/// To core 0: a broker's heartbeat connection was closed.
 pub(crate) struct BrokerHungUp(pub(crate) BrokerOf);
 
 /// A Kafka principal, `type:name`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Principal {
-    /// `User` for all that clients can be.
+    /// The principal type; always `User` for clients.
     pub(crate) kind: &'static str,
     /// The name within the type.
     pub(crate) name: String,
@@ -98,17 +98,17 @@ impl Principal {
     }
 }
 
-/// A connection's place in the limits; given back to core 0 when it ends.
+/// A connection's slot in the connection limits; returned to core 0 when the connection closes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ConnectionSlot {
     pub(crate) listener: usize,
     pub(crate) ip: IpAddr,
 }
 
-/// To core 0: a connection of the sender ended, its place in the limits is free.
+/// To core 0: a connection of the sending core has closed, so its slot is free.
 pub(crate) struct ConnectionClosed(pub(crate) ConnectionSlot);
 
-/// To core 0: a connection of the sender goes on at this core.
+/// To core 0: a connection of the sending core has moved to the given core.
 pub(crate) struct ConnectionMoved(pub(crate) engine::ids::CoreId);
 
 impl fmt::Debug for Handover {

@@ -1,4 +1,4 @@
-//! What a core counts, as the admin port asks for it.
+//! The call that collects a core's health and metrics for the admin port.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,15 +7,15 @@ use engine::ids::Offset;
 use engine::meter::Snapshot;
 use replication::cores::PartitionKey;
 
-/// Asks a core how it is.
+/// Requests a core's health report.
 pub(crate) struct GatherCounts {
-    /// And what it has counted.
+    /// Whether to include the counters.
     pub(crate) counts: bool,
-    /// Pairs of group and topic at most.
+    /// Maximum number of (group, topic) pairs whose offsets are reported.
     pub(crate) lags_max: usize,
 }
 
-/// What a core says.
+/// A core's response to [`GatherCounts`].
 #[derive(Clone, Debug)]
 pub(crate) struct CoreReport {
     /// Log directories that are offline, and why.
@@ -23,7 +23,7 @@ pub(crate) struct CoreReport {
     pub(crate) counts: Option<Box<Counts>>,
 }
 
-/// What a core has counted.
+/// A snapshot of a core's metrics.
 #[derive(Clone, Debug)]
 pub(crate) struct Counts {
     pub(crate) net: Snapshot,
@@ -46,16 +46,16 @@ pub(crate) struct Counts {
     pub(crate) groups: BTreeMap<(&'static str, &'static str), i64>,
     /// Partitions of `__consumer_offsets` whose groups are being loaded.
     pub(crate) groups_loading: usize,
-    /// Those whose groups could not be loaded.
+    /// Partitions of `__consumer_offsets` whose groups could not be loaded.
     pub(crate) groups_unreadable: usize,
     pub(crate) committed: Vec<CommittedCounts>,
-    /// Offsets in it.
+    /// The number of offsets in `committed`.
     pub(crate) offsets: usize,
-    /// Pairs of group and topic that there was no room for in `committed`.
+    /// The number of (group, topic) pairs left out of `committed` because of the limits.
     pub(crate) committed_omitted: usize,
 }
 
-/// A partition that is open.
+/// The metrics of one open partition.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PartitionCounts {
     pub(crate) key: PartitionKey,
@@ -66,20 +66,21 @@ pub(crate) struct PartitionCounts {
     pub(crate) bytes_in: u64,
     pub(crate) bytes_out: u64,
     pub(crate) records_in: u64,
-    /// Never compacted, and due to be.
+    /// Bytes that are due for compaction and were never compacted.
     pub(crate) uncompacted_bytes: u64,
-    /// This broker leads it.
+    /// This broker leads the partition.
     pub(crate) leads: bool,
-    /// As its leader: fewer replicas are in sync than `min.insync.replicas`, and than there are.
+    /// Set on the leader if the ISR is smaller than both `min.insync.replicas` and the number of
+    /// replicas.
     pub(crate) under_min_isr: bool,
     pub(crate) under_replicated: bool,
-    /// It has stopped after a failure.
+    /// The log has stopped after a failure.
     pub(crate) failed: bool,
-    /// It is damaged, and compacted no more.
+    /// The log is damaged, and is no longer compacted.
     pub(crate) uncleanable: bool,
 }
 
-/// What a group has committed of a topic.
+/// A group's committed offsets in one topic.
 #[derive(Clone, Debug)]
 pub(crate) struct CommittedCounts {
     pub(crate) group: String,

@@ -1,11 +1,11 @@
-//! Kafka's error code with a message: what crosses cores instead of an error.
+//! A Kafka error code with a message: the form in which errors cross cores.
 
 use std::borrow::Cow;
 use std::fmt;
 
 use wire::error_code::ErrorCode;
 
-/// A code and, where there is more to say than Kafka's standard sentence, a message.
+/// An error code, with a message if Kafka's standard text is not enough.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Failure {
     pub(crate) code: ErrorCode,
@@ -13,8 +13,8 @@ pub(crate) struct Failure {
 }
 
 impl Failure {
-    /// The code with a message, cut to a readable length: it may quote strings of any length, and
-    /// too long a message cannot be sent.
+    /// An error with a message, which is truncated: it may quote strings of any length, and an
+    /// overlong message cannot be sent.
     pub(crate) fn new(code: ErrorCode, message: impl Into<Cow<'static, str>>) -> Self {
         let mut message = message.into();
         if message.len() > MESSAGE_LEN_MAX {
@@ -24,7 +24,7 @@ impl Failure {
         Self { code, message: Some(message) }
     }
 
-    /// The code, which says everything.
+    /// An error with Kafka's standard message.
     pub(crate) fn bare(code: ErrorCode) -> Self {
         Self { code, message: None }
     }

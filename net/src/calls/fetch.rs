@@ -1,4 +1,4 @@
-//! Reads of one Fetch request, and waiting for something to read.
+//! The calls that serve a Fetch request: reading partitions, and waiting for records.
 
 use std::sync::Arc;
 
@@ -11,40 +11,41 @@ use wire::error_code::ErrorCode;
 
 use super::Parts;
 
-/// Looks at the partitions that one core owns, or reads them.
+/// Checks or reads the partitions of a Fetch request that one core owns.
 pub(crate) struct FetchCall {
     pub(crate) parts: Parts<FetchPart>,
     pub(crate) bound: ReadBound,
     pub(crate) replica: Option<FetchingReplica>,
-    /// Where a consumer stands that reads from the nearest replica, which need not be the leader.
+    /// The consumer's rack, if it may be sent to the nearest replica instead of the leader.
     pub(crate) rack: Option<Arc<str>>,
-    /// Whether a follower may answer.
+    /// Whether a follower may serve the fetch.
     pub(crate) from_followers: bool,
     pub(crate) step: FetchStep,
 }
 
-/// A replica that fetches, as it says of itself.
+/// The identity that a follower sends in its Fetch request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct FetchingReplica {
     pub(crate) id: BrokerId,
-    /// Epoch of its registration; −1 if it does not say.
+    /// The follower's broker epoch; −1 if it sent none.
     pub(crate) epoch: i64,
-    /// Whether its offsets are news: not when its request was looked at before.
+    /// Whether the follower's offsets are still to be recorded; false when its request is checked
+    /// again.
     pub(crate) is_news: bool,
 }
 
 /// What to do with the partitions.
 #[derive(Clone)]
 pub(crate) enum FetchStep {
-    /// Look for records without reading them.
+    /// Check how many bytes are available, without reading them.
     Look,
-    /// These are all partitions of the request: see, and read if there is enough.
+    /// The call has all partitions of the request: check them, and read if there are enough bytes.
     LookAndRead(FetchLimits),
-    /// Read this much of each.
+    /// Read up to the granted bytes from each partition.
     Read(Parts<Grant>),
 }
 
-/// Bytes that a request wants over all partitions.
+/// A Fetch request's byte limits over all partitions.
 #[derive(Clone, Copy)]
 pub(crate) struct FetchLimits {
     pub(crate) min_bytes: usize,
@@ -58,22 +59,22 @@ pub(crate) struct FetchPart {
     pub(crate) want: Want,
 }
 
-/// What a client wants of one partition.
+/// The fields of a Fetch request for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Want {
     /// The leader epoch that the client knows; −1 for none.
     pub(crate) epoch: LeaderEpoch,
     pub(crate) from: Offset,
-    /// Epoch of the last record it has; −1 for none.
+    /// The leader epoch of the client's last record; −1 for none.
     pub(crate) last_epoch: LeaderEpoch,
-    /// First offset of a replica's log; −1 for a consumer.
+    /// A follower's log start offset; −1 for a consumer.
     pub(crate) log_start: Offset,
-    /// What a replica has on disk; −1 if it does not say.
+    /// The offset up to which a follower has synced; −1 if it sent none.
     pub(crate) synced: Offset,
     pub(crate) max_bytes: usize,
 }
 
-/// What may be read of a partition.
+/// How many bytes may be read from one partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Grant {
     pub(crate) max_bytes: usize,
@@ -96,25 +97,25 @@ pub(crate) struct Found {
     pub(crate) slices: SmallVec<[Slice; 4]>,
     /// Bytes of the slices.
     pub(crate) bytes: usize,
-    /// Bytes that could be read, by a look.
+    /// Bytes available to read, as found by the check.
     pub(crate) available: usize,
     pub(crate) offsets: Option<Offsets>,
     pub(crate) aborted: Vec<AbortedTxn>,
-    /// Where the reader's log leaves this one: it has to go back there.
+    /// Where the fetcher's log diverges from this one; it must truncate to there.
     pub(crate) diverging: Option<EpochEnd>,
-    /// A replica that is nearer to the consumer, and has what it wants.
+    /// The preferred read replica: nearer to the consumer, and has the fetch offset.
     pub(crate) preferred_read_replica: Option<BrokerId>,
 }
 
 impl Found {
-    /// Whether the reader is to have records from here.
+    /// Whether to return records, rather than a diverging epoch or a preferred read replica.
     pub(crate) fn is_readable(&self) -> bool {
         self.diverging.is_none() && self.preferred_read_replica.is_none()
     }
 
     /// The end of what a reader may see.
     pub(crate) fn end(&self, bound: ReadBound) -> Offset {
-        let offsets = self.offsets.as_ref().expect("the partition was looked at");
+        let offsets = self.offsets.as_ref().expect("the partition was checked");
         match bound {
             ReadBound::LogEnd => offsets.log_end,
             ReadBound::HighWatermark => offsets.high_watermark,
@@ -127,7 +128,7 @@ impl Found {
 pub(crate) struct FetchWait {
     pub(crate) parts: Vec<WaitPart>,
     pub(crate) bound: ReadBound,
-    /// Whether this broker may follow in them.
+    /// Whether this broker may be a follower of these partitions.
     pub(crate) from_followers: bool,
     pub(crate) need: usize,
 }
@@ -140,6 +141,6 @@ pub(crate) struct WaitPart {
     pub(crate) epoch: LeaderEpoch,
     /// End of the available records.
     pub(crate) end: Offset,
-    /// Bytes of it that count towards the need.
+    /// How many bytes from this partition may count towards `need`.
     pub(crate) room: usize,
 }

@@ -10,25 +10,25 @@ use wire::primitives::Uuid;
 
 use super::Failure;
 
-/// A member joins, and waits for the others.
+/// JoinGroup: a member joins, and waits for the other members.
 pub(crate) struct JoinGroup {
     pub(crate) shard: i32,
     pub(crate) request: JoinRequest,
 }
 
-/// The generation, or why not and the id that the member is to use.
+/// The new generation, or the error and the member id to use.
 pub(crate) type JoinOutcome = Result<Joined, (ErrorCode, String)>;
 
-/// A member waits for its assignment.
+/// SyncGroup: a member waits for its assignment.
 pub(crate) struct SyncGroup {
     pub(crate) shard: i32,
     pub(crate) request: SyncRequest,
 }
 
-/// The assignment.
+/// The member's assignment.
 pub(crate) type SyncOutcome = Result<Synced, ErrorCode>;
 
-/// A member is alive.
+/// Heartbeat of a member of a classic group.
 pub(crate) struct GroupHeartbeat {
     pub(crate) shard: i32,
     pub(crate) group: String,
@@ -37,66 +37,66 @@ pub(crate) struct GroupHeartbeat {
     pub(crate) instance: Option<String>,
 }
 
-/// Whether the member goes on as it is.
+/// `Ok` if the member may keep its assignment.
 pub(crate) type ClassicHeartbeatOutcome = Result<(), ErrorCode>;
 
-/// Members leave.
+/// LeaveGroup: members leave a classic group.
 pub(crate) struct LeaveGroup {
     pub(crate) shard: i32,
     pub(crate) group: String,
     pub(crate) leavers: Vec<LeavingMember>,
 }
 
-/// What became of each part of a request.
+/// The result for each item of a request, or one error for the whole request.
 pub(crate) type PartOutcomes = Result<Vec<Result<(), ErrorCode>>, ErrorCode>;
 
-/// A member of a consumer group says what it reads and has.
+/// ConsumerGroupHeartbeat: a member reports its subscription and its current partitions.
 pub(crate) struct ConsumerGroupBeat {
     pub(crate) shard: i32,
     /// Boxed, or every message between cores would take its size.
     pub(crate) beat: Box<ConsumerHeartbeat>,
 }
 
-/// What the member is to have.
+/// The response to a ConsumerGroupHeartbeat, with the member's assignment.
 pub(crate) type ConsumerGroupBeatOutcome = Result<HeartbeatOutcome, Failure>;
 
-/// Offsets that a group commits.
+/// OffsetCommit: stores a group's offsets.
 pub(crate) struct CommitOffsets {
     pub(crate) shard: i32,
     pub(crate) request: CommitRequest,
 }
 
-/// Offsets that groups have committed.
+/// OffsetFetch: requests the committed offsets of groups.
 pub(crate) struct FetchOffsets(pub(crate) Vec<FetchOffsetsOfGroup>);
 
-/// One group whose offsets are asked for.
+/// One group whose offsets are requested.
 pub(crate) struct FetchOffsetsOfGroup {
     pub(crate) shard: i32,
     pub(crate) group: String,
-    /// A member of a consumer group, and its epoch.
+    /// The member id, if a member of a consumer group sends the request; `epoch` is its epoch.
     pub(crate) member: Option<String>,
     pub(crate) epoch: i32,
-    /// None for all.
+    /// The requested partitions by topic; `None` for all.
     pub(crate) topics: Option<Vec<(String, Uuid, Vec<i32>)>>,
-    /// An offset that an open transaction may change is not told.
+    /// Return an error for offsets that an open transaction may still change.
     pub(crate) stable_only: bool,
 }
 
-/// What each group has.
+/// The committed offsets of each requested group.
 pub(crate) type OffsetsOfGroups = Vec<Result<OffsetsOfGroup, ErrorCode>>;
 
 /// Offsets of one group.
 pub(crate) enum OffsetsOfGroup {
-    /// In the order in which they were asked for.
+    /// The requested offsets, in request order.
     Asked(Vec<OffsetTold>),
-    /// All, in order of topic and partition.
+    /// All offsets, sorted by topic and partition.
     All(Vec<(String, i32, OffsetTold)>),
 }
 
-/// An offset if there is one, or why it is not told.
+/// The committed offset if there is one, or the error to return instead.
 pub(crate) type OffsetTold = Result<Option<CommittedOffset>, ErrorCode>;
 
-/// Offsets that a group is to forget.
+/// OffsetDelete: deletes committed offsets of a group.
 pub(crate) struct DeleteOffsets {
     pub(crate) shard: i32,
     pub(crate) group: String,
@@ -104,27 +104,27 @@ pub(crate) struct DeleteOffsets {
     pub(crate) places: Vec<(String, i32)>,
 }
 
-/// Consumer groups in full, each with its shard.
+/// Describes consumer groups, given as (shard, group id).
 pub(crate) struct DescribeConsumerGroups(pub(crate) Vec<(i32, String)>);
 
-/// What each group is.
+/// The description of each requested consumer group.
 pub(crate) type ConsumerGroupDescriptions =
     Vec<Result<Result<ConsumerDescription, Absent>, ErrorCode>>;
 
-/// Groups in full, each with its shard.
+/// Describes groups, given as (shard, group id).
 pub(crate) struct DescribeGroups(pub(crate) Vec<(i32, String)>);
 
-/// What each group is.
+/// The description of each requested group.
 pub(crate) type GroupDescriptions = Vec<Result<Result<Description, Absent>, ErrorCode>>;
 
-/// All groups of a core.
+/// Lists all groups of a core.
 pub(crate) struct ListGroups;
 
-/// In order of shard and id. While some are being loaded there is no saying which there are.
+/// The groups, sorted by shard and id. An error while any shard is still loading.
 pub(crate) type GroupListing = Result<Vec<Listing>, ErrorCode>;
 
-/// Groups to forget, each with its shard.
+/// Deletes groups, given as (shard, group id).
 pub(crate) struct DeleteGroups(pub(crate) Vec<(i32, String)>);
 
-/// What became of each group.
+/// The result of deleting each group.
 pub(crate) type GroupsDeleted = Vec<Result<(), ErrorCode>>;

@@ -1,4 +1,4 @@
-//! How far a client's login is, on a listener where it has to log in. It moves with the connection.
+//! The state of a client's SASL authentication. It moves between cores with the connection.
 
 use std::time::Duration;
 
@@ -10,35 +10,36 @@ use wire::api_key::ApiKey;
 /// The login of one connection.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Login {
-    /// The login under way.
+    /// The SASL exchange in progress.
     pub(crate) exchange: Exchange,
-    /// The one that holds.
+    /// The session from the last successful authentication.
     pub(crate) session: Option<Session>,
-    /// The client sends its messages without header, as SaslHandshake 0 has it.
+    /// The client sends raw SASL messages without a request header, as after SaslHandshake v0.
     pub(crate) is_bare: bool,
 }
 
-/// Where a login is.
+/// The step that a SASL exchange has reached.
 #[derive(Clone, Debug, Default)]
 pub(crate) enum Exchange {
-    /// None is under way.
+    /// No exchange is in progress.
     #[default]
     None,
     /// SaslHandshake has named the mechanism.
     Chosen(Mechanism),
-    /// The client has to prove that it knows this user's password; with a delegation token, that of the
-    /// token whose id `user` is.
+    /// The client must prove that it knows this user's password. With a delegation token, `user` is
+    /// the token id.
     Challenged {
         mechanism: Mechanism,
         user: String,
         challenge: Box<Challenge>,
         token: Option<Box<Delegated>>,
     },
-    /// The client's token is not believed. It has been told, and is refused when it has taken note.
+    /// The client's token is invalid. The error was sent, and authentication fails once the client
+    /// acknowledges it.
     Disbelieved { mechanism: Mechanism, why: String },
 }
 
-/// Whom a delegation token stands for.
+/// The owner and expiry of a delegation token.
 #[derive(Clone, Debug)]
 pub(crate) struct Delegated {
     /// The owner's name.
@@ -52,9 +53,9 @@ pub(crate) struct Delegated {
 pub(crate) struct Session {
     pub(crate) mechanism: MechanismKind,
     pub(crate) since: Instant,
-    /// None holds for ever.
+    /// When the session expires; `None` for never.
     pub(crate) ends: Option<Instant>,
-    /// By a delegation token.
+    /// Whether the client authenticated with a delegation token.
     pub(crate) by_token: bool,
 }
 
@@ -63,7 +64,7 @@ pub(crate) struct Session {
 pub(crate) enum Barred {
     /// The client has not logged in.
     Unauthenticated,
-    /// Its login has ended.
+    /// The client's session has expired.
     Expired,
 }
 
@@ -81,7 +82,8 @@ impl Login {
         }
     }
 
-    /// Whether a login may begin: the first, or another one in time (KIP-368).
+    /// Whether authentication may begin: the first, or a re-authentication (KIP-368) that is not
+    /// too soon.
     pub(crate) fn may_begin(&self, now: Instant) -> bool {
         let again =
             |session: Session| session.ends.is_some() && now.since(session.since) >= BETWEEN_LOGINS;
@@ -89,7 +91,7 @@ impl Login {
     }
 }
 
-/// A client that logs in more often is broken.
+/// Minimum time between two authentications. A client that is faster is broken.
 const BETWEEN_LOGINS: Duration = Duration::from_secs(1);
 
 #[cfg(test)]

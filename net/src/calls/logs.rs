@@ -1,4 +1,4 @@
-//! Questions about the logs of one core, and the deletion of records.
+//! Calls that query the logs of one core, or delete records from them.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -10,68 +10,68 @@ use engine::partition::{ActiveProducer, EpochEnd, FoundOffset, OffsetQuery, Read
 use replication::cores::PartitionKey;
 use wire::error_code::ErrorCode;
 
-/// Places in the logs of one ListOffsets request.
+/// The offset lookups of one ListOffsets request.
 pub(crate) struct ListOffsets(pub(crate) Vec<ListOffset>);
 
-/// One place to find.
+/// One offset lookup.
 pub(crate) struct ListOffset {
     pub(crate) key: PartitionKey,
     /// The leader epoch that the client knows; −1 for none.
     pub(crate) epoch: LeaderEpoch,
     pub(crate) query: OffsetQuery,
     pub(crate) up_to: ReadBound,
-    /// Whether a follower may answer.
+    /// Whether a follower may serve the lookup.
     pub(crate) from_followers: bool,
 }
 
 /// The result for each part, in order; none if no record matches.
 pub(crate) type FoundOffsets = Vec<Result<Option<FoundOffset>, ErrorCode>>;
 
-/// Ends of leader epochs.
+/// OffsetForLeaderEpoch: finds the end offsets of leader epochs.
 pub(crate) struct FindEpochEnds(pub(crate) Vec<FindEpochEnd>);
 
-/// One epoch whose end is asked for.
+/// One lookup of a leader epoch's end offset.
 pub(crate) struct FindEpochEnd {
     pub(crate) key: PartitionKey,
     /// The leader epoch that the client knows; −1 for none.
     pub(crate) known: LeaderEpoch,
-    /// The epoch whose end is asked for.
+    /// The epoch whose end offset is requested.
     pub(crate) asked: LeaderEpoch,
 }
 
-/// Where the epochs end, in the parts' order; none where that is not known.
+/// The end offset of each epoch, in request order; `None` if it is unknown.
 pub(crate) type EpochEnds = Vec<Result<Option<EpochEnd>, ErrorCode>>;
 
-/// Producers of partitions.
+/// DescribeProducers: lists the active producers of these partitions.
 pub(crate) struct ListProducers(pub(crate) Vec<PartitionKey>);
 
-/// The partitions' producers, in their order.
+/// The producers of each partition, in request order.
 pub(crate) type Producers = Vec<Result<Vec<ActiveProducer>, ErrorCode>>;
 
-/// Partitions, and the offset that each shall start at.
+/// DeleteRecords: partitions and their requested log start offsets.
 pub(crate) struct DeleteRecords {
     pub(crate) parts: Vec<(PartitionKey, Offset)>,
-    /// How long to wait until the other replicas start there, too.
+    /// How long to wait for the followers to reach the new log start offset.
     pub(crate) timeout: Duration,
 }
 
-/// Where the partitions start now, in their order.
+/// The new log start offsets, in request order.
 pub(crate) type NewStarts = Vec<Result<Offset, ErrorCode>>;
 
-/// What log directories hold: of all partitions, or of these.
+/// Lists the replicas in the log directories: all, or only those in `only`.
 #[derive(Clone)]
 pub(crate) struct DescribeLogDirs {
     pub(crate) only: Option<Arc<BTreeSet<PartitionKey>>>,
     pub(crate) with_damage: bool,
 }
 
-/// Partitions to scrub; those with `true` give up their damaged records instead.
+/// Partitions to scrub; those with `true` discard their damaged records instead.
 pub(crate) struct ScrubPartitions(pub(crate) Vec<(PartitionKey, bool)>);
 
 /// The outcome for each partition, in order.
 pub(crate) type ScrubsQueued = Vec<ErrorCode>;
 
-/// Scrubs and damage of one replica.
+/// The scrub status and damaged offsets of one replica.
 #[derive(Debug, Default)]
 pub(crate) struct DamageReport {
     pub(crate) topic: String,
@@ -82,7 +82,7 @@ pub(crate) struct DamageReport {
     pub(crate) error: Option<String>,
 }
 
-/// One core's part of the log directories.
+/// The replicas that one core has in the log directories.
 #[derive(Debug, Default)]
 pub(crate) struct Replicas {
     pub(crate) replicas: Vec<Replica>,
@@ -99,6 +99,6 @@ pub(crate) struct Replica {
     pub(crate) dir: usize,
     pub(crate) size_bytes: u64,
     pub(crate) lag: i64,
-    /// On its way here.
+    /// Whether this is a future replica, which is being moved to this directory.
     pub(crate) is_future: bool,
 }

@@ -1,4 +1,4 @@
-//! Changes of the metadata and questions to the controller; for core 0.
+//! Calls to core 0 that change the metadata or query the controller.
 
 use engine::ids::{BrokerId, PartitionId};
 use replication::controller::acls::{self, AclCreated};
@@ -19,28 +19,28 @@ use replication::controller::{Refusal, TooLarge};
 use replication::quorum::QuorumDescription;
 use wire::error_code::ErrorCode;
 
-/// What a change led to.
+/// The controller's result, or why the request had no effect.
 pub(crate) type Decided<T> = Result<T, ProposeError>;
 
-/// Why a decision has no effect.
+/// Why a metadata change was not applied.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum ProposeError {
-    /// The metadata log could not be written. It may work again once there is room.
-    #[error("the metadata log: {0}")]
+    /// The metadata log could not be written. It may work again once there is disk space.
+    #[error("failed to write the metadata log: {0}")]
     Log(String),
-    /// More than one batch can hold.
+    /// The change does not fit into one batch.
     #[error(transparent)]
     TooLarge(#[from] TooLarge),
-    /// This core or this node leads no quorum, or not any more.
+    /// This core or node is not, or is no longer, the quorum's leader.
     #[error("not the controller")]
     NotController,
     /// The controller panicked; the panic is in the log.
     #[error("the controller failed at this request")]
     Defect,
-    /// The controller is on another node, and does not want to.
+    /// The controller on another node rejected the request.
     #[error("{}", .0.message())]
     Refused(ErrorCode),
-    /// The controller is on another node, and could not be asked.
+    /// The controller on another node could not be reached.
     #[error("the controller cannot be reached: {0}")]
     Unreachable(String),
 }
@@ -52,7 +52,7 @@ pub(crate) type ConfigsAltered = Decided<Vec<AlterOutcome>>;
 pub(crate) type CredentialsAltered = Decided<Vec<CredentialOutcome>>;
 pub(crate) type QuotasAltered = Decided<Vec<QuotaAltered>>;
 pub(crate) type TokenCreated = Decided<Result<TokenMade, Refusal>>;
-/// When it ends, in Unix milliseconds.
+/// The token's expiry, in Unix milliseconds.
 pub(crate) type TokenChanged = Decided<Result<i64, Refusal>>;
 pub(crate) type AclsCreated = Decided<Vec<AclCreated>>;
 pub(crate) type AclsDeleted = Decided<Vec<acls::AclsDeleted>>;
@@ -61,24 +61,24 @@ pub(crate) type LeadersElected = Decided<Vec<ElectionOutcome>>;
 pub(crate) type ReassignmentsAltered = Decided<Vec<ReassignOutcome>>;
 pub(crate) type Reassignments = Decided<Vec<Ongoing>>;
 pub(crate) type Quorum = Decided<QuorumDescription>;
-/// The epoch of the registration.
+/// The broker epoch of the registration.
 pub(crate) type Registered = Decided<Result<i64, Refusal>>;
 pub(crate) type HeartbeatTaken = Decided<Result<HeartbeatReply, Refusal>>;
 pub(crate) type IsrsAltered = Decided<Result<Vec<AlterIsrOutcome>, Refusal>>;
 pub(crate) type DirectoriesAssigned = Decided<Result<Vec<AssignOutcome>, Refusal>>;
 pub(crate) type ProducerIds = Decided<Result<ProducerIdBlock, Refusal>>;
 
-/// A client's request for the controller on another node, as it came.
+/// A client's request, to be forwarded unchanged to the controller on another node.
 pub(crate) struct Forward {
     /// Header and body.
     pub(crate) request: Vec<u8>,
-    /// Who sent it, as Kafka serializes it.
+    /// The client's principal, serialized as Kafka does.
     pub(crate) principal: Vec<u8>,
     /// The client's address: 4 or 16 bytes.
     pub(crate) host: Vec<u8>,
 }
 
-/// The answer to it, header included.
+/// The response to a forwarded request, header included.
 pub(crate) type Forwarded = Decided<Vec<u8>>;
 
 /// Topics to delete.
@@ -93,18 +93,18 @@ pub(crate) struct ElectLeaders {
 /// Reassignments to list: of the partitions given, or all.
 pub(crate) struct ListReassignments(pub(crate) Option<Vec<(String, PartitionId)>>);
 
-/// The state of the metadata quorum.
+/// Requests the state of the metadata quorum.
 pub(crate) struct DescribeQuorum;
 
-/// A broker to forget.
+/// A broker to unregister.
 pub(crate) struct UnregisterBroker(pub(crate) BrokerId);
 
-/// A controller to forget.
+/// A controller to unregister.
 pub(crate) struct UnregisterController(pub(crate) BrokerId);
 
-/// A block of producer ids for a broker.
+/// Requests a block of producer ids for a broker.
 pub(crate) struct AllocateProducerIds {
     pub(crate) broker: BrokerId,
-    /// Of its registration.
+    /// The broker epoch.
     pub(crate) epoch: i64,
 }

@@ -1,8 +1,8 @@
-//! What the cores of a node ask of each other: plain data, one file per family.
+//! The messages that the cores of a node send each other: plain data, one file per family.
 //!
-//! A call is a type with a row in the table below. The core that it goes to serves it by
-//! [`Serve`](crate::core::Serve), which the file that does the work implements, so that neither this
-//! folder nor the transport knows any of them.
+//! A call is a type with a row in the table below. The receiving core serves it through
+//! [`Serve`](crate::core::Serve). That trait is implemented in the file that does the work, so
+//! neither this folder nor the transport depends on any handler.
 
 pub(crate) mod acls;
 pub(crate) mod broker;
@@ -69,19 +69,20 @@ use self::transactions::{
     InitTxnProducer, ListTxns, MarkPartitions,
 };
 
-/// The parts of a client's request that one core serves. Mostly one, which needs no memory of its
-/// own.
+/// The parts of a client's request that one core serves. Usually there is one, which needs no
+/// allocation.
 pub(crate) type Parts<T> = SmallVec<[T; 1]>;
 
-/// Something that one core asks of another.
+/// A request from one core to another.
 pub(crate) trait Call: Sized + 'static {
-    /// The answer.
+    /// The type of the response.
     type Answer: 'static;
-    /// Whether serving ends when the caller is gone. Only for calls that do nothing but wait.
+    /// Whether serving is cancelled when the caller is gone. Only for calls that do nothing but
+    /// wait.
     const CANCELLABLE: bool;
 
     fn into_request(self) -> Request;
-    /// None if the reply is to another call.
+    /// Extracts the response; `None` if the reply belongs to another type of call.
     fn answer(reply: Reply) -> Option<Self::Answer>;
 }
 
@@ -180,7 +181,7 @@ macro_rules! declare {
             $($call($call),)*
         }
 
-        /// The answer to a call on its way back.
+        /// The response to a call, on its way back.
         pub(crate) enum Reply {
             $($call($answer),)*
         }

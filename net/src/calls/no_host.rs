@@ -1,13 +1,13 @@
-//! Why a request to a coordinator is not served. Apart from the coordinators, so that Kafka's codes for it can
-//! be chosen without knowing them.
+//! Why a request to a coordinator is not served. A separate module, so that the mapping to Kafka's
+//! error codes does not depend on the coordinators.
 
 /// Why a coordinator does not serve here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum NoHost {
-    /// It will in a moment.
+    /// The coordinator is still loading its partition.
     #[error("the coordinator is being loaded")]
     Loading,
-    /// Another core or node has it, or nobody.
+    /// The coordinator is on another core or node, or nowhere.
     #[error("the coordinator is not here")]
     Elsewhere,
     /// This broker has lost its session and a follower, so it has probably been replaced.

@@ -1,8 +1,8 @@
-//! How a node stops, on each core.
+//! The calls that shut down each core.
 
-/// Finish what the core's connections have begun, within the time that is configured. Answers with
-/// the number of connections that were still there when time was up.
+/// Lets the core's connections finish their requests in flight, within the configured time. Returns
+/// the number of connections still open at the timeout.
 pub(crate) struct DrainConnections;
 
-/// Close every partition. Answers with what could not be closed.
+/// Closes every partition. Returns a message for each that could not be closed.
 pub(crate) struct ClosePartitions;

@@ -1,4 +1,4 @@
-//! Appends of one Produce request.
+//! The call that appends the batches of a Produce request.
 
 use std::time::Duration;
 
@@ -25,10 +25,10 @@ pub(crate) struct ProducePart {
     pub(crate) records: Slice,
 }
 
-/// What became of the parts, in their order.
+/// The result for each partition, in request order.
 pub(crate) type Produced = Parts<Result<Appended, ProduceRejection>>;
 
-/// Why nothing was appended, or not acknowledged.
+/// Why a partition's batches were not appended, or not acknowledged.
 #[derive(Debug)]
 pub(crate) struct ProduceRejection {
     pub(crate) failure: Failure,

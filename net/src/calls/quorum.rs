@@ -1,4 +1,4 @@
-//! What other nodes ask of this one's replica of the metadata log; for core 0.
+//! Calls to core 0 that carry other nodes' requests to this node's replica of the metadata log.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,28 +14,28 @@ use wire::error_code::ErrorCode;
 
 use super::Failure;
 
-/// Which node's controller is in office, as far as this node knows.
+/// Requests the id of the active controller, as far as this node knows it.
 pub(crate) struct GetQuorumLeader;
 
-/// Reads the metadata log for a replica, and notes how far it is.
+/// Reads the metadata log for a fetching replica, and records that replica's progress.
 #[derive(Clone)]
 pub(crate) struct ReadMetadataLog {
-    /// None for who only reads.
+    /// The fetching replica; `None` for a client that only reads.
     pub(crate) replica: Option<ReplicaKey>,
     /// The quorum's epoch as the replica knows it.
     pub(crate) epoch: LeaderEpoch,
     pub(crate) from: Offset,
-    /// Epoch of the record before; 0 for none.
+    /// The epoch of the record before `from`; 0 for none.
     pub(crate) last_epoch: LeaderEpoch,
-    /// The first batch may be larger.
+    /// The byte limit, which the first batch may exceed.
     pub(crate) max_bytes: usize,
-    /// The listener by which the replica came.
+    /// The listener that received the request.
     pub(crate) listener: Arc<str>,
 }
 
 /// The state of the metadata log, and what was read of it.
 pub(crate) struct MetadataLogRead {
-    /// Later than this the log has moved on.
+    /// The log's change counter at the time of this read; see [`AwaitMetadataLog`].
     pub(crate) turn: u64,
     pub(crate) leader: KnownLeader,
     /// Unknown until the epoch's first record is committed.
@@ -44,72 +44,72 @@ pub(crate) struct MetadataLogRead {
     pub(crate) found: Result<MetadataFound, ErrorCode>,
 }
 
-/// What there is for a replica.
+/// What a fetch of the metadata log returns.
 pub(crate) enum MetadataFound {
-    /// Batches from where it asked; none if it has all.
+    /// Batches from the fetch offset on; empty if the replica has caught up.
     Records(SmallVec<[Slice; 4]>),
-    /// Its log has records that this one has not: go back to where they part.
+    /// The replica's log diverges from this one, and must be truncated to this point.
     Diverging(EpochEnd),
-    /// What it wants is only in a snapshot.
+    /// The requested offset is only available in this snapshot.
     Snapshot(SnapshotId),
 }
 
-/// The leader of the metadata log, and where its listener is by which the question came.
+/// The leader of the metadata log, and its endpoint on the listener that received the request.
 #[derive(Clone, Debug)]
 pub(crate) struct KnownLeader {
     pub(crate) known: Known,
     pub(crate) endpoint: Option<(Arc<str>, u16)>,
 }
 
-/// Waits until the metadata log has moved on since this turn.
+/// Waits until the metadata log's change counter has passed this value.
 pub(crate) struct AwaitMetadataLog(pub(crate) u64);
 
 /// Reads a part of a snapshot of the metadata.
 pub(crate) struct ReadSnapshot {
-    /// None for who only reads.
+    /// The fetching replica; `None` for a client that only reads.
     pub(crate) replica: Option<ReplicaKey>,
     pub(crate) epoch: LeaderEpoch,
     pub(crate) id: SnapshotId,
     pub(crate) position: u64,
     pub(crate) max_bytes: usize,
-    /// The listener by which the replica came.
+    /// The listener that received the request.
     pub(crate) listener: Arc<str>,
 }
 
 /// Part of a snapshot.
 pub(crate) struct SnapshotRead {
     pub(crate) leader: KnownLeader,
-    /// Bytes of the whole snapshot, and those from the position on.
+    /// The snapshot's total size, and its bytes from the requested position on.
     pub(crate) found: Result<(u64, Vec<u8>), ErrorCode>,
 }
 
-/// Who leads, if known.
+/// The quorum's leader, if known.
 pub(crate) type Leader = Option<BrokerId>;
 
-/// Asks who leads in which epoch, and where that node's listener of this name is.
+/// Requests the quorum's leader, its epoch, and its endpoint on this listener.
 pub(crate) struct DescribeLeader {
     pub(crate) listener: Arc<str>,
 }
 
-/// Changes who votes; for the node that leads.
+/// Changes the set of voters; served by the quorum's leader.
 pub(crate) struct ChangeVoters {
     pub(crate) change: VoterChange,
-    /// How long to wait for the commit; none for who wants to know only that the log has it.
+    /// How long to wait for the commit; `None` to return once the change is appended.
     pub(crate) timeout: Option<Duration>,
 }
 
-/// Why the voters stay as they are, by Kafka's code and in words.
+/// The result of a voter change, with Kafka's error code and a message on failure.
 pub(crate) type VotersChanged = Result<(), Failure>;
 
-/// What another voter of the quorum asks of this one.
+/// A quorum request from another voter to this one.
 pub(crate) struct VoterRequest {
     pub(crate) request: Request,
     /// Where the sender of a BeginQuorumEpoch listens; empty before version 1.
     pub(crate) leader_endpoints: Vec<VoterEndpoint>,
-    /// The listener by which it came.
+    /// The listener that received the request.
     pub(crate) listener: Arc<str>,
 }
 
-/// What this voter answers, why it did not take the request, and who leads. None while the node starts or
-/// stops, or when its vote cannot be written.
+/// This voter's response, its error code, and the known leader. `None` while the node starts or
+/// stops, or if its vote cannot be written.
 pub(crate) type VoterResponse = Option<(Answer, ErrorCode, KnownLeader)>;

@@ -1,4 +1,4 @@
-//! Fetch sessions (KIP-227), as the core that holds one is asked for it.
+//! Calls to the core that holds a fetch session (KIP-227).
 
 use std::sync::Arc;
 
@@ -21,29 +21,29 @@ pub(crate) struct RequestedPartition {
     pub(crate) want: Want,
 }
 
-/// What an answer is about to say of a partition.
+/// What a Fetch response is about to report for a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct PartitionStatus {
     pub(crate) high_watermark: i64,
     pub(crate) log_start: i64,
     /// Whether it carries records.
     pub(crate) records: bool,
-    /// Whether it must be said whatever was said before: an error, or a diverging epoch.
+    /// Whether it must be sent even if nothing changed: an error, or a diverging epoch.
     pub(crate) urgent: bool,
     pub(crate) failed: bool,
 }
 
-/// Why a session does not go on.
+/// Why a fetch session cannot continue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum SessionError {
-    /// It was evicted, or never was.
+    /// The session was evicted, or never existed.
     #[error("no such fetch session")]
     NotFound,
     /// A request was lost or came twice.
     #[error("the fetch session is at epoch {current}")]
     Epoch { current: i32 },
     /// The client changed between topic names and topic ids.
-    #[error("the fetch session names topics the other way")]
+    #[error("the request switches between topic names and topic ids within a fetch session")]
     TopicIds,
 }
 
@@ -65,21 +65,21 @@ pub(crate) struct Resuming {
     pub(crate) forgotten: Vec<(TopicRef, i32)>,
 }
 
-/// What a request within a session is about.
+/// The partitions that an incremental Fetch request covers.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Resumed {
     /// These partitions, in this order.
     Goes(Vec<RequestedPartition>),
-    /// It forgot its last partition and is over.
+    /// The request removed the last partition, which ends the session.
     Ended,
 }
 
-/// What another core asks of a session.
+/// A call to a fetch session that another core holds.
 #[derive(Debug)]
 pub(crate) enum SessionCall {
     Close(i32),
     Resume(Resuming),
-    /// The answer to the request at `epoch` says this, in the order of the partitions resumed.
+    /// Records what the response at `epoch` reports, in the order of the resumed partitions.
     Settle {
         id: i32,
         epoch: i32,
@@ -87,12 +87,12 @@ pub(crate) enum SessionCall {
     },
 }
 
-/// The result.
+/// The response to a [`SessionCall`].
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum SessionResponse {
     Closed,
     Resumed(Resumed),
-    /// For each partition, whether it goes into the answer.
+    /// For each partition, whether the Fetch response must include it.
     Settled(Vec<bool>),
 }
 

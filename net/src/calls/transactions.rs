@@ -9,31 +9,31 @@ use replication::cores::PartitionKey;
 use wire::error_code::ErrorCode;
 use wire::record::transaction::TransactionLogValue;
 
-/// A producer takes a transactional id over, or goes on with a new epoch.
+/// InitProducerId: a producer takes over a transactional id, or bumps its epoch.
 pub(crate) struct InitTxnProducer {
     pub(crate) shard: i32,
     pub(crate) id: String,
     pub(crate) timeout_ms: i32,
-    /// What it has had so far; [`Producer::NONE`] from a new one.
+    /// The producer's current id and epoch; [`Producer::NONE`] for a new producer.
     pub(crate) current: Producer,
 }
 
-/// What to produce with.
+/// The producer id and epoch to use from now on.
 pub(crate) type TxnProducer = Result<Producer, ErrorCode>;
 
-/// A transaction is about to write to partitions, or asks whether it may.
+/// AddPartitionsToTxn: adds partitions to a transaction, or verifies that they are in it.
 pub(crate) struct AddToTxn {
     pub(crate) shard: i32,
     pub(crate) id: String,
     pub(crate) producer: Producer,
     pub(crate) protocol: Protocol,
-    /// Nothing is added.
+    /// Only verify that the partitions are in the transaction.
     pub(crate) verify_only: bool,
     /// Topic and partition.
     pub(crate) partitions: Vec<(String, i32)>,
 }
 
-/// A code for each partition, in their order, or for all.
+/// The result for each partition in request order, or one error for all.
 pub(crate) type AddedToTxn = Result<Vec<Result<(), ErrorCode>>, ErrorCode>;
 
 /// A producer ends its transaction.
@@ -63,10 +63,10 @@ pub(crate) struct ProducingTxn {
     pub(crate) knows_abortable: bool,
 }
 
-/// Transactional ids in full, each with its shard.
+/// Describes transactional ids, given as (shard, id).
 pub(crate) struct DescribeTxns(pub(crate) Vec<(i32, String)>);
 
-/// What each is.
+/// The description of each requested transactional id.
 pub(crate) type TxnDescriptions = Vec<Result<TxnDescription, ErrorCode>>;
 
 /// A transactional id and its newest transaction.
@@ -76,56 +76,56 @@ pub(crate) struct TxnDescription {
     /// Unix ms; −1 for none.
     pub(crate) start_ms: i64,
     pub(crate) producer: Producer,
-    /// Those in which it has not ended.
+    /// The partitions in which the transaction has not ended yet.
     pub(crate) partitions: Vec<(String, i32)>,
 }
 
-/// The transactional ids of a core. What is empty or none allows all.
+/// Lists the transactional ids of a core. An empty or absent filter matches all.
 pub(crate) struct ListTxns {
     pub(crate) states: Vec<TxnState>,
     pub(crate) producer_ids: Vec<i64>,
-    /// Whose transaction is open for longer, milliseconds; negative for all.
+    /// Only transactions open for longer than this many milliseconds; negative for all.
     pub(crate) open_for_ms: i64,
-    /// A valid expression.
+    /// A valid regular expression that the ids must match.
     pub(crate) pattern: Option<String>,
 }
 
-/// While some are being loaded there is no saying which there are.
+/// The matching transactions. An error while any shard is still loading.
 pub(crate) type TxnListings = Result<Vec<TransactionListing>, ErrorCode>;
 
-/// Ends transactions in partitions that a core owns.
+/// Writes transaction markers to partitions that one core owns.
 pub(crate) struct MarkPartitions(pub(crate) Vec<MarkerPart>);
 
-/// The end of a transaction in one partition.
+/// The transaction marker for one partition.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct MarkerPart {
     pub(crate) key: PartitionKey,
     pub(crate) end: TxnEnd,
 }
 
-/// What became of each marker, in their order.
+/// The result for each marker, in request order.
 pub(crate) type PartitionsMarked = Vec<Result<(), ErrorCode>>;
 
-/// Asks a core for open transactions.
+/// Requests the open transactions in a core's partitions.
 pub(crate) struct FindOpenTransactions;
 
-/// Appends batches to partitions of the core, in order. Answers true when all are durable.
+/// Appends batches to partitions of the core, in order. Returns true when all are durable.
 pub(crate) struct EndTransactions(pub(crate) Vec<(PartitionKey, Vec<u8>)>);
 
-/// A transaction of which a partition has records and no marker.
+/// A transaction that has records but no marker in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Open {
     pub(crate) key: PartitionKey,
     pub(crate) producer_id: ProducerId,
     pub(crate) producer_epoch: ProducerEpoch,
-    /// Of the producer's last marker; −1 without one.
+    /// The coordinator epoch of the producer's last marker; −1 without one.
     pub(crate) coordinator_epoch: i32,
 }
 
-/// What `__transaction_state` says of a transactional id.
+/// The state of a transactional id as stored in `__transaction_state`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Logged {
-    /// The partition of `__transaction_state` that says it.
+    /// The partition of `__transaction_state` that stores it.
     pub partition: PartitionId,
     /// That partition's leader epoch, which markers carry.
     pub coordinator_epoch: i32,
@@ -133,6 +133,6 @@ pub struct Logged {
     pub transactional_id: String,
     /// The newest record's value.
     pub value: TransactionLogValue,
-    /// The version that it is written in.
+    /// The schema version of the stored value.
     pub version: i16,
 }

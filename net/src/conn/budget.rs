@@ -1,11 +1,12 @@
-//! Memory that frames may take on one core: tickets, granted first come, first served.
+//! Memory budgets of one core for requests and responses. Tickets are granted first come, first
+//! served.
 //!
-//! A [`Budget`] is a number of bytes. A task that needs some asks for a [`Ticket`] of the full size
-//! and waits in line; a dropped ticket, also one that still waits, returns its bytes. The line is
-//! strict, so a large frame is not starved by small ones that keep slipping past it.
+//! A [`Budget`] is a number of bytes. A task requests a [`Ticket`] for the full size it needs, and
+//! waits in a queue. Dropping a ticket, even one that still waits, returns its bytes. The queue is
+//! strictly ordered, so small frames cannot starve a large one.
 //!
-//! What a core has of them, each for one kind of memory, so that who is stuck with one kind keeps
-//! nobody from another:
+//! A core has one budget per kind of memory, so that a task stuck with one kind blocks nobody from
+//! another:
 //!
 //! ```text
 //! filling    buffers that small frames arrive in          ┐
@@ -16,8 +17,8 @@
 //! pinned     caches that records of unsent answers keep (small, large)
 //! ```
 //!
-//! A task that holds memory of one kind and waits for another must take them in this order, from
-//! the top down. Memory that waits for the peer instead is taken back when others need it
+//! A task that holds one kind of memory and waits for another must acquire them in this order, top
+//! to bottom. Memory held while waiting for the peer is reclaimed when others need it
 //! ([`super::watch`]).
 
 use std::cell::{Cell, RefCell};
@@ -29,7 +30,7 @@ use std::task::{Context, Poll, Waker};
 
 use smallvec::SmallVec;
 
-/// Bytes to be shared out. Lives on one core.
+/// A number of bytes that tasks share. Lives on one core.
 #[derive(Debug)]
 pub(crate) struct Budget {
     total: usize,
@@ -38,20 +39,20 @@ pub(crate) struct Budget {
     line: RefCell<VecDeque<Waiting>>,
 }
 
-/// Bytes held; given back on drop.
+/// Bytes taken from a budget; returned on drop.
 #[derive(Debug)]
 pub(crate) struct Ticket {
     budget: Rc<Budget>,
     bytes: usize,
 }
 
-/// The memory of caches that unsent answers may keep from being reused, on one core.
+/// The budget for cache memory that unsent responses pin on one core.
 ///
-/// While memory is plenty, an answer may take up to a quarter of the free part, within its
-/// connection's limit: many readers share, and none takes the last. When it is short, answers get
-/// one batch each, in line; small ones have a reserve, so that a consumer of a quiet topic never
-/// waits behind those of large ones. A client that does not take its answer while others wait for
-/// the memory is disconnected ([`super::watch`]).
+/// While memory is plentiful, a response may take up to a quarter of the free part, within its
+/// connection's limit, so many readers share and none takes the rest. When memory is short,
+/// responses queue and get one batch each. Small responses have a reserve, so a consumer of a quiet
+/// topic never waits behind consumers of busy ones. A client that does not read its response while
+/// others wait for the memory is disconnected ([`super::watch`]).
 #[derive(Debug)]
 pub(crate) struct Pinned {
     large: Rc<Budget>,
@@ -59,20 +60,20 @@ pub(crate) struct Pinned {
     by_connection: usize,
 }
 
-/// What requests take on one core while they are worked on, beside their frames, and their answers
-/// until they are sent. Small ones have a reserve, as with [`Pinned`].
+/// The budget for memory that requests need on one core beyond their frames, and for their
+/// responses until sent. Small requests have a reserve, as with [`Pinned`].
 #[derive(Debug)]
 pub(crate) struct Working {
     large: Rc<Budget>,
     small: Rc<Budget>,
 }
 
-/// Resolves to a ticket when its turn has come and the bytes are there.
+/// A future that resolves to a ticket once it is first in the queue and the bytes are free.
 #[derive(Debug)]
 pub(crate) struct BudgetWait {
     budget: Rc<Budget>,
     bytes: usize,
-    /// The place in line; none before the first poll and after the grant.
+    /// The position in the queue; `None` before the first poll and after the grant.
     turn: Option<u64>,
 }
 
@@ -91,10 +92,10 @@ enum State {
 }
 
 impl Budget {
-    /// A budget of `total` bytes. A ticket above it is granted when everything else is given back,
-    /// so a frame is never refused for being larger than the budget, only made to be alone.
+    /// A budget of `total` bytes. A larger ticket is granted once all others are returned, so a
+    /// frame above the budget is served alone rather than rejected.
     pub(crate) fn new(total: usize) -> Rc<Self> {
-        assert!(total > 0, "a budget of nothing serves nobody");
+        assert!(total > 0, "a budget must not be empty");
         Rc::new(Self {
             total,
             used: Cell::new(0),
@@ -103,12 +104,12 @@ impl Budget {
         })
     }
 
-    /// Waits in line for `bytes`.
+    /// Queues for `bytes`.
     pub(crate) fn acquire(self: &Rc<Self>, bytes: usize) -> BudgetWait {
         BudgetWait { budget: Rc::clone(self), bytes, turn: None }
     }
 
-    /// A ticket at once, or none when the bytes are short or others wait.
+    /// A ticket without waiting; `None` if the bytes are not free or others are queued.
     pub(crate) fn try_acquire(self: &Rc<Self>, bytes: usize) -> Option<Ticket> {
         (self.line.borrow().is_empty() && self.fits(bytes)).then(|| {
             self.take(bytes);
@@ -121,7 +122,7 @@ impl Budget {
         self.used.get()
     }
 
-    /// Whether somebody waits in line: holders without progress must then make room.
+    /// Whether a task is queued. Holders that make no progress must then release their memory.
     pub(crate) fn contended(&self) -> bool {
         self.line.borrow().iter().any(|waiting| matches!(waiting.state, State::Waiting(_)))
     }
@@ -139,7 +140,7 @@ impl Budget {
         self.grant();
     }
 
-    /// Grants from the head of the line as far as the bytes go.
+    /// Grants tickets from the head of the queue while bytes are free.
     fn grant(&self) {
         let mut woken = SmallVec::<[Waker; 4]>::new();
         for waiting in self.line.borrow_mut().iter_mut() {
@@ -166,20 +167,20 @@ impl Pinned {
         }
     }
 
-    /// What one connection may have.
+    /// The bytes that one connection may pin.
     pub(crate) fn by_connection(&self) -> usize {
         self.by_connection
     }
 
-    /// A ticket for an answer of up to `bytes_max`, for less where memory is getting short, or
-    /// none where it is.
+    /// A ticket for a response of up to `bytes_max`. It is smaller when memory runs low, and `None`
+    /// when memory is exhausted.
     pub(crate) fn try_acquire(&self, bytes_max: usize) -> Option<Ticket> {
         let free = self.large.total.saturating_sub(self.large.used());
         let share = (free / PINNED_SHARE).max(PRESSED_BYTES);
         self.large.try_acquire(bytes_max.min(share))
     }
 
-    /// Waits in line for what an answer is known to take.
+    /// Queues for the memory of a response whose size is known.
     pub(crate) fn acquire(&self, bytes: usize) -> BudgetWait {
         if bytes <= SMALL_RESPONSE { self.small.acquire(bytes) } else { self.large.acquire(bytes) }
     }
@@ -189,20 +190,20 @@ impl Pinned {
         self.large.used() + self.small.used()
     }
 
-    /// Whether answers wait for others to be taken.
+    /// Whether responses are waiting for other responses to be sent.
     pub(crate) fn contended(&self) -> bool {
         self.large.contended() || self.small.contended()
     }
 }
 
 impl Working {
-    /// `total` bytes.
+    /// A budget of `total` bytes.
     pub(crate) fn new(total: usize) -> Self {
         let small = (total / WORKING_RESERVE).max(1);
         Self { large: Budget::new((total - small).max(1)), small: Budget::new(small) }
     }
 
-    /// Waits in line for what a request takes.
+    /// Queues for the working memory of a request.
     pub(crate) fn acquire(&self, bytes: usize) -> BudgetWait {
         if bytes <= SMALL_WORK { self.small.acquire(bytes) } else { self.large.acquire(bytes) }
     }
@@ -212,7 +213,7 @@ impl Working {
         self.large.used() + self.small.used()
     }
 
-    /// Whether requests wait for others to be answered.
+    /// Whether requests are waiting for other requests to finish.
     pub(crate) fn contended(&self) -> bool {
         self.large.contended() || self.small.contended()
     }
@@ -280,7 +281,7 @@ impl Drop for BudgetWait {
         };
         match left.state {
             State::Granted => self.budget.give_back(left.bytes),
-            // The next in line may fit where this one did not.
+            // The next waiter may fit where this one did not.
             State::Waiting(_) => self.budget.grant(),
         }
     }
@@ -292,18 +293,18 @@ fn index_of(line: &VecDeque<Waiting>, turn: u64) -> usize {
         .expect("in line until taken or dropped")
 }
 
-/// What an answer may take while memory is short, apart from a first batch that is larger: the
-/// default of `message.max.bytes`.
+/// What a response may take while memory is short, unless its first batch is larger: the default of
+/// `message.max.bytes`.
 pub(crate) const PRESSED_BYTES: usize = 1 << 20;
-/// Answers up to this have a reserve: what a consumer of a quiet topic gets.
+/// Responses up to this size use the reserve. A consumer of a quiet topic gets such responses.
 const SMALL_RESPONSE: usize = 64 << 10;
-/// Requests up to this have a reserve: a hundred partitions, or so.
+/// Requests that need up to this much use the reserve: about a hundred partitions.
 const SMALL_WORK: usize = 64 << 10;
-/// The reserve's part of the whole.
+/// The reserve for small requests is the total divided by this.
 const WORKING_RESERVE: usize = 2;
-/// The reserve's part of the whole.
+/// The reserve for small responses is the total divided by this.
 const PINNED_RESERVE: usize = 8;
-/// One answer may take this fraction of the free memory.
+/// One response may take the free memory divided by this.
 const PINNED_SHARE: usize = 4;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Why connections end, and how loudly that is told.
+//! Why connections are closed, and at which level that is logged.
 
 use std::io;
 
@@ -12,20 +12,20 @@ pub(crate) enum CloseReason {
     /// The peer closed it.
     #[error("closed by the peer")]
     Peer,
-    /// The network did.
+    /// A network error broke it.
     #[error("broken: {0}")]
     Broken(io::Error),
-    /// Nothing was asked for `connections.max.idle.ms`.
+    /// No request arrived for `connections.max.idle.ms`.
     #[error("idle for connections.max.idle.ms")]
     Idle,
-    /// A frame began and did not go on.
+    /// The peer stopped sending in the middle of a request.
     #[error("stopped sending in the middle of a request")]
     StalledFrame,
     /// No buffer became free for its request.
-    #[error("found no room for its request: too many connections send at once")]
+    #[error("timed out waiting for a buffer for its request: too many connections send at once")]
     NoMemory,
-    /// An answer was not taken.
-    #[error("did not take its answer for odradek.response.progress.timeout.ms")]
+    /// The peer did not read its response.
+    #[error("did not read its response within odradek.response.progress.timeout.ms")]
     SlowReader,
     /// The peer does not speak Kafka's protocol.
     #[error("sent {0}")]
@@ -33,16 +33,16 @@ pub(crate) enum CloseReason {
     /// The peer and this node do not agree on TLS.
     #[error("{0}")]
     NoTls(#[from] NoTls),
-    /// The peer did not end the handshake of TLS.
-    #[error("did not end the TLS handshake in time")]
+    /// The peer did not complete the TLS handshake.
+    #[error("did not complete the TLS handshake in time")]
     SlowHandshake,
     /// The peer kept a connection without logging in.
     #[error("did not log in within {0} seconds; is its security.protocol that of this listener?")]
     SlowLogin(u64),
-    /// The peer's certificate stands for no user.
+    /// The peer's certificate maps to no principal.
     #[error("has a certificate of {0}, which no rule of ssl.principal.mapping.rules matches")]
     Nobody(String),
-    /// A request that is answered by closing.
+    /// A request was rejected by closing the connection.
     #[error("{0}")]
     Refused(#[from] RequestError),
     /// A handler panicked.
@@ -51,17 +51,17 @@ pub(crate) enum CloseReason {
     /// This core cannot use the socket.
     #[error("the socket could not be taken over: {0}")]
     Adoption(io::Error),
-    /// The node stops.
-    #[error("the node stops")]
+    /// The node is shutting down.
+    #[error("the node is shutting down")]
     Stopping,
 }
 
-/// How loud a close is.
+/// How severely a close is logged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Severity {
     /// Part of normal life.
     Quiet,
-    /// Somebody may want to know, within a rate limit.
+    /// Worth a warning, subject to a rate limit.
     Notable,
     /// A defect of this program.
     Defect,

@@ -1,8 +1,9 @@
-//! The life of one connection: receive, start, wait, answer, in one task.
+//! The task of one connection: receives requests, starts them, and sends their responses.
 //!
-//! Three things move independently and are polled together: the receive (which owns the reader
-//! while it waits), the request that has arrived but may not start yet, and the lane. Whatever
-//! happens first decides the next step. A peer that closes its direction still gets its answers.
+//! Three things progress independently and are polled together: the receive (which owns the reader
+//! while it waits), the next request that has arrived but may not start yet, and the lane of
+//! running requests. Whichever is ready first decides the next step. A peer that closes its sending
+//! side still gets its responses.
 
 use std::future::{Future, poll_fn};
 use std::pin::{Pin, pin};
@@ -26,7 +27,7 @@ use super::{Conn, ConnCore, Handover, write};
 pub(super) enum Ending {
     /// It is closed.
     Closed(CloseReason),
-    /// It goes on at another core.
+    /// It moves to another core.
     Moved(CoreId, Box<Handover>),
 }
 
@@ -85,31 +86,32 @@ struct Flow<'a, S: Service, F> {
     core: &'a ConnCore,
     conn: &'a Rc<Conn>,
     stream: Socket,
-    /// None while a receive has it.
+    /// `None` while a receive in progress owns the reader.
     reader: Option<Reader>,
-    /// Arrived, but may not start yet.
+    /// A request that has arrived but may not start yet.
     next: Option<S::Request>,
     lane: Lane<F>,
     /// Nothing more will be received, for this reason.
     ended: Option<CloseReason>,
-    /// The bytes received beyond the last request are no request.
+    /// The bytes after the last request are invalid, so nothing more is parsed.
     deaf: bool,
     /// The core to move to as soon as nothing is in flight.
     destination: Option<CoreId>,
-    /// Rings when a client that has exceeded a quota is served again.
+    /// Fires when a throttled client may be served again.
     unmuting: Option<Pin<Box<Timer>>>,
 }
 
 /// What the task does next.
 enum Event {
-    /// An answer is ready at the head of the lane. Others may be served before it goes out if it is
-    /// small, as memory is kept for it, and its request has not waited for anything.
+    /// A response is ready at the head of the lane. `can_pass` lets other connections go first; it
+    /// is set if the response is small (it holds memory) and its request has not waited for
+    /// anything.
     Answer { can_pass: bool },
     /// Nothing is left to do.
     End(CloseReason),
     /// The connection is better served elsewhere, and nothing is in flight.
     Move(CoreId),
-    /// More has arrived behind requests that were begun, and others may want a turn first.
+    /// More data arrived after requests were started; yield to other tasks first.
     Turn,
 }
 
@@ -129,9 +131,9 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
             match event {
                 Event::Answer { can_pass } => {
                     if can_pass {
-                        // What others have sent is served first, so that the answers go out one right
-                        // behind the other. A client with many connections on a thread is woken once
-                        // for them then, and to wake it costs more than to serve a small request.
+                        // Serve other connections first, so that the responses go out back to back.
+                        // A client with many connections on one thread is then woken once, and
+                        // waking it costs more than serving a small request.
                         self.core.rt.pass().await;
                     }
                     self.answer().await?;
@@ -182,7 +184,8 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
         }
     }
 
-    /// Starts every request that has arrived, as far as order and memory allow; whether there was one.
+    /// Starts every request that has arrived, as far as ordering and memory allow. Returns whether
+    /// any started.
     fn start(&mut self, cx: &mut Context<'_>, start: &impl Fn(S::Request) -> F) -> bool {
         let mut has_begun = false;
         while self.may_start(cx) {
@@ -192,7 +195,8 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
             self.conn.watch.calm();
             self.lane.push(next.order(), start(next));
         }
-        // What keeps memory behind a long poll would keep it for as long as the peer likes.
+        // End a long poll early if a request behind it holds memory, or the peer could hold it
+        // indefinitely.
         if self.next.as_ref().is_some_and(Request::hurries) {
             self.conn.watch.hurry();
         }
@@ -210,7 +214,7 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
         self.lane.admits(next.order()) && next.poll_admission(cx).is_ready()
     }
 
-    /// Whether the client waits because of a quota. What it sends meanwhile stays in the socket.
+    /// Whether the client is throttled by a quota. What it sends meanwhile stays in the socket.
     fn is_muted(&mut self, cx: &mut Context<'_>) -> bool {
         match self.conn.muted.get() {
             Some(until) if self.ended.is_none() => self.waits(cx, until),
@@ -226,7 +230,7 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
             if timer.as_mut().poll(cx).is_pending() {
                 return true;
             }
-            // It may have been set before a later request was charged.
+            // The timer may be older than the latest throttle, so set a new one.
             self.unmuting = None;
         }
         self.unmuting = None;
@@ -234,7 +238,7 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
         false
     }
 
-    /// The next request in the reader's hands.
+    /// Parses the next request that the reader has received in full.
     fn arrived(&mut self) -> Option<S::Request> {
         if self.deaf {
             return None;
@@ -255,7 +259,7 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
             .ok()
     }
 
-    /// Moves the receive on. Ready when there is something new to look at.
+    /// Advances the receive. Ready when the state has changed.
     fn receive<G>(
         &mut self,
         cx: &mut Context<'_>,
@@ -301,7 +305,7 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
         }
     }
 
-    /// Nothing can move now: waits, unless nothing ever will.
+    /// Called when nothing can progress: waits, or ends or moves the connection if it is idle.
     fn quiet(&mut self) -> Poll<Event> {
         if !self.lane.is_empty() || self.next.is_some() {
             return Poll::Pending;
@@ -315,12 +319,13 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
         }
     }
 
-    /// Whether the connection wants to move and has its reader in hand, with little in it.
+    /// Whether the connection should move and can: no receive is in progress, and few bytes are
+    /// buffered.
     fn settled_to_move(&self) -> bool {
         self.destination.is_some() && self.reader.as_ref().is_some_and(Reader::is_portable)
     }
 
-    /// Sends every answer that is ready.
+    /// Sends every response that is ready.
     async fn answer(&mut self) -> Result<(), CloseReason> {
         let mut responses = SmallVec::<[Response; 8]>::new();
         let mut bytes = 0;
@@ -343,7 +348,7 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
             }
         }
         if bytes > LARGE_BYTES {
-            // What the reader will ask for next is read from the disk while this is sent.
+            // Start the disk read-ahead for the client's next fetch before sending this response.
             self.core.rt.begin_io().await;
         }
         if !responses.is_empty() {
@@ -353,8 +358,8 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
             let mut send = pin!(write::send(stream, &responses, &conn.watch, parked));
             poll_fn(|cx| {
                 let sent = send.as_mut().poll(cx);
-                // A peer that is slow to take its answers must not hold up its later requests: one
-                // of them may have a partition in its hands that others wait for.
+                // A peer that reads its responses slowly must not stall its later requests: one of
+                // them may hold a partition that others wait for.
                 if sent.is_pending() {
                     let _ = lane.poll(cx);
                 }
@@ -371,7 +376,7 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
         Ok(())
     }
 
-    /// After an answer: looks whether the connection is idle, and at home.
+    /// After a response: if the connection is idle, checks whether it should move to another core.
     fn rest_or_move(&mut self) {
         let watch = &self.conn.watch;
         watch.set_in_flight(self.lane.len());
@@ -389,14 +394,14 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
     }
 }
 
-/// Requests of one connection that are served at a time. librdkafka pipelines without a limit; five
-/// is what an idempotent producer may.
+/// Maximum number of requests of one connection served at a time. librdkafka pipelines without a
+/// limit; an idempotent producer sends five at most.
 const IN_FLIGHT_MAX: usize = 32;
-/// Largest answer that waits for others to be served.
+/// The largest response that is held back while other connections are served.
 const SMALL_BYTES: usize = 4096;
-/// Answers of more bytes take the kernel longer to send than a core takes to look at its rings.
+/// Sending a larger response takes the kernel longer than a core takes to poll its rings.
 const LARGE_BYTES: usize = 64 << 10;
-/// Answers are sent once this many bytes are ready, before more are gathered.
+/// Responses are sent once this many bytes are ready, before more are gathered.
 const RESPONSE_BYTES: usize = 1 << 20;
 
 #[cfg(test)]
@@ -421,7 +426,7 @@ mod tests {
 
     type Job = Pin<Box<dyn Future<Output = Reply>>>;
 
-    /// Answers with one byte when the gate is open.
+    /// A job that responds with one byte once the gate is open.
     fn answer(rt: &engine::rt::Rt, gate: &Rc<Cell<bool>>) -> Job {
         let (rt, gate) = (rt.clone(), Rc::clone(gate));
         Box::pin(async move {
@@ -440,7 +445,7 @@ mod tests {
     async fn serve(core: Rc<ApiCore>, addr: SocketAddr, jobs: Vec<Job>) {
         let listener = core.rt.listen(addr, 1).await.expect("the port is free");
         let (handoff, peer) = listener.accept().await.expect("somebody comes");
-        // By then all is there that fits into the socket.
+        // Wait until everything that fits into the socket has arrived.
         core.rt.sleep(Duration::from_millis(500)).await;
         let stream = Stream::adopt(&core.rt, handoff).expect("a fresh socket");
         let stream = Socket::Plain(stream);
@@ -490,8 +495,9 @@ mod tests {
         let produce = || frame(ApiKey::Produce, 9, 1, &ProduceRequest::default());
         let ordered = frame(ApiKey::Metadata, 9, 2, &MetadataRequest::default());
         let large = padded(produce(), 100_000);
-        // How much of a buffer is used up, and how much of the large frame is in it: where little
-        // is left and a large frame came before, the next one gets its own buffer at once.
+        // Each case gives the used part of the buffer and how much of the large frame is in it. If
+        // little room is left and a large frame came before, the next one gets its own buffer at
+        // once.
         for (used, begun) in [(13_000, 1000), (55_000, 5000), (60_000, 500), (60_000, 3000)] {
             let shell = Shell::start(15, 1, &[]);
             let core = Rc::clone(&shell.cores[0]);
@@ -530,7 +536,7 @@ mod tests {
         let fetch = frame(ApiKey::Fetch, 12, 2, &FetchRequest::default());
         let metadata = frame(ApiKey::Metadata, 9, 3, &MetadataRequest::default());
         for (first, next) in [(&produce, &metadata), (&metadata, &produce), (&fetch, &fetch)] {
-            // All in one piece, and the last one cut in two.
+            // Send the frames in one piece, and then with the last frame split in two.
             for cut in [0, 10] {
                 let shell = Shell::start(16, 1, &[]);
                 let core = Rc::clone(&shell.cores[0]);

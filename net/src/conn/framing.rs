@@ -1,8 +1,8 @@
-//! Where one frame ends and the next begins, and what arrived when it is no Kafka frame at all.
+//! Splits a byte stream into frames, and recognizes other protocols on a Kafka listener.
 //!
-//! A frame is a big-endian `i32` length and that many bytes. The four length bytes are also the
-//! first bytes of whatever a lost client speaks, so an impossible length is looked at once more to
-//! name the mistake: a TLS hello or an HTTP request on a plaintext listener are the usual ones.
+//! A frame is a big-endian `i32` length and that many bytes. For a misdirected client those four
+//! bytes are the start of another protocol, so an impossible length is examined to name the
+//! mistake. A TLS hello or an HTTP request on a plaintext listener are the usual ones.
 
 use std::fmt;
 
@@ -48,9 +48,8 @@ impl Prefix {
 }
 
 impl BadPrefix {
-    /// Every protocol below starts with a byte that makes the length exceed 352 MiB, so a real
-    /// frame is mistaken for one of them only where the limit was raised that far, and then the
-    /// length is inside the limit and this is not asked.
+    /// Recognizes another protocol by its first bytes. Each of these reads as a length above 352
+    /// MiB. Only lengths over the limit get here, so a valid frame is never mistaken for one.
     fn recognise(prefix: &[u8; 4]) -> Option<Self> {
         match prefix {
             [0x16, 0x03, 0x00..=0x04, _] => Some(Self::Tls),
@@ -65,7 +64,7 @@ impl BadPrefix {
 impl fmt::Display for BadPrefix {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Negative(len) => write!(f, "a frame length of {len}; this is no Kafka client"),
+            Self::Negative(len) => write!(f, "a frame length of {len}; this is not a Kafka client"),
             Self::TooLarge { len, max } => {
                 write!(f, "a frame of {len} bytes; {max} are allowed (socket.request.max.bytes, and before a login sasl.server.max.receive.size)")
             }

@@ -1,12 +1,12 @@
 //! The requests of one connection that are being served, in the order in which they arrived.
 //!
-//! Answers leave in this order. Pipelined requests (Produce, OffsetCommit) are served side by side,
-//! and beside them one serial request (Fetch) at a time; any other request starts when everything
-//! before it is answered, and nothing starts before it is.
+//! Responses are sent in this order. Pipelined requests (Produce, OffsetCommit) run concurrently,
+//! together with at most one serial request (Fetch). Any other request starts once all earlier ones
+//! have their responses, and runs alone.
 //!
-//! A request is first polled in its turn, so two appends to one partition on one connection keep
-//! their order. Its future is never dropped half way: a lane whose connection is gone is run to
-//! its end elsewhere ([`Lane::drain`]).
+//! Requests are first polled in arrival order, so two appends to one partition on one connection
+//! keep their order. A request's future is never dropped halfway: if the connection closes, another
+//! task runs the lane to its end ([`Lane::drain`]).
 
 use std::any::Any;
 use std::collections::VecDeque;
@@ -17,31 +17,33 @@ use std::task::{Context, Poll};
 
 use crate::conn::reply::Reply;
 
-/// How requests of one connection may pass each other.
+/// Whether requests of one connection may run concurrently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Order {
-    /// Served beside others of this class; answers leave in order.
+    /// Runs concurrently with other pipelined requests. Responses are sent in request order.
     Pipelined,
-    /// Likewise beside those, but one at a time of its own kind: what a client that does not read
-    /// keeps of the caches is one answer, and the requests of a session come in order.
+    /// Runs concurrently with pipelined requests, but only one serial request at a time. So a
+    /// client that stops reading pins cache memory for just one response, and the requests of a
+    /// fetch session stay in order.
     Serial,
-    /// Starts when all before it are answered; nothing starts before it is.
+    /// Runs alone: it starts when all earlier requests have their responses, and later ones wait
+    /// for it.
     Ordered,
 }
 
 /// Requests in arrival order; `F` is the future of one.
 pub(crate) struct Lane<F> {
     slots: VecDeque<(Order, Slot<F>)>,
-    /// The request at the end of the lane must be answered before another starts.
+    /// The last request in the lane must get its response before another starts.
     barrier: bool,
-    /// Empty boxes for the next requests.
+    /// Allocations to reuse for the futures of later requests.
     spare: Vec<Pin<Box<Option<F>>>>,
     limit: usize,
 }
 
 #[expect(
     clippy::large_enum_variant,
-    reason = "a box would be made for each answer; slots are reused"
+    reason = "a box would be allocated for each response; slots are reused"
 )]
 enum Slot<F> {
     Running(Pin<Box<Option<F>>>),
@@ -78,7 +80,7 @@ impl<F: Future<Output = Reply>> Lane<F> {
 
     /// Adds a request; it starts with the next [`Lane::poll`].
     pub(crate) fn push(&mut self, order: Order, request: F) {
-        assert!(self.admits(order), "the caller asked before");
+        assert!(self.admits(order), "the caller checked that the lane admits it");
         self.barrier = order == Order::Ordered;
         let future = match self.spare.pop() {
             Some(mut empty) => {
@@ -90,7 +92,7 @@ impl<F: Future<Output = Reply>> Lane<F> {
         self.slots.push_back((order, Slot::Running(future)));
     }
 
-    /// Moves every request on, in order. Ready when the answer at the head can be sent.
+    /// Polls every request, in order. Ready when the response at the head can be sent.
     pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         for (_, slot) in &mut self.slots {
             let Slot::Running(future) = slot else { continue };
@@ -104,7 +106,7 @@ impl<F: Future<Output = Reply>> Lane<F> {
         if self.head().is_some() { Poll::Ready(()) } else { Poll::Pending }
     }
 
-    /// The answer at the head, if it is there; it stays.
+    /// The response at the head, if it is ready, without removing it.
     pub(crate) fn head(&self) -> Option<&Reply> {
         match self.slots.front() {
             Some((_, Slot::Done(reply))) => Some(reply),
@@ -112,11 +114,11 @@ impl<F: Future<Output = Reply>> Lane<F> {
         }
     }
 
-    /// The answer at the head, if it is there.
+    /// Removes and returns the response at the head, if it is ready.
     pub(crate) fn pop(&mut self) -> Option<Reply> {
         self.head()?;
         let Some((_, Slot::Done(reply))) = self.slots.pop_front() else {
-            unreachable!("looked just now")
+            unreachable!("checked just above")
         };
         if self.slots.is_empty() {
             self.barrier = false;
@@ -124,7 +126,7 @@ impl<F: Future<Output = Reply>> Lane<F> {
         Some(reply)
     }
 
-    /// Gives the memory for requests back that a resting connection does not need.
+    /// Frees the spare allocations of an idle connection.
     pub(crate) fn rest(&mut self) {
         self.spare.truncate(SPARE_AT_REST);
         self.spare.shrink_to_fit();
@@ -139,7 +141,7 @@ impl<F: Future<Output = Reply>> Lane<F> {
     }
 }
 
-/// One step of one request. A panic costs the connection, not the requests beside it.
+/// Polls one request once. A panic closes the connection, but does not abort its other requests.
 fn step<F: Future<Output = Reply>>(
     future: &mut Pin<Box<Option<F>>>,
     cx: &mut Context<'_>,
@@ -156,7 +158,7 @@ fn message(payload: &(dyn Any + Send)) -> String {
         .to_owned()
 }
 
-/// Boxes kept while a connection rests: its next request finds one.
+/// Spare allocations that an idle connection keeps for its next request.
 const SPARE_AT_REST: usize = 1;
 
 #[cfg(test)]

@@ -1,9 +1,9 @@
-//! Listening: core 0 accepts for all cores, counts, and hands each connection to the core with the
-//! fewest.
+//! Accepting connections: core 0 accepts for all cores, enforces the limits, and hands each
+//! connection to the core with the fewest.
 //!
-//! Few connections hash unevenly over several listening sockets, and the limits on connections need
-//! one place that counts; a connection is accepted once and then lives elsewhere, so one core can
-//! do it for all.
+//! One core accepts because few connections would hash unevenly over several listening sockets, and
+//! because the limits need one place that counts. Accepting happens once per connection, so one
+//! core keeps up.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -33,7 +33,7 @@ pub(crate) async fn accept<S: Service>(service: Rc<S>, listener: Listener, index
                 }
             }
             Err(_) if core.is_draining() => return,
-            // It was shut down, as when a start fails.
+            // The listener was shut down, for example after a failed start.
             Err(error) if error.kind() == io::ErrorKind::InvalidInput => return,
             Err(error) => {
                 if let Some(suppressed) = core.log_limits.accepts.pass(core.rt.now()) {
@@ -49,14 +49,16 @@ pub(crate) async fn accept<S: Service>(service: Rc<S>, listener: Listener, index
     }
 }
 
-/// Whether the broker's limits leave the listener out: a crowd of clients must not cut the nodes off each other.
+/// Whether the listener is exempt from the broker-wide limits. Many clients must not be able to cut
+/// the nodes off from each other.
 fn is_exempt(core: &Core, listener: usize) -> bool {
     let node = &core.node;
     let is_inter_broker = *node.listening(listener).name == *node.config.inter_broker_listener();
     node.is_for_controllers(listener) || (is_inter_broker && node.listeners.len() > 1)
 }
 
-/// How long the listener accepts nothing after a connection, by `max.connection.creation.rate`.
+/// How long the listener pauses after accepting a connection, to enforce
+/// `max.connection.creation.rate`.
 fn creation_pause(core: &ConnCore, listener: usize, own: &Pace) -> Duration {
     let (now, config) = (core.rt.now(), core.config());
     let rate = config.listener_limits(&core.node.listening(listener).name).creation_rate;
@@ -111,7 +113,8 @@ fn admit<S: Service>(service: &Rc<S>, listener: usize, stream: StreamHandoff, pe
     }
 }
 
-/// How much too early a connection comes for its address's `connection_creation_rate`.
+/// How much too early a connection is for its IP address's `connection_creation_rate` quota, if at
+/// all.
 fn too_early(core: &Core, ip: IpAddr) -> Option<Duration> {
     let (now, config) = (core.rt.now(), &core.node.config);
     let accounts = &core.node.accounts;
@@ -125,7 +128,7 @@ fn too_early(core: &Core, ip: IpAddr) -> Option<Duration> {
     (!late.is_zero()).then_some(late)
 }
 
-/// Closes a connection after a while: its client would otherwise try again at once.
+/// Closes a throttled connection after a delay, so that its client does not retry at once.
 fn hold(core: &Rc<Core>, stream: StreamHandoff, late: Duration) {
     core.metrics.connections_throttled.inc();
     let held = core.quotas.held.get();
@@ -142,9 +145,9 @@ fn hold(core: &Rc<Core>, stream: StreamHandoff, late: Duration) {
     core.rt.spawn("throttled-connection", wait).detach();
 }
 
-/// Connections that are kept open only to be closed.
+/// Maximum number of throttled connections waiting to be closed.
 const HELD_MAX: usize = 1_000;
-/// As in Kafka.
+/// The longest delay before a throttled connection is closed, as in Kafka.
 const HELD_FOR: Duration = Duration::from_secs(1);
-/// Wait after a failed accept: descriptors come back as connections end.
+/// Delay after a failed accept: closing connections frees file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);

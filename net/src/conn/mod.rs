@@ -6,8 +6,8 @@
 //!            └───────────── watch: deadlines, by the core's sweep ───┘
 //! ```
 //!
-//! What a connection is, apart from its buffers, is one `Send` struct ([`Handover`]), so that it can
-//! move to the core that most of its traffic goes to.
+//! A connection's state, apart from its buffers, is one `Send` struct ([`Handover`]), so that it
+//! can move to the core that gets most of its traffic.
 
 pub(crate) mod budget;
 mod close;
@@ -56,26 +56,28 @@ pub(crate) struct Conn {
     pub(crate) identity: RefCell<Identity>,
     pub(crate) watch: Rc<Watch>,
     pub(crate) traffic: Traffic,
-    /// The peer's address, as members of groups are described with it.
+    /// The peer's address, formatted as in descriptions of group members.
     pub(crate) host: Box<str>,
     /// Largest frame that the client may send now: less before it has logged in.
     pub(crate) frame_bytes_max: Rc<Cell<usize>>,
     pub(crate) made: Instant,
-    /// Whether it came in by a listener of `controller.listener.names`.
+    /// Whether the connection is on a listener of `controller.listener.names`.
     pub(crate) for_controllers: bool,
-    /// Whether a replica fetches by it: its next fetch ends the long poll before, as it says what is synced.
+    /// Whether a follower fetches over this connection. Its next fetch then ends the current long
+    /// poll, because it reports the synced offset.
     pub(crate) of_replica: Cell<bool>,
-    /// Until when a quota has its client wait: no further request is served before.
+    /// When the client's throttle ends. No further request is served until then.
     muted: Cell<Option<Instant>>,
     pub(crate) last_grant: RefCell<LastGrant>,
-    /// What its client may use.
+    /// The quotas that apply to the client.
     pub(crate) limits: RefCell<Option<Rc<Limits>>>,
     /// The client id of the latest request; most connections have one for life.
     client_id: RefCell<Rc<str>>,
 }
 
 impl Conn {
-    /// A connection of this core; also one that stands for a client whose request a broker forwards.
+    /// Creates the state of a connection on this core. Also used for a client whose request a
+    /// broker forwards.
     pub(crate) fn new(core: &ConnCore, identity: Identity) -> Rc<Self> {
         let most = core.memory.frame_bytes_max;
         let is_unauthenticated =
@@ -101,18 +103,18 @@ impl Conn {
         })
     }
 
-    /// Whether the client sends the messages of a login without a header.
+    /// Whether the client sends raw SASL messages without a request header.
     pub(crate) fn is_bare(&self) -> bool {
         let identity = self.identity.borrow();
         identity.login.as_ref().is_some_and(|login| login.is_bare)
     }
 
-    /// Has the client wait until then.
+    /// Throttles the client until `until`.
     pub(crate) fn mute(&self, until: Instant) {
         self.muted.set(self.muted.get().max(Some(until)));
     }
 
-    /// The client id, shared with the requests before that had the same.
+    /// Returns the client id, reusing the allocation if it is the same as in the previous request.
     pub(crate) fn intern_client_id(&self, client_id: &str) -> Rc<str> {
         let mut known = self.client_id.borrow_mut();
         if **known != *client_id {
@@ -122,7 +124,7 @@ impl Conn {
     }
 }
 
-/// An address as Java writes it: groups are described with it, and people look for it.
+/// Formats an address as Java does, because people search group descriptions for that form.
 fn host_of(ip: IpAddr) -> String {
     match ip.to_canonical() {
         IpAddr::V4(ip) => format!("/{ip}"),
@@ -157,7 +159,7 @@ pub(crate) fn adopt<S: Service>(service: &Rc<S>, handover: Handover) {
     drop(core.rt.spawn("connection", task));
 }
 
-/// A connection's entry in the core's list; leaves it also when the task panics.
+/// A connection's entry in the core's list. Dropping removes it, even if the task panics.
 struct Registered {
     core: Rc<ConnCore>,
     entry: usize,
@@ -209,7 +211,7 @@ async fn serve<S: Service>(
     }
 }
 
-/// Gives a connection's place in the limits back, also when its task panics.
+/// Releases a connection's slot in the limits on drop, even if its task panics.
 struct SlotReturn {
     core: Rc<Core>,
     slot: Option<ConnectionSlot>,

@@ -1,4 +1,4 @@
-//! From the socket to frames: which memory holds what a peer has sent so far.
+//! Reads frames from the socket, and chooses the memory that holds the bytes received so far.
 //!
 //! ```text
 //! idle         256 bytes inside the connection; a frame that fits is copied out of them, and once
@@ -8,10 +8,10 @@
 //!              for its full size from the core's budget, then a buffer of that size
 //! ```
 //!
-//! A length prefix alone buys nothing: a peer holds memory in step with what it has sent, and full
-//! size only while bytes keep coming ([`super::watch`] takes it away otherwise). A connection that
-//! has completed a large frame before gets the next one's buffer at once when the budget has room,
-//! which saves copying the first 64 KiB.
+//! A length prefix alone reserves nothing: a peer holds memory in proportion to what it has sent,
+//! and the full size only while bytes keep arriving ([`super::watch`] reclaims it otherwise). A
+//! connection that has completed a large frame before gets the next one's buffer at once if the
+//! budget has room, which saves copying the first 64 KiB.
 
 use std::cell::Cell;
 use std::fmt;
@@ -33,10 +33,10 @@ pub(crate) struct Memory {
     pub(crate) filling: Rc<Budget>,
     /// Bytes of small frames whose requests are being served.
     pub(crate) serving: Rc<Budget>,
-    /// Bytes of buffers for the first 64 KiB of larger frames. Apart from `filling`, so that large
-    /// frames in line cannot keep small ones out.
+    /// Bytes of buffers for the first 64 KiB of larger frames. Separate from `filling`, so that
+    /// queued large frames cannot block small ones.
     pub(crate) probing: Rc<Budget>,
-    /// Bytes of frames above [`SMALL_MAX`], from their ticket until they are answered.
+    /// Bytes of frames above [`SMALL_MAX`], from their ticket until their request is served.
     pub(crate) large: Rc<Budget>,
     /// `socket.request.max.bytes`.
     pub(crate) frame_bytes_max: usize,
@@ -47,14 +47,14 @@ pub(crate) struct Memory {
 pub(crate) struct Frame {
     /// Header and body; once the request is read, the body.
     pub(crate) bytes: Slice,
-    /// None for a small frame that has not asked yet.
+    /// `None` for a small frame that has not requested its ticket yet.
     pub(crate) ticket: Option<Ticket>,
 }
 
-/// Why a receive brought nothing.
+/// Why a receive returned no bytes.
 #[derive(Debug)]
 pub(crate) enum ReadEnd {
-    /// The peer has closed its direction.
+    /// The peer has closed its sending side.
     Closed,
     /// The connection is broken.
     Broken(io::Error),
@@ -66,12 +66,12 @@ pub(crate) struct Reader {
     memory: Rc<Memory>,
     inline: [u8; INLINE],
     inline_len: usize,
-    /// The last receive filled the bytes inside the connection: there may be much more.
+    /// The last receive filled the inline buffer, so much more may be waiting.
     crowded: bool,
     buf: Option<Filling>,
     /// Size of the next buffer for small frames; follows the traffic.
     next_size: usize,
-    /// A large frame arrived whole before.
+    /// The peer has completed a large frame before.
     proven: bool,
     /// Largest frame that the peer may send now.
     frame_bytes_max: Rc<Cell<usize>>,
@@ -156,22 +156,22 @@ impl Reader {
         }
     }
 
-    /// Whether a receive now has a point and would need no more memory than is already held. Where
-    /// a whole frame is pending there is none: its request would not be seen until bytes come that
-    /// the peer may not send before that is answered.
+    /// Whether a receive is useful now and needs no more memory. It is not while a whole frame is
+    /// pending: that request would stay unseen until more bytes arrive, and the peer may be waiting
+    /// for its response first.
     pub(crate) fn has_room(&self) -> bool {
         if self.missing() == Some(0) {
             return false;
         }
         match &self.buf {
-            // Buffers come in powers of two, but a large one takes its own frame only.
+            // Buffers come in powers of two, but a large one holds only its own frame.
             Some(buf) if buf.kind == Kind::Large => true,
             Some(buf) => buf.len < buf.bytes.len(),
             None => self.inline_len < INLINE,
         }
     }
 
-    /// The kind of memory that it keeps now.
+    /// The kind of memory that the reader holds now.
     pub(crate) fn keeps(&self) -> Kinds {
         match self.buf.as_ref().map(|buf| buf.kind) {
             None => Kinds::default(),
@@ -197,14 +197,13 @@ impl Reader {
 
     /// The socket and the bytes received beyond the last frame, for another core.
     pub(crate) fn into_parts(self) -> (Socket, Vec<u8>) {
-        assert!(self.is_portable(), "the caller asked before");
+        assert!(self.is_portable(), "the caller checked that the reader can move");
         let unread = self.pending().to_vec();
         (self.stream, unread)
     }
 
-    /// Receives at least one byte, getting memory first where the frame at the head needs it, and
-    /// hands the reader back with the outcome: whether bytes came, or none because the watch
-    /// interrupted the wait.
+    /// Receives at least one byte, first acquiring memory if the current frame needs it. Returns
+    /// the reader and whether bytes arrived; false means that the watch interrupted the wait.
     pub(crate) async fn fill(mut self, watch: Rc<Watch>) -> (Self, Result<bool, ReadEnd>) {
         let outcome = self.fill_in_place(&watch).await;
         watch.enter(Activity::Paused);
@@ -228,7 +227,7 @@ impl Reader {
             },
         });
         let space = match &mut self.buf {
-            // Its memory goes to the frame whole, and what follows it begins anew in another buffer.
+            // Read only this frame: it takes the whole buffer, and later bytes go into another.
             Some(buf) if buf.kind == Kind::Large => {
                 let missing = missing.expect("a large buffer begins with a frame's length");
                 &mut buf.bytes[buf.len..][..missing]
@@ -276,8 +275,8 @@ impl Reader {
         }
     }
 
-    /// After this there is room for at least one byte. Returns the byte that was received to see
-    /// whether more comes, if there was need for that.
+    /// Makes room for at least one byte. If it had to receive a byte as proof that the peer is
+    /// still sending, it returns that byte.
     async fn make_room(&mut self, watch: &Watch) -> Result<Option<u8>, ReadEnd> {
         let held = self.pending().len();
         let whole = self.missing().map_or(PREFIX, |missing| held + missing);
@@ -290,7 +289,7 @@ impl Reader {
             buf.kind == Kind::Small && held < few && room - held < few
         });
         if held < room && (whole <= room || whole > SMALL_MAX) && !nearly_full {
-            // Many small frames at a time had better come in one receive.
+            // Switch to a pooled buffer, so that many small frames arrive in one receive.
             if self.crowded
                 && whole <= room
                 && let Some(ticket) = self.memory.filling.try_acquire(self.next_size)
@@ -380,5 +379,6 @@ const INLINE: usize = 256;
 const SMALL_MIN: usize = 4 << 10;
 /// Largest buffer for small frames, and what a larger frame gets without a ticket.
 const SMALL_MAX: usize = 64 << 10;
-/// Bytes missing from which the socket is told not to wake for less.
+/// If more bytes than this are missing, the socket is told to wake the task only when they have all
+/// arrived.
 const HINT_MIN: usize = 64 << 10;

@@ -1,4 +1,4 @@
-//! What a handler leaves behind: an answer, silence, or the end of the connection.
+//! The result of a handler: a response, no response, or closing the connection.
 
 use engine::buf::Slice;
 use engine::rt::Outgoing;
@@ -13,25 +13,25 @@ use crate::conn::watch::Kinds;
 pub(crate) enum Reply {
     /// A frame to send.
     Send(Response),
-    /// A frame to send, and the end of the connection behind it.
+    /// A frame to send, after which the connection is closed.
     Last(Response, RequestError),
-    /// No answer is expected (Produce with acks=0).
+    /// No response is expected (Produce with acks=0).
     Silent,
-    /// The connection is closed after the answers before this one.
+    /// The connection is closed once the earlier responses are sent.
     Close(RequestError),
     /// The handler panicked with this message; the connection is closed.
     Panicked(String),
 }
 
-/// Why a request gets no answer but the end of its connection, as Kafka does it.
+/// Why a request is rejected by closing the connection, as Kafka does.
 #[derive(Debug, PartialEq, thiserror::Error)]
 #[non_exhaustive]
 pub(crate) enum RequestError {
-    /// The header or the body is not what its key and version promise.
+    /// The header or the body does not match the request's API key and version.
     #[error("sent a request that cannot be read: {0}")]
     Malformed(#[from] wire::error::DecodeError),
     /// Longer than any request of its kind needs to be.
-    #[error("sent a {api} of {len} bytes; at most {max} are taken")]
+    #[error("sent a {api} of {len} bytes; at most {max} are allowed")]
     TooLong { api: &'static str, len: usize, max: usize },
     /// An API that this listener does not serve.
     #[error("asked for API key {0}, which this listener does not serve")]
@@ -39,31 +39,31 @@ pub(crate) enum RequestError {
     /// A version outside the advertised range.
     #[error("asked for {api} version {version}; served are {min} to {max}")]
     UnsupportedVersion { api: &'static str, version: i16, min: i16, max: i16 },
-    /// A client that has to log in first.
+    /// The client sent a request before it authenticated.
     #[error(
         "sent a {api} before it logged in; set security.protocol to {protocol} in the client, and \
          sasl.mechanism to one of {offered}"
     )]
     Unauthenticated { api: &'static str, protocol: &'static str, offered: String },
-    /// A login has ended, and the client has not logged in again.
+    /// The client's session expired, and it did not re-authenticate.
     #[error(
         "did not log in again before its login ended (connections.max.reauth.ms, or its token); newer clients do"
     )]
     Expired,
-    /// A login by a mechanism that the listener does not offer.
+    /// The client chose a SASL mechanism that the listener does not offer.
     #[error("asked to log in by {asked:?}; this listener offers {offered}{}", if .asked == "GSSAPI" { KERBEROS } else { "" })]
     UnknownMechanism { asked: String, offered: String },
-    /// A login that failed.
+    /// Authentication failed.
     #[error("could not log in as {user:?} by {mechanism}: {why}")]
     LoginFailed { user: String, mechanism: &'static str, why: String },
     /// A Produce with acks=0 failed, and closing is the only way to say so.
     #[error("sent a Produce with acks=0 that failed: {0}")]
     Unacknowledged(String),
-    /// A request for the controller on another node, which could not be asked.
-    #[error("sent a request for the controller, which did not answer: {0}")]
+    /// A request could not be forwarded to the controller on another node.
+    #[error("sent a request for the controller, which did not respond: {0}")]
     NotForwarded(String),
-    /// The answer does not fit its version: a defect of this program.
-    #[error("could not be answered: {0}")]
+    /// The response cannot be encoded in its version: a bug in this program.
+    #[error("sent a request whose response could not be encoded: {0}")]
     Unencodable(#[from] wire::error::EncodeError),
 }
 
@@ -87,7 +87,7 @@ pub(crate) struct Records {
 }
 
 impl Reply {
-    /// The same answer, and the end of the connection behind it.
+    /// The same response, after which the connection is closed.
     pub(crate) fn and_close(self, refusal: RequestError) -> Self {
         match self {
             Self::Send(response) => Self::Last(response, refusal),
@@ -102,7 +102,8 @@ impl Response {
         Self { encoded, records, claimed: None, _pinned: None }
     }
 
-    /// Charges memory to the response until it is sent: of what its request claimed, what it takes.
+    /// Charges memory to the response until it is sent. The request's ticket is resized to what the
+    /// response uses.
     pub(crate) fn charged(mut self, claimed: Option<Ticket>, pinned: Option<Ticket>) -> Self {
         self.claimed = claimed.map(|mut ticket| {
             ticket.resize(self.encoded.head.capacity());
@@ -112,7 +113,7 @@ impl Response {
         self
     }
 
-    /// The kinds of memory that it keeps.
+    /// The kinds of memory that the response holds.
     pub(crate) fn keeps(&self) -> Kinds {
         Kinds {
             pinned: !self.records.slices.is_empty(),
@@ -171,8 +172,8 @@ impl Records {
         self.slices.iter().map(Slice::region_bytes).sum()
     }
 
-    /// Copies out of the caches what keeps much more of them than it is long, unless all together
-    /// keep no more than `bytes_max`.
+    /// If the slices pin more than `bytes_max` of cache, copies those that pin much more than their
+    /// own length.
     pub(crate) fn relieve(&mut self, bytes_max: usize) {
         if self.pinned_bytes() <= bytes_max {
             return;
@@ -191,7 +192,7 @@ impl Records {
     }
 }
 
-/// A slice is copied where it is so much shorter than what it keeps.
+/// A slice is copied if the cache region that it pins is this many times its length.
 const WORTH_COPYING: usize = 4;
 
 const KERBEROS: &str =

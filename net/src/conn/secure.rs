@@ -1,4 +1,4 @@
-//! The beginning of a connection: its handshake, on a listener with TLS.
+//! The start of a connection: the TLS handshake, and the deadline for SASL authentication.
 
 use std::future::{Future, poll_fn};
 use std::pin::pin;
@@ -18,7 +18,8 @@ use crate::calls::connections::Principal;
 use crate::core::Core;
 use crate::core::certificates::Certificates;
 
-/// Agrees with the client on keys, where the listener has TLS, and learns who it is.
+/// Performs the TLS handshake if the listener has TLS, and takes the principal from a client
+/// certificate.
 pub(super) async fn secure(
     core: &Rc<Core>,
     conn: &Rc<Conn>,
@@ -30,7 +31,7 @@ pub(super) async fn secure(
     let Some(certificates) = &listener.tls else { return Ok(Socket::Plain(stream)) };
     let protocol = listener.security.name();
     let secured = Box::pin(shake_hands(core, conn, stream, certificates, protocol)).await?;
-    // With SASL the client says itself who it is.
+    // With SASL, the principal comes from the SASL exchange instead.
     if listener.security == ListenerSecurity::Ssl
         && let Some(certificate) = secured.certificate()
     {
@@ -50,7 +51,7 @@ async fn shake_hands(
 ) -> Result<Secured, CloseReason> {
     let handshake = pin!(Secured::accept(stream, certificates.current(), protocol));
     let mut limit = pin!(core.rt.sleep(HANDSHAKE_LIMIT));
-    // Who stops the node wakes every connection.
+    // Shutdown wakes every connection, so register the waker.
     let ended = pin!(poll_fn(|cx| {
         conn.watch.attend(cx.waker());
         match limit.as_mut().poll(cx) {
@@ -86,7 +87,8 @@ pub(super) fn limit_login(core: &Core, conn: &Rc<Conn>) -> Option<flume::Sender<
     Some(guard)
 }
 
-/// Kafka's clients give up by then (`socket.connection.setup.timeout.max.ms`).
+/// Time allowed for authentication. Kafka's clients give up by then
+/// (`socket.connection.setup.timeout.max.ms`).
 const LOGIN_LIMIT: Duration = Duration::from_secs(30);
-/// A handshake takes two round trips.
+/// Time allowed for the TLS handshake, which takes two round trips.
 const HANDSHAKE_LIMIT: Duration = Duration::from_secs(10);

@@ -20,23 +20,24 @@ pub(crate) trait Service: 'static {
 
 /// A request that has arrived and has not started.
 pub(crate) trait Request: 'static {
-    /// How it may pass others.
+    /// Which other requests of the connection may run concurrently with this one.
     fn order(&self) -> Order;
 
     /// Whether to end earlier long polls so that this request can start. A small long poll waits
-    /// instead: otherwise a client that pipelines them would ask without pause.
+    /// instead: otherwise a client that pipelines them would fetch without pause.
     fn hurries(&self) -> bool;
 
-    /// Whether it keeps much memory, which a quota must not have others wait for.
+    /// Whether the request holds much memory. It is then not delayed by a quota, because others
+    /// would wait for that memory.
     fn is_large(&self) -> bool;
 
-    /// The kind of memory that it keeps while it may not start.
+    /// The kind of memory that the request holds while it waits to start.
     fn keeps(&self) -> Kinds;
 
     /// Ready once the frame is charged to the core's memory.
     fn poll_admission(&mut self, cx: &mut Context<'_>) -> Poll<()>;
 
-    /// Runs the handler, if the client may ask for anything now. By this time all before is answered
-    /// that it could have logged in by.
+    /// Runs the handler, if the client's authentication state allows the request. Any earlier SASL
+    /// request has completed by now.
     fn serve(self) -> impl Future<Output = Reply> + 'static;
 }

@@ -1,4 +1,5 @@
-//! The limits on connections: how many there are, by listener, address and core, and how fast they come.
+//! Connection limits: counts connections by listener, IP address and core, and limits their
+//! creation rate.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -23,7 +24,7 @@ pub(crate) struct ConnectionSlots {
     by_core: RefCell<Vec<isize>>,
 }
 
-/// Most connections at a time.
+/// The maximum numbers of concurrent connections.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Limits {
     pub(super) node: usize,
@@ -34,7 +35,7 @@ pub(super) struct Limits {
 /// Spaces new connections out, after a burst of one second's worth.
 #[derive(Debug, Default)]
 pub(super) struct Pace {
-    /// When the connections so far would have come at the allowed rate.
+    /// The time at which the connections so far would have arrived at the allowed rate.
     due: Cell<Option<Instant>>,
 }
 
@@ -48,7 +49,7 @@ impl Pace {
     }
 }
 
-/// A limit that is reached.
+/// The connection limit that was reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Full {
     #[error("max.connections = {0} is reached")]
@@ -60,7 +61,6 @@ pub(crate) enum Full {
 }
 
 impl ConnectionSlots {
-    /// No connection yet.
     pub(crate) fn new(cores: usize) -> Self {
         Self {
             taken: Cell::new(0),
@@ -107,7 +107,7 @@ impl ConnectionSlots {
         ))
     }
 
-    /// A connection of `core` ended.
+    /// Releases the slot of a connection that closed on `core`.
     pub(crate) fn free(&self, core: CoreId, slot: &ConnectionSlot) {
         self.taken.set(self.taken.get().checked_sub(1).expect("a slot is freed once"));
         let mut by_ip = self.by_ip.borrow_mut();
@@ -120,7 +120,7 @@ impl ConnectionSlots {
         self.by_core.borrow_mut()[core.index()] -= 1;
     }
 
-    /// A connection went from one core to another.
+    /// Records that a connection moved from one core to another.
     pub(crate) fn moved(&self, from: CoreId, to: CoreId) {
         let mut by_core = self.by_core.borrow_mut();
         by_core[from.index()] -= 1;

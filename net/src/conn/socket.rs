@@ -1,7 +1,7 @@
 //! The socket of a connection, with TLS or without.
 //!
-//! After the handshake nothing but answers is written: what TLS itself has to say (a new key, for one)
-//! waits in its buffer for the next of them. So receiving stays cancel-safe.
+//! After the handshake, only responses cause writes: TLS's own messages, such as key updates, wait
+//! in its buffer for the next response. That keeps receiving cancel-safe.
 
 use std::cell::{Cell, RefCell};
 use std::io::{self, ErrorKind, IoSlice, Read, Write};
@@ -26,18 +26,19 @@ pub(crate) enum Socket {
     Tls(Rc<Secured>),
 }
 
-/// A socket on which both sides have agreed on keys.
+/// A socket whose TLS handshake is complete.
 pub(crate) struct Secured {
     stream: Stream,
     session: RefCell<TlsSession>,
-    /// How much to receive at a time: follows the traffic, as resting connections are many.
+    /// How much to receive at a time. It follows the traffic, so that many idle connections use
+    /// little memory.
     chunk: Cell<usize>,
 }
 
-/// Why there is no TLS between client and server.
+/// Why a TLS handshake failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum NoTls {
-    #[error("left in the middle of the handshake")]
+    #[error("disconnected during the TLS handshake")]
     Closed,
     #[error("sent a request without TLS; set security.protocol to {0} in the client")]
     Plaintext(&'static str),
@@ -50,7 +51,7 @@ pub(crate) enum NoTls {
     Untrusted(AlertDescription),
     #[error("{}", security::tls::explain(.0))]
     Refused(Error),
-    #[error("broke off: {0}")]
+    #[error("had an I/O error during the TLS handshake: {0}")]
     Broken(#[from] io::Error),
 }
 
@@ -109,7 +110,7 @@ impl Socket {
         Ok((stream.into_handoff()?, Some(Box::new(session.into_inner()))))
     }
 
-    /// Goes on with what [`Self::into_handoff`] returned on another core.
+    /// Rebuilds the socket from what [`Self::into_handoff`] returned on another core.
     pub(super) fn resume(stream: Stream, tls: Option<Box<TlsSession>>) -> Self {
         match tls {
             None => Self::Plain(stream),
@@ -119,7 +120,8 @@ impl Socket {
 }
 
 impl Secured {
-    /// Shakes hands with the client; `protocol` is what its configuration should say.
+    /// Performs the server side of the TLS handshake. `protocol` is the `security.protocol` that
+    /// clients need, for error messages.
     pub(super) async fn accept(
         stream: Stream,
         config: Arc<ServerConfig>,
@@ -135,7 +137,7 @@ impl Secured {
         Ok(Self::new(stream, tls))
     }
 
-    /// Shakes hands with the server of that name, as its client.
+    /// Performs the client side of the TLS handshake with `host`.
     pub(crate) async fn connect(
         stream: Stream,
         config: Arc<ClientConfig>,
@@ -147,7 +149,7 @@ impl Secured {
         match shake(&stream, &mut tls, |_| Ok(())).await {
             Ok(()) => Ok(Self::new(stream, tls)),
             Err(NoTls::Untrusted(alert)) => {
-                Err(format!("it refuses the certificate of this node ({alert:?})"))
+                Err(format!("it rejects the certificate of this node ({alert:?})"))
             }
             Err(NoTls::Closed) => Err("it closed the connection during the TLS handshake".into()),
             Err(why) => Err(format!("no TLS: {why}")),
@@ -200,8 +202,8 @@ impl Secured {
         self.flush().await
     }
 
-    /// Sends the sealed records from the buffers of rustls. Only what the socket has no room for is copied,
-    /// because the session must not stay borrowed while this waits.
+    /// Sends the encrypted records from the buffers of rustls. Only bytes that the socket has no
+    /// room for are copied, because the session must not stay borrowed while this waits.
     async fn flush(&self) -> io::Result<()> {
         let mut left = Vec::new();
         {
@@ -214,7 +216,7 @@ impl Secured {
         if left.is_empty() { Ok(()) } else { self.stream.send(&[&left]).await }
     }
 
-    /// Tells the client that nothing was cut off, if the socket takes it at once.
+    /// Sends TLS `close_notify`, if the socket accepts it without waiting.
     fn say_goodbye(&self) {
         let mut sealed = Vec::new();
         let mut session = self.session.borrow_mut();
@@ -225,7 +227,7 @@ impl Secured {
     }
 }
 
-/// Shakes hands. `look` sees the first bytes that come.
+/// Runs the TLS handshake. The callback inspects the first bytes received.
 async fn shake(
     stream: &Stream,
     tls: &mut Connection,
@@ -252,7 +254,7 @@ async fn shake(
             outcome = tls.process_new_packets().map(drop);
         }
         if let Err(error) = outcome {
-            // The other side is told why.
+            // Send the alert, so that the peer learns the reason.
             send_tls_output(stream, tls).await?;
             return Err(match error {
                 Error::AlertReceived(alert) => NoTls::Untrusted(alert),
@@ -262,7 +264,7 @@ async fn shake(
     }
 }
 
-/// Sends what TLS has to say.
+/// Sends the pending TLS messages.
 async fn send_tls_output(stream: &Stream, tls: &mut Connection) -> io::Result<()> {
     let mut said = Vec::new();
     while tls.wants_write() {
@@ -272,7 +274,8 @@ async fn send_tls_output(stream: &Stream, tls: &mut Connection) -> io::Result<()
 }
 
 impl TlsSession {
-    /// What the client has said, as far as it was received; 0 is its end.
+    /// Reads plaintext from the bytes received so far. `Some(0)` is the end of the stream; `None`
+    /// means that more bytes are needed.
     fn read(&mut self, buf: &mut [u8]) -> io::Result<Option<usize>> {
         loop {
             match self.tls.reader().read(buf) {
@@ -291,7 +294,7 @@ impl TlsSession {
     }
 }
 
-/// Writes what the socket takes without waiting.
+/// A writer that writes only what the socket accepts without waiting.
 struct AtOnce<'a>(&'a Stream);
 
 impl Write for AtOnce<'_> {
@@ -308,11 +311,12 @@ impl Write for AtOnce<'_> {
     }
 }
 
-/// A client's part of a handshake mostly fits.
+/// The receive buffer for handshakes; a client's messages usually fit.
 const HANDSHAKE_CHUNK: usize = 4 << 10;
-/// While little comes.
+/// The receive size while there is little traffic.
 const CHUNK_MIN: usize = 1 << 10;
-/// Four records of TLS.
+/// The receive size under load: four TLS records.
 const CHUNK_MAX: usize = 64 << 10;
-/// Sealed bytes that are sent at a time: they are still in the processor's cache when the kernel copies them.
+/// Encrypted bytes to send at a time: few enough to be still in the processor's cache when the
+/// kernel copies them.
 const SEND_BYTES: usize = 128 << 10;

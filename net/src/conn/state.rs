@@ -19,11 +19,12 @@ pub(crate) struct ConnCore {
     base: Rc<Core>,
     /// Memory for what sockets receive.
     pub(crate) memory: Rc<Memory>,
-    /// Memory that requests take while they are worked on, and answers until they are sent.
+    /// Memory for requests while they are served, and for responses until they are sent.
     pub(crate) working: Working,
-    /// Memory of caches that answers keep until they are sent.
+    /// Cache memory that responses pin until they are sent.
     pub(crate) pinned: Pinned,
-    /// The same for replicas: slow consumers must not push them out of in-sync sets.
+    /// Cache memory that responses to followers pin. Separate, so that slow consumers cannot push
+    /// followers out of the ISR.
     pub(crate) pinned_by_replicas: Pinned,
     /// Buffers for answers.
     pub(crate) writers: Writers,
@@ -58,7 +59,8 @@ impl ConnCore {
         })
     }
 
-    /// Starts to drain: every connection ends once it has answered what it has received.
+    /// Starts to drain: every connection closes once it has responded to the requests it has
+    /// received.
     pub(crate) fn start_draining(&self) {
         self.set_draining();
         let conns: Vec<_> =
@@ -75,24 +77,25 @@ impl Deref for ConnCore {
     }
 }
 
-/// A core's part of what all cores share, but enough to do its work.
+/// One core's share of a node-wide budget, with a minimum that lets it do its work.
 fn part(bytes: usize, cores: usize) -> usize {
     (bytes / cores).clamp(bytes / PARTS_MAX, bytes / 2)
 }
 
-/// From here on more cores mean more memory.
+/// Beyond this many cores the shares stop shrinking, so more cores use more memory.
 const PARTS_MAX: usize = 16;
 /// Over all cores: frame buffers kept for reuse, enough for a few producers' pipelines of 1 MiB.
 const FRAMES_KEPT: usize = 16 << 20;
-/// Buffers of small frames being received: 8192 half-sent requests of a page each.
+/// Over all cores: buffers for small frames being received, enough for 8192 partial requests of a
+/// page each.
 const FILLING_BYTES: usize = 32 << 20;
-/// Small requests in service.
+/// Over all cores: memory for small requests that are being served.
 const SERVING_BYTES: usize = 64 << 20;
-/// First 64 KiB of large frames: 128 of them prove themselves at a time.
+/// Over all cores: buffers for the first 64 KiB of large frames, enough for 128 at a time.
 const PROBING_BYTES: usize = 8 << 20;
-/// What requests become while they are worked on, and answers.
+/// Over all cores: working memory for requests and their responses.
 const WORKING_BYTES: usize = 48 << 20;
-/// Caches that answers to replicas keep; only where there are any.
+/// Over all cores: cache memory that responses to followers may pin. Unused without followers.
 const REPLICA_BYTES: usize = 64 << 20;
-/// What one replica gets at a time: Kafka's `replica.fetch.response.max.bytes`.
+/// The largest response to one follower: Kafka's `replica.fetch.response.max.bytes`.
 const REPLICA_RESPONSE_MAX: usize = 10 << 20;

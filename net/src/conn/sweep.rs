@@ -5,7 +5,7 @@ use std::rc::Rc;
 use super::ConnCore;
 use super::watch::{Kinds, TICK, Timeouts};
 
-/// Judges every connection of the core once a tick, for ever.
+/// Checks the timeouts of all connections of the core once per tick, forever.
 pub(crate) async fn sweep(core: Rc<ConnCore>) {
     let timeouts = Timeouts::new(&core.node.config);
     loop {
@@ -19,7 +19,7 @@ pub(crate) async fn sweep(core: Rc<ConnCore>) {
             pinned: core.pinned.contended() || core.pinned_by_replicas.contended(),
         };
         gauge(&core);
-        // Killing a connection wakes its task and no more, so the list stands still meanwhile.
+        // Killing a connection only wakes its task, so the list does not change during the loop.
         for (_, watch) in core.watches.borrow().iter() {
             watch.tick(timeouts, wanted);
         }

@@ -1,4 +1,4 @@
-//! Connections against a hostile or merely slow world.
+//! Tests of connections with hostile or slow clients.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -25,7 +25,7 @@ fn correlation_id(answer: &[u8]) -> i32 {
     Cursor::new(answer).i32().expect("an answer has a header")
 }
 
-/// An ordinary client on its own connection is served, now.
+/// Checks that an ordinary client on its own connection is served now.
 async fn is_served(rt: &Rt, addr: SocketAddr) {
     let client = Client::connect(rt, addr).await;
     client.send(&hello(7)).await.expect("sent");
@@ -53,7 +53,8 @@ fn answers_to_what_came_together_leave_together() {
     let client = shell.run(MINUTE, |rt, addr| async move { Client::connect(&rt, addr).await });
     let (sends, polls) = (shell.world.sends(), shell.world.polls());
     shell.run(MINUTE, |_, _| async move {
-        // A request that may not start before all others are answered would have a send of its own.
+        // Use a pipelined request: any other waits for all earlier responses, and needs its own
+        // send.
         let request = ProduceRequest { acks: 1, ..ProduceRequest::default() };
         let all: Vec<u8> =
             (0..100).flat_map(|id| frame(ApiKey::Produce, 9, id, &request)).collect();
@@ -62,8 +63,8 @@ fn answers_to_what_came_together_leave_together() {
             client.recv_frame().await.expect("answered");
         }
     });
-    // One is the client's, and one answers what the connection receives without a buffer. Of the
-    // others it serves 32 at a time.
+    // One send is the client's, and one responds to the requests in the inline buffer. The
+    // remaining requests are served 32 at a time.
     let (sends, polls) = (shell.world.sends() - sends, shell.world.polls() - polls);
     assert!(sends <= 5 && polls < 20, "{sends} sends, {polls} turns of tasks");
 }
@@ -153,7 +154,7 @@ fn random_bytes_harm_nobody() {
                 let mut bytes = vec![0; (rt.random_u64() % 2000) as usize];
                 rt.fill_random(&mut bytes);
                 if rt.random_u64().is_multiple_of(2) && bytes.len() > 8 {
-                    // A sound length and a known key, so that the body is reached.
+                    // Use a valid length and a known API key, so that the body gets parsed.
                     let len = i32::try_from(bytes.len() - 4).expect("short");
                     bytes[..4].copy_from_slice(&len.to_be_bytes());
                     let version = bytes[7] % 5;
@@ -206,12 +207,13 @@ fn stalled_large_frames_lose_their_memory_to_others() {
     let shell =
         Shell::start(8, 1, &["cores.memory.bytes=67108864", "queued.max.request.bytes=16777216"]);
     shell.run(10 * MINUTE, |rt, addr| async move {
-        // More than the probing budget holds, each with its first 64 KiB and a bit.
+        // Stall more frames than the probing budget holds, each just after its first 64 KiB.
         let stalled = join_all((0..200).map(|_| Client::connect(&rt, addr))).await;
         let start = [&(4i32 << 20).to_be_bytes()[..], &vec![0; 70_000]].concat();
         join_all(stalled.iter().map(|client| client.send(&start))).await;
         is_served(&rt, addr).await;
-        // An honest large request gets through behind them: it is malformed, hence closed, but read.
+        // A large request sent in full still gets through. It is malformed, so it is read and then
+        // closed.
         let honest = Client::connect(&rt, addr).await;
         let mut large = hello(1);
         large.resize(4 + (1 << 20), 0);
@@ -222,7 +224,7 @@ fn stalled_large_frames_lose_their_memory_to_others() {
     });
 }
 
-/// A request that is answered like `hello`, `len` bytes long after its prefix.
+/// A request that gets the same response as `hello`, and is `len` bytes long after its prefix.
 fn padded(correlation_id: i32, len: usize) -> Vec<u8> {
     let mut bytes = hello(correlation_id);
     bytes.resize(4 + len, 0);
@@ -235,7 +237,7 @@ fn large_and_small_frames_may_be_cut_anywhere() {
     const LARGE: usize = 100_000;
     let bytes = [padded(1, LARGE), hello(2), padded(3, 300), padded(4, LARGE), hello(5)].concat();
     let near = |at: usize, by: usize| at - by..at + by;
-    // Where a frame ends, and where a buffer of each kind is full.
+    // Split near the end of a frame, and near where each kind of buffer is full.
     let splits = near(4 + LARGE, 400).chain(near(64 << 10, 40)).chain(near(256, 20));
     for known in [false, true] {
         let (bytes, splits) = (bytes.clone(), splits.clone());
@@ -243,7 +245,8 @@ fn large_and_small_frames_may_be_cut_anywhere() {
         shell.run(60 * MINUTE, |rt, addr| async move {
             let mut client = Client::connect(&rt, addr).await;
             for split in splits {
-                // A connection that has completed a large frame before gets its buffers otherwise.
+                // A connection that has completed a large frame before allocates its buffers
+                // differently.
                 if !known {
                     client = Client::connect(&rt, addr).await;
                 }
@@ -266,7 +269,7 @@ fn large_and_small_frames_may_be_cut_anywhere() {
 fn who_trickles_gives_way_to_others() {
     let shell = Shell::start(15, 1, &["odradek.request.progress.timeout.ms=3000"]);
     shell.run(60 * MINUTE, |rt, addr| async move {
-        // More than there are buffers for such frames.
+        // Open more connections than there are buffers for such frames.
         let tricklers = join_all((0..600).map(|_| Client::connect(&rt, addr))).await;
         for client in &tricklers {
             client.send(&padded(1, 60_000)[..300]).await.expect("sent");
@@ -290,7 +293,8 @@ fn a_reader_that_takes_nothing_is_closed() {
     shell.run(10 * MINUTE, |rt, addr| async move {
         let slow = Client::connect(&rt, addr).await;
         let all: Vec<u8> = (0..50_000).flat_map(hello).collect();
-        // Sends on and on and never reads: blocked by its own unread answers, then closed.
+        // A client that keeps sending and never reads is blocked by its unread responses, then
+        // closed.
         assert!(slow.send(&all).await.is_err());
         is_served(&rt, addr).await;
     });

@@ -1,9 +1,9 @@
-//! Where a connection's requests go, and whether it would be better served there.
+//! Tracks which cores own the partitions that a connection uses, to decide whether it should move.
 //!
-//! A request for partitions of another core costs a hop each way. When most of what a connection
-//! moves belongs to one other core, the connection moves there, at a moment when nothing is in
-//! flight. Each move doubles what must be seen before the next, so a connection whose traffic
-//! wanders settles down.
+//! A request for partitions of another core costs a hop each way. When most of a connection's
+//! traffic belongs to one other core, the connection moves there while nothing is in flight. Each
+//! move doubles the number of requests observed before the next, so a connection with shifting
+//! traffic settles down.
 
 use std::cell::{Cell, RefCell};
 
@@ -12,19 +12,19 @@ use engine::ids::CoreId;
 /// Bytes a connection moved to and from the partitions of each core.
 #[derive(Debug)]
 pub(crate) struct Traffic {
-    /// By core; empty on a node with one.
+    /// Bytes by core; empty on a node with one core.
     bytes: RefCell<Vec<u64>>,
     requests: Cell<u32>,
 }
 
 impl Traffic {
-    /// Nothing seen yet, on a node with `cores` cores.
+    /// Empty counters for a node with `cores` cores.
     pub(crate) fn new(cores: usize) -> Self {
         let bytes = if cores > 1 { vec![0; cores] } else { Vec::new() };
         Self { bytes: RefCell::new(bytes), requests: Cell::new(0) }
     }
 
-    /// A request moved `bytes` to or from partitions of `core`; its answer counts too.
+    /// Records that a request and its response moved `bytes` to or from partitions of `core`.
     pub(crate) fn note(&self, core: CoreId, bytes: usize) {
         if let Some(sum) = self.bytes.borrow_mut().get_mut(core.index()) {
             *sum += bytes as u64 + REQUEST_COST;
@@ -42,18 +42,18 @@ impl Traffic {
         let total: u64 = bytes.iter().sum();
         let (core, &most) = bytes.iter().enumerate().max_by_key(|&(_, sum)| *sum)?;
         let core = CoreId(u16::try_from(core).expect("cores are numbered by a u16"));
-        // The old counts less than the new.
+        // Halve the counts, so that recent traffic weighs more.
         bytes.iter_mut().for_each(|sum| *sum /= 2);
         self.requests.set(0);
         (core != own && most >= total - total / 5).then_some(core)
     }
 }
 
-/// Requests per look.
+/// Requests to observe before the first decision to move.
 const REQUESTS_MIN: u32 = 64;
-/// Doublings of it: 64 × 2¹⁴ is a million requests.
+/// Maximum number of doublings of that count: 64 × 2¹⁴ is a million requests.
 const MOVES_MAX: u32 = 14;
-/// What a request costs beside its bytes, as bytes.
+/// The fixed cost of a request, expressed in bytes.
 const REQUEST_COST: u64 = 4096;
 
 #[cfg(test)]

@@ -1,8 +1,9 @@
-//! What a connection is doing, as its core's sweep sees it, and the sweep's say in it.
+//! Connection timeouts: records what each connection is doing, so that its core's sweep can close
+//! those that stall.
 //!
-//! Connections keep no timers. Once a [`TICK`] the core walks over all of them and counts the ticks
-//! in which nothing moved; anything that moves sets the count back. So ten thousand idle
-//! connections cost one walk a second, and the deadlines below are exact to a tick.
+//! Connections have no timers. Once per [`TICK`] the core visits all of them and counts the ticks
+//! without progress; any progress resets the count. So ten thousand idle connections cost one pass
+//! per second, and the timeouts below are accurate to a tick.
 
 use std::cell::{Cell, RefCell};
 use std::future::{Future, poll_fn};
@@ -14,10 +15,10 @@ use config::Settings;
 
 use super::close::CloseReason;
 
-/// What the receiving side of a connection waits for; each has its own patience.
+/// What the receiving side of a connection waits for. Each state has its own timeout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Activity {
-    /// For its own handlers, or for its answers to be taken: it receives nothing meanwhile.
+    /// For its own handlers, or for the peer to read its responses. It receives nothing meanwhile.
     Paused,
     /// For a request to begin.
     Idle,
@@ -29,16 +30,16 @@ pub(crate) enum Activity {
     Probing,
     /// For the rest of a large frame, holding a ticket of its full size.
     Large,
-    /// In line for memory, holding none of the kind that others wait for.
+    /// Queued for memory, holding none of the kind that others wait for.
     InLine,
-    /// In line for a larger buffer, holding a small one already.
+    /// Queued for a larger buffer, while holding a small one.
     InLineHolding,
 }
 
-/// The patience of one core.
+/// The connection timeouts of one core, in ticks.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Timeouts {
-    /// `connections.max.idle.ms`; none means for ever.
+    /// `connections.max.idle.ms`; `None` means no limit.
     pub(crate) idle_ticks: Option<u32>,
     /// `odradek.request.progress.timeout.ms`.
     pub(crate) request_ticks: u32,
@@ -47,7 +48,7 @@ pub(crate) struct Timeouts {
 }
 
 impl Timeouts {
-    /// As configured.
+    /// The timeouts from the configuration.
     pub(crate) fn new(settings: &Settings) -> Self {
         Self {
             idle_ticks: settings.connections_max_idle_ms.map(ticks),
@@ -63,9 +64,9 @@ fn ticks(ms: i64) -> u32 {
     u32::try_from(ms.div_euclid(tick_ms).max(1)).unwrap_or(u32::MAX)
 }
 
-/// Kinds of a core's memory, either those that others wait for or those that a connection holds.
-/// They are kept apart: stalled large frames are no reason to hurry small ones, nor the other way
-/// round.
+/// A set of memory kinds: those that other tasks wait for, or those that a connection holds. Kinds
+/// are tracked separately, so that stalled large frames do not shorten the timeouts of small ones,
+/// and vice versa.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Kinds {
     /// Buffers of small frames.
@@ -74,14 +75,14 @@ pub(crate) struct Kinds {
     pub(crate) probing: bool,
     /// Large frames' tickets.
     pub(crate) large: bool,
-    /// What requests become, and answers.
+    /// Working memory of requests and responses.
     pub(crate) working: bool,
-    /// Memory of caches that unsent answers keep.
+    /// Cache memory pinned by unsent responses.
     pub(crate) pinned: bool,
 }
 
 impl Kinds {
-    /// Both these and those.
+    /// The union of two sets.
     pub(crate) fn and(self, those: Self) -> Self {
         Self {
             filling: self.filling || those.filling,
@@ -92,7 +93,7 @@ impl Kinds {
         }
     }
 
-    /// Whether one of these is one of those.
+    /// Whether the two sets share a kind.
     fn meets(self, those: Self) -> bool {
         (self.filling && those.filling)
             || (self.probing && those.probing)
@@ -101,8 +102,8 @@ impl Kinds {
             || (self.pinned && those.pinned)
     }
 
-    /// What a receive may keep that stands still in this activity. Who is in line may have been
-    /// granted what it has not taken yet.
+    /// The memory that a receive may hold while stalled in this activity. A queued receive may have
+    /// been granted memory that it has not collected yet.
     fn of(activity: Activity) -> Self {
         let none = Self::default();
         match activity {
@@ -121,32 +122,33 @@ impl Kinds {
 #[derive(Debug)]
 pub(crate) struct Watch {
     activity: Cell<Activity>,
-    /// Ticks since bytes came, or since an answer went.
+    /// Ticks since bytes last arrived or a response was sent.
     quiet_ticks: Cell<u32>,
-    /// Bytes received of the frame under way since the sweep last judged its rate.
+    /// Bytes of the current frame received since the sweep last checked its rate.
     window_bytes: Cell<usize>,
     window_ticks: Cell<u32>,
-    /// Set while an answer is being sent.
+    /// Set while a response is being sent.
     sending: Cell<Option<Sending>>,
-    /// Ticks spent sending while others waited for what the connection keeps.
+    /// Ticks spent sending while other tasks waited for memory that this connection holds.
     wanted_ticks: Cell<u32>,
-    /// A long poll shall end, since memory is kept behind it or others wait for some.
+    /// Long polls must end early, because a later request holds memory or other tasks wait for
+    /// memory.
     hurried: Cell<bool>,
     requests_in_flight: Cell<usize>,
-    /// The peer has disconnected; tasks that only wait for news on its behalf may stop.
+    /// The peer has disconnected, so tasks that only wait on its behalf may stop.
     gone: Cell<bool>,
-    /// An idle receive shall hand the reader back.
+    /// Makes an idle receive return the reader.
     interrupted: Cell<bool>,
     verdict: RefCell<Option<CloseReason>>,
     task: RefCell<Option<Waker>>,
 }
 
-/// An answer that the peer is taking.
+/// The state of a response that is being sent.
 #[derive(Clone, Copy, Debug)]
 struct Sending {
-    /// Ticks since the peer took a piece.
+    /// Ticks since the peer last read a piece.
     quiet_ticks: u32,
-    /// Memory held by the answer and by everything behind it.
+    /// Memory held by the response and by the requests behind it.
     keeps: Kinds,
 }
 
@@ -168,10 +170,10 @@ impl Watch {
         }
     }
 
-    /// The receiving side turns to something else.
+    /// Records the new activity of the receiving side.
     pub(crate) fn enter(&self, activity: Activity) {
         let before = self.activity.replace(activity);
-        // Time in line is ours, not the peer's.
+        // Time spent queued for memory does not count against the peer.
         if before != activity && matches!(before, Activity::InLine | Activity::InLineHolding) {
             self.quiet_ticks.set(0);
             self.begin_window();
@@ -184,22 +186,23 @@ impl Watch {
         self.window_bytes.set(self.window_bytes.get().saturating_add(bytes));
     }
 
-    /// The frame under way has arrived whole.
+    /// Records that the current frame has arrived in full.
     pub(crate) fn frame_ended(&self) {
         self.begin_window();
     }
 
-    /// Answers are being sent; they, and what stands behind them, keep memory of these kinds.
+    /// Records that responses are being sent. They and the requests behind them hold the memory
+    /// kinds in `keeps`.
     pub(crate) fn begin_sending(&self, keeps: Kinds) {
         self.sending.set(Some(Sending { quiet_ticks: 0, keeps }));
     }
 
-    /// The peer has taken a piece of the answer.
+    /// Records that the peer has read a piece of the response.
     pub(crate) fn sent_piece(&self) {
         self.sending.set(self.sending.get().map(|sending| Sending { quiet_ticks: 0, ..sending }));
     }
 
-    /// The answer is sent.
+    /// Records that the response was sent.
     pub(crate) fn end_sending(&self) {
         self.sending.set(None);
         self.quiet_ticks.set(0);
@@ -214,22 +217,22 @@ impl Watch {
     pub(crate) fn set_in_flight(&self, requests: usize) {
         self.requests_in_flight.set(requests);
         if requests == 0 {
-            // No memory is held behind answers any more.
+            // No memory is held behind responses any more.
             self.wanted_ticks.set(0);
         }
     }
 
-    /// Long polls of the connection shall end. Polled after this, they see it.
+    /// Makes the connection's long polls end when they are next polled.
     pub(crate) fn hurry(&self) {
         self.hurried.set(true);
     }
 
-    /// A request starts anew: there is no hurry yet.
+    /// Lets long polls wait again; called when a new request starts.
     pub(crate) fn calm(&self) {
         self.hurried.set(false);
     }
 
-    /// Whether long polls shall end.
+    /// Whether long polls must end early.
     pub(crate) fn is_hurried(&self) -> bool {
         self.hurried.get()
     }
@@ -256,7 +259,7 @@ impl Watch {
         self.wake();
     }
 
-    /// Takes the verdict, if there is one.
+    /// Takes the reason for closing, if the connection was killed.
     pub(crate) fn killed(&self) -> Option<CloseReason> {
         self.verdict.borrow_mut().take()
     }
@@ -305,7 +308,7 @@ impl Watch {
         .await
     }
 
-    /// One tick has passed: judges the connection.
+    /// Called once per tick: checks the connection's timeouts.
     pub(crate) fn tick(&self, timeouts: Timeouts, wanted: Kinds) {
         if let Some(sending) = self.sending.get() {
             // Nothing is received meanwhile.
@@ -325,7 +328,7 @@ impl Watch {
         let idle = timeouts.idle_ticks.is_some_and(|limit| quiet >= limit);
         match activity {
             Activity::Paused | Activity::InLine => {}
-            // A connection that waits for an answer is not idle.
+            // A connection that waits for a response is not idle.
             Activity::Idle if idle && self.requests_in_flight.get() == 0 => {
                 self.kill(CloseReason::Idle);
             }
@@ -353,9 +356,9 @@ impl Watch {
         }
     }
 
-    /// A frame under way must end or bring `least` bytes per request progress timeout where others
-    /// wait for the memory that it holds. Where nobody does, a trickle is closed when it has not
-    /// brought [`CALM_WINDOW_BYTES`] in the time in which an idle connection would be.
+    /// Closes a connection whose current frame arrives too slowly. While others wait for its
+    /// memory, the frame must complete or deliver `least` bytes per request progress timeout.
+    /// Otherwise it must deliver [`CALM_WINDOW_BYTES`] per idle timeout.
     fn judge_frame(&self, timeouts: Timeouts, least: Option<usize>) {
         let (least, window) = match least {
             Some(least) => (least, timeouts.request_ticks),
@@ -372,9 +375,10 @@ impl Watch {
         }
     }
 
-    /// A peer that takes nothing is closed in the end, and soon when others wait for memory that the
-    /// connection keeps meanwhile. Then all must be taken within the time in which otherwise a piece
-    /// must be: a trickle would keep large answers, and requests behind them, for hours.
+    /// Closes a connection whose peer does not read its responses, and sooner if others wait for
+    /// memory that it holds. In that case the peer must read everything within the timeout that
+    /// otherwise applies to one piece, or a slow reader could hold large responses and later
+    /// requests for hours.
     fn judge_sending(&self, sending: Sending, timeouts: Timeouts, wanted: Kinds) {
         let quiet_ticks = sending.quiet_ticks.saturating_add(1);
         self.sending.set(Some(Sending { quiet_ticks, ..sending }));
@@ -394,18 +398,20 @@ impl Watch {
 pub(crate) const TICK: Duration = Duration::from_secs(1);
 /// Ticks after which an idle connection gives its buffer back.
 const REST_TICKS: u32 = 2;
-/// What a small frame in a pooled buffer must bring per `odradek.request.progress.timeout.ms` while
-/// others wait for such buffers: with the default of 10 s it is 400 bytes/s.
+/// Bytes that a small frame in a pooled buffer must deliver per
+/// `odradek.request.progress.timeout.ms` while others wait for such buffers: 400 bytes/s with the
+/// default of 10 s.
 const FILLING_WINDOW_BYTES: usize = 4 << 10;
-/// What the first 64 KiB of a large frame must bring, likewise: 1.6 KiB/s.
+/// Bytes that the first 64 KiB of a large frame must deliver per request progress timeout while
+/// others wait: 1.6 KiB/s.
 const PROBING_WINDOW_BYTES: usize = 16 << 10;
-/// What a large frame must bring, likewise: 6.4 KiB/s, below any link on which large frames make
-/// sense.
+/// Bytes that a large frame must deliver per request progress timeout while others wait: 6.4 KiB/s,
+/// slower than any link on which large frames make sense.
 const LARGE_WINDOW_BYTES: usize = 64 << 10;
-/// What any frame must bring per `connections.max.idle.ms`, unless it ends.
+/// Bytes that any incomplete frame must deliver per `connections.max.idle.ms`.
 const CALM_WINDOW_BYTES: usize = 4 << 10;
-/// So much shorter is the patience with a peer that keeps memory which others wait for: with the
-/// default of 30 s it must take 256 KiB in 3 s.
+/// The response timeout is divided by this while others wait for the connection's memory. With the
+/// default of 30 s, the peer must then read 256 KiB in 3 s.
 const WANTED_HASTE: u32 = 10;
 
 #[cfg(test)]
@@ -426,7 +432,7 @@ mod tests {
         watch.killed()
     }
 
-    /// The verdict over a frame that brings so many bytes per tick.
+    /// Simulates a frame that delivers `bytes` per tick, and returns the sweep's decision.
     fn trickle(activity: Activity, bytes: usize, ticks: u32, pressure: Kinds) -> bool {
         let watch = Watch::new();
         for _ in 0..ticks {
@@ -531,7 +537,8 @@ mod tests {
         }
     }
 
-    /// Whether a reader that takes a piece a tick, answer after answer, is closed in so many ticks.
+    /// Whether a peer that reads one piece per tick, response after response, is closed within
+    /// `ticks`.
     fn trickled(keeps: Kinds, activity: Activity, wanted: Kinds, ticks: u32) -> bool {
         let watch = Watch::new();
         watch.enter(activity);
@@ -557,7 +564,7 @@ mod tests {
             assert!(trickled(keeps, Activity::Paused, keeps, 30));
         }
         assert!(!trickled(large, Activity::Paused, working, 1000), "others want other memory");
-        // What stands still behind the answers counts too.
+        // Memory of a stalled receive behind the responses counts too.
         assert!(trickled(CALM, Activity::Large, large, 30));
         assert!(trickled(CALM, Activity::InLine, large, 30));
         assert!(!trickled(CALM, Activity::Idle, large, 1000));

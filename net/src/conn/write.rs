@@ -1,4 +1,4 @@
-//! From answers to the socket: one vectored send for all that are ready.
+//! Writes responses to the socket: one vectored send for all that are ready.
 
 use engine::rt::Outgoing;
 use smallvec::SmallVec;
@@ -8,8 +8,8 @@ use super::reply::Response;
 use super::socket::Socket;
 use super::watch::{Kinds, Watch};
 
-/// Sends the responses in order, while the connection keeps memory of the `parked` kinds behind
-/// them. A peer that does not take a [`PIECE_BYTES`] piece in time is closed by the sweep.
+/// Sends the responses in order. `parked` is the memory that later requests hold meanwhile. The
+/// sweep closes a peer that does not read a piece of [`PIECE_BYTES`] in time.
 pub(crate) async fn send(
     stream: &Socket,
     responses: &[Response],
@@ -55,7 +55,8 @@ impl Piece<'_> {
     }
 }
 
-/// What a peer must take in one go to be seen as alive. With the sweep's 30 s this asks for 9 KB/s.
+/// Bytes that a peer must read to count as making progress. With the timeout of 30 s, that is 9
+/// KB/s.
 const PIECE_BYTES: usize = 256 << 10;
 /// Buffers per send: the kernel takes 1024 (`IOV_MAX`).
 const PIECE_BUFS: usize = 1024;

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 
 use wire::writer::{Encoded, Writer};
 
-/// Buffers that answers were encoded into, for the next ones.
+/// A pool of buffers for encoding responses.
 #[derive(Debug, Default)]
 pub(crate) struct Writers {
     spent: RefCell<Vec<Encoded>>,
@@ -16,7 +16,7 @@ impl Writers {
         self.spent.borrow_mut().pop().map_or_else(Writer::new, Writer::recycle)
     }
 
-    /// Takes a sent answer's memory back.
+    /// Returns the buffer of a sent response to the pool.
     pub(crate) fn give_back(&self, encoded: Encoded) {
         let mut spent = self.spent.borrow_mut();
         if spent.len() < WRITERS_KEPT && encoded.head.capacity() <= WRITER_BYTES_KEPT {

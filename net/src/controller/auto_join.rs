@@ -1,5 +1,5 @@
-//! A controller that follows sees to its own place among the voters: it tells the leader where it listens,
-//! and asks to be added where it is to vote and does not.
+//! A standby controller maintains its own entry in the voter set: it reports its endpoints to the
+//! leader, and requests to be added if it should be a voter and is not.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use wire::msg::update_raft_voter::{
 use crate::peer::{Endpoint, PeerError};
 use crate::quorum::MetadataReplica;
 
-/// Looks after this controller's place, for ever.
+/// Keeps this controller's entry in the voter set up to date, until the node stops.
 pub(super) async fn run(replica: Rc<MetadataReplica>) {
     let (mut told, mut last) = (None, None);
     while !replica.core.is_draining() {
@@ -25,7 +25,7 @@ pub(super) async fn run(replica: Rc<MetadataReplica>) {
         let place = replica.place();
         let outcome = match place {
             Place::Fine => continue,
-            // A static voter tells every leader once.
+            // A static voter reports its endpoints once to each leader.
             Place::Differs if told == Some(epoch) => continue,
             Place::Differs => {
                 let outcome = update_voter(&replica, &leader).await;
@@ -43,15 +43,23 @@ pub(super) async fn run(replica: Rc<MetadataReplica>) {
         match &outcome {
             _ if again => {}
             Ok(ErrorCode::NONE) => {
-                tracing::debug!(?place, "the leader knows this controller's place")
+                tracing::debug!(
+                    ?place,
+                    "the quorum's leader updated this controller's entry in the voter set"
+                )
             }
-            // It has not caught up yet, or another change is under way.
+            // This node has not caught up yet, or another voter change is in progress.
             Ok(ErrorCode::REQUEST_TIMED_OUT) | Err(_) => {
-                tracing::debug!(?place, ?outcome, "this controller's place is seen to later");
+                tracing::debug!(
+                    ?place,
+                    ?outcome,
+                    "failed to update this controller's entry in the voter set, will retry"
+                );
             }
             Ok(code) => tracing::warn!(
                 ?place,
-                "the quorum's leader does not change this controller's place: {}",
+                "the quorum's leader rejected a change to this controller's entry in the voter \
+                 set, will retry: {}",
                 code.name()
             ),
         }
@@ -59,16 +67,17 @@ pub(super) async fn run(replica: Rc<MetadataReplica>) {
     }
 }
 
-/// Whether the configuration makes this node a voter: by its name in the list, or by joining whatever
-/// the list.
+/// Whether the configuration makes this node a voter: it is in the list of voters, or auto-join is
+/// enabled.
 fn is_to_vote(replica: &MetadataReplica) -> bool {
     let config = &replica.core.node.config;
     config.controller_quorum_auto_join_enable
         || config.voters().iter().any(|voter| voter.id == config.node_id)
 }
 
-/// With two voters the quorum stops when either does, which is worse than with one. So a lone voter gets two
-/// more in direct succession, once both are there.
+/// Whether joining now would leave exactly two voters. That is worse than one, because the quorum
+/// stops when either does. So a lone voter gets two more in direct succession, once both are
+/// registered.
 fn would_be_second(replica: &MetadataReplica) -> bool {
     replica.voters() == 1
         && replica.committed(|loader| loader.image().controllers().iter().count()) < 3
@@ -99,7 +108,7 @@ async fn update_voter(
     Ok(ErrorCode(answer.read::<UpdateRaftVoterResponse<'_>>()?.error_code))
 }
 
-/// A voter of this id whose disk is gone makes room.
+/// Removes the stale voter that has this node's id and the directory id of a lost disk.
 async fn remove(
     replica: &MetadataReplica,
     leader: &Endpoint,
@@ -124,7 +133,8 @@ async fn join(replica: &MetadataReplica, leader: &Endpoint) -> Result<ErrorCode,
         voter_id: replica.core.node.id.0,
         voter_directory_id: directory,
         listeners: listeners.collect(),
-        // It commits with this node's own help, which waits for the answer.
+        // Do not wait for the commit: it needs this node's help, and this node waits for the
+        // response.
         ack_when_committed: false,
     };
     let answer = replica.core.peers.controllers.ask(leader, &request, TIMEOUT).await?;

@@ -1,5 +1,5 @@
-//! Whether this node can take its metadata up: judged on what lies on disk, and on what its own
-//! controller would answer, before anything there is changed.
+//! Checks at startup whether this node can use its metadata, before anything on disk is changed. It
+//! inspects the files, and tests whether its own controller would register the broker.
 
 use std::time::Duration;
 
@@ -20,8 +20,8 @@ use crate::dirs::{Found, METADATA_TOPIC, random_id};
 use crate::quorum::replay::{Checked, Replayed, Scan};
 use crate::quorum::{BlankMark, MetaFiles, SyncedEndFile, classify, damage, format, quorum_config};
 
-/// Refuses what this node cannot take up. Who is the quorum's only voter has all of it; everybody else takes
-/// up what there is, and fetches the rest.
+/// Rejects metadata that this node cannot start from. The quorum's only voter must have all of it;
+/// any other node loads what it has and fetches the rest.
 pub(crate) async fn check(
     rt: &Rt,
     config: &Config,
@@ -42,9 +42,9 @@ pub(crate) async fn check(
     let scan = if has_others { Scan::Everything } else { Scan::Needed };
     let replayed = match replay(&files, synced, scan).await {
         Ok(Some(replayed)) => replayed,
-        // Opening the log looks again, after the journal's replay, and sets aside what is damaged.
+        // Opening the log checks again after the journal's replay, and sets aside damaged data.
         Ok(None) | Err(BootError::DamagedMetadata(_)) if has_others => return Ok(follows),
-        // It was the only voter once, and is told to join a cluster now.
+        // The node was once the only voter, and is now configured to join a cluster.
         Ok(None) if !config.is_only_controller() => return Ok(follows),
         Ok(None) => {
             found.reject_orphans()?;
@@ -53,7 +53,7 @@ pub(crate) async fn check(
         }
         Err(error) => return Err(damage::with_remedy(error, &synced_end)),
     };
-    // A log that lacks its end may name this node alone, as it once was.
+    // A log that lost its tail may show an outdated voter set with only this node.
     if has_others && (has_lost || damage::check_end(&replayed, &synced_end).is_err()) {
         check_voters(config, &replayed)?;
         return Ok(Checked { replayed: Some(replayed), ..follows });
@@ -74,13 +74,13 @@ pub(crate) async fn check(
                      controllers"
                 );
             }
-            // Only what was checked in full may be reused.
+            // Reuse the replayed state only if the whole log was scanned.
             Ok(Checked { replayed: has_others.then_some(replayed), ..follows })
         }
     }
 }
 
-/// None if there is no log yet.
+/// Replays the metadata log from its files; `None` if there is no log yet.
 async fn replay(
     files: &MetaFiles,
     synced: Offset,
@@ -95,7 +95,8 @@ async fn replay(
     Replayed::from_files(files, synced, scan).await.map(Some)
 }
 
-/// A controller without partitions has only this file to show that it had a cluster.
+/// Rejects a missing metadata log if the synced-end file shows that there was one. On a controller
+/// without partitions, that file is the only evidence.
 fn reject_second_cluster(files: &MetaFiles, synced_end: &SyncedEndFile) -> Result<(), BootError> {
     let Some(synced) = synced_end.newest() else { return Ok(()) };
     Err(BootError::DamagedMetadata(format!(
@@ -107,7 +108,8 @@ fn reject_second_cluster(files: &MetaFiles, synced_end: &SyncedEndFile) -> Resul
     )))
 }
 
-/// Until the log names the voters, every controller must be told the same: two lists have two majorities.
+/// Checks the configured voters against the stored ones. Until the log names the voters, all
+/// controllers need the same list, because two lists would allow two majorities.
 fn check_voters(config: &Config, replayed: &Replayed) -> Result<(), BootError> {
     let known: Vec<i32> = replayed.quorum.voters().iter().map(|id| id.0).collect();
     let mut told: Vec<i32> = config.voters().iter().map(|voter| voter.id).collect();
@@ -128,12 +130,13 @@ fn check_voters(config: &Config, replayed: &Replayed) -> Result<(), BootError> {
 
 fn unnamed(known: &[i32]) -> BootError {
     BootError::Mismatch(format!(
-        "the quorum of this log directory has the voters {known:?}, and nothing says where they are: set \
-         controller.quorum.voters as on the others"
+        "the quorum of this log directory has the voters {known:?}, but their addresses are not \
+         configured: set controller.quorum.voters as on the others"
     ))
 }
 
-/// Refuses what its own controller would.
+/// For the only voter: fails if its own controller would not activate, or would reject the broker's
+/// registration.
 async fn check_alone(
     rt: &Rt,
     config: &Config,
@@ -181,5 +184,5 @@ async fn check_alone(
     Ok(Checked { replayed, kraft_version, is_alone: true, synced })
 }
 
-/// The level of a newly formatted cluster.
+/// The `kraft.version` of a newly formatted cluster.
 const NEW_KRAFT_VERSION: i16 = 1;

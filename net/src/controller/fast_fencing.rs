@@ -1,12 +1,14 @@
-//! A broker whose process has ended is fenced at once, not when its session times out.
+//! Fast fencing: a broker whose process has exited is fenced at once, without waiting for its
+//! session to time out.
 //!
 //! ```text
 //! unfenced ─▶ reached once at its address          connection closed ─▶ port refuses, twice ─▶ fenced
 //! ```
 //!
-//! Only a refusal counts, and only at an address that this controller has reached while this
-//! registration holds: an address that never worked from here, or a machine that is cut off, says
-//! nothing. If several ports begin to refuse together the fault may be on this side, and their sessions decide.
+//! Only a refused connection counts, and only at an address that this controller has reached during
+//! the broker's current registration. An address that never worked from here, or an unreachable
+//! machine, proves nothing. If several ports start refusing together, the fault may be on this
+//! side, so the session timeout decides.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -27,27 +29,27 @@ use super::ControllerCore;
 use crate::calls::connections::BrokerOf;
 use crate::quorum::{MetadataReplica, monotonic};
 
-/// What this node knows of brokers that may be gone, whether its controller is in office or not: a broker
-/// may go together with the controller before.
+/// What this node knows about brokers that may have exited. A standby controller tracks this too,
+/// because a broker may exit together with the previous active controller.
 #[derive(Default)]
 pub(crate) struct FastFencing {
-    /// Where unfenced brokers were reached.
+    /// The address at which each broker was reached.
     reached: RefCell<BTreeMap<BrokerOf, SocketAddr>>,
-    /// Brokers that are being looked for, and when they hung up last.
+    /// Brokers whose port is being probed, and when each last disconnected.
     sought: RefCell<BTreeMap<BrokerOf, Duration>>,
-    /// Whose port has begun to refuse connections lately, and when.
+    /// Brokers whose port recently began to refuse connections, and when.
     lately: RefCell<Vec<(Duration, BrokerOf)>>,
 }
 
 impl FastFencing {
-    /// Notes whose port refuses. Who only hung up may have had no use for the connection any more.
-    /// A broker that dies twice counts once.
+    /// Records that a broker's port refuses connections. A disconnect alone does not count: the
+    /// broker may just have closed an unused connection. A broker that dies twice counts once.
     fn note(&self, now: Duration, broker: BrokerOf) {
         self.lately.borrow_mut().retain(|&(_, known)| known.id != broker.id);
         self.lately.borrow_mut().push((now, broker));
     }
 
-    /// How many did so within the last moment, without those that serve again.
+    /// How many brokers began to refuse connections just now, not counting those that are back.
     fn together(&self, now: Duration, unfenced: &[BrokerOf]) -> usize {
         let mut lately = self.lately.borrow_mut();
         let is_back =
@@ -61,7 +63,11 @@ impl ControllerCore {
     /// A broker has closed the connection on which it sent heartbeats: checks whether it is gone.
     pub(crate) fn broker_hung_up(&self, broker: BrokerOf) {
         let Some(active) = self.active.get().filter(|active| !active.is_over()) else { return };
-        tracing::debug!(broker = broker.id.0, epoch = broker.epoch, "hung up");
+        tracing::debug!(
+            broker = broker.id.0,
+            epoch = broker.epoch,
+            "a broker closed its heartbeat connection"
+        );
         if unfenced(&active.replica).contains(&broker) {
             active.probe(broker);
         }
@@ -69,14 +75,18 @@ impl ControllerCore {
 }
 
 impl ActiveController {
-    /// Looks for every broker: some may have died with the controller before this one.
+    /// Probes every unfenced broker: some may have died with the previous controller.
     pub(super) fn probe_all(self: &Rc<Self>) {
         unfenced(&self.replica).into_iter().for_each(|broker| self.probe(broker));
     }
 
     fn probe(self: &Rc<Self>, broker: BrokerOf) {
         let address = self.lost.reached.borrow().get(&broker).copied();
-        tracing::debug!(broker = broker.id.0, ?address, "looked for");
+        tracing::debug!(
+            broker = broker.id.0,
+            ?address,
+            "checking whether a broker's process has exited"
+        );
         let hung_up = monotonic(&self.core);
         if let Some(address) = address
             && self.lost.sought.borrow_mut().insert(broker, hung_up).is_none()
@@ -87,7 +97,7 @@ impl ActiveController {
     }
 }
 
-/// Other brokers that serve.
+/// The unfenced brokers other than this node.
 fn unfenced(replica: &MetadataReplica) -> Vec<BrokerOf> {
     let own = replica.core.node.id;
     replica.committed(|loader| {
@@ -97,10 +107,10 @@ fn unfenced(replica: &MetadataReplica) -> Vec<BrokerOf> {
     })
 }
 
-/// Looks for a broker that hung up, and has it fenced if its process is gone.
+/// Probes a broker that disconnected, and fences it if its process has exited.
 async fn probe(active: Rc<ActiveController>, broker: BrokerOf, address: SocketAddr) {
     let begins = || active.lost.note(monotonic(&active.core), broker);
-    // It may close one connection, serve on, and die while it is still looked for.
+    // A new disconnect extends the probe: the broker may close one connection, and die later.
     let is_sought = || {
         let hung_up = active.lost.sought.borrow().get(&broker).copied().unwrap_or_default();
         monotonic(&active.core) < hung_up + TIMEOUT
@@ -116,7 +126,8 @@ async fn probe(active: Rc<ActiveController>, broker: BrokerOf, address: SocketAd
         tracing::warn!(
             broker = broker.id.0,
             together,
-            "a broker's port refuses connections, but several brokers went at once: its session decides"
+            "a broker's port refuses connections, but several brokers failed at once, so it is \
+             fenced only when its session times out"
         );
         if let Some(controller) = &mut *active.state.borrow_mut() {
             controller.doubt_broker(broker.id, broker.epoch);
@@ -127,7 +138,7 @@ async fn probe(active: Rc<ActiveController>, broker: BrokerOf, address: SocketAd
     let fenced = active
         .propose_only(move |controller, turn| controller.fence_ended_broker(turn.now, id, epoch));
     if fenced.await == Ok(true) {
-        tracing::warn!(broker = id.0, "fenced: its process has ended");
+        tracing::warn!(broker = id.0, "broker fenced: its process has ended");
     }
 }
 
@@ -146,10 +157,10 @@ async fn refuses(
                 refused += 1;
                 begins();
             }
-            // Taken by a process that was ending.
+            // The connection was accepted by a process that was exiting.
             Err(error) if error.kind() == io::ErrorKind::ConnectionReset => refused = 0,
             Err(error) => {
-                tracing::debug!(%address, %error, "cannot be told from a network that is cut");
+                tracing::debug!(%address, %error, "a broker is unreachable, but this may be a network failure, so it is not fenced yet");
                 return false;
             }
             Ok(()) => refused = 0,
@@ -173,15 +184,16 @@ async fn connect(rt: &Rt, address: SocketAddr) -> io::Result<()> {
     }
 }
 
-/// Tries the address of every registered broker until it is reached once, for ever. A broker may die as soon
-/// as it has begun to serve, so it is reached before.
+/// Keeps trying each registered broker's address until it has been reached once. This happens in
+/// advance, because a broker may die as soon as it starts serving.
 pub(crate) async fn reach(replica: Rc<MetadataReplica>, lost: Rc<FastFencing>) {
     let core = &replica.core;
     let others = |image: &Image| {
         let others = image.brokers().iter().filter(|broker| broker.id != core.node.id);
         others.map(|broker| BrokerOf { id: broker.id, epoch: broker.epoch }).collect::<Vec<_>>()
     };
-    // A broker opens its port when it is unfenced. After a long recovery the pause is long, so it begins anew.
+    // A broker opens its port when it is unfenced, so that resets the backoff, which grows during a
+    // long recovery.
     let watched = |image: &Image| {
         (others(image), image.brokers().iter().map(|broker| broker.fenced).collect::<Vec<_>>())
     };
@@ -213,7 +225,7 @@ pub(crate) async fn reach(replica: Rc<MetadataReplica>, lost: Rc<FastFencing>) {
     }
 }
 
-/// The first address of a broker's registration that takes a connection.
+/// The first address in a broker's registration that accepts a connection.
 async fn reached(replica: &MetadataReplica, id: BrokerId) -> Option<SocketAddr> {
     let endpoints = replica.committed(|loader| {
         let broker = loader.image().brokers().get(id)?;
@@ -231,14 +243,14 @@ async fn reached(replica: &MetadataReplica, id: BrokerId) -> Option<SocketAddr> 
     None
 }
 
-/// Between two looks for brokers whose address was not reached yet.
+/// The initial delay between attempts to reach brokers that were not reached yet.
 const REACH_MIN: Duration = Duration::from_millis(25);
 const REACH_MAX: Duration = Duration::from_millis(500);
-/// Between two refusals that count.
+/// Delay between two probes of a broker's port.
 const BETWEEN: Duration = Duration::from_millis(50);
-/// How long a broker is looked for, and one connection waited for.
+/// How long a broker is probed after it disconnects, and the timeout of one connection attempt.
 const TIMEOUT: Duration = Duration::from_secs(1);
-/// Ports that begin to refuse within this time do so together.
+/// Ports that begin to refuse connections within this time count as failing together.
 const TOGETHER: Duration = Duration::from_secs(1);
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
-//! The one way from this node to the active controller: for what the broker needs of it, and for what
-//! clients ask of it.
+//! This node's only path to the active controller, for the broker's own requests and for those of
+//! clients.
 //!
 //! Requests and answers are plain data, and what fails is one of Kafka's error codes, so that nobody
 //! sees where the controller is: every request is a call to core 0, which decides it while this node
@@ -21,7 +21,7 @@ use crate::calls::metadata::{AllocateProducerIds, Decided};
 use crate::core::Floor;
 use crate::core::Serve;
 
-/// The link of one core.
+/// One core's link to the active controller.
 pub(crate) struct ControllerLink<'a>(&'a Rc<ControllerCore>);
 
 impl<'a> ControllerLink<'a> {
@@ -29,17 +29,17 @@ impl<'a> ControllerLink<'a> {
         Self(core)
     }
 
-    /// Registers this broker; returns the epoch of its registration.
+    /// Registers this broker, and returns its broker epoch.
     pub(crate) async fn register(&self, request: RegisterBroker) -> Result<i64, Failure> {
         self.ask(request).await
     }
 
-    /// Tells that this broker is alive, and how far it is; returns what it is to do.
+    /// Sends a heartbeat. The response says whether the broker is fenced or may shut down.
     pub(crate) async fn heartbeat(&self, beat: Heartbeat) -> Result<HeartbeatReply, Failure> {
         self.ask(beat).await
     }
 
-    /// Asks for other in-sync replicas of partitions that this broker leads.
+    /// Requests ISR changes for partitions that this broker leads.
     pub(crate) async fn alter_partition(
         &self,
         request: AlterPartition,
@@ -47,7 +47,7 @@ impl<'a> ControllerLink<'a> {
         self.ask(request).await
     }
 
-    /// Tells which log directories hold partitions of this broker.
+    /// Reports which log directories hold this broker's replicas.
     pub(crate) async fn assign_directories(
         &self,
         request: AssignDirectories,
@@ -55,15 +55,15 @@ impl<'a> ControllerLink<'a> {
         self.ask(request).await
     }
 
-    /// A block of producer ids for this broker.
+    /// Requests a block of producer ids for this broker.
     pub(crate) async fn allocate_producer_ids(&self) -> Result<ProducerIdBlock, Failure> {
         let broker = self.0.node.id;
         let epoch = self.0.image().brokers().get(broker).map_or(-1, |known| known.epoch);
         self.ask(AllocateProducerIds { broker, epoch }).await
     }
 
-    /// Forwards what a client asks of the controller. A change is answered when it is committed and
-    /// every core of this node has it.
+    /// Passes a client's request to the controller. A change returns once it is committed and every
+    /// core of this node has applied it.
     pub(crate) async fn forward<C, T>(&self, request: C) -> Result<T, Failure>
     where
         C: Serve<ControllerCore, Answer = Decided<T>>,
@@ -79,7 +79,7 @@ impl<'a> ControllerLink<'a> {
     }
 }
 
-/// Has this node's own controller decide, if it is the active one.
+/// Sends a request to this node's own controller, which decides it if it is active.
 pub(crate) async fn decide_locally<C, T>(
     core: &Rc<ControllerCore>,
     request: C,
@@ -94,5 +94,5 @@ where
     }
 }
 
-/// The core that decides.
+/// The core that runs the controller.
 pub(crate) const CONTROLLER: CoreId = CoreId(0);

@@ -8,10 +8,10 @@
 //!      └── answer ◀── in effect on every core ◀── broker ◀──────────────────────┘
 //! ```
 //!
-//! There is one proposer. It takes what is queued as one round: every decision sees the ones before
-//! it, all are appended, one sync commits all. What clients will use at once is answered when it is
-//! in effect too, which is the broker's part: a slow data disk delays no commit. Who asks does so by
-//! the [`link`].
+//! A single proposer task takes all queued requests as one round: each decision sees the earlier
+//! ones, all are appended, and one sync commits them. A change that clients will use at once gets
+//! its response only after the broker has applied it; a slow data disk delays that, but not the
+//! commit. Callers use the [`link`].
 
 mod auto_join;
 pub(crate) mod check;
@@ -50,25 +50,27 @@ use crate::calls::metadata::ProposeError;
 use crate::core::deadlines::millis;
 use crate::quorum::{MetadataReplica, monotonic};
 
-/// The controller in office.
+/// The active controller.
 pub(crate) struct ActiveController {
     core: Rc<ControllerCore>,
     replica: Rc<MetadataReplica>,
-    /// The epoch of the quorum in which it took office. It writes in no other.
+    /// The quorum epoch in which this controller became active. It writes in no other epoch.
     epoch: LeaderEpoch,
-    /// None while what it proposed last is not known to be in the log, or can't be.
+    /// The controller's state; `None` while it is unknown whether its last proposal is in the log,
+    /// or after that failed.
     state: RefCell<Option<Controller>>,
     queue: Queue,
     /// Held while records are decided and written.
     writing: Mutex<()>,
-    /// Brokers that may be gone.
+    /// Brokers whose process may have exited.
     lost: Rc<FastFencing>,
-    /// Whether it has left office.
+    /// Whether this controller has resigned.
     over: Cell<bool>,
 }
 
 impl ActiveController {
-    /// Takes office on what is committed, and registers itself. From here on it can be asked.
+    /// Activates the controller on the committed metadata, and registers it. It accepts requests
+    /// from then on.
     pub(crate) async fn become_active(terms: &Terms) -> Result<Rc<Self>, BootError> {
         let Terms { core, replica, bootstrap, lost, .. } = terms;
         let core = Rc::clone(core);
@@ -90,20 +92,17 @@ impl ActiveController {
         let first = active.activate(bootstrap)?;
         active.write(first).await.map_err(not_written)?;
         let request = terms.registration();
-        // A cluster from before controllers registered themselves does without.
+        // Ignore a rejection: older metadata versions have no controller registration.
         let registered =
             active.decide(|controller, _| controller.register_controller(&request).map(drop));
-        active
-            .write(registered.expect("the controller is in office"))
-            .await
-            .map_err(not_written)?;
+        active.write(registered.expect("the controller is active")).await.map_err(not_written)?;
         core.active.begin(&active);
         core.rt.spawn("proposer", proposal::run(Rc::clone(&active), jobs)).detach();
         Ok(active)
     }
 
-    /// Begins with what it does by the clock. Not before this node's own broker has joined, which is
-    /// silent while it recovers its logs.
+    /// Starts the controller's periodic tasks. Call it only after this node's own broker has
+    /// joined, because that sends no heartbeats while it recovers its logs.
     pub(crate) fn start_timers(self: &Rc<Self>) {
         let rt = &self.core.rt;
         rt.spawn("preferred-elections", upkeep::balance(Rc::clone(self))).detach();
@@ -113,7 +112,7 @@ impl ActiveController {
         rt.spawn("delegation-tokens", upkeep::remove_tokens(Rc::clone(self))).detach();
     }
 
-    /// Goes on where the controller before it ended, which was another node's.
+    /// Takes over from the previous active controller, which was on another node.
     fn take_over(self: &Rc<Self>) {
         if let Some(controller) = &mut *self.state.borrow_mut() {
             let now = monotonic(&self.core);
@@ -126,30 +125,31 @@ impl ActiveController {
         self.probe_all();
     }
 
-    /// Leaves office: nothing is decided any more, and what waits is refused.
+    /// Resigns: nothing more is decided, and waiting requests are rejected.
     pub(crate) fn resign(&self) {
         *self.state.borrow_mut() = None;
         self.over.set(true);
         self.queue.close();
     }
 
-    /// Whether it takes requests: until it has left office, also while the node stops, as brokers give up
-    /// what they lead before they go.
+    /// Whether the controller accepts requests. It does until it resigns, even during shutdown,
+    /// because brokers need it for their controlled shutdown.
     pub(crate) fn decides(&self) -> bool {
         !self.over.get()
     }
 
-    /// Whether what it does by the clock has to end.
+    /// Whether the periodic tasks must stop.
     pub(crate) fn is_over(&self) -> bool {
         self.over.get() || self.core.is_draining()
     }
 
-    /// Looks at what the controller knows, committed or not.
+    /// Reads the controller's state, which includes uncommitted changes.
     pub(crate) fn read<T>(&self, look: impl FnOnce(&Controller) -> T) -> Result<T, ProposeError> {
         self.state.borrow().as_ref().map(look).ok_or(ProposeError::NotController)
     }
 
-    /// The controller begins on what is committed; the decision holds its first records.
+    /// Creates the controller's state from the committed metadata. The decision holds its first
+    /// records.
     fn activate(&self, bootstrap: &[MetadataRecord]) -> Result<Decision<()>, FeatureError> {
         let options = ControllerOptions {
             node: self.core.node.id,
@@ -167,7 +167,7 @@ impl ActiveController {
         Ok(first)
     }
 
-    /// Lets the controller decide something; none while there is no controller.
+    /// Runs a decision on the controller's state; `None` while there is no state.
     fn decide<T>(
         &self,
         decide: impl FnOnce(&mut Controller, &mut Turn<'_>) -> Decision<T>,

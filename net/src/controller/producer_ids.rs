@@ -1,4 +1,4 @@
-//! Ids for producers: a core hands them out from blocks that the controller gives.
+//! Producer ids, which each core hands out from blocks that the controller allocates.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -21,7 +21,7 @@ pub(crate) struct ProducerIds {
     request: RefCell<Option<Request>>,
 }
 
-/// Resolves when the block has come, or will not.
+/// Resolves when the block has arrived, or the request has failed.
 pub(crate) type Request = Shared<oneshot::Receiver<Result<(), Failure>>>;
 
 impl ProducerIds {

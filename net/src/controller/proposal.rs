@@ -1,4 +1,4 @@
-//! The proposer: changes of the metadata, in rounds.
+//! The proposer task, which decides and commits metadata changes in rounds.
 
 use std::any::Any;
 use std::cell::RefCell;
@@ -13,21 +13,21 @@ use crate::quorum::{Finish, Proposal};
 
 type Decide = Box<dyn FnOnce(&mut Controller, &mut Turn<'_>) -> Decision<()>>;
 
-/// A change to decide, and who waits for it.
+/// A change to decide, and the callback that responds to its caller.
 pub(crate) struct Job {
     decide: Decide,
     finish: Finish,
     answer: RespondWhen,
 }
 
-/// When a change is answered.
+/// When the caller of a change gets its response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum RespondWhen {
     Committed,
     Published,
 }
 
-/// Requests that wait for the proposer; closed when the controller leaves office.
+/// Requests that wait for the proposer. Closed when the controller resigns.
 pub(crate) struct Queue(RefCell<Option<flume::Sender<Job>>>);
 
 impl Queue {
@@ -37,14 +37,14 @@ impl Queue {
         (Self(RefCell::new(Some(sender))), receiver)
     }
 
-    /// Takes nothing more. What waits is refused once the proposer comes to it.
+    /// Stops accepting requests. Queued ones are rejected when the proposer reaches them.
     pub(super) fn close(&self) {
         drop(self.0.take());
     }
 }
 
 impl ActiveController {
-    /// Has a change decided in its turn; answers when it is committed and every core has it.
+    /// Queues a change, and returns once it is committed and every core has applied it.
     pub(crate) async fn propose<T: 'static>(
         &self,
         decide: impl FnOnce(&mut Controller, &mut Turn<'_>) -> Decision<T> + 'static,
@@ -52,8 +52,8 @@ impl ActiveController {
         self.ask(RespondWhen::Published, decide).await
     }
 
-    /// Has a change decided in its turn; answers when it is committed, for who needs no core to
-    /// know of it.
+    /// Queues a change, and returns once it is committed, without waiting for the cores to apply
+    /// it.
     pub(crate) async fn propose_only<T: 'static>(
         &self,
         decide: impl FnOnce(&mut Controller, &mut Turn<'_>) -> Decision<T> + 'static,
@@ -61,7 +61,7 @@ impl ActiveController {
         self.ask(RespondWhen::Committed, decide).await
     }
 
-    /// Looks at what the controller knows, and returns that once all of it is committed.
+    /// Reads the controller's state, and returns the result once all of that state is committed.
     pub(crate) async fn read_committed<T>(
         &self,
         look: impl FnOnce(&Controller) -> T,
@@ -87,22 +87,24 @@ impl ActiveController {
         });
         let finish: Finish = Box::new(move |committed| {
             let outcome = || outcome.take().expect("a decision has an outcome");
-            // The asker may be gone.
+            // The caller may be gone.
             drop(done.send(committed.map(|()| outcome())));
         });
         let gone = |_| ProposeError::NotController;
         let queue = self.queue.0.borrow().clone().ok_or(ProposeError::NotController)?;
         queue.send_async(Job { decide, finish, answer }).await.map_err(gone)?;
         drop(queue);
-        // A job that is dropped undone was refused with everything behind a failure.
+        // A job is dropped undecided when an earlier job of its round fails.
         answered.recv_async().await.map_err(|_| ProposeError::NotController)?
     }
 
-    /// Decides, appends and commits one round; then answers it, or has it published and answered.
+    /// Decides, appends and commits one round. Then it responds to the callers, or leaves that to
+    /// the publisher.
     ///
-    /// A decision that fits no batch is refused alone. If an append fails, or the controller
-    /// panics, this decision and all after it are void: the rest of the round is dropped, and a new
-    /// controller starts from the committed metadata: on another voter, if there is one.
+    /// A decision too large for one batch is rejected on its own. If an append fails or the
+    /// controller panics, that decision and all later ones are void: the rest of the round is
+    /// dropped, and a new controller starts from the committed metadata, on another voter if there
+    /// is one.
     async fn round(&self, jobs: Vec<Job>) {
         let _turn = self.writing.lock().await;
         let mut waiting = Vec::new();
@@ -136,7 +138,7 @@ impl ActiveController {
                 }
             }
         }
-        // All that was appended: a decision that failed half-way has left batches too.
+        // Commit everything appended: a decision that failed halfway has left batches too.
         let committed = match self.replica.appended(self.epoch) {
             Ok(all) => self.replica.commit(all).await,
             Err(error) => Err(error),
@@ -149,7 +151,7 @@ impl ActiveController {
         }
     }
 
-    /// Leaves the office to another voter, whose disk may have room.
+    /// Resigns in favour of another voter, whose disk may have space.
     async fn resign_leadership(&self, reason: &str) {
         *self.state.borrow_mut() = None;
         if !self.is_over() && self.replica.leads_in(self.epoch) {
@@ -171,7 +173,7 @@ impl ActiveController {
                 (true, RespondWhen::Committed, _) => finish(Ok(())),
                 (true, RespondWhen::Published, _) => published.push(finish),
                 (false, _, Err(error)) if self.replica.is_alone() => finish(Err(error.clone())),
-                // Brokers and clients then ask the next controller.
+                // Brokers and clients then retry with the next controller.
                 (false, ..) => finish(Err(ProposeError::NotController)),
             }
         }
@@ -210,7 +212,7 @@ pub(crate) async fn run(active: Rc<ActiveController>, jobs: flume::Receiver<Job>
     }
 }
 
-/// Has nobody wait for a proposer that is no more.
+/// Fails the queued requests when the proposer task ends.
 struct Ending {
     active: Rc<ActiveController>,
     jobs: flume::Receiver<Job>,
@@ -230,7 +232,7 @@ fn panic_message(panic: &(dyn Any + Send)) -> String {
     text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("a panic").to_owned()
 }
 
-/// Requests that wait; more wait to be queued.
+/// Maximum number of queued requests; further callers wait for room.
 const QUEUE_CAPACITY: usize = 1024;
-/// Decisions that one sync commits.
+/// Maximum number of decisions that one sync commits.
 const ROUND_MAX: usize = 256;

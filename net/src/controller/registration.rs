@@ -1,5 +1,5 @@
-//! A controller that does not lead tells the one that does what it is: brokers and tools find controllers
-//! in the metadata, and feature levels go up only if all of them know the new one.
+//! Registers a standby controller with the active one. Brokers and tools find controllers in the
+//! metadata, and a feature level can be raised only if all controllers support it.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use wire::msg::controller_registration::{
 use crate::peer::PeerError;
 use crate::quorum::MetadataReplica;
 
-/// Registers until the metadata has this incarnation, for ever.
+/// Registers this controller whenever the metadata lacks its incarnation id, until the node stops.
 pub(super) async fn run(replica: Rc<MetadataReplica>, own: RegisterController) {
     let core = &replica.core;
     while !core.is_draining() {
@@ -22,7 +22,7 @@ pub(super) async fn run(replica: Rc<MetadataReplica>, own: RegisterController) {
             let image = loader.image();
             let controller = image.controllers().get(own.id);
             let level = image.features().metadata_version();
-            // Before there is a level there is no cluster.
+            // Without a `metadata.version` the cluster does not exist yet.
             level.is_none_or(|level| !level.has_controller_registration())
                 || controller.is_some_and(|known| known.incarnation == own.incarnation)
         });
@@ -31,8 +31,13 @@ pub(super) async fn run(replica: Rc<MetadataReplica>, own: RegisterController) {
         }
         match register(&replica, &own).await {
             Ok(ErrorCode::NONE) => {}
-            Ok(code) => tracing::warn!("this controller was not registered: {}", code.name()),
-            Err(error) => tracing::debug!("this controller was not registered: {error}"),
+            Ok(code) => tracing::warn!(
+                "the active controller rejected this controller's registration, will retry: {}",
+                code.name()
+            ),
+            Err(error) => {
+                tracing::debug!("failed to register this controller, will retry: {error}")
+            }
         }
     }
 }

@@ -1,7 +1,8 @@
-//! Questions to the active controller on another node: plain data as Kafka's requests, and back.
+//! Requests to the active controller on another node: converts calls into Kafka requests, and the
+//! responses back.
 //!
-//! They are asked again as long as no controller is known, it does not answer, or it is not active any
-//! more, until patience ends. What clients ask is [forwarded](Forward) as it came.
+//! A request is retried until its timeout while no controller is known, it does not respond, or it
+//! is no longer active. Clients' requests are [forwarded](Forward) unchanged.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -57,19 +58,19 @@ use crate::peer::{PeerError, PeerResponse, Peers};
 
 /// A request that may have to go to a controller on another node.
 pub(super) trait RemoteCall: Call {
-    /// Asks there; on core 0. Ends with [`ProposeError::NotController`] once this node's own controller is in
-    /// office.
+    /// Sends the request to the remote controller; runs on core 0. Returns
+    /// [`ProposeError::NotController`] if this node becomes the active controller.
     fn ask(core: &Rc<ControllerCore>, call: &Self) -> impl Future<Output = Self::Answer>;
 }
 
-/// How long to wait for an answer, and for a controller that gives one.
+/// Timeouts for a controller request: for each attempt, and for all attempts together.
 #[derive(Clone, Copy)]
 struct Timeouts {
     each: Duration,
     all: Duration,
 }
 
-/// What an answer says: its error code, and the rest.
+/// A decoded response: its error code and its contents.
 type Decoded<T> = Result<(i16, T), PeerError>;
 
 /// This node's own controller, while it is the active one.
@@ -77,7 +78,7 @@ pub(super) fn active_controller(core: &ControllerCore) -> Option<Rc<ActiveContro
     core.active.get().filter(|active| active.decides())
 }
 
-/// Asks the active controller until it has answered.
+/// Sends a request to the active controller, retrying until it responds or the timeout expires.
 async fn exchange<'q, Q: Message<'q>, T>(
     core: &ControllerCore,
     peers: &Peers,
@@ -85,7 +86,7 @@ async fn exchange<'q, Q: Message<'q>, T>(
     request: &Q,
     read: impl Fn(&PeerResponse) -> Decoded<T>,
 ) -> Result<T, ProposeError> {
-    // The quorum is this node's alone, and its controller is not in office.
+    // This node is the only voter and its controller is not active, so there is no other to try.
     if core.node.decides_alone() {
         return Err(ProposeError::NotController);
     }
@@ -236,7 +237,7 @@ fn outcome(
 ) -> AlterIsrOutcome {
     let partition = PartitionId(part.partition_index);
     let state = || {
-        // The answer says what changed; the rest is as it was.
+        // The response has only the fields that can change; take the rest from the image.
         let image = core.image();
         let known = image.topics().partition(topic, partition);
         Partition {
@@ -309,7 +310,8 @@ impl RemoteCall for AllocateProducerIds {
     }
 }
 
-/// Topics that the broker makes itself: those that clients write to, and the coordinators'.
+/// For topics that the broker creates itself: auto-created topics and the coordinators' internal
+/// topics.
 impl RemoteCall for CreateTopics {
     async fn ask(core: &Rc<ControllerCore>, call: &Self) -> TopicsCreated {
         let request = CreateTopicsRequest {
@@ -336,7 +338,7 @@ impl RemoteCall for CreateTopics {
             Ok((if other { ErrorCode::NOT_CONTROLLER.0 } else { 0 }, outcomes))
         };
         let outcomes = exchange(core, &core.peers.controllers, LONG, &request, read).await?;
-        // As on the controller's own node, the answer leaves when the topics can be used here.
+        // As on the controller's own node, return only once the topics are usable here.
         let made = outcomes.iter().filter_map(|outcome| Some(outcome.result.as_ref().ok()?.id));
         let made: Vec<_> = made.filter(|_| !call.validate_only).collect();
         if let Some(replica) = core.quorum.replica.get().filter(|_| !made.is_empty()) {
@@ -382,7 +384,8 @@ impl Serve<ControllerCore> for Forward {
     }
 }
 
-/// Requests of clients, which are [forwarded](Forward) before they become these.
+/// Calls that never go to a remote controller: the client's request is [forwarded](Forward) before
+/// it becomes one of these.
 macro_rules! forwarded {
     ($($request:ty),*) => {
         $(impl RemoteCall for $request {
@@ -411,11 +414,11 @@ forwarded!(
     RegisterController
 );
 
-/// Wait before a question is asked again.
+/// Delay before a request is retried.
 const AGAIN: Duration = Duration::from_millis(20);
-/// For what a controller decides at once.
+/// Timeouts for requests that the controller decides at once.
 const SHORT: Timeouts = Timeouts { each: Duration::from_secs(2), all: Duration::from_secs(4) };
-/// For what clients ask, who wait for half a minute by default.
+/// Timeouts for clients' requests. Clients wait 30 s by default.
 const LONG: Timeouts = Timeouts { each: Duration::from_secs(20), all: Duration::from_secs(25) };
-/// How long a committed change may take to get here.
+/// How long to wait for a committed change to reach this node.
 const SOON: Duration = Duration::from_secs(2);

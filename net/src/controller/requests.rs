@@ -1,5 +1,5 @@
-//! Requests to the controller, as calls to core 0: one for each of its operations. They come by the
-//! [`link`](super::link).
+//! Serves the calls to the controller on core 0, one for each of its operations. They arrive
+//! through the [`link`](super::link).
 
 use std::rc::Rc;
 
@@ -32,7 +32,7 @@ use crate::calls::quorum::{GetQuorumLeader, Leader};
 use crate::core::Serve;
 
 /// Declares how changes are decided: `Request => Answer = |controller, turn, request| decision`.
-/// `propose` answers when every core has the change, `propose_only` when it is committed.
+/// `propose` returns once every core has applied the change, `propose_only` once it is committed.
 macro_rules! decided {
     ($propose:ident: $($request:ty => $answer:ty = |$controller:ident, $turn:ident, $ask:ident| $decide:expr;)*) => {
         $(impl Serve<ControllerCore> for $request {
@@ -42,7 +42,7 @@ macro_rules! decided {
                         return active.$propose(move |$controller, $turn| $decide).await;
                     }
                     match RemoteCall::ask(&core, &$ask).await {
-                        // This node's controller came into office meanwhile.
+                        // This node became the active controller meanwhile.
                         Err(ProposeError::NotController) if active_controller(&core).is_some() => {}
                         outcome => return outcome,
                     }
@@ -102,7 +102,7 @@ decided! { propose_only:
     };
 }
 
-/// Reads need no record, but see everything that was asked for before.
+/// A read appends no record, but sees all earlier requests.
 impl Serve<ControllerCore> for ListReassignments {
     async fn serve(core: Rc<ControllerCore>, Self(partitions): Self) -> Reassignments {
         let active = core.active.get().ok_or(ProposeError::NotController)?;
@@ -112,18 +112,18 @@ impl Serve<ControllerCore> for ListReassignments {
     }
 }
 
-/// Tells who leads the metadata log, and how far everybody is.
+/// Reports the leader of the metadata log, and the progress of every replica.
 impl Serve<ControllerCore> for DescribeQuorum {
     async fn serve(core: Rc<ControllerCore>, _: Self) -> Quorum {
         let replica = core.quorum.replica.get().ok_or(ProposeError::NotController)?;
         let mut described = replica.describe()?;
-        // Who may be added is found where it says that it listens.
+        // Add the registered controllers' endpoints, so that tools can find candidates for voters.
         replica.committed(|loader| {
             for known in loader.image().controllers().iter() {
                 let named = known.endpoints.iter();
                 let named = named.map(|it| endpoint(&it.name, &it.host, it.port)).collect();
                 match described.nodes.iter_mut().find(|(id, _)| *id == known.id) {
-                    // Static voters are known by their ids alone.
+                    // The voter set has only the ids of static voters.
                     Some((_, endpoints)) if endpoints.is_empty() => *endpoints = named,
                     Some(_) => {}
                     None => described.nodes.push((known.id, named)),
@@ -137,7 +137,7 @@ impl Serve<ControllerCore> for DescribeQuorum {
 impl Serve<ControllerCore> for GetQuorumLeader {
     async fn serve(core: Rc<ControllerCore>, _: Self) -> Leader {
         let leader = core.quorum.replica.get()?.leader()?;
-        // A node that has just been elected decides nothing until its controller is in office.
+        // A newly elected node counts as the leader only once its controller is active.
         let decides = || core.active.get().is_some_and(|active| active.decides());
         (leader != core.node.id || decides()).then_some(leader)
     }

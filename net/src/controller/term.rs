@@ -1,4 +1,5 @@
-//! Terms of office: this node's controller is in office while the node leads the quorum.
+//! Activates this node's controller whenever the node leads the quorum, and makes it resign when
+//! that ends.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -15,7 +16,7 @@ use crate::core::node::{endpoints, supported_features};
 use crate::dirs::Dirs;
 use crate::quorum::{MetadataReplica, format};
 
-/// What every term begins with.
+/// The state that the controller needs each time it becomes active.
 pub(crate) struct Terms {
     pub(super) core: Rc<ControllerCore>,
     pub(super) replica: Rc<MetadataReplica>,
@@ -26,7 +27,8 @@ pub(crate) struct Terms {
 }
 
 impl Terms {
-    /// No term has begun.
+    /// Reads the bootstrap records, and starts probing the brokers' addresses. The controller is
+    /// not active yet.
     pub(crate) async fn new(
         core: &Rc<ControllerCore>,
         replica: &Rc<MetadataReplica>,
@@ -52,7 +54,7 @@ impl Terms {
         })
     }
 
-    /// This controller as it registers.
+    /// This controller's registration request.
     pub(super) fn registration(&self) -> RegisterController {
         let node = &self.replica.core.node;
         RegisterController {
@@ -66,7 +68,8 @@ impl Terms {
         }
     }
 
-    /// Serves the term that has begun, and all later ones.
+    /// Runs the controller whenever this node leads the quorum, starting with `first` if it is
+    /// already active.
     pub(crate) async fn serve(self, first: Option<Rc<ActiveController>>) {
         let registering = registration::run(Rc::clone(&self.replica), self.registration());
         let rt = &self.replica.core.rt;
@@ -77,10 +80,11 @@ impl Terms {
             if let Some(active) = active.take() {
                 self.replica.deposed(active.epoch).await;
                 active.resign();
-                // A lone voter had nobody to follow.
+                // Start following the leader: a former lone voter has no fetch task yet.
                 self.replica.follow_others();
                 tracing::info!(
-                    "this node's controller left office: the node leads the quorum no more"
+                    "this node is no longer the active controller, because it no longer leads \
+                     the quorum"
                 );
             }
             self.replica.elected().await;
@@ -89,13 +93,15 @@ impl Terms {
             }
             match ActiveController::become_active(&self).await {
                 Ok(taken) => {
-                    tracing::info!("this node's controller took office");
+                    tracing::info!("this node is now the active controller");
                     taken.take_over();
                     active = Some(taken);
                 }
-                // Another may lead by now; if not, it is tried again.
+                // Another node may lead by now; if not, activation is retried.
                 Err(error) => {
-                    tracing::warn!("this node's controller did not come into office: {error}");
+                    tracing::warn!(
+                        "failed to become the active controller, will retry if this node still leads the quorum: {error}"
+                    );
                     self.replica.core.rt.sleep(PAUSE).await;
                 }
             }

@@ -1,5 +1,5 @@
-//! Changes of the metadata that meet trouble: too large, a defect, a slow disk, a partition that
-//! cannot be opened, a node that goes down half-way.
+//! Tests of metadata changes under failures: an oversized change, a panic, a slow disk, a partition
+//! that cannot be opened, a node that crashes halfway.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -54,7 +54,7 @@ fn what_no_batch_holds_is_refused_alone() {
         let active = core.controller.active.get().expect("core 0");
         let large = topics(5_000);
         let large = active.propose(move |controller, turn| controller.create_topics(turn, &large));
-        // In the same round, and of a name that the other has, too.
+        // Queue a small request in the same round, for a name that the large one has too.
         let small = topics(1);
         let small = active.propose(move |controller, turn| controller.create_topics(turn, &small));
         let (large, small) = join(large, small).await;
@@ -120,7 +120,7 @@ fn a_proposal_succeeds_only_if_it_is_committed_in_its_epoch() {
     assert_eq!(node.taken(&found), [Ok(()), deposed.clone(), deposed]);
 }
 
-/// Panics where nothing is caught: when the proposer drops what nobody waits for.
+/// Panics on drop, which the proposer does not catch: it drops an outcome that nobody waits for.
 struct Bomb;
 
 impl Drop for Bomb {
@@ -136,7 +136,7 @@ fn a_proposer_that_is_no_more_stops_the_node() {
         let active = core.controller.active.get().expect("core 0");
         let bomb = active.propose_only(|controller, _| controller.no_op().map(|()| Bomb));
         assert!(bomb.now_or_never().is_none(), "queued, and given up");
-        // Nobody may wait for ever.
+        // The request must fail rather than wait forever.
         active.propose(|controller, _| controller.no_op()).await
     });
     node.boot();
@@ -327,7 +327,8 @@ fn a_partition_that_cannot_be_opened_can_be_deleted() {
     assert!(node.stop().iter().all(Result::is_ok));
     node.on_node(|rt| async move {
         let epochs = Path::new("/data/t-0/leader-epoch-checkpoint");
-        // A newer version, and no checkpoint to show that this is damage, which would be repaired.
+        // Write a newer file version, and remove the checkpoints that would reveal it as damage to
+        // repair.
         rt.write_file(epochs, b"1\n0\n").await.expect("written");
         for core in 0..2 {
             let checkpoint = format!("/data/odradek-core-{core}.checkpoint");
@@ -384,7 +385,7 @@ fn a_topic_that_is_shown_is_there_on_every_core() {
     let paused = Duration::from_secs(3);
     node.world.pause(node.node, CoreId(1), paused);
     let (code, offsets) = node.run(|rt, _| async move {
-        // Those of the core that goes on.
+        // Find the clients whose core is not paused.
         let mut quick = Vec::new();
         for mut client in clients.drain(..) {
             let in_time = rt.sleep(Duration::from_millis(100));
@@ -418,7 +419,7 @@ async fn shows(client: &mut Client) -> bool {
     asked.await.expect("answered")
 }
 
-/// What ListOffsets says of each of the topic's partitions.
+/// The error code that ListOffsets returns for each partition of the topic.
 async fn latest(client: &mut Client, partitions: i32) -> Vec<ErrorCode> {
     let part = |partition_index| ListOffsetsPartition {
         partition_index,
@@ -440,5 +441,5 @@ async fn latest(client: &mut Client, partitions: i32) -> Vec<ErrorCode> {
     asked.await.expect("answered")
 }
 
-/// Of every operation on a slow disk.
+/// The latency of every operation on a slow disk.
 const SLOW: Duration = Duration::from_secs(4);

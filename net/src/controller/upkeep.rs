@@ -1,4 +1,5 @@
-//! What the controller does by the clock: elections, and a watch over brokers that are silent.
+//! The controller's periodic tasks: leader elections, and fencing brokers whose session has
+//! expired.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -10,7 +11,7 @@ use super::ActiveController;
 use crate::core::deadlines::millis;
 use crate::quorum::monotonic;
 
-/// Gives partitions their preferred leaders back, for ever, unless `auto.leader.rebalance.enable` is off.
+/// Periodically elects the preferred leaders, unless `auto.leader.rebalance.enable` is off.
 pub(crate) async fn balance(active: Rc<ActiveController>) {
     let config = &active.core.node.config;
     if config.auto_leader_rebalance_enable {
@@ -42,10 +43,10 @@ async fn elect_every(
     }
 }
 
-/// Fences brokers that have been silent for too long, for ever.
+/// Fences brokers whose session has expired, while the controller is active.
 pub(crate) async fn watch(active: Rc<ActiveController>) {
     loop {
-        // None while there is no controller, or nobody to watch.
+        // `None` while there is no controller or no session to watch.
         let deadline = active.read(Controller::next_session_deadline).ok().flatten();
         let left = deadline.map(|at| at.saturating_sub(monotonic(&active.core)));
         active.core.rt.sleep(left.unwrap_or(HEARTBEAT) + PAST_DEADLINE).await;
@@ -61,13 +62,16 @@ pub(crate) async fn watch(active: Rc<ActiveController>) {
         while let Ok(Some(silent)) =
             active.propose_only(|controller, turn| controller.fence_stale_broker(turn.now)).await
         {
-            tracing::warn!(broker = silent.0, "fenced: silent for too long");
+            tracing::warn!(
+                broker = silent.0,
+                "broker fenced: it sent no heartbeat within broker.session.timeout.ms"
+            );
         }
     }
 }
 
-/// Has the log move on also when nothing changes, for ever: Kafka's brokers and tools judge by it
-/// who is up to date. Where something was written meanwhile, that does.
+/// Appends a no-op record whenever the metadata log has been idle for an interval. Kafka's brokers
+/// and tools use the log's progress to judge which nodes are up to date.
 pub(crate) async fn write_no_ops(active: Rc<ActiveController>) {
     let interval = active.core.node.config.metadata_max_idle_interval_ms;
     let interval = match u64::try_from(interval) {
@@ -81,14 +85,14 @@ pub(crate) async fn write_no_ops(active: Rc<ActiveController>) {
             return;
         }
         if active.replica.end() == seen {
-            // A failure is told where it happened.
+            // A failure is logged where it happens.
             let _ = active.propose_only(|controller, _| controller.no_op()).await;
         }
         seen = active.replica.end();
     }
 }
 
-/// Removes delegation tokens that have ended, for ever.
+/// Periodically removes expired delegation tokens.
 pub(crate) async fn remove_tokens(active: Rc<ActiveController>) {
     let interval = active.core.node.config.delegation_token_expiry_check_interval_ms;
     let interval = millis(interval);
@@ -105,13 +109,13 @@ pub(crate) async fn remove_tokens(active: Rc<ActiveController>) {
     }
 }
 
-/// How late a first session may be noticed: `broker.heartbeat.interval.ms` by default.
+/// The polling interval while there is no session: the default of `broker.heartbeat.interval.ms`.
 const HEARTBEAT: Duration = Duration::from_secs(2);
-/// At its deadline to the nanosecond a session is still alive.
+/// Extra wait after a deadline, because a session is still alive at the exact deadline.
 const PAST_DEADLINE: Duration = Duration::from_millis(1);
 /// Kafka's default of `unclean.leader.election.interval.ms`.
 const UNCLEAN_INTERVAL: Duration = Duration::from_secs(300);
-/// Ten years: as good as never, and the clock does not overflow.
+/// Caps the interval at ten years: as good as never, and the clock does not overflow.
 const INTERVAL_MAX: Duration = Duration::from_secs(10 * 365 * 86_400);
 /// Tokens removed in one batch, as in Kafka.
 const TOKENS_MAX: usize = 1000;

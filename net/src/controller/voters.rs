@@ -1,5 +1,5 @@
-//! Voters that are added, removed and updated while the quorum runs (KIP-853): asked of this node's
-//! controller while it is in office, for the quorum's records and the controller's share one log.
+//! Adds, removes and updates voters while the quorum runs (KIP-853). The active controller serves
+//! these requests, because the quorum's records and the controller's share one log.
 
 use std::pin::pin;
 use std::rc::Rc;
@@ -30,10 +30,10 @@ impl Serve<ControllerCore> for ChangeVoters {
             change => change,
         };
         let what = match &change {
-            VoterChange::Add(key, _) => format!("controller {} gets a vote", key.id.0),
-            VoterChange::Remove(key) => format!("controller {} loses its vote", key.id.0),
-            VoterChange::Update(key, _) => format!("controller {} has moved", key.id.0),
-            _ => "the log keeps the voters from now on".to_owned(),
+            VoterChange::Add(key, _) => format!("controller {} becomes a voter", key.id.0),
+            VoterChange::Remove(key) => format!("controller {} is no longer a voter", key.id.0),
+            VoterChange::Update(key, _) => format!("controller {} has new endpoints", key.id.0),
+            _ => "the voter set is stored in the metadata log from now on".to_owned(),
         };
         let Some(proposal) = active.change_voters(change).await? else { return Ok(()) };
         tracing::info!("the metadata quorum changes: {what}");
@@ -43,7 +43,8 @@ impl Serve<ControllerCore> for ChangeVoters {
             Either::Left((Err(_), _)) => Err(Failure::bare(ErrorCode::NOT_LEADER_OR_FOLLOWER)),
             Either::Right(_) => Err(Failure::new(
                 ErrorCode::REQUEST_TIMED_OUT,
-                "the log has the change, and a majority of the new voters does not have it yet",
+                "the change is in the leader's log, but a majority of the new voters does not \
+                 have it yet",
             )),
         }
     }
@@ -61,8 +62,8 @@ impl ActiveController {
         Ok(written)
     }
 
-    /// Asks a new voter for the levels of `kraft.version` that it knows: who does not answer could not vote
-    /// either, and would only make majorities larger.
+    /// Requests the supported range of `kraft.version` from a new voter. A node that does not
+    /// respond could not vote either, and would only make the majority larger.
     async fn checked_addition(
         &self,
         key: ReplicaKey,
@@ -74,7 +75,7 @@ impl ActiveController {
             return Err(Failure::new(ErrorCode::INVALID_REQUEST, why));
         };
         let levels = self.levels_of(&endpoint).await.map_err(|error| {
-            let why = format!("the new voter does not answer, so it is not added: {error}");
+            let why = format!("the new voter does not respond, so it is not added: {error}");
             Failure::new(ErrorCode::REQUEST_TIMED_OUT, why)
         })?;
         let level = self.replica.kraft_version();
@@ -96,7 +97,7 @@ impl ActiveController {
         let answer = self.core.peers.controllers.ask(endpoint, &request, TIMEOUT).await?;
         let answer = answer.read::<ApiVersionsResponse<'_>>()?;
         let known = answer.supported_features.iter().find(|it| it.name == "kraft.version");
-        // Who does not name the feature has it at 0.
+        // A node that does not list the feature supports only level 0.
         Ok(known.map_or(LevelRange { min: 0, max: 0 }, |known| LevelRange {
             min: known.min_version,
             max: known.max_version,
@@ -104,7 +105,7 @@ impl ActiveController {
     }
 }
 
-/// Why the voters stay as they are, by Kafka's codes.
+/// Maps a rejected voter change to Kafka's error code.
 pub(crate) fn to_failure(refusal: VoterRefusal) -> Failure {
     let code = match refusal {
         VoterRefusal::NotLeader => ErrorCode::NOT_LEADER_OR_FOLLOWER,
@@ -118,10 +119,10 @@ pub(crate) fn to_failure(refusal: VoterRefusal) -> Failure {
     Failure::new(code, refusal.to_string())
 }
 
-/// An endpoint as requests name it.
+/// Builds a voter's endpoint from the fields of a request.
 pub(crate) fn endpoint(name: &str, host: &str, port: u16) -> VoterEndpoint {
     VoterEndpoint { name: name.into(), host: host.into(), port }
 }
 
-/// For the answer of a new voter.
+/// How long to wait for a new voter's response.
 const TIMEOUT: Duration = Duration::from_secs(2);

@@ -1,4 +1,5 @@
-//! The host's side of groups: what they ask, and what time does to them.
+//! Connects the group coordinator to its host: loading, offset expiry, and resolving regular
+//! expressions.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -24,7 +25,7 @@ impl Hosted for Shard {
         self.expire_offsets(now);
     }
 
-    /// Finds out which topics the expressions of a group stand for, without holding others up.
+    /// Resolves a group's regular expressions to topics, yielding to other tasks as it goes.
     ///
     /// Topics that the member may not describe are left out, as in Kafka: a client that is assigned one
     /// cannot look up its name, and then consumes nothing at all.
@@ -49,7 +50,8 @@ impl Hosted for Shard {
         let mut found = Vec::with_capacity(patterns.len());
         for pattern in patterns {
             let mut topics = BTreeSet::new();
-            // A loaded expression may be valid for Kafka alone; then it matches nothing.
+            // An expression loaded from the log may be valid only in Kafka's syntax; it then
+            // matches nothing.
             if let Ok(matcher) = Pattern::new(&pattern) {
                 for (at, topic) in image.topics().iter().enumerate() {
                     if matcher.matches(&topic.name) && may_describe(&topic.name) {
@@ -67,5 +69,5 @@ impl Hosted for Shard {
     }
 }
 
-/// Topics that are matched before others have their turn: some microseconds.
+/// Topics to match before yielding to other tasks; this takes microseconds.
 const TOPICS_A_TURN: usize = 256;

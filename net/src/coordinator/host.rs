@@ -1,4 +1,5 @@
-//! The host of one partition's coordinator: its clock, its log, and those who wait for answers.
+//! The host of one partition's coordinator. It provides the timers and the log, and tracks the
+//! requests that wait for a response.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
@@ -20,31 +21,31 @@ use crate::calls::no_host::NoHost;
 
 /// A coordinator, and what it needs beyond its log.
 pub(crate) trait Hosted: Coordinator + Sized + 'static {
-    /// What it coordinates, for the log.
+    /// What it coordinates, as named in log messages.
     const WHAT: &'static str;
-    /// What its questions are answered with.
+    /// The outside state that the host uses to serve the coordinator's queries.
     type Outside;
 
     /// Reads the log from its start to its end, and waits until that is below the high watermark.
     ///
     /// # Errors
-    /// A record cannot be read or understood. Without what it says, others could be told that something
-    /// promised was never so.
+    /// If a record cannot be read or decoded. Serving without it could contradict what clients were
+    /// promised.
     fn load(host: &Host<Self>) -> impl Future<Output = Result<(), String>>;
 
-    /// Forgets what nobody has used for long.
+    /// Expires state that has been unused for a long time.
     fn expire_old(&mut self, now: Now);
 
-    /// The invariant that its state has broken, if it has.
+    /// The invariant that the coordinator's state violates, if any.
     fn broken_invariant(&self) -> Option<&str> {
         None
     }
 
-    /// Finds the answer to a question, and tells it to the coordinator.
+    /// Serves a query from the coordinator, and passes the result back to it.
     fn fulfill(host: Rc<Host<Self>>, question: Self::Ask) -> impl Future<Output = ()> + 'static;
 }
 
-/// How to host.
+/// The settings of a host.
 pub(super) struct HostSettings {
     pub(super) compression: Compression,
     /// Bytes that are read at a time when the log is loaded.
@@ -52,52 +53,54 @@ pub(super) struct HostSettings {
     /// How long a client may wait for a record.
     pub(super) commit_timeout: Duration,
     pub(super) expire_every: Duration,
-    /// Whether another broker has probably taken over, so that this one's state is old.
+    /// Whether another broker has probably taken over, which makes this one's state stale.
     pub(super) is_cut_off: Box<dyn Fn() -> bool>,
 }
 
-/// See the module.
+/// Hosts the coordinator of one partition; see the module's description.
 pub(crate) struct Host<S: Hosted = group::Shard> {
     me: Weak<Self>,
     pub(super) rt: Rt,
     pub(super) outside: S::Outside,
     pub(super) partition: Rc<Partition>,
-    /// The leadership that it serves under.
+    /// The leader epoch in which this host serves.
     pub(super) epoch: LeaderEpoch,
     pub(super) settings: HostSettings,
     state: Cell<State>,
     shard: RefCell<S>,
     waiting: RefCell<BTreeMap<Ticket, oneshot::Sender<S::Answer>>>,
     next_ticket: Cell<u64>,
-    /// Those who wait to know that what they have read is durable: up to this append.
+    /// Reads that wait until the state that they saw is durable, each with the last append that it
+    /// depends on.
     readers: RefCell<VecDeque<(AppendId, oneshot::Sender<AppendsOutcome>)>>,
-    /// To be written, in order.
+    /// Appends waiting to be written, in order.
     pub(super) appends: RefCell<VecDeque<Append>>,
-    /// Holds one signal at most.
+    /// Wakes the writer task. Holds one signal at most.
     to_write: flume::Sender<()>,
     to_look: flume::Sender<()>,
-    /// When the clock looks next by itself.
+    /// When the timer task wakes next.
     looks_at: Cell<Option<Instant>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     Loading,
-    /// Its log could not be read, which is tried again.
+    /// The log could not be read; loading is retried.
     Unreadable,
     Serving,
-    /// Its log has failed, or is no longer this node's.
+    /// The log has failed, or this node no longer leads it.
     Gone,
 }
 
-/// What became of the appends that a reader has seen the marks of.
+/// The outcome of the appends whose effects a read has seen.
 enum AppendsOutcome {
     Kept,
     TakenBack,
 }
 
 impl<S: Hosted> Host<S> {
-    /// Begins to load the log of a partition that this node leads, and serves then.
+    /// Starts loading the log of a partition that this node leads. The host serves once it is
+    /// loaded.
     pub(super) fn start(
         rt: &Rt,
         partition: &Rc<Partition>,
@@ -139,8 +142,8 @@ impl<S: Hosted> Host<S> {
         self.keep_time(look).await;
     }
 
-    /// Loads the log, however often it takes: what could not be read once may be read the next
-    /// time, and until then nobody can serve it. Ends early when the host does.
+    /// Loads the log, retrying until it succeeds or the host ends. A read error may be temporary,
+    /// and no other broker can serve the partition meanwhile.
     async fn load_at_last(&self, look: &flume::Receiver<()>) {
         let (mut backoff, mut told) = (Backoff::new(LOAD_AGAIN_MIN, LOAD_AGAIN_MAX), String::new());
         while let Err(reason) = S::load(self).await {
@@ -150,14 +153,14 @@ impl<S: Hosted> Host<S> {
             if reason != told {
                 let partition = &*self.partition.name();
                 let what = S::WHAT;
-                tracing::error!(partition, "{what} cannot be loaded, tried again: {reason}");
+                tracing::error!(partition, "failed to load {what}, will retry: {reason}");
                 told = reason;
             }
             if self.partition.failure().is_some() {
                 return self.end();
             }
             self.state.set(State::Unreadable);
-            // The next time begins anew.
+            // Drop the partial state, so that the next attempt starts empty.
             self.with(|shard, _| shard.unload());
             let ended = std::pin::pin!(look.recv_async());
             select(self.rt.sleep(backoff.pause()), ended).await;
@@ -168,7 +171,7 @@ impl<S: Hosted> Host<S> {
         }
     }
 
-    /// Has the coordinator do what time demands.
+    /// Runs the coordinator's timers.
     async fn keep_time(&self, look: flume::Receiver<()>) {
         let expire_every = self.settings.expire_every;
         let mut expire_at = self.rt.now() + expire_every;
@@ -205,7 +208,7 @@ impl<S: Hosted> Host<S> {
         self.state.get() == State::Gone
     }
 
-    /// Every request to a coordinator passes here.
+    /// Checks that the host can serve. Every request to a coordinator passes here.
     pub(crate) fn check_serving(&self) -> Result<(), NoHost> {
         match self.state.get() {
             State::Loading | State::Serving if (self.settings.is_cut_off)() => Err(NoHost::CutOff),
@@ -215,12 +218,12 @@ impl<S: Hosted> Host<S> {
         }
     }
 
-    /// Whether it serves this partition under its present leadership.
+    /// Whether this host serves `partition` in its current leader epoch.
     pub(super) fn is_of(&self, partition: &Rc<Partition>) -> bool {
         Rc::ptr_eq(&self.partition, partition) && self.epoch == partition.leader_epoch()
     }
 
-    /// Whether its partition is of the topic of this id.
+    /// Whether this host's partition belongs to the topic with this id.
     pub(super) fn is_in(&self, topic: Uuid) -> bool {
         self.partition.topic_id().0 == topic
     }
@@ -229,7 +232,7 @@ impl<S: Hosted> Host<S> {
         self.partition.partition().0
     }
 
-    /// The partition that it keeps its records in.
+    /// The partition that stores the coordinator's records.
     pub(crate) fn partition(&self) -> &Rc<Partition> {
         &self.partition
     }
@@ -251,13 +254,14 @@ impl<S: Hosted> Host<S> {
         if let Some(next) = next
             && self.looks_at.get().is_some_and(|looks_at| next < looks_at)
         {
-            // Full means that it is about to look.
+            // If the channel is full, the timer task is about to wake anyway.
             let _ = self.to_look.try_send(());
         }
         result
     }
 
-    /// Calls the coordinator, and waits for the answer. Given up, it goes to nobody.
+    /// Calls the coordinator and waits for its response. If the future is dropped, the response is
+    /// discarded.
     pub(crate) async fn ask(
         &self,
         call: impl FnOnce(&mut S, Now, Ticket),
@@ -273,8 +277,8 @@ impl<S: Hosted> Host<S> {
         answer.map_err(|_| NoHost::Elsewhere)
     }
 
-    /// Reads the coordinator's state, and tells it once it is durable. A write that fails takes back what
-    /// it had changed: then it is read again.
+    /// Reads the coordinator's state, and returns the result once that state is durable. If a
+    /// failed write rolls the state back, the read is repeated.
     pub(crate) async fn read<T>(&self, read: impl Fn(&S) -> T) -> Result<T, NoHost> {
         for _ in 0..READS_MAX {
             let (told, unsettled) = {
@@ -293,7 +297,7 @@ impl<S: Hosted> Host<S> {
         Err(NoHost::Elsewhere)
     }
 
-    /// Appends up to `last` are durable.
+    /// Completes the reads that wait for appends up to `last`, which are now durable.
     pub(super) fn kept(&self, last: AppendId) {
         let mut readers = self.readers.borrow_mut();
         while let Some((_, reader)) = readers.pop_front_if(|(wanted, _)| *wanted <= last) {
@@ -301,15 +305,15 @@ impl<S: Hosted> Host<S> {
         }
     }
 
-    /// Appends were refused, and with them all that came after.
+    /// Notifies all waiting reads that an append failed, and was rolled back with all later ones.
     pub(super) fn taken_back(&self) {
         for (_, reader) in self.readers.borrow_mut().drain(..) {
             let _ = reader.send(AppendsOutcome::TakenBack);
         }
     }
 
-    /// Whatever a broken coordinator wrote could tear a transaction. Its log is intact, so the next host
-    /// of the partition loads it again.
+    /// Stops a coordinator that has violated an invariant, because its writes could break a
+    /// transaction's atomicity. Its log is intact, so the partition's next host loads it again.
     fn stop_if_broken(&self) {
         let Some(reason) = self.shard.borrow().broken_invariant().map(str::to_owned) else {
             return;
@@ -356,15 +360,16 @@ fn next_deadline(shard: &impl Coordinator) -> Option<Instant> {
     shard.next_deadline().map(|at| Instant::ZERO + at)
 }
 
-/// First pause before a log that could not be read is read again; each further one is twice as long.
+/// The first backoff before a failed load is retried. It doubles with each failure.
 const LOAD_AGAIN_MIN: Duration = Duration::from_millis(500);
-/// Longest such pause: a long log is not read all the time.
+/// The longest backoff between loads, so that a long log is not read constantly.
 const LOAD_AGAIN_MAX: Duration = Duration::from_secs(60);
 
-/// How often state is read while writes fail; who asks finds no coordinator then.
+/// Maximum attempts of a read while writes fail. After that, the client is told that this broker is
+/// not the coordinator.
 const READS_MAX: usize = 8;
 
-/// One who waits for an answer.
+/// A waiting request's entry in the host; removed on drop.
 struct Waits<'a, S: Hosted> {
     host: &'a Host<S>,
     ticket: Ticket,

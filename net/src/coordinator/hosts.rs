@@ -1,4 +1,5 @@
-//! The hosts of one core, one for each partition of a coordinators' topic that this node leads.
+//! The coordinator hosts of one core: one for each partition of an internal topic that this node
+//! leads.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -9,7 +10,7 @@ use engine::partition::Partition;
 use super::host::{Host, Hosted};
 use crate::calls::no_host::NoHost;
 
-/// By partition.
+/// The hosts, by partition index.
 pub(super) struct Hosts<S: Hosted>(RefCell<BTreeMap<i32, Rc<Host<S>>>>);
 
 impl<S: Hosted> Default for Hosts<S> {
@@ -31,8 +32,8 @@ impl<S: Hosted> Hosts<S> {
         self.0.borrow().values().cloned().collect()
     }
 
-    /// A partition has taken a role, perhaps the same one. Starts a host for a new leadership; returns
-    /// the one that has ended.
+    /// Handles a partition's new or unchanged role. Starts a host for a new leader epoch, and
+    /// returns the host that has ended, if any.
     pub(super) fn follow(
         &self,
         partition: &Rc<Partition>,

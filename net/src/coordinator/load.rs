@@ -1,4 +1,4 @@
-//! Groups from their partition, read from its start to its end.
+//! Loads groups by replaying their partition of `__consumer_offsets`.
 
 use coordinator::group::Shard;
 use engine::batch::control::EndTxnMarker;
@@ -11,7 +11,7 @@ use super::host::Host;
 use super::records;
 use super::write::committed;
 
-/// Reads all there is.
+/// Replays the whole partition, and waits until all of it is committed.
 pub(super) async fn load(host: &Host<Shard>) -> Result<(), String> {
     let started = host.rt.now();
     let take = |batch: &BatchView<'_>, codecs: &mut Codecs| match host.is_gone() {
@@ -21,7 +21,8 @@ pub(super) async fn load(host: &Host<Shard>) -> Result<(), String> {
     let piece_bytes = host.settings.load_bytes;
     let end = host.partition.log_end_in(host.epoch);
     records::each_batch(&host.rt, &host.partition, piece_bytes, take).await?;
-    // Its end may be on this broker alone. Were it told and lost, offsets would go back.
+    // The log's tail may exist only on this broker. If it were served and then lost, offsets would
+    // go back.
     committed(&host.partition, end).await?;
     let partition = &*host.partition.name();
     let (groups, unserved) = host.with(|shard, _| (shard.len(), shard.unserved()));

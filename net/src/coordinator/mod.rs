@@ -8,8 +8,9 @@
 //!                            └──── a while ────┘
 //! ```
 //!
-//! What is coordinated is in the state machines of the crate `coordinator`; a host gives one its clock, its
-//! log, and those who wait for its answers. Groups are here, transactions in [`txns`].
+//! The logic is in the state machines of the crate `coordinator`. A host gives each one its timers
+//! and its log, and tracks the requests that wait for it. Groups are hosted here, transactions in
+//! [`txns`].
 
 mod groups;
 mod host;
@@ -54,12 +55,11 @@ pub(crate) struct Groups {
     memory: Rc<Memory>,
     topics: Rc<Topics>,
     hosts: Hosts<Shard>,
-    /// Begun by hosts that have ended.
+    /// Rebalances counted by hosts that have ended.
     rebalances: Cell<u64>,
 }
 
 impl Groups {
-    /// None yet.
     pub(crate) fn new(config: &Config, cores: usize) -> Self {
         let bytes = usize::try_from(config.odradek_group_memory_bytes).unwrap_or(usize::MAX);
         let memory = Memory::new(bytes / cores, "odradek.group.memory.bytes");
@@ -67,7 +67,7 @@ impl Groups {
         Self { memory, topics, hosts, rebalances: Cell::new(0) }
     }
 
-    /// The metadata has changed.
+    /// Updates the metadata that groups see.
     pub(crate) fn set_published(&self, published: &Published) {
         self.topics.set(published);
     }
@@ -82,7 +82,7 @@ impl Groups {
         self.hosts.all()
     }
 
-    /// What the groups take.
+    /// The memory used by groups.
     pub(crate) fn memory(&self) -> &Memory {
         &self.memory
     }
@@ -94,7 +94,7 @@ impl Groups {
         self.rebalances.get() + begun.sum::<u64>()
     }
 
-    /// A partition has taken a role, perhaps the same one.
+    /// Starts or ends a host according to a partition's new or unchanged role.
     pub(crate) fn follow(&self, core: &Rc<CoordinatorCore>, partition: &Rc<Partition>) {
         if partition.topic() != CONSUMER_OFFSETS {
             return;
@@ -112,7 +112,8 @@ impl Groups {
         self.count_ended(ended);
     }
 
-    /// Reads the groups of a partition again, in which somebody else than they has written.
+    /// Reloads the groups of a partition after something other than their coordinator has written
+    /// to it.
     pub(crate) fn reload(&self, core: &Rc<CoordinatorCore>, partition: &Rc<Partition>) {
         if partition.topic() == CONSUMER_OFFSETS {
             self.count_ended(self.hosts.end(partition.partition().0));
@@ -120,7 +121,8 @@ impl Groups {
         }
     }
 
-    /// A topic is deleted: groups that are in it go, and what groups know of it.
+    /// Handles a deleted topic: ends the hosts of its partitions, and removes the topic from all
+    /// other groups.
     pub(crate) fn topic_deleted(&self, name: &str, id: Uuid) {
         for host in self.all() {
             match name == CONSUMER_OFFSETS && host.is_in(id) {
@@ -130,7 +132,7 @@ impl Groups {
         }
     }
 
-    /// Sends everybody away, before the partitions are closed.
+    /// Ends all hosts, before the partitions are closed.
     pub(crate) fn close(&self) {
         for host in self.all() {
             self.count_ended(self.hosts.end(host.id()));

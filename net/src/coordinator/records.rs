@@ -1,4 +1,4 @@
-//! Partitions of the coordinators' topics, read from their start to their end.
+//! Reads a partition of a coordinator's internal topic from start to end.
 
 use std::rc::Rc;
 
@@ -8,7 +8,7 @@ use engine::compress::{Codec, Codecs};
 use engine::partition::{Partition, ReadBound, ReadSpec};
 use engine::rt::Rt;
 
-/// Hands over every batch that the partition has now, in order. Stops with the first error.
+/// Calls `visit` for every batch that the partition has now, in order. Stops at the first error.
 pub(crate) async fn each_batch(
     rt: &Rt,
     partition: &Rc<Partition>,
@@ -64,5 +64,5 @@ pub(crate) fn open<'a>(
     }
 }
 
-/// What a batch may open to.
+/// Maximum decompressed size of a batch.
 const OPENED_BYTES_MAX: usize = 64 << 20;

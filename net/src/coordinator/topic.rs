@@ -1,4 +1,5 @@
-//! The topics of coordinators, and which group or transactional id is in which partition of them.
+//! The coordinators' internal topics, and the partition to which a group or transactional id
+//! belongs.
 
 use std::time::Duration;
 
@@ -6,25 +7,26 @@ use config::Config;
 use replication::controller::create::NewTopic;
 use replication::image::Image;
 
-/// The topic that groups are in.
+/// The internal topic that stores groups and their offsets.
 pub(crate) const CONSUMER_OFFSETS: &str = "__consumer_offsets";
 
-/// The topic that transactions are in.
+/// The internal topic that stores the state of transactions.
 pub(crate) const TRANSACTION_STATE: &str = "__transaction_state";
 
-/// How long the first broker of a new cluster expects the others, if no replication factor is set.
+/// How long the first broker of a new cluster waits for the others, if no replication factor is
+/// set.
 const WAIT_FOR_BROKERS: Duration = Duration::from_secs(10);
 
-/// A topic that the broker makes for itself, as it is when the first coordinator is looked up. None if it
-/// is none of these. This broker joined the cluster `uptime` ago.
+/// The definition of an internal topic, which the broker creates at the first coordinator lookup.
+/// `None` if `name` is not such a topic. `uptime` is the time since this broker joined the cluster.
 pub(crate) fn new_topic(
     name: &str,
     config: &Config,
     image: &Image,
     uptime: Duration,
 ) -> Option<NewTopic> {
-    // The topic keeps its replicas for good. With more replicas than brokers the controller refuses it, and the
-    // client asks again.
+    // The replication factor is permanent, so prefer to wait. While it exceeds the number of
+    // brokers, the controller rejects the topic and the client retries.
     let replicas = |key: &str, wanted: i16| {
         let waits = config.origin(key).is_some() || uptime < WAIT_FOR_BROKERS;
         if waits && !config.is_only_controller() { wanted } else { wanted.min(brokers(image)) }
@@ -43,8 +45,8 @@ pub(crate) fn new_topic(
     }
 }
 
-/// How many brokers the cluster has, with those that are away: they get their replicas, and have the records
-/// when they are back.
+/// The number of registered brokers, including fenced ones: they get replicas too, and catch up
+/// when they return.
 fn brokers(image: &Image) -> i16 {
     i16::try_from(image.brokers().iter().count()).unwrap_or(i16::MAX).max(1)
 }
@@ -87,7 +89,8 @@ fn consumer_offsets(config: &Config, replicas: i16) -> NewTopic {
     }
 }
 
-/// The partition of a group or transactional id: Java's hash of it. Every tool computes it likewise.
+/// The partition of a group or transactional id, from Java's string hash, as Kafka and its tools
+/// compute it.
 pub(crate) fn partition_of(group: &str, partitions: usize) -> i32 {
     let step = |hash: i32, unit: u16| hash.wrapping_mul(31).wrapping_add(i32::from(unit));
     let hash = group.encode_utf16().fold(0, step);
@@ -150,8 +153,8 @@ mod tests {
 
     #[test]
     fn groups_are_where_kafka_looks_for_them() {
-        // As `Math.abs(group.hashCode()) % 50` in Java; the hash of "polygenelubricants" is the least
-        // number there is, whose absolute value Kafka takes for 0.
+        // Expected values are `Math.abs(group.hashCode()) % 50` in Java. The hash of
+        // "polygenelubricants" is `i32::MIN`, whose absolute value Kafka defines as 0.
         let known = [
             ("", 0),
             ("g", 3),

@@ -13,12 +13,13 @@ use crate::calls::broker::Published;
 use crate::core::authorizer::Authorizer;
 use crate::core::deadlines::millis;
 
-/// The metadata of this core, which changes.
+/// This core's current metadata and configuration, shared with its groups.
 #[derive(Debug, Default)]
 pub(crate) struct Topics {
     image: RefCell<Arc<Image>>,
     config: RefCell<Config>,
-    /// Of groups without a configuration of their own; none before there is any metadata.
+    /// The timings of groups without their own configuration; `None` until the first metadata
+    /// arrives.
     timings: Cell<Option<GroupTimings>>,
 }
 
@@ -78,7 +79,7 @@ impl TopicSource for Topics {
     }
 }
 
-/// Of groups that have no configuration of their own.
+/// The timings of groups that have no configuration of their own.
 pub(super) fn timings_of(config: &Config) -> GroupTimings {
     timings(
         config.group_consumer_session_timeout_ms,

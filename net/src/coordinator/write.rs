@@ -1,14 +1,15 @@
-//! What a coordinator is to remember, on its way into its partition.
+//! Writes a coordinator's records to its partition.
 //!
 //! ```text
 //! appends ──▶ writer ──▶ log        what has come since its last turn goes together in a batch
 //!               └─ batches ──▶ settler: acknowledged, in order ──▶ Coordinator::appended
 //! ```
 //!
-//! What belongs to a transaction has a batch of its own. If that is refused, nothing else is.
+//! Transactional records and markers get a batch of their own, so that their rejection affects
+//! nothing else.
 //!
-//! A few batches are under way at a time, so that a commit waits for one sync of the disk and not
-//! also for the one before.
+//! Several batches may be in flight, so that a commit waits for one disk sync and not also for the
+//! previous one.
 
 use std::rc::Rc;
 
@@ -25,12 +26,12 @@ use engine::producer::ProducerError;
 
 use super::host::{Host, Hosted};
 
-/// Batches under way. More wait, and go together.
+/// Maximum number of batches in flight. Further appends wait, and are batched together.
 const BATCHES_MAX: usize = 8;
 
 /// The result of a batch.
 enum Done {
-    /// It is in the log's memory, up to here.
+    /// The batch was appended in memory, and ends here.
     Appended(AppendEnd),
     /// The batch is not in the log; later state may build on it.
     Refused(AppendFailure),
@@ -40,11 +41,11 @@ enum Done {
 struct Batch {
     ids: Vec<AppendId>,
     done: Done,
-    /// Nothing that comes later builds on it.
+    /// No later append depends on this batch.
     alone: bool,
 }
 
-/// Appends that go together.
+/// Appends combined into one batch.
 struct Next {
     ids: Vec<AppendId>,
     bytes: Vec<u8>,
@@ -69,7 +70,7 @@ impl<S: Hosted> Host<S> {
                 if batches.send_async(Batch { ids, done, alone }).await.is_err() {
                     return;
                 }
-                // Nothing more is written before the coordinator knows what it does not have.
+                // After a rejection, write nothing until the coordinator has rolled back its state.
                 if refused && settled.recv_async().await.is_err() {
                     return;
                 }
@@ -80,7 +81,7 @@ impl<S: Hosted> Host<S> {
         }
     }
 
-    /// Tells the coordinator what became of batches, in their order.
+    /// Reports the outcome of each batch to the coordinator, in order.
     async fn settle(self: Rc<Self>, batches: flume::Receiver<Batch>, go_on: flume::Sender<()>) {
         while let Ok(Batch { mut ids, done, alone }) = batches.recv_async().await {
             let outcome = match done {
@@ -108,17 +109,21 @@ impl<S: Hosted> Host<S> {
         }
     }
 
-    /// Nobody knows what became of a batch, and the log says no more.
+    /// Ends the host after a batch's outcome became unknown: leadership was lost, or the log
+    /// failed.
     fn give_up(&self, reason: &str) {
         if !self.is_gone() {
             let partition = &*self.partition.name();
             let what = S::WHAT;
-            tracing::error!(partition, "{what} are given up: {reason}");
+            tracing::error!(
+                partition,
+                "stopped coordinating the {what} of this partition, because a write could not be committed: {reason}"
+            );
             self.end();
         }
     }
 
-    /// As much as fits a batch, one append at least.
+    /// Builds the next batch from as many waiting appends as fit, and at least one.
     fn next_batch(&self) -> Option<Next> {
         let mut appends = self.appends.borrow_mut();
         if let Some(append) = appends.pop_front_if(|append| append.in_txn.is_some()) {
@@ -139,7 +144,7 @@ impl<S: Hosted> Host<S> {
             if append.in_txn.is_some() || !ids.is_empty() && builder.size() + bytes > max {
                 break;
             }
-            let append = appends.pop_front().expect("looked just now");
+            let append = appends.pop_front().expect("checked just above");
             for record in &append.records {
                 let (key, value) = (Some(record.key()), record.value());
                 builder.push(&NewRecord { timestamp, key, value, ..NewRecord::default() });
@@ -151,7 +156,7 @@ impl<S: Hosted> Host<S> {
         (!ids.is_empty()).then(|| Next { ids, bytes: bytes(builder), in_txn: None })
     }
 
-    /// The batch of what belongs to a transaction.
+    /// Builds the batch for a transaction's records or marker.
     fn batch_in_txn(&self, records: &[Entry], in_txn: InTxn) -> Vec<u8> {
         let timestamp = self.rt.wall_ms();
         let (InTxn::Records { producer, .. } | InTxn::End(TxnEnd { producer, .. })) = in_txn;
@@ -177,7 +182,7 @@ impl<S: Hosted> Host<S> {
     /// Appends a batch.
     ///
     /// # Errors
-    /// The log takes no more of this host.
+    /// If the log accepts no more appends from this host.
     async fn append(&self, batch: Vec<u8>, in_txn: Option<InTxn>) -> Result<Done, String> {
         let (txn_check, transaction_version) = match in_txn {
             Some(InTxn::Records { check, .. }) => (check.map(TxnCheckId), 0),
@@ -207,11 +212,11 @@ impl<S: Hosted> Host<S> {
     }
 }
 
-/// Waits until all records up to `end` are below the high watermark: they are never lost then. That
-/// the in-sync replicas have become too few since is told to producers, and changes nothing here.
+/// Waits until all records up to `end` are below the high watermark, and so cannot be lost. An ISR
+/// that has since dropped below the minimum is an error for producers, but not here.
 ///
 /// # Errors
-/// This node leads the partition no longer, or its log has failed.
+/// If this node no longer leads the partition, or its log has failed.
 pub(super) async fn committed(partition: &Rc<Partition>, end: AppendEnd) -> Result<(), String> {
     match partition.acked(end).await {
         Ok(()) | Err(AckError::NotEnoughReplicas { .. }) => Ok(()),
@@ -241,5 +246,5 @@ pub(super) fn bytes_max(partition: &Partition) -> usize {
     max.saturating_sub(HEADER_BYTES)
 }
 
-/// A batch's header, and then some.
+/// Room for a batch's header, with a margin.
 const HEADER_BYTES: usize = 128;

@@ -1,5 +1,5 @@
-//! Who may do what, as Kafka's StandardAuthorizer decides it: super users everything, others what the
-//! cluster's access control entries allow. Without `authorizer.class.name` everybody may do everything.
+//! Authorization as in Kafka's StandardAuthorizer: super users may do everything, other principals
+//! what the ACLs allow. Without `authorizer.class.name` everything is allowed.
 
 use std::cell::{Cell, RefCell};
 use std::net::IpAddr;
@@ -28,7 +28,7 @@ pub(crate) enum Operation {
 }
 
 impl Operation {
-    /// Whether it changes the cluster, rather than moving records or looking.
+    /// Whether the operation changes the cluster, as opposed to producing, consuming or describing.
     pub(crate) const fn changes(self) -> bool {
         matches!(
             self,
@@ -37,7 +37,7 @@ impl Operation {
     }
 }
 
-/// What something is done to; Kafka's `ResourceType`.
+/// The type of a resource; Kafka's `ResourceType`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(i8)]
 pub(crate) enum ResourceKind {
@@ -46,33 +46,35 @@ pub(crate) enum ResourceKind {
     Cluster = 4,
     TransactionalId = 5,
     DelegationToken = 6,
-    /// Whose tokens they are.
+    /// The owner of delegation tokens.
     User = 7,
 }
 
 /// The name of the one resource of kind [`ResourceKind::Cluster`].
 pub(crate) const CLUSTER: &str = "kafka-cluster";
 
-/// Decides.
+/// One core's authorizer.
 #[derive(Debug, Default)]
 pub(crate) struct Authorizer {
-    /// None where everything is allowed.
+    /// `None` if no authorizer is configured, so that everything is allowed.
     rules: Option<Rules>,
-    /// Changes with the ACLs.
+    /// Incremented whenever the ACLs change.
     generation: Cell<u64>,
     /// Whether this core knows that the node has loaded the ACLs. Core 0 knows it first.
     is_loaded: Cell<bool>,
-    /// On core 0 until then: the metadata in the node's log at its start, committed or not.
+    /// On core 0 until the ACLs are loaded: the metadata in the node's log at startup, committed or
+    /// not.
     replayed: RefCell<Option<Image>>,
-    /// On core 0: whether that log replaces one that was lost, so that it may lack any ACL.
+    /// On core 0: whether the metadata log replaces a lost one, so that it may lack any ACL.
     is_log_lost: Cell<bool>,
 }
 
-/// The last permission that a connection was given. A producer or consumer asks for the same one with every
-/// request.
+/// Caches the last permission granted to a connection. A producer or consumer needs the same one
+/// for every request.
 #[derive(Debug, Default)]
 pub(crate) struct LastGrant {
-    /// With the [`Authorizer::generation`] that gave it.
+    /// The operation and resource kind, with the [`Authorizer::generation`] in which they were
+    /// granted.
     what: Option<(u64, Operation, ResourceKind)>,
     name: String,
 }
@@ -80,11 +82,11 @@ pub(crate) struct LastGrant {
 #[derive(Debug)]
 struct Rules {
     super_users: Vec<Principal>,
-    /// Resources without entries are open to all.
+    /// Whether resources without ACLs are open to everyone.
     open: bool,
 }
 
-/// Who asks, and from where.
+/// The principal and address from which a request comes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Requester<'a> {
     pub(crate) principal: &'a Principal,
@@ -92,7 +94,7 @@ pub(crate) struct Requester<'a> {
 }
 
 impl Authorizer {
-    /// As configured.
+    /// The authorizer for these settings.
     pub(crate) fn new(settings: &Settings) -> Self {
         let rules = (!settings.authorizer_class_name.is_empty()).then(|| Rules {
             super_users: settings
@@ -105,13 +107,13 @@ impl Authorizer {
         Self { rules, ..Self::default() }
     }
 
-    /// The node has read its own metadata log.
+    /// Stores the image that the node replayed from its own metadata log.
     pub(crate) fn set_replayed(&self, image: &Image, is_log_lost: bool) {
         self.replayed.replace(Some(image.clone()));
         self.is_log_lost.set(is_log_lost);
     }
 
-    /// The published metadata has the cluster's current ACLs from now on.
+    /// Records that the published metadata now has the cluster's current ACLs.
     pub(crate) fn set_loaded(&self) {
         self.is_loaded.set(true);
         self.replayed.take();
@@ -132,7 +134,7 @@ impl Authorizer {
         self.is_log_lost.get()
     }
 
-    /// Whether an ACL allows it, whatever `allow.everyone.if.no.acl.found` says.
+    /// Whether an ACL allows the operation, ignoring `allow.everyone.if.no.acl.found`.
     pub(crate) fn allows_explicitly(
         acls: &Acls,
         requester: Requester<'_>,
@@ -148,7 +150,7 @@ impl Authorizer {
         self.rules.as_ref().is_none_or(|rules| rules.super_users.contains(principal))
     }
 
-    /// The metadata has changed.
+    /// Invalidates cached permissions if the new image has different ACLs.
     pub(crate) fn published(&self, old: &Image, new: &Image) {
         if !std::ptr::eq(old.acls(), new.acls()) {
             self.generation.set(self.generation.get() + 1);
@@ -174,7 +176,7 @@ impl Authorizer {
         allowed
     }
 
-    /// Whether there are rules at all.
+    /// Whether an authorizer is configured.
     pub(crate) fn is_on(&self) -> bool {
         self.rules.is_some()
     }
@@ -188,7 +190,7 @@ impl Authorizer {
         kind: ResourceKind,
         name: &str,
     ) -> bool {
-        // What tests name so is denied to everybody.
+        // In tests, resources named like this are denied to everyone.
         if cfg!(test) && name.starts_with("forbidden") {
             return false;
         }
@@ -233,7 +235,8 @@ fn question<'a>(
     }
 }
 
-/// The longest name of a topic. Clients make up longer names for groups, which a connection does not keep.
+/// The longest resource name that a connection caches: the limit for topics. Group names may be
+/// longer.
 const NAME_LEN_KEPT: usize = 249;
 
 #[cfg(test)]

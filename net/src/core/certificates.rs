@@ -1,5 +1,5 @@
-//! The certificates of a listener, and how they change: when a file or its path does, new connections have
-//! the new certificate within seconds. Old connections keep theirs.
+//! Loads and reloads a listener's certificates. When a file or its path changes, new connections
+//! get the new certificate within seconds; existing connections keep theirs.
 
 use std::fs;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -19,16 +19,16 @@ use super::expiry::{Expiry, unix_seconds};
 #[derive(Debug)]
 pub(crate) struct Certificates {
     listener: String,
-    /// From certificates to users.
+    /// The rules that map client certificates to principals.
     pub(crate) rules: PrincipalRules,
-    /// What new connections get. Held for a moment.
+    /// The TLS configuration for new connections. The lock is held only briefly.
     current: Mutex<Arc<ServerConfig>>,
     pub(crate) expiry: Expiry,
     seen: Seen,
 }
 
 impl Certificates {
-    /// Reads the stores. Blocks.
+    /// Reads the keystore and truststore. Blocks.
     pub(crate) fn load(listener: &str, settings: &Tls) -> Result<Self, String> {
         let rules = PrincipalRules::read(&settings.mapping_rules)
             .map_err(|error| format!("ssl.principal.mapping.rules: {error}"))?;
@@ -41,12 +41,13 @@ impl Certificates {
         Ok(Self { listener, rules, current: Mutex::new(Arc::new(config)), expiry, seen })
     }
 
-    /// For a new connection.
+    /// The TLS configuration for a new connection.
     pub(crate) fn current(&self) -> Arc<ServerConfig> {
         Arc::clone(&self.current.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Reads the stores again if they have changed, and warns of the certificate's end. Blocks.
+    /// Reloads the keystore and truststore if they have changed, and warns if the certificate
+    /// expires soon. Blocks.
     pub(crate) fn refresh(&self, settings: &Tls) {
         if self.seen.update(stores(settings)) {
             self.reload(settings);
@@ -63,26 +64,26 @@ impl Certificates {
             }
             Err(error) => tracing::error!(
                 listener,
-                "the changed certificates cannot be used, and the old ones stay: {error}"
+                "failed to load the changed certificates, keeping the old ones: {error}"
             ),
         }
     }
 }
 
-/// How often files are looked at.
+/// How often the files are checked for changes.
 pub(crate) const REFRESH: Duration = Duration::from_secs(10);
 
-/// How this node connects to others, as their client; all cores share it.
+/// The security settings with which this node connects to other nodes; all cores share them.
 #[derive(Debug, Default)]
 pub(crate) struct Outgoing {
-    /// What new connections get. Held for a moment.
+    /// The settings for new connections. The lock is held only briefly.
     current: Mutex<Security>,
     pub(crate) expiry: Expiry,
     seen: Seen,
 }
 
 impl Outgoing {
-    /// Reads the stores. Blocks.
+    /// Reads the keystore and truststore. Blocks.
     pub(crate) fn load(settings: &ClientSecurity) -> Result<Self, String> {
         let seen = Seen::of(outgoing_stores(settings));
         let current = Security::load(settings).map_err(|error| error.to_string())?;
@@ -91,7 +92,7 @@ impl Outgoing {
         Ok(Self { current: Mutex::new(current), expiry, seen })
     }
 
-    /// For a new connection.
+    /// The security settings for a new connection.
     pub(crate) fn current(&self) -> Security {
         self.current.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -107,13 +108,14 @@ impl Outgoing {
                 *self.current.lock().unwrap_or_else(PoisonError::into_inner) = new;
             }
             Err(error) => tracing::error!(
-                "the changed certificates cannot be shown to other nodes, and the old ones stay: {error}"
+                "failed to load the changed certificates for connections to other nodes, keeping \
+                 the old ones: {error}"
             ),
         }
     }
 }
 
-/// The stores that were read last, each with the time of its file.
+/// The stores that were last read, each with its file's modification time.
 #[derive(Debug, Default)]
 struct Seen(Mutex<Vec<(StoreAt, Option<SystemTime>)>>);
 
@@ -173,7 +175,7 @@ fn read(settings: &Tls) -> Result<(ServerConfig, Option<Certificate>), String> {
     Ok((options.build().map_err(|error| format!("{place}: {error}"))?, certificate))
 }
 
-/// The certificate that this node shows to others. Blocks.
+/// The client certificate that this node presents to other nodes. Blocks.
 fn client_certificate(settings: &ClientSecurity) -> Option<Certificate> {
     let identity = ClientOptions::load(settings.tls.as_ref()?).ok()?.identity?;
     describe(identity.chain.first()?)

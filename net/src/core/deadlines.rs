@@ -1,9 +1,9 @@
-//! Deadlines that are hardly ever reached.
+//! Cheap deadlines for timeouts that hardly ever expire.
 //!
-//! Every acks=all waits with one. A timer of the runtime for each would be set and cancelled again
-//! a moment later, tens of thousands of times a second; here a request leaves its waker in a list,
-//! and one task looks at the list every [`TICK`] while there is anything in it. So a deadline is
-//! kept to a tick, never early.
+//! Every acks=all request waits with one. A runtime timer for each would be set and cancelled tens
+//! of thousands of times a second. Instead a request puts its waker in a list, and one task checks
+//! the list every [`TICK`] while it is not empty. So a deadline fires up to a tick late, and never
+//! early.
 
 use std::cell::RefCell;
 use std::future::{Future, poll_fn};
@@ -19,7 +19,7 @@ use slab::Slab;
 #[derive(Debug, Default)]
 pub(crate) struct Deadlines {
     waiting: RefCell<Slab<Waiting>>,
-    /// The task that looks, when there is nothing to look at.
+    /// The waker of the checking task, while it is parked on an empty list.
     parked: RefCell<Option<Waker>>,
 }
 
@@ -29,12 +29,12 @@ struct Waiting {
     waker: Option<Waker>,
 }
 
-/// Resolves a tick after its time at the latest.
+/// A future that resolves at its deadline, at most one tick late.
 #[derive(Debug)]
 pub(crate) struct Deadline {
     of: Rc<Deadlines>,
     at: Instant,
-    /// The place in the list; none before the first poll and once it is over.
+    /// The index in the list; `None` before the first poll and after expiry.
     place: Option<usize>,
     over: bool,
 }
@@ -45,12 +45,12 @@ impl Deadlines {
         Deadline { of: Rc::clone(self), at, place: None, over: false }
     }
 
-    /// How many wait.
+    /// The number of pending deadlines.
     pub(crate) fn waiting(&self) -> usize {
         self.waiting.borrow().len()
     }
 
-    /// Watches over the list, for ever.
+    /// Wakes the tasks whose deadline has expired, forever.
     pub(crate) async fn watch(self: Rc<Self>, rt: Rt) {
         loop {
             poll_fn(|cx| match self.waiting.borrow().is_empty() {
@@ -63,7 +63,7 @@ impl Deadlines {
             .await;
             rt.sleep(TICK).await;
             let now = rt.now();
-            // Waking a task runs nothing, so the list stands still meanwhile.
+            // Waking a task does not run it, so the list does not change during the loop.
             for (_, waiting) in self.waiting.borrow_mut().iter_mut() {
                 if waiting.at <= now
                     && let Some(waker) = waiting.waker.take()
@@ -99,7 +99,7 @@ impl Future for Deadline {
                     waker.clone_from(cx.waker());
                     Poll::Pending
                 }
-                // Taken when the time had come.
+                // The checking task took the waker, so the deadline has expired.
                 None => {
                     list.remove(place);
                     self.place = None;

@@ -1,11 +1,11 @@
-//! When a certificate in use expires, and the warnings before that.
+//! Tracks when a certificate in use expires, and warns in advance.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use security::tls::Certificate;
 
-/// The end of the certificate that new connections get; all cores share it.
+/// The expiry of the certificate for new connections; all cores share it.
 #[derive(Debug, Default)]
 pub(crate) struct Expiry(Mutex<Option<Watched>>);
 
@@ -16,7 +16,7 @@ struct Watched {
     logged_days: Option<i64>,
 }
 
-/// What the log has to say about a certificate.
+/// The contents of a log line about a certificate.
 #[derive(Debug, PartialEq, Eq)]
 struct Notice {
     subject: String,
@@ -25,13 +25,13 @@ struct Notice {
 }
 
 impl Expiry {
-    /// Takes the certificate that is in use from now on.
+    /// Sets the certificate that is in use from now on.
     pub(crate) fn set(&self, certificate: Option<Certificate>) {
         let watched = certificate.map(|certificate| Watched { certificate, logged_days: None });
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = watched;
     }
 
-    /// In Unix seconds; none without a certificate.
+    /// The expiry in Unix seconds; `None` without a certificate.
     pub(crate) fn until(&self) -> Option<i64> {
         let watched = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         watched.as_ref().map(|it| it.certificate.until)
@@ -70,7 +70,8 @@ pub(super) fn unix_seconds() -> i64 {
 }
 
 const DAY_S: i64 = 24 * 3600;
-/// Long enough for a renewal that needs a ticket and outlasts a holiday.
+/// How many days before expiry the warnings start: enough for a renewal that needs a ticket and
+/// spans a holiday.
 const WARNING_DAYS: i64 = 14;
 
 #[cfg(test)]

@@ -1,11 +1,12 @@
-//! Log lines that a stranger can cause are rate-limited, so that nobody can fill a disk with them.
+//! Rate limits for log lines that any client can cause, so that clients cannot fill the disk with
+//! them.
 
 use std::cell::Cell;
 use std::time::Duration;
 
 use engine::rt::Instant;
 
-/// One kind of log line on one core.
+/// The rate limit of one kind of log line on one core.
 #[derive(Debug, Default)]
 pub(crate) struct LogLimit {
     window_start: Cell<Instant>,
@@ -22,9 +23,9 @@ pub(crate) struct LogLimits {
     pub(crate) limits: LogLimit,
     /// Failures of the accept loop.
     pub(crate) accepts: LogLimit,
-    /// Answers that cannot be said in the version asked for.
+    /// Responses that cannot be encoded in the requested version.
     pub(crate) responses: LogLimit,
-    /// Requests for what the principal may not do.
+    /// Requests that the authorizer denied.
     pub(crate) denials: LogLimit,
     /// Requests that change the cluster.
     pub(crate) changes: LogLimit,
@@ -37,7 +38,8 @@ pub(crate) struct LogLimits {
 }
 
 impl LogLimit {
-    /// Whether to write the line now; if so, how many were left out since the last.
+    /// Whether to log the line now. If so, returns how many lines were suppressed since the last
+    /// one.
     pub(crate) fn pass(&self, now: Instant) -> Option<u64> {
         if now.since(self.window_start.get()) >= WINDOW || self.window_start.get() == Instant::ZERO
         {
@@ -54,7 +56,7 @@ impl LogLimit {
 }
 
 const WINDOW: Duration = Duration::from_secs(10);
-/// Enough to see who it is, few enough to read.
+/// Lines allowed per window: enough to identify the client, and few enough to read.
 const LINES_PER_WINDOW: u32 = 10;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! What the shell counts on one core.
+//! The network, request and replication metrics of one core.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -14,27 +14,27 @@ engine::metrics! {
         connections_accepted: Counter "Connections accepted",
         connections_over_limit: Counter "Connections not accepted because of a limit",
         connections_moved: Counter "Connections handed over to another core",
-        connections_closed: Counter "Connections closed, by whomever",
-        connections_refused: Counter "Connections closed for what the client sent or failed to take",
+        connections_closed: Counter "Connections closed by either side",
+        connections_refused: Counter "Connections closed because of what the client sent or failed to read",
         logins: Counter "Logins by SASL",
         logins_failed: Counter "Failed logins by SASL",
         connections_throttled: Counter "Connections closed because of their address's connection_creation_rate",
-        requests_throttled: Counter "Requests whose client had to wait afterwards, as a quota says",
+        requests_throttled: Counter "Requests after which the client was throttled by a quota",
         bytes_received: Counter "Bytes of requests",
-        bytes_sent: Counter "Bytes of answers",
-        frame_bytes: Gauge "Memory that requests hold, arriving or in service",
-        working_bytes: Gauge "Memory that requests take beside their frames, and answers until they are sent",
-        pinned_bytes: Gauge "Memory of caches that answers keep until they are sent",
-        calls_waiting: Gauge "Calls to other cores that wait for their answer",
+        bytes_sent: Counter "Bytes of responses",
+        frame_bytes: Gauge "Memory held by requests that are being received or served",
+        working_bytes: Gauge "Memory used by requests beyond their frames, and by responses until they are sent",
+        pinned_bytes: Gauge "Cache memory pinned by responses until they are sent",
+        calls_waiting: Gauge "Calls to other cores that await a response",
     }
 }
 
 engine::metrics! {
-    /// Copies of partitions on several brokers.
+    /// Replication between brokers.
     pub(crate) ReplicationMetrics {
-        bytes_fetched: Counter "Bytes of batches taken over from leaders on other brokers",
-        in_sync_joined: Counter "Replicas that joined the in-sync set of a partition led here",
-        in_sync_left: Counter "Replicas that left the in-sync set of a partition led here",
+        bytes_fetched: Counter "Bytes of batches fetched from leaders on other brokers",
+        in_sync_joined: Counter "Replicas that joined the ISR of a partition led here",
+        in_sync_left: Counter "Replicas that left the ISR of a partition led here",
         behind: Gauge "Records that followers of partitions led here do not have on disk yet, over all followers",
     }
 }
@@ -42,15 +42,15 @@ engine::metrics! {
 engine::metrics! {
     /// Requests of one API.
     pub(crate) ApiMetrics by [api] {
-        requests: Counter "Requests answered",
-        request_time: Histogram "From the last byte of a request to its answer's readiness; what a Fetch waits for new records is in it",
+        requests: Counter "Requests served",
+        request_time: Histogram "Time from the last byte of a request until its response is ready, including a Fetch's wait for new records",
     }
 }
 
 engine::metrics! {
-    /// One error in the answers of one API.
+    /// One error code in the responses of one API.
     pub(crate) AnswerMetrics by [api, error] {
-        errors: Counter "Error codes in answers, one for each topic, partition or group that has one",
+        errors: Counter "Error codes in responses, one for each topic, partition or group that has one",
     }
 }
 
@@ -58,22 +58,22 @@ engine::metrics! {
 /// Kafka's error codes.
 #[derive(Debug)]
 pub(crate) struct Requests {
-    /// The table: every API that is served.
+    /// Every API that is served, in the order of the API table.
     apis: &'static [ApiKey],
-    /// By place in the table.
+    /// The metrics of each API, by its index in the table.
     by_api: Box<[ApiMetrics]>,
-    /// By place in the table and code.
+    /// The error counts, by API index and error code.
     errors: RefCell<BTreeMap<(usize, i16), AnswerMetrics>>,
 }
 
 impl Requests {
-    /// None yet.
+    /// Empty metrics for these APIs.
     pub(crate) fn new(apis: &'static [ApiKey]) -> Self {
         let by_api = apis.iter().map(|_| ApiMetrics::default()).collect();
         Self { apis, by_api, errors: RefCell::default() }
     }
 
-    /// A request of the API at this place was answered.
+    /// Counts a served request of the API at this index.
     #[inline]
     pub(crate) fn answered(&self, index: usize, took: Duration) {
         let metrics = &self.by_api[index];
@@ -81,7 +81,7 @@ impl Requests {
         metrics.request_time.record(took);
     }
 
-    /// Its answer holds these error codes, so often each.
+    /// Counts the error codes in a response, given as (code, occurrences).
     #[inline]
     pub(crate) fn failed(&self, index: usize, errors: &[(i16, u32)]) {
         if !errors.is_empty() {
@@ -98,7 +98,7 @@ impl Requests {
         }
     }
 
-    /// Requests answered, whatever they asked.
+    /// The number of requests served, over all APIs.
     pub(crate) fn count(&self) -> u64 {
         self.by_api.iter().map(|api| api.requests.get()).sum()
     }

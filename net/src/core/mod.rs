@@ -50,7 +50,7 @@ pub(crate) struct Core {
     pub(crate) rt: Rt,
     pub(crate) node: Arc<Node>,
     pub(crate) mesh: Mesh<Self>,
-    /// What requests of this core wait for at most.
+    /// The deadlines of this core's waiting requests.
     pub(crate) deadlines: Rc<Deadlines>,
     pub(crate) metrics: NetMetrics,
     /// Results of requests, by API.
@@ -60,14 +60,14 @@ pub(crate) struct Core {
     pub(crate) quotas: Quotas,
     /// The storage side of this core.
     pub(crate) engine: Rc<EngineCx>,
-    /// This core's hold on each of `log.dirs`, in their order.
+    /// This core's handle for each of `log.dirs`, in their order.
     pub(crate) dirs: Vec<Rc<LogDir>>,
     pub(crate) partitions: Partitions,
     published: RefCell<Published>,
     stopping: Stopping,
 }
 
-/// How far the end of the node is.
+/// The progress of the node's shutdown.
 #[derive(Default)]
 struct Stopping {
     is_draining: Cell<bool>,
@@ -99,12 +99,12 @@ impl Core {
         })
     }
 
-    /// This core.
+    /// This core's id.
     pub(crate) fn id(&self) -> CoreId {
         self.rt.core()
     }
 
-    /// Cores of the node.
+    /// The number of cores of the node.
     pub(crate) fn cores(&self) -> usize {
         self.node.cores
     }
@@ -114,7 +114,7 @@ impl Core {
         Arc::clone(&self.published.borrow().image)
     }
 
-    /// Looks at the metadata as published last, for a moment.
+    /// Passes the current metadata image to a closure, without cloning it.
     pub(crate) fn with_image<T>(&self, look: impl FnOnce(&Image) -> T) -> T {
         look(&self.published.borrow().image)
     }
@@ -140,17 +140,17 @@ impl Core {
         drop(self.published.replace(published));
     }
 
-    /// The node was asked to stop before it served: it waits for no other node any more.
+    /// Aborts the startup after a shutdown request: the node stops waiting for other nodes.
     pub(crate) fn give_up(&self) {
         self.stopping.gives_up.set(true);
     }
 
-    /// Whether that was asked.
+    /// Whether a shutdown was requested during startup.
     pub(crate) fn gives_up(&self) -> bool {
         self.stopping.gives_up.get()
     }
 
-    /// Whether the core finishes what it has and takes nothing new.
+    /// Whether the core is shutting down: it finishes requests in flight and accepts no new ones.
     pub(crate) fn is_draining(&self) -> bool {
         self.stopping.is_draining.get()
     }
@@ -180,14 +180,15 @@ fn attach(rt: &Rt, node: &Node, contents: &Arc<DirContents>) -> Rc<LogDir> {
 
 /// Divides a core's cache and its share of the open files.
 fn engine_limits(rt: &Rt, cache: u64, cores: usize) -> EngineLimits {
-    // Readers of old records need a few windows each: of a small cache that is a larger part.
+    // Consumers of old records need a few windows each, so a small cache gives them a larger share.
     let cold = (cache / 8).max(COLD_BYTES_MIN.min(cache / 4));
     // Active and closed segments have a quarter each; connections have the rest.
     let files = size(rt.open_files_max() / 4) / cores;
     EngineLimits {
         tail_bytes: size(cache - cold),
         cold_bytes: size(cold),
-        // What the journal holds back stays in memory: as much as the tail may wait with.
+        // Journaled bytes stay in memory until written to their segments, so scale this with the
+        // tail cache.
         dirty_bytes: size((cache - cold) / 2).max(EngineLimits::default().dirty_bytes),
         shelf: ShelfLimits { segments: files.min(1_000), ..ShelfLimits::default() },
         open_files: files,
@@ -198,5 +199,5 @@ pub(crate) fn size(bytes: u64) -> usize {
     usize::try_from(bytes).unwrap_or(usize::MAX)
 }
 
-/// Cache for readers of old records: windows of 256 KiB, of which each reader needs a few.
+/// The minimum cache for consumers of old records. Each needs a few windows of 256 KiB.
 const COLD_BYTES_MIN: u64 = 8 << 20;

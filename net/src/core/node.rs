@@ -19,35 +19,37 @@ use crate::core::quotas::Accounts;
 use crate::core::token_keys::TokenKeys;
 use crate::loggers::Loggers;
 
-/// The node: fixed from the start of its cores on.
+/// The node's state that all cores share, set up before they start.
 #[derive(Debug)]
 pub(crate) struct Node {
     pub(crate) id: BrokerId,
     /// The cluster's id as Kafka writes it.
     pub(crate) cluster_id: String,
-    /// As started: file, command line and defaults. What changes while running is published.
+    /// The static configuration: file, command line and defaults. Dynamic settings are published
+    /// with the metadata.
     pub(crate) config: Config,
     /// Every API that is served.
     pub(crate) apis: &'static [ApiKey],
-    /// Level of `kraft.version`, as the quorum's log says.
+    /// The level of `kraft.version`, from the metadata log.
     pub(crate) kraft_version: AtomicI16,
-    /// Whether this node is the quorum's only voter: then it has nobody to ask.
+    /// Whether this node is the quorum's only voter, so that there is no remote controller.
     pub(crate) decides_alone: AtomicBool,
     /// Whether no controller has accepted a heartbeat of this broker for `broker.session.timeout.ms`.
     pub(crate) session_has_expired: AtomicBool,
-    /// Threads that serve.
+    /// The number of cores.
     pub(crate) cores: usize,
     /// In the order of `listeners`, as bound.
     pub(crate) listeners: Vec<Listening>,
-    /// Those of `controller.listener.names`. Connections number them behind [`Self::listeners`].
+    /// The listeners of `controller.listener.names`. Their indices follow those of
+    /// [`Self::listeners`].
     pub(crate) controller_listeners: Vec<Listening>,
-    /// Levels of what the process logs; none where nothing can change them.
+    /// The process's log levels; `None` if they cannot be changed.
     pub(crate) loggers: Option<Arc<dyn Loggers>>,
     /// In the order of `log.dirs`.
     pub(crate) dirs: Vec<Arc<DirContents>>,
     /// Index of the directory with the metadata log.
     pub(crate) metadata_dir: usize,
-    /// How it connects to other brokers, and to controllers.
+    /// The security settings for connections to other brokers, and to controllers.
     pub(crate) to_brokers: Arc<Outgoing>,
     pub(crate) to_controllers: Arc<Outgoing>,
     /// What clients have used of their quotas.
@@ -62,7 +64,7 @@ impl Node {
         index >= self.listeners.len()
     }
 
-    /// Takes new certificates where files have changed, and new keys of tokens. Blocks.
+    /// Reloads changed certificate files, and refreshes the OAuth token keys. Blocks.
     pub(crate) fn renew_certificates(&self, config: &Config, now: Instant) {
         for listener in self.listeners.iter().chain(&self.controller_listeners) {
             if let (Some(certificates), Some(tls)) = (&listener.tls, config.tls(&listener.name)) {
@@ -72,7 +74,8 @@ impl Node {
         }
         self.to_brokers.refresh(config.to_brokers());
         self.to_controllers.refresh(config.to_controllers());
-        // Otherwise it is the certificate of a listener.
+        // With a controller listener, this certificate's expiry is already logged for that
+        // listener.
         if self.controller_listeners.is_empty() {
             self.to_controllers.expiry.log(config.controller_listener_name());
         }
@@ -87,14 +90,14 @@ impl Node {
         all.filter_map(|(name, expiry)| Some((name.to_owned(), expiry.until()?))).collect()
     }
 
-    /// Whether anything about it has a certificate, or keys of tokens.
+    /// Whether any listener or outgoing connection has certificates or OAuth token keys to refresh.
     pub(crate) fn has_certificates(&self) -> bool {
         let mut listeners = self.listeners.iter().chain(&self.controller_listeners);
         listeners.any(|listener| listener.tls.is_some() || listener.token_keys.is_some())
             || self.config.to_controllers().tls.is_some()
     }
 
-    /// Whether no other node has a say in the metadata.
+    /// Whether this node is the quorum's only voter.
     pub(crate) fn decides_alone(&self) -> bool {
         self.decides_alone.load(Ordering::Relaxed)
     }
@@ -104,7 +107,7 @@ impl Node {
         self.session_has_expired.load(Ordering::Relaxed)
     }
 
-    /// The listener of that number, as connections have it.
+    /// The listener with this index, which connections store.
     pub(crate) fn listening(&self, index: usize) -> &Listening {
         self.listeners
             .get(index)
@@ -117,18 +120,18 @@ impl Node {
 pub(crate) struct Listening {
     pub(crate) name: String,
     pub(crate) security: ListenerSecurity,
-    /// With TLS.
+    /// The listener's certificates, if it uses TLS.
     pub(crate) tls: Option<Arc<Certificates>>,
-    /// How clients log in, where they have to.
+    /// The SASL settings, if clients must authenticate.
     pub(crate) logins: Option<Arc<Logins>>,
-    /// By which tokens are checked, where OAUTHBEARER is offered.
+    /// The keys that verify tokens, if OAUTHBEARER is offered.
     pub(crate) token_keys: Option<Arc<TokenKeys>>,
-    /// What clients that came in by it are told to connect to.
+    /// The address advertised to clients of this listener.
     pub(crate) advertised_host: String,
     pub(crate) advertised_port: u16,
 }
 
-/// The listeners as a registration names them.
+/// Converts listeners into the endpoints of a registration.
 pub(crate) fn endpoints(listeners: &[Listening]) -> Vec<Endpoint> {
     let named = listeners.iter().map(|listener| Endpoint {
         name: listener.name.as_str().into(),

@@ -22,7 +22,7 @@ pub(crate) enum Owned {
     Open(Rc<Partition>),
     /// It could not be opened; its files are as they were.
     Offline {
-        /// Why.
+        /// Why the partition is offline.
         reason: Arc<str>,
         reopen: Reopen,
     },
@@ -33,7 +33,7 @@ pub(crate) enum Owned {
 pub(crate) enum Reopen {
     /// Not before the next start.
     Never,
-    /// Only room was missing on the disk: every few seconds.
+    /// Every few seconds, because the disk was only full.
     WithRoom,
     /// After a backoff: the error may pass, or the operator may correct it.
     Later,
@@ -44,7 +44,7 @@ pub(crate) enum Reopen {
 /// Why a partition is not served here.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Unserved {
-    /// Another core or node has it, or nobody: the asker's metadata is old.
+    /// Another core or node has it, or none does: the client's metadata is stale.
     #[error("the partition is not here")]
     NotHere,
     /// Its files could not be opened.
@@ -52,22 +52,21 @@ pub(crate) enum Unserved {
     Offline(Arc<str>),
 }
 
-/// One core's view.
+/// One core's view of the node's partitions.
 pub(crate) struct Partitions {
     homes: RefCell<Map<PartitionKey, Home>>,
     owned: RefCell<Map<PartitionKey, Owned>>,
     /// When a client first and last named a leader epoch that the partition has not reached.
     doubts: RefCell<Map<PartitionKey, (Instant, Instant)>>,
-    /// Opened since the metadata was last published.
+    /// Partitions opened since the metadata was last published.
     opened: RefCell<Vec<Weak<Partition>>>,
     /// Held while partitions are opened, deleted or closed.
     pub(crate) change_lock: Mutex<()>,
-    /// The node stops, and has closed them.
+    /// Set once shutdown has closed the partitions.
     pub(crate) are_closed: Cell<bool>,
 }
 
 impl Partitions {
-    /// Nothing yet.
     pub(crate) fn new(rt: &Rt) -> Self {
         Self {
             homes: RefCell::new(Map::with_hasher(rt.hash_state())),
@@ -79,12 +78,12 @@ impl Partitions {
         }
     }
 
-    /// Where a partition lives; none if this node has no replica of it.
+    /// A partition's owner core and log directory; `None` if this node has no replica of it.
     pub(crate) fn home(&self, key: PartitionKey) -> Option<Home> {
         self.homes.borrow().get(&key).copied()
     }
 
-    /// A partition of this core, to be used.
+    /// An open partition of this core, or why it is not served.
     pub(crate) fn open(&self, key: PartitionKey) -> Result<Rc<Partition>, Unserved> {
         match self.owned.borrow().get(&key) {
             Some(Owned::Open(partition)) => Ok(Rc::clone(partition)),
@@ -128,7 +127,8 @@ impl Partitions {
         picked
     }
 
-    /// Tells the partitions that were opened for `image` which producer ids are newer than they are.
+    /// Gives newly opened partitions the next producer id of `image`: ids from there on are newer
+    /// than the partition's opening.
     pub(crate) fn published(&self, image: &Image) {
         let first_new = image.next_producer_id().unwrap_or(ProducerId(0));
         for partition in self.opened.take().iter().filter_map(Weak::upgrade) {
@@ -136,8 +136,8 @@ impl Partitions {
         }
     }
 
-    /// Notes that a client knows a later leader epoch than the partition. Returns for how long clients have
-    /// said so without a pause longer than `pause_max`.
+    /// Records that a client sent a newer leader epoch than the partition has. Returns how long
+    /// clients have been doing so without a pause above `pause_max`.
     pub(crate) fn note_doubt(
         &self,
         key: PartitionKey,
@@ -161,7 +161,7 @@ impl Partitions {
         self.homes.borrow_mut().remove(&key);
     }
 
-    /// Answers what it was before.
+    /// Sets a partition's state, and returns the previous one.
     pub(crate) fn insert(&self, key: PartitionKey, owned: Owned) -> Option<Owned> {
         if let Owned::Open(partition) = &owned {
             self.opened.borrow_mut().push(Rc::downgrade(partition));

@@ -1,8 +1,8 @@
 //! When to probe whether another broker is alive. This module does no I/O.
 //!
-//! All cores share one probe of a broker at a time, and probes are paced, so their number does not grow with the
-//! number of Metadata requests. In a storm a request waits for the next probe instead of skipping it: a storm is
-//! what a broker's death causes.
+//! All cores share one probe per broker at a time, and probes are paced, so their number does not
+//! grow with the number of Metadata requests. In a burst of requests, each waits for the next probe
+//! rather than skipping it, because a broker's death is what causes such a burst.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -17,27 +17,28 @@ pub(crate) struct Probes(Mutex<BTreeMap<BrokerId, Probed>>);
 
 #[derive(Debug)]
 struct Probed {
-    /// The last probe's result holds until then.
+    /// The last probe's result is valid until this time.
     valid_until: Instant,
-    /// When the probes so far would have ended at one in each [`SPACING`].
+    /// When the probes so far would have ended at a rate of one per [`SPACING`].
     paced_until: Instant,
-    /// Disconnects when the last probe ends; and the time by which it must have.
+    /// A channel that disconnects when the running probe ends, and that probe's deadline.
     running: Option<(flume::Receiver<()>, Instant)>,
-    /// The epoch of a registration that some core has seen end. The others' metadata may lag.
+    /// A broker epoch that some core has seen end. Other cores' metadata may still lag.
     ended_epoch: Option<i64>,
 }
 
 /// What a request has to do about one broker.
 pub(crate) enum Step {
     Nothing,
-    /// Wait for another request's probe, at most until then.
+    /// Wait for another request's probe, until the given deadline at most.
     Join(flume::Receiver<()>, Instant),
-    /// Probe at that time. Dropping the sender wakes those that have joined.
+    /// Start a probe at the given time. Dropping the sender wakes the requests that wait for it.
     Probe(flume::Sender<()>, Instant),
 }
 
 impl Probes {
-    /// A probe that this begins takes `timeout` at most.
+    /// Decides whether a request probes a broker, waits for a probe, or does nothing. A new probe
+    /// takes at most `timeout`.
     pub(crate) fn step(&self, id: BrokerId, now: Instant, timeout: Duration) -> Step {
         let mut all = self.all();
         let probed = all.entry(id).or_insert(Probed {
@@ -77,7 +78,8 @@ impl Probes {
     }
 }
 
-/// Between two probes of a broker in a storm, and so the longest that a request waits for one to begin.
+/// The time between two probes of a broker under load, and so the longest that a request waits for
+/// one to begin.
 const SPACING: Duration = Duration::from_millis(20);
 /// Probes that may follow each other at once, so that a tool's few requests in a row do not wait.
 const BURST: u32 = 10;

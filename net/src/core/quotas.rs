@@ -1,12 +1,12 @@
-//! Client quotas, as they count on this broker: who has which, and what is used of it.
+//! Client quotas on this broker: which quota applies to a client, and how much of it is used.
 //!
-//! What a quota allows in a second is earned in a second. Use is charged to an [`Account`] in the time
-//! that it takes to earn it, and the client may owe a few seconds: `quota.window.num` and
-//! `quota.window.size.seconds` say how many. Beyond that it has to wait, as long as in Kafka. What a wait
-//! does not make good stays owed.
+//! Usage is charged to an [`Account`] as the time that it takes at the quota's rate. A client may
+//! run up a debt of a few seconds, set by `quota.window.num` and `quota.window.size.seconds`.
+//! Beyond that it is throttled for as long as in Kafka. Debt that the throttle does not cover
+//! remains.
 //!
-//! Accounts are the node's, as its cores serve connections of the same user. A connection knows its own
-//! ([`Limits`]) until the quotas or its client id change.
+//! Accounts are node-wide, because several cores may serve connections of one user. A connection
+//! caches its own ([`Limits`]) until the quotas or its client id change.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -24,19 +24,19 @@ use replication::image::{Image, QuotaEntity, Quotas as Set};
 pub(crate) enum Quota {
     /// Bytes of Produce requests.
     Produce,
-    /// Bytes of records in Fetch answers.
+    /// Bytes of records in Fetch responses.
     Fetch,
-    /// Time of this core, in percent.
+    /// Request handling time, in percent of a core.
     Time,
     /// Partitions that are created and deleted.
     Mutations,
 }
 
 impl Quota {
-    /// All of them, in their order.
+    /// All quotas, in declaration order.
     const ALL: [Self; 4] = [Self::Produce, Self::Fetch, Self::Time, Self::Mutations];
 
-    /// What it is called.
+    /// The quota's configuration key.
     pub(crate) const fn key(self) -> &'static str {
         match self {
             Self::Produce => "producer_byte_rate",
@@ -51,11 +51,11 @@ impl Quota {
 #[derive(Debug, Default)]
 pub(crate) struct Quotas {
     is_on: Cell<bool>,
-    /// Changes with the quotas.
+    /// Incremented whenever the quotas change.
     generation: Cell<u64>,
-    /// The request that is being served at this moment, where there are quotas.
+    /// The usage of the request that is running right now, if quotas are set.
     pub(crate) turn: Cell<Turn>,
-    /// Connections that wait for their end, as there were too many from their address.
+    /// The number of throttled connections that are waiting to be closed.
     pub(crate) held: Cell<usize>,
 }
 
@@ -63,24 +63,24 @@ pub(crate) struct Quotas {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Turn {
     pub(crate) request_bytes: usize,
-    /// Time that it took before the present step.
+    /// Time that the request used before its current poll.
     pub(crate) spent: Duration,
-    /// When the present step began; none if the client has no quota of time.
+    /// When the current poll began; `None` if the client has no request time quota.
     pub(crate) since: Option<Instant>,
-    /// What it has to wait for already.
+    /// The throttle time that the request has incurred so far.
     pub(crate) owed: Duration,
-    /// What its client was told to wait.
+    /// The throttle time that was sent to the client.
     pub(crate) told: Option<Duration>,
 }
 
 impl Quotas {
-    /// Whether there are any. A node without looks at nothing else.
+    /// Whether any quota is set. If none is, all quota accounting is skipped.
     #[inline]
     pub(crate) fn is_on(&self) -> bool {
         self.is_on.get()
     }
 
-    /// The metadata has changed.
+    /// Invalidates cached limits if the new image has different quotas.
     pub(crate) fn published(&self, old: &Image, new: &Image) {
         if !std::ptr::eq(old.quotas(), new.quotas()) {
             self.is_on.set(new.quotas().iter().next().is_some());
@@ -89,20 +89,20 @@ impl Quotas {
     }
 }
 
-/// What somebody has used of one quota.
+/// The usage of one quota by one user or client.
 #[derive(Debug, Default)]
 pub(crate) struct Account {
-    /// When everything will be earned, in nanoseconds of the node's clock.
+    /// When the debt will be paid off, in nanoseconds of the node's clock.
     even_at: AtomicU64,
 }
 
 impl Account {
-    /// How much is owed now.
+    /// The current debt.
     pub(crate) fn owed(&self, now: Instant) -> Duration {
         Instant::from_nanos(self.even_at.load(Ordering::Relaxed)).since(now)
     }
 
-    /// Charges what takes `cost` to earn; returns what is owed then.
+    /// Adds `cost` to the debt, and returns the new debt.
     pub(crate) fn charge(&self, now: Instant, cost: Duration) -> Duration {
         let charged = |even_at| (Instant::from_nanos(even_at).max(now) + cost).as_nanos();
         let (store, load) = (Ordering::Relaxed, Ordering::Relaxed);
@@ -111,16 +111,16 @@ impl Account {
     }
 }
 
-/// What a client may use of one quota.
+/// One quota's rate, and the account that it is charged to.
 #[derive(Clone, Debug)]
 pub(crate) struct Limit {
-    /// Of bytes, percent or partitions.
+    /// The rate, in bytes, percent or partitions per second.
     pub(crate) per_second: f64,
     pub(crate) account: Arc<Account>,
 }
 
 impl Limit {
-    /// How long it takes to earn so much.
+    /// The time that `amount` takes at this rate.
     pub(crate) fn cost(&self, amount: f64) -> Duration {
         // The cast saturates.
         Duration::from_nanos((amount * 1e9 / self.per_second) as u64).min(COST_MAX)
@@ -130,17 +130,17 @@ impl Limit {
 /// The accounts of a node.
 #[derive(Debug, Default)]
 pub(crate) struct Accounts {
-    /// Held for a moment.
+    /// The lock is held only briefly.
     accounts: Mutex<BTreeMap<Holder, Arc<Account>>>,
 }
 
-/// Whose an account is. A changed limit begins anew.
+/// The key of an account. It includes the rate, so a changed quota starts a new account.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Holder {
     key: &'static str,
-    /// Bits of the limit.
+    /// The rate, as the bits of an `f64`.
     per_second: u64,
-    /// User and client id, as far as the quota looks at them.
+    /// The user and the client id, where the quota distinguishes by them.
     names: [Option<Box<str>>; 2],
 }
 
@@ -152,13 +152,13 @@ impl Accounts {
         key: &'static str,
         names: [Option<&str>; 2],
     ) -> Limit {
-        // Clients make names up.
+        // Truncate names, because clients can choose any length.
         let short = |name: &str| name[..name.floor_char_boundary(NAME_LEN_KEPT)].into();
         let names = names.map(|name| name.map(short));
         let holder = Holder { key, per_second: per_second.to_bits(), names };
         let mut accounts = self.accounts.lock().unwrap_or_else(PoisonError::into_inner);
         if accounts.len() >= ACCOUNTS_KEPT && !accounts.contains_key(&holder) {
-            // An account that is even is as good as a new one.
+            // Evict unused accounts without debt: a new one is equivalent.
             accounts.retain(|_, it| Arc::strong_count(it) > 1 || !it.owed(now).is_zero());
         }
         let account = match accounts.len() < ACCOUNTS_MAX {
@@ -168,12 +168,12 @@ impl Accounts {
         Limit { per_second, account }
     }
 
-    /// What replicas may copy on one side of this broker, all of them together.
+    /// The replication throttle of this broker's leader or follower side, shared by all replicas.
     pub(crate) fn of_replicas(&self, now: Instant, per_second: f64, side: &'static str) -> Limit {
         self.of(now, per_second, side, [None, None])
     }
 
-    /// What an address may use of `connection_creation_rate`.
+    /// The `connection_creation_rate` quota of an IP address.
     pub(crate) fn of_address(&self, now: Instant, set: &Set, ip: IpAddr) -> Option<Limit> {
         let ip = ip.to_canonical();
         let name = ip.to_string();
@@ -184,7 +184,7 @@ impl Accounts {
     }
 }
 
-/// What one client may use, by [`Quota`].
+/// The limits that apply to one client, by [`Quota`].
 #[derive(Debug)]
 pub(crate) struct Limits {
     generation: u64,
@@ -193,7 +193,7 @@ pub(crate) struct Limits {
 }
 
 impl Limits {
-    /// Looks them up.
+    /// Looks up the limits for a user and client id.
     pub(crate) fn find(
         quotas: &Quotas,
         accounts: &Accounts,
@@ -208,29 +208,29 @@ impl Limits {
             let mut found =
                 found.filter_map(|(it, level)| Some((limit_of(set, it, quota.key())?, level)));
             let (limit, [by_user, by_client]) = found.next()?;
-            // Whoever has a default has it alone.
+            // A default quota applies to each user or client separately.
             let names = [by_user.map(|_| user), by_client.map(|_| &**client_id)];
             Some(accounts.of(now, limit, quota.key(), names))
         });
         Self { generation: quotas.generation.get(), client_id: Rc::clone(client_id), of }
     }
 
-    /// Whether they are this client's, and in force.
+    /// Whether these cached limits are still valid for this client id.
     pub(crate) fn hold(&self, quotas: &Quotas, client_id: &Rc<str>) -> bool {
         self.generation == quotas.generation.get()
             && (Rc::ptr_eq(&self.client_id, client_id) || self.client_id == *client_id)
     }
 
-    /// What the client may use of this quota; none is everything.
+    /// The client's limit for this quota; `None` if it is unlimited.
     pub(crate) fn of(&self, quota: Quota) -> Option<&Limit> {
         self.of[quota as usize].as_ref()
     }
 }
 
-/// A part of an entity: none where it has no such part, and no name where it is the default.
+/// One component of a quota entity: `None` if absent, `Some(None)` for the default.
 type Part<'a> = Option<Option<&'a str>>;
 
-/// Users and client ids that quotas of a client may be set for; the first that has one counts.
+/// The (user, client id) entities that may hold a client's quota, in order of precedence.
 fn levels<'a>(user: &'a str, client: &'a str) -> [[Part<'a>; 2]; 8] {
     let (user, client, others) = (Some(Some(user)), Some(Some(client)), Some(None));
     [
@@ -255,13 +255,13 @@ fn limit_of(set: &Set, entity: &QuotaEntity, key: &str) -> Option<f64> {
 }
 
 const CONNECTIONS: &str = "connection_creation_rate";
-/// From here on those that are even are looked for.
+/// From this many accounts on, unused ones without debt are evicted.
 const ACCOUNTS_KEPT: usize = 10_000;
-/// Bytes by which clients with long names are told apart.
+/// Names are truncated to this many bytes in the keys of accounts.
 const NAME_LEN_KEPT: usize = 200;
-/// Of clients beyond, each connection has its own.
+/// Maximum number of shared accounts. Beyond it, each connection gets its own.
 const ACCOUNTS_MAX: usize = 100_000;
-/// Nothing is owed for longer.
+/// The largest debt that one charge can add.
 const COST_MAX: Duration = Duration::from_secs(24 * 3600);
 
 #[cfg(test)]

@@ -1,9 +1,9 @@
-//! Throttles of replication: `kafka-reassign-partitions --throttle` sets them, so that replicas that are
-//! copied to another broker leave room for clients.
+//! Replication throttles, which `kafka-reassign-partitions --throttle` sets so that a reassignment
+//! leaves bandwidth for clients.
 //!
-//! Leader and follower have a rate each, per broker and over all cores, and topics name the replicas that
-//! it holds for. Each broker looks for its own id in both lists. As in Kafka only a follower that is not in
-//! sync waits, but what the others copy counts as well.
+//! The leader side and the follower side each have one rate per broker, shared by all cores, and
+//! topics list the replicas that it applies to. Each broker looks for its own id in both lists. As
+//! in Kafka, only followers outside the ISR wait, but the traffic of those in the ISR counts too.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use engine::rt::Instant;
 use super::Core;
 use super::quotas::Limit;
 
-/// Where copying is limited.
+/// The side of replication that a throttle limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Side {
     /// What followers read from this broker.
@@ -23,7 +23,7 @@ pub(crate) enum Side {
     Follower,
 }
 
-/// The rate that one side has to keep now.
+/// The current throttle of one side.
 pub(crate) struct ReplicaThrottle {
     side: Side,
     limit: Limit,
@@ -46,7 +46,7 @@ impl Core {
 }
 
 impl ReplicaThrottle {
-    /// Whether the topic's settings name this replica.
+    /// Whether the topic's list of throttled replicas includes this one.
     pub(crate) fn names(
         &self,
         topic: &TopicConfig,
@@ -64,12 +64,12 @@ impl ReplicaThrottle {
         listed.iter().any(is_it)
     }
 
-    /// How long a replica that is not in sync has to wait for more.
+    /// How long a replica outside the ISR must wait before its next fetch.
     pub(crate) fn wait(&self, now: Instant) -> Duration {
         self.limit.account.owed(now).saturating_sub(AHEAD)
     }
 
-    /// Counts what was copied.
+    /// Charges replicated bytes to the throttle.
     pub(crate) fn charge(&self, now: Instant, bytes: usize) {
         self.limit.account.charge(now, self.limit.cost(bytes as f64));
     }
@@ -77,8 +77,8 @@ impl ReplicaThrottle {
 
 /// The value that stands for no limit.
 const NO_LIMIT: u64 = i64::MAX as u64;
-/// How far copying may be ahead of its rate. A leader holds an empty answer back for up to
-/// `replica.fetch.wait.max.ms`, which would otherwise be lost.
+/// How far replication may run ahead of its rate. A leader holds an empty response for up to
+/// `replica.fetch.wait.max.ms`, and that time would otherwise go unused.
 const AHEAD: Duration = Duration::from_secs(1);
 
 #[cfg(test)]

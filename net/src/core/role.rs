@@ -1,19 +1,19 @@
-//! Something that core 0 does for the whole node.
+//! A slot for a node-wide role that core 0 runs.
 
 use std::cell::RefCell;
 use std::rc::{Rc, Weak};
 
-/// A role that may have begun. It holds the core, so it is not held here: whoever drops a node, as a
-/// simulation does, gets all of it back.
+/// A weak reference to a role that may have started. The role holds the core, so a strong one would
+/// form a cycle, and leak nodes that a simulation drops.
 pub(crate) struct Role<T>(RefCell<Weak<T>>);
 
 impl<T> Role<T> {
-    /// It has begun, or begun again.
+    /// Stores the role when it starts or restarts.
     pub(crate) fn begin(&self, role: &Rc<T>) {
         *self.0.borrow_mut() = Rc::downgrade(role);
     }
 
-    /// While it lasts; none on other cores than the first.
+    /// The role while it runs; always `None` on cores other than core 0.
     pub(crate) fn get(&self) -> Option<Rc<T>> {
         self.0.borrow().upgrade()
     }

@@ -1,6 +1,7 @@
-//! How cores ask and tell each other: the table of `calls` over the transport of `mesh`.
+//! Requests and notices between cores: connects the table in `calls` to the transport in `mesh`.
 //!
-//! What serves a call implements [`Serve`] for it, beside the work; nothing here knows who does.
+//! The module that does a call's work implements [`Serve`] for it, so this module depends on no
+//! handler.
 
 use std::future::Future;
 use std::ops::Deref;
@@ -18,18 +19,18 @@ use crate::calls::{Call, Reply, Request};
 use crate::core::node::Node;
 use crate::mesh::{self, CallError, Host, Mesh};
 
-/// A call that cores can be asked for.
+/// A call that a core can serve.
 ///
 /// `F` is the [`Floor`] whose state serving needs.
 pub(crate) trait Serve<F>: Call {
-    /// Does the work, on the core that was asked.
+    /// Does the work, on the core that received the call.
     fn serve(core: Rc<F>, call: Self) -> impl Future<Output = Self::Answer> + 'static;
 }
 
 /// The state of one folder on a core. It can make the calls that this folder serves.
 pub(crate) trait Floor: Deref<Target = Rc<Core>> + Sized + 'static {
-    /// Asks core `to`; on the own core it is served in place. The message leaves at once, before the
-    /// first poll, so calls are served in the order in which they are made.
+    /// Sends a call to core `to`; a call to this core is served in place. The message is sent
+    /// before the first poll, so calls are served in the order in which they are made.
     fn call<C: Serve<Self>>(
         self: &Rc<Self>,
         to: CoreId,
@@ -39,24 +40,24 @@ pub(crate) trait Floor: Deref<Target = Rc<Core>> + Sized + 'static {
             return Either::Left(C::serve(Rc::clone(self), call).map(Ok));
         }
         let answer = mesh::ask::<Core>(self, to, call.into_request(), C::CANCELLABLE);
-        let in_kind = |reply| C::answer(reply).expect("a call is answered in kind");
+        let in_kind = |reply| C::answer(reply).expect("a reply has the type of its call");
         Either::Right(answer.map(move |reply| reply.map(in_kind)))
     }
 }
 
-/// What one core tells another, without an answer.
+/// A message from one core to another that has no response.
 pub(crate) enum Notice {
-    /// A connection that the receiving core shall serve from here on.
+    /// A connection that the receiving core serves from now on.
     Adopt(Box<Handover>),
     Closed(ConnectionClosed),
     Moved(ConnectionMoved),
     HungUp(BrokerHungUp),
-    /// From core 0, first of all: the node's facts.
+    /// The first message from core 0: the node's shared state.
     Begin(Arc<Node>),
 }
 
 impl Core {
-    /// Tells core `to` something that has no answer.
+    /// Sends a notice to core `to`.
     pub(crate) fn notify(self: &Rc<Self>, to: CoreId, notice: Notice) {
         mesh::notify(self, to, notice);
     }

@@ -1,5 +1,5 @@
-//! The keys by which the tokens of OAUTHBEARER are checked on a listener. They are fetched again by and by, and
-//! when a token names one that is not among them.
+//! The keys that verify OAUTHBEARER tokens on a listener. They are refetched periodically, and when
+//! a token names an unknown key.
 
 use std::fs;
 use std::path::Path;
@@ -14,33 +14,34 @@ use engine::rt::Instant;
 use security::client::{Security, fetch};
 use security::oauth::KeySet;
 
-/// All cores share them.
+/// One listener's token keys; all cores share them.
 #[derive(Debug)]
 pub(crate) struct TokenKeys {
     listener: String,
     settings: OAuth,
-    /// How the address of the keys is reached.
+    /// The TLS settings for fetching the keys.
     security: Security,
-    /// What tokens are checked by. Held for a moment.
+    /// The keys in use. The lock is held only briefly.
     current: Mutex<Arc<KeySet>>,
-    /// A token named another key.
+    /// Set when a token named an unknown key.
     wanted: AtomicBool,
     seen: Mutex<Seen>,
     /// The last refresh, which may still run.
     refreshing: Mutex<Option<thread::JoinHandle<()>>>,
 }
 
-/// How far the keys were looked at.
+/// When the keys were last loaded.
 #[derive(Debug, Default)]
 struct Seen {
-    /// When they were fetched last, and whether they came.
+    /// When they were last fetched, and whether that succeeded.
     fetched: Option<(Instant, bool)>,
-    /// When their file was changed last.
+    /// The modification time of their file.
     changed: Option<SystemTime>,
 }
 
 impl TokenKeys {
-    /// Reads or fetches them. Who cannot be reached may be later: until then nobody logs in. Blocks.
+    /// Reads or fetches the keys. An unreachable provider is retried later; until then no client
+    /// can authenticate. Blocks.
     pub(crate) fn load(listener: &str, settings: &OAuth, now: Instant) -> Result<Self, String> {
         let security = match &settings.keys {
             KeysAt::Url { url, trusted } => {
@@ -78,18 +79,18 @@ impl TokenKeys {
         }
     }
 
-    /// To check a token by.
+    /// The keys to verify a token with.
     pub(crate) fn current(&self) -> Arc<KeySet> {
         Arc::clone(&self.current.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Has them fetched again soon: a token names one that is not there.
+    /// Requests an early refresh, because a token named an unknown key.
     pub(crate) fn want(&self) {
         self.wanted.store(true, Ordering::Relaxed);
     }
 
-    /// Takes new keys where it is time, on a thread of its own, so that a slow provider holds up neither the
-    /// reload of certificates nor the few threads that file operations share.
+    /// Refreshes the keys if that is due. It uses its own thread, so that a slow provider delays
+    /// neither the reload of certificates nor the few threads that file operations share.
     pub(crate) fn refresh_in_background(self: &Arc<Self>, now: Instant) {
         let mut refreshing = self.refreshing.lock().unwrap_or_else(PoisonError::into_inner);
         if refreshing.as_ref().is_some_and(|thread| !thread.is_finished()) || !self.is_due(now) {
@@ -98,15 +99,17 @@ impl TokenKeys {
         let keys = Arc::clone(self);
         match thread::Builder::new().name("token-keys".into()).spawn(move || keys.refresh(now)) {
             Ok(thread) => *refreshing = Some(thread),
-            Err(error) => tracing::warn!("cannot start a thread to fetch keys of tokens: {error}"),
+            Err(error) => {
+                tracing::warn!("cannot start a thread to fetch the OAuth signing keys: {error}")
+            }
         }
     }
 
-    /// Takes new keys where it is time. Blocks.
+    /// Refreshes the keys if that is due. Blocks.
     fn refresh(&self, now: Instant) {
         if self.is_due(now) {
             self.wanted.store(false, Ordering::Relaxed);
-            // It was told.
+            // A failure has been logged already.
             drop(self.read(now));
         }
     }
@@ -142,7 +145,7 @@ impl TokenKeys {
         match keys {
             Ok(keys) => {
                 let count = keys.count();
-                tracing::debug!(listener, place, count, "keys of tokens read");
+                tracing::debug!(listener, place, count, "loaded the OAuth signing keys");
                 let known = self.current();
                 for skipped in keys.skipped().iter().filter(|key| !known.skipped().contains(key)) {
                     tracing::warn!(listener, place, "{skipped}; tokens that it signs are rejected");
@@ -153,7 +156,8 @@ impl TokenKeys {
             Err(why) => {
                 tracing::warn!(
                     listener,
-                    "no new keys to check tokens by, and those that there were stay: {place}: {why}"
+                    "failed to load the OAuth signing keys, keeping the previous ones: {place}: \
+                     {why}"
                 );
                 Err(format!("{place}: {why}"))
             }
@@ -165,7 +169,8 @@ fn changed(path: &Path) -> Option<SystemTime> {
     fs::metadata(path).and_then(|found| found.modified()).ok()
 }
 
-/// Whoever makes tokens up shall not have the keys fetched all the time.
+/// Minimum time between refreshes for unknown keys, so that forged tokens cannot cause constant
+/// fetching.
 const BETWEEN_WANTED: Duration = Duration::from_secs(60);
 
 #[cfg(test)]

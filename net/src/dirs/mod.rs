@@ -1,12 +1,12 @@
-//! The log directories at start: looked at, locked, and formatted where they are new.
+//! The log directories at startup: inspects them, locks them, and formats new ones.
 //!
 //! ```text
 //! Found::inspect ─ the check of the metadata (crate::quorum::check) ─ Found::take ─▶ Dirs
 //! ```
 //!
-//! Nothing is changed before `take`, not even a lock file made; whatever is refused, is refused
-//! before. Formatting writes `meta.properties`, as Kafka's `kafka-storage format` does. A directory with I/O errors
-//! is left out ([`Offline`]).
+//! Nothing is changed before `take`, not even a lock file is created, and all checks that can
+//! reject the start come first. Formatting writes `meta.properties`, as Kafka's `kafka-storage
+//! format` does. A directory with I/O errors is left out ([`Offline`]).
 //!
 //! Log lines name a `target`, because users set their level by the loggers `net.node` and `net.boot`.
 
@@ -58,7 +58,7 @@ struct Root {
     on_journal_damage: OnDamage,
     path: PathBuf,
     state: DirState,
-    /// Of a formatted one.
+    /// The directory's contents, if it is formatted.
     contents: Option<DirContents>,
     /// A lock file that existed before.
     lock: Option<FileLock>,
@@ -69,7 +69,7 @@ impl Found {
     /// trace.
     pub(crate) async fn inspect(rt: &Rt, config: &Config) -> Result<Self, BootError> {
         let (mut inspected, mut offline) = (Vec::new(), Offline::default());
-        // Only a node with others has anybody to fetch the journal's records from.
+        // Only a node with peers can refetch the records of a damaged journal.
         let on_journal_damage =
             if config.is_only_controller() { OnDamage::Fail } else { OnDamage::Salvage };
         for path in config.log_dirs() {
@@ -98,18 +98,17 @@ impl Found {
         self.roots.iter().all(|root| root.state == DirState::Empty)
     }
 
-    /// The cluster that the directories are of, or will be by `cluster.id`.
+    /// The cluster id of the directories, or the one that `cluster.id` gives new ones.
     pub(crate) fn cluster_id(&self) -> Option<&str> {
         self.cluster_id.as_deref()
     }
 
-    /// New directories will be of the cluster that the controllers are of, unless `cluster.id` names
-    /// another.
+    /// Adopts the controllers' cluster id for new directories. Fails if `cluster.id` names another.
     pub(crate) fn join(&mut self, cluster_id: String) -> Result<(), BootError> {
         match &self.cluster_id {
             Some(own) if *own != cluster_id => Err(BootError::Mismatch(format!(
-                "the controllers are of the cluster {cluster_id}, but cluster.id says {own}; correct it, or \
-                 leave it out"
+                "the controllers belong to cluster {cluster_id}, but cluster.id says {own}; \
+                 correct it, or leave it out"
             ))),
             _ => {
                 self.cluster_id = Some(cluster_id);
@@ -123,7 +122,7 @@ impl Found {
         &self.roots[self.metadata].path
     }
 
-    /// Id of that directory; zero if it has none yet.
+    /// The id of the metadata log's directory; zero if it has none yet.
     pub(crate) fn metadata_directory(&self) -> Uuid {
         self.roots[self.metadata].id().unwrap_or(Uuid::ZERO)
     }
@@ -133,8 +132,8 @@ impl Found {
         self.roots.iter().map(|root| root.id().unwrap_or_else(|| random_id(rt))).collect()
     }
 
-    /// Offset below which a log in the metadata directory is known to be synced; where it was
-    /// closed in order, all of it.
+    /// The offset below which a log in the metadata directory is known to be synced. After a clean
+    /// shutdown, all of it is.
     pub(crate) fn synced(&self, topic: &str, partition: PartitionId) -> Offset {
         let Some(contents) = &self.roots[self.metadata].contents else { return Offset::ZERO };
         if contents.clean.is_some() {
@@ -144,9 +143,9 @@ impl Found {
         noted.map_or(Offset::ZERO, |offset| Offset(*offset))
     }
 
-    /// A cluster is only made where there is no data: topics without the metadata that names them
-    /// would be set aside. A format that was cut short leaves the metadata log's directory with
-    /// nothing in it; that is none.
+    /// Rejects creating a new cluster where partitions exist, because they would be set aside as
+    /// strays. An empty metadata log directory, left by an interrupted format, does not count as
+    /// data.
     pub(crate) fn reject_orphans(&self) -> Result<(), BootError> {
         let is_data = |(topic, _): &(String, i32)| topic != METADATA_TOPIC;
         let with_data = self.roots.iter().find(|root| root.partitions().any(is_data));
@@ -243,8 +242,8 @@ impl Root {
         Ok(())
     }
 
-    /// Locks a directory that nobody ever had locked. Somebody may have come and gone since it was
-    /// looked at.
+    /// Locks a directory that had no lock file. Another process may have changed it since it was
+    /// inspected.
     async fn lock(&mut self, rt: &Rt) -> Result<(), BootError> {
         if self.lock.is_some() {
             return Ok(());
@@ -266,8 +265,8 @@ impl Root {
         Ok(())
     }
 
-    /// Makes a new directory this node's. Kafka before 3.7 wrote no directory id; today's gives
-    /// such a directory one.
+    /// Formats a new directory for this node. Also gives an id to a directory from Kafka before
+    /// 3.7, as current Kafka does.
     async fn format(&mut self, rt: &Rt, cluster_id: &str, node_id: i32) -> Result<(), BootError> {
         if self.id().is_some() {
             return Ok(());
@@ -291,15 +290,15 @@ async fn read_contents(rt: &Rt, path: &Path, on_damage: OnDamage) -> Result<DirC
     Ok(contents)
 }
 
-/// The path from the root on and without a slash at its end, as Kafka's tools show it and ask for it.
+/// The absolute path without a trailing slash, as Kafka's tools show and request it.
 fn absolute(path: &Path) -> PathBuf {
-    // Fails for a process whose working directory was deleted: then the path is as good as any.
+    // This fails if the working directory was deleted; then keep the path as it is.
     let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     path.components().collect()
 }
 
-/// Makes a directory's own name durable: a first start that was cut short may have left it undone,
-/// and with it a power loss would take the whole directory.
+/// Syncs the parent directory. An interrupted first start may not have done so, and a power loss
+/// could then lose the whole log directory.
 async fn sync_name(rt: &Rt, path: &Path) -> Result<(), BootError> {
     let Some(parent) = path.parent().filter(|parent| !parent.as_os_str().is_empty()) else {
         return Ok(());
@@ -360,8 +359,8 @@ fn metadata_root(roots: &[Root]) -> Result<Option<usize>, BootError> {
     }
 }
 
-/// A random id that Kafka takes: not one of its reserved ones, and without a leading dash, which
-/// its command line tools would take for an option.
+/// A random id that Kafka accepts: not a reserved one, and without a leading dash, which its
+/// command line tools would mistake for an option.
 pub(crate) fn random_id(rt: &Rt) -> Uuid {
     loop {
         let mut bytes = [0; 16];

@@ -15,7 +15,8 @@ use crate::boot_error::BootError;
 pub(super) struct Offline(Vec<(PathBuf, DirError)>);
 
 impl Offline {
-    /// The outcome of a step on the directory at `path`; none if the directory is offline from now on.
+    /// Passes on the result of a step on the directory at `path`. After an I/O error, marks the
+    /// directory offline and returns `None`.
     pub(super) fn unless_failed<T>(
         &mut self,
         path: &Path,

@@ -1,7 +1,7 @@
-//! Earlier names of loggers, and the modules whose lines they hold now. Levels that users set by them,
-//! with `kafka-configs` or `ODRADEK_LOG`, keep their meaning.
+//! Earlier names of loggers, and the modules that they cover now. Levels that users set by those
+//! names, with `kafka-configs` or `ODRADEK_LOG`, keep their meaning.
 
-/// Earlier name, and the modules of today.
+/// Each earlier logger name, with its current modules.
 pub(super) const RENAMED: &[(&str, &[&str])] = &[
     ("engine.group", &["coordinator.group", "coordinator.memory"]),
     ("net.adopt", &["net.node.adopt"]),

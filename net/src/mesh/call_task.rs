@@ -1,8 +1,8 @@
-//! Tasks that serve the requests of other cores, kept for the next ones.
+//! A pool of tasks that serve the requests of other cores.
 //!
-//! A request is polled once when it leaves its lane, which keeps the lane's order. Most end there; one
-//! that must wait goes on in a task. Tasks and the memory of their requests stay for the next requests
-//! of the same kind, so a busy core allocates for none.
+//! A request is polled once when it leaves its lane, which preserves the lane's order. Most finish
+//! there; one that must wait continues in a task. Tasks and their memory are reused for later
+//! requests of the same type, so a busy core does not allocate for them.
 
 use std::any::{Any, TypeId};
 use std::cell::{Cell, RefCell};
@@ -16,22 +16,22 @@ use engine::rt::{Map, Rt};
 
 use super::{Host, Mesh, Msg, Served, Ticket};
 
-/// The tasks of one core that have nothing to do, by the type of calls that they serve.
+/// The idle tasks of one core, by the type of call that they serve.
 pub(super) struct CallTasks {
     idle: RefCell<Map<TypeId, Vec<Rc<dyn Idle>>>>,
     dismissed: Cell<bool>,
 }
 
-/// A task for requests of any kind.
+/// An idle task, whatever type of call it serves.
 pub(super) trait Idle: Any {
-    /// Ends its task.
+    /// Ends the task.
     fn dismiss(&self);
 }
 
 /// Serves one call at a time, whose future is an `F`.
 struct CallTask<F> {
     call: RefCell<Pin<Box<Option<F>>>>,
-    /// Whom the call's answer goes to, once the call had to wait.
+    /// Where to send the response, once the call has had to wait.
     caller: Cell<Option<(CoreId, Ticket)>>,
     /// Wakes the task, if it has been spawned already.
     task: RefCell<Option<Waker>>,
@@ -50,7 +50,7 @@ impl CallTasks {
         Some(call_task.downcast().expect("tasks are kept by the type of their calls"))
     }
 
-    /// Keeps a task for the next call, or says that it is not needed.
+    /// Keeps a task for the next call. Returns false if it is not needed.
     fn keep<F: 'static>(&self, call_task: Rc<CallTask<F>>) -> bool {
         if self.dismissed.get() {
             return false;
@@ -64,13 +64,13 @@ impl CallTasks {
         needed
     }
 
-    /// Those that have nothing to do.
+    /// The idle tasks.
     #[cfg(test)]
     pub(super) fn idle(&self) -> Vec<std::rc::Weak<dyn Idle>> {
         self.idle.borrow().values().flatten().map(Rc::downgrade).collect()
     }
 
-    /// No more calls will come.
+    /// Ends all idle tasks, because no more calls will come.
     pub(super) fn dismiss(&self) {
         self.dismissed.set(true);
         let idle: Vec<_> = self.idle.borrow_mut().drain().collect();
@@ -87,7 +87,7 @@ where
     let call_task = tasks.take::<F>().unwrap_or_default();
     call_task.call.borrow_mut().set(Some(call));
     let task = call_task.task.borrow().clone();
-    // One that has not been spawned is polled again by its new task.
+    // Without a task yet, no waker is needed: the new task polls the call again.
     let waker = task.as_ref().unwrap_or(Waker::noop());
     if let Poll::Ready(reply) = call_task.step(&mut Context::from_waker(waker)) {
         Mesh::send(host, from, Msg::Reply { ticket, reply });
@@ -115,7 +115,8 @@ impl<F: Future + 'static> CallTask<F> {
         }
     }
 
-    /// The answer to a call that had to wait, and whom it is for; nothing once dismissed.
+    /// Polls a call that had to wait. Returns its caller and response, or `None` once the task is
+    /// dismissed.
     fn poll(&self, cx: &mut Context<'_>) -> Poll<Option<(CoreId, Ticket, F::Output)>> {
         self.task.borrow_mut().get_or_insert_with(|| cx.waker().clone());
         let Some((to, ticket)) = self.caller.get() else {
@@ -155,5 +156,5 @@ impl<F: 'static> Idle for CallTask<F> {
     }
 }
 
-/// Tasks of a kind that are kept: more have been needed at once, which is rare.
+/// Maximum number of idle tasks per type of call. More are rarely needed at once.
 const IDLE_MAX: usize = 64;

@@ -1,4 +1,4 @@
-//! The transport between the cores of a node, and who waits for which answer.
+//! The transport between the cores of a node, which matches responses to waiting requests.
 //!
 //! ```text
 //! calling core                                        serving core
@@ -6,16 +6,16 @@
 //!   Answer (a future)    ◀─ Reply { ticket, .. } ────  the rest spawned if it must wait
 //! ```
 //!
-//! What cores say to each other is no business of this module: a [`Host`] names the types and takes
-//! what arrives. `calls` lists them, `core` serves them.
+//! This module does not know what the messages contain: a [`Host`] names their types and handles
+//! them. `calls` lists them, and `core` serves them.
 //!
 //! The lane between two cores is first in, first out, and a request is polled when it leaves the
 //! lane: this is what fixes the order of one partition's appends. One client request sends one
 //! request per core it involves, never one per partition.
 //!
-//! A full lane never blocks the receiving loop, or two cores could wait for each other: what does
-//! not fit is kept in arrival order and sent by a task of its own. It is bounded by the requests in
-//! flight, which connections bound.
+//! A full lane never blocks the receiving loop, or two cores could deadlock. Messages that do not
+//! fit are queued in order and sent by a separate task. That queue is bounded by the requests in
+//! flight, which connections limit.
 
 mod call_task;
 
@@ -38,11 +38,11 @@ use call_task::CallTasks;
 
 /// A core, as its end of the mesh sees it.
 pub(crate) trait Host: Sized + 'static {
-    /// What cores ask of each other; each request is answered once.
+    /// A request between cores; each gets exactly one response.
     type Request: Send + 'static;
-    /// The answers.
+    /// The response to a request.
     type Reply: Send + 'static;
-    /// What cores tell each other; nobody answers.
+    /// A message between cores that has no response.
     type Notice: Send + 'static;
 
     fn rt(&self) -> &Rt;
@@ -51,19 +51,19 @@ pub(crate) trait Host: Sized + 'static {
 
 /// Handles what arrives at a core. It is not the [`Host`], which must not know the floors that serve.
 pub(crate) trait Receiver<H: Host> {
-    /// Takes a request of core `from`, to be passed to [`serve`] as a future.
+    /// Handles a request from core `from`, by passing a future for it to [`serve`].
     fn take_request(&self, from: CoreId, ticket: Ticket, request: H::Request);
     fn take_notice(&self, from: CoreId, notice: H::Notice);
 }
 
 /// One message between two cores.
 pub(crate) enum Msg<H: Host> {
-    /// Work for the receiving core; answered with the same ticket.
+    /// Work for the receiving core. The response carries the same ticket.
     Request {
         ticket: Ticket,
         request: H::Request,
     },
-    /// The answer to a request of the receiving core.
+    /// The response to a request that the receiving core sent.
     Reply {
         ticket: Ticket,
         reply: Served<H>,
@@ -73,7 +73,7 @@ pub(crate) enum Msg<H: Host> {
         ticket: Ticket,
     },
     Notice(H::Notice),
-    /// From core 0, last of all: the core ends.
+    /// The last message from core 0: the core stops.
     End,
 }
 
@@ -83,7 +83,7 @@ pub(crate) type Served<H> = Result<<H as Host>::Reply, Panicked>;
 /// The serving future panicked.
 pub(crate) struct Panicked;
 
-/// Names one waiting request of the core that sent it.
+/// Identifies a pending request on the core that sent it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Ticket {
     slot: u32,
@@ -91,7 +91,7 @@ pub(crate) struct Ticket {
     generation: u32,
 }
 
-/// Why a request has no answer. Both mean that part of this node is down.
+/// Why a request got no response. Either way, part of this node is down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum CallError {
     /// The serving side panicked; the panic is in its log.
@@ -113,7 +113,7 @@ pub(crate) struct Mesh<H: Host> {
     tasks: CallTasks,
 }
 
-/// What did not fit into the lane to one core.
+/// Messages for one core that did not fit into its lane.
 struct Lane<H: Host> {
     late: VecDeque<Msg<H>>,
     /// A task is moving `late` into the lane; nothing may overtake it.
@@ -122,7 +122,7 @@ struct Lane<H: Host> {
 
 struct Waiting<R> {
     generation: u32,
-    /// Who is to answer.
+    /// The core that the response comes from.
     from: CoreId,
     state: State<R>,
 }
@@ -158,8 +158,8 @@ impl<H: Host> Mesh<H> {
         (0..cores).map(CoreId)
     }
 
-    /// Messages that wait: those for this core that it has not looked at, and those of this core
-    /// that did not fit into the lanes.
+    /// The numbers of queued messages: incoming ones not yet processed, and outgoing ones that did
+    /// not fit into their lanes.
     pub(crate) fn queued(&self) -> (usize, usize) {
         let late = self.lanes.borrow().iter().map(|lane| lane.late.len()).sum();
         (self.port.queued(), late)
@@ -170,7 +170,7 @@ impl<H: Host> Mesh<H> {
         self.abortable.borrow().len()
     }
 
-    /// Calls that wait for an answer from another core.
+    /// The number of calls that wait for a response from another core.
     pub(crate) fn calls_waiting(&self) -> usize {
         self.waiting.borrow().len()
     }
@@ -184,10 +184,10 @@ impl<H: Host> Mesh<H> {
         Ticket { slot, generation }
     }
 
-    /// The answer of a ticket, or the waker that fetches it later.
+    /// Returns a ticket's response, or stores the waker until it arrives.
     fn poll_ticket(&self, ticket: Ticket, cx: &Context<'_>) -> Poll<Result<H::Reply, CallError>> {
         let mut waiting = self.waiting.borrow_mut();
-        let entry = waiting.get_mut(ticket.slot as usize).expect("an answer owns its ticket");
+        let entry = waiting.get_mut(ticket.slot as usize).expect("a pending call owns its ticket");
         match &mut entry.state {
             State::Waiting(waker) => {
                 *waker = Some(cx.waker().clone());
@@ -200,7 +200,7 @@ impl<H: Host> Mesh<H> {
         }
     }
 
-    /// A reply has come. One whose caller is gone is dropped.
+    /// Delivers a reply to its caller, or drops it if the caller is gone.
     fn settle(&self, ticket: Ticket, outcome: Result<H::Reply, CallError>) {
         let waker = {
             let mut waiting = self.waiting.borrow_mut();
@@ -210,7 +210,7 @@ impl<H: Host> Mesh<H> {
             }
             match std::mem::replace(&mut entry.state, State::Done(outcome)) {
                 State::Waiting(waker) => waker,
-                // Given up as unanswerable before.
+                // The call has already failed, because its core stopped.
                 State::Done(_) => None,
             }
         };
@@ -219,7 +219,7 @@ impl<H: Host> Mesh<H> {
         }
     }
 
-    /// Sends in order and without waiting; what the lane can't take yet follows by itself.
+    /// Sends in order and without waiting. If the lane is full, a task sends the message later.
     fn send(host: &Rc<H>, to: CoreId, msg: Msg<H>) {
         let mesh = host.mesh();
         let closed = {
@@ -245,8 +245,8 @@ impl<H: Host> Mesh<H> {
         }
     }
 
-    /// Core `to` has stopped: nothing that was asked of it will be answered, neither what it has
-    /// not taken any more nor what it was at.
+    /// Fails all pending calls to core `to`, which has stopped, whether or not it had received
+    /// them.
     fn fail_calls_to(&self, to: CoreId) {
         let mut woken = Vec::new();
         for (_, entry) in self.waiting.borrow_mut().iter_mut() {
@@ -283,9 +283,9 @@ async fn flush<H: Host>(host: Rc<H>, to: CoreId) {
     }
 }
 
-/// Asks another core. The message leaves at once, before the first poll, so requests are served in
-/// the order in which they are made. A `cancellable` request ends when its answer is dropped: only
-/// for those that do nothing but wait.
+/// Sends a request to another core. The message is sent before the first poll, so requests are
+/// served in the order in which they are made. A `cancellable` request is cancelled when its future
+/// is dropped; use that only for requests that do nothing but wait.
 pub(crate) fn ask<H: Host>(
     host: &Rc<H>,
     to: CoreId,
@@ -297,20 +297,23 @@ pub(crate) fn ask<H: Host>(
     PendingReply { host: Rc::clone(host), to, ticket: Some(ticket), cancellable }
 }
 
-/// Sends a message that has no answer.
+/// Sends a message that has no response.
 pub(crate) fn notify<H: Host>(host: &Rc<H>, to: CoreId, notice: H::Notice) {
     Mesh::send(host, to, Msg::Notice(notice));
 }
 
-/// The receiving side of a core: runs until the node's mesh is taken down. A panic over one message
-/// is a defect that costs that message, not all that are to come.
+/// The receiving loop of a core; runs until the node's mesh shuts down. A panic while handling a
+/// message loses that message, but not the later ones.
 pub(crate) async fn run<H: Host>(host: Rc<H>, receiver: impl Receiver<H>) {
     let take = |from: CoreId, msg| {
         if matches!(msg, Msg::End) {
             return ControlFlow::Break(());
         }
         if catch_unwind(AssertUnwindSafe(|| take(&host, &receiver, from, msg))).is_err() {
-            tracing::error!(from = from.0, "a message of another core could not be taken");
+            tracing::error!(
+                from = from.0,
+                "panicked while handling a message from another core; the message is dropped"
+            );
         }
         ControlFlow::Continue(())
     };
@@ -335,9 +338,9 @@ async fn take_all<M: Send>(
     }
 }
 
-/// Messages taken before sockets and disks are looked at: some hundred microseconds. A limit of one
-/// would let a busy core's own connections starve those of other cores, whose requests all arrive
-/// here.
+/// Messages to handle before yielding to sockets and disks: a few hundred microseconds. With a
+/// limit of one, a busy core's own connections would starve those of other cores, whose requests
+/// all arrive here.
 const MESSAGES_A_TURN: usize = 64;
 
 fn take<H: Host>(host: &Rc<H>, receiver: &impl Receiver<H>, from: CoreId, msg: Msg<H>) {
@@ -373,7 +376,8 @@ pub(crate) fn serve<H: Host>(
     }
 }
 
-/// The same for a request that mostly waits for long, and may be cancelled: only then it is a task.
+/// Serves a cancellable request, which usually waits for long. It gets a task only if its first
+/// poll does not finish it.
 fn begin_to_wait<H: Host, F>(host: &Rc<H>, from: CoreId, ticket: Ticket, serving: F)
 where
     F: Future<Output = Served<H>> + 'static,
@@ -400,7 +404,7 @@ where
 pub(crate) struct PendingReply<H: Host> {
     host: Rc<H>,
     to: CoreId,
-    /// None once answered.
+    /// `None` once the response has arrived.
     ticket: Option<Ticket>,
     cancellable: bool,
 }
@@ -411,7 +415,7 @@ impl<H: Host> Future for PendingReply<H> {
     type Output = Result<H::Reply, CallError>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        let ticket = self.ticket.expect("an answer is not polled after it came");
+        let ticket = self.ticket.expect("a call is not polled after it has completed");
         let outcome = ready!(self.host.mesh().poll_ticket(ticket, cx));
         self.ticket = None;
         Poll::Ready(outcome)

@@ -20,7 +20,7 @@ const MINUTE: Duration = Duration::from_secs(60);
 fn calls_to_a_core_that_has_stopped_fail() {
     let shell = Shell::start(1, 1, &[]);
     let (rt, node) = (shell.cores[0].rt.clone(), Arc::clone(&shell.cores[0].node));
-    // The other core takes no message any more, and its lane is full before it is gone.
+    // The other core no longer receives messages, and its lane fills before it is dropped.
     let [own, other] = <[_; 2]>::try_from(mesh(2, 64)).expect("two cores");
     let caller = ApiCore::new(Core::new(rt, node, Rc::new(own)));
     let calls: Vec<_> = (0..500).map(|_| caller.call(CoreId(1), ClosePartitions)).collect();

@@ -1,16 +1,15 @@
-//! Taking partitions in that another cluster wrote: `odradek log adopt`.
+//! Imports partitions that another cluster wrote: `odradek log adopt`.
 //!
-//! The node starts as it would to serve, but listens nowhere; copies the partitions' directories
-//! beside its own; and makes their topics known in one batch of metadata. Opening them is then what
-//! it is for any partition after a crash: recovery reads them, sets a torn tail aside, and rebuilds
-//! what can be rebuilt.
+//! The node starts as usual but without listeners, copies the partition directories into its log
+//! directories, and creates their topics in one metadata batch. They are then opened like any
+//! partition after a crash: recovery reads them, sets a torn tail aside, and rebuilds what it can.
 //!
 //! ```text
 //! check with the controller ─ copy to <topic>-<p>.<id>-stray, synced ─ rename ─ records ─ opened
 //! ```
 //!
-//! Whatever goes wrong before the records, the source is untouched and the copy is a stray: Kafka's
-//! name for a directory of no topic, which both leave alone.
+//! If anything fails before the metadata records are written, the source is untouched and the copy
+//! is a stray: Kafka's name for a directory of no topic, which both Kafka and Odradek ignore.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -31,23 +30,23 @@ use crate::coordinator::open_txns::{self, Logged};
 use crate::dirs::{Dirs, random_id};
 use crate::node::boot::{AdoptError, Roles};
 
-/// What to take in: whole topics, all or none.
+/// The topics to adopt: whole topics, and all or none of them.
 #[derive(Clone, Debug, Default)]
 pub struct Adoption {
-    /// Each name and id once.
+    /// The topics, with unique names and ids.
     pub topics: Vec<AdoptedTopic>,
-    /// Above every producer id in the files; none where they hold none.
+    /// A bound above every producer id in the files; `None` if they have none.
     pub producer_id_end: Option<i64>,
-    /// What the `__transaction_state` of their cluster says: how transactions end that are still open.
+    /// The source cluster's `__transaction_state`, which determines how open transactions end.
     pub transactions: Vec<Logged>,
 }
 
-/// A topic to take in.
+/// A topic to adopt.
 #[derive(Clone, Debug)]
 pub struct AdoptedTopic {
-    /// Its name.
+    /// The topic's name.
     pub name: String,
-    /// Its id; a new one where the files don't say.
+    /// The topic id; `None` if the files have none, and a new one is generated.
     pub id: Option<Uuid>,
     /// Overrides of its configuration.
     pub configs: Vec<(String, String)>,
@@ -55,27 +54,28 @@ pub struct AdoptedTopic {
     pub partitions: Vec<AdoptedPartition>,
 }
 
-/// A partition to take in.
+/// A partition to adopt.
 #[derive(Clone, Debug)]
 pub struct AdoptedPartition {
-    /// Its directory.
+    /// The partition's source directory.
     pub path: PathBuf,
     /// The newest leader epoch in it; −1 for none.
     pub last_epoch: i32,
-    /// First offset that its broker showed; what lies below was deleted there, and stays so.
+    /// The log start offset on the source broker. Records below it were deleted there, and stay
+    /// deleted.
     pub log_start: i64,
 }
 
-/// Takes topics in on a node that doesn't run, with its own configuration. The caller holds the locks
-/// of the directories that the partitions come from, so that nobody writes there.
+/// Adopts topics on a stopped node, using that node's configuration. The caller holds the locks of
+/// the source directories, so that nothing writes to them.
 ///
 /// # Errors
-/// Why not; nothing of the source is ever changed.
+/// If the adoption fails. The source is never changed.
 pub fn adopt(config: &Config, adoption: Adoption) -> Result<(), crate::node::serve::ServeError> {
     crate::node::serve::run_adoption(config, adoption)
 }
 
-/// The errand itself, on core 0 of a node that has started.
+/// Performs the adoption, on core 0 of a node that has started.
 pub(crate) async fn run(
     core: &Rc<ApiCore>,
     roles: &Roles,
@@ -86,7 +86,7 @@ pub(crate) async fn run(
     let request = place(dirs, &adoption);
     let check = request.clone();
     let controller = core.controller.active.get().ok_or_else(|| {
-        refused(&"the controllers of this node's cluster are other nodes; take partitions in on one that is")
+        refused(&"the controllers of this node's cluster are other nodes; adopt partitions on a node that is a controller")
     })?;
     let checked = controller.read(|controller| controller.check_adoption(&check));
     checked.map_err(|error| refused(&error))?.map_err(|refusal| refused(&refusal))?;
@@ -120,8 +120,7 @@ pub(crate) async fn run(
     }
 }
 
-/// Restores the start offsets of partitions: the files alone still contain records that were
-/// deleted below.
+/// Restores the log start offsets, because the files still contain the deleted records below them.
 async fn keep_starts(core: &Rc<ApiCore>, adoption: &Adoption) -> Result<(), AdoptError> {
     let image = core.image();
     let mut kept = Vec::new();
@@ -139,7 +138,7 @@ async fn keep_starts(core: &Rc<ApiCore>, adoption: &Adoption) -> Result<(), Adop
             }
         }
     }
-    // Side by side: one checkpoint holds many of them.
+    // Run them concurrently, so that one checkpoint covers many.
     join_all(kept).await.into_iter().collect()
 }
 
@@ -168,7 +167,7 @@ fn root_of(dirs: &Dirs, id: Uuid) -> &Path {
     &holder.unwrap_or(dirs.metadata_dir()).path
 }
 
-/// Copies a partition's directory under a name that nobody opens; returns where it is.
+/// Copies a partition's directory to a stray name that no broker opens, and returns that path.
 async fn copy_partition(
     rt: &Rt,
     from: &Path,
@@ -191,11 +190,11 @@ async fn copy_partition(
         copied.map_err(|error| copy_error(&source, &error))?;
     }
     rt.sync_dir(&stray).await.map_err(|error| copy_error(&stray, &error))?;
-    tracing::info!(from = %from.display(), to = %to.display(), "copied");
+    tracing::info!(from = %from.display(), to = %to.display(), "copied a partition's directory");
     Ok(stray)
 }
 
-/// What Kafka's format has; block checksums of ours are made anew for the copy.
+/// Whether a file is part of Kafka's format. Odradek's block checksums are rebuilt for the copy.
 fn is_partition_file(name: &str) -> bool {
     let suffixes = [".log", ".index", ".timeindex", ".txnindex", ".snapshot"];
     let plain = ["leader-epoch-checkpoint", "partition.metadata"];
@@ -210,7 +209,10 @@ async fn copy_file(rt: &Rt, from: &Path, to: &Path) -> io::Result<()> {
     while at < len {
         let read = source.read_at(at, COPY_BYTES).await?;
         if read.is_empty() {
-            return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "shorter than it was"));
+            return Err(io::Error::new(
+                io::ErrorKind::UnexpectedEof,
+                "the file shrank while it was copied",
+            ));
         }
         let mut buf = rt.alloc(COPY_BYTES);
         buf[..read.len()].copy_from_slice(&read);
@@ -227,7 +229,7 @@ fn copy_error(path: &Path, error: &io::Error) -> AdoptError {
     AdoptError::Copy { path: path.display().to_string(), message: error.to_string() }
 }
 
-/// Bytes of one read and write.
+/// Bytes to copy per read and write.
 const COPY_BYTES: usize = 1 << 20;
-/// Direct writes go in blocks.
+/// The block size to which direct writes are aligned.
 const ALIGN: usize = 4096;

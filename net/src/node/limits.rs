@@ -1,8 +1,8 @@
-//! What control groups allow this process, a container's limits above all: memory and CPU time.
+//! Reads the memory and CPU limits that control groups, such as a container's, put on this process.
 //!
-//! Linux has two versions of them. In version 2 one tree of groups serves all controllers, in
-//! version 1 each controller has a tree of its own. A process is held to the limits of its own
-//! group and of every group around it. All is read below a root that tests set up as they like.
+//! Linux has two versions of control groups. In version 2 one tree serves all controllers; in
+//! version 1 each controller has its own. A process is bound by the limits of its own group and of
+//! all its ancestors. All paths are relative to a root, which tests replace.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -14,7 +14,7 @@ use config::{Config, CoreMemory};
 pub struct MemoryLimit {
     /// The smallest of all limits.
     pub bytes: u64,
-    /// The file that says so: a control group's, or the machine's own.
+    /// The file that sets the limit: a control group's, or `/proc/meminfo`.
     pub set_by: PathBuf,
 }
 
@@ -35,8 +35,8 @@ pub fn cpu_quota(root: &Path) -> Option<f64> {
     groups(root, "cpu").iter().filter_map(|group| quota_of(group)).reduce(f64::min)
 }
 
-/// The configuration with a memory budget that fits into what this process may use, unless a budget
-/// was configured. Logs which budget holds, and why.
+/// Lowers the memory budget to fit this process's limit, unless a budget was configured. Logs which
+/// budget applies, and why.
 pub(crate) fn fit_memory(config: &Config, root: &Path) -> Config {
     let limit = memory(root);
     let budget = Budget::choose(config, limit.as_ref());
@@ -75,9 +75,8 @@ pub(crate) fn fit_memory(config: &Config, root: &Path) -> Config {
     config.clone()
 }
 
-/// The configuration with more memory for answers that clients have not taken yet, where the machine has
-/// it and nothing was configured: by its part of the default budget alone, each of many cores could answer
-/// a client with little at a time only.
+/// Raises the memory for unsent responses, if the machine has enough and nothing was configured.
+/// With the default budget split over many cores, each could send a client only small responses.
 pub(crate) fn widen_answers(config: &Config, cores: usize, root: &Path) -> Config {
     let keys = ["cores.memory.bytes", "odradek.fetch.pinned.bytes"];
     let is_configured = keys.iter().any(|key| config.origin(key).is_some());
@@ -89,10 +88,10 @@ pub(crate) fn widen_answers(config: &Config, cores: usize, root: &Path) -> Confi
     }
 }
 
-/// With so much a core can answer one client with 15 MiB, which serves those that are far away or want much
-/// at a time. It is taken by clients that are slow to take their answers, and by nobody else.
+/// Memory for unsent responses per core. It allows one response of 15 MiB, which helps distant
+/// clients and large fetches. Only clients that read their responses slowly use it up.
 const ANSWERS_OF_CORE: u64 = 64 << 20;
-/// All cores together have no more for it than this part of the memory.
+/// All cores together get at most the memory limit divided by this for unsent responses.
 const ANSWERS_PART: u64 = 32;
 
 /// Memory that a node divides among its cores.
@@ -106,15 +105,15 @@ struct Budget {
 enum Why {
     /// `cores.memory.bytes` is set.
     Configured,
-    /// It is not, and its default fits.
+    /// `cores.memory.bytes` is not set, and its default fits.
     Default,
-    /// Its default is more than half of the limit.
+    /// The default of `cores.memory.bytes` is more than half of the limit.
     Limited,
 }
 
 impl Budget {
-    /// The other half is for what the budget does not cover: requests that are worked on, buffers of
-    /// the kernel, the program itself.
+    /// Caps the default budget at half of the limit. The other half is for what the budget does not
+    /// cover: working memory of requests, kernel buffers, and the program itself.
     fn choose(config: &Config, limit: Option<&MemoryLimit>) -> Self {
         let bytes = config.cores_memory_bytes;
         if config.origin("cores.memory.bytes").is_some() {
@@ -137,7 +136,7 @@ fn machine_memory(root: &Path) -> Option<MemoryLimit> {
     Some(MemoryLimit { bytes: kib * 1024, set_by })
 }
 
-/// The control groups that a controller holds this process to: its own and those around it.
+/// The control groups that limit this process for one controller: its own group and its ancestors.
 ///
 /// A container sees its own group as the top of the tree, whatever `/proc/self/cgroup` says of the
 /// path: groups that are not there limit nothing.
@@ -160,13 +159,13 @@ fn groups(root: &Path, controller: &str) -> Vec<PathBuf> {
     with_outer.collect()
 }
 
-/// Quota by period, as either version writes them.
+/// The CPU quota divided by its period, from the files of either version.
 fn quota_of(group: &Path) -> Option<f64> {
     let text = fs::read_to_string(group.join("cpu.max")).ok();
     if let Some((quota, period)) = text.as_ref().and_then(|text| text.trim().split_once(' ')) {
         return Some(quota.parse::<f64>().ok()? / period.parse::<f64>().ok()?);
     }
-    // −1, which is no number here, stands for no quota.
+    // −1 means no quota, and fails to parse here.
     let quota = number(&group.join("cpu.cfs_quota_us"))?;
     Some(quota as f64 / number(&group.join("cpu.cfs_period_us"))? as f64)
 }

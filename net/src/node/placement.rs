@@ -1,6 +1,6 @@
-//! On which CPUs a node's cores run, and which ones the machine's devices interrupt.
+//! Pins a node's cores to CPUs, and directs device interrupts to other CPUs.
 //!
-//! Read and written below a root that tests set up as they like.
+//! All paths are relative to a root, which tests replace.
 
 use std::path::Path;
 use std::{fs, io};
@@ -14,19 +14,19 @@ pub enum PlacementError {
     /// There is no such NUMA node.
     #[error("cores.numa.node = {node}: the machine has NUMA nodes {known}")]
     NoNode {
-        /// As configured.
+        /// The configured NUMA node.
         node: i32,
-        /// A list, as Linux writes it.
+        /// The machine's NUMA nodes, as Linux lists them.
         known: String,
     },
-    /// A CPU of another node.
+    /// A configured CPU belongs to another NUMA node.
     #[error(
         "cores.cpus: CPU {cpu} is not of NUMA node {node}, which has {own}; leave one of the keys out"
     )]
     Foreign {
-        /// As configured.
+        /// The configured CPU.
         cpu: usize,
-        /// As configured.
+        /// The configured NUMA node.
         node: i32,
         /// The node's CPUs.
         own: String,
@@ -34,17 +34,17 @@ pub enum PlacementError {
     /// More cores than the node has CPUs left.
     #[error("cores.count = {count}: NUMA node {node} has CPUs {own} for them; lower it")]
     TooMany {
-        /// As configured.
+        /// The configured number of cores.
         count: u32,
-        /// As configured.
+        /// The configured NUMA node.
         node: i32,
         /// CPUs of the node that the process may use, without those for interrupts.
         own: String,
     },
 }
 
-/// The CPU of each core; empty leaves the threads to the scheduler. A pinned core's memory is of its
-/// CPU's node, since it is the first to touch it.
+/// The CPU of each core; empty leaves the threads to the scheduler. A pinned core's memory is on
+/// its CPU's NUMA node, because the core touches it first.
 pub(crate) fn cpus_of_cores(config: &Config, root: &Path) -> Result<Vec<usize>, PlacementError> {
     let node = config.cores_numa_node;
     let named = config.cpus();
@@ -87,8 +87,8 @@ fn allowed(root: &Path) -> Option<Vec<usize>> {
     cpus::parse(list.trim())
 }
 
-/// Sends the devices' interrupts to `cores.interrupts.cpus`, where that is set, as far as the system
-/// lets it.
+/// Directs device interrupts to `cores.interrupts.cpus`, if that is set, as far as the system
+/// allows.
 pub(crate) fn send_interrupts(config: &Config, root: &Path) {
     let list = cpus::list(config.interrupt_cpus());
     if list.is_empty() {
@@ -96,14 +96,19 @@ pub(crate) fn send_interrupts(config: &Config, root: &Path) {
     }
     match send(&list, root) {
         Ok(Sent { moved, refused: 0 }) => {
-            tracing::info!(cpus = list, interrupts = moved, "interrupts are sent to their CPUs");
+            tracing::info!(
+                cpus = list,
+                interrupts = moved,
+                "moved device interrupts to cores.interrupts.cpus"
+            );
         }
         Ok(Sent { moved, refused }) if moved > 0 => {
             tracing::info!(
                 cpus = list,
                 interrupts = moved,
                 refused,
-                "interrupts are sent to their CPUs, but for those that their drivers place"
+                "moved device interrupts to cores.interrupts.cpus, except those that their \
+                 drivers manage"
             );
         }
         outcome => {
@@ -111,14 +116,15 @@ pub(crate) fn send_interrupts(config: &Config, root: &Path) {
             tracing::warn!(
                 cpus = list,
                 error,
-                "interrupts stay where they are, which disturbs pinned cores: run as root, or once \
-                 `for irq in /proc/irq/[0-9]*; do echo {list} > $irq/smp_affinity_list; done`"
+                "failed to move device interrupts, so they may disturb pinned cores: run as \
+                 root, or once `for irq in /proc/irq/[0-9]*; do echo {list} > \
+                 $irq/smp_affinity_list; done`"
             );
         }
     }
 }
 
-/// How many interrupts went where they were sent.
+/// How many interrupts were moved, and how many the kernel did not move.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Sent {
     moved: usize,

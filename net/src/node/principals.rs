@@ -1,5 +1,5 @@
-//! Warnings at start about ACLs and `super.users` that miss the user or topic that they seem to name. A
-//! denial of that kind leaves access open, and nothing else would show it.
+//! Warns at startup about ACLs and `super.users` entries that cannot match the user or topic that
+//! they seem to name. Such a deny rule leaves access open, and nothing else would reveal it.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use security::tls::{PrincipalRules, principal_mistake};
 
 use crate::core::authorizer::ResourceKind;
 
-/// Logs the names that need a look, where ACLs are applied.
+/// Logs the suspicious names, if an authorizer is configured.
 pub(super) fn warn_of_mistakes(config: &Config, image: &Image) {
     if config.authorizer_class_name.is_empty() {
         return;

@@ -1,4 +1,4 @@
-//! What a node says about its machine when it starts, and what would make it better.
+//! Logs facts about the machine at startup, with advice on settings and limits.
 
 use std::fs;
 use std::net::IpAddr;
@@ -54,8 +54,8 @@ pub(crate) fn starting(config: &Config, cores: usize, cpus: &[usize], available:
         for listener in config.listeners().iter().filter(is_public) {
             tracing::warn!(
                 %listener,
-                "whoever reaches this listener may do everything; `odradek secure init` makes what it \
-                 takes to let clients log in"
+                "anyone who reaches this listener may do everything; run `odradek secure init` \
+                 to set up authentication"
             );
         }
     }
@@ -64,13 +64,13 @@ pub(crate) fn starting(config: &Config, cores: usize, cpus: &[usize], available:
     }
 }
 
-/// Tells of rules that Kafka left in the metadata and nobody applies here.
+/// Warns about ACLs in the metadata that this node does not enforce.
 pub(crate) fn unapplied(config: &Config, image: &Image) {
     let acls = image.acls().iter().count();
     if acls > 0 && config.authorizer_class_name.is_empty() {
         tracing::warn!(
             acls,
-            "the metadata has ACLs, which are not applied: whoever reaches a listener may do \
+            "the metadata has ACLs, which are not applied: anyone who reaches a listener may do \
              everything; set authorizer.class.name to apply them"
         );
     }
@@ -81,5 +81,5 @@ fn kernel() -> String {
     fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default().trim().to_owned()
 }
 
-/// 10 000 connections and a few thousand partitions.
+/// Enough file descriptors for 10 000 connections and a few thousand partitions.
 const FILES_WANTED: u64 = 65_536;

@@ -1,4 +1,4 @@
-//! A node on real threads: the only difference from a simulated one.
+//! Runs a node on real threads, which is the only difference from a simulated one.
 
 use std::path::Path;
 use std::sync::{Arc, mpsc};
@@ -17,29 +17,29 @@ use crate::node::placement;
 pub use crate::node::placement::PlacementError;
 use crate::node::{limits, report, side};
 
-/// Why a node did not serve, or did not end well.
+/// Why a node did not start, or did not stop cleanly.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ServeError {
-    /// The machine.
+    /// The machine lacks something that the cores need.
     #[error(transparent)]
     Machine(#[from] StartError),
-    /// The CPUs.
+    /// The cores cannot be pinned to CPUs as configured.
     #[error(transparent)]
     Placement(#[from] PlacementError),
-    /// The data, the addresses, the cluster.
+    /// A problem with the data directories, the listeners or the cluster.
     #[error(transparent)]
     Boot(#[from] BootError),
-    /// The admin port.
+    /// The admin port cannot be bound.
     #[error("cannot listen: {0}")]
     Admin(String),
     /// The thread for signals could not be started.
     #[error("cannot watch for signals: {0}")]
     Side(std::io::Error),
-    /// A core ended that should not have.
+    /// A core stopped unexpectedly.
     #[error("core {core} failed: {message}")]
     Core {
-        /// Which.
+        /// The core's id.
         core: u16,
         /// The panic's message.
         message: String,
@@ -47,7 +47,7 @@ pub enum ServeError {
 }
 
 impl ServeError {
-    /// The code for the process to end with.
+    /// The exit code for this error.
     #[must_use]
     pub fn exit_code(&self) -> ExitCode {
         match self {
@@ -60,11 +60,11 @@ impl ServeError {
     }
 }
 
-/// Runs a node until a signal stops it. `ready` is called once, from core 0, when it serves; what
-/// `loggers` holds is for administrators to change.
+/// Runs a node until a signal stops it. Core 0 calls `ready` once, when the node serves.
+/// Administrators can change log levels through `loggers`.
 ///
 /// # Errors
-/// What stood in the way, with the remedy.
+/// If the node cannot start or stop cleanly. The error names the remedy.
 pub fn serve(
     config: &Config,
     loggers: Arc<dyn Loggers>,
@@ -76,7 +76,7 @@ pub fn serve(
     let cores = if cpus.is_empty() { config.core_count(available) } else { pinned(config, &cpus) };
     let config = &limits::widen_answers(config, cores, Path::new("/"));
     report::starting(config, cores, &cpus, available);
-    // Before anything is written, as Kafka's listeners.
+    // Bind the admin port before anything is written, like the Kafka listeners.
     let admin = admin::bind(config, admin::certificates(config)?).map_err(ServeError::Admin)?;
     placement::send_interrupts(config, Path::new("/"));
     let address = admin.as_ref().and_then(Port::address);
@@ -94,7 +94,7 @@ fn pinned(config: &Config, cpus: &[usize]) -> usize {
     }
 }
 
-/// Starts a node to take partitions in, until that is done.
+/// Starts a node to adopt partitions, and runs it until that is done.
 pub(crate) fn run_adoption(config: &Config, adoption: Adoption) -> Result<(), ServeError> {
     let available = thread::available_parallelism().map_or(1, usize::from);
     let cores = config.core_count(available);
@@ -116,7 +116,8 @@ fn run_cores(config: &Config, starts: Vec<CoreStart>, cpus: &[usize]) -> Result<
     drop(outcome);
     while let Some(exit) = running.next_exit() {
         if let Err(message) = exit.result {
-            // The others wait for this core for ever: what they have acknowledged is on disk.
+            // Return now: the others would wait for this core forever. Acknowledged data is on
+            // disk.
             return Err(ServeError::Core { core: exit.core.0, message });
         }
     }

@@ -1,5 +1,5 @@
-//! The one ordinary thread of the node: signals and the admin port today, object storage later. It
-//! talks to core 0 through its inboxes and touches nothing else.
+//! The node's one thread outside the cores, which handles signals and the admin port. It talks to
+//! core 0 through inboxes and touches nothing else.
 
 use std::io;
 use std::thread;
@@ -11,8 +11,8 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use crate::admin::Port;
 use crate::node::boot::Handle;
 
-/// Starts the thread. The first SIGTERM, SIGINT or SIGHUP stops the node in order; a later one ends the
-/// process at once with 128 plus the signal's number, as a shell would show a killed process.
+/// Starts the thread. The first SIGTERM, SIGINT or SIGHUP starts a clean shutdown. A later one
+/// exits at once with 128 plus the signal's number, as a shell reports a killed process.
 pub(crate) fn start(handle: Handle, admin: Option<Port>) -> io::Result<()> {
     let runtime = runtime::Builder::new_current_thread().enable_io().enable_time().build()?;
     let signals = {
@@ -39,14 +39,17 @@ async fn watch(handle: Handle, mut signals: Signals) {
             }
             Step::Nothing => {}
             Step::EndAtOnce => {
-                tracing::warn!(signal = asked.name(), "stopped at once; the next start recovers");
+                tracing::warn!(
+                    signal = asked.name(),
+                    "stopped at once; the next start recovers the logs"
+                );
                 std::process::exit(128 + asked.number());
             }
         }
     }
 }
 
-/// What the signals so far have led to.
+/// The state of signal handling: when the first signal arrived.
 #[derive(Debug, Default)]
 struct Stopping {
     first: Option<Instant>,
@@ -55,7 +58,7 @@ struct Stopping {
 #[derive(Debug, PartialEq, Eq)]
 enum Step {
     CleanShutdown,
-    /// The signal belongs to the one before.
+    /// The signal repeats the previous one, and is ignored.
     Nothing,
     EndAtOnce,
 }
@@ -110,7 +113,7 @@ impl Signals {
     }
 }
 
-/// Whether the parent process had the signal ignored.
+/// Whether the parent process set the signal to be ignored.
 fn is_ignored(signal: i32) -> bool {
     // SAFETY: all-zero is a valid `sigaction`, which the call fills, and nothing is changed.
     let (result, action) = unsafe {

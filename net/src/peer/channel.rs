@@ -1,4 +1,5 @@
-//! One connection to another node: requests leave in a row, answers come in the same order.
+//! One connection to another node. Requests may be pipelined, and responses arrive in the same
+//! order.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -22,21 +23,21 @@ use super::login::Login;
 use crate::conn::socket::Socket;
 use crate::core::certificates::Outgoing;
 
-/// How a connection is made.
+/// The options for opening a connection.
 #[derive(Clone)]
 pub(crate) struct ChannelOptions {
-    /// What the other side may call this one in its logs.
+    /// The client id sent in requests.
     pub(crate) client_id: Rc<str>,
-    /// Longest answer that is taken.
+    /// The largest response that is accepted.
     pub(crate) response_bytes_max: usize,
-    /// Memory for answers.
+    /// Memory for responses.
     pub(crate) pool: FramePool,
-    /// How the other side wants to be spoken to.
+    /// The TLS and SASL settings that the other node requires.
     pub(crate) way: Arc<Outgoing>,
 }
 
-/// A connection that knows which versions the other side serves. It logs in again when that is due, as part
-/// of sending, so one task must both send and receive. After an error it is of no use any more.
+/// A connection that knows which API versions the other node serves. It re-authenticates when due
+/// as part of sending, so one task must both send and receive. After an error it is unusable.
 pub(crate) struct Channel {
     pub(super) rt: Rt,
     endpoint: Endpoint,
@@ -44,7 +45,7 @@ pub(crate) struct Channel {
     stream: Socket,
     client: RefCell<Client>,
     in_flight: RefCell<VecDeque<Sent>>,
-    /// Whose turn it is to send.
+    /// Held while a request is sent.
     sending: Mutex<()>,
     inbound: Mutex<Inbound>,
     /// Responses that arrived during a login, to requests from before it.
@@ -53,44 +54,44 @@ pub(crate) struct Channel {
     broken: Cell<bool>,
 }
 
-/// An answer that has begun to arrive; kept here, so that who waits may give up and come again.
+/// A partly received response. It is kept here so that a receive can be cancelled and resumed.
 #[derive(Default)]
 struct Inbound {
     prefix: [u8; 4],
     frame: Option<FrameBuf>,
     length: usize,
-    /// Bytes of the prefix, then of the frame.
+    /// Bytes received so far: first of the prefix, then of the frame.
     filled: usize,
 }
 
-/// An answer, as it came.
+/// A response that is not decoded yet.
 pub(crate) struct PeerResponse {
     frame: Slice,
     sent: Sent,
     endpoint: Endpoint,
 }
 
-/// Why another node did not answer.
+/// Why a request to another node got no response.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum PeerError {
-    /// No connection.
+    /// The connection could not be established.
     #[error("cannot connect to {endpoint}: {reason}")]
     Unreachable {
         endpoint: Endpoint,
         reason: String,
-        /// Whether nobody listens there: the process is gone.
+        /// Whether the connection was refused, which means that the process is gone.
         refused: bool,
     },
-    /// The connection ended before the answer.
+    /// The connection closed before the response arrived.
     #[error("{endpoint} closed the connection: {reason}")]
     Closed { endpoint: Endpoint, reason: String },
-    /// The other side does not let this one in.
+    /// The other node rejected this node's authentication.
     #[error("cannot log in at {endpoint}: {reason}")]
     Stranger { endpoint: Endpoint, reason: String },
-    /// Time is up.
-    #[error("{endpoint} does not answer in time")]
+    /// The request timed out.
+    #[error("{endpoint} does not respond in time")]
     Silent { endpoint: Endpoint },
-    /// What came is no answer, or the request cannot be said to this node.
+    /// The response is malformed, or the request cannot be encoded for this node.
     #[error("{endpoint}: {error}")]
     Protocol { endpoint: Endpoint, error: ClientError },
 }
@@ -109,10 +110,10 @@ impl PeerError {
 }
 
 impl PeerResponse {
-    /// Reads it.
+    /// Decodes the response.
     ///
     /// # Errors
-    /// If it is not what was asked for.
+    /// If it is not a valid response to the request.
     pub(crate) fn read<'r, R: Message<'r>>(&'r self) -> Result<R, PeerError> {
         let endpoint = || self.endpoint.clone();
         self.sent
@@ -120,20 +121,21 @@ impl PeerResponse {
             .map_err(|error| PeerError::Protocol { endpoint: endpoint(), error })
     }
 
-    /// Its version.
+    /// The response's API version.
     #[cfg(test)]
     pub(crate) fn version(&self) -> i16 {
         self.sent.version()
     }
 
-    /// A part of it, to keep without a copy: `part` borrows from what [`Self::read`] returned.
+    /// A part of the response, to keep without a copy. `part` must borrow from what [`Self::read`]
+    /// returned.
     pub(crate) fn keep(&self, part: &[u8]) -> Slice {
         self.frame.subslice_of(part)
     }
 }
 
 impl Channel {
-    /// Connects, and asks for the versions that the other side serves.
+    /// Connects, requests the API versions that the other node serves, and authenticates.
     ///
     /// # Errors
     /// When that takes longer than `timeout`, or fails.
@@ -175,31 +177,35 @@ impl Channel {
         Ok(channel)
     }
 
-    /// The other side.
+    /// The other node's address.
     pub(crate) fn endpoint(&self) -> &Endpoint {
         &self.endpoint
     }
 
-    /// What the other side serves.
+    /// The API versions that the other node serves.
     pub(crate) fn versions(&self) -> Versions {
         self.client.borrow().versions().clone()
     }
 
-    /// Whether an error has ended it.
+    /// Whether an error has made the connection unusable.
     pub(crate) fn is_broken(&self) -> bool {
         self.broken.get() || self.login.get() == Login::Unfinished
     }
 
-    /// Requests that were sent and not answered.
-    #[cfg_attr(not(test), expect(dead_code, reason = "for who has several requests on their way"))]
+    /// The number of requests that await their response.
+    #[cfg_attr(
+        not(test),
+        expect(dead_code, reason = "for callers with several requests in flight")
+    )]
     pub(crate) fn in_flight(&self) -> usize {
         self.in_flight.borrow().len() + self.early.borrow().len()
     }
 
-    /// Sends a request and waits for its answer. Nothing else may be in flight.
+    /// Sends a request and waits for its response. Nothing else may be in flight.
     ///
     /// # Errors
-    /// After which the connection is closed, but for requests that cannot be said to the other side.
+    /// Any error makes the connection unusable, except that the request cannot be encoded for the
+    /// other node.
     pub(crate) async fn ask<'q, Q: Message<'q>>(
         &self,
         request: &Q,
@@ -245,11 +251,11 @@ impl Channel {
         }
     }
 
-    /// Sends a request, in the newest version that both sides know. Its answer is the next one that
-    /// [`Self::receive`] returns after those to earlier requests.
+    /// Sends a request, in the newest version that both sides support. [`Self::receive`] returns
+    /// its response after those to earlier requests.
     ///
     /// # Errors
-    /// When the connection is broken, or the request cannot be said to the other side.
+    /// If the connection is broken, or the request cannot be encoded for the other node.
     pub(crate) async fn send<'q, Q: Message<'q>>(&self, request: &Q) -> Result<(), PeerError> {
         self.prepare().await?;
         self.send_newest(request).await
@@ -262,7 +268,10 @@ impl Channel {
     }
 
     /// As [`Self::send`], in a version of the caller's choice.
-    #[cfg_attr(not(test), expect(dead_code, reason = "for who has several requests on their way"))]
+    #[cfg_attr(
+        not(test),
+        expect(dead_code, reason = "for callers with several requests in flight")
+    )]
     pub(crate) async fn send_in<'q, Q: Message<'q>>(
         &self,
         version: i16,
@@ -286,17 +295,17 @@ impl Channel {
         let _turn = self.sending.lock().await;
         self.check()?;
         self.in_flight.borrow_mut().push_back(sent);
-        // Dropped half way it leaves the other side with half a request.
+        // Mark it broken meanwhile: a cancelled send leaves the other node with half a request.
         self.broken.set(true);
         let outcome = self.stream.send(bytes).await;
         self.broken.set(outcome.is_err());
         outcome.map_err(|error| self.closed(&error.to_string()))
     }
 
-    /// The next answer. Who gives up waiting may come again.
+    /// Receives the next response. Cancel-safe.
     ///
     /// # Errors
-    /// When the connection is broken, or what comes is no answer.
+    /// If the connection is broken, or the response is malformed.
     pub(crate) async fn receive(&self) -> Result<PeerResponse, PeerError> {
         let early = self.early.borrow_mut().pop_front();
         match early {
@@ -313,9 +322,9 @@ impl Channel {
         let sent = self.in_flight.borrow_mut().pop_front();
         let sent = sent.ok_or_else(|| {
             self.broken.set(true);
-            self.closed("it answered what nobody asked")
+            self.closed("it sent a response without a request")
         })?;
-        // A number that is not the request's shows that answers are out of step.
+        // A wrong correlation id means that responses are out of step with requests.
         sent.open(&frame).map_err(|error| self.failed(error))?;
         Ok(PeerResponse { frame, sent, endpoint: self.endpoint.clone() })
     }
@@ -345,7 +354,7 @@ impl Channel {
 
     fn arrived(&self, received: io::Result<usize>) -> Result<usize, PeerError> {
         match received {
-            Ok(0) => Err(self.closed("without an answer")),
+            Ok(0) => Err(self.closed("without a response")),
             Ok(count) => Ok(count),
             Err(error) => Err(self.closed(&error.to_string())),
         }
@@ -363,14 +372,14 @@ impl Channel {
         PeerError::Protocol { endpoint: self.endpoint.clone(), error }
     }
 
-    /// As [`Self::protocol`], for what ends the connection.
+    /// As [`Self::protocol`], for errors that make the connection unusable.
     fn failed(&self, error: ClientError) -> PeerError {
         self.broken.set(true);
         self.protocol(error)
     }
 }
 
-/// What comes of `task`, if it ends in time.
+/// The output of `task`; `None` if it times out.
 async fn within<T>(rt: &Rt, timeout: Duration, task: impl Future<Output = T>) -> Option<T> {
     match select(pin!(task), pin!(rt.sleep(timeout))).await {
         Either::Left((outcome, _)) => Some(outcome),
@@ -379,5 +388,6 @@ async fn within<T>(rt: &Rt, timeout: Duration, task: impl Future<Output = T>) ->
 }
 
 const SOFTWARE: &str = "odradek";
-/// A reader of a large answer is woken at least so often, for sockets have only so much room.
+/// The reader of a large response is woken at least every this many bytes, because socket buffers
+/// are limited.
 const EXPECT_MAX: usize = 64 << 10;

@@ -1,6 +1,7 @@
 //! Opens a socket to one of a host's addresses.
 //!
-//! Attempts begin at a random address and overlap (RFC 8305), so an address that is silent does not hide the others.
+//! Attempts begin at a random address and overlap (RFC 8305), so an unresponsive address does not
+//! block the others.
 
 use std::io;
 use std::net::SocketAddr;
@@ -18,7 +19,7 @@ use security::tls::rustls::ClientConfig;
 use super::{Endpoint, PeerError};
 use crate::conn::socket::{Secured, Socket};
 
-/// Connects, with TLS if given. The caller limits the time for the whole.
+/// Connects, with TLS if given. The caller sets the overall timeout.
 pub(super) async fn connect(
     rt: &Rt,
     endpoint: &Endpoint,
@@ -43,7 +44,8 @@ pub(super) async fn connect(
     Ok(Socket::Tls(Rc::new(secured.map_err(|why| unreachable(why, false))?)))
 }
 
-/// Tries the next address as soon as an attempt has failed or has had its time.
+/// Returns the first connection that succeeds. The next address is tried as soon as an attempt
+/// fails or has had its head start.
 async fn first_to_accept(rt: &Rt, addresses: &[SocketAddr]) -> io::Result<Stream> {
     let mut untried = addresses.iter().take(ADDRESSES_MAX).peekable();
     let mut attempts = FuturesUnordered::new();
@@ -67,8 +69,9 @@ async fn first_to_accept(rt: &Rt, addresses: &[SocketAddr]) -> io::Result<Stream
     Err(error.unwrap_or_else(|| io::Error::other("it has no address")))
 }
 
-/// Callers take a refused connection for the end of a process. That does not follow if the process may be alive
-/// behind a silent address, but it does if this machine merely cannot use another one, as without IPv6.
+/// Ranks errors, to choose the one to report. Callers take a refused connection to mean that the
+/// process has exited. So an unresponsive address ranks higher, because the process may be alive
+/// there; an address that this machine cannot use, as without IPv6, ranks lower.
 fn significance(error: &io::Error) -> u8 {
     match error.kind() {
         io::ErrorKind::TimedOut | io::ErrorKind::HostUnreachable => 2,
@@ -77,7 +80,8 @@ fn significance(error: &io::Error) -> u8 {
     }
 }
 
-/// An address has so long to itself. Its attempt goes on afterwards, because the host may only be far away.
+/// The head start of each address. Its attempt continues afterwards, because the host may just be
+/// far away.
 const ADDRESS_TIME: Duration = Duration::from_millis(100);
-/// Limits the sockets of one call.
+/// Maximum number of addresses, and so of sockets, that one call tries.
 const ADDRESSES_MAX: usize = 16;

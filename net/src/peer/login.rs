@@ -10,14 +10,15 @@ use wire::msg::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
 
 use super::{Channel, PeerError};
 
-/// Where a connection's login is.
+/// The state of a connection's SASL session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Login {
-    /// None is needed, or it holds for ever.
+    /// No authentication is needed, or the session never expires.
     Unlimited,
-    /// It must be renewed before the first request from `due` on, and cannot be before `earliest`.
+    /// The session must be renewed before the first request after `due`, and not before `earliest`.
     Limited { due: Instant, earliest: Instant },
-    /// One has begun. If it fails or is cancelled, this stays, and the connection is useless.
+    /// Authentication has begun. If it fails or is cancelled, this state stays and the connection
+    /// is unusable.
     Unfinished,
 }
 
@@ -72,7 +73,8 @@ impl Channel {
 
 /// Timeout of each round trip of a login.
 const LOGIN_STEP: Duration = Duration::from_secs(10);
-/// The part of a session that is used. The rest is for the last request to arrive.
+/// The share of a session's lifetime after which it is renewed. The rest lets the last request
+/// arrive.
 const RENEWAL_PERCENT: u32 = 80;
 /// Brokers reject more frequent logins on one connection.
 const BETWEEN_LOGINS: Duration = Duration::from_secs(1);

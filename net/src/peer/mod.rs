@@ -5,8 +5,8 @@
 //! | [`Channel`] | one connection with one owner: requests in a row, large answers without another copy |
 //! | [`Peers`] | small requests to any node, over a few connections that are kept |
 //!
-//! Versions are agreed on by ApiVersions. Every wait has an end, every length from the wire a limit, and
-//! a node that cannot be reached is not tried again at once.
+//! Versions are negotiated with ApiVersions. Every wait has a timeout, every length from the wire
+//! has a limit, and an unreachable node is retried only after a backoff.
 
 mod channel;
 mod connect;
@@ -30,27 +30,27 @@ pub(crate) use self::channel::{Channel, ChannelOptions, PeerError, PeerResponse}
 pub(crate) use self::state::PeerCore;
 use crate::core::certificates::Outgoing;
 
-/// A core's connections for small requests. One request at a time is on a connection, so that a slow one
-/// holds up no other; what must never wait for others has `Peers` of its own.
+/// A core's pool of connections for small requests. Each connection carries one request at a time,
+/// so a slow request delays no other. Requests that must never wait use a separate `Peers`.
 pub(crate) struct Peers {
     rt: Rt,
     options: ChannelOptions,
     known: RefCell<BTreeMap<Endpoint, Pool>>,
 }
 
-/// What is known of another node.
+/// The connections to one other node, and its backoff.
 #[derive(Default)]
 struct Pool {
-    /// Connections that nobody uses, the one used last at the end, and since when.
+    /// Idle connections, each with the time of its last use; the most recent is last.
     idle: Vec<(Rc<Channel>, Instant)>,
     /// Connections in use.
     busy: usize,
-    /// After failures to connect: until when it is left alone, and how long that was.
+    /// After failures to connect: the end of the backoff, and its length.
     pause: Option<(Instant, Backoff)>,
 }
 
 impl Peers {
-    /// No connections yet. Others see the client id in their logs.
+    /// An empty pool whose requests carry `client_id`.
     pub(crate) fn new(rt: &Rt, client_id: impl Into<Rc<str>>, way: &Arc<Outgoing>) -> Self {
         let options = ChannelOptions {
             client_id: client_id.into(),
@@ -65,7 +65,7 @@ impl Peers {
     /// `timeout` at most, connecting included.
     ///
     /// # Errors
-    /// Also when the request may have been carried out and its answer was lost.
+    /// If no response arrives. The request may still have been carried out.
     pub(crate) async fn ask<'q, Q: Message<'q>>(
         &self,
         endpoint: &Endpoint,
@@ -77,7 +77,7 @@ impl Peers {
         let answer = lent.channel.ask(request, until(&self.rt, deadline)).await;
         match &answer {
             Ok(_) => lent.give_back(),
-            // Its process may have ended, and then the other connections are of no use, either.
+            // The peer's process may have exited, so drop its idle connections too.
             Err(PeerError::Closed { .. }) => {
                 if let Some(known) = self.known.borrow_mut().get_mut(endpoint) {
                     known.idle.clear();
@@ -88,7 +88,7 @@ impl Peers {
         answer
     }
 
-    /// A connection of its own, for who sends large or long requests.
+    /// Opens a connection outside the pool, for large or long-running requests.
     pub(crate) async fn open(
         &self,
         endpoint: &Endpoint,
@@ -127,7 +127,7 @@ impl Peers {
         }
     }
 
-    /// Connects in a place that is counted as busy.
+    /// Opens a connection in a slot that is already counted as busy.
     async fn connect(&self, endpoint: &Endpoint, deadline: Instant) -> Result<Lent<'_>, PeerError> {
         let mut place = BusySlot { peers: self, endpoint, kept: false };
         let opened =
@@ -160,7 +160,7 @@ impl Peers {
     }
 }
 
-/// A place among the busy connections, given back unless a connection has taken it.
+/// A slot among the busy connections; released on drop unless a connection has taken it.
 struct BusySlot<'a> {
     peers: &'a Peers,
     endpoint: &'a Endpoint,
@@ -175,7 +175,7 @@ impl Drop for BusySlot<'_> {
     }
 }
 
-/// A connection in use. Dropped, it is closed: an answer may still be on its way.
+/// A connection in use. Dropping it closes it, because a response may still be in flight.
 struct Lent<'a> {
     peers: &'a Peers,
     channel: Rc<Channel>,
@@ -196,7 +196,7 @@ impl Drop for Lent<'_> {
     }
 }
 
-/// Closes connections before the other side does, and forgets who is asked no more.
+/// Closes idle connections before the other side does, and drops the state of unused nodes.
 fn forget_idle(all: &mut BTreeMap<Endpoint, Pool>, now: Instant) {
     all.retain(|_, known| {
         known.idle.retain(|(_, since)| now.since(*since) < IDLE_MAX);
@@ -210,17 +210,18 @@ fn until(rt: &Rt, deadline: Instant) -> Duration {
     if now >= deadline { Duration::ZERO } else { deadline.since(now) }
 }
 
-/// Largest answer to a small request: the effective configuration of many topics.
+/// The largest response to a small request: enough for the configuration of many topics.
 const RESPONSE_BYTES_MAX: usize = 64 << 20;
-/// Memory of buffers that are kept for the next answers.
+/// Bytes of buffers kept for reuse by later responses.
 const POOL_BYTES: usize = 1 << 20;
-/// Connections to one node; more requests wait in line.
+/// Maximum number of connections to one node; further requests wait.
 const CONNECTIONS_MAX: usize = 16;
-/// How often who waits in line looks for a free connection.
+/// How often a waiting request checks for a free connection.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
-/// A connection that nobody needed for so long is closed. Brokers close theirs after ten minutes.
+/// How long a connection may stay idle. Brokers close theirs after ten minutes.
 const IDLE_MAX: Duration = Duration::from_secs(60);
-/// Waits between attempts to connect: short ones, as a node that was started again is missed at once.
+/// The range of backoffs between attempts to connect. They are short, because a restarted node is
+/// needed at once.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_millis(320);
 

@@ -1,9 +1,9 @@
-//! Whether the leaders that clients are about to be sent to are alive.
+//! Checks that leaders are alive before a Metadata response sends clients to them.
 //!
-//! A client whose broker dies asks another one at once where to go, before the controller can have noticed the
-//! death, which takes it some 60 ms. Were it told the dead leader again, librdkafka would ask again only after a
-//! second or two. So the leaders are probed, and if one is dead the response waits for the metadata that says who
-//! leads instead.
+//! A client whose broker dies requests metadata from another one at once, before the controller has
+//! noticed, which takes it about 60 ms. If it got the dead leader again, librdkafka would retry
+//! only after a second or two. So the leaders are probed, and if one is dead the response waits for
+//! the metadata with the new leader.
 
 use std::collections::BTreeSet;
 use std::pin::pin;
@@ -17,7 +17,8 @@ use super::{PeerCore, PeerError};
 use crate::core::probes::Step;
 
 impl PeerCore {
-    /// Resolves when each of these leaders is alive, or is registered no more as it was, or takes too long.
+    /// Resolves when each of these leaders has responded, been fenced or re-registered, or timed
+    /// out.
     pub(crate) async fn probe_brokers(&self, leaders: BTreeSet<BrokerId>) {
         let others = leaders.into_iter().filter(|id| *id != self.node.id).take(LEADERS_MAX);
         join_all(others.map(|id| self.probe_broker(id))).await;
@@ -55,12 +56,13 @@ impl PeerCore {
         let (alive, replaced) = (pin!(alive), pin!(self.replaced(id, epoch)));
         let outcome = select(replaced, select(alive, self.rt.sleep(TIMEOUT))).await;
         let ended_epoch = matches!(outcome, Either::Left(_)).then_some(epoch);
-        // One that hangs, or cannot be reached from here, holds up responses once in a while.
+        // Probe a hanging or unreachable broker less often, so that it delays few responses.
         let is_slow = self.rt.now().since(began) >= SLOW;
         self.node.probes.note(id, self.rt.now() + if is_slow { REST } else { FRESH }, ended_epoch);
     }
 
-    /// Resolves when this core's metadata shows that the registration no longer serves.
+    /// Resolves when this core's metadata shows that the broker is no longer unfenced with this
+    /// epoch.
     async fn replaced(&self, id: BrokerId, epoch: i64) {
         while self.serving_epoch(id) == Some(epoch) {
             self.rt.sleep(POLL_INTERVAL).await;
@@ -76,7 +78,7 @@ impl PeerCore {
         self.brokers.ask(&endpoint, &request, RESPONSE_TIMEOUT).await.map(drop)
     }
 
-    /// The epoch of a broker's registration while it serves.
+    /// A broker's epoch, if it is registered and unfenced.
     fn serving_epoch(&self, id: BrokerId) -> Option<i64> {
         self.with_image(|image| {
             image.brokers().get(id).filter(|broker| !broker.fenced).map(|broker| broker.epoch)
@@ -84,17 +86,17 @@ impl PeerCore {
     }
 }
 
-/// A sign of life holds for so long: clients that ask at the same moment share it.
+/// How long a successful probe is valid, so that simultaneous requests share it.
 const FRESH: Duration = Duration::from_millis(2);
-/// A broker that did not answer at once is not asked again for so long.
+/// How long a slow broker is not probed again.
 const REST: Duration = Duration::from_secs(1);
 const SLOW: Duration = Duration::from_millis(200);
-/// Time for one answer, and for all that is waited for.
+/// The timeouts for one response, and for a whole probe.
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(200);
 const TIMEOUT: Duration = Duration::from_millis(500);
 /// How long a core waits for metadata that another core already has.
 const IMAGE_LAG: Duration = Duration::from_millis(50);
-/// Between two looks at the metadata.
+/// Delay between two checks of the metadata, or two attempts of a probe.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
-/// Leaders that are looked after for one answer.
+/// Maximum number of leaders probed for one response.
 const LEADERS_MAX: usize = 32;

@@ -15,7 +15,7 @@ pub(crate) struct PeerCore {
     pub(crate) controllers: Peers,
     /// Connections to other brokers.
     pub(crate) brokers: Peers,
-    /// Connections for what must not wait behind other requests: this broker's signs of life.
+    /// Connections for this broker's heartbeats, which must not wait behind other requests.
     pub(crate) heartbeats: Peers,
 }
 
@@ -30,7 +30,7 @@ impl PeerCore {
         })
     }
 
-    /// Where another broker is reached by brokers.
+    /// A broker's endpoint on the inter-broker listener.
     pub(crate) fn broker_endpoint(&self, id: BrokerId) -> Option<Endpoint> {
         let listener = self.node.config.inter_broker_listener();
         let image = self.image();

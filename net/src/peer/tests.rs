@@ -1,4 +1,4 @@
-//! This node as a client: of a node of its own kind, and of one that misbehaves.
+//! Tests of this node as a client of another Odradek node, and of a misbehaving one.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -62,7 +62,7 @@ fn a_channel_has_several_requests_on_their_way() {
     });
 }
 
-/// What a node gets that asks one that does `answer` with each connection.
+/// The error that a client gets from a server that handles each connection with the given function.
 fn against<F: Future<Output = ()> + 'static>(answer: fn(Rt, Stream) -> F) -> PeerError {
     let world = World::new(3, SimOptions::default());
     let node = world.add_node(1);
@@ -108,7 +108,7 @@ fn who_misbehaves_is_given_up() {
         drop(stream.send(&[&[0, 0, 0, 4, 0, 0, 0, 77]]).await);
         rt.sleep(Duration::from_secs(99)).await;
     });
-    assert!(other.to_string().contains("answered request 77"), "{other}");
+    assert!(other.to_string().contains("response has correlation id 77"), "{other}");
 }
 
 #[test]

@@ -1,8 +1,9 @@
-//! Where the other controllers are.
+//! Finds the addresses of the other controllers.
 //!
-//! The newest set of voters says so, and else `controller.quorum.voters`. A leader that has moved may be elected
-//! before this node has read its new address, so what a request or response says of the leader comes first. That
-//! holds only in its epoch: a controller that moves starts anew, and never leads in the same epoch again.
+//! Addresses come from the newest voter set, or else from `controller.quorum.voters`. A controller
+//! with a new address may be elected before this node has read that address, so the leader's
+//! address in a request or response takes precedence. That holds only for its epoch: a controller
+//! must restart to change its address, and never leads in the same epoch again.
 
 use std::collections::BTreeMap;
 
@@ -15,18 +16,18 @@ use super::leader_address::LeaderAddress;
 use crate::peer::Endpoint;
 
 impl MetadataReplica {
-    /// Where the leader of the quorum is, if it is another node and known.
+    /// The address of the quorum's leader, if it is known and another node.
     pub(crate) fn active_controller(&self) -> Option<Endpoint> {
         let leader = self.quorum.borrow().leader()?;
         (leader != self.core.node.id).then(|| self.address_of(leader))?
     }
 
-    /// Where a controller is.
+    /// The address of a controller.
     pub(crate) fn address_of(&self, controller: BrokerId) -> Option<Endpoint> {
         self.address_as_leader(controller).or_else(|| self.address_as_voter(controller))
     }
 
-    /// Where other controllers may be: the voters, and the bootstrap servers.
+    /// The addresses at which other controllers may be: the voters, and the bootstrap servers.
     pub(crate) fn controllers(&self) -> Vec<Endpoint> {
         let node = &self.core.node;
         let voters: Vec<BrokerId> = self.quorum.borrow().voters().ids().collect();
@@ -40,7 +41,7 @@ impl MetadataReplica {
                 || own.any(|(host, port)| *host == server.host && port == server.port)
         };
         let servers = node.config.bootstrap_servers().iter().filter(|server| !is_own(server));
-        // The address that was given for the leader may be wrong, so the voter's is tried too.
+        // The reported address of the leader may be wrong, so its address as a voter is tried too.
         let is_tried = |_: &BrokerId| !self.core.rt.planted(Plant::StaleAddresses);
         let candidates = others()
             .filter_map(|id| self.address_of(id))
@@ -56,7 +57,7 @@ impl MetadataReplica {
         found
     }
 
-    /// Takes in where a request or response says that the leader is.
+    /// Records the leader's address as given in a request or response.
     pub(super) fn note_leader_address(&self, leader: BrokerId, address: LeaderAddress) {
         let mut known = self.follower_state.addresses.0.borrow_mut();
         if self.core.rt.planted(Plant::StaleAddresses) {
@@ -69,7 +70,7 @@ impl MetadataReplica {
         }
     }
 
-    /// The one of a controller's listeners that this node connects to.
+    /// Picks the endpoint of a controller that this node connects to.
     pub(crate) fn listener_among(&self, endpoints: &[VoterEndpoint]) -> Option<Endpoint> {
         let name = self.core.node.config.controller_listener_name();
         let named = endpoints.iter().find(|it| it.name.eq_ignore_ascii_case(name));

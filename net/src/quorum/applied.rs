@@ -1,53 +1,53 @@
-//! Who waits until what is committed is in effect: every core has it, and works by it.
+//! Requests that wait until committed metadata has been applied on every core.
 
 use std::cell::RefCell;
 
 use crate::calls::metadata::ProposeError;
 
-/// Answers one who waits.
+/// The callback that responds to one waiting request.
 pub(crate) type Finish = Box<dyn FnOnce(Result<(), ProposeError>)>;
-/// Those who wait for one step.
+/// The callbacks of the requests that wait for one publishing step.
 pub(crate) type Answers = Vec<Finish>;
 
-/// One entry for each request in flight at most.
+/// The waiting requests: at most one entry for each request in flight.
 pub(crate) struct EffectWaiters {
-    /// None once nobody puts commits into effect any more.
+    /// `None` once the publisher has stopped.
     answers: RefCell<Option<Answers>>,
-    /// Holds one signal at most.
+    /// Wakes the publisher. Holds one signal at most.
     wake: flume::Sender<()>,
 }
 
 impl EffectWaiters {
-    /// Nobody, and what wakes who puts commits into effect.
+    /// An empty list, and the receiver that wakes the publisher.
     pub(super) fn new() -> (Self, flume::Receiver<()>) {
         let (wake, wanted) = flume::bounded(1);
         (Self { answers: RefCell::new(Some(Vec::new())), wake }, wanted)
     }
 
-    /// Has everything committed until now put into effect, and then these answered.
+    /// Wakes the publisher to apply everything committed so far, and then to call these callbacks.
     pub(crate) fn want(&self, answers: Answers) {
-        // With nobody to do it they are dropped, which tells who waits.
+        // Without a publisher the callbacks are dropped, which fails their requests.
         if let Some(waiting) = &mut *self.answers.borrow_mut() {
             waiting.extend(answers);
         }
-        // Full means that it is about to happen.
+        // If the channel is full, the publisher is about to run anyway.
         let _ = self.wake.try_send(());
     }
 
-    /// Resolves when everything committed until now is in effect, or never will be.
+    /// Resolves when everything committed so far has been applied, or the publisher has stopped.
     pub(crate) async fn settled(&self) {
         let (done, answered) = flume::bounded(1);
         self.want(vec![Box::new(move |outcome| drop(done.send(outcome)))]);
-        // Dropped undone, it is not waited for.
+        // A dropped callback ends the wait too.
         drop(answered.recv_async().await);
     }
 
-    /// Takes those who wait, for one step.
+    /// Takes the waiting callbacks for one publishing step.
     pub(crate) fn take(&self) -> Answers {
         self.answers.borrow_mut().as_mut().map(std::mem::take).unwrap_or_default()
     }
 
-    /// Has nobody wait any more.
+    /// Fails all waiting requests, and all later ones.
     pub(crate) fn close(&self) {
         drop(self.answers.borrow_mut().take());
     }

@@ -1,4 +1,4 @@
-//! From the log to the image: what is committed, and nothing beyond.
+//! Applies committed records of the metadata log to the image.
 
 use std::time::Duration;
 
@@ -15,8 +15,8 @@ use super::uncommitted::Batch;
 use super::{MetadataReplica, monotonic};
 
 impl MetadataReplica {
-    /// Takes what is committed below `high_watermark` into the image: what this node's controller decided
-    /// as it was decided, everything else from the log.
+    /// Applies all records below `high_watermark` to the image. This node's own proposals come from
+    /// memory, and everything else is read from the log.
     pub(super) async fn apply_through(&self, high_watermark: Offset) -> Result<(), String> {
         let mut news = false;
         while self.applied.get() < high_watermark {
@@ -44,7 +44,7 @@ impl MetadataReplica {
             self.core.rt.yield_now().await;
         }
         self.progress.note();
-        // What is decided here has been checked, and who waits for it asks for its effect.
+        // Own proposals need neither step: they were checked, and their callers wake the publisher.
         if news {
             features::check(self.image().features()).map_err(|error| error.to_string())?;
             self.waiting.want(Vec::new());
@@ -88,7 +88,8 @@ impl MetadataReplica {
         Ok(())
     }
 
-    /// Topics that committed records have deleted since the node started. Later ones are not noted.
+    /// Takes the topics that committed records have deleted since startup, and stops tracking
+    /// deletions.
     pub(crate) fn take_removed(&self) -> Removed {
         self.removed.borrow_mut().take().unwrap_or_default()
     }
@@ -120,5 +121,5 @@ impl MetadataReplica {
 }
 
 const READ_BYTES: usize = 1 << 20;
-/// How often who waits for a change looks for it.
+/// The polling interval while waiting for a metadata change.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);

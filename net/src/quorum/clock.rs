@@ -12,11 +12,11 @@ use replication::quorum::{Event, Timer};
 use super::progress::Progress;
 use super::{MetadataReplica, monotonic};
 
-/// When each timer that is set runs out.
+/// The deadline of each timer that is set.
 #[derive(Default)]
 pub(super) struct Clock {
     timers: RefCell<BTreeMap<Timer, Duration>>,
-    /// Notes that one was set which runs out before the others.
+    /// Signalled when a timer is set that expires before all others.
     earlier: Progress,
 }
 
@@ -31,13 +31,13 @@ impl Clock {
         }
     }
 
-    /// The timer that runs out next.
+    /// The timer that expires next.
     fn next(&self) -> Option<(Duration, Timer)> {
         self.timers.borrow().iter().map(|(timer, at)| (*at, *timer)).min()
     }
 }
 
-/// Tells the quorum of every timer that has run out, for ever.
+/// Feeds expired timers to the quorum's state machine, until the node stops.
 pub(super) async fn run(replica: Rc<MetadataReplica>) {
     loop {
         if replica.core.is_draining() {

@@ -1,7 +1,9 @@
-//! What this node's controller proposes: appended in one epoch, and done only if it is committed in that epoch.
+//! Appends and commits this node's proposals. A proposal succeeds only if it is committed in the
+//! epoch in which it was appended.
 //!
-//! A later leader may put other records at the same offsets, so an offset alone says nothing. The only thing to wait
-//! for is a [`Proposal`], which the controller cannot make by itself.
+//! A later leader may put other records at the same offsets, so an offset alone proves nothing.
+//! Callers can therefore wait only for a [`Proposal`], which the controller cannot construct
+//! itself.
 
 use std::rc::Rc;
 
@@ -18,9 +20,9 @@ use super::uncommitted::{Batch, Proposal};
 use crate::calls::metadata::ProposeError;
 
 impl MetadataReplica {
-    /// Appends the records of a decision that the controller of `epoch` has made, in memory only: see
-    /// [`Self::commit`]. A decision without records still rests on all before it. If one of several batches
-    /// cannot be appended, those before it stay.
+    /// Appends the records of a decision by the controller of `epoch`, in memory only: see
+    /// [`Self::commit`]. A decision without records still depends on all earlier ones. If one of
+    /// several batches fails, those before it stay.
     pub(crate) async fn append(
         &self,
         epoch: LeaderEpoch,
@@ -32,21 +34,22 @@ impl MetadataReplica {
         for DecidedBatch { place, records: count, bytes } in decided {
             let len = bytes.len();
             let appended = self.log.append(bytes).await;
-            // The append may have waited for the disk. The next leader decides what becomes of the batch then.
+            // Leadership may have ended during the append. The next leader then decides the batch's
+            // fate.
             self.check_leads(epoch)?;
             let end = appended.map_err(ProposeError::Log)?.last.plus(1);
             let info = BatchInfo { base: place.base, epoch: epoch.0, timestamp_ms };
             let records = Some(records.by_ref().take(count).collect());
             self.uncommitted.push(Batch { info, end, bytes: len, records });
         }
-        // The other voters write it while this node does.
+        // Wake the followers' fetches, so that they write the batch while this node does.
         if !self.is_alone() {
             self.progress.note();
         }
         self.appended(epoch)
     }
 
-    /// Everything that was appended until now, if this node leads in `epoch`.
+    /// A proposal that covers everything appended so far, if this node leads in `epoch`.
     pub(crate) fn appended(&self, epoch: LeaderEpoch) -> Result<Proposal, ProposeError> {
         self.check_leads(epoch)?;
         Ok(Proposal { epoch, end: self.log.end() })
@@ -78,7 +81,8 @@ impl MetadataReplica {
         }
     }
 
-    /// Whether the proposal may be reported as done. That holds on after its leader has resigned.
+    /// Whether the proposal may be reported as committed. That stays true after its leader has
+    /// resigned.
     pub(crate) fn is_committed(&self, proposal: Proposal) -> bool {
         let Proposal { epoch, end } = proposal;
         let is_committed =

@@ -1,4 +1,4 @@
-//! Damage to the metadata log that a start finds.
+//! Handles damage to the metadata log that is found at startup.
 //!
 //! | who | what happens |
 //! |---|---|
@@ -7,7 +7,8 @@
 //! | the same, if the damage lies before the newest snapshot | keeps its log and its vote. It sets an older snapshot aside, and serves the newest instead of the log below it |
 //! | the only voter | changes nothing, and does not start |
 //!
-//! A failed read is no damage: it may pass, and two blank voters of three stop the quorum for good.
+//! A failed read does not count as damage: it may be temporary, and if two of three voters lose
+//! their vote, the quorum stops permanently.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -35,7 +36,7 @@ pub(crate) fn check_end(replayed: &Replayed, file: &SyncedEndFile) -> Result<(),
     )))
 }
 
-/// Adds what the operator of the only voter can do.
+/// Adds the remedy for the quorum's only voter to a damage error.
 pub(crate) fn with_remedy(error: BootError, file: &SyncedEndFile) -> BootError {
     let BootError::DamagedMetadata(what) = error else { return error };
     BootError::DamagedMetadata(format!(
@@ -64,7 +65,8 @@ pub(super) async fn lacks_votes(files: &MetaFiles, is_controller: bool) -> Resul
     }
 }
 
-/// Nobody needs a snapshot but the newest, and a damaged one would stop the removal of old metadata.
+/// Sets aside damaged snapshots other than the newest. They are not needed, and would block the
+/// removal of old metadata.
 pub(super) async fn set_old_snapshots_aside(files: &MetaFiles) -> Result<(), BootError> {
     for id in files.snapshots().await?.into_iter().rev().skip(1) {
         if let Err(BootError::DamagedMetadata(what)) = files.snapshot(id).await {
@@ -77,18 +79,19 @@ pub(super) async fn set_old_snapshots_aside(files: &MetaFiles) -> Result<(), Boo
     Ok(())
 }
 
-/// Takes this controller's vote, durably.
+/// Durably marks this controller as having no vote.
 pub(super) async fn mark(files: &MetaFiles, loss: Loss) -> Result<(), BootError> {
     let loss = match files.blank_mark().await? {
         None | Some(BlankMark::Lost(Loss::Votes)) => loss,
-        // It has not caught up since an earlier start.
+        // The controller has not caught up since an earlier start, so its log counts as lost.
         Some(BlankMark::EmptyDisk | BlankMark::Lost(Loss::Log)) => Loss::Log,
     };
     let marked = files.set_blank_mark(Some(BlankMark::Lost(loss))).await;
     marked.map_err(|error| failed(&files.blank_mark_path(), &error))
 }
 
-/// Makes room for an empty log. After a crash between the steps the next start finds damage again.
+/// Sets the damaged log aside to make room for an empty one. After a crash between the steps, the
+/// next start finds damage again.
 pub(super) async fn set_log_aside(
     files: &MetaFiles,
     synced_end: Option<&mut SyncedEndFile>,
@@ -98,7 +101,7 @@ pub(super) async fn set_log_aside(
         mark(files, Loss::Log).await?;
     }
     if files.rt.exists(&files.dir).await.map_err(|error| failed(&files.dir, &error))? {
-        // Kafka's name for a directory that is kept and not used.
+        // Use Kafka's suffix for a directory that is kept but not used.
         let name = files.dir.file_name().unwrap_or_default().to_string_lossy();
         let kept = rename(files, &files.dir, &format!("{name}.{}-stray", unique(files))).await?;
         tracing::error!(

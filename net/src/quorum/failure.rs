@@ -1,4 +1,5 @@
-//! A metadata log that fails while the node runs, and a voter that cannot recover what it has lost.
+//! Handles a metadata log that fails at runtime, and warns about a voter that cannot recover lost
+//! data.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -9,8 +10,8 @@ use super::MetadataReplica;
 use super::follow::FollowError;
 
 impl MetadataReplica {
-    /// The quorum's state is ahead of the disk, or the log takes no more records. So this node stops, and the others
-    /// go on without it. It hands over first, as its broker may need a controller to shut down.
+    /// Stops this node because the quorum's state is ahead of the disk, or the log accepts no more
+    /// records. It resigns first, because its broker may need another controller for its shutdown.
     pub(super) fn break_down(self: &Rc<Self>, reason: &str) {
         if self.is_broken.replace(true) {
             return;
@@ -35,7 +36,8 @@ impl MetadataReplica {
         }
     }
 
-    /// A follower needs what this leader cannot read. Another voter can serve it.
+    /// Resigns because this leader cannot read data that a follower needs. Another voter can serve
+    /// it.
     pub(super) async fn resign_over(self: &Rc<Self>, what: &str) {
         if self.is_alone() {
             return tracing::warn!("{what}");
@@ -46,7 +48,7 @@ impl MetadataReplica {
         self.note(Event::Shutdown).await;
     }
 
-    /// Notices a failure that no append runs into, until the log is closed.
+    /// Polls for log failures that no append would notice, until the log is closed.
     pub(super) async fn watch_for_failure(self: Rc<Self>) {
         let rt = &self.core.rt;
         let mut warns_at = rt.now() + BLANK_WARNING;
@@ -61,15 +63,16 @@ impl MetadataReplica {
             if rt.now() >= warns_at && self.quorum.borrow().loss().is_some() {
                 warns_at = rt.now() + BLANK_WARNING;
                 tracing::warn!(
-                    "this controller's metadata was damaged, and it has no vote until the other voters have elected a \
-                 leader and responded; start them. If a majority is damaged or lost for good, run `odradek quorum \
-                 recover` on a controller whose metadata is whole"
+                    "this controller's metadata was damaged, and it has no vote until the other \
+                     voters have elected a leader and responded; start them. If a majority is \
+                     damaged or lost for good, run `odradek quorum recover` on a controller \
+                     whose metadata is intact"
                 );
             }
         }
     }
 }
 
-/// Leaves most of a second for the next election.
+/// The polling interval; short enough to leave most of a second for the next election.
 const INTERVAL: Duration = Duration::from_millis(250);
 const BLANK_WARNING: Duration = Duration::from_secs(30);

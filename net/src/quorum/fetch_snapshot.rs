@@ -1,4 +1,5 @@
-//! A snapshot of the metadata from the leader, where its log does not reach back to where ours ends.
+//! Fetches a metadata snapshot from the leader, when the leader's log starts after this node's log
+//! ends.
 
 use std::rc::Rc;
 
@@ -20,8 +21,8 @@ use crate::dirs::METADATA_TOPIC;
 use crate::peer::Channel;
 
 impl MetadataReplica {
-    /// Fetches the snapshot, keeps it, and begins the log anew behind it. The file comes first: a start
-    /// that finds a log that ends before its snapshot begins it anew, too.
+    /// Fetches and stores the snapshot, and restarts the log at its end. The file is written first:
+    /// a start that finds the log ending before its snapshot also restarts the log.
     pub(super) async fn restart_from_snapshot(
         self: &Rc<Self>,
         channel: &Channel,
@@ -54,7 +55,7 @@ impl MetadataReplica {
         self.applied.set(id.end);
         self.snapshots.borrow_mut().begin_at(id.end);
         self.waiting.want(Vec::new());
-        tracing::info!(%id, bytes = bytes.len(), "took over a snapshot of the metadata");
+        tracing::info!(%id, bytes = bytes.len(), "fetched and loaded a metadata snapshot from the leader");
         Ok(())
     }
 

@@ -1,6 +1,6 @@
-//! The metadata log's directory: what lies in it beside the partition's own files.
+//! The files in the metadata log's directory, other than the partition's own.
 //!
-//! `quorum-state` is what this node must not forget about elections; the snapshots are Kafka's.
+//! `quorum-state` holds this node's durable election state. Snapshots are in Kafka's format.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -16,7 +16,7 @@ use replication::record::{self, Content, ControlRecord};
 use crate::boot_error::BootError;
 use crate::dirs::METADATA_TOPIC;
 
-/// The directory, which need not exist.
+/// The metadata log's directory, which need not exist.
 #[derive(Clone, Debug)]
 pub(crate) struct MetaFiles {
     pub(crate) rt: Rt,
@@ -32,7 +32,7 @@ pub(crate) enum BlankMark {
 }
 
 impl MetaFiles {
-    /// Those below the log directory `root`.
+    /// The metadata files under the log directory `root`.
     pub(crate) fn below(rt: &Rt, root: &Path) -> Self {
         Self { rt: rt.clone(), dir: root.join(format!("{METADATA_TOPIC}-0")) }
     }
@@ -40,7 +40,8 @@ impl MetaFiles {
     /// Whether there is neither a log nor a snapshot yet.
     ///
     /// # Errors
-    /// Also when there are none, but were once: `quorum-state` is never the first file.
+    /// Also if the log and snapshots are gone but `quorum-state` exists, which is never the first
+    /// file written.
     pub(crate) async fn is_new(&self) -> Result<bool, BootError> {
         let names = self.names().await?;
         let held = |name: &String| name.ends_with(".checkpoint") || name.ends_with(".log");
@@ -56,7 +57,7 @@ impl MetaFiles {
         Ok(true)
     }
 
-    /// Why this controller has not earned its vote yet, if so.
+    /// Why this controller has no vote yet; `None` if it has one.
     pub(crate) async fn blank_mark(&self) -> Result<Option<BlankMark>, BootError> {
         let mark = read_if_there(&self.rt, &self.blank_mark_path(), SMALL_FILE_MAX).await?;
         Ok(mark.map(|bytes| match &bytes[..] {
@@ -66,7 +67,7 @@ impl MetaFiles {
         }))
     }
 
-    /// Sets or removes that mark, durably.
+    /// Durably sets or removes the mark that this controller has no vote.
     pub(crate) async fn set_blank_mark(&self, mark: Option<BlankMark>) -> io::Result<()> {
         let path = self.blank_mark_path();
         // Earlier releases read one byte at most.
@@ -113,7 +114,7 @@ impl MetaFiles {
         Ok(ids)
     }
 
-    /// The snapshots that exist, with what decides how long they stay.
+    /// The existing snapshots, with the size and timestamp that retention needs.
     pub(crate) async fn stored_snapshots(&self) -> Result<Vec<StoredSnapshot>, BootError> {
         let mut stored = Vec::new();
         for id in self.snapshots().await? {
@@ -125,7 +126,7 @@ impl MetaFiles {
         Ok(stored)
     }
 
-    /// A snapshot, and the bytes of its file.
+    /// Reads a snapshot, and returns it with its file size.
     pub(crate) async fn snapshot(&self, id: SnapshotId) -> Result<(Snapshot, u64), BootError> {
         let path = self.dir.join(id.to_string());
         let bytes = self.rt.read_file(&path, SNAPSHOT_MAX).await;
@@ -170,7 +171,7 @@ impl MetaFiles {
         self.rt.remove_file(&self.dir.join(id.to_string())).await
     }
 
-    /// What `quorum-state` says, if it is there.
+    /// Reads `quorum-state`, if it exists.
     pub(crate) async fn election(&self) -> Result<Option<ElectionState>, BootError> {
         let path = self.dir.join(QUORUM_STATE);
         let Some(bytes) = read_if_there(&self.rt, &path, SMALL_FILE_MAX).await? else {
@@ -187,7 +188,8 @@ impl MetaFiles {
         })
     }
 
-    /// Makes an election's state durable. Nothing that depends on it may leave the node before.
+    /// Makes the election state durable. No message that depends on it may be sent before this
+    /// returns.
     pub(crate) async fn persist(
         &self,
         state: &ElectionState,
@@ -209,7 +211,8 @@ impl MetaFiles {
     }
 }
 
-/// Adds a last field to Kafka's JSON, which Kafka ignores. Without it a flipped bit would make another valid vote.
+/// Appends a checksum field to Kafka's JSON, which Kafka ignores. Without it, a flipped bit could
+/// yield a different valid vote.
 fn with_checksum(json: &str) -> String {
     let fields = json.strip_suffix('}').unwrap_or(json);
     format!("{fields}{CHECKSUM_FIELD}{}}}", crc32c(fields.as_bytes()))
@@ -221,7 +224,7 @@ fn checksum_holds(text: &str) -> bool {
     checked.is_none_or(|(fields, _)| text.trim_end() == with_checksum(&format!("{fields}}}")))
 }
 
-/// A file's bytes; none where there is no file.
+/// Reads a file; `None` if it does not exist.
 pub(crate) async fn read_if_there(
     rt: &Rt,
     path: &Path,
@@ -241,7 +244,7 @@ pub(crate) fn failed(path: &Path, error: &io::Error) -> BootError {
 const QUORUM_STATE: &str = "quorum-state";
 const CHECKSUM_FIELD: &str = r#","odradekCrc":"#;
 const SMALL_FILE_MAX: usize = 64 << 10;
-/// Metadata of a few million partitions.
+/// Maximum size of a snapshot: enough for a few million partitions.
 pub(crate) const SNAPSHOT_MAX: usize = 2 << 30;
 /// A file in the log directory, which Kafka ignores.
 const BLANK: &str = "odradek-no-vote";

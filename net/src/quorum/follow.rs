@@ -1,4 +1,4 @@
-//! Following the leader of the metadata log, on another node.
+//! Follows the metadata log from its leader on another node.
 //!
 //! ```text
 //! Fetch ─▶ the leader, or bootstrap servers in turn until one names it
@@ -33,49 +33,51 @@ use crate::core::deadlines::millis;
 use crate::dirs::METADATA_TOPIC;
 use crate::peer::{Channel, Endpoint, PeerError, PeerResponse, Peers};
 
-/// What a node knows of those that it follows.
+/// This node's state as a follower of the metadata log.
 #[derive(Default)]
 pub(super) struct FollowerState {
     pub(super) addresses: LeaderAddresses,
-    /// Why nothing could be fetched last, if so.
+    /// The error of the last fetch, if it failed.
     pub(super) error: RefCell<Option<FollowError>>,
-    /// The newest high watermark that a leader told; −1 for none.
+    /// The newest high watermark that a leader reported; −1 for none.
     committed: Cell<i64>,
-    /// The controller that answered last, and when.
+    /// The controller that responded last, and when.
     pub(super) heard: Cell<Option<(BrokerId, Duration)>>,
     /// The newest epoch whose leader was seen to be gone.
     gone: Cell<Option<LeaderEpoch>>,
-    /// Who has asked for a vote last that is no voter.
+    /// The last candidate that requested a vote without being a voter.
     pub(super) stranger: Cell<Option<BrokerId>>,
-    /// Something is fetched, or will be when another node leads.
+    /// Whether the fetch task has been started.
     begun: Cell<bool>,
-    /// Nothing is fetched any more.
+    /// Whether fetching has stopped for good.
     pub(super) ended: Cell<bool>,
 }
 
-/// Why the log does not go on.
+/// Why fetching the metadata log failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum FollowError {
     #[error(transparent)]
     Peer(#[from] PeerError),
-    #[error("{endpoint} answers {}{}", .code.name(), remedy(*.code))]
+    #[error("{endpoint} responded with {}{}", .code.name(), remedy(*.code))]
     Refused { endpoint: Endpoint, code: ErrorCode },
     #[error("{endpoint} knows no leader")]
     NoLeader { endpoint: Endpoint },
     #[error("no controller is configured")]
     Nobody,
-    /// The controller is of another cluster.
+    /// The controller belongs to another cluster.
     #[error(
-        "the controller at {endpoint} is of another cluster than this node, whose cluster.id is \
-         {cluster_id}; correct the address, or use the log directories of that cluster"
+        "the controller at {endpoint} belongs to another cluster than this node, whose \
+         cluster.id is {cluster_id}; correct the address, or use the log directories of that \
+         cluster"
     )]
     OtherCluster { endpoint: Endpoint, cluster_id: String },
-    /// Nothing of it was kept, so this node can go on with the next response or the next leader.
+    /// The response was damaged. None of it was kept, so this node can continue with the next
+    /// response or leader.
     #[error(
         "the leader sent damaged metadata: {0}; restart that controller, and it repairs its copy"
     )]
     Damaged(String),
-    /// This node cannot go on.
+    /// A fatal error: this node cannot continue.
     #[error("{0}")]
     Defect(String),
 }
@@ -95,7 +97,7 @@ fn remedy(code: ErrorCode) -> &'static str {
 }
 
 impl MetadataReplica {
-    /// Follows whoever leads, from now on.
+    /// Starts the task that follows the current leader, unless it is already running.
     pub(crate) fn follow_others(self: &Rc<Self>) {
         if self.follower_state.begun.replace(true) {
             return;
@@ -104,11 +106,12 @@ impl MetadataReplica {
         self.core.rt.spawn("metadata-follower", run(Rc::clone(self))).detach();
     }
 
-    /// Resolves when this node has everything that was committed as it came, or leads.
+    /// Resolves when this node has applied everything that the leader last reported as committed,
+    /// or leads.
     ///
     /// # Errors
-    /// When no controller answers for `initial.broker.registration.timeout.ms`, or it is of another
-    /// cluster.
+    /// If no controller responds within `initial.broker.registration.timeout.ms`, or it belongs to
+    /// another cluster.
     pub(crate) async fn catch_up(self: &Rc<Self>) -> Result<(), BootError> {
         let timeout = self.core.node.config.initial_broker_registration_timeout_ms;
         let deadline = self.core.rt.now() + millis(timeout);
@@ -129,7 +132,8 @@ impl MetadataReplica {
                 trouble if self.core.rt.now() >= deadline => {
                     let last = trouble.map_or("it is slow".to_owned(), |last| last.to_string());
                     return Err(BootError::Cluster(format!(
-                        "the metadata could not be had from a controller within {timeout} ms: {last}"
+                        "the metadata could not be fetched from a controller within {timeout} \
+                         ms: {last}"
                     )));
                 }
                 _ => self.core.rt.sleep(POLL_INTERVAL).await,
@@ -170,27 +174,29 @@ async fn run(replica: Rc<MetadataReplica>) {
         match outcome {
             Ok(_) => {
                 if before.is_some() {
-                    tracing::info!("the metadata log goes on");
+                    tracing::info!("fetching the metadata log works again");
                 }
                 backoff.reset();
                 continue;
             }
             Err(FollowError::Defect(reason)) => {
-                tracing::error!("the metadata log cannot be followed any more: {reason}");
+                tracing::error!(
+                    "stopping, because this node cannot follow the metadata log any more: {reason}"
+                );
                 return replica.fail();
             }
             Err(trouble) if before.as_ref() != Some(&trouble) => {
-                tracing::warn!("no news of the metadata: {trouble}");
+                tracing::warn!("failed to fetch the metadata log, will retry: {trouble}");
             }
             Err(_) => {}
         }
-        // A controller that is elected meanwhile is asked at once.
+        // End the backoff early if a new leader is elected.
         let elected = pin!(replica.knows_other(known));
         follower.doubts = match select(elected, replica.core.rt.sleep(backoff.pause())).await {
             Either::Left(_) => false,
             Either::Right(_) => true,
         };
-        // The pause grows only when every controller was asked: the next in turn may be the new leader.
+        // Back off further only after trying every controller: the next may be the new leader.
         let has_asked_all = follower.asked.is_multiple_of(replica.controllers().len().max(1));
         if !follower.doubts {
             backoff.reset();
@@ -202,7 +208,7 @@ async fn run(replica: Rc<MetadataReplica>) {
 }
 
 impl MetadataReplica {
-    /// Resolves when there is somebody to follow: while this node leads, or has just led, there is not.
+    /// Resolves once this node neither leads nor has just resigned, so that it can follow another.
     async fn others_lead(&self) {
         loop {
             let turn = self.progress.turn();
@@ -233,7 +239,7 @@ impl MetadataReplica {
         self.execute(effects).await.map(drop).map_err(FollowError::Defect)
     }
 
-    /// Resolves when this node knows something else of epochs and leaders.
+    /// Resolves when the known epoch or leader differs from `known`.
     async fn knows_other(&self, known: Known) {
         loop {
             let turn = self.progress.turn();
@@ -246,7 +252,7 @@ impl MetadataReplica {
 }
 
 impl MetadataReplica {
-    /// The outcome, unless this node learns something else of epochs and leaders first.
+    /// Runs `work`, but returns `None` if the known epoch or leader changes first.
     async fn unless_moved<T>(&self, known: Known, work: impl Future<Output = T>) -> Option<T> {
         match select(pin!(work), pin!(self.knows_other(known))).await {
             Either::Left((outcome, _)) => Some(outcome),
@@ -255,19 +261,19 @@ impl MetadataReplica {
     }
 }
 
-/// How long the leader may hold a Fetch while there is nothing new. Half the fetch timeout at most, so that one
-/// lost answer does not lead to an election.
+/// How long the leader may hold a Fetch while there is nothing new. At most half the fetch timeout,
+/// so that one lost response does not cause an election.
 fn wait_ms(config: &Config) -> i32 {
     let half = config.controller_quorum_fetch_timeout_ms / 2;
     i32::try_from(half).unwrap_or(WAIT_MS).clamp(1, WAIT_MS)
 }
 
-/// What came of one request.
+/// The outcome of one Fetch request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Round {
-    /// The leader has answered.
+    /// The leader responded.
     Followed,
-    /// Somebody has told who leads, or in which epoch; that node is asked next.
+    /// A new leader or epoch became known, so the next request goes there.
     News,
 }
 
@@ -275,25 +281,25 @@ struct Follower {
     replica: Rc<MetadataReplica>,
     peers: Peers,
     channel: Option<Rc<Channel>>,
-    /// How many bootstrap servers were asked.
+    /// How many times a fallback controller was tried; selects the next one in turn.
     asked: usize,
-    /// The leader that is known did not answer.
+    /// The known leader did not respond.
     doubts: bool,
 }
 
 impl Follower {
-    /// One request, and what its answer leads to.
+    /// Sends one Fetch request, and handles its response.
     async fn round(&mut self) -> Result<Round, FollowError> {
         let endpoint = self.target().ok_or(FollowError::Nobody)?;
         let replica = Rc::clone(&self.replica);
-        // A node that hangs takes connections, and says nothing on them.
+        // A hung node accepts connections but never responds, so stop if the leader changes.
         let known = replica.quorum.borrow().known();
         let Some(channel) = replica.unless_moved(known, self.channel_to(&endpoint)).await else {
             return Ok(Round::News);
         };
         let channel = channel?;
         let (epoch, asked) = {
-            // A leader that has just stepped down learns within the turn where its log ends.
+            // Take the lock: a leader that has just resigned updates its log end under it.
             let _turn = replica.turn.lock().await;
             let quorum = replica.quorum.borrow();
             let (end, last_epoch) = quorum.log_end();
@@ -326,7 +332,7 @@ impl Follower {
             ..FetchRequest::default()
         };
         let timeout = millis(node.config.controller_quorum_request_timeout_ms + i64::from(WAIT_MS));
-        // An answer that comes from a leader of yesterday is not waited for.
+        // Do not wait for a response from a former leader.
         let known = replica.quorum.borrow().known();
         let Some(answer) = replica.unless_moved(known, channel.ask(&request, timeout)).await else {
             self.channel = None;
@@ -335,8 +341,8 @@ impl Follower {
         self.take(&endpoint, epoch, &channel, answer?).await
     }
 
-    /// A controller does not answer. If it leads, and its port refuses connections, its process has ended:
-    /// then another may be elected at once.
+    /// Handles a controller that does not respond. If it is the leader and its port refuses
+    /// connections, its process has exited, and an election may start at once.
     async fn connection_lost(&self, error: &PeerError) {
         let replica = Rc::clone(&self.replica);
         let known = replica.quorum.borrow().known();
@@ -356,8 +362,8 @@ impl Follower {
         self.leader_gone(leader, known.epoch).await;
     }
 
-    /// A controller answers that it knows no leader of this epoch. If it was the leader itself, its process
-    /// has ended and was started again before its port refused a connection.
+    /// Handles a controller that knows no leader in this epoch. If it was the leader itself, its
+    /// process has restarted before this node saw a refused connection.
     async fn not_led_by(&self, endpoint: &Endpoint) {
         let known = self.replica.quorum.borrow().known();
         if let Some(leader) = known.leader
@@ -367,7 +373,7 @@ impl Follower {
         }
     }
 
-    /// Another may be elected at once.
+    /// Reports that the leader's process has exited, so that an election may start at once.
     async fn leader_gone(&self, leader: BrokerId, epoch: LeaderEpoch) {
         if self.replica.follower_state.gone.replace(Some(epoch)) != Some(epoch) {
             tracing::info!(controller = leader.0, "the active controller's process has ended");
@@ -403,7 +409,7 @@ impl Follower {
         Ok(channel)
     }
 
-    /// `epoch` is the one that was asked in.
+    /// Handles a Fetch response. `epoch` is the epoch in which the request was sent.
     async fn take(
         &mut self,
         endpoint: &Endpoint,
@@ -445,7 +451,7 @@ impl Follower {
         };
         match code {
             ErrorCode::NONE if now == epoch && follows.is_some() => {}
-            // News of the leader, which is asked next.
+            // The response names a new leader or epoch, so fetch from there next.
             ErrorCode::NONE
             | ErrorCode::FENCED_LEADER_EPOCH
             | ErrorCode::UNKNOWN_LEADER_EPOCH
@@ -466,8 +472,8 @@ impl Follower {
         Ok(Round::Followed)
     }
 
-    /// Takes over what the leader has. This node stands for no election meanwhile, and none is decided: who
-    /// votes or leads must know where its own log ends.
+    /// Applies the leader's response to the local log. Elections wait meanwhile, because a node
+    /// that votes or leads must know its own log end.
     async fn follow(
         &self,
         leader: BrokerId,
@@ -492,12 +498,12 @@ impl Follower {
         if leaves.epoch >= 0 {
             let leaves =
                 EpochEnd { epoch: LeaderEpoch(leaves.epoch), end: Offset(leaves.end_offset) };
-            // Checked before the cut: this may be the last copy of those records.
+            // Check before truncating: this may be the last copy of those records.
             let end = partition.common_end(leaves).max(partition.offsets().log_start);
             if !self.replica.quorum.borrow().may_truncate(end) {
                 return Err(FollowError::Defect(format!(
-                    "the leader has other records than this node below what was committed, at {end}; \
-                     stop the node and remove {}",
+                    "the leader's metadata log diverges from this node's at offset {end}, below \
+                     what was committed; stop the node and remove {}",
                     self.replica.log.files.dir.display()
                 )));
             }
@@ -525,7 +531,7 @@ impl Follower {
             self.replica.note_voters();
             let replicated = Event::Replicated { end, last_epoch: self.replica.log.last_epoch() };
             self.replica.handle_event_locked(replicated).await?;
-            // The next Fetch tells the leader that these records are on disk.
+            // The next Fetch reports these records to the leader as synced.
             self.replica.record_synced().await;
         }
         self.replica
@@ -543,7 +549,8 @@ impl Follower {
 
 type ControlRecords = Vec<(Offset, ControlRecord)>;
 
-/// The whole batches that the leader of `epoch` sent for a log that ends at `next`, and their control records.
+/// Validates the batches that the leader of `epoch` sent for a log that ends at `next`. Returns the
+/// complete ones, and their control records.
 fn scan_batches(
     records: &[u8],
     mut next: Offset,
@@ -554,7 +561,7 @@ fn scan_batches(
     loop {
         let end = batches.position();
         match batches.next() {
-            // An answer may end inside a batch.
+            // A response may end in the middle of a batch.
             None | Some(Err(BatchError::Truncated { .. })) => {
                 return Ok((&records[..end], control));
             }
@@ -584,12 +591,12 @@ pub(super) fn defect(error: impl std::fmt::Display) -> FollowError {
     FollowError::Defect(error.to_string())
 }
 
-/// How long a leader may wait for news before it answers, as Kafka's nodes have it.
+/// The maximum wait of a Fetch for new records, as in Kafka.
 const WAIT_MS: i32 = 500;
-/// Between two refusals that show that a process has ended.
+/// Delay between the two refused connections that show that a process has exited.
 const BETWEEN_REFUSALS: Duration = Duration::from_millis(50);
 const TIMEOUT: Duration = Duration::from_secs(1);
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
-/// How often a start looks whether it can go on.
+/// How often startup checks whether the node has caught up.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);

@@ -1,7 +1,6 @@
-//! What a new cluster starts from, as `kafka-storage format --standalone` writes it:
-//! `bootstrap.checkpoint` in every log directory, and the 0-0 checkpoint of the metadata log, which
-//! comes last. What a formatting before left stays as it is: Kafka's may hold an older level, or
-//! credentials.
+//! Writes a new cluster's initial files, as `kafka-storage format --standalone` does:
+//! `bootstrap.checkpoint` in every log directory, and last the 0-0 checkpoint of the metadata log.
+//! Files from an earlier format are kept: Kafka's may hold an older feature level, or credentials.
 
 use std::path::Path;
 
@@ -14,7 +13,7 @@ use super::files::{MetaFiles, SNAPSHOT_MAX, failed, read_if_there};
 use crate::boot_error::BootError;
 use crate::dirs::Dirs;
 
-/// Writes it.
+/// Writes the initial files of a new cluster.
 pub(crate) async fn write(
     files: &MetaFiles,
     dirs: &Dirs,

@@ -1,4 +1,4 @@
-//! Where requests and responses say that the leader is.
+//! The leader's address, as reported in requests and responses.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -7,7 +7,7 @@ use engine::ids::{BrokerId, LeaderEpoch};
 
 use crate::peer::Endpoint;
 
-/// By leader. Only the newest epoch's is kept.
+/// Reported addresses by leader id. Only the newest epoch's is kept.
 #[derive(Default)]
 pub(super) struct LeaderAddresses(pub(super) RefCell<BTreeMap<BrokerId, LeaderAddress>>);
 

@@ -1,7 +1,7 @@
 //! The metadata log on disk: appended to, synced, and trimmed.
 //!
-//! It is one partition like any other, on core 0, in the directory that `log.dirs` names first (or
-//! that holds it already). Beside its segments lie Kafka's files: see [`MetaFiles`].
+//! It is an ordinary partition on core 0, in the first directory of `log.dirs` or the one that
+//! already holds it. Kafka's other files lie beside its segments: see [`MetaFiles`].
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -28,16 +28,17 @@ pub(crate) struct MetaLog {
     pub(crate) files: MetaFiles,
     partition: Rc<Partition>,
     synced_end: Option<Mutex<SyncedEndFile>>,
-    /// Where a follower's log is to start.
+    /// The log start offset that a follower's log should move to.
     wanted_start: Cell<Offset>,
-    /// Epoch of the snapshot that the log begins behind.
+    /// The epoch of the snapshot after which the log starts.
     base_epoch: Cell<LeaderEpoch>,
-    /// The start found damage below this offset, where a snapshot ends.
+    /// Startup found damage below this offset, which is the end of a snapshot.
     pub(super) sound_from: Offset,
 }
 
 impl MetaLog {
-    /// A log without a role. Only a controller has `synced_end`: nobody counts on a broker's copy.
+    /// Wraps a log that has no role yet. Only a controller has `synced_end`, because no node relies
+    /// on a broker's copy.
     pub(super) fn new(
         files: MetaFiles,
         partition: Rc<Partition>,
@@ -49,15 +50,16 @@ impl MetaLog {
         Self { files, partition, synced_end, wanted_start, base_epoch, sound_from: Offset::ZERO }
     }
 
-    /// Must be called before the log is cut to `end`.
+    /// Must be called before the log is truncated to `end`.
     pub(super) async fn prepare_cut(&self, end: Offset) -> Result<(), String> {
         let Some(file) = &self.synced_end else { return Ok(()) };
         let mut file = file.lock().await;
         file.retreat(end).await.map_err(|error| format!("{}: {error}", file.path.display()))
     }
 
-    /// Records how far the log is synced, before another node may count on that. `synced` is called once no other
-    /// write is under way, and returns none if the log may have been cut meanwhile.
+    /// Records how far the log is synced, before another node may rely on that. `synced` is called
+    /// once no other write is in progress, and returns `None` if the log may have been truncated
+    /// meanwhile.
     pub(super) async fn record_synced(&self, synced: impl FnOnce() -> Option<SyncedEnd>) {
         let Some(file) = &self.synced_end else { return };
         let mut file = file.lock().await;
@@ -74,8 +76,8 @@ impl MetaLog {
         Ok(self.partition.close().await?)
     }
 
-    /// Begins the log of a follower anew where its newest snapshot ends, if it does not reach there: what
-    /// lies between is the leader's to send again.
+    /// Restarts a follower's log at the end of its newest snapshot, if the log does not cover that
+    /// offset. The leader sends the later records again.
     pub(super) async fn fit_snapshot(&self) -> Result<(), BootError> {
         let newest = self.files.snapshots().await?.pop();
         let offsets = self.partition.offsets();
@@ -94,7 +96,7 @@ impl MetaLog {
         self.partition.settled().await;
     }
 
-    /// Begins the log anew behind a snapshot, as a follower in `epoch`.
+    /// Empties the log and restarts it at the end of a snapshot, as a follower in `epoch`.
     pub(crate) async fn restart_at(
         &self,
         epoch: LeaderEpoch,
@@ -107,13 +109,13 @@ impl MetaLog {
         Ok(())
     }
 
-    /// Where a follower's log is to start, for [`engine::partition::LeaderLog`]: by its own snapshots, not
-    /// by the leader's.
+    /// The log start offset for [`engine::partition::LeaderLog`]. It follows this node's own
+    /// snapshots, not the leader's.
     pub(crate) fn wanted_start(&self) -> Offset {
         self.wanted_start.get()
     }
 
-    /// Epoch of the snapshot that the log begins behind; 0 for none.
+    /// The epoch of the snapshot after which the log starts; 0 for none.
     pub(crate) fn base_epoch(&self) -> LeaderEpoch {
         self.base_epoch.get()
     }
@@ -123,10 +125,12 @@ impl MetaLog {
         self.partition.failure().is_some()
     }
 
-    /// Takes the lead of `epoch`: later appends carry it.
+    /// Becomes the leader in `epoch`, which later appends carry.
     pub(crate) fn lead(&self, epoch: LeaderEpoch) {
         if let Err(error) = self.partition.become_leader(LeaderSpec::alone(epoch)) {
-            tracing::error!("the metadata log takes no records: {error}");
+            tracing::error!(
+                "failed to become the leader of the metadata log, so it accepts no records: {error}"
+            );
         }
     }
 
@@ -149,7 +153,8 @@ impl MetaLog {
             .map_err(|error| error.to_string())
     }
 
-    /// Waits until all of the log is on disk, and tells where it ends then; `None` if it has failed.
+    /// Waits until the whole log is synced, and returns its end offset; `None` if the log has
+    /// failed.
     pub(crate) async fn on_disk(&self) -> Option<Offset> {
         loop {
             if self.has_failed() {
@@ -163,12 +168,12 @@ impl MetaLog {
         }
     }
 
-    /// Epoch of the last record, or of the snapshot that the log begins behind.
+    /// The epoch of the last record, or of the snapshot after which the log starts.
     pub(crate) fn last_epoch(&self) -> LeaderEpoch {
         self.partition.last_epoch().unwrap_or_else(|| self.base_epoch())
     }
 
-    /// Where the next record goes.
+    /// The log end offset.
     pub(crate) fn end(&self) -> Offset {
         self.partition.offsets().log_end
     }
@@ -178,7 +183,8 @@ impl MetaLog {
         &self.partition
     }
 
-    /// Moves the log's start to the end of a snapshot, durably; segments below it go.
+    /// Durably moves the log start offset to the end of a snapshot, and deletes the segments below
+    /// it.
     pub(crate) async fn start_at(&self, snapshot: SnapshotId) -> Result<(), String> {
         // The log may be empty afterwards, or after a truncation. With an older epoch every fetch would diverge.
         self.base_epoch.set(LeaderEpoch(snapshot.epoch));
@@ -193,7 +199,7 @@ impl MetaLog {
         kept.map_err(|error| error.to_string())
     }
 
-    /// Waits until a follower's log starts there: the next answers of the leader see to it.
+    /// Waits until a follower's log starts at `start`. The next Fetch responses move it there.
     async fn started_at(&self, start: Offset) -> Result<(), String> {
         for _ in 0..START_POLLS {
             if self.partition.offsets().log_start >= start {
@@ -206,8 +212,8 @@ impl MetaLog {
     }
 }
 
-/// The node in the quorum, in the directory of this id. `controllers` are its listeners for others; a
-/// controller without is its cluster's only one, and names the first that it has.
+/// This node's quorum identity and endpoints. `controllers` are its controller listeners; a
+/// controller without any is its cluster's only one, and uses its first listener.
 pub(crate) fn quorum_config(
     config: &Config,
     directory: Uuid,
@@ -227,7 +233,8 @@ pub(crate) fn quorum_config(
     QuorumConfig { node: BrokerId(config.node_id), directory, endpoints }
 }
 
-/// The metadata log keeps everything that no snapshot stands for, and syncs every batch.
+/// The metadata log's configuration: no retention, because snapshots decide what is deleted, and a
+/// sync for every batch.
 pub(super) fn topic_config(config: &Config) -> TopicConfig {
     let set = [
         ("segment.bytes", config.metadata_log_segment_bytes.to_string()),
@@ -244,7 +251,7 @@ pub(super) fn topic_config(config: &Config) -> TopicConfig {
 
 /// Name of the listener by which other controllers would reach this one.
 const CONTROLLER_LISTENER: &str = "CONTROLLER";
-/// How often, and for how long between, a follower looks whether its log's start has moved.
+/// How many times, and at which interval, a follower checks whether its log start offset has moved.
 const START_POLLS: usize = 100;
 const START_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Kafka's limit on a batch of the metadata log.

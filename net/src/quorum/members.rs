@@ -1,4 +1,4 @@
-//! Who votes, as this node's log has it, and changes of that.
+//! The voter set according to this node's log, and changes to it.
 
 use std::rc::Rc;
 
@@ -18,7 +18,7 @@ impl MetadataReplica {
         self.quorum.borrow().voters().voters.len()
     }
 
-    /// Whether a replica could be given a vote now.
+    /// Checks whether a replica could be added as a voter now.
     pub(crate) fn may_add(&self, key: ReplicaKey) -> Result<(), VoterRefusal> {
         self.quorum.borrow().may_add(key)
     }
@@ -28,26 +28,26 @@ impl MetadataReplica {
         self.quorum.borrow().own_voter()
     }
 
-    /// What this node has to do about its place among the voters.
+    /// How this node's entry in the voter set compares with what it should be.
     pub(crate) fn place(&self) -> Place {
         self.quorum.borrow().place()
     }
 
-    /// Tells of a candidate that is none of the static voters.
+    /// Warns about a candidate that is not one of the static voters.
     pub(super) fn warn_of_unknown_candidate(&self, id: BrokerId) {
         if self.quorum.borrow().is_stranger(id)
             && self.follower_state.stranger.replace(Some(id)) != Some(id)
         {
             tracing::warn!(
                 controller = id.0,
-                "a controller asks for a vote that controller.quorum.voters does not name here: the list must \
-                 be the same on every controller"
+                "received a vote request from a controller that controller.quorum.voters does \
+                 not name here: the list must be the same on every controller"
             );
         }
     }
 
-    /// Writes other voters into the log for the controller of `epoch`, which must not write meanwhile. Returns
-    /// none if there was nothing to write.
+    /// Appends a voter change for the controller of `epoch`, which must not write meanwhile.
+    /// Returns `None` if there was nothing to write.
     pub(crate) async fn change_voters(
         self: &Rc<Self>,
         epoch: LeaderEpoch,
@@ -58,7 +58,7 @@ impl MetadataReplica {
         let (before, end) = (appended()?, self.log.end());
         let effects = self.quorum.borrow_mut().change_voters(monotonic(&self.core), end, change)?;
         if let Err(reason) = self.execute(effects).await {
-            tracing::error!("the voters could not be written: {reason}");
+            tracing::error!("failed to write the voter change to the metadata log: {reason}");
             return Err(VoterRefusal::Busy);
         }
         self.note_voters();

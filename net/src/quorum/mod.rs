@@ -1,5 +1,5 @@
 //! This node's replica of the metadata log: the log with its files and snapshots, and the image of
-//! what is committed. Every node has one: it leads the quorum, or follows who does.
+//! the committed records. Every node has one, which either leads the quorum or follows the leader.
 //!
 //! ```text
 //! leader    controller: append ─▶ on disk here, and at a majority of the voters ─▶ committed ─▶ image
@@ -70,44 +70,45 @@ use crate::core::Core;
 use crate::core::deadlines::millis;
 use crate::dirs::Dirs;
 
-/// The replica, on core 0.
+/// This node's replica of the metadata log; lives on core 0.
 pub(crate) struct MetadataReplica {
     pub(crate) core: Rc<QuorumCore>,
     log: MetaLog,
     quorum: RefCell<Quorum>,
-    /// Held from an event of the quorum until all that it leads to is done.
+    /// Held from a quorum event until all its effects have been carried out.
     turn: Mutex<()>,
     /// The committed metadata.
     loader: RefCell<Loader>,
     uncommitted: Uncommitted,
     snapshots: RefCell<Snapshots>,
-    /// Who waits until what is committed is in effect.
+    /// Requests that wait until committed metadata has been applied on every core.
     pub(crate) waiting: EffectWaiters,
     progress: Progress,
-    /// End of what the image has.
+    /// The offset up to which records have been applied to the image.
     applied: Cell<Offset>,
-    /// Topics that were deleted since the start, until somebody has asked for them.
+    /// Topics deleted since startup; `None` once the broker has taken them.
     removed: RefCell<Option<Removed>>,
-    /// Epoch in which this node's controller may be in office.
+    /// The epoch in which this node leads, so that its controller may be active.
     leads: Cell<Option<LeaderEpoch>>,
     /// The last epoch in which this node led, and the end of what it committed then.
     committed_as_leader: Cell<Option<(LeaderEpoch, Offset)>>,
     clock: Clock,
-    /// The controllers that this node follows.
+    /// This node's state as a follower.
     follower_state: FollowerState,
-    /// Requests to other voters on their way.
+    /// The number of requests to other voters that are in flight.
     sending: Cell<usize>,
-    /// Whether the disk says that this voter has no vote yet.
+    /// Whether the mark on disk says that this voter has no vote yet.
     is_marked_blank: Cell<bool>,
     /// An effect of the quorum has failed; see [`Self::execute`].
     is_broken: Cell<bool>,
-    /// Rings when a task has ended without which the metadata does not change any more.
+    /// Carries the error that stops the node, for example when an essential metadata task has
+    /// ended.
     failed: (flume::Sender<BootError>, flume::Receiver<BootError>),
 }
 
 impl MetadataReplica {
-    /// Opens and replays the log, and takes the lead. Also returns the topics that the log removes,
-    /// and what wakes whoever puts commits into effect.
+    /// Opens and replays the log, and joins the quorum. Also returns the topics that the log
+    /// deletes, and the receiver that wakes the publisher.
     pub(crate) async fn start(
         core: &Rc<QuorumCore>,
         dirs: &Dirs,
@@ -128,7 +129,7 @@ impl MetadataReplica {
         core.authorizer.set_replayed(replayed.loader.image(), is_log_lost);
         let voters = core.node.config.voters();
         if replayed.quorum.election.is_none() && !voters.is_empty() {
-            // Until the log names voters, the configuration does.
+            // Until the log names voters, take them from the configuration.
             replayed.quorum.election = Some(ElectionState {
                 epoch: 0,
                 leader: None,
@@ -139,7 +140,7 @@ impl MetadataReplica {
         let now = monotonic(core);
         let (quorum, effects) = Quorum::join(now, config, options(core), replayed.quorum.clone())?;
         let is_alone = quorum.is_only_voter();
-        // Who has to ask others what is committed knows nothing but its snapshot until then.
+        // With other voters, only the snapshot is known to be committed until a leader says more.
         let (newest, end) = (replayed.snapshot_end, replayed.end());
         let (loader, applied, bytes) = match is_alone {
             true => (replayed.loader, end, replayed.bytes_since),
@@ -184,17 +185,17 @@ impl MetadataReplica {
         self.loader.borrow().image().clone()
     }
 
-    /// Looks at what is committed.
+    /// Passes the committed metadata to a closure.
     pub(crate) fn committed<T>(&self, look: impl FnOnce(&Loader) -> T) -> T {
         look(&self.loader.borrow())
     }
 
-    /// Where the next record goes.
+    /// The log end offset.
     pub(crate) fn end(&self) -> Offset {
         self.log.end()
     }
 
-    /// Whether the cluster has begun, so that nobody needs its first records any more.
+    /// Whether the cluster already exists, so that the bootstrap records are no longer needed.
     pub(crate) fn has_history(&self) -> bool {
         self.log.end() > Offset::ZERO || self.quorum.borrow().loss().is_some()
     }
@@ -215,12 +216,13 @@ impl MetadataReplica {
         described.ok_or(ProposeError::NotController)
     }
 
-    /// A task has ended by a defect: nothing can be changed any more.
+    /// Stops the node because a metadata task has failed, so that the metadata can no longer
+    /// change.
     pub(crate) fn fail(&self) {
         self.stop_node(BootError::Unclean("the metadata role failed; the log says how".to_owned()));
     }
 
-    /// Has the node stop with this error.
+    /// Stops the node with this error.
     pub(crate) fn stop_node(&self, why: BootError) {
         // The first reason counts.
         drop(self.failed.0.try_send(why));
@@ -231,26 +233,26 @@ impl MetadataReplica {
         self.failed.1.recv_async().await.expect("the sender is in here too")
     }
 
-    /// Gives the lead up.
+    /// Resigns as the quorum's leader.
     pub(crate) async fn resign(self: &Rc<Self>) {
         if let Err(reason) = self.handle_event(Event::Shutdown).await {
-            tracing::warn!("could not resign as the quorum's leader in order: {reason}");
+            tracing::warn!("could not resign cleanly as the quorum's leader: {reason}");
         }
-        // The others are told, so that one of them stands for election at once.
+        // Wait until the other voters are notified, so that one of them starts an election at once.
         let give_up = self.core.rt.now() + FAREWELL;
         while self.sending.get() > 0 && self.core.rt.now() < give_up {
             self.core.rt.sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// Lets every core know what the log says of the quorum.
+    /// Shares `kraft.version`, and whether this node is the only voter, with all cores.
     fn note_voters(&self) {
         let node = &self.core.node;
         node.kraft_version.store(self.kraft_version(), Ordering::Relaxed);
         node.decides_alone.store(self.is_alone(), Ordering::Relaxed);
     }
 
-    /// Whether this node is the quorum's only voter: it leads from its start on.
+    /// Whether this node is the quorum's only voter, and so leads from startup on.
     pub(crate) fn is_alone(&self) -> bool {
         self.quorum.borrow().is_only_voter()
     }
@@ -260,7 +262,7 @@ impl MetadataReplica {
         self.leads.get()
     }
 
-    /// Resolves when this node leads the quorum, and has everything before in its image.
+    /// Resolves when this node leads the quorum, and has applied its whole log to the image.
     pub(crate) async fn elected(&self) {
         loop {
             let turn = self.progress.turn();
@@ -289,13 +291,14 @@ impl MetadataReplica {
         self.log.close().await
     }
 
-    /// The other controller that led the quorum last, and when it was heard last.
+    /// The other controller that last led the quorum, and when it last responded.
     pub(crate) fn last_heard(&self) -> Option<(BrokerId, Duration)> {
         self.follower_state.heard.get()
     }
 
-    /// Tells the quorum what happened, and does what it asks for in its order, before anything else
-    /// happens to it: so a vote is on disk before it is answered. The answer, if the event was a request.
+    /// Feeds an event to the quorum's state machine, and carries out its effects in order before
+    /// the next event. So a vote is on disk before its response is sent. Returns the response, if
+    /// the event was a request.
     pub(super) async fn handle_event(
         self: &Rc<Self>,
         event: Event,
@@ -305,7 +308,8 @@ impl MetadataReplica {
         let had_resigned = has_resigned();
         let effects = self.handle(event);
         let answer = self.execute(effects).await;
-        // The fetch loop rests during a resignation. No leader calls a removed voter, so it has to look for one.
+        // Wake the fetch loop, which pauses during a resignation. No leader contacts a removed
+        // voter, so it must find one itself.
         if had_resigned && !has_resigned() {
             self.progress.note();
         }
@@ -323,8 +327,9 @@ impl MetadataReplica {
         effects
     }
 
-    /// After an effect has failed, the quorum's state is ahead of the disk: it may hold a vote that was never
-    /// synced, or a lead whose first record is missing. So a node among others stops, and they go on without it.
+    /// Carries out effects. If one fails, the quorum's state is ahead of the disk: it may hold a
+    /// vote that was never synced, or a leadership whose first record is missing. So a node with
+    /// other voters stops, and they continue without it.
     async fn execute(self: &Rc<Self>, effects: Vec<Effect>) -> Result<Option<Answer>, String> {
         self.check_intact()?;
         let outcome = self.execute_in_order(effects).await;
@@ -376,19 +381,24 @@ impl MetadataReplica {
                     self.log.follow(epoch).await;
                     self.progress.note();
                 }
-                // The follower asks whoever knows one.
+                // Wake the fetch loop, which asks the other controllers for the leader.
                 Effect::FindLeader => self.progress.note(),
                 Effect::Send { to, request } => self.send(to, request),
                 Effect::Answer { answer, .. } => answered = Some(answer),
                 Effect::SetTimer { timer, at } => self.clock.set(timer, at),
-                effect => return Err(format!("the quorum asks for what is not known: {effect:?}")),
+                effect => {
+                    return Err(format!(
+                        "the quorum's state machine returned an unknown effect: {effect:?}"
+                    ));
+                }
             }
         }
         self.mark_blank().await?;
         Ok(answered)
     }
 
-    /// An empty log shows by itself that this voter has no vote. From the first append on, a mark has to.
+    /// Updates the mark on disk that this voter has no vote yet. An empty log shows that by itself;
+    /// from the first append on, the mark is needed.
     async fn mark_blank(&self) -> Result<(), String> {
         let is_marked = self.is_marked_blank.get();
         let wanted = {
@@ -398,7 +408,7 @@ impl MetadataReplica {
         if wanted != is_marked {
             let marked =
                 self.log.files.set_blank_mark(wanted.then_some(BlankMark::EmptyDisk)).await;
-            marked.map_err(|error| format!("cannot note whether this node may vote: {error}"))?;
+            marked.map_err(|error| format!("cannot record whether this node may vote: {error}"))?;
             self.is_marked_blank.set(wanted);
             if !wanted {
                 tracing::info!("this controller has caught up, and may vote");
@@ -433,7 +443,7 @@ impl MetadataReplica {
         self.leads.set(epoch);
         self.note_committed();
         if epoch.is_none() {
-            // What becomes of it is read from the log.
+            // Drop own proposals: if they are committed later, they are read from the log.
             self.uncommitted.clear();
         }
         self.progress.note();
@@ -445,12 +455,13 @@ impl MetadataReplica {
         }
     }
 
-    /// Lets the quorum know where the log of a former leader ends. The controller may have appended more than
-    /// it was told of: with that in the log this node follows the next leader, or stands for election again.
+    /// Reports a former leader's log end to the quorum's state machine, which may not have seen all
+    /// of the controller's appends. With that log, this node follows the next leader or runs for
+    /// election again.
     async fn level(&self) {
         let epoch = self.quorum.borrow().epoch();
         self.log.follow(epoch).await;
-        // What a log has that fails now does not matter any more.
+        // If the log has failed, its end no longer matters.
         let Some(end) = self.log.on_disk().await else { return };
         // A leader's last record is of its own epoch, also if a snapshot has replaced it. With a lower epoch
         // this node would vote for a candidate that lacks committed records.
@@ -459,7 +470,7 @@ impl MetadataReplica {
         self.record_synced().await;
     }
 
-    /// Records that all of the log is synced, for who has the turn.
+    /// Records that the whole log is synced. The caller holds the lock on quorum events.
     async fn record_synced(&self) {
         let (end, epoch) = self.quorum.borrow().log_end();
         self.log.record_synced(|| Some(self.synced_end(end, epoch))).await;
@@ -470,7 +481,7 @@ impl MetadataReplica {
     }
 }
 
-/// How patient this node is with other controllers.
+/// The quorum's timeouts, from the configuration.
 fn options(core: &Core) -> QuorumOptions {
     let config = &core.node.config;
     QuorumOptions {
@@ -490,17 +501,19 @@ async fn housekeep(replica: Rc<MetadataReplica>) {
             return;
         }
         if let Err(error) = replica.log.partition().housekeep(replica.core.rt.wall_ms()).await {
-            tracing::warn!("upkeep of the metadata log: {error}");
+            tracing::warn!(
+                "failed to roll or index segments of the metadata log, will retry: {error}"
+            );
         }
     }
 }
 
-/// The node's clock as the state machines take it.
+/// The node's monotonic time, as the state machines expect it.
 pub(crate) fn monotonic(core: &Core) -> Duration {
     Duration::from_nanos(core.rt.now().as_nanos())
 }
 
-/// How long a leader that stops waits for the others to hear of it.
+/// How long a resigning leader waits for the other voters to be notified.
 const FAREWELL: Duration = Duration::from_millis(500);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 const HOUSEKEEPING: Duration = Duration::from_secs(300);

@@ -1,4 +1,5 @@
-//! Opening the metadata log at a start: formatted for a new cluster, checked for [`damage`], and replayed.
+//! Opens the metadata log at startup: formats it for a new cluster, checks it for [`damage`], and
+//! replays it.
 
 use std::rc::Rc;
 
@@ -18,7 +19,8 @@ use crate::boot_error::BootError;
 use crate::core::Core;
 use crate::dirs::{Dirs, METADATA_TOPIC};
 
-/// Opens the log. The replay of the check is reused, unless the journal or recovery has changed the log's end.
+/// Opens the log. Reuses the replay from the startup check, unless the journal or recovery has
+/// changed the log's end.
 pub(super) async fn open(
     core: &Core,
     dirs: &Dirs,
@@ -80,7 +82,7 @@ impl Opening<'_> {
             Some(replayed) => Ok(replayed),
             None => Replayed::from_log(&self.files, &partition).await,
         };
-        // Only now has the log what a crash left in the journal.
+        // Check the end only now, after the journal's records have been replayed into the log.
         let whole = replayed.and_then(|it| damage::check_end(&it, &self.synced_end).map(|()| it));
         Ok((partition, whole.map_err(|error| damage::with_remedy(error, &self.synced_end))?))
     }
@@ -125,7 +127,7 @@ impl Opening<'_> {
         Ok((partition, replayed))
     }
 
-    /// A controller's directory that holds partitions has had a metadata log too, even if no file says so.
+    /// Fails if a controller's directory has partitions but no metadata log: it must have had one.
     async fn check_presence(&self) -> Result<(), BootError> {
         let home = self.dirs.metadata_dir();
         let is_used = home.partitions.iter().any(|(topic, _)| topic != METADATA_TOPIC);
@@ -149,14 +151,16 @@ impl Opening<'_> {
         damage::check_end(replayed, &self.synced_end)
     }
 
-    /// Compares what recovery has made of the log with what its files hold.
+    /// Reconciles the replay of the files with the recovered log, and replays again if they end
+    /// differently.
     async fn replay_open(
         &self,
         partition: &Rc<Partition>,
         of_files: Replayed,
     ) -> Result<Replayed, BootError> {
         let offsets = partition.offsets();
-        // A crash came between a snapshot from the leader and the new beginning of the log behind it.
+        // A crash came after a snapshot from the leader was stored, but before the log was
+        // restarted there.
         let restarts = offsets.log_end < of_files.end() && of_files.end() == of_files.snapshot_end;
         of_files.check_range(&self.files, offsets.log_start, of_files.end())?;
         let replayed = match restarts || offsets.log_end == of_files.end() {
@@ -171,7 +175,8 @@ impl Opening<'_> {
         Ok(replayed)
     }
 
-    /// No checksum covers the epoch of a batch, nor `leader-epoch-checkpoint`.
+    /// Cross-checks the leader epochs, because no checksum covers a batch's epoch or
+    /// `leader-epoch-checkpoint`.
     fn check_epochs(&self, partition: &Partition, replayed: &Replayed) -> Result<(), BootError> {
         let (dir, log_start) = (self.files.dir.display(), partition.offsets().log_start);
         let last = replayed.quorum.last_epoch;
@@ -209,7 +214,7 @@ impl Opening<'_> {
     }
 }
 
-/// Tells damage from a disk that fails.
+/// Distinguishes damaged data from a failing disk.
 pub(crate) fn classify(error: OpenError) -> BootError {
     match error {
         OpenError::Missing { path, end } => BootError::DamagedMetadata(format!(

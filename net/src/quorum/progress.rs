@@ -1,11 +1,11 @@
-//! Tells who waits that the metadata log has moved on: there is more of it, more of it is committed, or
-//! another node leads.
+//! Wakes waiting tasks when the metadata log changes: it has grown, more of it is committed, or the
+//! leader has changed.
 
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
 use std::task::{Poll, Waker};
 
-/// Counts the log's moves.
+/// A change counter that tasks can wait on.
 #[derive(Default)]
 pub(crate) struct Progress {
     turn: Cell<u64>,
@@ -13,18 +13,18 @@ pub(crate) struct Progress {
 }
 
 impl Progress {
-    /// Number of moves until now.
+    /// The number of changes so far.
     pub(crate) fn turn(&self) -> u64 {
         self.turn.get()
     }
 
-    /// The log has moved on.
+    /// Counts a change, and wakes the waiting tasks.
     pub(crate) fn note(&self) {
         self.turn.set(self.turn.get() + 1);
         self.waiting.take().into_iter().for_each(Waker::wake);
     }
 
-    /// Resolves when the log has moved on since `turn`.
+    /// Resolves once the counter differs from the given value.
     pub(crate) async fn since(&self, turn: u64) {
         poll_fn(|cx| {
             if self.turn.get() != turn {

@@ -1,7 +1,7 @@
-//! Replaying the metadata log: its newest snapshot, then the batches behind it.
+//! Replays the metadata log: its newest snapshot, then the batches after it.
 //!
-//! It is done on the files as they lie, before anything is changed, so that what cannot be followed
-//! is refused first. Where recovery then ends the log elsewhere, it is done again on the open log.
+//! The first replay reads the files before anything is changed, so that an unusable log is rejected
+//! early. If recovery then ends the log at another offset, the open log is replayed again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -20,7 +20,7 @@ use replication::record::{self, Content, MetadataRecord, OpenError};
 use super::files::{MetaFiles, failed};
 use crate::boot_error::BootError;
 
-/// What the check found out on its way.
+/// The result of the startup check of the metadata.
 pub(crate) struct Checked {
     /// None for a new cluster.
     pub(crate) replayed: Option<Replayed>,
@@ -28,48 +28,52 @@ pub(crate) struct Checked {
     pub(crate) kraft_version: i16,
     /// Whether this node is the quorum's only voter, or begins a cluster as one.
     pub(crate) is_alone: bool,
-    /// Offset below which a batch that is not whole is damage, and not the trace of a crash.
+    /// Below this offset, an invalid batch is damage rather than a torn write from a crash.
     pub(crate) synced: Offset,
 }
 
 /// How much of the files is checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Scan {
-    /// The newest snapshot and the log behind it: the only voter can repair nothing, and starts if it can.
+    /// The newest snapshot and the log after it. For the only voter, which can repair nothing and
+    /// starts if it can.
     Needed,
-    /// The same, with the stricter checks of a node that can fetch the log again.
+    /// The newest snapshot and the log after it, with the stricter checks of a node that can
+    /// refetch the log.
     SinceSnapshot,
-    /// Also what only other nodes would read. Damage there is no error: see [`Replayed::old_damage`].
+    /// Also the older log, which only other nodes would read. Damage there is not an error: see
+    /// [`Replayed::old_damage`].
     Everything,
 }
 
 /// Topics that the log deletes, by name.
 pub(crate) type Removed = BTreeMap<String, BTreeSet<TopicId>>;
 
-/// What replay found.
+/// The result of a replay.
 #[derive(Clone)]
 pub(crate) struct Replayed {
     pub(crate) loader: Loader,
-    /// As of the newest snapshot: all that is known to be committed while nobody was asked.
+    /// The state at the newest snapshot: all that is known to be committed without asking the
+    /// leader.
     pub(crate) committed: Loader,
-    /// Its log end is where replay is.
+    /// The recovered quorum state. Its log end is the replay's position.
     pub(crate) quorum: Recovered,
     /// End of the newest snapshot.
     pub(crate) snapshot_end: Offset,
-    /// Bytes of the log behind it.
+    /// Bytes of the log after the newest snapshot.
     pub(crate) bytes_since: u64,
     /// Topics that the log deletes, by name.
     pub(crate) removed: Removed,
-    /// Where each epoch ends, of the batches that were read from the files.
+    /// The end offset of each epoch, for the batches read from the files.
     pub(crate) epoch_ends: BTreeMap<i32, Offset>,
     /// Damage below the newest snapshot. That part of the log must not be served.
     pub(crate) old_damage: Option<String>,
 }
 
 impl Replayed {
-    /// Replays the files as they lie. The log ends at the first batch that is not whole or does not
-    /// go on from the one before, as recovery will find; below the offset `synced` there must be
-    /// none such.
+    /// Replays the files without changing them. The log ends at the first batch that is invalid or
+    /// does not continue from the previous one, as it will in recovery. Such a batch below `synced`
+    /// is damage.
     pub(crate) async fn from_files(
         files: &MetaFiles,
         synced: Offset,
@@ -89,13 +93,13 @@ impl Replayed {
         let segments = files.segments().await?;
         let begin = replayed.end();
         let first = segments.first().map_or(Offset::ZERO, |(base, _)| Offset(*base));
-        // Where such a log ends does not matter: it lacks the snapshot's end and must be repaired.
+        // Check only the start: a log that begins after the snapshot's end must be repaired.
         replayed.check_range(files, first, begin.max(first))?;
         let needed = segments.partition_point(|(base, _)| *base <= begin.0).saturating_sub(1);
         let skip = if scan == Scan::Everything { 0 } else { needed };
         let mut reader = Reader { next: first, epoch: None, scan };
         for (index, (base, path)) in segments.iter().enumerate().skip(skip) {
-            // A log that began anew behind a snapshot may still have segments from before.
+            // A log that was restarted at a snapshot may still have older segments.
             if index <= needed {
                 (reader.next, reader.epoch) = (Offset(*base), None);
             }
@@ -152,12 +156,12 @@ impl Replayed {
         Ok(replayed)
     }
 
-    /// Where replay is.
+    /// The offset that the replay has reached.
     pub(crate) fn end(&self) -> Offset {
         self.quorum.log_end
     }
 
-    /// At the newest snapshot.
+    /// Starts a replay from the newest snapshot.
     async fn begin(files: &MetaFiles) -> Result<Self, BootError> {
         let mut quorum = Recovered::default();
         quorum.election = files.election().await?;
@@ -187,7 +191,7 @@ impl Replayed {
         })
     }
 
-    /// A log must not begin behind the snapshot, nor end before it.
+    /// Checks that the log neither starts after the snapshot's end nor ends before it.
     pub(super) fn check_range(
         &self,
         files: &MetaFiles,
@@ -205,7 +209,7 @@ impl Replayed {
         )))
     }
 
-    /// Applies the next batch; the inner error is for a batch that is not whole.
+    /// Applies the next batch. The inner error means that its checksum does not match.
     fn take(&mut self, batch: &BatchView<'_>) -> Result<Result<(), OpenError>, BootError> {
         let opened = match record::open(batch) {
             Ok(opened) => opened,
@@ -234,13 +238,13 @@ impl Replayed {
 struct Reader {
     /// End of the last batch.
     next: Offset,
-    /// Its epoch.
+    /// The epoch of the last batch.
     epoch: Option<LeaderEpoch>,
     scan: Scan,
 }
 
 impl Reader {
-    /// Reads one segment; answers why the log ends inside, if it does.
+    /// Reads one segment. If the log ends inside it, returns why.
     async fn read(
         &mut self,
         files: &MetaFiles,
@@ -278,7 +282,8 @@ impl Reader {
         Ok(ended.map(|why| format!("at byte {whole}: {why}")))
     }
 
-    /// Applies the whole batches of `bytes`; returns their length, and the fault of the next one.
+    /// Applies the valid batches in `bytes`. Returns their length, and what is wrong with the next
+    /// one, if anything.
     fn take(
         &mut self,
         bytes: &[u8],
@@ -288,7 +293,7 @@ impl Reader {
         loop {
             let position = batches.position();
             let batch = match batches.next() {
-                // The rest of it may be in the bytes to come.
+                // The rest of the batch may be in the next read.
                 None | Some(Err(BatchError::Truncated { .. })) => return Ok((position, None)),
                 Some(Err(error)) => return Ok((position, Some(error.to_string()))),
                 Some(Ok(batch)) => batch,
@@ -339,11 +344,11 @@ pub(super) fn note_removal(removed: &mut Removed, image: &Image, record: &Metada
     }
 }
 
-/// Nothing noted yet.
+/// An empty set of deleted topics.
 pub(super) fn none_removed() -> Removed {
     BTreeMap::new()
 }
 
 const READ_BYTES: usize = 1 << 20;
-/// Twice what Kafka writes at most.
+/// The largest plausible batch: twice Kafka's limit.
 const BATCH_BYTES_MAX: usize = 16 << 20;

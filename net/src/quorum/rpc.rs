@@ -1,5 +1,5 @@
-//! What voters of the metadata quorum say to each other, in Kafka's form: requests of this node, and the
-//! answers to them.
+//! Sends this node's quorum requests (Vote, BeginQuorumEpoch, EndQuorumEpoch) to other voters, and
+//! decodes their responses.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -17,11 +17,14 @@ use crate::core::node::Node;
 use crate::peer::{Endpoint, PeerError, Peers};
 
 impl MetadataReplica {
-    /// Sends a request to another voter; its answer comes as an event. Who does not answer is asked again
-    /// when the quorum says so.
+    /// Sends a request to another voter; its response arrives as an event. The quorum's state
+    /// machine decides when to retry.
     pub(super) fn send(self: &Rc<Self>, to: BrokerId, request: Request) {
         let Some(endpoint) = self.address_of(to) else {
-            tracing::warn!(controller = to.0, "no address is known of this voter");
+            tracing::warn!(
+                controller = to.0,
+                "cannot send a request to a voter, because its address is unknown"
+            );
             return;
         };
         self.report_vote(&request);
@@ -31,21 +34,26 @@ impl MetadataReplica {
             let (peers, node) = (&replica.core.peers.heartbeats, &replica.core.node);
             let voter = Voter { peers, endpoint: &endpoint, node, id: to };
             let mut answer = voter.ask(&request).await;
-            // The connection was kept from before that node was started again. An election waits for this.
+            // Retry at once: the pooled connection may predate that node's restart, and an election
+            // is waiting.
             if let Err(PeerError::Closed { .. }) = answer {
                 answer = voter.ask(&request).await;
             }
             match answer {
                 Ok(Some(answer)) => drop(replica.note(Event::Answered { from: to, answer }).await),
-                Ok(None) => tracing::warn!(%endpoint, "a voter takes no requests of this cluster"),
-                Err(error) => tracing::debug!(controller = to.0, "a voter did not answer: {error}"),
+                Ok(None) => {
+                    tracing::warn!(%endpoint, "a voter rejected a quorum request; it may belong to another cluster")
+                }
+                Err(error) => {
+                    tracing::debug!(controller = to.0, "a voter did not respond: {error}")
+                }
             }
             replica.sending.set(replica.sending.get() - 1);
         };
         self.core.rt.spawn("voter", asking).detach();
     }
 
-    /// Tells the simulator that this node votes as `request` asks.
+    /// Reports to the simulator that this node casts the vote in `request`.
     pub(super) fn report_vote(&self, request: &Request) {
         if let Request::Vote(vote) = request
             && !vote.pre_vote
@@ -55,7 +63,7 @@ impl MetadataReplica {
     }
 }
 
-/// A voter and how to ask it.
+/// Another voter, and the connections for sending requests to it.
 #[derive(Clone, Copy)]
 struct Voter<'a> {
     peers: &'a Peers,
@@ -65,7 +73,8 @@ struct Voter<'a> {
 }
 
 impl Voter<'_> {
-    /// What it answers; none if it did not take the request at all.
+    /// Sends the request and returns the response; `None` if the voter rejected the request as a
+    /// whole.
     async fn ask(self, request: &Request) -> Result<Option<Answer>, PeerError> {
         match request {
             Request::Vote(asked) => self.vote(asked).await,
@@ -156,7 +165,8 @@ impl Voter<'_> {
             preferred_candidates: successors.iter().map(candidate).collect(),
         };
         let topic = end::TopicData { topic_name: TOPIC, partitions: vec![partition].into() };
-        // A Kafka voter stops if it learns of a leader whose address neither this request nor its voters have.
+        // A Kafka voter stops if it learns of a leader whose address is neither in this request nor
+        // in its voter set.
         let endpoints = self.node.controller_listeners.iter().map(|own| end::LeaderEndpoint {
             name: &own.name,
             host: &own.advertised_host,
@@ -188,5 +198,5 @@ fn to_response(code: i16, leader: i32, epoch: i32) -> Answer {
 }
 
 const TOPIC: &str = "__cluster_metadata";
-/// `controller.quorum.request.timeout.ms` by default.
+/// The request timeout: the default of `controller.quorum.request.timeout.ms`.
 const TIMEOUT: Duration = Duration::from_secs(2);

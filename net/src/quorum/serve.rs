@@ -1,4 +1,4 @@
-//! The metadata log as other nodes read it: brokers, and controllers that do not lead.
+//! Serves the metadata log to other nodes: brokers and standby controllers.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -59,7 +59,7 @@ impl Serve<QuorumCore> for VoterRequest {
             }
             _ => {}
         }
-        // Its answer comes back from the same call, whatever its number.
+        // The request id is irrelevant, because the same call returns the response.
         let received = Event::Received { id: RequestId(0), request: request.clone() };
         let answer = replica.note(received).await?;
         if answer.vote.is_some_and(|vote| vote.granted) {
@@ -96,8 +96,9 @@ impl MetadataReplica {
         self.quorum.borrow().leader()
     }
 
-    /// Who leads, and its address for who comes by `listener`. Kafka's nodes stop when a response names a leader
-    /// that they have no address for, or names the `follower` itself, which may have led before it lost its disk.
+    /// The leader, and its address on `listener`. The leader is omitted if its address is unknown,
+    /// or if it is the `follower` itself, which may have led before it lost its disk: either would
+    /// stop a Kafka node.
     fn known_leader(&self, listener: &str, follower: Option<BrokerId>) -> KnownLeader {
         let known = self.quorum.borrow().known();
         let leader = known.leader.filter(|id| Some(*id) != follower || *id == self.core.node.id);
@@ -106,7 +107,7 @@ impl MetadataReplica {
         KnownLeader { known: Known { leader, ..known }, endpoint }
     }
 
-    /// Where a controller's listener of this name is.
+    /// The address of a controller's listener with this name.
     fn listener_of(&self, id: BrokerId, listener: &str) -> Option<(Arc<str>, u16)> {
         let quorum = self.quorum.borrow();
         // A leader that removes itself is not among the voters any more.
@@ -117,7 +118,7 @@ impl MetadataReplica {
         let usual = self.core.node.config.controller_listener_name();
         let named = endpoints.iter().find(|it| *it.name == *listener);
         let named = named.map(|it| Endpoint { host: it.host.to_string(), port: it.port });
-        // The leader's own word may be newer than the set of voters.
+        // The address that the leader reported itself may be newer than the voter set.
         let newer = self.address_as_leader(id).filter(|_| listener.eq_ignore_ascii_case(usual));
         let address = newer.or(named).or_else(|| self.address_of(id));
         let address = address.or_else(|| self.listener_among(endpoints))?;
@@ -135,7 +136,8 @@ impl MetadataReplica {
     async fn read_for(self: &Rc<Self>, asked: &ReadMetadataLog) -> MetadataLogRead {
         let turn = self.progress.turn();
         let found = self.find(asked).await;
-        // The lead may have ended during the read. A Kafka node stops at a success that names no leader.
+        // Leadership may have ended during the read. A Kafka node stops on a success without a
+        // leader.
         let found = self.check_fetch(asked.epoch).and(found);
         let replica = asked.replica.map(|key| key.id);
         let leader = self.known_leader(&asked.listener, replica);
@@ -171,13 +173,13 @@ impl MetadataReplica {
         }
         let log = self.log.partition();
         if asked.from > Offset::ZERO {
-            // What cannot be placed is of an epoch whose start is about to be in this log.
+            // An unknown position belongs to an epoch whose first record is about to be appended.
             let parted = log.leaves(asked.from, Some(asked.last_epoch));
             if let Some(end) = parted.map_err(|_| ErrorCode::BROKER_NOT_AVAILABLE)? {
                 return Ok(MetadataFound::Diverging(end));
             }
         }
-        // What a lone voter has not committed yet is of no use to anybody else.
+        // A lone voter serves only committed records; no other node needs the rest.
         let is_alone = self.quorum.borrow().voters().voters.len() <= 1;
         let spec = ReadSpec {
             from: asked.from,
@@ -189,14 +191,14 @@ impl MetadataReplica {
             Ok(read) => read,
             Err(ReadError::Log(error)) => {
                 let what =
-                    format!("the metadata log cannot be read at offset {}: {error}", asked.from);
+                    format!("the metadata log cannot be read at offset {} ({error})", asked.from);
                 self.resign_over(&what).await;
                 return Err(ErrorCode::BROKER_NOT_AVAILABLE);
             }
             // The log's start or this node's role has changed meanwhile.
             Err(_) => return Err(ErrorCode::BROKER_NOT_AVAILABLE),
         };
-        // A segment is missing that the newest snapshot has made needless here.
+        // A gap means a missing segment that the newest snapshot covers, so offer that snapshot.
         let first = read.slices.first().and_then(|slice| BatchHeader::decode(slice).ok());
         if first.is_some_and(|first| first.base_offset > asked.from) {
             let newest = self.stored_snapshots().await?.pop().filter(|id| id.end > asked.from);
@@ -214,7 +216,7 @@ impl MetadataReplica {
         Ok(MetadataFound::Records(read.slices.into_iter().collect()))
     }
 
-    /// The snapshot from which a replica has to begin: where the log does not have what it wants.
+    /// The snapshot that a replica must start from, if the log does not have its fetch offset.
     async fn snapshot_for(
         &self,
         from: Offset,
@@ -243,7 +245,8 @@ impl MetadataReplica {
         asked: &ReadSnapshot,
     ) -> Result<(u64, Vec<u8>), ErrorCode> {
         self.check_fetch(asked.epoch)?;
-        // A Kafka node stops at a damaged snapshot, and again at every start, because it has stored it by then.
+        // Check the snapshot first. A Kafka node stores a damaged one, and then stops at every
+        // start.
         if asked.position == 0
             && let Err(BootError::DamagedMetadata(what)) =
                 self.log.files.check_snapshot(asked.id).await
@@ -268,10 +271,10 @@ impl MetadataReplica {
         let ahead = usize::try_from(skipped).expect("less than a block");
         let len = (ahead + wanted).next_multiple_of(BLOCK as usize);
         let read = file.read_at(asked.position - skipped, len).await.map_err(|error| {
-            tracing::warn!("{}: {error}", path.display());
+            tracing::warn!("failed to read the metadata snapshot {}: {error}", path.display());
             ErrorCode::BROKER_NOT_AVAILABLE
         })?;
-        // A file that cannot be closed was read all the same.
+        // The read succeeded even if closing fails.
         drop(file.close().await);
         let bytes = read.get(ahead..).unwrap_or_default();
         Ok((size, bytes[..bytes.len().min(wanted)].to_vec()))
@@ -279,13 +282,16 @@ impl MetadataReplica {
 
     pub(super) async fn note(self: &Rc<Self>, event: Event) -> Option<Answer> {
         let told = self.handle_event(event).await;
-        told.inspect_err(|reason| tracing::error!("the metadata quorum: {reason}")).ok()?
+        told.inspect_err(|reason| {
+            tracing::error!("failed to handle an event of the metadata quorum: {reason}")
+        })
+        .ok()?
     }
 }
 
-/// What a replica gets whose last record is of `last_epoch`, and that needs this snapshot. Records of a later epoch
-/// than the snapshot's were never committed. They must go first: a Kafka node stops at a snapshot that is not ahead
-/// of its log.
+/// The response for a replica that needs this snapshot, and whose last record is from `last_epoch`.
+/// Its records from a later epoch than the snapshot's were never committed, and must be truncated
+/// first: a Kafka node stops on a snapshot that is not ahead of its log.
 fn offer(snapshot: SnapshotId, last_epoch: LeaderEpoch) -> MetadataFound {
     let epoch = LeaderEpoch(snapshot.epoch);
     match last_epoch > epoch {
@@ -294,7 +300,7 @@ fn offer(snapshot: SnapshotId, last_epoch: LeaderEpoch) -> MetadataFound {
     }
 }
 
-/// Why a replica is not served, by Kafka's codes.
+/// Maps a rejection by the quorum's state machine to Kafka's error code.
 pub(crate) fn code_of(fault: Fault) -> ErrorCode {
     match fault {
         Fault::OldEpoch => ErrorCode::FENCED_LEADER_EPOCH,

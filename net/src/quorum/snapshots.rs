@@ -1,4 +1,4 @@
-//! Snapshots of the metadata: when the log behind the newest one has grown or aged enough.
+//! Writes a metadata snapshot when the log after the newest one has grown or aged enough.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -33,21 +33,21 @@ impl Snapshots {
         Self { newest, since, policy }
     }
 
-    /// A snapshot that ends at `newest` came from elsewhere.
+    /// Records that a snapshot ending at `newest` was fetched from the leader.
     pub(crate) fn begin_at(&mut self, newest: Offset) {
         self.newest = newest;
         self.since.taken();
     }
 
-    /// A batch of `bytes` was committed.
+    /// Records that a batch of `bytes` was committed.
     pub(crate) fn applied(&mut self, now: Duration, bytes: usize) {
         self.since.applied(now, bytes as u64);
     }
 }
 
 impl MetadataReplica {
-    /// Writes a snapshot of everything committed if it is time for one. A failure is told, and
-    /// tried again when as much has come again: the log still has it all.
+    /// Writes a snapshot of all committed metadata if one is due. A failure is logged, and the next
+    /// attempt comes when the next snapshot is due; the log still has all records.
     pub(crate) async fn snapshot_if_due(&self) {
         let image = self.image();
         let provenance = image.provenance();
@@ -73,15 +73,16 @@ impl MetadataReplica {
                 self.snapshots.borrow_mut().newest = id.end;
                 tracing::info!(%id, "wrote a snapshot of the metadata");
                 if let Err(error) = self.forget_old().await {
-                    tracing::warn!("old metadata stays: {error}");
+                    tracing::warn!("failed to delete old metadata snapshots and segments: {error}");
                 }
             }
-            Err(error) => tracing::error!(%id, "no snapshot of the metadata: {error}"),
+            Err(error) => tracing::error!(%id, "failed to write a metadata snapshot: {error}"),
         }
     }
 
-    /// Lets old snapshots go, and the log that only they need: first the log's start moves to a
-    /// later snapshot, durably, then files go. What an earlier time left goes too.
+    /// Deletes old snapshots and the segments that only they need. The log start offset first moves
+    /// durably to a later snapshot, and then files are deleted, including any left over from
+    /// earlier runs.
     pub(crate) async fn forget_old(&self) -> Result<(), String> {
         let config = &self.core.node.config;
         let policy = RetentionPolicy {

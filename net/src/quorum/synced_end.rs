@@ -1,8 +1,9 @@
 //! `odradek-metadata-end`: how far this controller has synced the metadata log.
 //!
-//! A log that was cut short looks like one that a crash interrupted. A voter that believed it would help to elect a
-//! leader that lacks committed records. So the end is recorded outside the log: after the log's sync, and before
-//! any other node may count on it. The file is never ahead of the log, so no crash looks like damage.
+//! A log that lost its tail looks like one that a crash interrupted, and a voter that trusted it
+//! could help elect a leader that lacks committed records. So the synced end is recorded outside
+//! the log, after the log's sync and before any other node may rely on it. The file is never ahead
+//! of the log, so a crash never looks like damage.
 //!
 //! ```text
 //! two blocks of 4096 bytes, written in turn; each holds eight copies of one record, 512 bytes apart
@@ -22,13 +23,14 @@ use engine::rt::{File, OpenMode, Rt};
 use super::files::{MetaFiles, read_if_there};
 use crate::boot_error::BootError;
 
-/// What the file says.
+/// The record that the file stores.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SyncedEnd {
     pub(crate) end: Offset,
-    /// Epoch of the last record. None while the log is being cut to `end`.
+    /// The epoch of the last record. `None` while the log is being truncated to `end`.
     pub(crate) epoch: Option<LeaderEpoch>,
-    /// Whether the log can be fetched from another voter, which a damaged log cannot tell.
+    /// Whether the log can be refetched from another voter. A damaged log could not show that
+    /// itself.
     pub(crate) has_other_voters: bool,
 }
 
@@ -36,7 +38,7 @@ pub(crate) struct SyncedEnd {
 pub(crate) struct SyncedEndFile {
     rt: Rt,
     pub(crate) path: PathBuf,
-    /// None until the first write of this run, and after a failed one.
+    /// The open file; `None` until the first write of this run, and after a failed one.
     open: Option<File>,
     newest: Option<SyncedEnd>,
     sequence: u64,
@@ -106,8 +108,8 @@ impl SyncedEndFile {
         self.is_damaged
     }
 
-    /// Records that the log is synced up to here. If that fails the file says less than it could, which is still
-    /// true, so the node goes on.
+    /// Records that the log is synced up to here. If that fails, the file has an older value that
+    /// is still true, so the node continues.
     pub(crate) async fn advance(&mut self, synced: SyncedEnd) {
         if self.newest == Some(synced) && !self.is_damaged {
             return;
@@ -124,7 +126,8 @@ impl SyncedEndFile {
         }
     }
 
-    /// Must succeed before the log is cut to `end`, or the next start takes the cut for damage.
+    /// Must succeed before the log is truncated to `end`, or the next start mistakes the truncation
+    /// for damage.
     pub(crate) async fn retreat(&mut self, end: Offset) -> io::Result<()> {
         match self.newest {
             Some(newest) => {
@@ -176,7 +179,7 @@ const VERSION: u8 = 1;
 const BLOCK_BYTES: usize = 4096;
 /// The smallest sector of a disk.
 const COPY_BYTES: usize = 512;
-/// Far more than its two blocks, so that a file that has grown reads as damaged.
+/// The read limit: far above the file's two blocks, so that a file that has grown reads as damaged.
 const FILE_BYTES_MAX: usize = 1 << 20;
 
 #[cfg(test)]

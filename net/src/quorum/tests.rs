@@ -32,7 +32,7 @@ impl Whole {
         })
     }
 
-    /// Where the metadata log is committed to.
+    /// The high watermark of the metadata log.
     fn committed(&self) -> i64 {
         self.run(|rt, addr| async move {
             let mut client = Client::connect(&rt, addr).await;

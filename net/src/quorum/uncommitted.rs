@@ -1,5 +1,6 @@
-//! What this node's controller has decided and is not committed yet. It reaches the image when it is, in
-//! order: what a minority has may still be given up.
+//! Batches that this node's controller has appended and that are not committed yet. They are
+//! applied to the image in order once committed, because records that only a minority has may still
+//! be lost.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -16,7 +17,7 @@ pub(crate) struct Proposal {
     pub(super) end: Offset,
 }
 
-/// In order of the log.
+/// The uncommitted batches, in log order.
 #[derive(Default)]
 pub(super) struct Uncommitted(RefCell<VecDeque<Batch>>);
 
@@ -25,7 +26,7 @@ pub(super) struct Batch {
     pub(super) info: BatchInfo,
     pub(super) end: Offset,
     pub(super) bytes: usize,
-    /// None for control records, which the image does not have.
+    /// The batch's records; `None` for control records, which the image does not include.
     pub(super) records: Option<Vec<MetadataRecord>>,
 }
 
@@ -40,7 +41,7 @@ impl Uncommitted {
         self.0.borrow_mut().pop_front_if(next)
     }
 
-    /// Forgets them.
+    /// Drops all uncommitted batches.
     pub(super) fn clear(&self) {
         self.0.borrow_mut().clear();
     }

@@ -1,4 +1,4 @@
-//! What ACLs deny of a request, and what is served of it all the same.
+//! Tests which parts of a request ACLs deny, and which are still served.
 
 use wire::api_key::ApiKey;
 use wire::error_code::ErrorCode;

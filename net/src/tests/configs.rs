@@ -28,7 +28,7 @@ const SET: i8 = 0;
 const DELETE: i8 = 1;
 const APPEND: i8 = 2;
 
-/// Sends one operation; returns the answer.
+/// Sends one operation, and returns the response.
 async fn alter(
     client: &mut Client,
     (kind, name): (i8, &str),
@@ -146,7 +146,7 @@ fn levels_of_loggers_change() {
         assert_eq!(alter(&mut client, own, gone, false).await.0, ErrorCode::NONE);
         assert_eq!(levels.level("net.meta"), Severity::Info);
 
-        // What Kafka 4.3.1 answered to the same.
+        // The expected responses are those of Kafka 4.3.1.
         for (name, operation, code, text) in [
             (
                 "1",
@@ -243,7 +243,7 @@ fn feature_levels_are_kept_over_a_restart() {
     });
 }
 
-/// Kafka 4.3.1 answers the same at each level.
+/// Kafka 4.3.1 responds the same way at each level.
 #[test]
 fn consumer_groups_are_served_as_their_feature_says() {
     async fn beat(client: &mut Client, group: &str, epoch: i32) -> ErrorCode {
@@ -284,7 +284,7 @@ fn consumer_groups_are_served_as_their_feature_says() {
 
         assert_eq!(update(&mut client, GROUP_VERSION, 2, 0, 2).await.0, ErrorCode::NONE);
         let off = ErrorCode::UNSUPPORTED_VERSION;
-        // Even where there is more to find fault with.
+        // The same error comes even if the request has other faults too.
         for (group, epoch) in [("g", 0), ("h", 0), ("", 5)] {
             assert_eq!(beat(&mut client, group, epoch).await, off, "{group:?}");
         }

@@ -40,7 +40,7 @@ fn node(settings: &[&str]) -> (Whole, SocketAddr) {
     (node, controller)
 }
 
-/// What a replica of the metadata log was answered.
+/// A response to a fetch of the metadata log.
 #[derive(Debug, Default, PartialEq)]
 struct Log {
     code: i16,
@@ -87,7 +87,7 @@ async fn follow(client: &mut Client, epoch: i32, from: i64, last: i32, known: i6
     answer.await.expect("answered")
 }
 
-/// A broker as the controller sees it: a port, and requests.
+/// A fake broker as the controller sees it: a port, and requests.
 pub(super) struct Remote {
     client: Client,
     pub(super) epoch: i64,
@@ -95,7 +95,7 @@ pub(super) struct Remote {
 }
 
 impl Remote {
-    /// As another controller knows it.
+    /// An already registered broker, connected to another controller.
     pub(super) async fn known(rt: &Rt, controller: SocketAddr, epoch: i64) -> Self {
         let client = Client::connect(rt, controller).await;
         let ip = client.stream.local_addr().ip();
@@ -114,7 +114,7 @@ impl Remote {
         remote
     }
 
-    /// The same for a broker whose port still refuses connections.
+    /// Registers a broker whose port still refuses connections.
     async fn register_closed(
         rt: &Rt,
         controller: SocketAddr,
@@ -155,7 +155,7 @@ impl Remote {
         Self { client, epoch, listener }
     }
 
-    /// Whether the controller lets it serve.
+    /// Sends a heartbeat, and returns whether the broker is unfenced.
     pub(super) async fn beat(&mut self, applied: i64) -> bool {
         let request = BrokerHeartbeatRequest {
             broker_id: 2,
@@ -172,7 +172,7 @@ impl Remote {
     }
 }
 
-/// Ids of the brokers that serve.
+/// The ids of the unfenced brokers.
 async fn serving(client: &mut Client) -> Vec<i32> {
     let request = DescribeClusterRequest { endpoint_type: 1, ..Default::default() };
     let answer = client.ask(ApiKey::DescribeCluster, 1, &request, |cur| {
@@ -182,7 +182,7 @@ async fn serving(client: &mut Client) -> Vec<i32> {
     answer.await.expect("answered")
 }
 
-/// Ids of the brokers that clients are told of.
+/// The ids of the brokers that Metadata responses list.
 async fn named(client: &mut Client) -> Vec<i32> {
     let request = MetadataRequest { topics: Some(Vec::new().into()), ..Default::default() };
     let answer = client.ask(ApiKey::Metadata, 12, &request, |cur| {
@@ -227,7 +227,7 @@ fn a_replica_learns_the_epoch_reads_all_and_is_told_at_once_what_is_new() {
         let epoch = told.epoch;
         let log = follow(&mut replica, epoch, 0, 0, -1).await;
         assert!(!log.bytes.is_empty() && log.high_watermark > 0);
-        // It waits, and the next change comes as soon as it is committed.
+        // The fetch waits, and returns the next change as soon as it is committed.
         let ends = log.high_watermark;
         let mut client = Client::connect(&rt, addr).await;
         let (asked, changed) = futures_util::future::join(
@@ -245,7 +245,7 @@ fn a_replica_learns_the_epoch_reads_all_and_is_told_at_once_what_is_new() {
         let (found, at) = asked;
         assert!(!found.bytes.is_empty() && found.high_watermark > ends, "{found:?}");
         assert!(at.since(changed) < Duration::from_millis(50) || at <= changed);
-        // What this log does not have is to be given up.
+        // A replica that is ahead of this log must truncate.
         let beyond = found.high_watermark + 1000;
         let parted = follow(&mut replica, epoch, beyond, epoch, 0).await;
         assert!((ends..beyond).contains(&parted.diverging), "{parted:?}");
@@ -262,7 +262,7 @@ fn a_broker_that_ended_is_fenced_at_once_and_a_silent_one_after_its_session() {
             let mut remote = Remote::register(&rt, controller, &cluster_id, turn).await;
             assert!(!remote.beat(-1).await, "it has not read its registration");
             assert!(remote.beat(remote.epoch).await);
-            // The controller tries its port.
+            // Give the controller time to probe the broker's port.
             rt.sleep(Duration::from_secs(1)).await;
             assert_eq!(serving(&mut client).await, [1, 2]);
             let since = rt.now();
@@ -415,7 +415,7 @@ fn a_replica_that_is_far_behind_gets_a_snapshot_in_parts() {
         let id = SnapshotId { end: Offset(end_offset), epoch: snapshot_epoch };
         let read = snapshot::decode(id, &whole).expect("whole");
         assert!(read.image.topics().named("a").is_some());
-        // From its end the log goes on.
+        // From the snapshot's end, the log itself is served.
         let log = follow(&mut replica, epoch, end_offset, snapshot_epoch, -1).await;
         assert_eq!(log.snapshot, (-1, -1), "{log:?}");
     });

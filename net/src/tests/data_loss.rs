@@ -40,7 +40,7 @@ struct Cluster {
     machines: Vec<NodeId>,
     handles: BTreeMap<usize, Handle>,
     settings: Vec<String>,
-    /// Why nodes have ended.
+    /// The errors with which nodes stopped.
     errors: Rc<RefCell<Vec<String>>>,
 }
 
@@ -150,7 +150,8 @@ impl Cluster {
         self
     }
 
-    /// Cuts a log behind its second batch, which recovery cannot tell from a log that ends there.
+    /// Truncates a log after its second batch, which recovery cannot tell from a log that ends
+    /// there.
     fn cut_log(&self, node: usize) {
         let len = 2 * super::batch(&["record"]).len() as u64;
         self.on_disk(node, async move |rt| {
@@ -236,7 +237,7 @@ fn a_clean_shutdown_counts_only_for_a_whole_log() {
         cluster.boot(1);
         cluster.world.run_for(SOON);
         assert_eq!(state().leader, None);
-        // That is what keeps a controller of Apache Kafka from electing its last leader.
+        // The lost directory keeps an Apache Kafka controller from electing the last leader.
         assert_eq!(state().directory_of(BrokerId(1)), Some(directory::LOST));
         cluster.boot(2);
         cluster.boot(3);
@@ -356,7 +357,8 @@ fn a_controlled_shutdown_outlasts_a_controller_that_is_away() {
     cluster.handles[&1].stop();
     cluster.world.run_for(Duration::from_secs(6));
     cluster.boot(0);
-    // The new controller has never reached the broker, so only its session would end otherwise.
+    // The new controller has never reached the broker, so otherwise only the session timeout would
+    // fence it.
     cluster.expect(Duration::from_secs(4), |it| has_left(it, 1));
 }
 

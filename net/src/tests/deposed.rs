@@ -62,7 +62,7 @@ pub(super) fn broker_and_controller(seed: u64) -> (Whole, Controller) {
     (broker, Controller { machine, addr, _handle: handle })
 }
 
-/// Where `leader_epoch` ends in `t-0`.
+/// The end offset of `leader_epoch` in `t-0`.
 async fn epoch_end(client: &mut Client, leader_epoch: i32) -> (ErrorCode, i64) {
     let part = OffsetForLeaderPartition { leader_epoch, ..OffsetForLeaderPartition::default() };
     let topic = OffsetForLeaderTopic { topic: "t", partitions: vec![part].into() };

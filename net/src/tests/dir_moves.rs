@@ -20,7 +20,7 @@ use wire::msg::incremental_alter_configs::{
 use super::{fetch, produce};
 use crate::testing::{Client, Whole};
 
-/// Asks for partitions of one topic to be in `path`; their codes.
+/// Requests to move partitions of one topic to `path`, and returns their error codes.
 async fn alter(client: &mut Client, topic: &str, partitions: &[i32], path: &str) -> Vec<ErrorCode> {
     let topics =
         vec![AlterReplicaLogDirTopic { name: topic, partitions: partitions.to_vec().into() }];
@@ -34,7 +34,7 @@ async fn alter(client: &mut Client, topic: &str, partitions: &[i32], path: &str)
     asked.await.expect("answered")
 }
 
-/// Directory, topic, partition, lag and whether it is a copy, of every replica.
+/// For every replica: directory, topic, partition, lag, and whether it is a future replica.
 async fn replicas(client: &mut Client) -> Vec<(String, String, i32, i64, bool)> {
     let request = DescribeLogDirsRequest { topics: None, with_damage: false };
     let asked = client.ask(ApiKey::DescribeLogDirs, 4, &request, |cur| {
@@ -53,7 +53,7 @@ async fn replicas(client: &mut Client) -> Vec<(String, String, i32, i64, bool)> 
     asked.await.expect("answered")
 }
 
-/// Where the partitions of `t` are; none is a copy.
+/// The directories of the partitions of `t`. None may have a future replica.
 async fn places(client: &mut Client) -> Vec<String> {
     let mut found = replicas(client).await;
     found.retain(|(_, topic, ..)| topic == "t");
@@ -207,7 +207,7 @@ fn what_cannot_be_moved_is_refused_in_kafkas_words() {
         let long = "x".repeat(240);
         let named = alter(&mut client, &long, &[0], "/b").await;
         assert_eq!(named, [ErrorCode::INVALID_TOPIC_EXCEPTION]);
-        // What does not exist yet goes where somebody wanted it.
+        // Partitions that do not exist yet are later created in the requested directory.
         for _ in 0..2 {
             let unknown = alter(&mut client, "u", &[0, 1, 2], "/b").await;
             assert_eq!(unknown, [ErrorCode::UNKNOWN_TOPIC_OR_PARTITION; 3]);

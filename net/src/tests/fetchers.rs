@@ -175,7 +175,7 @@ fn nodes_log_in_again_without_losing_a_connection() {
         ]);
         let before = pair.observed().logins;
         assert_eq!(pair.prompt_acks(), 20);
-        // Those of the replica fetcher, the metadata fetcher and the heartbeats.
+        // These are the logins of the replica fetcher, the metadata fetcher and the heartbeats.
         assert!(pair.observed().logins >= before + 9);
     });
     assert_eq!(expired.take(), [""; 0]);

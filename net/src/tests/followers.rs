@@ -1,4 +1,4 @@
-//! A node that follows: another broker leads, which the test plays.
+//! Tests of a node as a follower. The test plays the leader.
 
 use std::cell::{Cell, RefCell};
 use std::net::SocketAddr;
@@ -36,7 +36,7 @@ struct Log {
     start: i64,
     /// Epoch of each record from `start` on.
     epochs: Vec<i32>,
-    /// From where the follower has asked, and its first offset.
+    /// The fetch offset and log start offset of each request from the follower.
     asked: Vec<(i64, i64)>,
     /// The last batch is sent with a flipped bit.
     is_damaged: bool,
@@ -70,7 +70,8 @@ impl Log {
         bytes
     }
 
-    /// Where a follower leaves this log that has records up to `from`, the last one of `epoch`.
+    /// Where a follower's log diverges from this one, if it ends at `from` with a record of
+    /// `epoch`.
     fn leaves(&self, from: i64, epoch: i32) -> Option<(i32, i64)> {
         let known = self.epochs.iter().filter(|known| **known <= epoch);
         let end = self.start + i64::try_from(known.clone().count()).expect("few");
@@ -222,14 +223,14 @@ fn a_follower_goes_where_its_leader_is() {
     comes_to((3, 0));
     let first = log.borrow().asked[0];
     assert_eq!(first, (0, 0));
-    // Records below the leader's start go here too.
+    // The follower also deletes records below the leader's log start offset.
     log.borrow_mut().start = 2;
     log.borrow_mut().epochs = vec![0; 3];
     comes_to((5, 2));
-    // The leader never had the last two.
+    // The leader never had the last two records.
     log.borrow_mut().epochs = vec![0];
     comes_to((3, 2));
-    // Nothing here has a place in the leader's log any more.
+    // The follower's whole log is now below the leader's log start offset.
     *log.borrow_mut() = Log { start: 100, epochs: vec![0; 2], ..Log::default() };
     comes_to((102, 100));
 }

@@ -34,7 +34,7 @@ use crate::api::ApiCore;
 use crate::coordinator::{CONSUMER_OFFSETS, NoHost};
 use crate::testing::{Client, Lines, Whole, frame};
 
-/// Asks until there is a coordinator: the first question makes the topic.
+/// Retries until there is a coordinator: the first request creates the topic.
 pub(super) async fn find_coordinator(client: &mut Client, group: &str) {
     let request =
         FindCoordinatorRequest { coordinator_keys: vec![group].into(), ..Default::default() };
@@ -56,7 +56,7 @@ async fn commit(client: &Client, groups: &[String], offset: i64) {
     commit_all(client, &commits).await;
 }
 
-/// The same with an offset for each.
+/// Commits an offset of partition 0 of `t` for each group.
 async fn commit_all(client: &Client, commits: &[(&str, i64)]) {
     for some in commits.chunks(500) {
         let mut frames = Vec::new();
@@ -93,7 +93,7 @@ async fn commit_all(client: &Client, commits: &[(&str, i64)]) {
 
 /// The offset of partition 0 of `t`, or −1.
 pub(super) async fn committed(client: &mut Client, group: &str) -> Result<i64, ErrorCode> {
-    // Null topics are all.
+    // Null topics means all topics.
     let group = OffsetFetchRequestGroup { group_id: group, topics: None, ..Default::default() };
     let request = OffsetFetchRequest { groups: vec![group].into(), ..Default::default() };
     let told = client.ask(ApiKey::OffsetFetch, 8, &request, |cur| {
@@ -109,7 +109,7 @@ pub(super) async fn committed(client: &mut Client, group: &str) -> Result<i64, E
     told.await.expect("answered")
 }
 
-/// All groups there are, in order.
+/// All groups, sorted.
 pub(super) async fn listed(client: &mut Client) -> Result<Vec<String>, ErrorCode> {
     let request = ListGroupsRequest::default();
     let told = client.ask(ApiKey::ListGroups, 4, &request, |cur| {
@@ -146,7 +146,7 @@ fn commits_that_come_together_are_kept_together_and_the_last_one_counts() {
     }
 }
 
-/// A node with ten thousand groups, each of which commits 8 in the end.
+/// A node with ten thousand groups, each of which ends with committed offset 8.
 fn crowded(seed: u64, settings: &[&str]) -> (Whole, Vec<String>) {
     let node = Whole::start(seed, 2, settings);
     let groups: Vec<String> = (0..10_000).map(|at| format!("group-{at:05}")).collect();
@@ -211,7 +211,8 @@ fn groups_that_could_not_be_read_are_read_again() {
     let settings = ["offsets.topic.num.partitions=1", "offsets.topic.segment.bytes=1048576"];
     let (mut node, groups) = crowded(2, &settings);
     node.stop();
-    // A start reads the last segment alone; a load reads several parts of this one at a time.
+    // Startup reads only the last segment. Loading groups reads several parts of this one at a
+    // time.
     let first = Path::new("/data/__consumer_offsets-0/00000000000000000000.log");
     for _ in 0..12 {
         node.world.fail_next(node.node, first, DiskOp::Read, libc::EIO);
@@ -251,7 +252,7 @@ fn what_is_told_of_groups_outlives_a_power_loss() {
     });
     let told = node.run(|rt, addr| async move {
         let client = Client::connect(&rt, addr).await;
-        // Its answer takes seconds, and is not awaited.
+        // The response takes seconds, and is not awaited.
         rt.spawn("commit", async move { commit(&client, &["new".to_owned()], 1).await }).detach();
         rt.sleep(Duration::from_millis(100)).await;
         listed(&mut Client::connect(&rt, addr).await).await
@@ -269,7 +270,7 @@ fn what_is_told_of_groups_outlives_a_power_loss() {
     });
 }
 
-/// The partition of all groups, once they are served.
+/// The partition that holds all groups, once its coordinator serves.
 async fn served_groups(core: &ApiCore) -> Rc<Partition> {
     loop {
         let open = core.partitions.all_open();
@@ -283,7 +284,7 @@ async fn served_groups(core: &ApiCore) -> Rc<Partition> {
     }
 }
 
-/// Commits an offset and waits for its record, not for its answer.
+/// Commits an offset and waits for its record, not for its response.
 async fn commit_unanswered(core: &ApiCore, offset: i64) {
     let offsets = vec![NewOffset { topic: "t".into(), offset, ..NewOffset::default() }];
     let request =
@@ -294,8 +295,8 @@ async fn commit_unanswered(core: &ApiCore, offset: i64) {
     core.rt.sleep(Duration::from_secs(1)).await;
 }
 
-/// A node with all groups in one partition. What comes next is the work of the test: the partition has
-/// another replica, as a cluster will have.
+/// A node with all groups in one partition. The test then simulates a second replica of that
+/// partition.
 fn with_one_group_partition(seed: u64) -> Whole {
     let mut node = Whole::start(seed, 1, &["offsets.topic.num.partitions=1"]);
     node.run(|rt, addr| async move {
@@ -308,7 +309,7 @@ fn with_one_group_partition(seed: u64) -> Whole {
     node
 }
 
-/// What a leader may acknowledge whose only follower has everything below `end`.
+/// The ack limit of a leader whose only follower has everything below `end`.
 fn others_have(end: Offset) -> AckLimit {
     AckLimit { high_watermark: end, shortage: None }
 }

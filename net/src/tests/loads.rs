@@ -1,4 +1,4 @@
-//! Where partitions go that have more to do than others.
+//! Tests that partitions with more traffic are spread over the cores.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -28,7 +28,7 @@ fn a_start_parts_the_busiest_partitions() {
     node.run(|rt, addr| async move {
         let mut client = Client::connect(&rt, addr).await;
         assert_eq!(client.create("t", 4, &[]).await, ErrorCode::NONE);
-        // Beyond the first measurement of the traffic.
+        // Produce until after the first measurement of the traffic.
         for _ in 0..70 {
             for partition in [0, 2] {
                 let value = "x".repeat(100_000);
@@ -42,7 +42,7 @@ fn a_start_parts_the_busiest_partitions() {
     assert_eq!((before[0], before[1]), (before[2], before[3]), "they alternate");
     node.stop();
     node.boot();
-    // A new topic has the map written.
+    // Creating a topic saves the map.
     node.run(|rt, addr| async move {
         let mut client = Client::connect(&rt, addr).await;
         assert_eq!(client.create("later", 1, &[]).await, ErrorCode::NONE);

@@ -1,4 +1,4 @@
-//! Topics in the metadata, asked for by name and by id.
+//! Tests of Metadata requests for topics by name and by id.
 
 use wire::api_key::ApiKey;
 use wire::error_code::ErrorCode;

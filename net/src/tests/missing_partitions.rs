@@ -1,4 +1,4 @@
-//! Partitions that are not where they were, or there twice, and what a stop makes of them.
+//! Tests of partitions that are missing or exist twice, and of how a shutdown handles them.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -30,7 +30,7 @@ fn on_disk<T: 'static, F: Future<Output = std::io::Result<T>> + 'static>(
     changed.expect("in time").expect("the disk is well")
 }
 
-/// Which partitions of `t` take records; none of them comes back empty.
+/// Which partitions of `t` accept records. None may come back empty.
 fn producible(node: &Whole, partitions: i32) -> Vec<bool> {
     node.run(move |rt, addr| async move {
         let mut client = Client::connect(&rt, addr).await;
@@ -107,7 +107,7 @@ fn partitions_of_a_log_directory_that_is_gone_wait_for_it() {
     });
     assert!(held.contains(&true) && held.contains(&false), "{held:?}");
     for _ in 0..2 {
-        // An empty disk is mounted there now, or none; it is taken for a new one.
+        // An empty disk, or none, is mounted there now. The node treats it as a new one.
         node.boot();
         assert_eq!(producible(&node, 6), held);
         node.stop();
@@ -158,7 +158,7 @@ fn a_topic_that_is_deleted_while_it_is_offline_is_not_in_the_way_of_the_next() {
     });
 }
 
-/// What became of a record for each partition of `t`.
+/// The result of producing a record to each partition of `t`.
 async fn outcomes(client: &mut Client, partitions: i32) -> Vec<ErrorCode> {
     let mut told = Vec::new();
     for partition in 0..partitions {
@@ -181,7 +181,7 @@ async fn directories(client: &mut Client) -> Vec<(String, ErrorCode, usize)> {
     asked.await.expect("answered")
 }
 
-/// Of which partitions of `t` the only replica is offline.
+/// For each partition of `t`, whether its only replica is offline.
 pub(super) async fn offline_partitions(client: &mut Client) -> Vec<bool> {
     let topic = MetadataRequestTopic { name: Some("t"), ..MetadataRequestTopic::default() };
     let request = MetadataRequest { topics: Some(vec![topic].into()), ..Default::default() };

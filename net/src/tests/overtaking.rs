@@ -1,4 +1,4 @@
-//! A slow disk holds up no change of leaders and ISRs.
+//! Tests that a slow disk delays no change of leaders and ISRs.
 
 use std::net::SocketAddr;
 use std::path::Path;

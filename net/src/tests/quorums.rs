@@ -1,4 +1,5 @@
-//! Several controllers: they elect one, go on when it is gone, and keep what was decided.
+//! Tests with several controllers: they elect a leader, survive its loss, and keep what was
+//! committed.
 
 use std::cell::RefCell;
 use std::net::SocketAddr;
@@ -31,7 +32,7 @@ struct Controllers {
     nodes: Vec<NodeId>,
     handles: Vec<Option<Handle>>,
     outcomes: Vec<Outcome>,
-    /// Where each listens. `controller.quorum.voters` keeps the first port.
+    /// The port of each controller. `controller.quorum.voters` keeps the original one.
     ports: Vec<u16>,
     settings: &'static [&'static str],
 }
@@ -100,7 +101,8 @@ impl Controllers {
             .unwrap_or_else(|| panic!("the client does not end; the nodes: {:?}", self.outcomes))
     }
 
-    /// The active controller, once one of those that are up says that it is, and the time until then.
+    /// Waits until a running controller reports that it is active. Returns it, and how long that
+    /// took.
     fn leader(&self) -> (usize, Duration) {
         self.run(|rt, addrs| async move {
             let since = rt.now();
@@ -116,7 +118,7 @@ impl Controllers {
     }
 }
 
-/// Who leads, as this controller says.
+/// The leader according to this controller.
 async fn said_to_lead(rt: &Rt, addr: SocketAddr) -> Option<usize> {
     let stream = rt.connect(addr).await.ok()?;
     drop(stream);
@@ -142,7 +144,7 @@ fn three_controllers_elect_one_and_another_when_it_is_killed() {
         controllers.kill(leader);
         let (next, took) = controllers.leader();
         assert!(next != leader && took < Duration::from_secs(3), "{took:?}");
-        // The one before returns as a follower, and what was decided is known to the new one.
+        // The old leader returns as a follower, and the new one knows what was committed.
         controllers.boot(leader);
         controllers.run(move |rt, addrs| async move {
             let mut broker = Remote::known(&rt, addrs[next], epoch).await;
@@ -162,7 +164,7 @@ fn a_killed_controller_is_soon_replaced_also_if_it_is_started_again_at_once() {
             let (leader, _) = controllers.leader();
             controllers.world.run_for(Duration::from_secs(3));
             controllers.kill(leader);
-            // Then nobody sees its port refuse a connection.
+            // After an immediate restart, no node sees the leader's port refuse a connection.
             if at_once {
                 controllers.boot(leader);
             }
@@ -183,7 +185,8 @@ fn a_leader_that_was_cut_off_follows_the_next() {
     for other in controllers.nodes.iter().filter(|node| **node != cut_off) {
         controllers.world.cut(cut_off, *other);
     }
-    // It writes an empty record now and then, and leads no more when the first of these is on its slow disk.
+    // The leader writes a no-op record now and then, and has lost leadership when the first one
+    // reaches its slow disk.
     let set_latency = |latency| {
         controllers.world.set_disk(cut_off, Path::new("/data"), |disk| {
             (disk.latency_min, disk.latency_max) = (latency, latency);

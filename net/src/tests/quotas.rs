@@ -1,4 +1,4 @@
-//! Clients that exceed their quotas wait, as long as the answers say.
+//! Tests that clients over their quota are throttled for as long as the responses say.
 
 use std::time::Duration;
 
@@ -36,7 +36,7 @@ async fn limit(client: &mut Client, entity: &[(&str, Option<&str>)], key: &str, 
     assert_eq!(code.await, Some(0));
 }
 
-/// Writes so many bytes; returns the milliseconds to wait.
+/// Produces `bytes`, and returns the throttle time in milliseconds.
 async fn write(client: &mut Client, bytes: usize, acks: i16) -> i32 {
     let records = batch(&[&"x".repeat(bytes)]);
     let data = PartitionProduceData { index: 0, records: Some(Records::Inline(&records)) };
@@ -56,7 +56,7 @@ async fn write(client: &mut Client, bytes: usize, acks: i16) -> i32 {
     told.await.expect("answered")
 }
 
-/// Reads all of the topic; returns the milliseconds to wait.
+/// Fetches the whole topic, and returns its size and the throttle time in milliseconds.
 async fn read(client: &mut Client) -> (usize, i32) {
     let partition_max_bytes = 10 << 20;
     let part = FetchPartition { partition_max_bytes, ..FetchPartition::default() };
@@ -73,7 +73,7 @@ async fn read(client: &mut Client) -> (usize, i32) {
     told.await.expect("answered")
 }
 
-/// How long the next answer takes.
+/// How long the next response takes.
 async fn silence(rt: &Rt, client: &mut Client) -> Duration {
     let asked = rt.now();
     let request = ApiVersionsRequest::default();
@@ -95,7 +95,7 @@ fn a_producer_waits_as_long_as_it_is_told_and_others_do_not() {
         let user = [("user", Some("ANONYMOUS"))];
         limit(&mut client, &user, "producer_byte_rate", 100_000.0).await;
     });
-    // What is in the metadata log counts from the first request on.
+    // Quotas in the metadata log apply from the first request after a restart.
     node.stop();
     node.boot();
     node.run(|rt, addr| async move {
@@ -109,7 +109,7 @@ fn a_producer_waits_as_long_as_it_is_told_and_others_do_not() {
         let mut other = Client::connect(&rt, addr).await;
         assert!(silence(&rt, &mut other).await < Duration::from_millis(50));
         assert!(write(&mut other, 100_000, 1).await > 900);
-        // No answer tells it, and still it waits.
+        // With acks=0 no response reports the throttle, but the client still waits.
         rt.sleep(Duration::from_secs(10)).await;
         write(&mut client, 300_000, 0).await;
         let waited = silence(&rt, &mut client).await;
@@ -158,7 +158,7 @@ fn who_changes_too_much_is_refused_or_waits() {
         let mut client = Client::connect(&rt, addr).await;
         let all = [("user", None)];
         limit(&mut client, &all, "controller_mutation_rate", 1.0).await;
-        // As Kafka has it, one change may be larger than what is left.
+        // As in Kafka, one change may exceed the remaining quota.
         assert_eq!(create(&mut client, 6, "a", 30).await, (0, 19_000));
         let mut other = Client::connect(&rt, addr).await;
         let (code, told) = create(&mut other, 6, "b", 1).await;
@@ -168,7 +168,7 @@ fn who_changes_too_much_is_refused_or_waits() {
         let (code, told) = create(&mut client, 5, "b", 2).await;
         assert!(code == 0 && told > 1000, "older clients only wait: {code} {told}");
         rt.sleep(Duration::from_secs(20)).await;
-        // What is there already costs nothing.
+        // A topic that already exists costs no quota.
         assert_eq!(create(&mut client, 6, "b", 30).await, (36, 0));
         let topic = CreatePartitionsTopic { name: "b", count: 40, assignments: None };
         let request = CreatePartitionsRequest {

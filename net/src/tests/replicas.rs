@@ -1,4 +1,4 @@
-//! Partitions with a replica on another broker, which a client plays.
+//! Tests of partitions with a follower on another broker, which a test client plays.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -42,7 +42,7 @@ use crate::testing::{Client, Whole, frame};
 /// The other broker.
 const OTHER: BrokerId = BrokerId(2);
 
-/// Registers the other broker, reachable at `addr`, and keeps it alive for ever; answers its epoch.
+/// Registers the other broker at `addr` and keeps it alive forever. Returns its broker epoch.
 pub(super) async fn join_other(core: Rc<ApiCore>, addr: SocketAddr) -> i64 {
     let endpoint = Endpoint {
         name: "PLAINTEXT".into(),
@@ -85,12 +85,12 @@ pub(super) async fn join_other(core: Rc<ApiCore>, addr: SocketAddr) -> i64 {
     epoch
 }
 
-/// Makes topic `t` with one partition on these brokers.
+/// Creates topic `t` with one partition on these brokers.
 pub(super) async fn create(client: &mut Client, brokers: &[i32], configs: &[(&str, &str)]) -> Uuid {
     create_named(client, "t", brokers, configs).await
 }
 
-/// The same under another name.
+/// Creates the topic `name` with one partition on these brokers.
 pub(super) async fn create_named(
     client: &mut Client,
     name: &str,
@@ -138,12 +138,13 @@ pub(super) struct Replica {
     topic: Uuid,
     id: i32,
     epoch: i64,
-    /// −1 if it does not say.
+    /// The synced offset to report; −1 for none.
     synced: i64,
     log_start: i64,
 }
 
-/// What a leader answers: code, high watermark, bytes of records, diverging epoch and its end.
+/// A leader's response: error code, high watermark, bytes of records, diverging epoch and its end
+/// offset.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct FetchResult(ErrorCode, i64, usize, (i32, i64));
 
@@ -313,7 +314,7 @@ fn who_is_no_replica_or_has_other_records_is_told() {
         assert_eq!(code(replica.fetch(0, -1).await), ErrorCode::UNKNOWN_LEADER_EPOCH);
         replica.epoch = epoch;
         assert_eq!(code(replica.fetch(5, -1).await), ErrorCode::OFFSET_OUT_OF_RANGE);
-        // It has five records of the epoch, of which the leader has none.
+        // The follower has five records of the epoch, of which the leader has none.
         assert_eq!(replica.fetch(5, 0).await, FetchResult(ErrorCode::NONE, 0, 0, (0, 0)));
     });
 }
@@ -472,7 +473,7 @@ fn a_reassignment_brings_partitions_and_takes_them_away() {
     assert_eq!(offline, (vec![2], 2), "the new replica has to catch up first");
 }
 
-/// Lets nobody but this user act for the cluster.
+/// Allows ClusterAction only to this user.
 async fn reserve_the_cluster(client: &mut Client, principal: &str) {
     let entry = AclCreation {
         resource_type: 4,

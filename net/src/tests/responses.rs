@@ -1,4 +1,4 @@
-//! Answers about records, as Kafka gives them.
+//! Tests that responses about records match Kafka's.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +23,7 @@ use super::{batch, produce};
 use crate::calls::broker::Published;
 use crate::testing::{Client, Shell, Whole};
 
-/// What is asked of each partition of `t`: where its records from `timestamp` on begin.
+/// Requests, for each given partition of `t`, the first offset at or after `timestamp`.
 async fn list_offsets(
     client: &mut Client,
     partitions: &[i32],
@@ -139,7 +139,7 @@ fn an_administrators_client_may_write_to_internal_topics() {
             let frame = header.frame(&request).expect("of this version").into_bytes();
             client.send(&frame).await.expect("sent");
             let answer = client.recv_frame().await.expect("answered");
-            // Without the header: correlation id and tagged fields.
+            // Skip the header: correlation id and tagged fields.
             let mut cur = wire::cursor::Cursor::new(&answer[5..]);
             let response = ProduceResponse::decode(&mut cur, 9).expect("a response");
             let topic = response.responses.first().expect("one topic");

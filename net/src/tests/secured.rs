@@ -1,4 +1,4 @@
-//! A cluster whose nodes reach each other by TLS and logins alone.
+//! Tests of a cluster whose nodes connect to each other only with TLS and SASL.
 
 use std::cell::RefCell;
 use std::net::SocketAddr;

@@ -1,4 +1,5 @@
-//! An idempotent producer's batch that arrives when the reason for rejecting the one before is gone.
+//! Tests an idempotent producer's batch that arrives after the cause for rejecting the previous one
+//! is gone.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -51,12 +52,13 @@ fn a_topic_that_appears_does_not_begin_with_the_second_batch() {
             let unknown = (ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, -1);
             assert_eq!(send(&mut client, producer, first).await, unknown);
             assert_eq!(client.create("t", 1, &[]).await, ErrorCode::NONE);
-            // Sequence 0 looks like a beginning, also where the sequence has only wrapped.
+            // Skip sequence 0, which looks like a first batch even if the sequence has only
+            // wrapped.
             for sequence in [second, third].into_iter().filter(|sequence| *sequence != 0) {
                 assert_eq!(send(&mut client, producer, sequence).await.0, RETRY);
             }
             assert_eq!(send(&mut client, 8, 0).await, (ErrorCode::NONE, 0), "another producer");
-            // It may have written to a deleted topic of this name.
+            // The producer may have written to a deleted topic of this name.
             for _ in 0..if first == 0 { 0 } else { 3 } {
                 assert_eq!(send(&mut client, producer, first).await.0, RETRY);
             }

@@ -1,4 +1,4 @@
-//! Transactions by the bytes that clients send: what is late, and what a crash leaves.
+//! Tests of transactions with raw requests: late requests, and the state after a crash.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ use wire::primitives::Records;
 use super::deposed::broker_and_controller;
 use crate::testing::{Client, Whole, frame};
 
-/// Takes the transactional id over.
+/// Initializes a producer for the transactional id.
 async fn init(client: &mut Client, id: &str) -> Producer {
     let coordinator = FindCoordinatorRequest {
         key_type: 1,
@@ -57,7 +57,7 @@ async fn init(client: &mut Client, id: &str) -> Producer {
     }
 }
 
-/// Writes one record of the transaction to partitions of `t`; a code for each.
+/// Writes one transactional record to each given partition of `t`, and returns the error codes.
 async fn write(
     client: &mut Client,
     version: i16,
@@ -171,7 +171,7 @@ fn a_late_end_does_not_reach_the_next_transaction() {
         assert_eq!(write(&mut client, 12, "id", first, 0, &[0]).await, [ErrorCode::NONE]);
         let (code, next) = end(&mut client, 5, "id", first, true).await;
         assert_eq!((code, next.epoch), (ErrorCode::NONE, first.epoch + 1));
-        // Repeated at once it is answered again; later it is fenced.
+        // An immediate retry gets the same response; a later one is fenced.
         assert_eq!(end(&mut client, 5, "id", first, true).await, (ErrorCode::NONE, next));
         assert_eq!(write(&mut client, 12, "id", next, 0, &[0]).await, [ErrorCode::NONE]);
         let (code, _) = end(&mut client, 5, "id", first, true).await;
@@ -238,7 +238,7 @@ fn a_crash_at_any_moment_leaves_a_transaction_whole() {
         node.boot();
         let ends = node.run(move |rt, addr| async move {
             let mut client = Client::connect(&rt, addr).await;
-            // Answered when the transaction before has ended.
+            // This returns once the previous transaction has ended.
             init(&mut client, "id").await;
             let mut ends = Vec::new();
             for partition in 0..PARTITIONS {

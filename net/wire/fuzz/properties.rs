@@ -1,11 +1,11 @@
-//! What must hold for any bytes at all. Shared by the fuzz targets and by the test that replays
-//! their corpora.
+//! Properties that must hold for arbitrary input bytes. Shared by the fuzz targets and by the test
+//! that replays their corpora.
 //!
 //! Decoding never panics. A decoded message can be encoded, and encoding is a fixed point: decoding
 //! and encoding it again gives the same bytes. (The first encoding may differ from the input, which
 //! can hold unknown tagged fields, explicit defaults, or long varints.)
 //!
-//! Each returns whether the bytes were accepted.
+//! Each function returns whether the bytes were accepted.
 
 use wire::api_key::ApiKey;
 use wire::cursor::Cursor;
@@ -15,7 +15,7 @@ use wire::record::group::GroupRecord;
 use wire::record::metadata::MetadataRecord;
 use wire::writer::Writer;
 
-/// The content of a frame: header and request.
+/// Checks the content of a frame: a header and a request.
 pub(crate) fn request_decode(frame: &[u8]) -> bool {
     let mut cur = Cursor::new(frame);
     let Ok(header) = RequestHeader::decode(&mut cur) else { return false };
@@ -29,7 +29,8 @@ pub(crate) fn request_decode(frame: &[u8]) -> bool {
     })
 }
 
-/// API key and version as in a request's header, then a response without header.
+/// Checks an API key and version, as in a request header, followed by a response without its
+/// header.
 pub(crate) fn response_decode(bytes: &[u8]) -> bool {
     let mut cur = Cursor::new(bytes);
     let (Ok(key), Ok(version)) = (cur.i16(), cur.i16()) else { return false };
@@ -41,7 +42,7 @@ pub(crate) fn response_decode(bytes: &[u8]) -> bool {
     })
 }
 
-/// The value of a record of the metadata log.
+/// Checks the value of a metadata log record.
 pub(crate) fn metadata_record(value: &[u8]) -> bool {
     fixed_point(value, |cur, w| {
         let (record, version) = MetadataRecord::decode(cur.rest()).ok()?;
@@ -50,7 +51,7 @@ pub(crate) fn metadata_record(value: &[u8]) -> bool {
     })
 }
 
-/// Length and bytes of a key, then the value of a record of `__consumer_offsets`.
+/// Checks a `__consumer_offsets` record: the key's length, the key, then the value.
 pub(crate) fn group_record(bytes: &[u8]) -> bool {
     fixed_point(bytes, |cur, w| {
         let key = cur.i16().ok().and_then(|len| usize::try_from(len).ok())?;

@@ -1,17 +1,19 @@
-//! Kafka's APIs: key, name, versions. The product's row for an API (permission, budget, listeners)
-//! is in `net::api`; this is only what the protocol says.
+//! Kafka's APIs: key, name and versions, as the protocol defines them. How this broker serves each
+//! API (permission, memory budget, listeners) is in `net::api`.
 //!
-//! Versions are Kafka 4.3's, stable ones only, and UnregisterController of 4.4. Traps that clients depend on:
+//! The versions are the stable ones of Kafka 4.3, plus UnregisterController of 4.4. Irregularities
+//! that clients depend on:
 //!
-//! - **Produce** is *advertised* from 0 although 0–2 are refused: [`ApiKey::advertised`]
+//! - **Produce** is *advertised* from 0 although 0–2 are rejected: [`ApiKey::advertised`]
 //!   (KAFKA-18659: librdkafka gives up otherwise).
-//! - **ApiVersions** must be answered in any version: an unknown one gets the v0 body with
+//! - **ApiVersions** must get a response in any version: an unknown one gets the v0 body with
 //!   UNSUPPORTED_VERSION *and* the key list. Its response header is always v0, because a client
 //!   that guessed the version wrong must still be able to read it.
 //! - **Request header** v2 (flexible requests) keeps the client id a plain nullable string.
 //! - **SaslHandshake** and **OffsetDelete** were never made flexible.
 //! - **InitProducerId** 6 is unstable in 4.3 and not offered.
-//! - Keys 4–7 (LeaderAndIsr, StopReplica, UpdateMetadata, ControlledShutdown) are reserved, gone.
+//! - Keys 4–7 (LeaderAndIsr, StopReplica, UpdateMetadata, ControlledShutdown) were removed and are
+//!   reserved.
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -35,7 +37,7 @@ macro_rules! api_keys {
             /// All APIs, by ascending key.
             pub const ALL: &[Self] = &[$( Self::$name ),+];
 
-            /// The API of a key on the wire.
+            /// The API with this key, if there is one.
             #[must_use]
             pub const fn from_key(key: i16) -> Option<Self> {
                 match key {
@@ -68,7 +70,7 @@ struct Row {
 }
 
 impl ApiKey {
-    /// The number on the wire.
+    /// The API key, as sent on the wire.
     #[must_use]
     pub const fn key(self) -> i16 {
         self as i16
@@ -125,13 +127,13 @@ impl ApiKey {
         version >= self.flexible_from()
     }
 
-    /// Version of the header before a request of this version: 1 or 2.
+    /// The request header version for this API version: 1 or 2.
     #[must_use]
     pub const fn request_header_version(self, version: i16) -> i16 {
         if self.is_flexible(version) { 2 } else { 1 }
     }
 
-    /// Version of the header before a response of this version: 0 or 1, for ApiVersions always 0.
+    /// The response header version for this API version: 0 or 1, and always 0 for ApiVersions.
     #[must_use]
     pub const fn response_header_version(self, version: i16) -> i16 {
         match self {

@@ -1,8 +1,8 @@
-//! The client's side of a connection, without I/O: which versions both sides know, the numbers of
-//! requests, and frames.
+//! The client side of a connection, without I/O: version negotiation, correlation ids and framing.
 //!
-//! [`Client::greet`] comes first; its answer goes to [`Client::learn`]. Every other request is then sent
-//! in the newest version that both sides know, and [`Sent::read`] reads its answer.
+//! Send [`Client::greet`] first, and pass its response to [`Client::learn`]. Every other request is
+//! then sent in the newest version that both sides support, and [`Sent::read`] decodes its
+//! response.
 
 use std::collections::BTreeMap;
 
@@ -22,11 +22,11 @@ pub struct Client {
     next_id: i32,
 }
 
-/// The versions that the other side serves, by API key.
+/// The version ranges that the broker supports, by API key.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Versions(BTreeMap<i16, (i16, i16)>);
 
-/// A request that was sent: reads its answer.
+/// A request that was sent. It decodes the matching response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sent {
     api: ApiKey,
@@ -34,14 +34,14 @@ pub struct Sent {
     correlation_id: i32,
 }
 
-/// Why a request or an answer makes no sense.
+/// Why a request cannot be encoded, or a response cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ClientError {
-    /// The other side does not serve the API.
+    /// The broker does not serve the API.
     #[error("the broker does not serve {0}")]
     NotServed(&'static str),
-    /// No version is known to both sides.
+    /// The broker and this client have no version in common.
     #[error(
         "the broker serves {name} in versions {} to {}, this program in {} to {}",
         served.0, served.1, known.0, known.1
@@ -49,29 +49,29 @@ pub enum ClientError {
     NoCommonVersion {
         /// Kafka's name of the API.
         name: &'static str,
-        /// The other side's lowest and highest version.
+        /// The broker's lowest and highest version.
         served: (i16, i16),
-        /// This side's.
+        /// This client's lowest and highest version.
         known: (i16, i16),
     },
-    /// The message has no schema for its key.
+    /// The message's API key is not in the API table.
     #[error("API key {0} is unknown")]
     UnknownApi(i16),
-    /// The other side refused to tell its versions.
+    /// The broker rejected the ApiVersions request.
     #[error("ApiVersions: {}", .0.name())]
     Refused(ErrorCode),
-    /// The answer belongs to another request.
-    #[error("the broker answered request {answered} where {asked} was asked")]
+    /// The response belongs to another request.
+    #[error("the response has correlation id {answered}, but {asked} was expected")]
     OtherAnswer {
-        /// Correlation id of the answer.
+        /// The correlation id of the response.
         answered: i32,
         /// Correlation id of the request.
         asked: i32,
     },
-    /// The length in front of an answer is not plausible.
-    #[error("the broker announced an answer of {announced} bytes; the limit is {max}")]
+    /// A response's length prefix is negative or over the limit.
+    #[error("the broker announced a response of {announced} bytes; the limit is {max}")]
     Length {
-        /// As announced.
+        /// The length in the prefix.
         announced: i32,
         /// The caller's limit.
         max: usize,
@@ -79,13 +79,13 @@ pub enum ClientError {
     /// The request cannot be written in this version.
     #[error(transparent)]
     Encode(#[from] EncodeError),
-    /// The answer cannot be read.
+    /// The response cannot be decoded.
     #[error(transparent)]
     Decode(#[from] DecodeError),
 }
 
 impl Versions {
-    /// The newest version of a message that both sides know.
+    /// The newest version of a message that both sides support.
     pub fn of<'q, Q: Message<'q>>(&self) -> Result<i16, ClientError> {
         let served = *self.0.get(&Q::KEY).ok_or(ClientError::NotServed(Q::NAME))?;
         let version = served.1.min(Q::MAX_VERSION);
@@ -96,7 +96,7 @@ impl Versions {
         Ok(version)
     }
 
-    /// Whether the other side serves the API in some version.
+    /// Whether the broker serves the API in any version.
     #[must_use]
     pub fn serves(&self, api: ApiKey) -> bool {
         self.0.contains_key(&api.key())
@@ -104,22 +104,23 @@ impl Versions {
 }
 
 impl Client {
-    /// A new connection. Until [`Client::learn`] only ApiVersions can be asked.
+    /// The state of a new connection. Until [`Client::learn`] is called, only ApiVersions can be
+    /// sent.
     #[must_use]
     pub fn new(client_id: impl Into<String>) -> Self {
         let client_id = client_id.into();
         Self { client_id, versions: Versions::default(), next_id: 1 }
     }
 
-    /// The first request: what the other side serves. Version 3 is the newest one that every broker of
-    /// the last years answers in kind.
+    /// Builds the first request, ApiVersions. It uses version 3, the newest that all brokers of
+    /// recent years support.
     pub fn greet(&mut self, software: &str, version: &str) -> Result<(Vec<u8>, Sent), ClientError> {
         let request =
             ApiVersionsRequest { client_software_name: software, client_software_version: version };
         self.request_in(GREETING_VERSION, &request)
     }
 
-    /// Takes in the answer to the greeting.
+    /// Stores the broker's versions from its ApiVersions response.
     pub fn learn(&mut self, answer: &ApiVersionsResponse<'_>) -> Result<(), ClientError> {
         if answer.error_code != ErrorCode::NONE.0 {
             return Err(ClientError::Refused(ErrorCode(answer.error_code)));
@@ -130,13 +131,13 @@ impl Client {
         Ok(())
     }
 
-    /// The versions that the other side serves.
+    /// The versions that the broker supports.
     #[must_use]
     pub fn versions(&self) -> &Versions {
         &self.versions
     }
 
-    /// A whole request with its length, in the newest version that both sides know.
+    /// Encodes a request with its length prefix, in the newest version that both sides support.
     pub fn request<'q, Q: Message<'q>>(
         &mut self,
         request: &Q,
@@ -145,7 +146,7 @@ impl Client {
         self.request_in(version, request)
     }
 
-    /// As [`Client::request`], in the given version, whatever the other side serves.
+    /// Like [`Client::request`], but in the given version, whatever the broker supports.
     pub fn request_in<'q, Q: Message<'q>>(
         &mut self,
         version: i16,
@@ -161,18 +162,18 @@ impl Client {
 }
 
 impl Sent {
-    /// The version of the request and its answer.
+    /// The API version of the request and its response.
     #[must_use]
     pub fn version(&self) -> i16 {
         self.version
     }
 
-    /// Reads the answer, a frame without its length.
+    /// Decodes the response from a frame without its length prefix.
     pub fn read<'r, R: Message<'r>>(&self, frame: &'r [u8]) -> Result<R, ClientError> {
         Ok(schema::decode(&mut self.open(frame)?, self.version)?)
     }
 
-    /// Reads the answer's header only, and leaves the cursor at the message.
+    /// Decodes only the response header, and returns a cursor at the body.
     pub fn open<'r>(&self, frame: &'r [u8]) -> Result<Cursor<'r>, ClientError> {
         let mut cur = Cursor::new(frame);
         let header = ResponseHeader::decode(&mut cur, self.api, self.version)?;
@@ -184,7 +185,7 @@ impl Sent {
     }
 }
 
-/// Length of the answer behind these four bytes, if it is at most `max`.
+/// The response length that this prefix gives, if it is at most `max`.
 pub fn answer_length(prefix: [u8; 4], max: usize) -> Result<usize, ClientError> {
     let announced = i32::from_be_bytes(prefix);
     let length = usize::try_from(announced).ok().filter(|length| *length <= max);

@@ -1,4 +1,4 @@
-//! Reading: a window of bytes and a position, every step checked.
+//! A bounds-checked reader over a slice of bytes.
 //!
 //! A nested length opens a [`Cursor::sub`] window, so nothing inside can read outside it.
 
@@ -11,7 +11,7 @@ type Result<T> = std::result::Result<T, DecodeError>;
 #[derive(Clone, Debug)]
 pub struct Cursor<'a> {
     rest: &'a [u8],
-    /// Elements of arrays that may still be read.
+    /// How many more array elements may be read.
     elements_left: usize,
 }
 
@@ -22,20 +22,20 @@ impl<'a> Cursor<'a> {
         Self::with_elements_max(bytes, usize::MAX)
     }
 
-    /// A cursor that refuses bytes whose arrays, nested ones included, have more than
-    /// `elements_max` elements together: an element in memory is many times its size on the wire.
+    /// A cursor that rejects input whose arrays, nested ones included, have more than
+    /// `elements_max` elements in total. An element takes many times its wire size in memory.
     #[must_use]
     pub const fn with_elements_max(bytes: &'a [u8], elements_max: usize) -> Self {
         Self { rest: bytes, elements_left: elements_max }
     }
 
-    /// How many of the elements of [`Cursor::with_elements_max`] were not read.
+    /// How much of the limit of [`Cursor::with_elements_max`] is unused.
     #[must_use]
     pub const fn elements_left(&self) -> usize {
         self.elements_left
     }
 
-    /// Counts the elements of an array that is about to be read.
+    /// Counts an array's elements against the limit, before they are read.
     #[inline]
     pub(crate) fn count_elements(&mut self, count: usize) -> Result<()> {
         let Some(left) = self.elements_left.checked_sub(count) else {
@@ -88,7 +88,7 @@ impl<'a> Cursor<'a> {
         Ok(*head)
     }
 
-    /// A window over the next `len` bytes, which this cursor skips.
+    /// A cursor over the next `len` bytes, which this cursor skips.
     #[inline]
     pub fn sub(&mut self, len: usize) -> Result<Self> {
         let elements_left = self.elements_left;
@@ -149,7 +149,7 @@ impl<'a> Cursor<'a> {
         self.array().map(f64::from_be_bytes)
     }
 
-    /// Sixteen bytes.
+    /// A UUID of sixteen bytes.
     #[inline]
     pub fn uuid(&mut self) -> Result<Uuid> {
         self.array().map(Uuid)
@@ -158,7 +158,7 @@ impl<'a> Cursor<'a> {
     /// Unsigned varint of at most 32 bits: lengths and tags.
     #[inline]
     pub fn uvarint(&mut self) -> Result<u32> {
-        // Nearly all fit into a byte.
+        // Fast path: nearly all varints fit into one byte.
         if let [byte @ ..0x80, rest @ ..] = self.rest {
             self.rest = rest;
             return Ok(u32::from(*byte));
@@ -181,7 +181,7 @@ impl<'a> Cursor<'a> {
         Ok((raw >> 1).cast_signed() ^ -(raw & 1).cast_signed())
     }
 
-    /// Little-endian groups of 7 bits, the high bit saying that more follow.
+    /// Reads a varint: little-endian groups of 7 bits, where the high bit means that more follow.
     #[inline]
     fn base128(&mut self, bytes_max: u32) -> Result<u64> {
         let mut value = 0u64;

@@ -1,16 +1,16 @@
-//! What can be wrong with bytes to decode, or with a value to encode.
+//! Errors of decoding and encoding.
 
 /// The bytes are not a valid message: always the sender's fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DecodeError {
     /// Innermost field being read; empty outside a message.
     pub field: &'static str,
-    /// The fault.
+    /// What is wrong with the bytes.
     pub fault: DecodeFault,
 }
 
 impl DecodeError {
-    /// Names the field, unless a field inside it has been named already.
+    /// Sets the field name, unless a nested field has already set it.
     #[must_use]
     pub fn within(mut self, field: &'static str) -> Self {
         if self.field.is_empty() {
@@ -45,25 +45,25 @@ pub enum DecodeFault {
     /// A value reaches past the end of its window.
     #[error("needs {needed} bytes, {left} are left")]
     Truncated {
-        /// Bytes the value takes.
+        /// The bytes that the value needs.
         needed: usize,
-        /// Bytes there are.
+        /// The bytes that are left.
         left: usize,
     },
     /// An array claims more elements than the bytes left could hold.
     #[error("{count} elements cannot fit the {left} bytes left")]
     Count {
-        /// Elements claimed.
+        /// The element count that the array declares.
         count: usize,
         /// Bytes left in the window.
         left: usize,
     },
-    /// More array elements than the reader takes in one message.
-    #[error("{count} elements are too many: {left} more would be taken")]
+    /// More array elements than the reader accepts in one message.
+    #[error("{count} elements are too many: only {left} more are allowed")]
     TooMany {
-        /// Elements of the array in question.
+        /// The element count of this array.
         count: usize,
-        /// Bytes left of the message's limit.
+        /// How many more elements the message's limit allows.
         left: usize,
     },
     /// A length below −1.
@@ -77,7 +77,7 @@ pub enum DecodeFault {
         /// The protocol's limit in bytes.
         max: usize,
     },
-    /// Null where this version has no null.
+    /// A null in a field that is not nullable in this version.
     #[error("is null, which this version does not allow")]
     Null,
     /// A string that is not UTF-8.
@@ -92,14 +92,14 @@ pub enum DecodeFault {
     /// The message does not exist in this version.
     #[error("version {version} is outside {min}..={max}")]
     UnsupportedVersion {
-        /// Version asked for.
+        /// The requested version.
         version: i16,
-        /// Lowest version known here.
+        /// The lowest supported version.
         min: i16,
-        /// Highest version known here.
+        /// The highest supported version.
         max: i16,
     },
-    /// No API of this key is known here.
+    /// The API key is unknown.
     #[error("unknown API key {0}")]
     UnknownApiKey(i16),
 }
@@ -109,22 +109,22 @@ pub enum DecodeFault {
 #[non_exhaustive]
 pub enum EncodeError {
     /// The field is set, the version has no such field, and the schema does not let it be dropped.
-    #[error("{field} is set, which version {version} cannot say")]
+    #[error("{field} is set, which version {version} cannot encode")]
     NotInVersion {
-        /// The field.
+        /// The field's name.
         field: &'static str,
-        /// The version asked for.
+        /// The version being encoded.
         version: i16,
     },
     /// The field is null, which the version does not allow.
     #[error("{field} is null, which version {version} does not allow")]
     Null {
-        /// The field.
+        /// The field's name.
         field: &'static str,
-        /// The version asked for.
+        /// The version being encoded.
         version: i16,
     },
-    /// A string, array or frame longer than its length prefix can say.
+    /// A string, array or frame is too long for its length prefix.
     #[error("{field} has length {len}, over the limit of {max}")]
     TooLong {
         /// The field; empty outside a message.
@@ -137,17 +137,17 @@ pub enum EncodeError {
     /// The message does not exist in this version.
     #[error("version {version} is outside {min}..={max}")]
     UnsupportedVersion {
-        /// Version asked for.
+        /// The requested version.
         version: i16,
-        /// Lowest version known here.
+        /// The lowest supported version.
         min: i16,
-        /// Highest version known here.
+        /// The highest supported version.
         max: i16,
     },
 }
 
 impl EncodeError {
-    /// Names the field, unless a field inside it has been named already.
+    /// Sets the field name, unless a nested field has already set it.
     #[must_use]
     pub fn within(mut self, name: &'static str) -> Self {
         if let Self::TooLong { field, .. } = &mut self

@@ -5,7 +5,7 @@
 
 use std::fmt;
 
-/// An error code as the protocol carries it. Codes of newer peers are representable.
+/// An error code as the protocol carries it. It can also hold unknown codes from newer peers.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct ErrorCode(pub i16);
 
@@ -16,8 +16,8 @@ impl ErrorCode {
         self.0 == 0
     }
 
-    /// Kafka's name; for unknown codes the name of [`ErrorCode::UNKNOWN_SERVER_ERROR`], as Kafka's
-    /// clients read them.
+    /// Kafka's name for the code. An unknown code gets the name of
+    /// [`ErrorCode::UNKNOWN_SERVER_ERROR`], as in Kafka's clients.
     #[must_use]
     pub fn name(self) -> &'static str {
         self.row().name

@@ -24,21 +24,21 @@ use std::ops::Range;
 /// The frame at the start of a buffer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Frame {
-    /// All of it is there.
+    /// The buffer holds the whole frame.
     Whole {
-        /// Where its content is, from the start of the buffer.
+        /// The range of the frame's content in the buffer.
         body: Range<usize>,
-        /// Bytes of the buffer it takes, prefix included.
+        /// The frame's size, including its length prefix.
         total: usize,
     },
     /// At least `missing` more bytes are needed: the rest of the prefix, or of the frame.
     Partial {
-        /// Never 0.
+        /// The number of missing bytes; never 0.
         missing: usize,
     },
 }
 
-/// The peer's length prefix cannot be served; the connection is of no further use.
+/// The peer's length prefix is invalid, so the connection must be closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum FrameError {
@@ -55,7 +55,7 @@ pub enum FrameError {
     },
 }
 
-/// Looks at the start of `buffer`. `limit` is the most bytes a frame's content may have.
+/// Finds the frame at the start of `buffer`. `limit` is the maximum size of a frame's content.
 pub fn next(buffer: &[u8], limit: usize) -> Result<Frame, FrameError> {
     let Some((prefix, content)) = buffer.split_first_chunk::<PREFIX_LEN>() else {
         return Ok(Frame::Partial { missing: PREFIX_LEN - buffer.len() });

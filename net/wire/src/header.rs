@@ -6,26 +6,26 @@ use crate::error::{DecodeError, DecodeFault, EncodeError};
 use crate::schema::{self, At, Message, Value, read_tagged};
 use crate::writer::Writer;
 
-/// What every request begins with: v1 of Kafka's header, or v2 (with tagged fields) before a
-/// flexible request. The client id is a plain nullable string in both.
+/// The request header: Kafka's v1, or v2 (with tagged fields) for a flexible request. The client id
+/// is a plain nullable string in both.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RequestHeader<'a> {
     /// The API; whether this node serves it is not checked here.
     pub api: ApiKey,
     /// Version of the request, possibly one unknown here.
     pub api_version: i16,
-    /// The client's number for the request; comes back in the response.
+    /// The client's number for the request, which the response repeats.
     pub correlation_id: i32,
-    /// The client's name for itself.
+    /// The client's `client.id`.
     pub client_id: Option<&'a str>,
 }
 
 impl<'a> RequestHeader<'a> {
     /// Reads the header, leaving the cursor at the request.
     ///
-    /// A key that is not in [`ApiKey`] is an error: not even the header's own version is known
-    /// then, and Kafka too closes the connection. An unknown *version* is not: it is for the
-    /// caller to answer (ApiVersions) or to close (all others).
+    /// A key that is not in [`ApiKey`] is an error, because then even the header's own version is
+    /// unknown; Kafka closes the connection too. An unknown *version* is not an error here: the
+    /// caller responds (ApiVersions) or closes the connection (all other APIs).
     pub fn decode(cur: &mut Cursor<'a>) -> Result<Self, DecodeError> {
         let key = cur.i16().map_err(|e| e.within("api_key"))?;
         let api_version = cur.i16().map_err(|e| e.within("api_version"))?;
@@ -40,7 +40,8 @@ impl<'a> RequestHeader<'a> {
         Ok(Self { api, api_version, correlation_id, client_id })
     }
 
-    /// A whole request: its length, this header, and the message in this header's version.
+    /// Encodes a whole request: the length prefix, this header, and the message in this header's
+    /// version.
     pub fn frame<'q>(&self, request: &impl Message<'q>) -> Result<Writer, EncodeError> {
         let mut w = Writer::new();
         let mark = w.begin_frame();
@@ -69,11 +70,11 @@ impl<'a> RequestHeader<'a> {
     }
 }
 
-/// What every response begins with: v0, or v1 (with tagged fields) before a flexible response;
-/// before ApiVersions always v0.
+/// The response header: v0, or v1 (with tagged fields) for a flexible response. ApiVersions always
+/// uses v0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ResponseHeader {
-    /// The request's.
+    /// The correlation id of the request.
     pub correlation_id: i32,
 }
 

@@ -6,9 +6,9 @@
 //!                  └── schema (`wire!`) over cursor / writer / primitives / list
 //! ```
 //!
-//! Everything a peer can send is hostile until decoded: reads are bounds-checked, a declared
-//! length is compared with the bytes at hand before anything is done with it, and decoding a
-//! request allocates nothing at all (see [`list::List`]).
+//! All bytes from a peer are untrusted. Reads are bounds-checked, a declared length is compared
+//! with the available bytes before it is used, and decoding a request allocates nothing (see
+//! [`list::List`]).
 
 #![forbid(unsafe_code)]
 #![deny(clippy::indexing_slicing)]

@@ -1,9 +1,9 @@
 //! Arrays: [`List`] for requests and responses, `Vec` for records.
 //!
-//! A decoded [`List`] is a *view*: decoding walks the elements once, to find that all are valid
-//! and where the array ends, and keeps the bytes; iterating reads them again. So decoding any
-//! request or response allocates nothing, however many topics and partitions a peer claims or
-//! sends, and nothing of it has to be freed.
+//! A decoded [`List`] is a *view*: decoding walks the elements once, to validate them and find the
+//! end of the array, and keeps the bytes; iterating reads them again. So decoding a request or
+//! response allocates nothing, however many topics and partitions a peer declares or sends, and
+//! nothing has to be freed.
 //!
 //! The price is that an element nested `d` arrays deep is read `d + 1` times. A partition of a
 //! Produce or Fetch request (two deep, records skipped) costs some 30 ns of CPU for all its reads
@@ -21,7 +21,7 @@ use crate::writer::Writer;
 
 /// An array of a request or response: a view of received bytes, or the caller's elements.
 ///
-/// Elements are handed out by value; of a borrowed struct that is a copy of a few words.
+/// Elements are returned by value; for a borrowed struct that copies only a few words.
 #[derive(Clone)]
 pub struct List<'a, T> {
     repr: Repr<'a, T>,
@@ -82,7 +82,7 @@ impl<'a, T: Value<'a>> List<'a, T> {
         self.iter().next()
     }
 
-    /// The elements, allocated.
+    /// Collects the elements into a `Vec`.
     #[must_use]
     pub fn to_vec(&self) -> Vec<T> {
         self.iter().collect()
@@ -287,11 +287,11 @@ impl<'a, T: Value<'a>> Nullable<'a> for Vec<T> {
     }
 }
 
-/// An element in memory can be many times its size on the wire, so a claimed count earns at most
-/// this much memory in advance; the rest comes as elements are really read.
+/// The most memory to preallocate for a declared count, since an element can take many times its
+/// wire size. The `Vec` grows further only as elements are actually read.
 const VEC_FIRST_BYTES: usize = 16 * 1024;
 
-/// The count, refused when the bytes left cannot hold as many elements.
+/// Reads an array's element count, and rejects it if the remaining bytes cannot hold that many.
 fn read_count<'a, T: Value<'a>>(
     cur: &mut Cursor<'a>,
     at: At,

@@ -1,6 +1,6 @@
-//! Requests and responses, one module an API. A module's header says what each version changed.
+//! Requests and responses, one module per API. A module's header lists what each version changed.
 //!
-//! A handler's view of it:
+//! How a handler uses them:
 //!
 //! ```
 //! use wire::cursor::Cursor;
@@ -39,11 +39,11 @@
 //! # answer(&request.into_bytes()).unwrap();
 //! ```
 //!
-//! Fields have Kafka's names, and these the same meaning everywhere: `throttle_time_ms` is how
-//! long the client is to hold back, or was held back, milliseconds; `error_code` and
-//! `error_message` are of the [`crate::error_code::ErrorCode`] table, the message null where there
-//! is nothing to add; `topic_id` is zero for unknown. Errors of single topics and partitions are
-//! inside the response; a response never fails as a whole unless it has a top-level error code.
+//! Fields have Kafka's names. A few mean the same everywhere: `throttle_time_ms` is how long the
+//! client is or was throttled, in milliseconds; `error_code` and `error_message` come from the
+//! [`crate::error_code::ErrorCode`] table, and the message is null if it adds nothing; a `topic_id`
+//! of zero means unknown. Errors of single topics and partitions are inside the response. A
+//! response fails as a whole only if it has a top-level error code.
 
 use crate::api_key::ApiKey;
 use crate::cursor::Cursor;
@@ -51,11 +51,11 @@ use crate::error::{DecodeError, DecodeFault, EncodeError};
 use crate::schema::{self, Message, Shape, Value};
 use crate::writer::Writer;
 
-/// A request, and what answers it.
+/// A request, with the type of its response.
 pub trait Request<'a>: Message<'a> {
-    /// The API.
+    /// The request's API.
     const API: ApiKey;
-    /// The response.
+    /// The type of the response.
     type Response<'b>: Message<'b>;
 }
 
@@ -79,7 +79,7 @@ macro_rules! apis {
         }
 
         any! {
-            /// A response of any API, likewise.
+            /// A response of any API, for the same tools.
             AnyResponse<$rlt> { $( $api($module::$response $(<$response_lt>)?), )+ }
         }
     };
@@ -101,10 +101,10 @@ macro_rules! any {
 
         // Only tests call these large functions. With `inline`, they are compiled only where they are used.
         impl<$lt> $name<$lt> {
-            /// The APIs there are schemas for, by ascending key.
+            /// The APIs that have a schema, by ascending key.
             pub const APIS: &'static [ApiKey] = &[$( ApiKey::$api ),+];
 
-            /// The default message of an API; none when it has no schema here.
+            /// The default message of an API; `None` if it has no schema here.
             #[must_use]
             #[inline]
             pub fn default_of(api: ApiKey) -> Option<Self> {

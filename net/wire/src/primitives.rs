@@ -1,4 +1,5 @@
-//! Values that the protocol is made of: integers, ids, strings, bytes, records, and "or null".
+//! The protocol's primitive types: integers, UUIDs, strings, bytes, records, and their nullable
+//! forms.
 //!
 //! How each is written (compact = in a flexible version):
 //!
@@ -9,8 +10,8 @@
 //! | arrays ([`crate::list`]) | i32 count, elements | varint of count + 1, elements | −1; 0 |
 //! | structs ([`crate::schema`]) | fields | fields, tagged fields | where nullable: byte −1 (null) or 1 before it |
 //!
-//! A string holds at most 32 767 bytes. Text that is not UTF-8 is refused; Kafka would put
-//! replacement characters.
+//! A string holds at most 32 767 bytes. Text that is not UTF-8 is rejected, whereas Kafka would
+//! insert replacement characters.
 
 use std::fmt;
 use std::str::FromStr;
@@ -58,13 +59,13 @@ impl fmt::Display for Uuid {
 /// [`Records::Spliced`]: bytes that the caller sends itself, between two pieces of the head.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Records<'a> {
-    /// The bytes.
+    /// The batches' bytes.
     Inline(&'a [u8]),
-    /// Bytes the caller has; see [`Writer::splice`].
+    /// A placeholder for bytes that the caller sends itself; see [`Writer::splice`].
     Spliced {
-        /// The caller's name for them.
+        /// The caller's identifier for the bytes.
         token: u32,
-        /// How many they are.
+        /// The number of bytes.
         len: u32,
     },
 }
@@ -85,7 +86,7 @@ impl<'a> Records<'a> {
         self.len() == 0
     }
 
-    /// The bytes, when they are here: always, after decoding.
+    /// The bytes, unless they are spliced. Decoded records are always inline.
     #[must_use]
     pub fn inline(&self) -> Option<&'a [u8]> {
         match self {
@@ -109,7 +110,7 @@ impl FromStr for Uuid {
     }
 }
 
-/// Numbers and ids: the same in every version.
+/// Implements `Value` for the fixed-size types, which are encoded the same in every version.
 macro_rules! fixed {
     ($($ty:ty = $shape:ident, $bytes:literal, $method:ident, $zero:expr $(, $error:ident)?;)+) => { $(
         impl<'a> Value<'a> for $ty {
@@ -155,7 +156,7 @@ fixed! {
     Uuid = Uuid, 16, uuid, Uuid::ZERO;
 }
 
-/// Strings, bytes and records: a length prefix, then the bytes.
+/// Implements `Value` for strings, bytes and records: a length prefix, then the bytes.
 macro_rules! prefixed {
     ($($ty:ty = $shape:ident, $plain_prefix:literal, $len:ident, $from:expr, $put:expr;)+) => { $(
         impl<'a> Value<'a> for $ty {
@@ -275,7 +276,7 @@ fn text(bytes: &[u8]) -> Result<&str, DecodeFault> {
     std::str::from_utf8(bytes).map_err(|_| DecodeFault::Utf8)
 }
 
-/// Length prefixes, named as the methods of [`Writer`] that write them.
+/// Readers of length prefixes, named like the methods of [`Writer`] that write them.
 pub(crate) mod read {
     use crate::cursor::Cursor;
     use crate::error::{DecodeError, DecodeFault};
@@ -302,7 +303,7 @@ pub(crate) mod read {
     }
 }
 
-/// The null of each length prefix.
+/// Writers of null, for each kind of length prefix.
 pub(crate) mod write_null {
     use crate::writer::Writer;
 
@@ -315,7 +316,7 @@ pub(crate) mod write_null {
     }
 }
 
-/// Kafka's strings have 16-bit lengths; the compact form keeps the limit, and so does Kafka.
+/// Kafka's strings have 16-bit lengths. Like Kafka, we apply that limit to the compact form too.
 pub(crate) const STRING_LEN_MAX: usize = i16::MAX as usize;
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
-//! Schemas of what Kafka persists, one module a family.
+//! Schemas of the records that Kafka persists, one module per family.
 //!
-//! Unlike requests, records are *owned* (`String`, `Vec`): they outlive the buffer they came from,
-//! in an image, in a decision that waits for its commit, in a snapshot being written.
+//! Unlike requests, records are *owned* (`String`, `Vec`), because they outlive their buffer: in a
+//! metadata image, in a change that waits for its commit, or in a snapshot being written.
 
 pub mod control;
 pub mod group;

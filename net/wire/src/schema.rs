@@ -1,9 +1,9 @@
 //! Schemas: how a message's fields, versions and defaults become a decoder and an encoder.
 //!
-//! Messages are declared with [`wire!`](declare), one field a line. This module is what the
-//! declarations expand to: [`Value`] for everything with a serialized form, [`Spec`] for what a
-//! field says about versions, [`Message`] for what stands alone. [`Shape`] is the declaration as
-//! data, for tools and tests that walk a message without knowing it.
+//! Messages are declared with [`wire!`](declare), one field per line. The declarations expand to
+//! the items of this module: [`Value`] for everything with a serialized form, [`Spec`] for a
+//! field's versions, and [`Message`] for a top-level struct. [`Shape`] is the declaration as data,
+//! for tools and tests that walk a message generically.
 
 pub mod declare;
 
@@ -32,21 +32,21 @@ pub trait Value<'a>: Sized + Clone + PartialEq + fmt::Debug {
     /// Size in bytes, where it is the same for all values and versions.
     const FIXED_SIZE: Option<usize> = None;
 
-    /// No value takes fewer bytes than this: bounds what a claimed count may cost.
+    /// The fewest bytes that a value can take. Used to reject impossible element counts.
     fn min_size(at: At) -> usize;
 
-    /// Kafka's default where a schema names none: 0, false, "", no elements, and for an `Option`
-    /// (as in Kafka) not null but some empty value.
+    /// Kafka's default if a schema gives none: 0, false, "" or an empty array. As in Kafka, an
+    /// `Option` defaults to an empty value, not to null.
     fn empty() -> Self;
 
-    /// Reads a value, and no byte more.
+    /// Reads exactly one value.
     fn read(cur: &mut Cursor<'a>, at: At) -> Result<Self, DecodeError>;
 
     /// Writes the value.
     fn write(&self, w: &mut Writer, at: At) -> Result<(), EncodeError>;
 
-    /// Reads the value of a tagged field: as [`Value::read`] but for the mark of a struct that is
-    /// null.
+    /// Reads the value of a tagged field. It differs from [`Value::read`] only in how a null struct
+    /// is marked.
     fn read_tagged(cur: &mut Cursor<'a>, at: At) -> Result<Self, DecodeError> {
         Self::read(cur, at)
     }
@@ -61,22 +61,22 @@ pub trait Value<'a>: Sized + Clone + PartialEq + fmt::Debug {
         false
     }
 
-    /// The value of a field that holds one of Kafka's error codes.
+    /// The value as an error code, for a field that holds one; otherwise 0.
     #[inline]
     fn error_code(&self) -> i16 {
         0
     }
 }
 
-/// A [`Value`] that can also be null, so `Option` of it is one.
+/// A [`Value`] that can also be null, which makes an `Option` of it a [`Value`] too.
 pub trait Nullable<'a>: Value<'a> {
-    /// Bytes that null takes, which no value undercuts.
+    /// The size of null in bytes. No value is smaller.
     fn null_size(at: At) -> usize;
 
     /// Reads a value or null.
     fn read_nullable(cur: &mut Cursor<'a>, at: At) -> Result<Option<Self>, DecodeError>;
 
-    /// Writes a value where null was possible.
+    /// Writes a non-null value of a nullable field.
     fn write_present(&self, w: &mut Writer, at: At) -> Result<(), EncodeError>;
 
     /// Writes null.
@@ -93,9 +93,9 @@ pub trait Nullable<'a>: Value<'a> {
     }
 }
 
-/// A struct that stands alone: a request, a response, a record.
+/// A top-level struct: a request, a response or a record.
 pub trait Message<'a>: Value<'a> + Default {
-    /// Kafka's name.
+    /// Kafka's name for the message.
     const NAME: &'static str;
     /// API key of a request or response, type of a record.
     const KEY: i16;
@@ -145,43 +145,43 @@ pub struct Spec {
     pub tag: Option<u32>,
     /// Whether a set field is dropped silently where the version lacks it.
     pub ignorable: bool,
-    /// Whether it holds one of Kafka's error codes, which all such fields are named for.
+    /// Whether the field holds a Kafka error code, which is recognized by the name `error_code`.
     pub error: bool,
 }
 
 impl Spec {
-    /// A field of all versions.
+    /// A field that exists in all versions.
     #[must_use]
     pub const fn new(name: &'static str) -> Self {
         let error = same(name, "error_code");
         Self { name, since: 0, until: i16::MAX, null_since: 0, tag: None, ignorable: false, error }
     }
 
-    /// In versions `first` and up.
+    /// Limits the field to versions `first` and up.
     #[must_use]
     pub const fn since(self, first: i16) -> Self {
         Self { since: first, ..self }
     }
 
-    /// In versions up to `last`.
+    /// Limits the field to versions up to `last`.
     #[must_use]
     pub const fn until(self, last: i16) -> Self {
         Self { until: last, ..self }
     }
 
-    /// Null only in versions `first` and up.
+    /// Allows null only in versions `first` and up.
     #[must_use]
     pub const fn null_since(self, first: i16) -> Self {
         Self { null_since: first, ..self }
     }
 
-    /// Tagged.
+    /// Makes the field a tagged field.
     #[must_use]
     pub const fn tag(self, tag: u32) -> Self {
         Self { tag: Some(tag), ..self }
     }
 
-    /// Dropped where the version lacks it.
+    /// Allows the field to be dropped in versions that lack it.
     #[must_use]
     pub const fn ignorable(self) -> Self {
         Self { ignorable: true, ..self }
@@ -194,13 +194,13 @@ impl Spec {
         self.since <= at.version && at.version <= self.until
     }
 
-    /// Whether the version has the field, and outside the tagged ones.
+    /// Whether the version has the field as a regular, untagged one.
     #[inline]
     const fn inline(&self, at: At) -> bool {
         self.tag.is_none() && self.present(at)
     }
 
-    /// Whether the tagged field `tag` is this one.
+    /// Whether this is the tagged field with number `tag` in this version.
     #[inline]
     pub(crate) fn takes(&self, tag: u32, at: At) -> bool {
         self.tag == Some(tag) && self.present(at)
@@ -211,7 +211,7 @@ impl Spec {
         if self.inline(at) { T::min_size(at) } else { 0 }
     }
 
-    /// The field in its place; its default where the version has none there.
+    /// Reads the field if it is a regular one in this version; otherwise returns its default.
     #[inline]
     pub(crate) fn read<'a, T: Value<'a>>(
         &self,
@@ -229,7 +229,7 @@ impl Spec {
         Ok(value)
     }
 
-    /// The value of the tagged field.
+    /// Reads the value of this tagged field.
     pub(crate) fn read_tagged<'a, T: Value<'a>>(
         &self,
         cur: &mut Cursor<'a>,
@@ -248,7 +248,8 @@ impl Spec {
         Ok(())
     }
 
-    /// Writes the field in its place, or checks that leaving it out loses nothing.
+    /// Writes the field if it is a regular one in this version; otherwise checks that omitting it
+    /// loses nothing.
     #[inline]
     pub(crate) fn write<'a, T: Value<'a>>(
         &self,
@@ -293,7 +294,7 @@ impl Spec {
         Ok(())
     }
 
-    /// How many fields this adds to those written with a tag, 0 or 1: a default is left out.
+    /// 1 if this field must be written as a tagged field, otherwise 0. A default value is omitted.
     #[inline]
     pub(crate) fn tagged<'a, T: Value<'a>>(
         &self,
@@ -321,7 +322,7 @@ impl Spec {
         }
     }
 
-    /// Fails the build when tagged fields are not declared in the order they are written in.
+    /// Fails the build unless tagged fields are declared in ascending order of their tags.
     pub(crate) const fn check(mut fields: &[Self]) {
         let mut tag_min = 0;
         while let [first, rest @ ..] = fields {
@@ -342,7 +343,7 @@ impl Spec {
     }
 }
 
-/// Whether two names are one, at build time.
+/// Compares two strings at compile time.
 const fn same(name: &str, other: &str) -> bool {
     let (mut name, mut other) = (name.as_bytes(), other.as_bytes());
     while let ([a, rest @ ..], [b, others @ ..]) = (name, other) {
@@ -381,7 +382,7 @@ fn read_tags<'a>(
     count: u32,
     mut field: impl FnMut(u32, &mut Cursor<'a>) -> Result<bool, DecodeError>,
 ) -> Result<(), DecodeError> {
-    // A false count ends the loop at the end of the bytes: each turn takes at least two.
+    // A false count cannot loop for long: each iteration consumes at least two bytes.
     for _ in 0..count {
         let tag = cur.uvarint()?;
         let size = cur.uvarint()?;
@@ -393,7 +394,8 @@ fn read_tags<'a>(
     Ok(())
 }
 
-/// Reads a struct that may be null: a byte below zero, or any other and the struct.
+/// Reads a nullable struct: a negative byte means null, and any other byte is followed by the
+/// struct.
 pub(crate) fn read_nullable<'a, T: Value<'a>>(
     cur: &mut Cursor<'a>,
     at: At,
@@ -401,7 +403,8 @@ pub(crate) fn read_nullable<'a, T: Value<'a>>(
     if cur.i8()? < 0 { Ok(None) } else { T::read(cur, at).map(Some) }
 }
 
-/// The same as a tagged field: a varint of zero, or any other and the struct.
+/// Reads a nullable struct in a tagged field: a varint of zero means null, and any other is
+/// followed by the struct.
 pub(crate) fn read_nullable_tagged<'a, T: Value<'a>>(
     cur: &mut Cursor<'a>,
     at: At,

@@ -1,8 +1,9 @@
-//! Writing: a growing head, and notes of where foreign bytes belong.
+//! The encoder. It writes into a buffer (the head), and records where bytes held elsewhere belong
+//! (splices).
 //!
-//! Record bytes are never copied into the head. [`Writer::splice`] notes "here come `len` bytes,
-//! known to the caller as `token`"; the shell sends head pieces and slices with one vectored
-//! write:
+//! Record bytes are never copied into the head. [`Writer::splice`] records that `len` bytes, which
+//! the caller knows as `token`, belong at this position. The connection sends the pieces of the
+//! head and those bytes with one vectored write:
 //!
 //! ```text
 //! head     [ frame length, header, .. 0000002a | partition 1 .. 00000011 | tagged fields ]
@@ -12,14 +13,14 @@
 use crate::error::EncodeError;
 use crate::primitives::{STRING_LEN_MAX, Uuid};
 
-/// Where bytes that are not in the head go.
+/// The position of bytes that are sent with the head but not stored in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Splice {
     /// The bytes follow `head[..at]`.
     pub at: usize,
-    /// The caller's name for them.
+    /// The caller's identifier for the bytes.
     pub token: u32,
-    /// How many they are.
+    /// The number of bytes.
     pub len: u32,
 }
 
@@ -28,7 +29,7 @@ pub struct Splice {
 pub struct Encoded {
     /// Everything but the spliced bytes.
     pub head: Vec<u8>,
-    /// In ascending order of `at`.
+    /// The splices, in ascending order of `at`.
     pub splices: Vec<Splice>,
 }
 
@@ -45,7 +46,7 @@ impl Encoded {
         self.len() == 0
     }
 
-    /// The bytes to send in order: pieces of the head, and the tokens between them.
+    /// The bytes to send, in order: pieces of the head, and the splices between them.
     pub fn pieces(&self) -> impl Iterator<Item = Piece<'_>> {
         let ends = self.splices.iter().map(|splice| (splice.at, Some(*splice)));
         let ends = ends.chain(std::iter::once((self.head.len(), None)));
@@ -64,21 +65,21 @@ impl Encoded {
 pub enum Piece<'a> {
     /// Bytes of the head.
     Head(&'a [u8]),
-    /// Bytes the caller has.
+    /// Bytes that the caller holds.
     Splice(Splice),
 }
 
-/// An append-only encoder. Never fails on memory of its own making: what it holds is the caller's
-/// values, once.
+/// An append-only encoder. It needs no memory limit of its own, as it holds just one copy of the
+/// caller's values.
 #[derive(Debug, Default)]
 pub struct Writer {
     head: Vec<u8>,
     splices: Vec<Splice>,
-    /// Error codes written, with how often; without the one for no error.
+    /// The error codes written so far, each with its count. Code 0 (NONE) is not counted.
     errors: Vec<(i16, u32)>,
 }
 
-/// A point to return to: see [`Writer::mark`].
+/// A position to rewind to; see [`Writer::mark`].
 #[derive(Clone, Copy, Debug)]
 pub struct Mark {
     head: usize,
@@ -111,13 +112,13 @@ impl Writer {
         &self.head
     }
 
-    /// Which error codes were written, and how often each; no error is none of them.
+    /// The error codes written so far, each with its count. Code 0 (NONE) is not counted.
     #[must_use]
     pub fn errors(&self) -> &[(i16, u32)] {
         &self.errors
     }
 
-    /// An error code is about to be written.
+    /// Counts an error code that is about to be written.
     #[inline]
     pub(crate) fn note_error(&mut self, code: i16) {
         if code != 0 {
@@ -133,13 +134,13 @@ impl Writer {
         }
     }
 
-    /// The present position, to [`Writer::rewind`] to or to [`Writer::end_frame`] from.
+    /// The current position, for [`Writer::rewind`] or [`Writer::end_frame`].
     #[must_use]
     pub fn mark(&self) -> Mark {
         Mark { head: self.head.len(), splices: self.splices.len() }
     }
 
-    /// Forgets everything written since `mark`: what to do after a failed encode.
+    /// Discards everything written since `mark`. Use it after a failed encode.
     pub fn rewind(&mut self, mark: Mark) {
         self.head.truncate(mark.head);
         self.splices.truncate(mark.splices);
@@ -152,8 +153,8 @@ impl Writer {
         mark
     }
 
-    /// Ends the frame begun at `mark`: fills in its length, spliced bytes included, and returns
-    /// the frame's total size, prefix included. A frame over 2 GiB is refused and rewound.
+    /// Ends the frame begun at `mark`: fills in its length, spliced bytes included, and returns the
+    /// frame's total size, prefix included. A frame over 2 GiB is rejected and rewound.
     pub fn end_frame(&mut self, mark: Mark) -> Result<usize, EncodeError> {
         let total = self.written_since(mark);
         let body = total.saturating_sub(size_of::<i32>());
@@ -166,30 +167,30 @@ impl Writer {
         Ok(total)
     }
 
-    /// The message: head and splices.
+    /// Returns the encoded message: its head and splices.
     #[must_use]
     pub fn finish(self) -> Encoded {
         Encoded { head: self.head, splices: self.splices }
     }
 
-    /// The bytes, when nothing was spliced.
+    /// Returns the encoded bytes of a message without splices.
     ///
     /// # Panics
-    /// When something was: the caller encoded [`crate::primitives::Records::Spliced`].
+    /// If there are splices, because the caller encoded [`crate::primitives::Records::Spliced`].
     #[must_use]
     pub fn into_bytes(self) -> Vec<u8> {
         assert!(self.splices.is_empty(), "spliced bytes are not in the head");
         self.head
     }
 
-    /// Notes that `len` bytes, known as `token`, belong here.
+    /// Records that `len` bytes, identified by `token`, belong at this position.
     pub fn splice(&mut self, token: u32, len: u32) {
         if len > 0 {
             self.splices.push(Splice { at: self.head.len(), token, len });
         }
     }
 
-    /// Bytes as they are.
+    /// Raw bytes, without a length prefix.
     #[inline]
     pub fn bytes(&mut self, bytes: &[u8]) {
         self.head.extend_from_slice(bytes);
@@ -243,7 +244,7 @@ impl Writer {
         self.bytes(&value.to_be_bytes());
     }
 
-    /// Sixteen bytes.
+    /// A UUID of sixteen bytes.
     #[inline]
     pub fn uuid(&mut self, value: Uuid) {
         self.bytes(&value.0);
@@ -271,7 +272,7 @@ impl Writer {
         self.base128(((value << 1) ^ (value >> 63)).cast_unsigned());
     }
 
-    /// A tagged field: its tag, the size of what `value` writes, and that.
+    /// Writes a tagged field: its tag, its size, and the value that `value` writes.
     pub(crate) fn tagged(
         &mut self,
         tag: u32,
@@ -287,7 +288,7 @@ impl Writer {
             len: size,
             max: u32::MAX as usize,
         })?;
-        // The size goes in front: write it behind, then turn the two round.
+        // The size must come first but is known only now: append it, then rotate it to the front.
         self.uvarint(prefix);
         let prefix_len = self.head.len() - mark.head - size;
         self.head

@@ -1,7 +1,7 @@
-//! Replays what fuzzing has found and what it starts from.
+//! Replays the fuzzers' seed inputs and the failures that they have found.
 //!
-//! Files named `seed-*` are valid messages, one an API or record type, and must be accepted; any
-//! other is an input that once failed.
+//! Files named `seed-*` are valid messages, one per API or record type, and must be accepted. Any
+//! other file is an input that once failed.
 
 // A panic is how a test fails, in its helpers too.
 #![allow(clippy::unwrap_used)]
@@ -57,7 +57,7 @@ fn random_seeds_hold() {
             let mut seeds = seeds(target);
             let chosen = rng.below(seeds.len() as u64) as usize;
             let (_, mut bytes) = seeds.swap_remove(chosen);
-            // Spare the first four bytes, which only say what the rest is.
+            // Keep the first four bytes, which only identify the message.
             for _ in 0..rng.below(4) {
                 let at = 4 + rng.below(bytes.len() as u64) as usize;
                 if let Some(byte) = bytes.get_mut(at) {
@@ -69,7 +69,7 @@ fn random_seeds_hold() {
     }
 }
 
-/// With `UPDATE_SEEDS` set, makes them so.
+/// With `UPDATE_SEEDS` set, this test rewrites the seed files.
 #[test]
 fn every_api_has_its_newest_seed() {
     for (target, _) in TARGETS {

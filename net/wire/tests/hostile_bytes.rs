@@ -1,5 +1,5 @@
-//! No bytes make a decoder panic, and none make it allocate more than they are worth: requests and
-//! responses nothing at all, records what their length justifies.
+//! No input makes a decoder panic or allocate too much. Requests and responses allocate nothing,
+//! and records only in proportion to their length.
 
 // A panic is how a test fails, in its helpers too.
 #![allow(clippy::unwrap_used)]
@@ -28,7 +28,7 @@ use wire::record::transaction::{TransactionLogValue, TransactionRecord};
 use wire::schema::{At, Value};
 use wire::writer::Writer;
 
-/// Counts what the current thread asks of the allocator.
+/// Counts the bytes that the current thread allocates.
 struct Counting;
 
 thread_local! {
@@ -53,7 +53,7 @@ unsafe impl GlobalAlloc for Counting {
 #[global_allocator]
 static ALLOCATOR: Counting = Counting;
 
-/// What `work` allocates, bytes.
+/// Runs `work`, and returns its result and the bytes that it allocated.
 fn allocated<T>(work: impl FnOnce() -> T) -> (T, usize) {
     let before = ALLOCATED_BYTES.get();
     let result = work();
@@ -62,15 +62,15 @@ fn allocated<T>(work: impl FnOnce() -> T) -> (T, usize) {
 
 type Decode = Box<dyn Fn(&[u8]) -> bool>;
 
-/// A decoder, and bytes that it accepts.
+/// A decoder, and a valid input for it.
 struct Target {
     name: String,
     valid: Vec<u8>,
-    /// Whether the bytes were accepted; an accepted message is encoded again.
+    /// Returns whether the bytes were accepted. An accepted message is encoded again.
     decode: Decode,
 }
 
-/// Every decoder there is, each version with its own bytes.
+/// All decoders, each with a valid input for every version.
 fn targets() -> Vec<Target> {
     let mut targets = Vec::new();
     for api in AnyRequest::APIS.iter().copied() {
@@ -163,8 +163,9 @@ fn targets() -> Vec<Target> {
     targets
 }
 
-/// Two levels of arrays at 16 KiB for a claimed count each, and per byte the largest element in
-/// memory over its least size on the wire, twice because vectors double.
+/// The allocation limit for a record. Two levels of arrays may preallocate 16 KiB each. Each input
+/// byte may cost the largest ratio of an element's memory size to its wire size, doubled for vector
+/// growth.
 fn record_budget(len: usize) -> usize {
     2 * 16 * 1024 + 64 * len
 }
@@ -244,7 +245,8 @@ fn truncation_at_every_byte() {
 
 #[test]
 fn counts_and_lengths_that_lie() {
-    // The largest and the lowest counts, 32-bit, 16-bit and varint; tag counts and sizes likewise.
+    // The highest and lowest counts as 32-bit, 16-bit and varint, which also serve as tag counts
+    // and sizes.
     let lies: [&[u8]; 8] = [
         b"\x7f\xff\xff\xff",
         b"\x80\0\0\0",
@@ -258,7 +260,7 @@ fn counts_and_lengths_that_lie() {
     for target in targets() {
         for at in 0..target.valid.len() {
             for lie in lies {
-                // Once replacing bytes, and once inserted between them.
+                // Try the false count both in place of the bytes and inserted before them.
                 let (head, tail) = target.valid.split_at(at);
                 let behind = tail.get(lie.len()..).unwrap_or_default();
                 (target.decode)(&[head, lie, behind].concat());
@@ -276,11 +278,11 @@ fn random_bytes() {
             let len = rng.below(64) as usize;
             let mut bytes = rng.bytes(len);
             if round % 2 == 0 {
-                // Small numbers get further: they are counts and lengths that can be true.
+                // Small bytes get further into a decoder, as they are plausible counts and lengths.
                 bytes.iter_mut().for_each(|byte| *byte %= 4);
             }
             (target.decode)(&bytes);
-            // A valid message with some bytes turned.
+            // A valid message with a few corrupted bytes.
             let mut bytes = target.valid.clone();
             for _ in 0..=rng.below(3) {
                 let at = rng.below(bytes.len().max(1) as u64) as usize;

@@ -1,9 +1,10 @@
-//! Bytes that Kafka 4.3.1's own codec accepted and reproduced: all metadata, control and group
-//! records in all versions, and the request and response versions that `oracle.rs` cannot judge. Of
-//! TxnOffsetCommit 6 and UnregisterController it is the codec of 4.4.0, the first to have them.
+//! Compares with bytes that Kafka 4.3.1's own codec accepted and reproduced: all metadata, control
+//! and group records in all versions, and the request and response versions that `oracle.rs` cannot
+//! check. TxnOffsetCommit 6 and UnregisterController were checked with Kafka 4.4.0, the first to
+//! have them.
 //!
-//! The fixture is made by printing candidates (the test of its completeness does, when something
-//! is missing: empty the fixture for all) and keeping what Kafka agrees with:
+//! To make the fixture, print candidates and keep those that Kafka agrees with. The completeness
+//! test prints the missing ones, so empty the fixture to get all:
 //!
 //! ```sh
 //! cargo test -p odradek-wire --test kafka_bytes -- --nocapture the_fixture_has |
@@ -31,7 +32,7 @@ use wire::writer::Writer;
 
 const FIXTURE: &str = include_str!("fixtures/kafka-4.3.1.txt");
 
-/// One line: a family, its key, a version, and the bytes in hexadecimal.
+/// One line of the fixture: a family, its key, a version, and the bytes in hexadecimal.
 struct Line<'a> {
     family: &'a str,
     key: i16,
@@ -103,7 +104,7 @@ fn the_fixture_has_every_record_in_every_version() {
     assert_eq!(found, wanted);
 }
 
-/// Prints candidates for the fixture: see above.
+/// Prints candidates for the fixture; see the top of this file.
 fn print_candidates() {
     for (family, key, at, shape) in declared() {
         for seed in 0..2 {

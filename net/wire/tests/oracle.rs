@@ -2,8 +2,8 @@
 //! Kafka's own message definitions: on bytes in both directions, on field names, and on the
 //! defaults of fields that a version lacks.
 //!
-//! The crate stands at Kafka 4.1, so [`AHEAD`] lists the versions it cannot judge; those, and the
-//! metadata records it does not have, are held to Kafka's own codec by `kafka_bytes.rs`.
+//! That crate implements Kafka 4.1, so [`AHEAD`] lists the versions that it cannot check.
+//! `kafka_bytes.rs` checks those, and the metadata records, against Kafka's own codec.
 
 // A panic is how a test fails, in its helpers too.
 #![allow(clippy::unwrap_used)]
@@ -31,11 +31,13 @@ const AHEAD: &[(ApiKey, i16)] = &[
     (ApiKey::UnregisterController, 0),
 ];
 
-/// Of these, what it claims to have: unstable in Kafka 4.1.
+/// The versions of [`AHEAD`] that the oracle claims to have, although they were unstable in Kafka
+/// 4.1.
 const CLAIMED: &[(ApiKey, i16)] = &[(ApiKey::OffsetCommit, 10), (ApiKey::OffsetFetch, 10)];
 
-/// Fields that only one side has, at their defaults in every version that both have:
-/// InitProducerId 6 is unstable in Kafka 4.3 and not ours, the versions of [`AHEAD`] are not theirs.
+/// Fields that only one side has; they are at their defaults in all shared versions. We lack
+/// InitProducerId 6, which is unstable in Kafka 4.3, and the oracle lacks the versions of
+/// [`AHEAD`].
 const ONE_SIDED: &[&str] = &[
     ",enable_2_pc:false,keep_prepared_txn:false",
     ",ongoing_txn_producer_id:-1,ongoing_txn_producer_epoch:-1",
@@ -55,7 +57,7 @@ const ONE_SIDED: &[&str] = &[
 
 const SEEDS: u64 = 60;
 
-/// An API version to check, and whether the oracle has it.
+/// All API versions to check, each with whether the oracle has it.
 fn cases() -> Vec<(ApiKey, At, bool)> {
     let mut cases = Vec::new();
     for api in AnyRequest::APIS {
@@ -79,7 +81,7 @@ fn the_oracle_judges_all_but_the_newest_versions() {
     assert_eq!(ahead, AHEAD);
 }
 
-/// Both sides' messages are of one shape and without a common trait.
+/// A macro, because our messages and the oracle's have the same shape but no common trait.
 macro_rules! agree {
     ($what:literal, $ours:ident, $theirs:ident) => {
         for (api, at, judged) in cases() {
@@ -119,17 +121,17 @@ fn responses_agree() {
     agree!("response", AnyResponse, ResponseKind);
 }
 
-/// The two crates' `Debug` outputs, made comparable: field names and values, in order. Names of
-/// structs and newtypes go, and so do `unknown_tagged_fields`; bytes and ids become lists.
+/// Normalizes the `Debug` output of either crate to field names and values, in order. Names of
+/// structs and newtypes and `unknown_tagged_fields` are removed; bytes and ids become lists.
 fn fields(message: &impl std::fmt::Debug) -> String {
     let text = format!("{message:?}").replace(", unknown_tagged_fields: {}", "");
     let text = text.replace("unknown_tagged_fields: {}", "");
-    // A word of Rust, and one that the crate takes for two.
+    // Names that differ: `match` is a Rust keyword, and the oracle splits `kraft` into two words.
     let text = text.replace(" match_: ", " _match: ");
     let text = text.replace(" kraft_version_feature: ", " k_raft_version_feature: ");
     let mut out = String::new();
     let mut rest = text.as_str();
-    // Whether each open parenthesis was written.
+    // For each open parenthesis, whether it was copied to the output.
     let mut parens = Vec::new();
     while let Some(first) = rest.chars().next() {
         let word = rest.find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(rest.len());
@@ -169,7 +171,7 @@ fn fields(message: &impl std::fmt::Debug) -> String {
     ONE_SIDED.iter().fold(out, |out, field| out.replace(field, ""))
 }
 
-/// An id as the oracle prints it, as a list of its bytes.
+/// Converts a UUID as the oracle prints it into a list of its bytes.
 fn uuid(text: &str) -> Option<String> {
     let text = text.get(..36)?;
     let dashes = [8, 13, 18, 23];

@@ -1,5 +1,4 @@
-//! A fetch response whose records stay where they are is, byte for byte, the response that holds
-//! them.
+//! A Fetch response with spliced records is, byte for byte, the same as one with inline records.
 
 // A panic is how a test fails, in its helpers too.
 #![allow(clippy::unwrap_used)]

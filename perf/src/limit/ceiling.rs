@@ -1,4 +1,5 @@
-//! What the machine lets a workload reach at most, so that its figures can be read as shares of it.
+//! The best figures that the hardware allows for a workload, so that a broker's figures can be
+//! shown as shares of them.
 
 use std::fmt;
 
@@ -12,20 +13,20 @@ use crate::stamp::STAMP_BYTES;
 use crate::units::{Bytes, digits};
 use crate::workload::{Acks, Group, Measured, Produce, Workload};
 
-/// The figures that a broker without any cost would reach under a workload. Loads with a rate of
-/// their own have a ceiling for latency only.
+/// The figures that a broker with no overhead would reach in a workload. Loads with a fixed rate
+/// have a ceiling only for latency.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Ceiling {
-    /// What sets it, in the words of the limits.
+    /// The name of the limit that determines the ceiling.
     pub what: String,
-    /// Requests a second.
+    /// Requests per second.
     pub requests_per_s: Option<f64>,
-    /// 10⁶ bytes a second.
+    /// Megabytes (10⁶ bytes) per second.
     pub mb_s: Option<f64>,
-    /// Nanoseconds below which half of the records cannot arrive.
+    /// The lowest possible median latency, in nanoseconds.
     pub p50_ns: Option<u64>,
-    /// The processor time that it takes at least.
+    /// The minimum CPU time.
     pub cpu: Option<CpuFloor>,
 }
 
@@ -36,16 +37,16 @@ pub(crate) struct Commit {
     pub(crate) bytes: usize,
 }
 
-/// What the figures of a workload are bounded by, beside the bandwidth of the loopback interface.
+/// What limits a workload, besides the bandwidth of the loopback interface.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Demand {
-    /// As many requests as are answered; where they are to be kept, each is synced before that.
+    /// The rate of request round trips, and of disk syncs if requests must be durable.
     Requests(Exchange, Option<Commit>),
     /// Records come from the disk.
     Read,
-    /// Records come from memory, or go there.
+    /// Records are read from or written to memory.
     Memory,
-    /// A record on its own, from its producer to a consumer.
+    /// The latency of a single record from producer to consumer.
     Passage,
 }
 
@@ -61,8 +62,9 @@ impl Commit {
         self.to_string().replace("commit", "append")
     }
 
-    /// How fast a log can keep such requests. It either grows with each, or they are synced in a ring
-    /// of blocks that are there, and written to the log as well: half of what the disk writes.
+    /// How fast a log can make such requests durable. It either grows with each write, or syncs
+    /// them in a preallocated ring and also writes them to the log, which halves the disk's
+    /// bandwidth.
     fn kept(self, limits: &[Limit]) -> Option<Limit> {
         let (ring, write) = (best(limits, &self.to_string())?, best(limits, "disk write, ")?);
         let twice = match ring.mb_s * 2.0 <= write.mb_s {
@@ -78,14 +80,14 @@ impl Commit {
     }
 }
 
-/// The fastest of a kind.
+/// The fastest limit whose name starts with `kind`.
 pub(super) fn best<'a>(limits: &'a [Limit], kind: &str) -> Option<&'a Limit> {
     let of_kind = limits.iter().filter(|limit| limit.what.starts_with(kind));
     of_kind.max_by(|a, b| a.mb_s.total_cmp(&b.mb_s))
 }
 
 impl Demand {
-    /// Of the load that a run's figures are told by; see `figure::main_load`.
+    /// The demand of the workload's main load; see `figure::main_load`.
     pub(super) fn of(workload: &Workload) -> Option<Self> {
         if workload.consume.iter().any(|load| load.end_to_end) {
             let durable = workload.produce.iter().all(|load| load.acks == Acks::All);
@@ -110,8 +112,8 @@ impl Demand {
     }
 }
 
-/// Writes that come as requests of members do: as many at a time on each connection, and about as
-/// small.
+/// A produce load that resembles a group load: the same number of connections and requests in
+/// flight, and about the same request size.
 fn alike(load: &Group) -> Produce {
     let record = Bytes(STAMP_BYTES as u64);
     let depth = if load.measure == Measured::Commit { load.commits_in_flight } else { 1 };
@@ -123,15 +125,15 @@ fn alike(load: &Group) -> Produce {
     }
 }
 
-/// Measurements that these workloads need beside the usual limits, each once: commits, and
-/// exchanges with or without writing their requests.
+/// The extra measurements that these workloads need, without duplicates: disk commits, and
+/// exchanges with a flag for whether their requests are made durable.
 pub(super) fn demanded(workloads: &[Workload]) -> (Vec<Commit>, Vec<(Exchange, bool)>) {
     let (mut commits, mut exchanges) = (Vec::new(), Vec::<(Exchange, bool)>::new());
     for workload in workloads {
         let Some(Demand::Requests(exchange, commit)) = Demand::of(workload) else { continue };
         let is_kept = commit.is_some();
         commits.extend(commit.filter(|commit| !commits.contains(commit)));
-        // Loads that differ in what does not matter here have the same name.
+        // Loads that differ only in irrelevant settings have the same name.
         let name = exchange.to_string();
         match exchanges.iter_mut().find(|(other, _)| other.to_string() == name) {
             Some((_, too)) => *too |= is_kept,
@@ -141,7 +143,7 @@ pub(super) fn demanded(workloads: &[Workload]) -> (Vec<Commit>, Vec<(Exchange, b
     (commits, exchanges)
 }
 
-/// What a disk does for each of several brokers that all write the same to it.
+/// Each broker's share of a disk to which `brokers` brokers write the same data.
 fn shared_by(brokers: u32, disk: Limit) -> Limit {
     match brokers {
         0 | 1 => disk,
@@ -153,7 +155,7 @@ fn shared_by(brokers: u32, disk: Limit) -> Limit {
     }
 }
 
-/// The ceiling of a workload, where it has one and what sets it was measured.
+/// The ceiling of a workload, if it has one and the needed limits were measured.
 pub(crate) fn ceiling(limits: &[Limit], workload: &Workload) -> Option<Ceiling> {
     let best = |kind: &str| best(limits, kind).cloned();
     let (demand, mut on_its_way) = (Demand::of(workload)?, vec![best(STREAM)?]);
@@ -186,7 +188,7 @@ pub(crate) fn ceiling(limits: &[Limit], workload: &Workload) -> Option<Ceiling> 
 }
 
 impl Ceiling {
-    /// The most, or for latency the least, that a figure can be.
+    /// The best possible value of a figure: a maximum for rates, a minimum for latency and CPU.
     pub(crate) fn of(&self, figure: Figure) -> Option<f64> {
         let cpu = |pick: fn(&CpuFloor) -> Option<f64>| pick(self.cpu.as_ref()?);
         match figure {
@@ -202,7 +204,7 @@ impl Ceiling {
 }
 
 impl fmt::Display for Ceiling {
-    /// A line for each thing that sets it.
+    /// Prints the limit behind the ceiling, and the one behind the CPU floor.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "limit: {}", self.what)?;
         self.cpu.iter().try_for_each(|cpu| writeln!(f, "least CPU: {}", cpu.what))
@@ -247,7 +249,7 @@ mod tests {
         let requests = written.requests_per_s.expect("it writes");
         assert!((requests * commit.bytes as f64 / 1e6 - 650.0).abs() < 0.01, "{requests}");
         assert_eq!(of(&limits, "end-to-end").p50_ns, Some(200));
-        // Its own size and depth were not measured, and the disk is faster than the network.
+        // No ceiling: this workload's request size and depth were not measured.
         assert_eq!(ceiling(&limits, &load("produce-1m")), None);
         // Each byte is written twice, unless the log can grow as fast.
         limits[8].mb_s = 1000.0;

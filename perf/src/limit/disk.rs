@@ -1,9 +1,10 @@
-//! The disk through io_uring and O_DIRECT, as a broker at its best would use it.
+//! Measures the disk through io_uring and O_DIRECT, as an ideal broker would use it.
 //!
-//! The file is written once before anything is measured, so that no block is allocated and no
-//! size changes. What a log pays for growing is measured by itself, in a file that begins empty.
+//! The file is written once before measuring, so that no blocks are allocated and its size stays
+//! fixed. The cost of a growing log is measured separately, in a file that starts empty.
 
-// io_uring takes pointers; each is to memory that outlives the operation.
+// Unsafe code is needed because io_uring takes raw pointers. Each points to memory that outlives
+// the operation.
 #![allow(unsafe_code)]
 
 use std::fmt;
@@ -25,7 +26,7 @@ use crate::cost::Stopwatch;
 use crate::measure::{Percentiles, histogram};
 use crate::units::Bytes;
 
-/// One way of using the disk.
+/// One disk access pattern.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Case {
     block: usize,
@@ -54,7 +55,7 @@ pub(super) const CASES: &[Case] = &[
     case(64 << 10, 8, Action::Read),
 ];
 
-/// What a single small record waits for.
+/// One 4 KiB write and sync at a time, which is what a single small record waits for.
 pub(super) const LONE_SYNC: Case = case(4 << 10, 1, Action::WriteAndSync);
 
 const fn case(block: usize, depth: usize, action: Action) -> Case {
@@ -72,7 +73,7 @@ impl fmt::Display for Case {
     }
 }
 
-/// A file with contents, or one that grows; removed when dropped.
+/// A prefilled or growing test file, which is removed on drop.
 #[derive(Debug)]
 pub(super) struct TestFile {
     pub(super) path: PathBuf,
@@ -81,7 +82,7 @@ pub(super) struct TestFile {
 }
 
 impl TestFile {
-    /// Creates it and writes all of it.
+    /// Creates a file and fills it completely.
     pub(super) fn create(path: &Path) -> Result<Self> {
         Self::open(path, FILE_BYTES)
     }
@@ -91,17 +92,17 @@ impl TestFile {
         Self::open(path, 0)
     }
 
-    /// Creates a file with room for `bytes`, none of which was ever written.
+    /// Creates a file with `bytes` of preallocated, never written space.
     pub(super) fn create_log(path: &Path, bytes: usize) -> Result<Self> {
         let test = Self::create_empty(path)?;
         let flags = rustix::fs::FallocateFlags::empty();
-        // Where the file system cannot do that, it grows.
+        // If the file system cannot preallocate, the file simply grows.
         let _ = rustix::fs::fallocate(&test.file, flags, 0, bytes as u64);
         Ok(test)
     }
 
     fn open(path: &Path, bytes: usize) -> Result<Self> {
-        // Dropped, and the file with it, whatever fails from here on.
+        // From here on, any failure drops `test`, which removes the file.
         let mut test = Self { path: path.to_owned(), file: File::create(path)?, grows: bytes == 0 };
         test.file.write_all(&vec![0x5a; bytes])?;
         test.file = File::options()
@@ -109,12 +110,12 @@ impl TestFile {
             .write(true)
             .custom_flags(rustix::fs::OFlags::DIRECT.bits().cast_signed())
             .open(path)
-            .context("the file system does not take O_DIRECT")?;
+            .context("the file system does not support O_DIRECT")?;
         test.file.sync_all()?;
         Ok(test)
     }
 
-    /// Uses the file in one way for `span`.
+    /// Measures one access pattern for `span`.
     pub(super) fn measure(&self, case: &Case, span: Duration) -> Result<Limit> {
         let mut ring = IoUring::new(64).context(
             "io_uring is refused; a container needs --security-opt seccomp=unconfined, or a profile \
@@ -144,7 +145,7 @@ impl TestFile {
             let done: Vec<_> = ring.completion().map(|c| (c.user_data(), c.result())).collect();
             for (data, result) in done {
                 ensure!(result >= 0, "{case:?}: {}", std::io::Error::from_raw_os_error(-result));
-                // The write in front of a sync is not an end.
+                // A write that is linked to a sync does not complete the operation.
                 if data != PART {
                     let slot = data as usize;
                     latency.record(begun[slot].elapsed().as_nanos() as u64)?;
@@ -163,13 +164,13 @@ impl TestFile {
         })
     }
 
-    /// How many requests the disk can sync a second, so many at a time. They are written together,
-    /// as one group or as several that overlap, whichever is the fastest.
+    /// Measures how many requests per second the disk can sync at the commit's concurrency. They
+    /// are written as one group or as several overlapping groups, whichever is fastest.
     pub(super) fn measure_commit(&self, commit: Commit, span: Duration) -> Result<Limit> {
         self.measure_groups(commit, span, commit.to_string())
     }
 
-    /// The same where they go to the end of a file, which grows.
+    /// Like `measure_commit`, but appends to a growing file.
     pub(super) fn measure_append(path: &Path, commit: Commit, span: Duration) -> Result<Limit> {
         Self::create_empty(path)?.measure_groups(commit, span, commit.as_append())
     }
@@ -235,7 +236,7 @@ impl Drop for TestFile {
     }
 }
 
-/// Memory that begins at a multiple of the block size of any disk.
+/// A buffer that is aligned to the block size of any disk.
 pub(super) struct Aligned {
     bytes: Vec<u8>,
     start: usize,
@@ -263,11 +264,11 @@ impl Aligned {
 }
 
 pub(super) const ALIGNMENT: usize = 4096;
-/// Of the requests that wait for the disk at the same time.
+/// The numbers of groups into which concurrent requests are split for writing.
 const GROUPS: [usize; 3] = [1, 2, 4];
-/// Of a file that is written once before anything is measured.
+/// The size of the prefilled test file.
 pub(super) const FILE_BYTES: usize = 256 << 20;
-/// What a file that grows may take of the disk.
+/// The maximum size of a growing test file.
 const GROWN_BYTES_MAX: usize = 2 << 30;
-/// In place of a slot: an operation that another one follows.
+/// The `user_data` of a write that a sync follows, instead of a slot number.
 const PART: u64 = u64::MAX;

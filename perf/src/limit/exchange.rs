@@ -1,5 +1,5 @@
-//! Requests and answers over the loopback interface: the load as it is measured, and in the
-//! broker's place threads that only receive and answer.
+//! Measures requests and responses over the loopback interface, with the real load generator
+//! against threads that only receive and respond.
 //!
 //! ```text
 //! load thread: raw produce ── requests ─▶ one receive of all there is ─┐ answering thread
@@ -7,9 +7,10 @@
 //!                    └───────── one send of all answers ◀──────────────┘
 //! ```
 //!
-//! Small requests are bound by this and not by bandwidth: by how many messages the processors pass on.
-//! Where the answering threads keep requests first ([`keeping`]), they are a very simple durable broker. Its
-//! processor time is one to compare with; its rate is no limit, as brokers have been faster.
+//! Small requests are limited by how many messages the CPUs can pass, not by bandwidth. If the
+//! responding threads first write requests to disk ([`keeping`]), they are a minimal durable
+//! broker. Its CPU time is a useful baseline, but its rate is not a limit: real brokers have been
+//! faster.
 
 mod answering;
 mod keeping;
@@ -44,20 +45,21 @@ use keeping::{Keeper, LOG_BYTES, Way};
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Exchange {
     load: Produce,
-    /// What each request writes.
+    /// The record bytes in each request.
     pub(super) bytes: usize,
 }
 
-/// Requests are made durable: in a ring that is there, and later in the log, or in the log alone.
+/// How requests are made durable: in a preallocated ring and later in the log, or directly in the
+/// log.
 #[derive(Clone, Copy, Debug)]
 struct Kept<'a> {
     ring: &'a Arc<TestFile>,
     is_direct: bool,
-    /// Writes.
+    /// The maximum number of concurrent writes.
     at_a_time: usize,
 }
 
-/// The faster one, with the least processor time of both.
+/// The faster of two results, with the lower CPU time of the two.
 fn better(one: Limit, other: Limit) -> Limit {
     let cpu_us = [one.cpu_us, other.cpu_us].into_iter().flatten().reduce(f64::min);
     let faster = if other.per_s > one.per_s { other } else { one };
@@ -65,13 +67,13 @@ fn better(one: Limit, other: Limit) -> Limit {
 }
 
 impl Exchange {
-    /// The exchange of a load with a depth.
+    /// The exchange for a closed-loop produce load.
     pub(super) fn of(load: &Produce) -> Result<Self> {
         let bytes = Mold::new(load, 0)?.bytes * load.partitions_per_request as usize;
         Ok(Self { load: load.clone(), bytes })
     }
 
-    /// How many requests are on their way at the same time.
+    /// The number of requests in flight.
     pub(super) fn requests(&self) -> usize {
         self.load.connections as usize * self.depth() as usize
     }
@@ -80,20 +82,19 @@ impl Exchange {
         self.load.depth.unwrap_or(1)
     }
 
-    /// What it is called where requests are kept before they are answered.
+    /// The measurement's name if requests are made durable before the response.
     pub(super) fn as_kept(&self) -> String {
         self.to_string().replace("loopback", "durable")
     }
 
-    /// How many a second are answered by one thread or two, or by one on the load's own processor,
-    /// whichever is the fastest; and the least processor time with which one is answered. So many
-    /// `threads` make the load.
+    /// Measures the best rate and the lowest CPU time per request, over three setups: one
+    /// responding thread, two, or one on the load's own CPU. `threads` threads generate the load.
     pub(super) fn measure(&self, threads: usize, span: Duration) -> Result<Limit> {
         self.measure_all(threads, None, span)
     }
 
-    /// The same where requests are durable before they are answered: by way of the `ring` or not, one
-    /// write at a time or several.
+    /// Like `measure`, but requests are durable before the response. Tries with and without the
+    /// `ring`, and with one or several concurrent writes.
     pub(super) fn measure_kept(
         &self,
         threads: usize,
@@ -118,8 +119,8 @@ impl Exchange {
         Ok(best)
     }
 
-    /// All on one processor. Where waking another one is slow, as on virtual machines, this can be
-    /// twice as fast as two.
+    /// Runs both sides on one CPU. Where waking another CPU is slow, as on virtual machines, this
+    /// can be twice as fast as using two.
     fn measure_together(
         &self,
         threads: usize,
@@ -129,7 +130,7 @@ impl Exchange {
         let measure = || {
             let mut here = CpuSet::new();
             here.set(sched_getcpu());
-            // Threads that this one starts inherit it.
+            // Threads started from here inherit the affinity.
             sched_setaffinity(None, &here)?;
             self.measure_with(1, threads, kept, span)
         };
@@ -171,7 +172,7 @@ impl Exchange {
         let mut series = Series::default();
         receiver.iter().try_for_each(|interval| series.add(interval))?;
         let outcomes = threads.join();
-        // First: where one of these failed, the load met but a closed connection.
+        // Check these first: if one failed, the load saw only a closed connection.
         let mut all = Answered::default();
         for thread in answering {
             let one = thread.join().map_err(|_| anyhow!("an answering thread panicked"))??;
@@ -179,7 +180,7 @@ impl Exchange {
         }
         for outcome in outcomes? {
             for (_, Errors(errors)) in outcome.errors {
-                ensure!(errors.is_empty(), "the load met {errors:?}");
+                ensure!(errors.is_empty(), "the load had errors: {errors:?}");
             }
             let unanswered: u64 = outcome.unanswered.iter().map(|(_, count)| count).sum();
             ensure!(unanswered == 0, "{unanswered} requests were not answered in time");
@@ -195,7 +196,7 @@ impl Exchange {
         })
     }
 
-    /// One for each answering thread, with a log of its own; none where nothing is kept.
+    /// A keeper with its own log for each responding thread; empty if requests are not durable.
     fn keepers(&self, answering: usize, kept: Option<Kept<'_>>) -> Result<Vec<Keeper>> {
         let Some(Kept { ring, is_direct, at_a_time }) = kept else { return Ok(Vec::new()) };
         let request = self.bytes + self.load.partitions_per_request as usize * HEAD_BYTES_MAX;
@@ -211,7 +212,7 @@ impl Exchange {
         (0..answering).map(keeper).collect()
     }
 
-    /// The load by thread, and the other ends of its connections.
+    /// The load's parts for each thread, and the server ends of their connections.
     fn parts(
         &self,
         listener: &TcpListener,
@@ -262,8 +263,8 @@ impl fmt::Display for Exchange {
     }
 }
 
-/// As many as a broker on a small machine has.
+/// The maximum number of responding threads, like the cores of a broker on a small machine.
 const ANSWERING_MAX: usize = 2;
-/// What a request has for each partition besides its records, and more.
+/// An upper bound on a request's overhead per partition, beyond its records.
 const HEAD_BYTES_MAX: usize = 1024;
 const DRAIN_NS: u64 = 10_000_000_000;

@@ -1,12 +1,12 @@
-//! What a load takes of the processors at least, so that a broker's cost can be read beside it.
+//! The minimum CPU time that a load needs, as a baseline for a broker's cost.
 
 use serde::{Deserialize, Serialize};
 
 use super::ceiling::{Demand, best};
 use super::{Limit, ROUND_TRIP, STREAM, lone_sync};
 
-/// Processor time of a broker that does nothing but move bytes: from and to its clients and, where they
-/// are to be kept, to the disk.
+/// The CPU time of a broker that only moves bytes: from and to its clients, and to the disk if they
+/// must be durable.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct CpuFloor {
@@ -21,7 +21,7 @@ pub struct CpuFloor {
 }
 
 impl CpuFloor {
-    /// Under a load that demands this; none where it was not measured.
+    /// The floor for a load with this demand; `None` if the needed limits were not measured.
     pub(super) fn of(limits: &[Limit], demand: &Demand) -> Option<Self> {
         let best = |kind: &str| best(limits, kind);
         match demand {
@@ -34,7 +34,7 @@ impl CpuFloor {
             Demand::Memory => Self::of_bytes(&[best(STREAM)?]),
             Demand::Read => Self::of_bytes(&[best("disk read, ")?, best(STREAM)?]),
             Demand::Passage => {
-                // The request that carries the record, and the one that waits for it.
+                // Two round trips: the Produce with the record, and the Fetch that waits for it.
                 let (sync, trip) = (lone_sync(limits)?, best(ROUND_TRIP)?);
                 Some(Self {
                     what: format!("{}; 2 × {}", sync.what, trip.what),
@@ -45,7 +45,7 @@ impl CpuFloor {
         }
     }
 
-    /// Each byte goes all of these ways.
+    /// The floor for bytes that each pass through all of `ways`.
     fn of_bytes(ways: &[&Limit]) -> Option<Self> {
         let s_per_gb = |way: &&Limit| Some(way.cpu_us? * way.per_s / way.mb_s / 1e3);
         let names: Vec<_> = ways.iter().map(|way| way.what.as_str()).collect();
@@ -88,7 +88,7 @@ mod tests {
         assert_eq!(floor(&limits, "fetch-hot", Figure::CpuPerGb), found("0.1"));
         assert_eq!(floor(&limits, "fetch-cold", Figure::CpuPerGb), found("0.12"));
         assert_eq!(floor(&limits, "end-to-end", Figure::CpuPerRecord), found("40"));
-        // What answers without keeping anything is no broker for these.
+        // An exchange without disk writes is not a valid baseline for durable requests.
         let Some(Demand::Requests(exchange, Some(commit))) = Demand::of(&load("produce-64k"))
         else {
             panic!("it waits for the disk");

@@ -1,4 +1,4 @@
-//! How fast the loopback interface takes bytes from memory, in long writes.
+//! Measures the throughput of the loopback interface for large writes from memory.
 
 #![allow(unsafe_code)]
 
@@ -14,19 +14,19 @@ use super::{COPY_BYTES, Limit, pair};
 use crate::cost::Stopwatch;
 use crate::units::Bytes;
 
-/// As a socket's buffer takes copies.
+/// Measures plain writes, which copy into the socket's buffer.
 pub(super) fn copied(span: Duration) -> Result<Limit> {
     measure("writes", span, |socket, piece| Ok(socket.write_all(piece)?))
 }
 
-/// As a socket takes references to pages, which spares the sender a copy.
+/// Measures zero-copy sends with `vmsplice`, which pass references to pages.
 pub(super) fn lent(span: Duration) -> Result<Limit> {
     let (reader, writer) = pipe()?;
     fcntl_setpipe_size(&writer, PIECE_BYTES)?;
     measure("without a copy", span, |socket, mut piece| {
         while !piece.is_empty() {
             let vector = [IoSliceRaw::from_slice(piece)];
-            // SAFETY: this is the pipe's end for writing, so the bytes are only read.
+            // SAFETY: this is the pipe's write end, so the bytes are only read.
             let filled = unsafe { vmsplice(&writer, &vector, SpliceFlags::empty()) }?;
             let mut left = filled;
             while left > 0 {
@@ -52,7 +52,7 @@ fn measure(
         }
         total
     });
-    // Larger than any cache, as what readers are sent.
+    // Larger than any CPU cache, like the data that consumers are sent.
     let memory = vec![7; COPY_BYTES];
     let (started, cpu) = (Instant::now(), Stopwatch::of_thread());
     let mut writes = 0;

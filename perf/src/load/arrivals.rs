@@ -1,12 +1,12 @@
-//! When an open-loop load sends, decided beforehand and not by how fast answers come.
+//! The send schedule of an open-loop load, which does not depend on how fast responses arrive.
 
 use super::template::Noise;
 use crate::workload::Arrival;
 
-/// An endless list of intended times.
+/// An endless sequence of scheduled send times.
 #[derive(Debug)]
 pub(crate) struct Arrivals {
-    /// From the start: nanoseconds since 1970 don't fit a float.
+    /// Relative to the start, because nanoseconds since 1970 do not fit a float.
     next_ns: f64,
     mean_gap_ns: f64,
     arrival: Arrival,
@@ -14,7 +14,8 @@ pub(crate) struct Arrivals {
 }
 
 impl Arrivals {
-    /// `rate` a second; `part` of `parts` equal shares of a load, out of step with each other.
+    /// The schedule of share `part` of `parts` equal, staggered shares of a load with `rate` per
+    /// second.
     pub(crate) fn new(rate: f64, arrival: Arrival, (part, parts): (usize, usize)) -> Self {
         let mean_gap_ns = 1e9 / rate * parts as f64;
         let first = mean_gap_ns * part as f64 / parts as f64;
@@ -22,12 +23,12 @@ impl Arrivals {
         Self { next_ns: first, mean_gap_ns, arrival, noise }
     }
 
-    /// The next intended time, nanoseconds after the start.
+    /// The next scheduled time, in nanoseconds after the start.
     pub(crate) fn peek(&self) -> u64 {
         self.next_ns as u64
     }
 
-    /// Moves on to the one after it.
+    /// Advances to the following scheduled time.
     pub(crate) fn advance(&mut self) {
         self.next_ns += match self.arrival {
             Arrival::Even => self.mean_gap_ns,

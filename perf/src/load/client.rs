@@ -1,12 +1,12 @@
-//! Producing as an application does: each record encoded, keyed, given to its partition's batch,
-//! and the batch compressed and sent when it is full or has waited long enough.
+//! Produces as an application does: each record is encoded, keyed and added to its partition's
+//! batch, which is compressed and sent when it is full or its linger time is over.
 //!
 //! ```text
 //! arrival ─▶ link ─▶ partition by key ─▶ open batch ── full, or linger over ─▶ request ─▶ answer
 //! intended time ───────────────────────────── latency of each record ──────────────────────┘
 //! ```
 //!
-//! One request carries one batch. With `depth`, a batch waits while so many are on their way.
+//! One request carries one batch. With `depth`, a batch waits while that many are in flight.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -27,7 +27,7 @@ use crate::stamp::{STAMP_BYTES, Stamp};
 use crate::verify::Lanes;
 use crate::workload::Produce;
 
-/// Shared by all threads of a client load.
+/// The settings shared by all threads of a client load.
 #[derive(Debug)]
 pub(crate) struct ClientPlan {
     pub(crate) spec: Produce,
@@ -37,7 +37,7 @@ pub(crate) struct ClientPlan {
     pub(crate) first_lane: u32,
 }
 
-/// A client load's part on one thread.
+/// The part of a client load that runs on one thread.
 pub(crate) struct Client {
     plan: Arc<ClientPlan>,
     producers: Vec<Producer>,
@@ -45,7 +45,7 @@ pub(crate) struct Client {
     start_ns: u64,
     turn: usize,
     noise: Noise,
-    /// Batches by when they must go: time, producer, partition.
+    /// The open batches, ordered by linger deadline: time, producer, partition.
     lingering: BTreeMap<(u64, usize, u32), ()>,
     text: Vec<u8>,
     lanes: Lanes,
@@ -59,10 +59,10 @@ pub(crate) struct Producer {
     partitions: Arc<[u32]>,
     identity: Option<Identity>,
     round_robin: usize,
-    /// By partition.
+    /// The open batch of each partition.
     open: BTreeMap<u32, OpenBatch>,
     sequences: BTreeMap<u32, u64>,
-    /// Closed batches that wait for room, and those on their way, in order.
+    /// Closed batches that wait to be sent, and those in flight, in order.
     waiting: VecDeque<Closed>,
     sent: VecDeque<Closed>,
 }
@@ -100,7 +100,7 @@ impl Producer {
 }
 
 impl Client {
-    /// The part with these links.
+    /// Creates one thread's part, with these producers.
     pub(crate) fn new(
         plan: Arc<ClientPlan>,
         producers: Vec<Producer>,
@@ -109,7 +109,7 @@ impl Client {
         let arrivals = plan.spec.rate.map(|rate| Arrivals::new(rate, plan.spec.arrival, share));
         let mut text = vec![0; plan.spec.record.len() * 2];
         let mut noise = Noise(0x0dd0_0dd0_0dd0_0dd0 + share.0 as u64);
-        // Half as many values as a byte has, in runs: compresses about as records of text do.
+        // Runs of 64 different byte values compress about as well as text records do.
         for chunk in text.chunks_mut(4) {
             chunk.fill(b' ' + (noise.next() % 64) as u8);
         }
@@ -126,15 +126,15 @@ impl Client {
         }
     }
 
-    /// Takes a record in; sends its batch when that is full.
+    /// Adds a record, and sends its batch if that is full.
     fn push(&mut self, cx: &mut Cx<'_>, number: usize, intended_ns: u64, now: u64) -> Result<()> {
         let spec = &self.plan.spec;
         let key = (spec.keys > 0).then(|| key_text(self.noise.next() % spec.keys));
         let producer = &mut self.producers[number];
         let partition = match &key {
             Some(key) => {
-                // Where the key goes is for the whole topic to say; with several brokers a link
-                // takes the keys of its own partitions.
+                // With several brokers, a link hashes the key only over the partitions that its
+                // broker leads, not over the whole topic.
                 let count = producer.partitions.len();
                 producer.partitions[(murmur2(key) & 0x7fff_ffff) as usize % count]
             }
@@ -218,7 +218,7 @@ impl Client {
         Ok(())
     }
 
-    /// In a closed loop: fills batches until every link has as many on their way as it may.
+    /// In a closed loop, fills batches until the link has its maximum number in flight.
     fn fill(&mut self, cx: &mut Cx<'_>, number: usize, now: u64) -> Result<()> {
         if self.arrivals.is_some() || now >= cx.window.end_ns {
             return Ok(());
@@ -334,7 +334,7 @@ impl Load for Client {
 
     fn close(mut self: Box<Self>) -> Books {
         for number in 0..self.producers.len() {
-            // What never went out was never promised.
+            // Unsent batches count as failed, so the broker need not have them.
             for closed in std::mem::take(&mut self.producers[number].waiting) {
                 self.fail(number, &closed);
             }

@@ -1,4 +1,4 @@
-//! Consuming: fetches built beforehand, answers walked batch by batch.
+//! The consuming load: sends prebuilt Fetch requests and walks the responses batch by batch.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -21,39 +21,39 @@ use crate::control::{check, code_name};
 use crate::verify::{Checker, Tally};
 use crate::workload::Consume;
 
-/// Shared by all threads of a consuming load.
+/// The settings shared by all threads of a consuming load.
 #[derive(Debug)]
 pub(crate) struct FetchPlan {
     pub(crate) spec: Consume,
     pub(crate) version: i16,
     pub(crate) run: u32,
-    /// Number among the consuming loads.
+    /// This load's index among the consuming loads.
     pub(crate) number: usize,
-    /// Lanes below this are the prefill's.
+    /// Lanes below this one belong to the prefill.
     pub(crate) first_lane: u32,
-    /// Whether there is an end to what it reads, at which the measurement has to end.
+    /// Whether the data is finite, so that the measurement must end when it runs out.
     pub(crate) is_finite: bool,
 }
 
-/// A place that one link reads.
+/// A link's read position in one partition.
 #[derive(Debug)]
 pub(crate) struct Place {
     pub(crate) partition: u32,
     pub(crate) next: i64,
-    /// Where a repeating reader starts again, and where it turns back.
+    /// The offset range that a repeating reader cycles through.
     pub(crate) start: i64,
     pub(crate) end: i64,
     checker: Option<Checker>,
 }
 
-/// Places that one request asks for.
+/// The partitions that one Fetch request asks for.
 #[derive(Debug)]
 pub(crate) struct Group {
     pub(crate) template: FetchTemplate,
     pub(crate) places: Vec<Place>,
 }
 
-/// What takes turns in one of a link's fetches in flight.
+/// One of a link's concurrent fetches, which cycles through its groups of partitions.
 #[derive(Debug)]
 pub(crate) struct Slot {
     pub(crate) link: usize,
@@ -61,13 +61,13 @@ pub(crate) struct Slot {
     pub(crate) turn: usize,
 }
 
-/// A consuming load's part on one thread.
+/// The part of a consuming load that runs on one thread.
 pub(crate) struct Fetch {
     plan: Arc<FetchPlan>,
     slots: Vec<Slot>,
-    /// Slow readers: slots that fetch again at a time, in its order.
+    /// For throttled readers: the slots that wait, ordered by when they fetch again.
     resting: VecDeque<(u64, usize)>,
-    /// Answers so far, and the results of those that were checked.
+    /// The number of responses so far, and the results of those that were checked.
     answers: u64,
     tally: Tally,
 }
@@ -101,7 +101,7 @@ impl Fetch {
     }
 
     fn is_over(&self, cx: &Cx<'_>, now: u64) -> bool {
-        // Fan-out: every connection that reads all gets a copy of its own.
+        // With fan-out, every connection receives its own copy of all records.
         let copies = if self.plan.spec.each_reads_all { self.plan.spec.connections } else { 1 };
         (now >= cx.window.end_ns || cx.shared.ran_out().is_some())
             && (!self.plan.spec.end_to_end
@@ -109,8 +109,8 @@ impl Fetch {
                 || now >= cx.window.give_up_ns)
     }
 
-    /// Takes one partition's part of an answer, and checks it if it is a `sample`; bytes and records
-    /// that came.
+    /// Processes one partition of a response, and verifies it if it is a `sample`. Returns the
+    /// bytes and records received.
     fn take(
         plan: &FetchPlan,
         place: &mut Place,
@@ -135,7 +135,7 @@ impl Fetch {
         let bytes = rest.len() as u64;
         let mut records = 0;
         while let Some(batch) = next_batch(&mut rest)? {
-            // A fetch from within a batch brings all of it.
+            // Skip batches that were already read: a fetch returns whole batches.
             if batch.next_offset() <= place.next {
                 continue;
             }
@@ -203,7 +203,7 @@ impl Load for Fetch {
         let answer: FetchResponse<'_> =
             schema::decode(&mut cursor, self.plan.version).context("Fetch")?;
         check(answer.error_code, "Fetch")?;
-        // Who measures from end to end checks everything anyway.
+        // An end-to-end load checks every response anyway, so it needs no samples.
         let sampled = !self.plan.spec.end_to_end && self.answers.is_multiple_of(SAMPLED_ONE_IN);
         let mut sample = sampled.then(|| Checker::starting_anywhere(self.plan.run));
         self.answers += 1;
@@ -212,10 +212,10 @@ impl Load for Fetch {
             for part in &topic.partitions {
                 let index = part.partition_index.cast_unsigned();
                 let count = group.places.len();
-                // Answers come in request order, mostly.
+                // Partitions mostly come back in request order.
                 let at = (0..count).map(|i| (expected + i) % count);
                 let found = at.into_iter().find(|&at| group.places[at].partition == index);
-                let at = found.context("an answer about a partition that was not asked for")?;
+                let at = found.context("the response has a partition that was not requested")?;
                 expected = at + 1;
                 let place = &mut group.places[at];
                 let (b, r) = Self::take(&self.plan, place, &part, &mut sample, cx, now)?;
@@ -268,6 +268,6 @@ impl Load for Fetch {
     }
 }
 
-/// A checksum over all that comes would cost the load as much as the rest of its work; this costs it
-/// a hundredth of a core at 3 GB/s.
+/// Only one response in this many is verified. Checksumming all would double the load's CPU use;
+/// this costs a hundredth of a core at 3 GB/s.
 const SAMPLED_ONE_IN: u64 = 64;

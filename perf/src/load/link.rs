@@ -1,4 +1,4 @@
-//! One connection without waiting: bytes to send, bytes received, requests under way.
+//! A non-blocking connection, with its bytes to send, bytes received and requests in flight.
 
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind, IoSlice, Read, Write};
@@ -9,16 +9,16 @@ use std::time::Duration;
 use security::client::ClientStream;
 use wire::frame::{self, Frame};
 
-/// A request that is not answered yet.
+/// A request in flight.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Flight {
-    /// What the answer must name.
+    /// The correlation id that the response must have.
     pub(crate) correlation: i32,
-    /// When it was to be sent.
+    /// When the request was scheduled to be sent.
     pub(crate) intended_ns: u64,
-    /// The load's own note: which template or slot.
+    /// For the load's own use: a template or slot index.
     pub(crate) tag: u32,
-    /// The load's own note: which number.
+    /// For the load's own use: a sequence number.
     pub(crate) sequence: u64,
 }
 
@@ -28,24 +28,24 @@ pub(crate) struct Link {
     pub(crate) stream: ClientStream,
     pub(crate) output: Output,
     pub(crate) in_flight: VecDeque<Flight>,
-    /// Whether the socket took less than it was offered, so that writability matters.
+    /// Whether the last write would have blocked, so that the worker must wait for writability.
     pub(crate) blocked: bool,
-    /// Whether the load that owns it listed it as having something to send.
+    /// Whether the link is on its load's list of links to flush.
     pub(crate) dirty: bool,
-    /// Why it is of no use any more.
+    /// Why the connection failed, if it did.
     pub(crate) dead: Option<String>,
-    /// Whether its end was dealt with.
+    /// Whether the connection's failure has been handled.
     pub(crate) buried: bool,
     correlation: i32,
     input: Input,
 }
 
-/// Bytes that wait to be sent: small ones here, large bodies by reference.
+/// The bytes that wait to be sent. Small pieces are copied here, large bodies are shared.
 #[derive(Debug, Default)]
 pub(crate) struct Output {
     own: Vec<u8>,
     own_sent: usize,
-    /// Bodies, and where among `own` each belongs.
+    /// The shared bodies, each with its position within `own`.
     bodies: VecDeque<Body>,
 }
 
@@ -56,23 +56,23 @@ struct Body {
     sent: usize,
 }
 
-/// Bytes that came in: whole frames are taken from the front.
+/// The received bytes. Complete frames are taken from the front.
 #[derive(Debug, Default)]
 pub(crate) struct Input {
     buffer: Vec<u8>,
     start: usize,
     end: usize,
-    /// Whether the last reading ended for want of room.
+    /// Whether the last read stopped because the buffer was full.
     is_cut: bool,
 }
 
 impl Link {
-    /// Connects to who wants neither TLS nor a login.
+    /// Connects to a server that needs neither TLS nor SASL.
     pub(crate) fn open(address: SocketAddr) -> io::Result<Self> {
         Self::over(ClientStream::Plain(connect(address)?))
     }
 
-    /// On a connection that was opened with [`connect`].
+    /// Creates a link on a connection that was opened with [`connect`].
     pub(crate) fn over(stream: ClientStream) -> io::Result<Self> {
         stream.socket().set_nonblocking(true)?;
         Ok(Self {
@@ -88,7 +88,7 @@ impl Link {
         })
     }
 
-    /// Notes a request as on its way; its correlation id.
+    /// Registers a request as in flight, and returns its correlation id.
     pub(crate) fn launch(&mut self, intended_ns: u64, tag: u32, sequence: u64) -> i32 {
         self.correlation = self.correlation.wrapping_add(1) & i32::MAX;
         let correlation = self.correlation;
@@ -96,9 +96,9 @@ impl Link {
         correlation
     }
 
-    /// Sends what the socket takes.
+    /// Sends as much as the socket accepts.
     pub(crate) fn flush(&mut self) {
-        // TLS takes more than the socket does: the rest of it goes with the flush.
+        // TLS buffers more than the socket accepts, so flush the rest too.
         match self.output.write_to(&mut self.stream).and_then(|()| self.stream.flush()) {
             Ok(()) => self.blocked = false,
             Err(e) if e.kind() == ErrorKind::WouldBlock => self.blocked = true,
@@ -106,8 +106,8 @@ impl Link {
         }
     }
 
-    /// Receives what there is. The input is taken out of the link, so that frames of it can be
-    /// looked at while the link is written to; give it back with [`Link::put_back`].
+    /// Reads the available bytes. The input is moved out of the link, so that its frames can be
+    /// processed while the link is written to; return it with [`Link::put_back`].
     pub(crate) fn receive(&mut self) -> Input {
         let mut input = std::mem::take(&mut self.input);
         if let Err(e) = input.read_from(&mut self.stream) {
@@ -116,8 +116,8 @@ impl Link {
         input
     }
 
-    /// See [`Link::receive`]. Whether there may be more that the socket does not tell of, because TLS
-    /// has taken it in.
+    /// Returns the input from [`Link::receive`]. The result says whether TLS may have buffered more
+    /// bytes, which polling the socket would not show.
     pub(crate) fn put_back(&mut self, input: Input) -> bool {
         self.input = input;
         self.input.is_cut && self.dead.is_none() && matches!(self.stream, ClientStream::Tls(_))
@@ -129,20 +129,20 @@ pub(crate) fn connect(address: SocketAddr) -> io::Result<TcpStream> {
     let stream = TcpStream::connect_timeout(&address, CONNECT_LIMIT)?;
     stream.set_nodelay(true)?;
     if address.ip().is_loopback() {
-        // BBR, which some systems have for all connections, holds back for 200 ms every ten
-        // seconds to look for a shorter way. On one machine that is no part of what a broker does.
+        // BBR, the default on some systems, slows down for 200 ms every ten seconds to probe the
+        // round-trip time. On one machine that would distort the broker's results.
         let _ = rustix::net::sockopt::set_tcp_congestion(&stream, "cubic");
     }
     Ok(stream)
 }
 
 impl Output {
-    /// Whether nothing waits.
+    /// Whether all bytes have been sent.
     pub(crate) fn is_empty(&self) -> bool {
         self.own_sent == self.own.len() && self.bodies.is_empty()
     }
 
-    /// Appends bytes; where they lie, to be patched with [`Output::patch`] before they are sent.
+    /// Appends bytes and returns their position, for [`Output::patch`] to use before they are sent.
     pub(crate) fn push(&mut self, bytes: &[u8]) -> usize {
         if self.is_empty() {
             self.own.clear();
@@ -159,7 +159,8 @@ impl Output {
         at
     }
 
-    /// Appends a shared body: by copy when that is cheaper than another piece of a write.
+    /// Appends a shared body. A small one is copied, which is cheaper than another piece in the
+    /// write.
     pub(crate) fn push_body(&mut self, bytes: &Arc<[u8]>) {
         if bytes.len() <= BODY_COPY_MAX {
             self.own.extend_from_slice(bytes);
@@ -168,7 +169,7 @@ impl Output {
         }
     }
 
-    /// Overwrites bytes of the last push; `at` as it returned.
+    /// Overwrites bytes of the last push; `at` is based on the position that it returned.
     pub(crate) fn patch(&mut self, at: usize, bytes: &[u8]) {
         self.own[at..at + bytes.len()].copy_from_slice(bytes);
     }
@@ -204,7 +205,7 @@ impl Output {
             slices[count] = IoSlice::new(&body.bytes[body.sent..]);
             count += 1;
         }
-        // What follows the last body taken, up to the next one.
+        // Add the bytes after the last included body, up to the next body.
         let next = self.bodies.get(PIECES_MAX / 2 - 1).map_or(self.own.len(), |body| body.at);
         if next > at {
             slices[count] = IoSlice::new(&self.own[at..next]);
@@ -231,7 +232,7 @@ impl Output {
 }
 
 impl Input {
-    /// The next whole frame's content; none when more must come first.
+    /// The content of the next complete frame; `None` if more bytes are needed.
     pub(crate) fn next_frame(&mut self) -> Result<Option<&[u8]>, frame::FrameError> {
         match frame::next(&self.buffer[self.start..self.end], FRAME_MAX)? {
             Frame::Whole { body, total } => {
@@ -262,7 +263,7 @@ impl Input {
                 Ok(0) => return Err(io::Error::other("the broker closed the connection")),
                 Ok(read) => {
                     self.end += read;
-                    // A short read emptied the socket: another would only be told so.
+                    // A short read has emptied the socket, so another read would only block.
                     if read < offered {
                         return Ok(());
                     }
@@ -274,7 +275,7 @@ impl Input {
         }
     }
 
-    /// Makes room for `missing` more bytes behind those at hand.
+    /// Makes room for `missing` more bytes after the buffered ones.
     fn make_room(&mut self, missing: usize) {
         if self.start == self.end {
             (self.start, self.end) = (0, 0);
@@ -292,19 +293,19 @@ impl Input {
 }
 
 const CONNECT_LIMIT: Duration = Duration::from_secs(10);
-/// Up to this a body is copied: a piece of a vectored write costs about as much.
+/// Bodies up to this size are copied, which costs about as much as a piece of a vectored write.
 const BODY_COPY_MAX: usize = 8 << 10;
 const PIECES_MAX: usize = 64;
 const COMPACT_BYTES: usize = 1 << 20;
 const FIRST_BYTES: usize = 64 << 10;
-/// More than any answer to a request of this program.
+/// Larger than any response to this program's requests.
 const FRAME_MAX: usize = 1 << 30;
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// Takes a few bytes at a time, as a full socket does.
+    /// A writer that accepts only a few bytes at a time, like a full socket.
     struct Trickle(Vec<u8>, usize);
 
     impl Write for Trickle {
@@ -355,7 +356,7 @@ mod tests {
             for chunk in stream.chunks(step) {
                 let mut chunk = chunk;
                 while !chunk.is_empty() {
-                    // The end of the chunk reads as end of stream, which is not the point here.
+                    // Ignore the end-of-stream error at the end of the chunk.
                     let _ = input.read_from(&mut chunk);
                     while let Some(frame) = input.next_frame().expect("sound") {
                         assert!(frame.iter().all(|byte| *byte == frame.len() as u8));

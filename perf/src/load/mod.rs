@@ -1,4 +1,4 @@
-//! Loads: what runs on a thread of its own, with connections of its own.
+//! The load generators. Each runs on a worker thread with its own connections.
 //!
 //! ```text
 //! worker (a thread): epoll ── links ── answers ─┐
@@ -6,7 +6,7 @@
 //!                      └── due times ──▶ a Load: produce | client | fetch | member | transact ── requests ─▶ links
 //! ```
 //!
-//! A load never waits and never looks at the clock itself: the worker hands it the time.
+//! A load never blocks and never reads the clock itself: the worker passes it the time.
 
 pub(crate) mod arrivals;
 pub(crate) mod client;
@@ -28,18 +28,19 @@ use crate::measure::{Recorder, Window};
 use crate::verify::{Lanes, Tally};
 use link::{Flight, Link};
 
-/// A load's part on one thread.
+/// The part of a load that runs on one thread.
 pub(crate) trait Load: Send {
-    /// Learns when it starts; sends the first requests of a closed loop.
+    /// Starts the load. A closed loop sends its first requests here.
     fn begin(&mut self, cx: &mut Cx<'_>, now: u64);
 
-    /// When [`Load::tick`] is to be called next; none to wait for answers alone.
+    /// When [`Load::tick`] should be called next; `None` to wait only for responses.
     fn due(&self) -> Option<u64>;
 
-    /// Sends requests that are due. After the window's end it is called at every turn.
+    /// Sends the requests that are due. After the window ends, it is called on every loop
+    /// iteration.
     fn tick(&mut self, cx: &mut Cx<'_>, now: u64);
 
-    /// Takes an answer on one of its links.
+    /// Handles a response on one of the load's links.
     fn answered(
         &mut self,
         cx: &mut Cx<'_>,
@@ -49,22 +50,22 @@ pub(crate) trait Load: Send {
         now: u64,
     ) -> Result<()>;
 
-    /// Whether no more requests will be sent; answers may still be missing.
+    /// Whether no more requests will be sent. Responses may still be outstanding.
     fn is_done(&self, cx: &Cx<'_>, now: u64) -> bool;
 
-    /// Hears that it is done and all its answers are in; once.
+    /// Called once, when the load is done and all its responses have arrived.
     fn through(&mut self, cx: &Cx<'_>);
 
-    /// Takes note of a request that never got an answer.
+    /// Records a request that never got a response.
     fn unanswered(&mut self, link: usize, flight: Flight);
 
-    /// Gives its books away.
+    /// Ends the load and returns its record of what it wrote and read.
     fn close(self: Box<Self>) -> Books;
 }
 
-/// What a load may touch while it is called.
+/// The context that the worker passes to each call of a load.
 pub(crate) struct Cx<'a> {
-    /// Its links; numbers are its own, from 0.
+    /// The load's links, numbered from 0.
     pub(crate) links: &'a mut [Link],
     pub(crate) recorder: &'a mut Recorder,
     pub(crate) window: Window,
@@ -75,7 +76,7 @@ pub(crate) struct Cx<'a> {
 }
 
 impl Cx<'_> {
-    /// A link, to put a request on; it is flushed when the load returns.
+    /// A link to queue a request on. It is flushed when the load returns.
     pub(crate) fn link(&mut self, number: usize) -> &mut Link {
         let link = &mut self.links[number];
         if !std::mem::replace(&mut link.dirty, true) {
@@ -85,7 +86,7 @@ impl Cx<'_> {
     }
 }
 
-/// What a load leaves behind.
+/// What a load wrote and read, for the verification after the run.
 #[derive(Debug, Default)]
 pub(crate) struct Books {
     /// Batches written, by lane.
@@ -94,20 +95,20 @@ pub(crate) struct Books {
     pub(crate) tally: Tally,
 }
 
-/// What loads of all threads know of each other.
+/// The state shared by the loads of all threads.
 #[derive(Debug, Default)]
 pub(crate) struct Shared {
     /// Records acknowledged to producers of the run.
     pub(crate) acked: AtomicU64,
-    /// Producing loads (by thread) that still send or wait.
+    /// The number of producing loads, counted per thread, that still send or wait for responses.
     pub(crate) producing: AtomicUsize,
-    /// By consuming load: records of the run's producers that it received.
+    /// For each consuming load, how many of this run's produced records it received.
     pub(crate) received: Vec<AtomicU64>,
-    /// When the first reader of a log that does not grow was through with its part; 0 before.
+    /// When the first reader of a finite log reached its end; 0 until then.
     ran_out_ns: AtomicU64,
 }
 
-/// Failures by what they are called.
+/// Error counts by error name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Errors(pub(crate) BTreeMap<String, u64>);
 
@@ -122,7 +123,7 @@ impl Errors {
         }
     }
 
-    /// Counts what another thread met.
+    /// Adds the error counts of another thread.
     pub(crate) fn merge(&mut self, other: Self) {
         for (what, count) in other.0 {
             *self.0.entry(what).or_default() += count;
@@ -131,7 +132,7 @@ impl Errors {
 }
 
 impl Shared {
-    /// For a run with so many consuming loads.
+    /// The shared state for a run with `consuming` consuming loads.
     pub(crate) fn new(consuming: usize) -> Self {
         Self { received: (0..consuming).map(|_| AtomicU64::new(0)).collect(), ..Self::default() }
     }
@@ -142,13 +143,13 @@ impl Shared {
         Some(self.ran_out_ns.load(Ordering::Acquire)).filter(|at| *at > 0)
     }
 
-    /// Notes that somebody did at `now`.
+    /// Records that a reader ran out of records at `now`.
     pub(crate) fn run_out(&self, now: u64) {
         // Only the first call counts.
         let _ = self.ran_out_ns.compare_exchange(0, now, Ordering::AcqRel, Ordering::Acquire);
     }
 
-    /// Whether producers are through and a consuming load has all of theirs.
+    /// Whether the producers have finished and a consuming load has received all their records.
     pub(crate) fn has_all(&self, consuming: usize, copies: u64) -> bool {
         self.producing.load(Ordering::Acquire) == 0
             && self.received[consuming].load(Ordering::Relaxed)
@@ -156,7 +157,7 @@ impl Shared {
     }
 }
 
-/// Gives `count` links to `threads` in turn: which ones thread `thread` gets.
+/// The links that `thread` gets when `count` links are spread round-robin over `threads` threads.
 pub(crate) fn share(count: usize, thread: usize, threads: usize) -> impl Iterator<Item = usize> {
     (thread..count).step_by(threads)
 }

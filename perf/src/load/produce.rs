@@ -1,4 +1,4 @@
-//! Raw producing: one batch, sent again and again with new stamps.
+//! The raw produce load: one prebuilt batch, sent repeatedly with new stamps.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -20,36 +20,36 @@ use crate::control::code_name;
 use crate::verify::Lanes;
 use crate::workload::Produce;
 
-/// Shared by all threads of a raw load.
+/// The settings shared by all threads of a raw load.
 #[derive(Debug)]
 pub(crate) struct RawPlan {
     pub(crate) spec: Produce,
     pub(crate) version: i16,
-    /// Which run of the harness this is.
+    /// The id of this run of the harness.
     pub(crate) run: u32,
     pub(crate) mold: Mold,
     pub(crate) templates: Vec<ProduceTemplate>,
-    /// Partitions of the topic: how far apart the lanes of two links lie.
+    /// The topic's partition count, which is also the distance between the lanes of two links.
     pub(crate) partitions: u32,
     /// Lane of partition 0 on link 0.
     pub(crate) first_lane: u32,
 }
 
-/// A raw load's part on one thread.
+/// The part of a raw load that runs on one thread.
 pub(crate) struct RawProduce {
     plan: Arc<RawPlan>,
     senders: Vec<Sender>,
     arrivals: Option<Arrivals>,
     start_ns: u64,
-    /// Link of the next arrival.
+    /// The link that gets the next scheduled request.
     turn: usize,
-    /// Whether arrivals wait because every link has `depth` requests on its way.
+    /// Whether scheduled requests wait because every link has `depth` requests in flight.
     waiting: bool,
     stopped: bool,
     lanes: Lanes,
 }
 
-/// One connection's view.
+/// The send state of one connection.
 #[derive(Debug)]
 pub(crate) struct Sender {
     /// Number of the link in the whole load.
@@ -59,14 +59,14 @@ pub(crate) struct Sender {
     pub(crate) identity: Option<Identity>,
     /// Which of `templates` is next.
     pub(crate) next: usize,
-    /// By template of `templates`: the next sequence number.
+    /// The next sequence number for each entry of `templates`.
     pub(crate) sequences: Vec<u64>,
-    /// A prefill: requests still to be sent.
+    /// For a prefill, the number of requests still to send.
     pub(crate) left: Option<u64>,
 }
 
 impl RawProduce {
-    /// The part with these links; `share` of the arrivals are its own.
+    /// Creates one thread's part, with these senders and this `share` of the send schedule.
     pub(crate) fn new(plan: Arc<RawPlan>, senders: Vec<Sender>, share: (usize, usize)) -> Self {
         let arrivals = plan.spec.rate.map(|rate| Arrivals::new(rate, plan.spec.arrival, share));
         let lanes = Lanes::default();
@@ -103,7 +103,7 @@ impl RawProduce {
         template.send(&plan.mold, &sending, &mut link.output);
     }
 
-    /// One request fewer to go on a link; breaks when there was none.
+    /// Counts one request against the link's remaining number. Breaks if none is left.
     fn take_one(&mut self, number: usize) -> ControlFlow<()> {
         match &mut self.senders[number].left {
             None => ControlFlow::Continue(()),
@@ -115,8 +115,8 @@ impl RawProduce {
         }
     }
 
-    /// Sends the requests that have arrived by `now`, as far as the depth allows. The others keep
-    /// their intended time and are sent when an answer makes room.
+    /// Sends the requests that are due by `now`, as far as the depth allows. The others keep their
+    /// scheduled time and are sent when a response makes room.
     fn send_arrived(&mut self, cx: &mut Cx<'_>, now: u64) {
         let depth = self.plan.spec.depth.map_or(usize::MAX, |depth| depth as usize);
         while let Some(arrivals) = &self.arrivals {
@@ -250,7 +250,7 @@ impl Load for RawProduce {
     }
 }
 
-/// Reads a Produce answer: partition and error code of each.
+/// Decodes a Produce response, and passes each partition and its error code to `each`.
 pub(crate) fn read_answer(
     answer: &[u8],
     version: i16,

@@ -1,14 +1,15 @@
-//! Requests built once and patched for every sending.
+//! Requests that are built once and patched each time they are sent.
 //!
-//! A Produce frame is its own small bytes plus, for each partition, a body that all share:
+//! A Produce frame consists of its own small header bytes plus, for each partition, a body that all
+//! requests share:
 //!
 //! ```text
 //! own   [ length, header, .. partition 0, batch up to the stamp's end | partition 1, .. | tags ]
 //! body                                                    ^ shared              ^ shared
 //! ```
 //!
-//! Per sending, four fields of a batch change: the stamp, the producer's id with epoch and base
-//! sequence, and by these the checksum, which is patched too ([`CrcPatch`]) and not computed anew.
+//! Each send changes the batch's stamp, producer id, epoch and base sequence. The checksum is
+//! patched to match ([`CrcPatch`]) instead of being recomputed.
 
 use std::sync::Arc;
 
@@ -25,7 +26,7 @@ use crate::control::{TopicView, encode_frame};
 use crate::stamp::{STAMP_BYTES, Stamp};
 use crate::workload::{Codec, Consume, Produce};
 
-/// The one batch that a raw load sends again and again.
+/// The prebuilt batch that a raw load sends repeatedly.
 #[derive(Debug)]
 pub(crate) struct Mold {
     /// The batch up to the end of the stamp, which is zero here.
@@ -51,17 +52,17 @@ pub(crate) struct ProduceTemplate {
 
 #[derive(Debug)]
 struct Part {
-    /// Where in `own` the batch begins, and where behind its prefix the body belongs.
+    /// The positions in `own` where the batch begins, and where the shared body follows its prefix.
     batch_at: usize,
     body_at: usize,
 }
 
-/// What one sending of a template says.
+/// The values that change each time a template is sent.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Sending {
     pub(crate) correlation: i32,
     pub(crate) run: u32,
-    /// The lane of partition 0; the others follow.
+    /// The lane of partition 0. Partition n uses this lane plus n.
     pub(crate) first_lane: u32,
     pub(crate) sequence: u64,
     pub(crate) sent_ns: u64,
@@ -76,7 +77,8 @@ pub(crate) struct FetchTemplate {
 }
 
 impl Mold {
-    /// The batch of a load: records of noise, the first with room for the stamp.
+    /// Builds a load's batch from records with random values. The first record has room for the
+    /// stamp.
     pub(crate) fn new(load: &Produce, timestamp_ms: i64) -> Result<Self> {
         let mut builder = BatchBuilder::new(timestamp_ms, None);
         let mut noise = Noise(0x9e37_79b9_7f4a_7c15);
@@ -124,7 +126,7 @@ impl Mold {
             producer[8..10].copy_from_slice(&epoch.to_be_bytes());
             producer[10..].copy_from_slice(&(base as i32).to_be_bytes());
             output.patch(at + PRODUCER_AT, &producer);
-            // The mold has −1 in all three fields.
+            // The mold has −1 in all three fields, so the difference is the complement.
             crc ^= self.producer_patch.change(&producer.map(|byte| !byte));
         }
         output.patch(at + CRC_AT, &crc.to_be_bytes());
@@ -132,7 +134,7 @@ impl Mold {
 }
 
 impl ProduceTemplate {
-    /// A request of `load` to `partitions` of `topic`.
+    /// Builds the Produce request of `load` for `partitions` of `topic`.
     pub(crate) fn new(
         load: &Produce,
         mold: &Mold,
@@ -173,7 +175,7 @@ impl ProduceTemplate {
         Ok(Self { own, parts, partitions })
     }
 
-    /// Puts one sending of the request into `output`.
+    /// Appends the request to `output`, patched with the values of `sending`.
     pub(crate) fn send(&self, mold: &Mold, sending: &Sending, output: &mut Output) {
         let mut done = 0;
         for (number, (part, &partition)) in self.parts.iter().zip(&self.partitions).enumerate() {
@@ -235,7 +237,7 @@ impl FetchTemplate {
         Ok(Self { own, offsets_at })
     }
 
-    /// Puts one sending of the request into `output`.
+    /// Appends the request to `output`, with this correlation id and these offsets.
     pub(crate) fn send(
         &self,
         correlation: i32,
@@ -250,7 +252,7 @@ impl FetchTemplate {
     }
 }
 
-/// Bytes that do not compress, the same in every run.
+/// A generator of incompressible bytes, the same in every run.
 #[derive(Debug)]
 pub(crate) struct Noise(pub(crate) u64);
 
@@ -263,7 +265,7 @@ impl Noise {
         self.0.wrapping_mul(0x2545_f491_4f6c_dd1d)
     }
 
-    /// Fills `bytes`.
+    /// Fills `bytes` with random bytes.
     pub(crate) fn fill(&mut self, bytes: &mut [u8]) {
         for chunk in bytes.chunks_mut(8) {
             let noise = self.next().to_be_bytes();
@@ -274,13 +276,13 @@ impl Noise {
 
 /// First version of Produce and of Fetch that names topics by id.
 pub(crate) const FIRST_BY_ID: i16 = 13;
-/// Behind the frame's length, the API key and the version.
+/// The position of the correlation id, after the frame's length, API key and version.
 const CORRELATION_AT: usize = 8;
-/// Producer id, epoch and base sequence lie side by side.
+/// The position of the producer id in a batch. The epoch and base sequence follow it.
 const PRODUCER_AT: usize = 43;
 const PRODUCER_BYTES: usize = 14;
 const _: () = assert!(BASE_SEQUENCE_AT + 4 == PRODUCER_AT + PRODUCER_BYTES);
-/// No other field of a request has this in its eight bytes.
+/// A placeholder offset whose eight bytes occur in no other field of a request.
 const OFFSET_MARK: i64 = 0x7a5b_3c1d_0000_0000;
 /// Kafka's consumer asks for 50 MiB over all partitions.
 const FETCH_ALL_MAX: u64 = 50 << 20;

@@ -1,4 +1,4 @@
-//! The threads of a run: made ready, let go at the same moment, and gathered again.
+//! Starts the threads of a run, releases them at the same moment, and joins them.
 
 use std::sync::mpsc::Sender;
 use std::sync::{Arc, Barrier, Mutex};
@@ -11,7 +11,7 @@ use super::worker::{Outcome, Part, Start, run};
 use crate::clock::Clock;
 use crate::measure::{Interval, Window};
 
-/// One for each list of parts that is not empty.
+/// The worker threads, one for each non-empty list of parts.
 #[derive(Debug)]
 pub(crate) struct Threads {
     start: Arc<Start>,
@@ -19,7 +19,7 @@ pub(crate) struct Threads {
 }
 
 impl Threads {
-    /// Starts them; they wait for [`Threads::begin`].
+    /// Spawns the threads, which wait for [`Threads::begin`].
     pub(crate) fn spawn(
         parts: Vec<Vec<Part>>,
         clock: Clock,
@@ -38,7 +38,8 @@ impl Threads {
         Self { start, handles }
     }
 
-    /// Lets them go once all are ready; `window` is made from the time at which that is.
+    /// Releases the threads once all are ready. `window` builds the measurement window from that
+    /// time.
     pub(crate) fn begin(&self, window: impl FnOnce(u64) -> Window) -> Window {
         self.start.barrier.wait();
         let window = window(self.start.clock.now());
@@ -47,7 +48,7 @@ impl Threads {
         window
     }
 
-    /// Moves the window, whose start must not have come. They notice within
+    /// Moves the window, which must not have started yet. The threads notice within
     /// [`worker::TURN_NS`](super::worker::TURN_NS).
     pub(crate) fn set_window(&self, window: Window) {
         self.start.set_window(window);
@@ -58,7 +59,7 @@ impl Threads {
         self.start.shared.ran_out()
     }
 
-    /// Waits for their ends.
+    /// Waits for all threads and returns their outcomes.
     pub(crate) fn join(self) -> Result<Vec<Outcome>> {
         let threads = self.handles.into_iter();
         threads

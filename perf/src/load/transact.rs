@@ -5,8 +5,8 @@
 //! └───────────────── latency of the transaction ─────┘
 //! ```
 //!
-//! This is Kafka's second protocol (KIP-890): each transaction has an epoch of its own, so its sequence
-//! numbers begin at 0, and leaders add their partitions to it by themselves.
+//! This is transaction protocol version 2 (KIP-890): each transaction has its own producer epoch,
+//! so its sequence numbers begin at 0, and leaders add their partitions to it implicitly.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -29,7 +29,7 @@ use crate::batch::{BatchBuilder, Identity};
 use crate::control::{TopicView, code_name, encode_frame};
 use crate::workload::{Codec, Transact};
 
-/// Shared by all threads of a transactional load.
+/// The settings shared by all threads of a transactional load.
 #[derive(Debug)]
 pub(crate) struct TransactPlan {
     pub(crate) spec: Transact,
@@ -38,11 +38,11 @@ pub(crate) struct TransactPlan {
     pub(crate) topic: TopicView,
 }
 
-/// A transactional load's part on one thread.
+/// The part of a transactional load that runs on one thread.
 pub(crate) struct Transactions {
     plan: Arc<TransactPlan>,
     producers: Vec<TxnProducer>,
-    /// Requests to send again, in order of when.
+    /// The producers that must retry a request, ordered by the time of the retry.
     again: VecDeque<(u64, usize)>,
 }
 
@@ -57,12 +57,12 @@ pub(crate) struct TxnProducer {
     step: Step,
 }
 
-/// What a producer waits for.
+/// The response that a producer is waiting for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
     Written,
     Committed,
-    /// Nothing: time is up, or it was refused for good.
+    /// The producer is idle: the time is up, or it got a fatal error.
     Nothing,
 }
 
@@ -73,7 +73,7 @@ impl TxnProducer {
 }
 
 impl Transactions {
-    /// The part with these links.
+    /// Creates one thread's part, with these producers.
     pub(crate) fn new(plan: Arc<TransactPlan>, producers: Vec<TxnProducer>) -> Self {
         Self { plan, producers, again: VecDeque::new() }
     }
@@ -88,7 +88,7 @@ impl Transactions {
         self.write(cx, number, now)
     }
 
-    /// Sends what the producer waits for, perhaps again.
+    /// Sends or resends the request of the producer's current step.
     fn send(&self, cx: &mut Cx<'_>, number: usize, now: u64) -> Result<()> {
         match self.producers[number].step {
             Step::Written => self.write(cx, number, now),
@@ -145,7 +145,8 @@ impl Transactions {
         Ok(())
     }
 
-    /// Whether to go on after these codes; what can pass is sent again a little later.
+    /// Whether the request succeeded. After a retriable error, schedules a retry; after any other,
+    /// stops the producer.
     fn is_taken(&mut self, cx: &mut Cx<'_>, number: usize, code: ErrorCode, now: u64) -> bool {
         if code.is_ok() {
             return true;
@@ -230,10 +231,10 @@ impl Load for Transactions {
     }
 
     fn close(self: Box<Self>) -> Books {
-        // What a transaction wrote is read back by the end-to-end tests.
+        // Nothing to verify here: the end-to-end tests read transactional data back.
         Books::default()
     }
 }
 
-/// Wait before a request is sent again: Kafka's clients begin with as much.
+/// The retry backoff, the same as the initial one of Kafka's clients.
 const AGAIN_NS: u64 = 20_000_000;

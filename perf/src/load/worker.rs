@@ -1,4 +1,5 @@
-//! A thread with an epoll: moves bytes, keeps time, hands answers to the loads.
+//! A worker thread with an epoll loop: it does the socket I/O, keeps the time, and passes responses
+//! to the loads.
 
 use std::sync::mpsc::Sender;
 use std::sync::{Arc, Barrier, Mutex};
@@ -15,7 +16,7 @@ use crate::measure::{Interval, Recorder, Window};
 
 /// One load on one thread, with its connections open.
 pub(crate) struct Part {
-    /// Which load of the workload.
+    /// The load's index in the workload.
     pub(crate) number: usize,
     pub(crate) load: Box<dyn Load>,
     pub(crate) links: Vec<Link>,
@@ -25,9 +26,9 @@ pub(crate) struct Part {
 #[derive(Debug)]
 pub(crate) struct Start {
     pub(crate) clock: Clock,
-    /// Passed when every thread is ready, then again when the window is known.
+    /// Threads wait here twice: until all are ready, and until the window is set.
     pub(crate) barrier: Barrier,
-    /// Its start may be moved as long as it has not come.
+    /// The measurement window. It may be moved until it starts.
     pub(crate) window: Mutex<Window>,
     pub(crate) shared: Shared,
 }
@@ -42,12 +43,12 @@ impl Start {
     }
 }
 
-/// What a thread brings home: by load, its books.
+/// The results of one thread, each paired with its load's index.
 #[derive(Debug, Default)]
 pub(crate) struct Outcome {
     pub(crate) books: Vec<(usize, Books)>,
     pub(crate) errors: Vec<(usize, Errors)>,
-    /// Requests that never got an answer, by load.
+    /// The number of requests that never got a response, by load.
     pub(crate) unanswered: Vec<(usize, u64)>,
 }
 
@@ -74,10 +75,10 @@ impl Running {
         (&mut *self.part.load, cx)
     }
 
-    /// Gives up the requests under way on a link.
+    /// Abandons the requests in flight on a link.
     fn give_up(&mut self, number: usize, now: u64) {
         for flight in std::mem::take(&mut self.part.links[number].in_flight) {
-            // It took at least this long, and leaving it out would be kind to the broker.
+            // Record the time so far: omitting it would make the broker look faster.
             self.recorder.latency(flight.intended_ns, now, 1);
             self.unanswered += 1;
             self.part.load.unanswered(number, flight);
@@ -165,7 +166,7 @@ impl Worker<'_> {
         }
     }
 
-    /// Takes over where the window was moved to.
+    /// Adopts the current window if it was moved.
     fn follow_window(&mut self) {
         let window = self.start.window();
         if window != self.window {
@@ -174,7 +175,7 @@ impl Worker<'_> {
         }
     }
 
-    /// Whether a part has nothing more to do; notes it when that is new.
+    /// Whether a part has finished. Notifies its load the first time.
     fn settle(&mut self, at: usize, now: u64) -> bool {
         let running = &mut self.running[at];
         if running.done {
@@ -209,7 +210,8 @@ impl Worker<'_> {
         self.bury(at, number)
     }
 
-    /// Receives, and hands answers to the load; whether there is more at once.
+    /// Reads from a link and passes the responses to the load. Returns whether more data is already
+    /// buffered.
     fn take_in(&mut self, at: usize, number: usize) -> Result<bool> {
         let mut input = self.running[at].part.links[number].receive();
         let now = self.start.clock.now();
@@ -231,7 +233,7 @@ impl Worker<'_> {
         Ok(self.running[at].part.links[number].put_back(input))
     }
 
-    /// Sends what loads put into their links.
+    /// Flushes the links on which a load has queued requests.
     fn flush(&mut self, at: usize) -> Result<()> {
         while let Some(number) = self.running[at].dirty.pop() {
             let link = &mut self.running[at].part.links[number];
@@ -251,7 +253,7 @@ impl Worker<'_> {
         Ok(())
     }
 
-    /// Handles a broken link: its requests under way are lost, and the run goes on.
+    /// Handles a broken link: its requests in flight are lost, and the run continues.
     fn bury(&mut self, at: usize, number: usize) -> Result<()> {
         let running = &mut self.running[at];
         let link = &mut running.part.links[number];
@@ -282,9 +284,10 @@ impl Worker<'_> {
     }
 }
 
-/// The request that an answer belongs to: answers come in request order.
+/// Checks that a response matches the oldest request in flight, because responses come in request
+/// order.
 fn matching(flight: Option<Flight>, answer: &[u8]) -> Result<Flight> {
-    let flight = flight.context("an answer to no request")?;
+    let flight = flight.context("received a response without a request")?;
     let named = answer.first_chunk().map(|id| i32::from_be_bytes(*id));
     anyhow::ensure!(
         named == Some(flight.correlation),
@@ -303,5 +306,5 @@ fn of_token(token: u64) -> (usize, usize) {
 }
 
 const EVENTS_MAX: usize = 256;
-/// How often a thread looks up even if nothing happens.
+/// The longest time that a thread waits in epoll.
 pub(crate) const TURN_NS: u64 = 100_000_000;

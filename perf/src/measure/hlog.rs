@@ -1,5 +1,5 @@
-//! HdrHistogram's standard log format (V2, compressed): one line a second and load, so that other
-//! tools read it, and `perf merge` adds up what several processes or machines measured.
+//! HdrHistogram's standard log format (V2, compressed), with one line per second and load. Other
+//! tools can read it, and `perf merge` combines the logs of several processes or machines.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -30,7 +30,7 @@ pub(crate) fn write<'a>(
         .begin_log_with(&mut out, &mut serializer)?;
     let mut lines = BTreeMap::new();
     for (name, series) in loads {
-        // Tags end at a comma.
+        // A comma or whitespace would end the tag.
         let name = name.replace([',', ' ', '\n'], "-");
         lines.extend(series.histograms().map(|(second, h)| ((second, name.clone()), h)));
     }
@@ -42,7 +42,7 @@ pub(crate) fn write<'a>(
     Ok(())
 }
 
-/// Adds up what log files hold, by tag.
+/// Merges the histograms of several log files, by tag.
 pub(crate) fn merge(
     texts: impl IntoIterator<Item = Vec<u8>>,
 ) -> Result<BTreeMap<String, Histogram<u64>>> {
@@ -50,7 +50,7 @@ pub(crate) fn merge(
     let mut deserializer = Deserializer::new();
     for text in texts {
         for entry in IntervalLogIterator::new(&text) {
-            let entry = entry.map_err(|e| anyhow!("no histogram log: {e:?}"))?;
+            let entry = entry.map_err(|e| anyhow!("not a histogram log: {e:?}"))?;
             let LogEntry::Interval(interval) = entry else { continue };
             let bytes = base64(interval.encoded_histogram())?;
             let histogram: Histogram<u64> =
@@ -67,13 +67,13 @@ pub(crate) fn merge(
     Ok(sums)
 }
 
-/// Plain base64 with padding, as the format has it.
+/// Decodes standard padded base64, as the log format uses.
 fn base64(text: &str) -> Result<Vec<u8>> {
     let mut out = Vec::with_capacity(text.len() / 4 * 3);
     let (mut bits, mut count) = (0_u32, 0);
     for byte in text.bytes().take_while(|byte| *byte != b'=') {
         let digit = BASE64.iter().position(|digit| *digit == byte);
-        bits = bits << 6 | u32::try_from(digit.context("no base64 in a histogram log")?)?;
+        bits = bits << 6 | u32::try_from(digit.context("invalid base64 in a histogram log")?)?;
         count += 6;
         if count >= 8 {
             count -= 8;

@@ -1,4 +1,4 @@
-//! The seconds of a load put together.
+//! Combines a load's per-second intervals from all threads.
 
 use std::collections::BTreeMap;
 
@@ -23,25 +23,25 @@ pub struct Percentiles {
     pub max: u64,
 }
 
-/// Latency in nanoseconds by percentile, ascending: enough points to draw.
+/// Latency in nanoseconds by ascending percentile, with enough points for a chart.
 pub type Curve = Vec<(f64, u64)>;
 
 /// One second of a load.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Second {
-    /// From the window's start.
+    /// Seconds since the window's start.
     pub second: i64,
-    /// Answered in it.
+    /// Requests completed in this second.
     pub requests: u64,
-    /// Records of these.
+    /// Records in these requests.
     pub records: u64,
-    /// Bytes of these, as stored.
+    /// Bytes in these requests, as stored.
     pub bytes: u64,
-    /// Latency of the answers in this second.
+    /// Latency of the responses in this second.
     pub latency: Percentiles,
 }
 
-/// A load's intervals while they come in.
+/// Accumulates a load's intervals by second.
 #[derive(Debug, Default)]
 pub(crate) struct Series {
     seconds: BTreeMap<i64, (Counts, Option<Histogram<u64>>)>,
@@ -82,7 +82,7 @@ impl Series {
         self.seconds.range(0..).filter_map(|(&s, (_, latency))| Some((s, latency.as_ref()?)))
     }
 
-    /// One second, of the warm-up too.
+    /// The summary of one second, which may be in the warm-up.
     pub(crate) fn second(&self, second: i64) -> Option<Second> {
         self.seconds.get(&second).map(|(counts, latency)| summary(second, counts, latency))
     }
@@ -99,7 +99,7 @@ fn summary(second: i64, counts: &Counts, latency: &Option<Histogram<u64>>) -> Se
 }
 
 impl Percentiles {
-    /// Reads them off a histogram.
+    /// Computes the percentiles of a histogram.
     pub(crate) fn of(histogram: &Histogram<u64>) -> Self {
         if histogram.is_empty() {
             return Self::default();
@@ -126,7 +126,7 @@ pub(crate) fn curve(histogram: &Histogram<u64>) -> Curve {
     }
     let mut points = Curve::new();
     for step in 0..=60 {
-        // 0, then ten points for every further nine.
+        // Ten points per additional nine: 0, 90 %, 99 %, 99.9 % and so on.
         let quantile = 1.0 - 10_f64.powf(-f64::from(step) / 10.0);
         points.push((quantile * 100.0, histogram.value_at_quantile(quantile)));
         if (1.0 - quantile) * (histogram.len() as f64) < 1.0 {

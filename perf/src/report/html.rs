@@ -1,4 +1,5 @@
-//! The report as one page: no scripts, nothing loaded, readable on a phone, dark and light.
+//! The report as a self-contained HTML page without scripts, readable on a phone, in dark and light
+//! mode.
 
 use std::fmt::Write as _;
 
@@ -62,7 +63,7 @@ fn legend(comparison: &Comparison) -> String {
     format!("<p class=legend>{entries}</p>")
 }
 
-/// The table of goals comes first: on a phone nothing else fits.
+/// The table of goals. It comes first, because a phone's screen has room for nothing else.
 fn goal_table(judged: &Judgement<'_>) -> String {
     let mut out = format!(
         "<section><h2>Goals</h2><p>{0} of {1} met. Ratios are the median over rounds, with the \
@@ -205,7 +206,7 @@ fn figure_box(svg: &str) -> String {
     if svg.is_empty() { String::new() } else { format!("<figure>{svg}</figure>") }
 }
 
-/// The day of a Unix time, and the minute, in UTC.
+/// Formats a Unix time as a date and minute in UTC.
 pub(super) fn date(unix: u64) -> String {
     match i64::try_from(unix).map(OffsetDateTime::from_unix_timestamp) {
         Ok(Ok(at)) => format!("{} {:02}:{:02} UTC", at.date(), at.hour(), at.minute()),
@@ -288,7 +289,7 @@ mod tests {
         }
     }
 
-    /// A comparison of these brokers, each so many times as fast as one.
+    /// A comparison of these brokers, each with its relative speed.
     fn comparison(brokers: &[(&str, u64)]) -> Comparison {
         let latency = Percentiles { count: 1, p99: 5000, ..Percentiles::default() };
         let run = |&(broker, scale): &(&str, u64)| RunResult {

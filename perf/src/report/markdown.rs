@@ -7,7 +7,7 @@ use super::table::goal_ratio;
 use crate::compare::Comparison;
 use crate::goals::{Judgement, Outcome, Verdict};
 
-/// The page.
+/// Renders the page.
 pub(crate) fn page(comparison: &Comparison, judged: &Judgement<'_>) -> String {
     let rounds = comparison.workloads.iter().map(|load| load.rounds.len()).max().unwrap_or(0);
     let mut out = format!(

@@ -5,10 +5,10 @@ use std::fmt::Write as _;
 /// A line of a chart: its name and points, ascending in x.
 pub(crate) type Line = (String, Vec<(f64, f64)>);
 
-/// How an axis is divided and named.
+/// The title, scale and tick labels of an axis.
 pub(crate) struct Axis<'a> {
     pub(crate) title: &'a str,
-    /// Whether equal distances are equal factors.
+    /// Whether the scale is logarithmic.
     pub(crate) log: bool,
     pub(crate) name: &'a dyn Fn(f64) -> String,
 }
@@ -72,7 +72,7 @@ pub(crate) fn lines(x: &Axis<'_>, y: &Axis<'_>, lines: &[Line]) -> String {
     out + "</svg>"
 }
 
-/// One bar for each name, with its value and, thinner, how far rounds lay apart.
+/// A bar chart. Each bar has a whisker that shows the range over the rounds.
 pub(crate) fn bars(title: &str, bars: &[Bar]) -> String {
     let Some((_, most)) = extent(bars.iter().map(|bar| bar.max)) else { return String::new() };
     let height = TOP + bars.len() as f64 * BAR + 8.0;
@@ -114,11 +114,11 @@ pub(crate) struct Bar {
     pub(crate) value: f64,
     pub(crate) min: f64,
     pub(crate) max: f64,
-    /// The label behind the bar.
+    /// The label after the bar.
     pub(crate) text: String,
 }
 
-/// Text that can stand in a page.
+/// Escapes text for HTML.
 pub(crate) fn escape(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
 }
@@ -137,7 +137,7 @@ fn extent(values: impl Iterator<Item = f64>) -> Option<(f64, f64)> {
     })
 }
 
-/// Some four round numbers from 0 to above `max`.
+/// About four round tick values, from 0 to at least `max`.
 fn linear_ticks(max: f64) -> Vec<f64> {
     let rough = max / 4.0;
     let power = 10_f64.powf(rough.log10().floor());
@@ -152,7 +152,7 @@ fn log_ticks(min: f64, max: f64) -> Vec<f64> {
     let steps: &[f64] = if last - first <= 2 { &[1.0, 2.0, 5.0] } else { &[1.0] };
     let all = (first..=last).flat_map(|p| steps.iter().map(move |step| step * 10_f64.powi(p)));
     let all: Vec<f64> = all.collect();
-    // From the last one below to the first one above.
+    // Keep the ticks from the last one at or below `min` to the first one at or above `max`.
     let from = all.iter().rposition(|tick| *tick <= min).unwrap_or(0);
     let to = all.iter().position(|tick| *tick >= max).unwrap_or(all.len() - 1);
     all[from..=to].to_vec()

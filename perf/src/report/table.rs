@@ -10,7 +10,8 @@ use crate::result::{Direction, LoadResult, RunResult};
 use crate::units::{digits, nanos};
 use crate::verify::Tally;
 
-/// Columns set out by their widest cell; the first is set left, the others right.
+/// Renders a table whose columns fit their widest cell. The first is left-aligned, the others
+/// right-aligned.
 pub(crate) fn render(head: &[&str], rows: &[Vec<String>]) -> String {
     let width = |column: usize| {
         let cells = rows.iter().filter_map(|row| row.get(column));
@@ -99,7 +100,7 @@ fn load_row(load: &LoadResult, seconds: f64) -> Vec<String> {
     row
 }
 
-/// The load's name, and whether its latency is that of records.
+/// The load's name, marked if its latency is end to end.
 fn load_name(load: &LoadResult) -> String {
     match (load.direction, load.end_to_end) {
         (Direction::Consume, true) => format!("{} (end to end)", load.name),
@@ -107,8 +108,8 @@ fn load_name(load: &LoadResult) -> String {
     }
 }
 
-/// The figures of a workload on all brokers: head and rows. Where the workload has a ceiling, it
-/// stands beside them with each broker's share.
+/// The header and rows of a workload's figures on all brokers. If the workload has a ceiling, adds
+/// it and each broker's share of it.
 pub(crate) fn figures(
     comparison: &Comparison,
     compared: &Compared,
@@ -150,8 +151,8 @@ pub(crate) fn figures(
     (head, rows)
 }
 
-/// Each load of a workload on each broker, the median over rounds: head and rows. None for a single
-/// load, which the figures describe fully.
+/// The header and rows of each load's median results on each broker. `None` for a single load,
+/// which the figures already describe.
 pub(crate) fn loads(
     comparison: &Comparison,
     compared: &Compared,
@@ -173,7 +174,7 @@ pub(crate) fn loads(
     (loads.len() > 1).then_some((head, rows))
 }
 
-/// A figure of a load: its name, its value after so many seconds, and how that is shown.
+/// A column of the loads table: its name, its value for a load and a duration, and its formatter.
 type LoadColumn = (&'static str, fn(&LoadResult, f64) -> Option<f64>, fn(f64) -> String);
 
 const LOAD_COLUMNS: [LoadColumn; 6] = [
@@ -194,7 +195,7 @@ fn share(value: Option<f64>, limit: f64) -> String {
     value.map_or("-".to_owned(), |value| digits(value / limit))
 }
 
-/// How much of the CPUs' time the host took away, if it took any: figures of such runs tell less.
+/// A row with the CPU steal time, if it was significant, because it makes a run less reliable.
 fn stolen(comparison: &Comparison, compared: &Compared) -> Option<Vec<String>> {
     let most = |number| compared.figure(number, |run| run.stolen).map(|share| share.max);
     let shares: Vec<_> = (0..comparison.brokers.len()).map(most).collect();
@@ -202,7 +203,7 @@ fn stolen(comparison: &Comparison, compared: &Compared) -> Option<Vec<String>> {
     some.then(|| percent_row("stolen CPU, at most", &shares))
 }
 
-/// How much of each broker's processor time the kernel took for it.
+/// A row with the kernel's share of each broker's CPU time.
 fn in_kernel(comparison: &Comparison, compared: &Compared) -> Option<Vec<String>> {
     let share = |number| compared.figure(number, |run| run.broker_cost?.kernel_share());
     let shares: Vec<_> =
@@ -210,7 +211,7 @@ fn in_kernel(comparison: &Comparison, compared: &Compared) -> Option<Vec<String>
     shares.iter().any(Option::is_some).then(|| percent_row("CPU in the kernel", &shares))
 }
 
-/// The brokers whose turns began while the disk was still busy, if there were any.
+/// A row that marks the brokers whose runs began while the disk was still busy, if there were any.
 fn restless(comparison: &Comparison, compared: &Compared) -> Option<Vec<String>> {
     let was_busy = |number| {
         let mut runs = compared.rounds.iter().filter_map(|round| round.get(number));
@@ -223,7 +224,7 @@ fn restless(comparison: &Comparison, compared: &Compared) -> Option<Vec<String>>
     })
 }
 
-/// How much of the records was looked at, in the round where it was least.
+/// A row with the share of records that was verified, in the round where it was lowest.
 fn checked(comparison: &Comparison, compared: &Compared) -> Option<Vec<String>> {
     let least = |number| compared.figure(number, RunResult::checked).map(|share| share.min);
     let shares: Vec<_> = (0..comparison.brokers.len()).map(least).collect();
@@ -236,10 +237,10 @@ fn percent_row(name: &str, shares: &[Option<f64>]) -> Vec<String> {
     std::iter::once(name.to_owned()).chain(cells).collect()
 }
 
-/// Share of stolen time below which nothing is said of it.
+/// Steal time below this share is not reported.
 const STOLEN_MIN: f64 = 0.01;
 
-/// One workload of a comparison.
+/// The report of one workload in a comparison.
 pub(crate) fn compared(comparison: &Comparison, compared: &Compared) -> String {
     let (head, rows) = figures(comparison, compared);
     let head: Vec<&str> = head.iter().map(String::as_str).collect();
@@ -259,7 +260,7 @@ pub(crate) fn compared(comparison: &Comparison, compared: &Compared) -> String {
     out
 }
 
-/// All goals that were measured.
+/// The table of all measured goals.
 pub(crate) fn goals(judged: &Judgement<'_>) -> String {
     let mut last = "";
     let rows: Vec<_> = judged
@@ -288,23 +289,23 @@ pub(crate) fn goals(judged: &Judgement<'_>) -> String {
     format!("{table}\n{} of {} goals met\n", judged.met(), judged.verdicts.len())
 }
 
-/// The ratio that a goal is about.
+/// Formats a goal's measured ratio.
 pub(crate) fn goal_ratio(verdict: &Verdict) -> String {
     with_extremes(beside(verdict.ratio.median, verdict.goal.bounds().0), verdict.ratio)
 }
 
-/// Ours as a share of the machine's limit, where that is known.
+/// Odradek's figure as a share of the machine's limit, if that is known.
 pub(crate) fn goal_share(verdict: &Verdict) -> String {
     let share = verdict.limit.map(|limit| verdict.ours.median / limit);
     share.map_or(String::new(), |share| beside(share, verdict.goal.bounds().1))
 }
 
-/// A ratio with as many digits as it takes to see on which side of its bound it is.
+/// Formats a ratio with enough digits to show on which side of its bound it is.
 fn beside(value: f64, bound: Option<f64>) -> String {
     let usual = ratio(value);
     let Some(bound) = bound else { return usual };
     let tells = |text: &String| {
-        // Values with separated thousands are near no bound.
+        // A value with thousands separators does not parse, but is not near any bound.
         let shown = text.parse::<f64>().ok();
         shown.is_none_or(|shown| shown.total_cmp(&bound) == value.total_cmp(&bound))
     };
@@ -312,7 +313,7 @@ fn beside(value: f64, bound: Option<f64>) -> String {
     std::iter::once(usual.clone()).chain(longer).find(tells).unwrap_or(usual)
 }
 
-/// A ratio and how far rounds lay apart.
+/// Formats a ratio with its range over the rounds.
 fn spread(of: Spread) -> String {
     with_extremes(ratio(of.median), of)
 }
@@ -335,7 +336,7 @@ fn ratio(value: f64) -> String {
 pub(crate) const LATENCY_HEAD: &[&str] =
     &["load", "count", "mean", "p50", "p90", "p99", "p99.9", "p99.99", "max"];
 
-/// A histogram of nanoseconds.
+/// A table row with the percentiles of a latency histogram.
 pub(crate) fn latency_row(name: &str, histogram: &Histogram<u64>) -> Vec<String> {
     let of = Percentiles::of(histogram);
     let mut row = vec![name.to_owned(), digits(of.count as f64), nanos(of.mean as u64)];

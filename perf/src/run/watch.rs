@@ -1,5 +1,5 @@
-//! While the loads run: says when the window starts, samples what they cost at its edges, and gathers
-//! what their threads send.
+//! Supervises the running loads: decides when the window starts, samples resource usage at its
+//! start and end, and collects the threads' intervals.
 
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::Duration;
@@ -15,7 +15,7 @@ use crate::measure::{Interval, Series, Window};
 use crate::progress::Progress;
 use crate::workload::Workload;
 
-/// What it needs to know.
+/// The supervisor of a run.
 pub(super) struct Watch<'a> {
     pub(super) workload: &'a Workload,
     pub(super) clock: Clock,
@@ -25,16 +25,16 @@ pub(super) struct Watch<'a> {
     pub(super) opening: Opening,
 }
 
-/// What it saw.
+/// What the supervisor collected during a run.
 pub(super) struct Seen {
     pub(super) window: Window,
     pub(super) series: Vec<Series>,
     pub(super) samples: Samples,
-    /// Why nothing was measured.
+    /// Why nothing could be measured, if so.
     pub(super) unsettled: Option<String>,
 }
 
-/// Of the broker and of this process, at the window's start and end.
+/// Resource usage of the broker, this process and the machine, at the window's start and end.
 #[derive(Default)]
 pub(super) struct Samples {
     pub(super) broker: [Option<Sample>; 2],
@@ -42,10 +42,10 @@ pub(super) struct Samples {
     pub(super) machine: [Option<CpuTime>; 2],
 }
 
-/// When the window starts: behind the warm-up, and when all groups have settled.
+/// Decides when the window starts: after the warm-up, and once all groups have settled.
 ///
-/// Until that is known, threads have a window that starts when waiting ends. It is only ever moved to
-/// the front, and early enough for all of them to notice.
+/// Until then, the threads use a window that starts at the settle timeout. It only ever moves
+/// earlier, and with enough notice for all of them.
 pub(super) struct Opening {
     settling: Settling,
     warmup_ns: u64,
@@ -60,12 +60,13 @@ impl Opening {
         Self { settling, warmup_ns: workload.warmup.ns(), settle_ns, is_known }
     }
 
-    /// The latest start of a run that begins now.
+    /// The latest possible window start for a run that begins at `begin_ns`.
     pub(super) fn latest(&self, begin_ns: u64) -> u64 {
         begin_ns + self.warmup_ns + self.settle_ns
     }
 
-    /// The start, when it has just become known; an error when it has to be given up.
+    /// Returns the window's start once, when it becomes known. Fails if the groups do not settle in
+    /// time.
     fn decide(&mut self, begin_ns: u64, now: u64) -> Result<Option<u64>, String> {
         if self.is_known {
             return Ok(None);
@@ -84,7 +85,7 @@ impl Opening {
 }
 
 impl Watch<'_> {
-    /// Until all threads are through.
+    /// Supervises the run until all threads have finished.
     pub(super) fn run(
         mut self,
         receiver: &Receiver<Interval>,
@@ -129,25 +130,25 @@ impl Watch<'_> {
         Ok(())
     }
 
-    /// Ends the window where there was nothing more to read, if that was so.
+    /// Ends the window early if the readers ran out of records.
     fn end_early(&self, seen: &mut Seen) {
         let Some(at) = self.threads.ran_out().filter(|at| *at < seen.window.end_ns) else { return };
         if at <= seen.window.start_ns {
-            let why = "a partition had been read whole before the measurement began: write more into \
-                       the topic before (`prefill`), or warm up for less time";
+            let why = "a partition had been read whole before the measurement began: write more \
+                       into the topic before (`prefill`), or warm up for less time";
             seen.unsettled = Some(why.into());
         }
         seen.window.end_ns = at.max(seen.window.start_ns + 1);
     }
 
-    /// Moves the window when it is known where to.
+    /// Moves the window once its start is known.
     fn open(&mut self, seen: &mut Seen, now: u64) {
         let start_ns = match self.opening.decide(seen.window.begin_ns, now) {
             Ok(None) => return,
             Ok(Some(start_ns)) => start_ns,
             Err(why) => {
                 seen.unsettled = Some(why);
-                // It ends now, and members leave their groups.
+                // End the window now, so that members leave their groups.
                 now - self.workload.duration.ns()
             }
         };
@@ -157,5 +158,5 @@ impl Watch<'_> {
 }
 
 const TURN_NS: u64 = 200_000_000;
-/// Threads that know of the start so long before it have all taken it over when it comes.
+/// The notice that all threads need to adopt a new window before it starts.
 const NOTICE_NS: u64 = 3 * LOAD_TURN_NS;

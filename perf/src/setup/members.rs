@@ -1,4 +1,4 @@
-//! Members of groups, with connections to their coordinators.
+//! Builds group members, with connections to their coordinators.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ impl Setup<'_> {
     pub(super) fn members(&mut self, number: usize, threads: &mut [Vec<Part>]) -> Result<()> {
         let workload = self.workload;
         let spec = &workload.group[number];
-        // Groups of several loads of a run are different ones.
+        // Number the groups across all loads, so that each load has its own.
         let first: u32 = workload.group[..number].iter().map(|other| other.groups).sum();
         let names = (first..first + spec.groups).map(|group| group_name(self.run, group));
         let coordinators =
@@ -55,7 +55,7 @@ impl Setup<'_> {
 }
 
 fn versions(versions: &Versions, protocol: Protocol) -> Result<MemberVersions> {
-    // By topic id from version 10 on, which few brokers serve; names do as well.
+    // Version 10 uses topic ids, but few brokers serve it, and names work as well.
     let commit = versions.of::<OffsetCommitRequest<'_>>()?.min(9);
     Ok(match protocol {
         Protocol::Consumer => MemberVersions {

@@ -1,4 +1,5 @@
-//! Transactional producers, with connections to the broker that leads their partitions and coordinates them.
+//! Builds transactional producers, connected to the one broker that is both their partitions'
+//! leader and their coordinator.
 
 use std::sync::Arc;
 
@@ -22,7 +23,7 @@ impl Setup<'_> {
             (versions.of::<ProduceRequest<'_>>()?, versions.of::<EndTxnRequest<'_>>()?);
         ensure!(
             produce_version >= 12 && end_version >= 5,
-            "the broker does not serve transactions with an epoch each (KIP-890)"
+            "the broker does not support transaction protocol version 2 (KIP-890)"
         );
         let topic = self.topic.clone();
         let partitions = topic.leaders.len();

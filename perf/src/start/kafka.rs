@@ -8,7 +8,8 @@ use anyhow::{Context, Result, ensure};
 
 use super::free_port;
 
-/// The command that serves on `address` by `protocol` with data below `home`, which is formatted when new.
+/// The command for a single Kafka node that serves `protocol` on `address`. Its data under `home`
+/// is formatted first if it is new.
 pub(super) fn command(
     home: &Path,
     (protocol, address): (&str, &str),
@@ -45,7 +46,7 @@ pub(super) fn command(
     Ok(server(&libs, &properties))
 }
 
-/// The same for a node of a cluster, whose `settings` say which.
+/// The command for a Kafka node of a cluster, whose role and id are in `settings`.
 pub(super) fn command_of_cluster(
     home: &Path,
     settings: &[String],
@@ -64,7 +65,7 @@ pub(super) fn command_of_cluster(
 
 fn server(libs: &Path, properties: &Path) -> Command {
     let mut java = java(libs);
-    // Kafka's own start script gives a gigabyte and these settings of the collector.
+    // The heap size and garbage collector settings of Kafka's own start script.
     java.args(["-Xmx1g", "-Xms1g", "-server", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20"]);
     java.args(["-XX:InitiatingHeapOccupancyPercent=35", "-Djava.awt.headless=true"]);
     java.arg("-cp").arg(libs.join("*")).arg("kafka.Kafka").arg(properties);
@@ -83,12 +84,12 @@ fn tool(libs: &Path, arguments: &[&str]) -> Result<String> {
 
 fn java(libs: &Path) -> Command {
     let mut java = Command::new("java");
-    // Its own place for what it writes beside the data.
+    // Keep any files that the JVM writes out of the user's working directory.
     java.current_dir(libs);
     java
 }
 
-/// Kafka's jars, fetched when they are not there; one process at a time.
+/// The directory of Kafka's jars, which are downloaded if missing. A lock serializes processes.
 fn libs(cache: &Path) -> Result<PathBuf> {
     let folder = cache.join(format!("kafka-{VERSION}"));
     fs::create_dir_all(&folder)?;
@@ -104,8 +105,8 @@ fn libs(cache: &Path) -> Result<PathBuf> {
         let done = maven.current_dir(&project).stdin(Stdio::null()).output();
         let done = done.context("mvn is needed to fetch Kafka")?;
         let said = String::from_utf8_lossy(&done.stdout);
-        ensure!(done.status.success(), "mvn does not fetch Kafka {VERSION}: {said}");
-        // Whole or not at all: a fetch that was cut short is made again.
+        ensure!(done.status.success(), "mvn failed to fetch Kafka {VERSION}: {said}");
+        // Rename last, so that an interrupted download is repeated.
         fs::rename(project.join("libs"), &libs)?;
     }
     fs::canonicalize(libs).context("the jars just fetched")
@@ -131,5 +132,5 @@ fn pom() -> String {
     )
 }
 
-/// The release that is compared with.
+/// The Kafka release to compare with.
 const VERSION: &str = "4.3.1";

@@ -1,5 +1,5 @@
-//! One process among those that are started: a broker that is its own controller, or a node of a cluster
-//! that has a controller beside its brokers.
+//! One started process: a combined broker and controller, or a node of a cluster with a dedicated
+//! controller.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -22,21 +22,22 @@ pub(super) struct Node {
     role: Role,
 }
 
-/// What a node is for.
+/// The role of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Role {
     /// Broker and controller in one.
     Alone,
-    /// The controller of a cluster, and nothing else.
+    /// The dedicated controller of a cluster.
     Controller,
-    /// A broker with this id, and where its controller is.
+    /// A broker with this id and this controller address.
     Broker(usize, String),
-    /// One of several controllers: its place among their addresses.
+    /// One of several controllers: its index, and the addresses of all.
     Voter(usize, Vec<String>),
 }
 
 impl Role {
-    /// The settings of a cluster, which are the same for all programs; none for a broker alone.
+    /// The cluster settings for this role, which are the same for Odradek and Kafka; empty for a
+    /// single node.
     fn settings(&self, address: &str, protocol: &str) -> Vec<String> {
         let (role, id, listener, controllers) = match self {
             Self::Alone => return Vec::new(),
@@ -59,7 +60,7 @@ impl Role {
 }
 
 impl Node {
-    /// Starts one on a free port, in a folder of its own below `home`.
+    /// Starts a node on a free port, in its own folder under `home`.
     pub(super) fn start(
         role: Role,
         spec: &StartSpec,
@@ -81,7 +82,7 @@ impl Node {
         Ok(Self { child, address, home, role })
     }
 
-    /// Starts one that has ended, on the same data and port.
+    /// Restarts a stopped node on the same data and port.
     pub(super) fn start_again(&mut self, spec: &StartSpec, places: &Places) -> Result<()> {
         self.child = launch(&self.role, spec, &self.home, &self.address, places)?;
         Ok(())
@@ -95,7 +96,7 @@ impl Node {
         self.child.id()
     }
 
-    /// Waits until it knows of so many brokers.
+    /// Waits until the node's metadata lists `brokers` brokers.
     pub(super) fn wait_ready(
         &mut self,
         brokers: usize,
@@ -107,19 +108,19 @@ impl Node {
             if let Some(status) = self.child.try_wait()? {
                 bail!("{label} ended: {status}\n{}", self.log_tail());
             }
-            // Ready is who knows of a broker, not who merely listens.
+            // A node is ready when its metadata lists the brokers, not merely when it listens.
             let ready = Control::open(&self.address, access).and_then(|mut it| it.knows(brokers));
             if matches!(ready, Ok(true)) {
                 return Ok(());
             }
             if started.elapsed() > START_LIMIT {
-                bail!("{label} does not serve after {START_LIMIT:?}\n{}", self.log_tail());
+                bail!("{label} is not ready after {START_LIMIT:?}\n{}", self.log_tail());
             }
             thread::sleep(Duration::from_millis(5));
         }
     }
 
-    /// Sends a signal, and waits for its end.
+    /// Sends a signal and waits for the process to exit.
     pub(super) fn end(&mut self, signal: Signal) -> Result<()> {
         let pid = i32::try_from(self.child.id()).ok().and_then(Pid::from_raw);
         kill_process(pid.context("a child has a process id")?, signal)?;
@@ -168,11 +169,11 @@ fn launch(
         }
         Program::Odradek(path) => {
             let program = path.as_ref().or(places.odradek.as_ref());
-            let mut command = Command::new(program.context("which odradek to start is not said")?);
+            let mut command = Command::new(program.context("no odradek binary was given")?);
             command.arg("serve").arg("--data").arg(home.join("data"));
             match settings.is_empty() {
                 true => settings.push(format!("listeners={protocol}://{address}")),
-                // Several on one machine cannot share a port for metrics.
+                // Several nodes on one machine cannot share the default admin port.
                 false => settings.extend([
                     format!("cluster.id={CLUSTER}"),
                     "odradek.admin.listener=127.0.0.1:0".to_owned(),
@@ -189,12 +190,13 @@ fn launch(
     command.spawn().with_context(|| format!("{:?}", command.get_program()))
 }
 
-/// The id of every cluster that is started here: their nodes know each other by address.
+/// The cluster id of every started cluster. One id is enough, because nodes find each other by
+/// address.
 pub(crate) const CLUSTER: &str = "b2RyYWRlay1wZXJmLXJ1bg";
 const CONTROLLER: &str = "CONTROLLER";
-/// Far above those of brokers.
+/// The first controller's node id, far above the brokers' ids.
 pub(crate) const CONTROLLER_ID: usize = 1000;
-/// A JVM needs seconds, and on a busy machine many.
+/// A JVM needs seconds to start, and many on a busy machine.
 const START_LIMIT: Duration = Duration::from_secs(120);
 const STOP_LIMIT: Duration = Duration::from_secs(60);
 

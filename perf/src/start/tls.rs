@@ -1,4 +1,4 @@
-//! A certificate for brokers that are started here, which brokers and loads believe.
+//! A self-signed certificate for the started brokers, which both brokers and loads trust.
 
 use std::fs;
 use std::path::Path;
@@ -11,19 +11,19 @@ use security::client::Security;
 
 use crate::access::Access;
 
-/// Both sides of it.
+/// The TLS settings of the brokers and of the loads.
 #[derive(Clone, Debug)]
 pub(crate) struct Tls {
-    /// What brokers need, whatever program they are.
+    /// The broker settings, which work for both Odradek and Kafka.
     pub(crate) settings: Vec<String>,
-    /// What loads need.
+    /// The client settings for the loads.
     pub(crate) access: Access,
 }
 
 impl Tls {
-    /// Makes key and certificate, and keeps them below `home`.
+    /// Generates a key and a certificate, and stores them under `home`.
     pub(crate) fn make(home: &Path) -> Result<Self> {
-        // The kind of key that `odradek secure` makes.
+        // The same kind of key that `odradek secure` generates.
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
         let names = ["localhost".to_owned(), "127.0.0.1".to_owned()];
         let certificate = CertificateParams::new(names)?.self_signed(&key)?.pem();

@@ -1,4 +1,4 @@
-//! Loads of consumer groups: members that join, stay alive and commit.
+//! Consumer group loads, whose members join, send heartbeats and commit offsets.
 
 use std::time::Duration;
 
@@ -8,69 +8,69 @@ use serde::{Deserialize, Serialize};
 use super::{Topic, one};
 use crate::units::Span;
 
-/// How members and coordinator agree.
+/// The group protocol.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Protocol {
-    /// Members say what they read, the coordinator assigns (KIP-848).
+    /// The coordinator assigns the partitions (KIP-848).
     #[default]
     Consumer,
-    /// Members join a generation, and one of them assigns.
+    /// One of the members assigns the partitions.
     Classic,
 }
 
-/// What of a group's doing is counted and timed.
+/// The group operation that is counted and timed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Measured {
     /// Heartbeats of members that have joined.
     #[default]
     Heartbeat,
-    /// Commits.
+    /// Offset commits.
     Commit,
-    /// How long a member is without partitions: from its joining, or from hearing that it has to
-    /// join again, to its assignment.
+    /// The time that a member is without partitions: from joining, or from learning that it must
+    /// rejoin, until its assignment.
     Join,
 }
 
-/// Groups of members, each with a connection of its own.
+/// A load of consumer groups. Each member has its own connection.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Group {
-    /// What the load is called in reports.
+    /// The load's name in reports.
     #[serde(default = "group_name")]
     pub name: String,
     /// Number of groups.
     #[serde(default = "one")]
     pub groups: u32,
-    /// Members of each.
+    /// The number of members in each group.
     #[serde(default = "one")]
     pub members: u32,
-    /// How they agree.
+    /// The group protocol.
     #[serde(default)]
     pub protocol: Protocol,
     /// The operation to measure.
     #[serde(default)]
     pub measure: Measured,
-    /// How often each member sends a heartbeat; 0 for the next as soon as one is answered.
+    /// The heartbeat interval of each member; 0 sends the next one as soon as a response arrives.
     #[serde(default = "heartbeat")]
     pub heartbeat: Span,
-    /// How often each member commits offsets of all its partitions; 0 for the next as soon as one
-    /// is answered, none for never.
+    /// The interval at which each member commits offsets for all its partitions; 0 sends the next
+    /// commit as soon as a response arrives, and `None` never commits.
     #[serde(default)]
     pub commit: Option<Span>,
-    /// How many commits each member has under way at a time, as applications have that do not wait
-    /// for one before the next.
+    /// The number of commits that each member has in flight, as in applications that commit
+    /// asynchronously.
     #[serde(default = "one")]
     pub commits_in_flight: u32,
-    /// How long after it got partitions the first member of each group leaves, to join again; none
-    /// for never.
+    /// How long after its assignment the first member of each group leaves and rejoins; `None` for
+    /// never.
     #[serde(default)]
     pub stay: Option<Span>,
 }
 
 impl Group {
-    /// Whether it comes to rest, and is to be measured only then.
+    /// Whether the groups reach a stable state, which the measurement must wait for.
     pub(crate) fn settles(&self) -> bool {
         self.measure != Measured::Join && self.stay.is_none()
     }
@@ -90,7 +90,7 @@ impl Group {
         ensure!(self.groups > 0 && self.members > 0, "there is no member");
         ensure!(
             self.members <= topic.partitions,
-            "{} members and {} partitions: each member is to have one, so there are at least as many",
+            "{} members and {} partitions: each member needs at least one partition",
             self.members,
             topic.partitions
         );
@@ -98,7 +98,7 @@ impl Group {
             self.measure != Measured::Commit || self.commit.is_some(),
             "say how often to commit, since that is measured"
         );
-        ensure!(self.commits_in_flight > 0, "commits-in-flight is 0: a commit is one at least");
+        ensure!(self.commits_in_flight > 0, "commits-in-flight is 0: it must be at least 1");
         Ok(())
     }
 }

@@ -1,4 +1,4 @@
-//! Loads of transactions.
+//! Transactional loads.
 
 use anyhow::{Result, ensure};
 use serde::{Deserialize, Serialize};
@@ -6,12 +6,12 @@ use serde::{Deserialize, Serialize};
 use super::{Topic, one};
 use crate::units::Bytes;
 
-/// Producers, each with a transactional id and a connection of its own, that commit one transaction after
-/// the other.
+/// A load of producers that commit one transaction after another, each with its own transactional
+/// id and connection.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Transact {
-    /// What the load is called in reports.
+    /// The load's name in reports.
     #[serde(default = "transact_name")]
     pub name: String,
     /// Number of producers.

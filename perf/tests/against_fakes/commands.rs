@@ -108,7 +108,7 @@ fn a_run_that_cannot_be_cold_is_refused() {
     fs::write(&path, WORKLOAD.replace("[topic]", "[topic]\ncold = true")).expect("writable");
     let broker = FakeBroker::start(Lie::None, |_| Duration::ZERO);
     let run = || {
-        // Only root may drop the page cache; of this process, one thread alone gives that up.
+        // Only root may drop the page cache, so this thread gives up root for the test.
         if geteuid().is_root() {
             let nobody = Uid::from_raw(65_534);
             set_thread_res_uid(nobody, nobody, nobody).expect("root may become anyone");

@@ -1,4 +1,5 @@
-//! A broker for tests: keeps batches in memory, answers after known delays, and lies on request.
+//! A fake broker for tests: it keeps batches in memory, responds after known delays, and can
+//! mishandle data on purpose.
 
 mod group;
 
@@ -31,30 +32,30 @@ use wire::writer::Writer;
 
 use self::group::Group;
 
-/// What the broker does to the batches it takes.
+/// How the broker mishandles the batches that it receives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Lie {
-    /// Keeps them.
+    /// Stores all batches correctly.
     None,
-    /// Acknowledges every 10th and forgets it.
+    /// Acknowledges every 10th batch but drops it.
     Lose,
-    /// Keeps every 10th twice.
+    /// Stores every 10th batch twice.
     Repeat,
-    /// Moves every 10th batch behind the next one.
+    /// Stores every 10th batch after the next one.
     Reorder,
-    /// Flips a bit in every 10th.
+    /// Flips a bit in every 10th batch.
     Corrupt,
-    /// Flips a bit in every 10th and computes the checksum anew.
+    /// Flips a bit in every 10th batch and recomputes the checksum.
     CorruptAndReseal,
-    /// Refuses every 10th.
+    /// Rejects every 10th batch.
     Refuse,
-    /// Closes the connection in place of an answer to the 20th.
+    /// Closes the connection instead of responding to the 20th request.
     HangUp,
-    /// Keeps the first 60 of each partition, then acknowledges and forgets.
+    /// Stores the first 60 batches of each partition, then acknowledges and drops the rest.
     LoseTheEnd,
 }
 
-/// How long the n-th Produce request of the broker's life takes.
+/// How long the broker delays its n-th Produce request.
 pub(crate) type Delay = fn(u64) -> Duration;
 
 /// A running broker; it lives as long as the test process.
@@ -68,7 +69,7 @@ struct State {
     delay: Delay,
     produced: u64,
     topic: String,
-    /// By partition.
+    /// The log of each partition.
     logs: Vec<Log>,
     group: Group,
 }
@@ -86,7 +87,7 @@ impl FakeBroker {
         Self::with(lie, delay, Group::default())
     }
 
-    /// An honest one, whose group's first member has all partitions for so long.
+    /// A correct broker whose group's first member keeps all partitions for `forms_after`.
     pub(crate) fn with_group(forms_after: Duration) -> Self {
         Self::with(Lie::None, |_| Duration::ZERO, Group::new(forms_after))
     }
@@ -245,7 +246,7 @@ fn list_offsets(state: &State, request: &ListOffsetsRequest<'_>, w: &mut Writer,
 
 fn produce(state: &mut State, request: &ProduceRequest<'_>, w: &mut Writer, version: i16) {
     state.produced += 1;
-    // Holding the lock: the whole broker stands still.
+    // Sleep with the lock held, so that the whole broker stalls.
     thread::sleep((state.delay)(state.produced));
     let topic = request.topic_data.first().expect("one topic");
     assert_eq!(topic.topic_id, TOPIC_ID);

@@ -1,4 +1,4 @@
-//! What groups do is measured when they have settled.
+//! Group operations are measured only after the groups have settled.
 
 use std::time::Duration;
 
@@ -31,7 +31,7 @@ fn commits_count_from_when_every_member_has_its_partitions() {
     assert_eq!(result.faults(), [""; 0]);
     let load = &result.loads[0];
     assert!(load.requests > 0 && load.latency.count > 0, "{load:?}");
-    // Before that, the only commits are of all eight.
+    // Each commit has two partitions. Before the group settled, it would have all eight.
     assert_eq!(load.records, load.requests * 2, "{load:?}");
 }
 

@@ -1,4 +1,4 @@
-//! The harness finds what a broker does to records, and shows how long it really took.
+//! The harness detects a broker that mishandles records, and reports its true latency.
 
 use std::time::Duration;
 
@@ -85,8 +85,8 @@ fn every_lie_is_caught_and_called_by_its_name() {
             };
             assert!(count > 0, "{lie:?}: {truth:?}");
             assert!(!result.faults().is_empty(), "{lie:?} is no fault");
-            // The other faults are not named for it; but a corrupted record is also lost, and so is
-            // one that is still held back at the end.
+            // No other kind of fault is reported, except that a corrupted record also counts as
+            // lost, as does one that is still held back at the end.
             let named = [truth.lost, truth.duplicated, truth.reordered, truth.corrupted];
             let kinds = named.iter().filter(|count| **count > 0).count();
             let expected = match lie {
@@ -136,7 +136,8 @@ fn a_measurement_ends_where_there_is_nothing_more_to_read() {
     let consume = &result.loads[0];
     assert_eq!((result.faults(), consume.errors.len()), (Vec::new(), 0));
     assert!(0.0 < result.seconds && result.seconds < 3600.0, "{} s", result.seconds);
-    // One reader has all of its partition by then; how much of the 800 KiB that is, is up to the prefill.
+    // By then one reader has finished its partition, whose share of the 800 KiB depends on the
+    // prefill.
     assert!((100 << 10..=900 << 10).contains(&consume.bytes), "{consume:?}");
 
     let workload = text.replace("warmup = \"0s\"", "warmup = \"1h\"");
@@ -161,7 +162,7 @@ fn a_refusal_is_an_error_and_not_a_loss() {
 #[test]
 fn known_delays_are_in_the_histogram() {
     let text = "about = \"x\"\nwarmup = \"0s\"\nduration = \"500ms\"\n[[produce]]\ndepth = 1\n";
-    // One in five takes 30 ms, the others 10.
+    // One request in five takes 30 ms, the others 10 ms.
     let delay = |n: u64| Duration::from_millis(if n.is_multiple_of(5) { 30 } else { 10 });
     let result = run(text, &FakeBroker::start(Lie::None, delay));
     let latency = result.loads[0].latency;
@@ -173,8 +174,8 @@ fn known_delays_are_in_the_histogram() {
 
 #[test]
 fn a_stall_shows_in_the_percentiles_of_an_open_loop() {
-    // 500 requests a second for a second; the 100th stalls the broker for 400 ms. A closed loop
-    // would see one slow request; in truth some 200 were to be sent while it stood still.
+    // 500 requests per second for one second; the 100th stalls the broker for 400 ms. A closed loop
+    // would see one slow request, but about 200 were due during the stall.
     let text = "about = \"x\"\nwarmup = \"0s\"\nduration = \"1s\"\n[[produce]]\nrate = 500\n";
     let delay = |n: u64| Duration::from_millis(if n == 100 { 400 } else { 0 });
     for load in ["", "kind = \"client\"\nlinger = \"0s\"\n", "depth = 1\n"] {

@@ -1,4 +1,4 @@
-//! The harness against brokers whose delays and lies are known.
+//! Tests the harness against fake brokers with known delays and faults.
 
 mod commands;
 mod fake;

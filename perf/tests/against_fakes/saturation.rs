@@ -1,4 +1,4 @@
-//! The search for the highest rate ends where the broker's strength does.
+//! The search for the highest rate stops at the broker's capacity.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ fn found(bound: &str, lie: Lie) -> (Vec<(f64, bool)>, Option<f64>) {
     let text = "about = \"x\"\nwarmup = \"0s\"\nduration = \"500ms\"\ndrain = \"3s\"\n\
                 [[produce]]\nrate = 10\n";
     let workload = Workload::parse("x", text).expect("sound");
-    // One request after the other, 10 ms each: 100 a second.
+    // The broker serves one request at a time in 10 ms, so 100 per second.
     let broker = FakeBroker::start(lie, |_| Duration::from_millis(10));
     let options = RunOptions { bootstrap: broker.address, threads: 1, ..RunOptions::default() };
     let bound: Bound = bound.parse().expect("sound");
@@ -26,7 +26,7 @@ fn the_highest_rate_is_the_last_that_kept_the_bound() {
     let best = best.expect("10 a second are few");
     assert!(tried[0] == (10.0, true) && best < 105.0, "{tried:?}");
     assert!(tried.iter().all(|(rate, kept)| *kept == (*rate <= best)), "{tried:?}");
-    // The gap that is left is small.
+    // The final gap between the passing and the failing rate is small.
     let broken = tried.iter().filter(|(_, kept)| !kept).map(|(rate, _)| *rate);
     let lowest = broken.min_by(f64::total_cmp).expect("the broker has its limits");
     assert!(lowest - best < lowest * 0.05, "{tried:?}");
@@ -41,7 +41,7 @@ fn no_rate_is_found_where_none_keeps_the_bound() {
 
 #[test]
 fn a_broker_that_lies_keeps_no_bound() {
-    // Every tenth batch is there twice, and the first step that sends so many is the second.
+    // Every tenth batch is duplicated, and the second step is the first that sends ten.
     let (tried, _) = found("max<10s", Lie::Repeat);
     assert_eq!(tried[..2], [(10.0, true), (20.0, false)]);
 }

@@ -1,4 +1,4 @@
-//! CreateAcls, DeleteAcls: access control entries come and go.
+//! CreateAcls and DeleteAcls.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,14 +10,14 @@ use wire::record::metadata::{
 use super::{Controller, Decision, ErrorKind, Refusal, STRING_LEN_MAX, Turn};
 use crate::image::{Acl, Hosts};
 
-/// Entries to add.
+/// A CreateAcls request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CreateAcls(pub Vec<NewAcl>);
 
-/// An entry to add; the numbers are Kafka's, as in [`Acl`].
+/// An ACL to add. The numeric codes are Kafka's, as in [`Acl`].
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct NewAcl {
-    /// Of what kind the resource is.
+    /// Kafka's code of the resource type.
     pub resource_type: i8,
     /// Name, prefix or `*`.
     pub resource_name: String,
@@ -25,26 +25,26 @@ pub struct NewAcl {
     pub pattern_type: i8,
     /// `User:name`.
     pub principal: String,
-    /// Address, or `*`.
+    /// An IP address, a network, or `*`.
     pub host: String,
-    /// What is allowed or denied.
+    /// Kafka's code of the operation that is allowed or denied.
     pub operation: i8,
     /// 2 deny, 3 allow.
     pub permission_type: i8,
 }
 
-/// Entries to remove: what any of these matches.
+/// A DeleteAcls request: removes the ACLs that match any of these filters.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DeleteAcls(pub Vec<AclFilter>);
 
-/// What entries have to be; `None`, and 1 in place of a number, is anything.
+/// A filter for ACLs. `None`, or 1 in a numeric field, matches anything.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AclFilter {
     /// As in [`NewAcl`].
     pub resource_type: i8,
     /// As in [`NewAcl`].
     pub resource_name: Option<String>,
-    /// As in [`NewAcl`]; 2 is every pattern that counts for the name.
+    /// As in [`NewAcl`]; 2 (MATCH) selects every pattern that applies to the name.
     pub pattern_type: i8,
     /// As in [`NewAcl`].
     pub principal: Option<String>,
@@ -56,13 +56,13 @@ pub struct AclFilter {
     pub permission_type: i8,
 }
 
-/// What became of one entry to add.
+/// The result of adding one ACL.
 pub type AclCreated = Result<(), Refusal>;
-/// What one filter has removed.
+/// The ACLs that one filter removed.
 pub type AclsDeleted = Result<Vec<Arc<Acl>>, Refusal>;
 
 impl AclFilter {
-    /// Whether the entry is one of those.
+    /// Whether the ACL matches this filter.
     #[must_use]
     pub fn matches(&self, acl: &Acl) -> bool {
         let number = |wanted: i8, is: i8| wanted == ANY || wanted == is;
@@ -90,10 +90,10 @@ impl AclFilter {
             }
     }
 
-    /// Why nothing can be looked for.
+    /// Validates the filter.
     ///
     /// # Errors
-    /// If a number stands for nothing.
+    /// If a numeric code is unknown.
     pub fn check(&self) -> Result<(), Refusal> {
         let numbers = [
             ("resource type", self.resource_type, RESOURCE_TYPE_MAX),
@@ -102,16 +102,14 @@ impl AclFilter {
             ("permission type", self.permission_type, ALLOW),
         ];
         match numbers.iter().find(|(_, is, max)| !(ANY..=*max).contains(is)) {
-            Some((what, is, _)) => {
-                invalid(format!("The filter has {is} as {what}, which is unknown"))
-            }
+            Some((what, is, _)) => invalid(format!("The filter has the unknown {what} {is}")),
             None => Ok(()),
         }
     }
 }
 
 impl Controller {
-    /// Adds entries. One that is there already is not written again.
+    /// Adds ACLs. An ACL that already exists is not written again.
     pub fn create_acls(
         &mut self,
         turn: &mut Turn<'_>,
@@ -149,7 +147,8 @@ impl Controller {
         self.decide(records, outcomes)
     }
 
-    /// Removes what the filters match. An entry that several match is told by each.
+    /// Removes the ACLs that match the filters. An ACL that matches several is listed in each
+    /// result.
     pub fn delete_acls(&mut self, request: &DeleteAcls) -> Decision<Vec<AclsDeleted>> {
         let mut gone = BTreeSet::new();
         let outcomes: Vec<AclsDeleted> = request
@@ -174,7 +173,9 @@ impl NewAcl {
             && matches!(self.permission_type, DENY | ALLOW);
         let texts = [&self.resource_name, &self.principal, &self.host];
         match () {
-            () if !known => invalid("An entry needs one type, pattern, operation and permission"),
+            () if !known => invalid(
+                "An ACL needs a specific resource type, pattern type, operation and permission type",
+            ),
             () if self.resource_name.is_empty() => invalid("Resource name should not be empty"),
             () if self.resource_type == CLUSTER && self.resource_name != CLUSTER_NAME => {
                 invalid(format!("The only valid name for the CLUSTER resource is {CLUSTER_NAME}"))
@@ -184,11 +185,12 @@ impl NewAcl {
                 invalid(format!("Could not parse principal from `{principal}`; write User:name"))
             }
             () if Hosts::read(&self.host) == Hosts::None => invalid(format!(
-                "The host {} is no IP address and no network, so the entry would never count; write * for all",
+                "The host {} is not an IP address or a network, so the ACL would never match; \
+                 write * for all hosts",
                 self.host
             )),
             () if texts.iter().any(|text| text.len() > STRING_LEN_MAX) => {
-                invalid("A text of the entry is too long")
+                invalid("The resource name, principal or host of the ACL is too long")
             }
             () => Ok(()),
         }
@@ -207,9 +209,9 @@ const DENY: i8 = 2;
 const ALLOW: i8 = 3;
 const CLUSTER: i8 = 4;
 const CLUSTER_NAME: &str = "kafka-cluster";
-/// User.
+/// The highest resource type code: USER.
 const RESOURCE_TYPE_MAX: i8 = 7;
-/// TwoPhaseCommit.
+/// The highest operation code: TWO_PHASE_COMMIT.
 const OPERATION_MAX: i8 = 15;
 
 #[cfg(test)]

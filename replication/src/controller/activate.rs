@@ -1,4 +1,4 @@
-//! Taking over: the first records of a new leader, and of a new cluster.
+//! Controller activation: the first records of a new active controller, and of a new cluster.
 
 use std::time::Duration;
 
@@ -20,30 +20,31 @@ use crate::image::{
 };
 use crate::record::MetadataRecord;
 
-/// A controller that introduces itself.
+/// A ControllerRegistration request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RegisterController {
     /// `node.id`.
     pub id: BrokerId,
-    /// Random, new with every start of the process.
+    /// The incarnation id: random, and new at every start of the process.
     pub incarnation: Uuid,
-    /// Controller listeners as others reach them.
+    /// The advertised controller listeners.
     pub endpoints: Vec<Endpoint>,
-    /// Levels that it supports.
+    /// The feature levels that the controller supports.
     pub features: Vec<(String, LevelRange)>,
 }
 
 impl Controller {
-    /// Becomes active on everything committed, once the quorum says so; `next` is where its first
-    /// record goes. A transaction that a former leader left open is aborted; if nothing was ever
-    /// recorded, `bootstrap` (from `bootstrap.checkpoint`) makes the cluster.
+    /// Becomes the active controller on top of all committed metadata, once the quorum has elected
+    /// this node. `next` is the offset of its first record. A transaction that a former leader left
+    /// open is aborted. If the log is empty, `bootstrap` (from `bootstrap.checkpoint`) initializes
+    /// the cluster.
     ///
     /// # Errors
-    /// If the cluster has a feature level in force that this program does not know, or the
-    /// bootstrap asks for one.
+    /// If the cluster or the bootstrap records have a feature level that this program does not
+    /// support.
     ///
     /// # Panics
-    /// If `bootstrap` contradicts itself: take it from an image, as `snapshot::decode` makes one.
+    /// If `bootstrap` is inconsistent. Take it from an image, such as one from `snapshot::decode`.
     pub fn activate(
         now: Duration,
         options: ControllerOptions,
@@ -98,7 +99,8 @@ impl Controller {
         self.decide(vec![record.into()], Ok(()))
     }
 
-    /// Forgets a controller that is gone for good, which holds up new feature levels.
+    /// Unregisters a controller that is permanently gone, and would otherwise block feature
+    /// upgrades.
     pub fn unregister_controller(&mut self, id: BrokerId) -> Decision<Result<(), Refusal>> {
         let refuse = |kind, text: String| Decision::unchanged(Err(Refusal::new(kind, text)));
         if !self.metadata_version().has_controller_removal() {
@@ -122,13 +124,14 @@ impl Controller {
         self.decide(vec![UnregisterControllerRecord { controller_id: id.0 }.into()], Ok(()))
     }
 
-    /// A record that says nothing but moves the log on: Kafka's brokers judge by it whether they
-    /// are up to date.
+    /// Writes a NoOpRecord to advance the log. Kafka's brokers use it to judge whether they are up
+    /// to date.
     pub fn no_op(&mut self) -> Decision<()> {
         self.decide(vec![NoOpRecord {}.into()], ())
     }
 
-    /// The first records of a cluster, as one transaction where the level has them.
+    /// The first records of a cluster, in one transaction if the metadata version supports
+    /// transactions.
     fn birth(&self, bootstrap: &[MetadataRecord]) -> Vec<MetadataRecord> {
         let mut born = Image::default();
         for record in bootstrap {
@@ -155,5 +158,5 @@ impl Controller {
     }
 }
 
-/// The config that eligible leader replicas need cluster-wide.
+/// The config that must have a cluster-wide value when ELR is enabled.
 pub(super) const MIN_ISR: &str = "min.insync.replicas";

@@ -1,8 +1,8 @@
-//! Taking topics in whose partitions another cluster wrote: no API of Kafka's, but what its
-//! operators do with `kafka-storage`, a copy and a hand-written metadata batch.
+//! Adopts topics whose partitions another cluster wrote. Kafka has no API for this; its operators
+//! do it with `kafka-storage`, a copy and a hand-written metadata batch.
 //!
-//! Topics keep their ids, so that clients which know them go on. Leader epochs continue above what
-//! the files hold, and producer ids are handed out only above it: neither may ever come twice.
+//! Topics keep their ids, so that clients that know them keep working. Leader epochs and producer
+//! ids continue above those in the files, because neither may ever be reused.
 
 use std::time::Duration;
 
@@ -14,39 +14,38 @@ use super::create::{ALL_FENCED, TOO_MANY};
 use super::{Controller, Decision, ErrorKind, NEW_PARTITIONS_MAX, Random, Refusal, Turn, names};
 use crate::image::partition_record;
 
-/// Topics to take in: all or none.
+/// A request to adopt topics: all of them or none.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AdoptTopics {
-    /// Each name and id once.
+    /// The topics. No name or id may appear twice.
     pub topics: Vec<AdoptTopic>,
-    /// Above every producer id that their files hold.
+    /// A producer id above all those in the topics' files.
     pub producer_id_end: Option<ProducerId>,
 }
 
-/// A topic to take in.
+/// A topic to adopt.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AdoptTopic {
-    /// Its name.
     pub name: String,
-    /// Its id; a new one where the files are from before topics had ids.
+    /// The topic id. `None` if the files predate topic ids; a new one is then generated.
     pub id: Option<TopicId>,
-    /// Overrides.
+    /// The topic's config overrides.
     pub configs: Vec<(String, String)>,
-    /// All of its partitions, from 0 on.
+    /// All partitions of the topic, in order from 0.
     pub partitions: Vec<AdoptPartition>,
 }
 
-/// A partition to take in.
+/// A partition to adopt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AdoptPartition {
-    /// Id of the log directory of this node in which it lies.
+    /// The id of the log directory of this node that holds the partition.
     pub directory: Uuid,
-    /// The newest epoch in its files; `LeaderEpoch::NONE` where they hold none.
+    /// The newest leader epoch in the partition's files; `LeaderEpoch::NONE` if there is none.
     pub last_epoch: LeaderEpoch,
 }
 
 impl Controller {
-    /// Takes topics in that lie in this node's log directories.
+    /// Adopts topics whose partitions are in this node's log directories.
     pub fn adopt_topics(
         &mut self,
         turn: &mut Turn<'_>,
@@ -58,10 +57,10 @@ impl Controller {
         }
     }
 
-    /// Whether [`Controller::adopt_topics`] would take them now.
+    /// Checks whether [`Controller::adopt_topics`] would accept the request now.
     ///
     /// # Errors
-    /// Why not.
+    /// The reason why it would be rejected.
     pub fn check_adoption(&self, request: &AdoptTopics) -> Result<(), Refusal> {
         let mut ids = 0..;
         let mut next = || ids.next().expect("endless");
@@ -112,7 +111,7 @@ impl Controller {
             return Err(Refusal::new(
                 ErrorKind::TopicAlreadyExists,
                 format!(
-                    "Topic '{}' has the id {}, which is {}'s here.",
+                    "Topic '{}' has the id {}, which belongs to topic {} in this cluster.",
                     topic.name, id.0, known.name
                 ),
             ));

@@ -13,32 +13,32 @@ use super::{Controller, Decision, ErrorKind, Refusal, STRING_LEN_MAX, Turn};
 use crate::features::{KRAFT_VERSION, METADATA_VERSION};
 use crate::image::{Broker, Endpoint, LevelRange, directory};
 
-/// A broker that introduces itself.
+/// A BrokerRegistration request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RegisterBroker {
     /// `node.id`.
     pub id: BrokerId,
-    /// The cluster that it wants to join.
+    /// The id of the cluster that the broker wants to join.
     pub cluster_id: String,
-    /// Random, new with every start of the process.
+    /// The incarnation id: random, and new at every start of the process.
     pub incarnation: Uuid,
     /// Advertised listeners.
     pub endpoints: Vec<Endpoint>,
-    /// Levels that it supports.
+    /// The feature levels that the broker supports.
     pub features: Vec<(String, LevelRange)>,
     /// `broker.rack`.
     pub rack: Option<String>,
-    /// Ids of its log directories.
+    /// The ids of the broker's log directories.
     pub directories: Vec<Uuid>,
-    /// Epoch of the incarnation before, if that one stopped without losing what it had
-    /// acknowledged (in Kafka: cleanly); −1 otherwise.
+    /// The broker epoch of the previous incarnation, if that stopped without losing acknowledged
+    /// records (in Kafka: a clean shutdown); otherwise −1.
     pub previous_epoch: i64,
 }
 
 impl Controller {
-    /// Registers a broker, fenced; the answer is its epoch, the offset of the record. If the
-    /// incarnation before may have lost records, it leaves ISR and ELR everywhere first, and
-    /// can only be elected by [comparison](super::recovery).
+    /// Registers a broker as fenced. Returns its broker epoch, which is the offset of the record.
+    /// If the previous incarnation may have lost records, the broker first leaves every ISR and
+    /// ELR, and can be elected only by [unclean recovery](super::recovery).
     pub fn register_broker(
         &mut self,
         turn: &mut Turn<'_>,
@@ -86,8 +86,8 @@ impl Controller {
         self.decide(records, Ok(epoch)).divisible()
     }
 
-    /// Removes a broker's registration for good. The controller's own node is refused: Kafka
-    /// removes it, and then the broker serves nothing until it is restarted.
+    /// Removes a broker's registration permanently. The active controller's own node is rejected:
+    /// Kafka removes it, and then that broker serves nothing until it is restarted.
     pub fn unregister_broker(&mut self, id: BrokerId) -> Decision<Result<(), Refusal>> {
         if id == self.options.node {
             let text =
@@ -121,7 +121,8 @@ impl Controller {
         }
         let timeout = self.options.session_timeout;
         let known = self.image.brokers().get(request.id);
-        // Who has the same log directories holds their locks, so the process before has ended.
+        // A broker with the same log directories holds their locks, so the previous process has
+        // ended.
         let is_other = |known: &Broker| {
             !known.fenced
                 && known.incarnation != request.incarnation
@@ -191,13 +192,14 @@ impl Controller {
     }
 }
 
-/// Whether the log directories are those of the known broker, all of them.
+/// Whether the request has exactly the log directories of the registered broker.
 fn has_directories_of(known: &Broker, request: &RegisterBroker) -> bool {
     let asked: BTreeSet<_> = request.directories.iter().collect();
     !asked.is_empty() && asked == known.directories.iter().collect()
 }
 
-/// A record can't say longer strings. A request can't either, but the node's own configuration may.
+/// Rejects strings that are too long for a record. They cannot come over the wire, but can from
+/// this node's own configuration.
 fn check_lengths(request: &RegisterBroker) -> Result<(), Refusal> {
     let endpoints =
         request.endpoints.iter().flat_map(|endpoint| [&*endpoint.name, &*endpoint.host]);

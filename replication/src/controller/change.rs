@@ -1,9 +1,9 @@
-//! One change of one partition: who is in the ISR, who leads, who is eligible, which replicas.
+//! Builds one change of one partition: its ISR, leader, ELR and replicas.
 //!
-//! Callers state targets; [`Change::build`] completes a reassignment that the new ISR allows, keeps
-//! the eligible leader replicas (KIP-966), elects a leader, and says the difference as a
-//! PartitionChange record: nothing if there is none. The order of the steps is Kafka's, since each
-//! sees the result of the ones before.
+//! Callers set the target state. [`Change::build`] then completes a reassignment that the new ISR
+//! allows, updates the eligible leader replicas (KIP-966), elects a leader, and returns the
+//! difference as a PartitionChange record, if there is one. The steps are in Kafka's order, since
+//! each sees the result of those before it.
 
 use std::collections::BTreeSet;
 
@@ -16,36 +16,38 @@ use crate::features::MetadataVersion;
 use crate::image::{LeaderRecovery, Partition};
 use crate::image::{NO_LEADER_CHANGE, ids};
 
-/// How a leader may be found.
+/// The kind of leader election.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Election {
-    /// Keep the leader if it may lead; the ISR, then the ELR.
+    /// Keep the current leader if it may lead; otherwise elect from the ISR, then from the ELR.
     Online,
-    /// As `Online`, but the first replica is better than the present leader.
+    /// Like `Online`, but prefer the first replica to the current leader.
     Preferred,
-    /// As `Online`, but rather lose records than have no leader.
+    /// Like `Online`, but accept the loss of records rather than have no leader.
     Unclean,
-    /// As `Unclean`, but where brokers will report their logs, the [recovery](super::recovery) chooses.
+    /// Like `Unclean`, but leave the choice to [unclean recovery](super::recovery) if brokers will
+    /// report their logs.
     UncleanAfterReports,
 }
 
-/// Surroundings of a change.
+/// The cluster state that a partition change depends on.
 pub(super) struct Setting<'a> {
     /// Whether a broker may lead this partition.
     pub(super) acceptable: &'a dyn Fn(BrokerId) -> bool,
-    /// A broker that may be dead keeps what it has, but is not elected from outside the ISR.
+    /// Broker sessions. A broker that may be dead keeps its roles, but is not elected from outside
+    /// the ISR.
     pub(super) sessions: &'a Sessions,
-    /// Directory of a replica that has none.
+    /// Returns the log directory for a replica that has none assigned.
     pub(super) default_directory: &'a dyn Fn(BrokerId) -> Uuid,
-    /// Decides which fields exist.
+    /// The metadata version, which decides which record fields exist.
     pub(super) version: MetadataVersion,
-    /// Whether eligible leader replicas are kept.
+    /// Whether the ELR feature is enabled.
     pub(super) elr_enabled: bool,
-    /// ISR size from which on nobody outside is eligible.
+    /// The effective `min.insync.replicas`. With an ISR of at least this size, the ELR is empty.
     pub(super) min_isr: usize,
 }
 
-/// A change being put together. Targets start as what is.
+/// A partition change under construction. Its target fields start as the current state.
 pub(super) struct Change<'a> {
     setting: Setting<'a>,
     partition: &'a Partition,
@@ -107,7 +109,7 @@ impl<'a> Change<'a> {
         self
     }
 
-    /// Replicas that are to be, and which of them come and go.
+    /// Sets the target replicas, and which of them are being removed and added.
     pub(super) fn reassign(
         mut self,
         replicas: Vec<BrokerId>,
@@ -118,7 +120,7 @@ impl<'a> Change<'a> {
         self
     }
 
-    /// A replica that may have lost records: not eligible any more.
+    /// Names a broker that may have lost records, and so must leave the ELR.
     pub(super) fn unclean_shutdown(mut self, broker: Option<BrokerId>) -> Self {
         self.unclean_shutdown = broker;
         self
@@ -130,14 +132,14 @@ impl<'a> Change<'a> {
         self
     }
 
-    /// A replica's directory.
+    /// Assigns a replica to a log directory.
     pub(super) fn directory(mut self, replica: BrokerId, directory: Uuid) -> Self {
         self.directories.retain(|(other, _)| *other != replica);
         self.directories.push((replica, directory));
         self
     }
 
-    /// The record, if anything changes.
+    /// Builds the PartitionChange record; `None` if nothing changes.
     pub(super) fn build(mut self) -> Option<PartitionChangeRecord> {
         let nothing = PartitionChangeRecord {
             partition_id: self.id.0,
@@ -148,7 +150,7 @@ impl<'a> Change<'a> {
         self.complete_reassignment();
         self.keep_eligible();
         let (leader, is_unclean) = self.elect(&mut record);
-        // A replica that is taken away must learn that it is no longer one of the leader's.
+        // Bump the leader epoch, so that a removed replica learns of its removal.
         let all_stay = self.partition.replicas.iter().all(|old| self.replicas.contains(old));
         if record.leader == NO_LEADER_CHANGE && !all_stay {
             record.leader = code(self.partition.leader);
@@ -169,7 +171,8 @@ impl<'a> Change<'a> {
         (record != nothing).then_some(record)
     }
 
-    /// Drops what a reassignment removes, once the ISR can do without it.
+    /// Completes a reassignment by dropping the replicas to remove, once the ISR can do without
+    /// them.
     fn complete_reassignment(&mut self) {
         if self.removing.is_empty() && self.adding.is_empty() {
             return;
@@ -193,7 +196,8 @@ impl<'a> Change<'a> {
         }
     }
 
-    /// While the ISR is too small, its former members and eligible replicas stay eligible.
+    /// Updates the ELR: while the ISR is too small, its former members and the existing ELR stay
+    /// eligible.
     fn keep_eligible(&mut self) {
         if !self.setting.elr_enabled {
             return;
@@ -220,7 +224,8 @@ impl<'a> Change<'a> {
             |id: &BrokerId| self.elr.contains(id) || !unclean && self.isr.is_empty();
         if let Some(leader) = leader.filter(is_from_outside) {
             self.isr = vec![leader];
-            // A leader that may commit alone leaves the others behind at once.
+            // With `min.insync.replicas` 1 the leader commits alone, so the others lose eligibility
+            // at once.
             self.elr.retain(|broker| *broker != leader && self.setting.min_isr > 1);
         }
         record.leader = code(leader);
@@ -234,7 +239,7 @@ impl<'a> Change<'a> {
         (leader, unclean)
     }
 
-    /// The leader to be, and whether it may lack acknowledged records.
+    /// Picks the next leader, and says whether it may lack acknowledged records.
     fn find_leader(&self) -> (Option<BrokerId>, bool) {
         let acceptable = |broker: &BrokerId| (self.setting.acceptable)(*broker);
         let is_eligible = |broker: &BrokerId| self.isr.is_empty() && self.elr.contains(broker);
@@ -258,9 +263,9 @@ impl<'a> Change<'a> {
         if let Some((chosen, unclean)) = self.chosen {
             return (Some(chosen), unclean);
         }
-        // An eligible replica that is merely in doubt is about to be heard from, or to be fenced.
+        // Wait for an ELR member that may be dead: it will soon heartbeat or be fenced.
         let is_awaited = self.elr.iter().any(|broker| is_eligible(broker) && acceptable(broker));
-        // The only replica leads with whatever it has: there is nothing to compare it with.
+        // A sole replica leads with whatever it has: there is no other log to compare it with.
         let is_only = self.setting.elr_enabled
             && self.isr.is_empty()
             && self.replicas.len() == 1

@@ -14,41 +14,39 @@ use crate::image::{ConfigMap, ConfigResource, ResourceKind};
 /// Changes to the configs of several resources.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AlterConfigs {
-    /// In order of the request.
+    /// The resources, in request order.
     pub resources: Vec<AlterResource>,
-    /// Only say whether it would work.
+    /// Only validate the changes, without applying them.
     pub validate_only: bool,
 }
 
 /// Changes to one resource's configs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AlterResource {
-    /// Whose configs.
+    /// The resource whose configs change.
     pub resource: ConfigResource,
-    /// What to do with them.
     pub change: ConfigsChange,
 }
 
-/// The two ways to say a change.
+/// The two forms of a config change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ConfigsChange {
-    /// IncrementalAlterConfigs: these operations; the rest stays. Operations by Kafka's numbers.
+    /// IncrementalAlterConfigs: apply these operations (by Kafka's codes) and keep all other
+    /// configs.
     Incremental(Vec<(String, i8, Option<String>)>),
-    /// AlterConfigs: exactly these; the rest goes.
+    /// AlterConfigs: set exactly these configs and delete all others.
     Replace(Vec<(String, Option<String>)>),
 }
 
-/// What became of one resource.
+/// The result for one resource.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AlterOutcome {
-    /// As asked for.
     pub resource: ConfigResource,
-    /// Whether it is changed.
     pub result: Result<(), Refusal>,
 }
 
 impl Controller {
-    /// Changes configs: each resource whole or not at all, all in one batch.
+    /// Changes configs in one batch. Each resource is changed completely or not at all.
     pub fn alter_configs(&mut self, request: &AlterConfigs) -> Decision<Vec<AlterOutcome>> {
         let mut records = Vec::new();
         let mut outcomes = Vec::new();
@@ -118,7 +116,7 @@ impl Controller {
         let scope = if resource.name.is_empty() {
             BrokerScope::ClusterDefault
         } else {
-            // Brokers pass on what they are asked of themselves.
+            // Brokers forward requests for their own configs, so accept any registered broker.
             let known = |id: BrokerId| self.image.brokers().get(id).is_some();
             if !resource.name.parse().is_ok_and(|id| known(BrokerId(id))) {
                 check_broker_name(self.options.node, &resource.name)?;
@@ -131,7 +129,8 @@ impl Controller {
         let elr = self.elr_enabled();
         config::validate_broker_dynamic(&self.config, scope, elr, &before, &after)
             .map_err(broker_refusal)?;
-        // A value set again makes brokers read it again: files that it names may have changed.
+        // Write unchanged values too, so that brokers reload them: files that they name may have
+        // changed.
         Ok(records(resource, &before, &after, &named(change)))
     }
 
@@ -205,10 +204,11 @@ impl Controller {
     }
 }
 
-/// A broker's configs are changed through that broker alone, which knows what it can do.
+/// Checks that a config request names this broker. A broker's configs are changed only through that
+/// broker, which knows what it can apply.
 ///
 /// # Errors
-/// The name is not that of broker `own`.
+/// The name is not the id of broker `own`.
 pub fn check_broker_name(own: BrokerId, name: &str) -> Result<(), Refusal> {
     match name.parse::<i32>() {
         Err(_) => invalid_request(format!("Node id must be an integer, but it is: {name}")),
@@ -219,10 +219,10 @@ pub fn check_broker_name(own: BrokerId, name: &str) -> Result<(), Refusal> {
     }
 }
 
-/// What a broker checks of a request before anything is looked up.
+/// The checks that a broker makes on a config change before it looks anything up.
 ///
 /// # Errors
-/// A key comes twice or without a value, an operation is unknown, or a text is too long.
+/// A key is duplicated or has no value, an operation is unknown, or a string is too long.
 pub fn check_keys(change: &ConfigsChange) -> Result<(), Refusal> {
     let longest = match change {
         ConfigsChange::Incremental(operations) => {
@@ -262,7 +262,7 @@ pub fn check_keys(change: &ConfigsChange) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// A record can't say a longer value.
+/// Rejects keys and values that are too long for a record.
 pub(super) fn check_lengths(values: &ConfigMap) -> Result<(), Refusal> {
     if values.iter().all(|(key, value)| key.len().max(value.len()) <= STRING_LEN_MAX) {
         return Ok(());
@@ -284,7 +284,7 @@ fn length(key: &str, value: &Option<String>) -> usize {
     key.len().max(value.as_ref().map_or(0, String::len))
 }
 
-/// Kafka answers INVALID_REQUEST for a broker's configuration, except for three kinds of faults.
+/// Maps a broker config error to Kafka's code: INVALID_REQUEST, except for the cases below.
 fn broker_refusal(error: ConfigError) -> Refusal {
     let kind = match &error {
         ConfigError::NotAList { key, op } => {
@@ -304,7 +304,7 @@ fn broker_refusal(error: ConfigError) -> Refusal {
     Refusal::new(kind, error.to_string())
 }
 
-/// The difference as records, and the keys in `again` whether or not they differ.
+/// Builds a ConfigRecord for each changed key, and for each key in `again` even if it is unchanged.
 fn records(
     resource: &ConfigResource,
     before: &ConfigMap,
@@ -336,7 +336,8 @@ fn named(change: &ConfigsChange) -> BTreeSet<&str> {
     }
 }
 
-/// With another `min.insync.replicas`, who was eligible under the old one may not be.
+/// Clears the ELR where `min.insync.replicas` changes: replicas that were eligible under the old
+/// value may no longer be.
 fn cleared_elr(records: &[MetadataRecord]) -> Vec<MetadataRecord> {
     let cleared = records.iter().filter_map(|record| match record {
         MetadataRecord::Config(config) if config.name == MIN_ISR => {

@@ -12,56 +12,53 @@ use crate::image::{
     ConfigMap, ConfigResource, LeaderRecovery, Partition, ResourceKind, partition_record,
 };
 
-/// Topics to create.
+/// A CreateTopics request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CreateTopics {
-    /// In any order; a name given twice is refused.
+    /// The topics, in any order. A name given twice is rejected.
     pub topics: Vec<NewTopic>,
-    /// Only say whether it would work.
+    /// Only validate the request, without creating anything.
     pub validate_only: bool,
 }
 
 /// A topic to create.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NewTopic {
-    /// Its name.
     pub name: String,
     /// Number of partitions; −1 for `num.partitions`, or with `assignments`.
     pub partitions: i32,
-    /// Replicas of each; −1 for `default.replication.factor`, or with `assignments`.
+    /// The replication factor; −1 for `default.replication.factor`, or with `assignments`.
     pub replication_factor: i16,
     /// Replicas of each partition, if the caller chooses them.
     pub assignments: Vec<(PartitionId, Vec<BrokerId>)>,
-    /// Overrides; null is refused.
+    /// The topic's config overrides. A null value is rejected.
     pub configs: Vec<(String, Option<String>)>,
-    /// The broker makes it for itself: its overrides may be such as users cannot set yet.
+    /// The broker creates the topic for itself, so it may use overrides that users cannot set yet.
     pub internal: bool,
 }
 
-/// What became of one topic.
+/// The result for one topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicOutcome {
-    /// As asked for.
     pub name: String,
     /// The created topic, or why it was not created.
     pub result: Result<CreatedTopic, Refusal>,
 }
 
-/// A topic created, or that would have been.
+/// A topic that was created, or with `validate_only` would have been.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CreatedTopic {
-    /// Its id; also drawn for a validation, as in Kafka.
+    /// The topic id. As in Kafka, one is generated even for `validate_only`.
     pub id: TopicId,
     /// Number of partitions.
     pub partitions: i32,
-    /// Replicas of each.
     pub replication_factor: i16,
-    /// Its overrides.
+    /// The topic's config overrides.
     pub configs: ConfigMap,
 }
 
 impl Controller {
-    /// Creates topics: each whole or not at all, all in one batch.
+    /// Creates topics in one batch. Each topic is created completely or not at all.
     pub fn create_topics(
         &mut self,
         turn: &mut Turn<'_>,
@@ -127,7 +124,8 @@ impl Controller {
         })
     }
 
-    /// Partitions that the request asks for, counted as Kafka does: before anything is checked.
+    /// The number of partitions that the request asks for. As in Kafka, they are counted before any
+    /// validation.
     fn new_partitions<'t>(&self, topics: impl Iterator<Item = &'t NewTopic>) -> u64 {
         let count = |topic: &NewTopic| match topic.partitions {
             -1 if !topic.assignments.is_empty() => topic.assignments.len() as u64,
@@ -185,8 +183,8 @@ impl Controller {
         Ok(map)
     }
 
-    /// Config records of a new topic. What an image that Kafka wrote may still hold of an earlier
-    /// topic of that name is deleted first.
+    /// Writes the config records of a new topic. Configs of an earlier topic of that name, which an
+    /// image written by Kafka may still hold, are deleted first.
     pub(super) fn write_configs(
         &self,
         name: &str,
@@ -248,7 +246,7 @@ impl Controller {
             .collect()
     }
 
-    /// Partitions as the caller assigns them.
+    /// Builds the partitions from the request's manual assignment.
     fn assigned(&self, topic: &NewTopic) -> Result<Vec<Partition>, Refusal> {
         let request = |text| Err(Refusal::new(ErrorKind::InvalidRequest, text));
         if topic.replication_factor != -1 {
@@ -289,7 +287,8 @@ impl Controller {
         Ok(partitions.into_values().collect())
     }
 
-    /// Whether replicas that a caller chose make sense: registered, distinct, as many as before.
+    /// Validates a manual assignment: the brokers must be registered, distinct, and `factor` in
+    /// number.
     pub(super) fn check_assignment(
         &self,
         replicas: &[BrokerId],
@@ -326,7 +325,7 @@ impl Controller {
         }
     }
 
-    /// A partition's first state; `None` if no replica may lead.
+    /// The initial state of a partition; `None` if no replica may lead.
     pub(super) fn new_partition(&self, replicas: Vec<BrokerId>) -> Option<Partition> {
         let active = |broker: &BrokerId| self.image.brokers().is_active(*broker);
         let isr: Vec<_> = replicas.iter().copied().filter(active).collect();
@@ -343,8 +342,9 @@ impl Controller {
         })
     }
 
-    /// A partition that begins with too few replicas in sync commits nothing, so its other replicas lack nothing.
-    /// Kafka leaves them out of the ELR, and then one lost disk leaves the partition without a leader.
+    /// Puts a new partition's inactive replicas into the ELR if its ISR is too small: it commits
+    /// nothing, so they lack nothing. Kafka leaves them out, and then one lost disk leaves the
+    /// partition without a leader.
     pub(super) fn make_absent_replicas_eligible(&self, new: &mut Partition, min_isr: u32) {
         if self.elr_enabled() && new.isr.len() < min_isr as usize {
             new.elr = new.replicas.iter().copied().filter(|id| !new.isr.contains(id)).collect();
@@ -365,8 +365,8 @@ impl Controller {
     }
 }
 
-/// Said when more than [`NEW_PARTITIONS_MAX`] partitions are asked for at once.
+/// The error message for a request with more than [`NEW_PARTITIONS_MAX`] partitions.
 pub(super) const TOO_MANY: &str = "Excessively large number of partitions per request.";
 
-/// Said when a placement has no replica that may lead.
+/// The error message for a placement in which no replica may lead.
 pub(super) const ALL_FENCED: &str = "All brokers are currently fenced or in controlled shutdown.";

@@ -1,4 +1,4 @@
-//! AlterUserScramCredentials: users get passwords, and lose them (KIP-554).
+//! AlterUserScramCredentials: sets and deletes SCRAM credentials (KIP-554).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,25 +16,22 @@ pub struct AlterCredentials(pub Vec<CredentialChange>);
 /// One user's credential for one mechanism.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CredentialChange {
-    /// Whose.
     pub user: String,
     /// 1 SCRAM-SHA-256, 2 SCRAM-SHA-512.
     pub mechanism: i8,
-    /// None removes it.
+    /// The new credential; `None` deletes the existing one.
     pub credential: Option<ScramCredential>,
 }
 
-/// What became of one user's changes: all of them or none.
+/// The result for one user, whose changes are all applied or all rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CredentialOutcome {
-    /// Whose.
     pub user: String,
-    /// Whether they are made.
     pub result: Result<(), Refusal>,
 }
 
 impl AlterCredentials {
-    /// Everybody who is named, once.
+    /// The distinct users that the request names.
     #[must_use]
     pub fn users(&self) -> BTreeSet<String> {
         self.0.iter().map(|change| change.user.clone()).collect()
@@ -42,8 +39,8 @@ impl AlterCredentials {
 }
 
 impl Controller {
-    /// Sets and removes credentials. Unlike Kafka it takes both mechanisms of a user in one request, as
-    /// `kafka-configs` sends them.
+    /// Sets and deletes credentials. Unlike Kafka, it accepts both mechanisms of a user in one
+    /// request, as `kafka-configs` sends them.
     pub fn alter_credentials(
         &mut self,
         request: &AlterCredentials,
@@ -112,7 +109,7 @@ impl Controller {
 
 const ITERATIONS_MIN: i32 = 4096;
 const ITERATIONS_MAX: i32 = 16_384;
-/// Every login sends it.
+/// The salt is limited because it is sent in every login.
 const SALT_LEN_MAX: usize = 1024;
 
 #[cfg(test)]

@@ -7,23 +7,20 @@ use wire::record::metadata::{MetadataRecord, RemoveTopicRecord};
 
 use super::{Controller, Decision, ErrorKind, Refusal};
 
-/// How a request names a topic; both or neither are the client's mistakes.
+/// A topic in a DeleteTopics request. Exactly one of name and id must be set.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TopicRef {
-    /// By name.
     pub name: Option<String>,
-    /// By id.
     pub id: Option<TopicId>,
 }
 
-/// What became of one topic.
+/// The result for one topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeleteOutcome {
-    /// Name, where it is known and may be told.
+    /// The topic name, if it is known and the client may see it.
     pub name: Option<String>,
-    /// Id, where it is known.
+    /// The topic id, if it is known.
     pub id: Option<TopicId>,
-    /// Whether it is gone.
     pub result: Result<(), Refusal>,
 }
 
@@ -43,7 +40,7 @@ impl Controller {
             *counts.entry(topic).or_default() += 1;
         }
         let mut outcomes: Vec<DeleteOutcome> = Vec::new();
-        // Where the outcome of a topic is, and the topics that are to go.
+        // The index of each topic's outcome, and the topics to delete.
         let (mut places, mut gone) = (BTreeMap::new(), BTreeSet::new());
         for topic in topics {
             let result = match counts.insert(topic, 0) {

@@ -1,4 +1,5 @@
-//! AssignReplicasToDirs: a broker says which replica is in which log directory, and which ones cannot serve.
+//! AssignReplicasToDirs: a broker reports the log directory of each replica, and which replicas
+//! cannot serve.
 
 use std::collections::BTreeSet;
 
@@ -10,33 +11,28 @@ use super::heartbeat::without;
 use super::{Controller, Decision, ErrorKind, Refusal};
 use crate::record::MetadataRecord;
 
-/// Where one broker's replicas are.
+/// An AssignReplicasToDirs request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AssignDirectories {
-    /// The broker.
     pub broker: BrokerId,
-    /// In which incarnation.
+    /// The broker epoch.
     pub epoch: i64,
-    /// Partition and directory.
+    /// The directory id for each topic and partition.
     pub assignments: Vec<(TopicId, PartitionId, Uuid)>,
 }
 
-/// What became of one assignment.
+/// The result for one assignment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AssignOutcome {
-    /// As asked for.
     pub topic: TopicId,
-    /// As asked for.
     pub partition: PartitionId,
-    /// As asked for.
     pub directory: Uuid,
-    /// Whether it is noted.
     pub result: Result<(), Refusal>,
 }
 
 impl Controller {
-    /// Notes the directories of replicas. A replica in a directory that is not online gives up leadership and
-    /// leaves the ISR; one that is online again can be elected.
+    /// Records the directories of replicas. A replica in an offline directory gives up leadership
+    /// and leaves the ISR; one that is online again can be elected.
     pub fn assign_directories(
         &mut self,
         request: &AssignDirectories,

@@ -8,20 +8,20 @@ use crate::cores::PartitionKey;
 use crate::image::Partition;
 use crate::record::MetadataRecord;
 
-/// What an operator asks for.
+/// The election type of an ElectLeaders request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ElectionKind {
-    /// The first replica leads again.
+    /// Elect the preferred replica, which is the first in the assignment.
     Preferred,
-    /// Some replica leads, whatever it lacks.
+    /// Elect any replica, even if it lacks committed records.
     Unclean,
 }
 
 impl ElectionKind {
-    /// From Kafka's number.
+    /// Converts Kafka's election type code.
     ///
     /// # Errors
-    /// Kafka's refusal of an unknown one.
+    /// Kafka's error for an unknown code.
     pub fn from_code(code: i8) -> Result<Self, Refusal> {
         match code {
             0 => Ok(Self::Preferred),
@@ -34,20 +34,18 @@ impl ElectionKind {
     }
 }
 
-/// What became of one partition.
+/// The result for one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ElectionOutcome {
-    /// As asked for.
     pub topic: String,
-    /// As asked for.
     pub partition: PartitionId,
     /// Whether a leader was elected.
     pub result: Result<(), Refusal>,
 }
 
 impl Controller {
-    /// Elects leaders of the given partitions, or (with `None`) of all; then partitions that need
-    /// no election are left out of the answer.
+    /// Elects leaders for the given partitions, or with `None` for all. In that case partitions
+    /// that need no election are left out of the response.
     pub fn elect_leaders(
         &mut self,
         kind: ElectionKind,
@@ -78,16 +76,16 @@ impl Controller {
         self.decide(records, outcomes).divisible()
     }
 
-    /// Gives up to `max` partitions back to their preferred leaders: the periodic balancing
-    /// (`auto.leader.rebalance.enable`). The outcome is whether there may be more to do.
+    /// Moves up to `max` partitions back to their preferred leaders, for the periodic balancing
+    /// (`auto.leader.rebalance.enable`). The outcome says whether more may remain.
     pub fn balance_leaders(&mut self, max: usize) -> Decision<bool> {
         self.elect_where(max, Election::Preferred, |_, _, partition| {
             partition.leader.is_some() && !partition.has_preferred_leader()
         })
     }
 
-    /// Elects uncleanly up to `max` leaderless partitions of topics that allow it. The outcome is
-    /// whether there may be more to do.
+    /// Holds unclean elections for up to `max` leaderless partitions of topics that allow them. The
+    /// outcome says whether more may remain.
     pub fn elect_leaderless(&mut self, max: usize) -> Decision<bool> {
         self.elect_where(max, Election::Unclean, |controller, topic, partition| {
             partition.leader.is_none() && controller.election_rules(controller.topic(topic)).unclean
@@ -113,7 +111,8 @@ impl Controller {
         self.decide(records, more).divisible()
     }
 
-    /// An unclean election takes the most complete replica, where brokers have reported their logs.
+    /// Builds the record of one election. An unclean election picks the most complete replica, if
+    /// brokers have reported their logs.
     pub(super) fn elect(
         &self,
         topic: TopicId,
@@ -140,8 +139,9 @@ impl Controller {
         if let Some((topic, change)) = unclean.next() {
             tracing::warn!(
                 partitions = unclean.count() + 1,
-                "unclean election, such as of broker {} for {}-{}: acknowledged records that a new leader \
-                 lacks are lost, and other replicas drop them when they follow it",
+                "unclean election, for example of broker {} for {}-{}: acknowledged records that \
+                 a new leader lacks are lost, and other replicas truncate them when they follow \
+                 it",
                 change.leader,
                 topic.name,
                 change.partition_id

@@ -1,4 +1,4 @@
-//! CreatePartitions: topics only grow.
+//! CreatePartitions: adds partitions to existing topics.
 
 use std::collections::BTreeMap;
 
@@ -9,37 +9,34 @@ use super::create::{ALL_FENCED, TOO_MANY};
 use super::{Controller, Decision, ErrorKind, NEW_PARTITIONS_MAX, Refusal, Turn, place};
 use crate::image::{Topic, partition_record};
 
-/// Topics to grow.
+/// A CreatePartitions request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CreatePartitions {
-    /// In any order; a name given twice is refused.
+    /// The topics, in any order. A name given twice is rejected.
     pub topics: Vec<GrowTopic>,
-    /// Only say whether it would work.
+    /// Only validate the request, without creating anything.
     pub validate_only: bool,
 }
 
-/// A topic to grow.
+/// A topic to add partitions to.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GrowTopic {
-    /// Its name.
     pub name: String,
-    /// Number of partitions that it is to have.
+    /// The new total number of partitions.
     pub count: i32,
     /// Replicas of each new partition, if the caller chooses them.
     pub assignments: Option<Vec<Vec<BrokerId>>>,
 }
 
-/// What became of one topic.
+/// The result for one topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GrowOutcome {
-    /// As asked for.
     pub name: String,
-    /// Whether it has grown.
     pub result: Result<(), Refusal>,
 }
 
 impl Controller {
-    /// Adds partitions to topics: to each all or none, all in one batch.
+    /// Adds partitions to topics in one batch. Each topic gets all its new partitions or none.
     pub fn create_partitions(
         &mut self,
         turn: &mut Turn<'_>,

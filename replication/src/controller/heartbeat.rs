@@ -1,4 +1,4 @@
-//! Heartbeats: brokers are unfenced, shut down in control, and fenced when silent.
+//! Broker heartbeats: unfencing, controlled shutdown, and fencing when a session expires.
 //!
 //! ```text
 //! registered ──▶ fenced ──caught up──▶ unfenced ──wants to stop──▶ controlled shutdown
@@ -20,46 +20,46 @@ use crate::cores::PartitionKey;
 use crate::image::{Broker, Partition};
 use crate::record::MetadataRecord;
 
-/// A broker's sign of life.
+/// A BrokerHeartbeat request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Heartbeat {
-    /// Who.
     pub broker: BrokerId,
-    /// In which incarnation.
+    /// The broker epoch.
     pub epoch: i64,
-    /// Offset of the last record that it has applied.
+    /// The offset of the last metadata record that the broker has applied.
     pub metadata_offset: i64,
-    /// It does not want to serve (yet).
+    /// The broker wants to be, or stay, fenced.
     pub want_fence: bool,
-    /// It wants to stop.
+    /// The broker wants to shut down.
     pub want_shutdown: bool,
     /// Directories that have failed.
     pub offline_directories: Vec<Uuid>,
-    /// Directories that take no new partitions; `None` if it does not say.
+    /// The directories that accept no new partitions; `None` if the request does not say.
     pub cordoned_directories: Option<Vec<Uuid>>,
-    /// Its logs of partitions without a leader; `None` from a broker that cannot report them.
+    /// The log ends of the broker's leaderless partitions; `None` from a broker that cannot report
+    /// them.
     pub log_ends: Option<Vec<LogEnd>>,
 }
 
-/// What the broker is told.
+/// A BrokerHeartbeat response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HeartbeatReply {
-    /// It has applied its own registration.
+    /// The broker has applied its own registration record.
     pub is_caught_up: bool,
-    /// It must not serve.
+    /// The broker is fenced and must not serve.
     pub is_fenced: bool,
-    /// It may stop.
+    /// The broker may shut down now.
     pub should_shut_down: bool,
 }
 
-/// A broker that leaves ISRs.
+/// A broker that leaves its ISRs, and why.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Departure {
-    /// It keeps what it has.
+    /// The broker keeps all its records.
     Clean(BrokerId),
-    /// It keeps what it has, and its session has expired.
+    /// The broker's session has expired, but it keeps all its records.
     Expired(BrokerId),
-    /// It may have lost records: it is not eligible any more either.
+    /// The broker may have lost records, so it also leaves the ELR.
     Unclean(BrokerId),
 }
 
@@ -72,7 +72,7 @@ enum Standing {
 }
 
 impl Controller {
-    /// Takes in a heartbeat.
+    /// Handles a BrokerHeartbeat request.
     pub fn heartbeat(
         &mut self,
         turn: &mut Turn<'_>,
@@ -118,7 +118,8 @@ impl Controller {
         }
     }
 
-    /// Holds the elections that a heartbeat makes possible. `is_back`: the broker was fenced or doubted before.
+    /// Holds the elections that a heartbeat makes possible. `is_back` means that the broker was
+    /// fenced or suspected dead before.
     fn elect_after(&mut self, now: Duration, beat: &Heartbeat, is_back: bool) -> Decision<()> {
         let ends = beat.log_ends.as_deref().unwrap_or_default();
         self.note_log_ends(now, beat.broker, beat.epoch, ends);
@@ -147,15 +148,16 @@ impl Controller {
         eligible.then(self.decide(records, ()))
     }
 
-    /// Notes that a broker's port refuses connections, although it is not fenced for that.
+    /// Marks a broker as possibly dead because its port refuses connections. This does not fence
+    /// it.
     pub fn doubt_broker(&mut self, id: BrokerId, epoch: i64) {
         if self.check_broker_epoch(id, epoch).is_ok() {
             self.sessions.doubt(id);
         }
     }
 
-    /// Fences the broker that has been silent for longest, if that is too long; call it until
-    /// nothing is decided, at [`Controller::next_session_deadline`].
+    /// Fences the broker with the oldest heartbeat, if its session has expired. Call it at
+    /// [`Controller::next_session_deadline`], repeatedly until it fences no broker.
     pub fn fence_stale_broker(&mut self, now: Duration) -> Decision<Option<BrokerId>> {
         let Some(id) = self.sessions.stale(now, self.options.session_timeout) else {
             return Decision::unchanged(None);
@@ -169,8 +171,8 @@ impl Controller {
         self.decide(records, Some(id)).divisible()
     }
 
-    /// Gives the broker in this controller's own process a session, as the others have. At the start of
-    /// a process it has none, since the one before cannot be alive.
+    /// Starts a session for the broker in this controller's own process. At the start of a process
+    /// that broker has none, since its previous incarnation cannot be alive.
     pub fn keep_own_broker(&mut self, now: Duration) {
         let id = self.options.node;
         if self.image.brokers().get(id).is_some_and(|own| !own.fenced) {
@@ -178,16 +180,16 @@ impl Controller {
         }
     }
 
-    /// Counts a broker's silence from when its node was heard last, not from when this controller took
-    /// office: the node led the quorum, and probably hangs. A third of its session is left to it in any case, to
-    /// find the new controller.
+    /// Counts a broker's session from when its node was last heard from, not from this controller's
+    /// activation: the node led the quorum, and probably hangs. At least a third of the session
+    /// remains, so that it can find the new controller.
     pub fn shorten_session(&mut self, now: Duration, id: BrokerId, heard: Duration) {
         let timeout = self.options.session_timeout;
         self.sessions.shorten(id, heard.max((now + timeout / 3).saturating_sub(timeout)));
     }
 
-    /// Fences a broker whose process is known to have ended; tells whether it was unfenced until then. A
-    /// later incarnation is left alone.
+    /// Fences a broker whose process is known to have ended. Returns whether it was unfenced until
+    /// then. A later incarnation is not affected.
     pub fn fence_ended_broker(
         &mut self,
         now: Duration,
@@ -204,17 +206,18 @@ impl Controller {
         self.decide(records, true).divisible()
     }
 
-    /// Monotonic time after which a broker may have been silent for too long.
+    /// The monotonic time at which the next broker session may expire.
     #[must_use]
     pub fn next_session_deadline(&self) -> Option<Duration> {
         self.sessions.next_deadline(self.options.session_timeout)
     }
 
-    /// Takes a broker out of every ISR (and ELR) that it is in.
+    /// Removes a broker from every ISR that it is in, and after an unclean shutdown from every ELR.
     ///
-    /// If it crashed and the rest of an ISR may have crashed with it, they all leave together. Otherwise the rest
-    /// could commit records without it, so it would be no candidate, and the partition would wait for just those
-    /// brokers that happened to leave last. One that is alive after all is elected at its next heartbeat.
+    /// If the broker crashed and the rest of an ISR may have crashed with it, they all leave
+    /// together. Otherwise the rest could commit records without it, so it would be no candidate,
+    /// and the partition would wait for just those brokers that happened to leave last. A broker
+    /// that is alive after all is elected at its next heartbeat.
     pub(super) fn depart(&self, departure: Departure, records: &mut Vec<MetadataRecord>) {
         let (Departure::Clean(id) | Departure::Expired(id) | Departure::Unclean(id)) = departure;
         let may_take_others = self.elr_enabled() && !matches!(departure, Departure::Clean(_));
@@ -230,8 +233,8 @@ impl Controller {
         });
     }
 
-    /// Elects, for partitions that `isr_of` gives an ISR to, by the rules of their topics.
-    /// `acceptable` says who is alive.
+    /// Sets the ISR that `isr_of` returns for a partition, if any, and elects a leader by the
+    /// topic's rules. `acceptable` says which brokers are alive.
     pub(super) fn update_partitions(
         &self,
         acceptable: &dyn Fn(BrokerId) -> bool,
@@ -259,7 +262,8 @@ impl Controller {
         }
     }
 
-    /// Builds one change with the present state of the brokers; `None` if nothing changes.
+    /// Builds one partition change with the current state of the brokers; `None` if nothing
+    /// changes.
     pub(super) fn change(
         &self,
         topic: TopicId,
@@ -270,7 +274,7 @@ impl Controller {
         self.change_among(topic, id, &|broker| self.is_online(broker, partition), with)
     }
 
-    /// As [`Self::change`], for a change that itself decides which replicas are online.
+    /// Like [`Self::change`], but the caller decides which replicas are online.
     pub(super) fn change_among(
         &self,
         topic: TopicId,
@@ -288,7 +292,7 @@ impl Controller {
         change.build().map(MetadataRecord::from)
     }
 
-    /// What one change is built in.
+    /// Builds the context for one partition change.
     fn setting<'a>(
         &'a self,
         acceptable: &'a dyn Fn(BrokerId) -> bool,
@@ -305,7 +309,7 @@ impl Controller {
         let directory = partition.directory_of(broker);
         match (directory, self.image.brokers().get(broker)) {
             (Some(directory), Some(broker)) => broker.has_online(directory),
-            // About to become a replica: its directory is not known yet.
+            // The broker is about to become a replica, so its directory is not known yet.
             (None, Some(_)) => true,
             (_, None) => false,
         }
@@ -358,7 +362,8 @@ impl Controller {
         }
     }
 
-    /// The broker serves; partitions without a leader may get one.
+    /// Unfences the broker, and elects leaders for leaderless partitions where that is now
+    /// possible.
     fn unfence(&self, broker: &Broker, records: &mut Vec<MetadataRecord>) {
         let record = BrokerRegistrationChangeRecord { fenced: UNFENCE, ..change_of(broker) };
         records.push(record.into());
@@ -395,8 +400,8 @@ impl Controller {
             let here = partition.directory_of(id).is_some_and(|dir| lost.contains(&dir));
             here.then(|| without(&partition.isr, id))
         });
-        // Kafka can't say "none left": an empty list means no change. The broker then stops by
-        // itself, having lost its last directory.
+        // The record cannot express "no directory left", because an empty list means no change. A
+        // broker that has lost its last directory stops by itself.
         if !left.is_empty() {
             let record = BrokerRegistrationChangeRecord { log_dirs: left, ..change_of(broker) };
             records.push(record.into());
@@ -432,6 +437,6 @@ pub(super) fn without(isr: &[BrokerId], gone: BrokerId) -> Vec<BrokerId> {
     isr.iter().copied().filter(|broker| *broker != gone).collect()
 }
 
-/// `fenced` of a BrokerRegistrationChange.
+/// The values of the `fenced` field in a BrokerRegistrationChange record.
 const FENCE: i8 = 1;
 const UNFENCE: i8 = -1;

@@ -1,4 +1,4 @@
-//! AlterPartition: a leader changes the ISR of what it leads.
+//! AlterPartition: a leader changes the ISRs of its partitions.
 
 use engine::ids::{BrokerId, LeaderEpoch, PartitionId, TopicId};
 use wire::record::metadata::PartitionChangeRecord;
@@ -8,47 +8,42 @@ use super::{Controller, Decision, ErrorKind, Refusal};
 use crate::image::{LeaderRecovery, NO_LEADER_CHANGE, Partition, directory};
 use crate::record::MetadataRecord;
 
-/// Changes that one leader asks for.
+/// An AlterPartition request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AlterPartition {
-    /// The leader.
+    /// The broker that leads the partitions.
     pub broker: BrokerId,
-    /// In which incarnation.
+    /// The broker epoch.
     pub epoch: i64,
-    /// What it wants.
+    /// The requested ISR changes.
     pub partitions: Vec<AlterIsr>,
 }
 
-/// The ISR of one partition as its leader wants it.
+/// The new ISR that a leader requests for one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AlterIsr {
-    /// The topic.
     pub topic: TopicId,
-    /// The partition.
     pub partition: PartitionId,
-    /// Epoch in which it leads.
     pub leader_epoch: LeaderEpoch,
-    /// State that the change starts from.
+    /// The partition epoch that the change is based on.
     pub partition_epoch: i32,
-    /// Members with the broker epoch that they fetched with; −1 if not known.
+    /// The ISR members, each with the broker epoch that it fetched with; −1 if unknown.
     pub isr: Vec<(BrokerId, i64)>,
     /// Whether the leader still recovers from an unclean election.
     pub recovery: LeaderRecovery,
 }
 
-/// What became of one partition.
+/// The result for one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AlterIsrOutcome {
-    /// As asked for.
     pub topic: TopicId,
-    /// As asked for.
     pub partition: PartitionId,
     /// The partition after the change.
     pub result: Result<Partition, Refusal>,
 }
 
 impl Controller {
-    /// Changes ISRs; the whole request is refused if the broker's epoch is not the registered one.
+    /// Changes ISRs. The whole request is rejected if the broker epoch is not the registered one.
     pub fn alter_partition(
         &mut self,
         request: &AlterPartition,
@@ -77,7 +72,7 @@ impl Controller {
         self.decide(records, ()).map(|()| {
             let outcomes = results.into_iter().map(|(topic, partition, result)| {
                 let result = result.and_then(|()| {
-                    // The change completed a reassignment that took the leader away.
+                    // The change completed a reassignment that removed this leader.
                     if moved.contains(&(topic, partition)) {
                         return Err(Refusal::plain(ErrorKind::NewLeaderElected));
                     }
@@ -109,7 +104,8 @@ impl Controller {
                 self.image.brokers().get(id).is_none_or(|broker| {
                     !broker.is_active() || epoch != -1 && epoch != broker.epoch
                 });
-            // A fetch that was under way must not bring back a replica that has just given up.
+            // A fetch that was in flight must not bring back a replica that has just been reported
+            // as lost.
             let is_lost = partition.directory_of(id) == Some(directory::LOST);
             is_gone || is_lost && !partition.isr.contains(&id)
         };
@@ -126,8 +122,7 @@ impl Controller {
 
 fn check_epochs(leader: BrokerId, asked: &AlterIsr, partition: &Partition) -> Result<(), Refusal> {
     let refuse = |kind| Err(Refusal::plain(kind));
-    // A leader that knows a newer epoch than the controller: this controller is not active any
-    // more.
+    // The leader knows a newer epoch than we do, so this controller is no longer the active one.
     if asked.leader_epoch > partition.leader_epoch
         || asked.partition_epoch > partition.partition_epoch
     {

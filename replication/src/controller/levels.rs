@@ -1,4 +1,4 @@
-//! UpdateFeatures: levels go up or down, all that are asked for or none (KIP-584).
+//! UpdateFeatures: upgrades or downgrades feature levels, all in the request or none (KIP-584).
 
 use std::collections::BTreeMap;
 
@@ -12,12 +12,12 @@ use crate::features::{
 };
 use crate::image::{ConfigMap, ConfigResource, ResourceKind};
 
-/// Levels to set.
+/// An UpdateFeatures request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct UpdateFeatures {
-    /// By name of the feature.
+    /// The updates, by feature name.
     pub updates: BTreeMap<String, FeatureUpdate>,
-    /// Only say whether it would work.
+    /// Only validate the request, without applying it.
     pub validate_only: bool,
 }
 
@@ -26,25 +26,24 @@ pub struct UpdateFeatures {
 pub struct FeatureUpdate {
     /// The level; 0 turns the feature off.
     pub level: i16,
-    /// The direction that the caller has in mind.
+    /// Whether the caller intends an upgrade or a downgrade.
     pub direction: Direction,
 }
 
 /// Kafka's `FeatureUpdate.UpgradeType`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Direction {
-    /// Up.
     Upgrade,
-    /// Down, if nothing is lost by it.
+    /// A downgrade that loses no metadata.
     SafeDowngrade,
-    /// Down, whatever is lost.
+    /// A downgrade even if it loses metadata.
     UnsafeDowngrade,
-    /// The level is unknown here.
+    /// The request has an unknown upgrade type.
     Unknown,
 }
 
 impl Direction {
-    /// From Kafka's number.
+    /// Converts Kafka's upgrade type code.
     #[must_use]
     pub fn from_code(code: i8) -> Self {
         match code {
@@ -57,7 +56,7 @@ impl Direction {
 }
 
 impl Controller {
-    /// Sets feature levels. A level that is in force already is written again, as in Kafka.
+    /// Sets feature levels. As in Kafka, a record is written even for an unchanged level.
     pub fn update_features(&mut self, request: &UpdateFeatures) -> Decision<Result<(), Refusal>> {
         let mut records = Vec::new();
         for (name, update) in &request.updates {
@@ -102,7 +101,8 @@ impl Controller {
             return Err(invalid("Can't downgrade to a newer version."));
         }
         if name == KRAFT_VERSION {
-            // It is in the quorum's control records, and this quorum is born at the highest level.
+            // This feature is stored in the quorum's control records, and our quorum starts at the
+            // highest level.
             return match level < current {
                 true => Err(invalid("Can't downgrade the version of this feature.")),
                 false => Ok(Vec::new()),
@@ -120,7 +120,7 @@ impl Controller {
         Ok(records)
     }
 
-    /// What this controller and every registered node must know.
+    /// Checks that this controller and every registered node support the level.
     fn check_supported(&self, name: &str, level: i16) -> Result<(), String> {
         let id = self.options.node;
         let Some(known) = SUPPORTED.iter().find(|feature| feature.name == name) else {
@@ -130,7 +130,7 @@ impl Controller {
             let (min, max) = (known.min, known.max);
             return Err(format!("Local controller {id} only supports versions {min}-{max}"));
         }
-        // Level 0 is to be without it, which everybody can.
+        // Level 0 disables the feature, which every node supports.
         if level == 0 {
             return Ok(());
         }
@@ -159,7 +159,7 @@ impl Controller {
         }
     }
 
-    /// Other features that the level needs, as they will be after the request.
+    /// Checks the features that this level depends on, as they will be after the request.
     fn check_dependencies(
         &self,
         name: &str,
@@ -181,7 +181,8 @@ impl Controller {
         Ok(())
     }
 
-    /// With eligible leader replicas only the cluster's `min.insync.replicas` may be set, and must.
+    /// The config records needed to enable ELR: `min.insync.replicas` must be set for the cluster,
+    /// and for no single broker.
     fn prepare_elr(&self) -> Vec<MetadataRecord> {
         let record = |resource: &ConfigResource, value| {
             MetadataRecord::from(ConfigRecord {
@@ -208,7 +209,7 @@ impl Controller {
     }
 }
 
-/// Records of a level must stay readable at a lower one.
+/// Rejects a `metadata.version` downgrade under which existing records would not be readable.
 fn check_metadata_version(current: i16, update: FeatureUpdate) -> Result<(), String> {
     let level = update.level;
     if level >= current || !MetadataVersion(current).loses_records_at(MetadataVersion(level)) {
@@ -243,7 +244,7 @@ mod tests {
         }
     }
 
-    /// KIP-1312, as Kafka 4.4.0 answers.
+    /// The responses match those of Kafka 4.4.0 (KIP-1312).
     #[test]
     fn a_controller_that_is_gone_holds_new_levels_up_until_it_is_unregistered() {
         use super::super::activate::RegisterController;
@@ -269,7 +270,7 @@ mod tests {
         assert_eq!(refused(raise(&mut world, 33)), ErrorKind::InvalidUpdateVersion);
         let gone = world.controller.unregister_controller(BrokerId(2)).outcome;
         assert_eq!(refused(gone), ErrorKind::UnsupportedVersion);
-        // It comes back once with a newer version.
+        // The controller registers once more, with a newer version.
         let controller = &mut world.controller;
         controller.register_controller(&registration(2, 33)).outcome.expect("taken");
         assert_eq!(raise(&mut world, 33), Ok(()));

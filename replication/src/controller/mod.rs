@@ -1,8 +1,8 @@
 //! The active controller: turns requests into metadata records.
 //!
-//! A request is judged against the *pending* image: the committed one with every record proposed
-//! since. Its records are replayed there at once, so that the next request sees them; the shell
-//! appends them as one batch and answers when that is committed.
+//! A request is validated against the *pending* image: the committed image plus every record
+//! proposed since. Its records are replayed there at once, so that the next request sees them. The
+//! caller appends them as one batch, and responds when that is committed.
 //!
 //! ```text
 //! request ──▶ Controller::<operation>(turn, request) ──▶ Decision { records, outcome }
@@ -11,11 +11,11 @@
 //!              next request sees it                    outcome is answered
 //! ```
 //!
-//! If an append fails, everything proposed after it is void: the shell drops the controller and
+//! If an append fails, everything proposed after it is void: the caller drops the controller and
 //! activates a new one on the committed image.
 //!
-//! Where to put things: one file per operation; what several share is in [`change`] (one change of
-//! one partition), [`place`] (which brokers), [`sessions`] (who is alive).
+//! Each operation has its own file. Shared code is in [`change`] (one change of one partition),
+//! [`place`] (replica placement) and [`sessions`] (broker liveness).
 
 pub mod acls;
 pub mod activate;
@@ -57,31 +57,31 @@ use crate::features::{ELR_VERSION, MetadataVersion};
 use crate::image::{Image, Topic, directory};
 use crate::record::{self, BATCH_BYTES_MAX, BatchPlace, MetadataRecord};
 
-/// What the controller is told once.
+/// The fixed settings of a controller.
 #[derive(Clone, Debug)]
 pub struct ControllerOptions {
     /// `node.id` of the node that the controller runs in.
     pub node: BrokerId,
-    /// The cluster's id; a broker of another cluster is refused.
+    /// The cluster id. A broker of another cluster is rejected.
     pub cluster_id: String,
-    /// Level of `kraft.version` in force, which every broker must support.
+    /// The finalized level of `kraft.version`, which every broker must support.
     pub kraft_version: i16,
-    /// How long a silent broker stays unfenced.
+    /// How long a broker stays unfenced without a heartbeat.
     pub session_timeout: Duration,
     /// This node's static configuration.
     pub config: Config,
 }
 
-/// `broker.session.timeout.ms` by default.
+/// The default of `broker.session.timeout.ms`.
 pub const SESSION_TIMEOUT: Duration = Duration::from_secs(9);
 
 /// The active controller.
 #[derive(Debug)]
 pub struct Controller {
     options: ControllerOptions,
-    /// Static configuration under the dynamic one of this node, as the pending image has it.
+    /// This node's static configuration with the dynamic overrides of the pending image.
     config: Config,
-    /// Everything committed and everything proposed.
+    /// The pending image: all committed and all proposed records.
     image: Image,
     /// Offset of the next record.
     next: Offset,
@@ -89,36 +89,35 @@ pub struct Controller {
     reports: Reports,
 }
 
-/// What an operation may use of its surroundings.
+/// The current time and the source of randomness for one controller operation.
 pub struct Turn<'a> {
     /// Monotonic time.
     pub now: Duration,
-    /// Random bits.
     pub random: Random<'a>,
 }
 
-/// What to append, and what to answer once that is committed.
+/// The records to append, and the result to return once they are committed.
 #[derive(Clone, Debug, PartialEq)]
 #[must_use = "records not appended leave the controller ahead of the log"]
 pub struct Decision<T> {
-    /// Records in order, one batch. If there are none nothing changes: answer at once, or (for a
-    /// linearizable read) after the earlier proposals.
+    /// The records in order, for one batch. If there are none, nothing changes: respond at once, or
+    /// (for a linearizable read) after the earlier proposals.
     pub records: Vec<MetadataRecord>,
-    /// The answer.
+    /// The result for the caller.
     pub outcome: T,
     values: Vec<Vec<u8>>,
-    /// Each record holds by itself: after a crash some may be in the log, and later ones not.
+    /// Each record is valid on its own, so a crash may leave only a prefix of them in the log.
     divisible: bool,
 }
 
 /// A batch to append.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DecidedBatch {
-    /// Where it goes.
+    /// The batch's position in the metadata log.
     pub place: BatchPlace,
-    /// How many of the decision's records it holds.
+    /// How many of the decision's records the batch holds.
     pub records: usize,
-    /// The batch.
+    /// The encoded batch.
     pub bytes: Vec<u8>,
 }
 
@@ -126,7 +125,7 @@ pub struct DecidedBatch {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the change takes {bytes} bytes of metadata, more than the {BATCH_BYTES_MAX} of one batch")]
 pub struct TooLarge {
-    /// Bytes that it takes.
+    /// The encoded size of the decision.
     pub bytes: usize,
 }
 
@@ -138,13 +137,13 @@ pub struct Mark {
 }
 
 impl<T> Decision<T> {
-    /// Nothing to append.
+    /// A decision without records.
     fn unchanged(outcome: T) -> Self {
         Self { records: Vec::new(), outcome, values: Vec::new(), divisible: false }
     }
 
-    /// The same, whose records need not be committed together: what follows from the state of a
-    /// broker concerns every partition that it has, however many.
+    /// Allows the records to be split over several batches. A change of a broker's state affects
+    /// all its partitions, however many there are.
     fn divisible(self) -> Self {
         Self { divisible: true, ..self }
     }
@@ -156,17 +155,17 @@ impl<T> Decision<T> {
         self
     }
 
-    /// The same records with another answer.
+    /// The same records with a mapped outcome.
     pub fn map<U>(self, f: impl FnOnce(T) -> U) -> Decision<U> {
         let Self { records, outcome, values, divisible } = self;
         Decision { records, outcome: f(outcome), values, divisible }
     }
 
-    /// The batches to append, in order, from `place` on; the log patches offset and epoch. None if
-    /// nothing changes, one as a rule.
+    /// The batches to append, in order, starting at `place`; the log patches offset and epoch.
+    /// Usually one, and none if nothing changes.
     ///
     /// # Errors
-    /// If it is too large for one batch, and does not hold in parts.
+    /// If the decision is too large for one batch and cannot be split.
     pub fn batches(&self, place: BatchPlace) -> Result<Vec<DecidedBatch>, TooLarge> {
         if !self.divisible {
             let bytes = record::metadata_batch(place, &self.values);
@@ -207,19 +206,19 @@ impl Controller {
         self.next
     }
 
-    /// Goes on behind records that the quorum has written into the log.
+    /// Continues at offset `next`, after control records that the quorum has written to the log.
     pub fn go_on_at(&mut self, next: Offset, kraft_version: i16) {
         self.next = next;
         self.options.kraft_version = kraft_version;
     }
 
-    /// This node's configuration with the dynamic one of the pending image.
+    /// This node's configuration with the dynamic overrides of the pending image.
     #[must_use]
     pub fn config(&self) -> &Config {
         &self.config
     }
 
-    /// The present state, to return to if the next decision cannot be appended.
+    /// Saves the current state, to return to if the next decision cannot be appended.
     #[must_use]
     pub fn mark(&self) -> Mark {
         Mark { image: self.image.clone(), next: self.next }
@@ -231,7 +230,7 @@ impl Controller {
         self.reconfigure();
     }
 
-    /// Encodes, replays on the pending image, and numbers.
+    /// Encodes the records, replays them on the pending image, and advances the next offset.
     fn decide<T>(&mut self, records: Vec<MetadataRecord>, outcome: T) -> Decision<T> {
         let version = self.metadata_version();
         let values = record::encode(&records, version)
@@ -257,7 +256,8 @@ impl Controller {
     }
 
     fn reconfigure(&mut self) {
-        // What can't be read was reported when it was set, or is by the node that reads it.
+        // Ignore invalid values: they were reported when they were set, or are by the node that
+        // reads them.
         (self.config, _) = self.image.configs().of_node(&self.options.config, self.options.node);
     }
 
@@ -269,7 +269,7 @@ impl Controller {
         self.metadata_version().has_elr() && self.image.features().level(ELR_VERSION) >= 1
     }
 
-    /// What elections need to know of a topic.
+    /// The topic settings that affect elections.
     fn election_rules(&self, topic: &Topic) -> ElectionRules {
         let config = self.image.configs().of_topic(&self.config, &topic.name);
         let replicas = topic.partition(PartitionId(0)).map_or(1, |part| part.replicas.len());
@@ -279,8 +279,8 @@ impl Controller {
         }
     }
 
-    /// Where a new replica goes unless its broker says otherwise: its directory if it has one,
-    /// else the broker picks.
+    /// The initial directory of a new replica: the broker's only directory, or a placeholder until
+    /// the broker picks one.
     fn default_directory(&self, broker: BrokerId) -> Uuid {
         match self.image.brokers().get(broker).map(|broker| broker.directories.as_slice()) {
             Some([only]) => *only,
@@ -319,10 +319,10 @@ struct ElectionRules {
     unclean: bool,
 }
 
-/// Most partitions that one request may create.
+/// The maximum number of partitions that one request may create.
 const NEW_PARTITIONS_MAX: usize = 10_000;
 
-/// Longest string that a record can say, in bytes.
+/// The maximum length of a string in a record, in bytes.
 const STRING_LEN_MAX: usize = 32_767;
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 /// Longest topic name: with `-<partition>` and a suffix it must stay a file name of 255 bytes.
 pub const NAME_LEN_MAX: usize = 249;
 
-/// Topics of the broker itself; clients see them flagged.
+/// Kafka's internal topics, which are flagged as such in metadata responses.
 pub const INTERNAL_TOPICS: [&str; 3] =
     ["__consumer_offsets", "__transaction_state", "__share_group_state"];
 
@@ -16,15 +16,14 @@ pub fn is_internal(name: &str) -> bool {
     INTERNAL_TOPICS.contains(&name)
 }
 
-/// The fault of a name, in Kafka's words; `None` if it is legal.
+/// Why a topic name is invalid, in Kafka's words; `None` if it is legal.
 #[must_use]
 pub fn refusal(name: &str) -> Option<String> {
     let reason = match name {
         "" => "the empty string is not allowed".to_owned(),
         "." => "'.' is not allowed".to_owned(),
         ".." => "'..' is not allowed".to_owned(),
-        // Kafka counts UTF-16 units; the difference only decides which of two refusals a name with
-        // other than ASCII characters gets.
+        // Kafka counts UTF-16 units. That only decides which of two errors a non-ASCII name gets.
         _ if name.encode_utf16().count() > NAME_LEN_MAX => {
             format!("the length of '{name}' is longer than the max allowed length {NAME_LEN_MAX}")
         }
@@ -40,8 +39,8 @@ pub fn refusal(name: &str) -> Option<String> {
 /// A name that differs from `name` in `.` and `_` only (metric names can't tell the two apart), if
 /// there is one. `first_from` finds the first existing name that is not before its argument.
 ///
-/// Tries both marks at every place, but only goes on where some name starts like that; so it takes
-/// two look-ups a mark unless colliding names exist already.
+/// It tries both characters at every position, but continues only where an existing name has that
+/// prefix. So it takes two lookups per `.` or `_`, unless colliding names already exist.
 pub fn collision<'t>(name: &str, first_from: impl Fn(&str) -> Option<&'t str>) -> Option<&'t str> {
     let mut starts = vec![String::new()];
     for piece in name.split_inclusive(['.', '_']) {

@@ -12,22 +12,22 @@ use engine::ids::BrokerId;
 
 use super::Random;
 
-/// A broker that may take replicas: registered, not shutting down, with a directory not cordoned.
+/// A broker that may get replicas: registered, not shutting down, and with a directory that is not
+/// cordoned.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UsableBroker {
-    /// Its id.
     pub id: BrokerId,
-    /// Its rack, if it named one; brokers without one share a rack.
+    /// The broker's rack, if it has one. Brokers without one share a rack.
     pub rack: Option<String>,
-    /// Fenced brokers take replicas last and never lead.
+    /// Fenced brokers get replicas last, and never as the leader.
     pub fenced: bool,
 }
 
-/// Why no placement exists; Kafka answers all of them as an invalid replication factor.
+/// Why no placement exists. Kafka reports all cases as an invalid replication factor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum PlaceError {
-    /// Asked for no replicas at all.
+    /// The replication factor is zero or negative.
     #[error("Invalid replication factor {0}: the replication factor must be positive.")]
     NotPositive(i16),
     /// No broker can lead.
@@ -39,9 +39,9 @@ pub enum PlaceError {
          broker(s) are registered or some brokers have all their log directories cordoned."
     )]
     TooFewBrokers {
-        /// Replicas asked for.
+        /// The requested replication factor.
         wanted: i16,
-        /// Usable brokers.
+        /// The number of usable brokers.
         registered: usize,
     },
 }
@@ -74,7 +74,8 @@ pub fn place(
 struct Racks {
     racks: Vec<Rack>,
     unfenced: usize,
-    /// Partitions placed since the last shuffle; also what shifts the brokers of a rack.
+    /// The number of partitions placed since the last shuffle. It also rotates the brokers within
+    /// each rack.
     epoch: usize,
     /// Rack that the next partition starts with.
     offset: usize,
@@ -154,7 +155,7 @@ impl Rack {
     }
 }
 
-/// Brokers handed out once each per epoch, from a start that moves by one with every epoch.
+/// Hands out each broker once per epoch, starting one position further with every epoch.
 #[derive(Default)]
 struct Ring {
     brokers: Vec<BrokerId>,

@@ -5,12 +5,12 @@ use wire::record::metadata::ProducerIdsRecord;
 
 use super::{Controller, Decision, ErrorKind, Refusal};
 
-/// Ids that nobody else will ever hand out.
+/// A block of producer ids that only one broker hands out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProducerIdBlock {
     /// First id.
     pub first: ProducerId,
-    /// How many, from `first` on.
+    /// The number of ids in the block.
     pub len: i32,
 }
 
@@ -38,5 +38,5 @@ impl Controller {
     }
 }
 
-/// Ids in a block: Kafka's number, so that both use them up at the same pace.
+/// The block size. It equals Kafka's, so that both use up ids at the same pace.
 const BLOCK_LEN: i32 = 1000;

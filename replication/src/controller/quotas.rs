@@ -1,4 +1,4 @@
-//! AlterClientQuotas: limits for users, clients and addresses come and go (KIP-546).
+//! AlterClientQuotas: sets and removes quotas for users, clients and IP addresses (KIP-546).
 
 use std::net::IpAddr;
 
@@ -10,26 +10,26 @@ use crate::image::QuotaEntity;
 /// Quotas to set and to remove.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct AlterQuotas {
-    /// By whom they hold for.
+    /// The changes, by quota entity.
     pub changes: Vec<QuotaChange>,
-    /// Whether to check them only.
+    /// Only validate the changes, without applying them.
     pub validate_only: bool,
 }
 
 /// Changes for one entity: all of them or none.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct QuotaChange {
-    /// Types, each with a name or `None` for all who have no quota of their own.
+    /// The entity's types, each with a name, or with `None` for the default entity.
     pub entity: Vec<(String, Option<String>)>,
     /// Keys with their new limits; `None` removes one.
     pub limits: Vec<(String, Option<f64>)>,
 }
 
-/// What became of one entity's changes.
+/// The result for one entity.
 pub type QuotaAltered = Result<(), Refusal>;
 
 impl Controller {
-    /// Sets and removes quotas. What is so already is not written again.
+    /// Sets and removes quotas. Unchanged values are not written again.
     pub fn alter_quotas(&mut self, request: &AlterQuotas) -> Decision<Vec<QuotaAltered>> {
         let mut records = Vec::new();
         let outcomes = request.changes.iter().map(|change| {
@@ -76,14 +76,15 @@ impl QuotaChange {
                 return refuse(format!("Unhandled client quota entity type: {kind}"));
             }
             if self.entity[..at].iter().any(|(other, _)| other == kind) {
-                return refuse(format!("The entity type {kind} is there twice"));
+                return refuse(format!("The entity type {kind} appears twice"));
             }
             match name.as_deref() {
                 Some("") => return refuse(format!("Empty {kind} not supported")),
                 Some(name) if name.len() > STRING_LEN_MAX => {
                     return refuse(format!("The name of the {kind} is too long"));
                 }
-                // Kafka asks DNS, and limits the address that it had then.
+                // Accept only addresses. Kafka resolves a host name and limits the address that it
+                // had at that time.
                 Some(name) if kind == IP && name.parse::<IpAddr>().is_err() => {
                     return refuse(format!("{name} is not a valid IP"));
                 }
@@ -92,7 +93,7 @@ impl QuotaChange {
         }
         let is_ip = self.entity.iter().any(|(kind, _)| kind == IP);
         if is_ip && self.entity.len() > 1 {
-            return refuse("An ip has no user and no client-id beside it".to_owned());
+            return refuse("An ip entity must have no user and no client-id".to_owned());
         }
         self.limits.iter().try_for_each(|(key, limit)| check_limit(is_ip, key, *limit))
     }
@@ -103,10 +104,10 @@ fn check_limit(is_ip: bool, key: &str, limit: Option<f64>) -> Result<(), Refusal
     let text = match (keys.iter().find(|(name, _)| *name == key), limit) {
         (None, _) => {
             let known: Vec<&str> = keys.iter().map(|(name, _)| *name).collect();
-            format!("Invalid configuration key {key}; there are {}", known.join(", "))
+            format!("Invalid configuration key {key}; the valid keys are {}", known.join(", "))
         }
         (Some(_), None) => return Ok(()),
-        // NaN is no limit either.
+        // This rejects NaN too.
         (Some(_), Some(limit)) if !(limit > 0.0 && limit.is_finite()) => {
             format!("Quota {key} must be greater than 0")
         }
@@ -121,14 +122,14 @@ fn check_limit(is_ip: bool, key: &str, limit: Option<f64>) -> Result<(), Refusal
 const USER: &str = "user";
 const CLIENT: &str = "client-id";
 const IP: &str = "ip";
-/// What can be set for users and clients, and whether it is a whole number.
+/// The quota keys for users and clients, and whether each requires a whole number.
 const KEYS: &[(&str, bool)] = &[
     ("producer_byte_rate", true),
     ("consumer_byte_rate", true),
     ("request_percentage", false),
     ("controller_mutation_rate", false),
 ];
-/// The same for addresses.
+/// The quota keys for IP addresses.
 const KEYS_OF_IPS: &[(&str, bool)] = &[("connection_creation_rate", true)];
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Randomness lent by the shell, so that the same seed gives the same history.
+//! Randomness that the caller provides, so that the same seed gives the same history.
 
 use engine::ids::TopicId;
 use wire::primitives::Uuid;
@@ -15,7 +15,7 @@ impl<'a> Random<'a> {
     }
 
     /// A random (version 4) id, as Kafka makes them: not a reserved one, and not one whose text
-    /// starts with `-`, which command lines would take for an option.
+    /// starts with `-`, which command lines would mistake for an option.
     pub fn uuid(&mut self) -> Uuid {
         loop {
             let mut bytes = [0; 16];

@@ -1,7 +1,8 @@
 //! AlterPartitionReassignments and ListPartitionReassignments.
 //!
-//! A reassignment is a state of the partition: replicas = target + those to be removed, and what
-//! is coming and going beside. It completes by itself once the ISR holds everything that comes.
+//! A reassignment is part of the partition's state: its replicas are the target plus those to be
+//! removed, and the adding and removing replicas are listed separately. It completes by itself once
+//! the ISR holds all adding replicas.
 
 use std::collections::BTreeSet;
 
@@ -12,45 +13,38 @@ use super::{Controller, Decision, ErrorKind, Refusal};
 use crate::image::{Partition, Topic};
 use crate::record::MetadataRecord;
 
-/// Partitions to move.
+/// An AlterPartitionReassignments request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AlterReassignments {
-    /// In order of the request.
+    /// The partitions, in request order.
     pub partitions: Vec<Reassign>,
-    /// Whether another number of replicas is fine (version 1; always so in version 0).
+    /// Whether the replication factor may change (from version 1; always true in version 0).
     pub allow_replication_factor_change: bool,
 }
 
-/// A partition to move.
+/// The reassignment of one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reassign {
-    /// Its topic.
     pub topic: String,
-    /// Its index.
     pub partition: PartitionId,
-    /// Replicas that it is to have; `None` cancels.
+    /// The target replicas; `None` cancels the current reassignment.
     pub replicas: Option<Vec<BrokerId>>,
 }
 
-/// What became of one partition.
+/// The result for one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReassignOutcome {
-    /// As asked for.
     pub topic: String,
-    /// As asked for.
     pub partition: PartitionId,
-    /// Whether it is moving.
     pub result: Result<(), Refusal>,
 }
 
-/// A partition that is moving.
+/// A reassignment in progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ongoing {
-    /// Its topic.
     pub topic: String,
-    /// Its index.
     pub partition: PartitionId,
-    /// All replicas that it has or gets.
+    /// All replicas, including those being added and removed.
     pub replicas: Vec<BrokerId>,
     /// Replicas being added.
     pub adding: Vec<BrokerId>,
@@ -75,7 +69,7 @@ impl Controller {
         self.decide(records, outcomes)
     }
 
-    /// Reassignments under way: of the given partitions, or of all.
+    /// Lists the reassignments in progress, of the given partitions or of all.
     #[must_use]
     pub fn list_reassignments(&self, partitions: Option<&[(String, PartitionId)]>) -> Vec<Ongoing> {
         let ongoing = |topic: &Topic, id: PartitionId, partition: &Partition| Ongoing {
@@ -150,7 +144,8 @@ impl Controller {
         let adding = minus(target, &partition.replicas);
         let replicas = [target, &removing].concat();
         Ok(self.change(topic.id, id, |change, _| {
-            // What an earlier reassignment brings or takes goes on unless this one says otherwise.
+            // Keep the adding and removing replicas of an earlier reassignment unless this one has
+            // its own.
             let removing = if removing.is_empty() { partition.removing.clone() } else { removing };
             let adding = if adding.is_empty() { partition.adding.clone() } else { adding };
             change.reassign(replicas, removing, adding)

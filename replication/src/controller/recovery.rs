@@ -1,14 +1,14 @@
-//! Elects a leader after all in-sync replicas have crashed.
+//! Unclean recovery: elects a leader after all ISR members have crashed.
 //!
-//! A crashed replica may lack acknowledged records without knowing it, so it leaves the ISR and the ELR when it
-//! registers. It stays a *candidate*, in the partition's `LastKnownElr`. While a partition has no leader, brokers
-//! report the ends of their logs in heartbeats. If fewer than `min.insync.replicas` disks are bad, any
-//! `min.insync.replicas` candidates include a sound one, and the most complete of them has every acknowledged
-//! record.
+//! A crashed replica may lack acknowledged records without knowing it, so it leaves the ISR and the
+//! ELR when it registers. It stays a *candidate*, in the partition's `LastKnownElr`. While a
+//! partition has no leader, brokers report the ends of their logs in heartbeats. If fewer than
+//! `min.insync.replicas` disks are bad, any `min.insync.replicas` candidates include an intact one,
+//! and the most complete of them has every acknowledged record.
 //!
-//! Only candidates count: another replica may have a higher last epoch and still lack committed records. The
-//! candidates are in the metadata and brokers repeat their reports, so the next controller goes on where this one
-//! stopped.
+//! Only candidates count: another replica may have a higher last epoch and still lack committed
+//! records. The candidates are in the metadata and brokers repeat their reports, so the next active
+//! controller can continue the recovery.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,22 +21,22 @@ use crate::cores::PartitionKey;
 use crate::image::Partition;
 use crate::record::MetadataRecord;
 
-/// The end of one broker's log of a partition without a leader.
+/// A broker's report of its log end for a leaderless partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogEnd {
-    /// The partition.
     pub key: PartitionKey,
-    /// The epoch in which the partition has no leader. The log cannot change before the next.
+    /// The leader epoch in which the partition has no leader. The log cannot change before the next
+    /// epoch.
     pub leader_epoch: LeaderEpoch,
     /// Epoch of the last record; `None` if the log has no record.
     pub last_epoch: Option<LeaderEpoch>,
     /// The log end offset; `None` if the log is missing.
     pub end: Option<Offset>,
-    /// What the broker knows about losses.
+    /// What the broker knows about lost records in this log.
     pub integrity: Integrity,
 }
 
-/// What a broker knows about a log after its start.
+/// What a broker knows about the integrity of a log after its start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(i8)]
 pub enum Integrity {
@@ -54,7 +54,7 @@ pub enum Integrity {
 }
 
 impl Integrity {
-    /// From its number on the wire. A number of a later release counts as the worst case.
+    /// Converts the wire code. An unknown code from a later release counts as the worst case.
     #[must_use]
     pub fn from_code(code: i8) -> Self {
         let known = [Self::Whole, Self::Crashed, Self::Cut, Self::OldCopy];
@@ -62,14 +62,14 @@ impl Integrity {
     }
 }
 
-/// Reports about partitions without a leader: at most one for each replica in the metadata.
+/// The log reports for leaderless partitions: at most one for each replica in the metadata.
 #[derive(Debug, Default)]
 pub(super) struct Reports(BTreeMap<PartitionKey, Reported>);
 
 #[derive(Debug)]
 struct Reported {
     leader_epoch: LeaderEpoch,
-    /// With the epoch of the registration that sent each.
+    /// Each broker's report, with the broker epoch in which it was sent.
     logs: BTreeMap<BrokerId, (i64, LogEnd)>,
     /// When the last new report arrived.
     changed_at: Duration,
@@ -81,13 +81,14 @@ type Log = (BrokerId, LogEnd);
 enum Verdict {
     /// This replica has every acknowledged record.
     Complete(BrokerId),
-    /// Every candidate is back, but some cannot report. Apache Kafka elects one in this state too.
+    /// Every candidate is back, but some cannot report their logs. Apache Kafka also elects a
+    /// leader in this state.
     Uncompared(BrokerId),
     Wait,
 }
 
 impl Controller {
-    /// Keeps the reports of one heartbeat, and drops those that an election has outdated.
+    /// Stores the log reports of one heartbeat, and drops those that an election has made stale.
     pub(super) fn note_log_ends(
         &mut self,
         now: Duration,
@@ -118,8 +119,8 @@ impl Controller {
         }
     }
 
-    /// Elects leaders for those of `keys` whose candidates have reported enough. Logs one line for each outcome,
-    /// however many partitions share it.
+    /// Elects leaders for those of `keys` for which enough candidates have reported. Logs one line
+    /// per kind of outcome, however many partitions share it.
     pub(super) fn elect_most_complete(
         &mut self,
         now: Duration,
@@ -166,7 +167,8 @@ impl Controller {
         records
     }
 
-    /// Whether every running replica has had its chance to report, and no eligible one may still be heard from.
+    /// Whether every running replica has had time to report, and no ELR member is active and
+    /// online.
     fn is_unclean_election_due(
         &self,
         now: Duration,
@@ -186,7 +188,7 @@ impl Controller {
                 || !partition.replicas.iter().any(is_awaited))
     }
 
-    /// The best leader for an unclean election, as far as the reports of all replicas tell.
+    /// The best leader for an unclean election, according to the reports of all replicas.
     pub(super) fn most_complete_replica(
         &self,
         key: PartitionKey,
@@ -212,7 +214,8 @@ impl Controller {
         let candidates = candidates(partition);
         let needed = match usable.as_slice() {
             [(_, only)] if only.integrity == Integrity::OldCopy && logs.len() == 1 => 2,
-            // With `min.insync.replicas=1` no bad disk is promised for, but a sign of one is worth a second opinion.
+            // `min.insync.replicas=1` promises nothing about bad disks, but if all logs are
+            // suspect, wait for a second report.
             _ if usable.iter().all(is_suspect) => self.min_isr(key).max(2).min(candidates.len()),
             _ => self.min_isr(key).min(candidates.len()),
         };
@@ -222,7 +225,8 @@ impl Controller {
         let silent: Vec<_> =
             candidates.iter().filter(|id| self.cannot_report(**id, partition)).collect();
         match silent.first() {
-            // A log that reports was synced before it was acknowledged; Apache Kafka's was not.
+            // Prefer a reporting broker: its log was synced before it was acknowledged, and Apache
+            // Kafka's was not.
             Some(first) if logs.len() + silent.len() == candidates.len() => {
                 Verdict::Uncompared(best.filter(|log| !is_suspect(log)).map_or(**first, |it| it.0))
             }
@@ -234,7 +238,8 @@ impl Controller {
         self.election_rules(self.topic(key.topic)).min_isr
     }
 
-    /// Whether a broker could lead, but is of Apache Kafka or of a release that reports no logs.
+    /// Whether a broker could lead but does not report its logs, because it runs Apache Kafka or an
+    /// older release.
     fn cannot_report(&self, id: BrokerId, partition: &Partition) -> bool {
         self.image.brokers().is_active(id)
             && self.is_online(id, partition)
@@ -259,7 +264,7 @@ impl Controller {
         logs
     }
 
-    /// The log with the highest last epoch and end offset; of equal ones the first that is online.
+    /// The log with the highest last epoch and end offset. Among equals, the first that is online.
     fn most_complete(&self, partition: &Partition, logs: &[Log]) -> Option<Log> {
         let best = |has_records: bool| {
             let logs = logs.iter().rev().filter(|(_, log)| log.end.is_some());
@@ -325,7 +330,8 @@ impl Controller {
     }
 }
 
-/// The replicas that had every committed record when the partition lost its leader; that leader first.
+/// The replicas that had every committed record when the partition lost its leader, with that
+/// leader first.
 fn candidates(partition: &Partition) -> Vec<BrokerId> {
     let known = &partition.last_known_elr;
     let all = known.iter().chain(partition.elr.iter().filter(|id| !known.contains(id)));
@@ -342,5 +348,6 @@ fn describe(log: Option<&LogEnd>) -> String {
     }
 }
 
-/// How long `unclean.leader.election.enable` waits for a running broker's report: more than a heartbeat interval.
+/// How long an automatic unclean election waits for a running broker's report: more than a
+/// heartbeat interval.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(3);

@@ -1,9 +1,10 @@
-//! Why the controller does not do what it was asked: a kind, which the shell maps to Kafka's
-//! error code, and Kafka's text.
+//! The controller's errors: a kind, which the network layer maps to Kafka's error code, and Kafka's
+//! message.
 
 use std::fmt;
 
-/// A refused request, or part of one. Always the caller's fault, or the moment's.
+/// The rejection of a request or of one part of it. The cause is always the request or a transient
+/// state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
     /// Which of Kafka's errors this is.
@@ -12,99 +13,100 @@ pub struct Refusal {
     pub message: Option<String>,
 }
 
-/// Errors of Kafka that a controller answers, each by the name of its code.
+/// The Kafka errors that a controller returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum ErrorKind {
-    /// 3
+    /// Kafka error code 3.
     UnknownTopicOrPartition,
-    /// 6
+    /// Kafka error code 6.
     NotLeaderOrFollower,
-    /// 17
+    /// Kafka error code 17.
     InvalidTopic,
-    /// 33
+    /// Kafka error code 33.
     UnsupportedSaslMechanism,
-    /// 35
+    /// Kafka error code 35.
     UnsupportedVersion,
-    /// 36
+    /// Kafka error code 36.
     TopicAlreadyExists,
-    /// 37
+    /// Kafka error code 37.
     InvalidPartitions,
-    /// 38
+    /// Kafka error code 38.
     InvalidReplicationFactor,
-    /// 39
+    /// Kafka error code 39.
     InvalidReplicaAssignment,
-    /// 40
+    /// Kafka error code 40.
     InvalidConfig,
-    /// 41
+    /// Kafka error code 41.
     NotController,
-    /// 42
+    /// Kafka error code 42.
     InvalidRequest,
-    /// 44
+    /// Kafka error code 44.
     PolicyViolation,
-    /// 62
+    /// Kafka error code 62.
     DelegationTokenNotFound,
-    /// 63
+    /// Kafka error code 63.
     DelegationTokenOwnerMismatch,
-    /// 66
+    /// Kafka error code 66.
     DelegationTokenExpired,
-    /// 73
+    /// Kafka error code 73.
     TopicDeletionDisabled,
-    /// 74
+    /// Kafka error code 74.
     FencedLeaderEpoch,
-    /// 77
+    /// Kafka error code 77.
     StaleBrokerEpoch,
-    /// 80
+    /// Kafka error code 80.
     PreferredLeaderNotAvailable,
-    /// 83
+    /// Kafka error code 83.
     EligibleLeadersNotAvailable,
-    /// 84
+    /// Kafka error code 84.
     ElectionNotNeeded,
-    /// 85
+    /// Kafka error code 85.
     NoReassignmentInProgress,
-    /// 91
+    /// Kafka error code 91.
     ResourceNotFound,
-    /// 92
+    /// Kafka error code 92.
     DuplicateResource,
-    /// 93
+    /// Kafka error code 93.
     UnacceptableCredential,
-    /// 95
+    /// Kafka error code 95.
     InvalidUpdateVersion,
-    /// 100
+    /// Kafka error code 100.
     UnknownTopicId,
-    /// 101
+    /// Kafka error code 101.
     DuplicateBrokerRegistration,
-    /// 102
+    /// Kafka error code 102.
     BrokerIdNotRegistered,
-    /// 104
+    /// Kafka error code 104.
     InconsistentClusterId,
-    /// 107
+    /// Kafka error code 107.
     IneligibleReplica,
-    /// 108
+    /// Kafka error code 108.
     NewLeaderElected,
-    /// 119
+    /// Kafka error code 119.
     InvalidRegistration,
-    /// 136
+    /// Kafka error code 136.
     ControllerIdNotRegistered,
-    /// −1: no more of something that never runs out.
+    /// Kafka error code −1: a practically unlimited resource, such as producer ids, is exhausted.
     UnknownServerError,
 }
 
 impl Refusal {
-    /// With a text.
+    /// A rejection with its own message.
     pub(super) fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
         let mut message = message.into();
         cut(&mut message);
         Self { kind, message: Some(message) }
     }
 
-    /// With the standard text of the code.
+    /// A rejection with the standard message of its error code.
     pub(super) fn plain(kind: ErrorKind) -> Self {
         Self { kind, message: None }
     }
 }
 
-/// Keeps what quotes a caller's own words sayable: a protocol string ends at 32 KiB.
+/// Truncates a message, which may quote the request, so that it fits into a protocol string (32
+/// KiB).
 fn cut(message: &mut String) {
     if message.len() > MESSAGE_LEN_MAX {
         message.truncate(message.floor_char_boundary(MESSAGE_LEN_MAX));
@@ -112,7 +114,7 @@ fn cut(message: &mut String) {
     }
 }
 
-/// As long as anybody reads.
+/// The maximum length of an error message; nobody reads more.
 const MESSAGE_LEN_MAX: usize = 2048;
 
 impl fmt::Display for Refusal {

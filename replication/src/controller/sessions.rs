@@ -1,4 +1,5 @@
-//! Which brokers are alive: in memory only, started afresh by every active controller.
+//! Broker sessions, which track liveness. They are kept in memory only, and every new active
+//! controller starts them afresh.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,28 +14,28 @@ pub(super) struct Sessions {
     by_id: BTreeMap<BrokerId, Session>,
 }
 
-/// What the controller knows of one broker beside its registration.
+/// The controller's in-memory state for one broker.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Session {
-    /// Monotonic time of the last heartbeat; `None` for a broker that has none to lose: fenced, or
-    /// of this very process, whose former incarnation cannot be alive.
+    /// The monotonic time of the last heartbeat. `None` if the broker has no session: it is fenced,
+    /// or it runs in this process, so its previous incarnation cannot be alive.
     pub(super) seen: Option<Duration>,
-    /// Last offset that the broker had applied then.
+    /// The last metadata offset that the broker had applied at that heartbeat.
     pub(super) metadata_offset: i64,
-    /// Offset at which the others know that it leads nothing any more; it may stop once all have
-    /// applied it.
+    /// In a controlled shutdown, the metadata offset from which the broker leads nothing. It may
+    /// stop once all active brokers have applied that offset.
     pub(super) shutdown_offset: Option<i64>,
-    /// Offset of the record that registered it; the broker must have applied it to be unfenced.
+    /// The offset of the broker's registration record, which it must have applied to be unfenced.
     pub(super) registered_at: i64,
-    /// Unfenced, but possibly dead: not heard from by this controller, long silent, or its port refuses
-    /// connections. Its next heartbeat ends the doubt.
+    /// The broker is unfenced but possibly dead: this controller has had no heartbeat from it, or
+    /// none for long, or its port refuses connections. Its next heartbeat clears this.
     is_doubted: bool,
-    /// Whether its heartbeats report the ends of logs; `None` before the first.
+    /// Whether the broker's heartbeats report log ends; `None` before the first heartbeat.
     pub(super) reports_logs: Option<bool>,
 }
 
 impl Sessions {
-    /// Every unfenced broker gets a new session, except `own`: the process that it ran in is gone.
+    /// Gives every unfenced broker a new session, except `own`, whose previous process is gone.
     pub(super) fn activate(now: Duration, brokers: &Brokers, own: BrokerId) -> Self {
         let session = |broker: &crate::image::Broker| Session {
             seen: (!broker.fenced && broker.id != own).then_some(now),
@@ -47,7 +48,7 @@ impl Sessions {
         Self { by_id: brokers.iter().map(|broker| (broker.id, session(broker))).collect() }
     }
 
-    /// A (new) registration at `offset`; it makes no session.
+    /// Notes a registration at `offset`. The session starts only with a heartbeat.
     pub(super) fn register(&mut self, id: BrokerId, offset: i64) {
         let session = self.by_id.entry(id).or_insert(Session {
             seen: None,
@@ -68,7 +69,7 @@ impl Sessions {
         self.by_id.get(&id)
     }
 
-    /// A heartbeat arrived. A fenced broker leaves its controlled shutdown.
+    /// Records a heartbeat. Fencing a broker ends its controlled shutdown.
     pub(super) fn touch(&mut self, now: Duration, id: BrokerId, fenced: bool, offset: i64) {
         if let Some(session) = self.by_id.get_mut(&id) {
             session.seen = (!fenced).then_some(now);
@@ -79,7 +80,7 @@ impl Sessions {
         }
     }
 
-    /// A heartbeat proves that the broker is alive. Returns whether that was in doubt.
+    /// Marks the broker as alive after a heartbeat. Returns whether it was suspected dead.
     pub(super) fn confirm(&mut self, id: BrokerId, reports_logs: bool) -> bool {
         let Some(session) = self.by_id.get_mut(&id) else { return false };
         session.reports_logs = Some(reports_logs);
@@ -90,7 +91,8 @@ impl Sessions {
         self.by_id.entry(id).and_modify(|session| session.is_doubted = true);
     }
 
-    /// Doubts the brokers that have used up half of their session.
+    /// Marks brokers as possibly dead if half of their session timeout has passed without a
+    /// heartbeat.
     pub(super) fn doubt_silent(&mut self, now: Duration, timeout: Duration) {
         for session in self.by_id.values_mut() {
             session.is_doubted |= session.seen.is_some_and(|seen| now > seen + timeout / 2);
@@ -101,14 +103,14 @@ impl Sessions {
         self.get(id).is_some_and(|session| session.is_doubted)
     }
 
-    /// The broker has been silent since then, if nothing older is known.
+    /// Backdates the broker's last heartbeat to `since`, unless it is older already.
     pub(super) fn shorten(&mut self, id: BrokerId, since: Duration) {
         if let Some(seen) = self.by_id.get_mut(&id).and_then(|session| session.seen.as_mut()) {
             *seen = since.min(*seen);
         }
     }
 
-    /// The broker leads nothing from `offset` on.
+    /// Notes that a broker in controlled shutdown leads nothing from metadata `offset` on.
     pub(super) fn shutting_down(&mut self, id: BrokerId, offset: i64) {
         if let Some(session) = self.by_id.get_mut(&id) {
             session.shutdown_offset.get_or_insert(offset);
@@ -120,19 +122,19 @@ impl Sessions {
         self.get(id).and_then(|session| session.seen).is_some_and(|seen| now <= seen + timeout)
     }
 
-    /// The broker silent for longest, if that is too long.
+    /// The broker with the oldest heartbeat, if its session has expired.
     pub(super) fn stale(&self, now: Duration, timeout: Duration) -> Option<BrokerId> {
         let oldest = self.seen().min_by_key(|&(id, seen)| (seen, id))?;
         (now > oldest.1 + timeout).then_some(oldest.0)
     }
 
-    /// When the next broker may become stale.
+    /// When the next session expires without a heartbeat.
     pub(super) fn next_deadline(&self, timeout: Duration) -> Option<Duration> {
         self.seen().map(|(_, seen)| seen + timeout).min()
     }
 
-    /// Lowest offset that all brokers neither fenced nor leaving have applied; `i64::MAX` if there
-    /// is none.
+    /// The lowest metadata offset applied by any broker that is neither fenced nor shutting down;
+    /// `i64::MAX` if there is none.
     pub(super) fn lowest_active_offset(&self) -> i64 {
         let active = self
             .by_id

@@ -20,7 +20,7 @@ use engine::ids::{LeaderEpoch, ProducerId};
 
 const CLUSTER: &str = "AAECAwQFRgeICQoLDA0ODw";
 
-/// A controller with its surroundings.
+/// The test harness around a controller.
 pub(super) struct World {
     pub(super) controller: Controller,
     now: Duration,
@@ -391,7 +391,7 @@ fn alter(resource: ConfigResource, operations: &[(&str, i8, Option<&str>)]) -> A
     AlterConfigs { resources: vec![AlterResource { resource, change }], validate_only: false }
 }
 
-/// Each broker passes on what it is asked of itself.
+/// Brokers forward requests for their own configs to the controller.
 #[test]
 fn the_controller_changes_the_configs_of_other_brokers() {
     let mut world = World::new(3);
@@ -703,7 +703,7 @@ fn registrations_are_checked() {
         );
         assert_eq!(refused(without(name)), (UnsupportedVersion, text));
     }
-    // With its own directories it would be the same broker, started again.
+    // Use other directories: with the same ones it would count as a restart of the same broker.
     let twin = RegisterBroker { directories: vec![Uuid([7; 16])], ..World::registration(1, 2, -1) };
     assert_eq!(refused(twin).0, DuplicateBrokerRegistration);
     assert_eq!(
@@ -761,7 +761,7 @@ fn a_silent_broker_is_fenced_and_its_partitions_move() {
     assert_eq!(partition.isr, ids(&[2, 3]));
     assert_eq!(world.partition("t", 1).leader_epoch, LeaderEpoch(0), "only the ISR shrinks");
 
-    // It comes back as another incarnation, then into the ISR at its leader's request.
+    // The broker returns as a new incarnation, then rejoins the ISR at its leader's request.
     let epoch = world.start_broker(1, 2, -1);
     let before = world.partition("t", 0);
     let asked = AlterIsr {
@@ -803,7 +803,7 @@ fn a_silent_broker_is_fenced_and_its_partitions_move() {
     assert_eq!(altered.isr, ids(&[2, 3, 1]));
     assert_eq!(altered.partition_epoch, before.partition_epoch + 1);
 
-    // The first replica leads again, when asked or by itself.
+    // The preferred replica leads again, on request or through automatic balancing.
     let one = [("t".to_owned(), PartitionId(0))];
     let decision = world.controller.elect_leaders(ElectionKind::Preferred, Some(&one));
     assert_eq!(decision.outcome[0].result, Ok(()));
@@ -1133,7 +1133,7 @@ fn raise(updates: &[(&str, i16)], direction: Direction) -> UpdateFeatures {
     UpdateFeatures { updates: updates.iter().map(update).collect(), validate_only: false }
 }
 
-/// What Kafka 4.3.1 answered to the same, which knows no level of `metadata.version` above 30.
+/// The responses match those of Kafka 4.3.1, which knows no `metadata.version` above 30.
 #[test]
 fn refusals_of_feature_levels_are_kafkas() {
     use Direction::*;
@@ -1220,7 +1220,7 @@ fn refusals_of_feature_levels_are_kafkas() {
         ),
     ];
     for (name, level, direction, text) in cases {
-        // One fault stops all.
+        // One invalid update rejects the whole request.
         let request = raise(&[(name, level), ("transaction.version", 2)], direction);
         let decision = world.controller.update_features(&request);
         assert_eq!(decision.records, [], "{name}");
@@ -1242,7 +1242,8 @@ fn feature_levels_go_down_and_up() {
     assert_eq!(level(&world, "transaction.version"), 1);
     assert_eq!(level(&world, ELR_VERSION), 0);
 
-    // Without ELR a broker may have its own minimum and the cluster none; with it neither.
+    // Without ELR a broker may set its own minimum and the cluster none. With ELR neither is
+    // allowed.
     let own = alter(ConfigResource::broker(BrokerId(1)), &[("min.insync.replicas", 0, Some("2"))]);
     assert_eq!(world.controller.alter_configs(&own).outcome[0].result, Ok(()));
     let none = alter(ConfigResource::cluster_default(), &[("min.insync.replicas", 1, None)]);
@@ -1255,7 +1256,7 @@ fn feature_levels_go_down_and_up() {
     assert_eq!(configs.value(&ConfigResource::cluster_default(), "min.insync.replicas"), Some("1"));
     assert_eq!(configs.get(&ConfigResource::broker(BrokerId(1))), None);
     assert_eq!(level(&world, ELR_VERSION), 1);
-    // The present level is written again, and levels only go down to lower ones.
+    // An unchanged level is written again, and a downgrade must name a lower level.
     assert_eq!(world.controller.update_features(&up).records.len(), 1);
     let off = raise(&[("streams.version", 0)], Direction::SafeDowngrade);
     assert_eq!(world.controller.update_features(&off).outcome, Ok(()));

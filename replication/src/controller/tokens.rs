@@ -1,53 +1,54 @@
-//! Delegation tokens: who has one is its owner to all brokers, for a while (KIP-48).
+//! Delegation tokens (KIP-48): for a limited time, a token authenticates its bearer as its owner on
+//! all brokers.
 
 use wire::record::metadata::{DelegationTokenRecord, MetadataRecord, RemoveDelegationTokenRecord};
 
 use super::{Controller, Decision, ErrorKind, Refusal, STRING_LEN_MAX, Turn};
 use crate::image::DelegationToken;
 
-/// A token to make. Principals are written as `User:name`.
+/// A CreateDelegationToken request. Principals are written as `User:name`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CreateToken {
-    /// Who the bearer acts as.
+    /// The principal that the token's bearer acts as.
     pub owner: String,
-    /// Who asks for it.
+    /// The principal that requests the token.
     pub requester: String,
-    /// Who may prolong it beside them.
+    /// The principals that may renew the token, besides its owner and requester.
     pub renewers: Vec<String>,
-    /// Unix milliseconds.
+    /// The current time, in Unix ms.
     pub now_ms: i64,
-    /// How long it holds before it has to be prolonged.
+    /// How long the token is valid before it must be renewed.
     pub hold_ms: i64,
-    /// How long it can be prolonged.
+    /// The token's maximum lifetime, including renewals.
     pub max_ms: i64,
 }
 
-/// What a token has been given.
+/// The id and expiry times of a new token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TokenMade {
-    /// Random, 22 characters.
+    /// The token id: 22 random characters.
     pub id: String,
-    /// Unix milliseconds at which it ends unless prolonged.
+    /// When the token expires unless it is renewed, in Unix ms.
     pub expires_ms: i64,
-    /// Unix milliseconds beyond which it cannot be.
+    /// The time beyond which the token cannot be renewed, in Unix ms.
     pub max_ms: i64,
 }
 
-/// A token to prolong, or to end.
+/// A request to renew or expire a token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChangeToken {
-    /// Which.
+    /// The token id.
     pub id: String,
-    /// Who asks.
+    /// The principal that sends the request.
     pub by: String,
-    /// Unix milliseconds.
+    /// The current time, in Unix ms.
     pub now_ms: i64,
-    /// How long it holds from now on; none ends it at once.
+    /// How long the token stays valid from now; `None` expires it at once.
     pub hold_ms: Option<i64>,
 }
 
 impl DelegationToken {
-    /// Whether a principal may prolong and end it.
+    /// Whether a principal may renew and expire this token.
     #[must_use]
     pub fn is_of(&self, principal: &str) -> bool {
         *self.owner == *principal
@@ -70,7 +71,7 @@ impl DelegationToken {
 }
 
 impl Controller {
-    /// Makes a token.
+    /// Creates a delegation token.
     pub fn create_token(
         &mut self,
         turn: &mut Turn<'_>,
@@ -89,7 +90,7 @@ impl Controller {
             );
         }
         if self.image.tokens().iter().count() >= TOKENS_MAX {
-            let text = "There are too many delegation tokens; end some that are not used any more";
+            let text = "There are too many delegation tokens; expire some that are no longer used";
             return refuse(ErrorKind::PolicyViolation, text);
         }
         let max_ms = request.now_ms.saturating_add(request.max_ms);
@@ -107,7 +108,7 @@ impl Controller {
         self.decide(vec![record.into()], Ok(TokenMade { id, expires_ms, max_ms }))
     }
 
-    /// Prolongs a token, or ends it; when it ends then, in Unix milliseconds.
+    /// Renews or expires a token. Returns its new expiry time in Unix ms.
     pub fn change_token(&mut self, request: &ChangeToken) -> Decision<Result<i64, Refusal>> {
         let refuse = |kind| Decision::unchanged(Err(Refusal::plain(kind)));
         let known = self.image.tokens().get(&request.id).cloned();
@@ -126,7 +127,7 @@ impl Controller {
         self.decide(vec![token.record(expires_ms)], Ok(expires_ms))
     }
 
-    /// Removes tokens that have ended, at most so many; how many.
+    /// Removes up to `most` expired tokens. Returns how many were removed.
     pub fn remove_ended_tokens(&mut self, now_ms: i64, most: usize) -> Decision<usize> {
         let ended = self.image.tokens().iter().filter(|token| token.expires_ms <= now_ms);
         let records: Vec<MetadataRecord> = ended
@@ -138,9 +139,11 @@ impl Controller {
     }
 }
 
-/// Each token is a record of all of them, written again when it is prolonged.
+/// The maximum number of renewers. A token's record lists them all, and is written again at each
+/// renewal.
 const RENEWERS_MAX: usize = 100;
-/// Every node has all of them in memory, and looks through them for one to prolong.
+/// The maximum number of tokens. Every node keeps all of them in memory, and scans them to find the
+/// one to renew.
 const TOKENS_MAX: usize = 100_000;
 
 #[cfg(test)]

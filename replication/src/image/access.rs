@@ -1,8 +1,8 @@
-//! Decides by access control entries, as Kafka's StandardAuthorizer does.
+//! Authorization by ACLs, as in Kafka's StandardAuthorizer.
 //!
-//! An entry counts for a resource if it has its type and name, the name `*`, or a prefix of the name
-//! as a prefixed pattern. One entry that denies wins over all that allow. Entries are found by
-//! resource and user, so that it does not matter how many there are.
+//! An ACL applies to a resource if it has its type and its name, the name `*`, or a prefix of the
+//! name as a prefixed pattern. One ACL that denies wins over all that allow. ACLs are indexed by
+//! resource and user, so their number does not affect the cost of a check.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -14,50 +14,50 @@ use wire::primitives::Uuid;
 use super::security::{Acl, Acls};
 use crate::controller::names;
 
-/// Who wants to do what to what; the numbers are Kafka's.
+/// An authorization check: a user, an operation and a resource. The numeric codes are Kafka's.
 #[derive(Clone, Copy, Debug)]
 pub struct AccessQuestion<'a> {
     /// Name of the user, without `User:`.
     pub user: &'a str,
-    /// Where the user's connection comes from.
+    /// The address that the user's connection comes from.
     pub host: IpAddr,
-    /// 3 read, 4 write ...
+    /// Kafka's operation code: 3 read, 4 write, and so on.
     pub operation: i8,
-    /// 2 topic, 3 group ...
+    /// Kafka's resource type code: 2 topic, 3 group, and so on.
     pub resource_type: i8,
-    /// Name of the resource.
     pub resource_name: &'a str,
 }
 
-/// What the entries say.
+/// The result of an ACL check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// One denies it.
+    /// An ACL denies the operation.
     Denied,
-    /// One allows it, and none denies it.
+    /// An ACL allows the operation, and none denies it.
     Allowed,
-    /// The resource has entries, but none about this.
+    /// The resource has ACLs, but none matches this user, host and operation.
     Silent,
-    /// Nobody has an entry for the resource.
+    /// The resource has no ACLs at all.
     Unruled,
 }
 
-/// The entries by pattern and user.
+/// The ACLs, indexed by resource pattern and user.
 #[derive(Clone, Debug, Default)]
 pub(super) struct AccessIndex {
-    /// By type of resource, literal and prefixed: few, so that a map of them costs nothing.
+    /// The patterns by resource type and pattern type. There are few keys, so the lookup is cheap.
     patterns: BTreeMap<(i8, i8), Patterns>,
 }
 
 #[derive(Clone, Debug, Default)]
 struct Patterns {
-    /// Entries by the pattern's name.
+    /// The ACLs by the pattern's name.
     by_name: HashTrieMapSync<Arc<str>, Users>,
-    /// How many names have each length: prefixes of a name are looked for by their lengths, which are few.
+    /// The number of names of each length. Prefixes of a name are looked up only at these lengths,
+    /// which are few.
     lengths: BTreeMap<usize, usize>,
 }
 
-/// Entries by user, `*` being all.
+/// ACLs by user name; `*` means all users.
 type Users = RedBlackTreeMapSync<Arc<str>, Arc<Vec<Entry>>>;
 
 #[derive(Clone, Debug)]
@@ -68,14 +68,14 @@ struct Entry {
     allows: bool,
 }
 
-/// Addresses that an entry is for.
+/// The addresses that an ACL applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Hosts {
     All,
     One(IpAddr),
     /// A network, by its address and the length of its prefix (KIP-1276).
     Network(IpAddr, u8),
-    /// Text that is no address: Kafka takes it, and it never counts.
+    /// The host is not an address. Kafka accepts such an ACL, and it never matches.
     None,
 }
 
@@ -105,7 +105,8 @@ impl Hosts {
     }
 }
 
-/// The first `bits` of an address; none for an address of the other kind, whose prefixes are longer.
+/// The address family and the first `bits` of an address. Addresses of different families never
+/// compare equal.
 fn prefix(ip: IpAddr, bits: u8) -> (bool, u128) {
     let (is_v4, all, len) = match ip {
         IpAddr::V4(ip) => (true, u128::from(ip.to_bits()), 32),
@@ -119,7 +120,7 @@ impl Patterns {
         self.by_name.get(name)
     }
 
-    /// Takes what entries for a name there are now.
+    /// Replaces the ACLs for a pattern name, and updates the length counts.
     fn set(&mut self, name: &Arc<str>, users: Users) {
         let was_there = self.by_name.contains_key(&**name);
         let count = self.lengths.entry(name.len()).or_default();
@@ -146,7 +147,8 @@ impl AccessIndex {
         let mut entries = users.get(&*user).map_or_else(Vec::new, |entries| Vec::clone(entries));
         entries.push(Entry {
             id: acl.id,
-            // The entry still makes its resource one that has ACLs, as in Kafka.
+            // An ACL of another principal type never matches, but its resource still counts as
+            // having ACLs, as in Kafka.
             host: if acl.principal.starts_with(USER) {
                 Hosts::read(&acl.host)
             } else {
@@ -174,14 +176,14 @@ impl AccessIndex {
         patterns.set(&acl.resource_name, users);
     }
 
-    /// Ids of the principal's entries with this pattern.
+    /// The ids of the principal's ACLs with this pattern.
     pub(super) fn ids(&self, pattern: (i8, i8), name: &str, principal: &str) -> Vec<Uuid> {
         let users = self.patterns.get(&pattern).and_then(|patterns| patterns.get(name));
         let entries = users.and_then(|users| users.get(user_of(principal)));
         entries.map_or_else(Vec::new, |entries| entries.iter().map(|entry| entry.id).collect())
     }
 
-    /// The users of every pattern that counts for the resource.
+    /// Calls `look` with the ACLs of every pattern that applies to the resource.
     fn of(&self, resource_type: i8, name: &str, mut look: impl FnMut(&Users)) {
         if let Some(literal) = self.patterns.get(&(resource_type, LITERAL)) {
             literal.get(name).into_iter().for_each(&mut look);
@@ -197,7 +199,7 @@ impl AccessIndex {
 }
 
 impl Acls {
-    /// What the entries say to the question.
+    /// Checks an operation against the ACLs.
     #[must_use]
     pub fn decide(&self, question: &AccessQuestion<'_>) -> Verdict {
         let (mut is_ruled, mut allowed, mut denied) = (false, false, false);
@@ -216,8 +218,8 @@ impl Acls {
         }
     }
 
-    /// Whether the user may do the operation to some resource of the type; the question's name does
-    /// not count. Looks at every pattern until one allows it.
+    /// Whether the user may do the operation to any resource of the type; the resource name is
+    /// ignored. Scans the patterns until one allows it.
     #[must_use]
     pub fn allow_any(&self, question: &AccessQuestion<'_>) -> bool {
         let patterns = [LITERAL, PREFIXED].into_iter().filter_map(|pattern_type| {
@@ -237,13 +239,13 @@ fn entries<'a>(users: &'a Users, user: &'a str) -> impl Iterator<Item = &'a Entr
     of(user).chain(of(ANY))
 }
 
-/// Only users are known here. Entries for other types of principal are kept under the empty name and match no
-/// host, because a certificate without a subject has that name.
+/// The user name of a principal. ACLs for other principal types are kept under the empty name. They
+/// match no host, because a certificate without a subject also has that name.
 fn user_of(principal: &str) -> &str {
     principal.strip_prefix(USER).unwrap_or("")
 }
 
-/// Whether no topic can have this name of an ACL's resource, or begin with it.
+/// Whether an ACL with this resource name and pattern type can never match a legal topic name.
 #[must_use]
 pub fn matches_no_topic(pattern_type: i8, name: &str) -> bool {
     match (pattern_type, name) {
@@ -256,18 +258,18 @@ fn matches_operation(entry: i8, asked: i8) -> bool {
     entry == ALL || entry == asked
 }
 
-/// Whether who may do `entry` may do `asked`, too.
+/// Whether permission for the operation `entry` implies permission for `asked`.
 fn implies(entry: i8, asked: i8) -> bool {
     const DESCRIBE: i8 = 8;
     const DESCRIBE_CONFIGS: i8 = 10;
     const ALTER_CONFIGS: i8 = 11;
     matches_operation(entry, asked)
-        // Read, write, delete, alter.
+        // READ, WRITE, DELETE and ALTER imply DESCRIBE.
         || asked == DESCRIBE && matches!(entry, 3 | 4 | 6 | 7)
         || asked == DESCRIBE_CONFIGS && entry == ALTER_CONFIGS
 }
 
-/// Name of a literal pattern, or of a user, that stands for all.
+/// The wildcard name, of a literal pattern or of a user.
 const ANY: &str = "*";
 const USER: &str = "User:";
 const LITERAL: i8 = 3;
@@ -291,7 +293,7 @@ mod tests {
         Uuid(u128::try_from(n).expect("small").to_be_bytes())
     }
 
-    /// Of entries as `permission operation pattern user host`.
+    /// Builds ACLs from tuples of permission, operation, pattern, user and host.
     fn acls(entries: &[(i8, i8, &str, &str, &str)]) -> Acls {
         let mut acls = Acls::default();
         for (n, (permission_type, operation, pattern, user, host)) in entries.iter().enumerate() {

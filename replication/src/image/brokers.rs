@@ -6,7 +6,7 @@ use std::sync::Arc;
 use engine::ids::BrokerId;
 use wire::primitives::Uuid;
 
-/// Registered brokers by id. Few, so a plain map behind pointers.
+/// The registered brokers by id. There are few, so a plain map of `Arc`s is enough.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Brokers {
     pub(super) by_id: BTreeMap<BrokerId, Arc<Broker>>,
@@ -17,29 +17,30 @@ pub struct Brokers {
 pub struct Broker {
     /// `node.id`.
     pub id: BrokerId,
-    /// Offset of the record that registered this incarnation.
+    /// The broker epoch: the offset of the record that registered this incarnation.
     pub epoch: i64,
-    /// Random, new with every start of the process.
+    /// The incarnation id: random, and new at every start of the process.
     pub incarnation: Uuid,
     /// Advertised listeners.
     pub endpoints: Vec<Endpoint>,
-    /// Levels that the broker supports.
+    /// The feature levels that the broker supports.
     pub features: BTreeMap<Arc<str>, LevelRange>,
     /// `broker.rack`.
     pub rack: Option<Arc<str>>,
-    /// Not serving: registered but not caught up, or silent for too long.
+    /// The broker does not serve: it has not caught up yet, or its session has expired.
     pub fenced: bool,
-    /// Leaving: keeps what it leads until others have it.
+    /// The broker is shutting down, and keeps its leaderships until others have taken them over.
     pub in_controlled_shutdown: bool,
     /// Part of a ZooKeeper migration, which only Kafka before 4.0 did.
     pub migrating_zk: bool,
     /// Online log directories, in ascending order.
     pub directories: Vec<Uuid>,
-    /// Directories that take no new partitions (KIP-1066); `None` from writers before 4.3.
+    /// The directories that accept no new partitions (KIP-1066); `None` in records from before
+    /// Kafka 4.3.
     pub cordoned: Option<Vec<Uuid>>,
 }
 
-/// Where to reach a node.
+/// An advertised listener of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Endpoint {
     /// Listener name.
@@ -52,17 +53,14 @@ pub struct Endpoint {
     pub security_protocol: i16,
 }
 
-/// Levels of a feature, both ends included.
+/// An inclusive range of feature levels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LevelRange {
-    /// Lowest.
     pub min: i16,
-    /// Highest.
     pub max: i16,
 }
 
 impl LevelRange {
-    /// Whether the level is inside.
     #[must_use]
     pub fn contains(self, level: i16) -> bool {
         (self.min..=self.max).contains(&level)
@@ -81,7 +79,7 @@ impl Brokers {
         self.by_id.values()
     }
 
-    /// Brokers that clients are told about.
+    /// The unfenced brokers, which are those listed in metadata responses.
     pub fn unfenced(&self) -> impl Iterator<Item = &Arc<Broker>> {
         self.iter().filter(|broker| !broker.fenced)
     }
@@ -94,14 +92,14 @@ impl Brokers {
 }
 
 impl Broker {
-    /// Neither fenced nor leaving.
+    /// Whether the broker is neither fenced nor shutting down.
     #[must_use]
     pub fn is_active(&self) -> bool {
         !self.fenced && !self.in_controlled_shutdown
     }
 
-    /// Whether a replica in `directory` can be served: reserved ids count as online, since the
-    /// broker has not said otherwise.
+    /// Whether a replica in `directory` can be served. Reserved ids other than `LOST` count as
+    /// online, since the broker has not reported otherwise.
     #[must_use]
     pub fn has_online(&self, directory: Uuid) -> bool {
         use super::topics::directory::{LOST, is_reserved};
@@ -112,7 +110,7 @@ impl Broker {
         }
     }
 
-    /// Whether there is a directory that takes new partitions.
+    /// Whether the broker has a directory that is not cordoned.
     #[must_use]
     pub fn has_open_directory(&self) -> bool {
         let cordoned = self.cordoned.as_deref().unwrap_or_default();
@@ -131,13 +129,13 @@ pub struct Controllers {
 pub struct ControllerNode {
     /// `node.id`.
     pub id: BrokerId,
-    /// Random, new with every start of the process.
+    /// The incarnation id: random, and new at every start of the process.
     pub incarnation: Uuid,
     /// Only of interest to the ZooKeeper migration of Kafka before 4.0.
     pub zk_migration_ready: bool,
     /// Controller listeners.
     pub endpoints: Vec<Endpoint>,
-    /// Levels that the controller supports.
+    /// The feature levels that the controller supports.
     pub features: BTreeMap<Arc<str>, LevelRange>,
 }
 

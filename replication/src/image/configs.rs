@@ -8,7 +8,7 @@ use engine::ids::BrokerId;
 
 use super::shards::{ShardKey, Shards};
 
-/// What a config belongs to.
+/// The type of a config resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ResourceKind {
     /// A topic, by name.
@@ -24,7 +24,7 @@ pub enum ResourceKind {
 }
 
 impl ResourceKind {
-    /// From Kafka's number.
+    /// Converts Kafka's resource type code.
     #[must_use]
     pub fn from_code(code: i8) -> Self {
         match code {
@@ -36,7 +36,7 @@ impl ResourceKind {
         }
     }
 
-    /// Kafka's number.
+    /// Kafka's resource type code.
     #[must_use]
     pub fn code(self) -> i8 {
         match self {
@@ -49,12 +49,10 @@ impl ResourceKind {
     }
 }
 
-/// A thing that has configs.
+/// A resource that has configs, such as a topic or a broker.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConfigResource {
-    /// What kind of thing.
     pub kind: ResourceKind,
-    /// Which one.
     pub name: Arc<str>,
 }
 
@@ -71,7 +69,7 @@ impl ConfigResource {
         Self::new(ResourceKind::Topic, name)
     }
 
-    /// All brokers.
+    /// The cluster-wide default for all brokers.
     #[must_use]
     pub fn cluster_default() -> Self {
         Self::new(ResourceKind::Broker, "")
@@ -84,7 +82,7 @@ impl ConfigResource {
     }
 }
 
-/// Values of one resource by key, as the config crate takes them.
+/// The configs of one resource by key, in the form that the `config` crate uses.
 pub type ConfigMap = BTreeMap<String, String>;
 
 /// All dynamic configs.
@@ -100,14 +98,14 @@ impl Configs {
         self.by_resource.get(resource)
     }
 
-    /// One value set for the resource itself.
+    /// The value that is set for the resource itself, without defaults.
     #[must_use]
     pub fn value(&self, resource: &ConfigResource, key: &str) -> Option<&str> {
         self.get(resource)?.get(key).map(String::as_str)
     }
 
-    /// The configuration in force on one node: `fixed` below the values set for all brokers and for
-    /// this one. Also returns the values that cannot be read, which are ignored.
+    /// The effective configuration of one node: `fixed`, overridden by the values set for all
+    /// brokers and for this one. Also returns the errors of invalid values, which are ignored.
     #[must_use]
     pub fn of_node(&self, fixed: &Config, node: BrokerId) -> (Config, Vec<ConfigError>) {
         let none = ConfigMap::new();
@@ -116,7 +114,7 @@ impl Configs {
         fixed.with_dynamic(cluster, set(ConfigResource::broker(node)))
     }
 
-    /// The configuration in force for one topic on a node with this configuration.
+    /// The effective configuration of one topic on a node with this configuration.
     #[must_use]
     pub fn of_topic(&self, node: &Config, topic: &str) -> TopicConfig {
         let none = ConfigMap::new();
@@ -124,7 +122,7 @@ impl Configs {
         TopicConfig::effective(node, overrides.map_or(&none, |map| &**map))
     }
 
-    /// Everything set, resource by resource.
+    /// All dynamic configs, by resource.
     pub fn iter(&self) -> impl Iterator<Item = (&ConfigResource, &Arc<ConfigMap>)> {
         self.by_resource.iter()
     }
@@ -166,7 +164,7 @@ impl Configs {
 }
 
 impl ShardKey for ConfigResource {
-    /// FNV-1a over kind and name, folded: must be the same on every machine.
+    /// FNV-1a over kind and name, folded to one byte. It must be the same on every machine.
     fn shard(&self) -> u8 {
         let bytes = self.name.bytes().chain([self.kind.code().cast_unsigned()]);
         let hash = bytes

@@ -1,4 +1,4 @@
-//! What changed between two images, for the broker that puts it into effect.
+//! The changes between two metadata images, for the broker that applies them.
 
 use std::sync::Arc;
 
@@ -9,19 +9,21 @@ use super::configs::{ConfigMap, ConfigResource};
 use super::shards::Shards;
 use super::topics::{Partition, Topic};
 
-/// The difference of two images. Everything of a created or deleted topic is in its own list only.
+/// The difference between two images. A created or deleted topic appears only in its own list, not
+/// in the partition changes.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Delta {
-    /// Topics that are new, by id: a topic deleted and created again under its name is both.
+    /// The new topics, by id. A topic that was deleted and recreated under the same name is in both
+    /// lists.
     pub topics_created: Vec<Arc<Topic>>,
-    /// Topics that are gone, as they were.
+    /// The deleted topics, as they were in the old image.
     pub topics_deleted: Vec<Arc<Topic>>,
-    /// Partitions of topics in both images that are new or changed.
+    /// The new or changed partitions of topics that are in both images.
     pub partitions_changed: Vec<PartitionChange>,
-    /// Resources with another set of configs.
+    /// The resources whose configs changed.
     pub configs_changed: Vec<ConfigChange>,
-    /// Brokers registered, changed or gone.
+    /// The brokers that were registered, changed or unregistered.
     pub brokers_changed: Vec<BrokerId>,
     /// Whether feature levels differ.
     pub features_changed: bool,
@@ -34,24 +36,19 @@ pub struct Delta {
 /// One partition before and after.
 #[derive(Clone, Debug)]
 pub struct PartitionChange {
-    /// Its topic in the new image.
+    /// The partition's topic in the new image.
     pub topic: Arc<Topic>,
-    /// Index in the topic.
     pub partition: PartitionId,
-    /// `None` if the topic grew.
+    /// The old state; `None` if the partition was just added.
     pub old: Option<Arc<Partition>>,
-    /// As it is now.
     pub new: Arc<Partition>,
 }
 
 /// Configs of one resource before and after; `None` where nothing is set.
 #[derive(Clone, Debug)]
 pub struct ConfigChange {
-    /// Whose configs.
     pub resource: ConfigResource,
-    /// Before.
     pub old: Option<Arc<ConfigMap>>,
-    /// After.
     pub new: Option<Arc<ConfigMap>>,
 }
 
@@ -69,8 +66,9 @@ impl Delta {
 }
 
 impl Image {
-    /// This image with the brokers of `newer`, and with its leaders and ISRs where they are newer and the replicas
-    /// are the same. A broker can put that into effect without opening or deleting a log.
+    /// This image with the brokers of `newer`, and with its leaders and ISRs where they are newer
+    /// and the replicas are the same. A broker can apply the result without opening or deleting a
+    /// log.
     #[must_use]
     pub fn with_leaders_of(&self, newer: &Self) -> Self {
         let mut image = Self { brokers: Arc::clone(&newer.brokers), ..self.clone() };
@@ -87,8 +85,9 @@ impl Image {
     }
 }
 
-/// The difference between two images, where `new` came from `old` by records. The cost depends on
-/// the changes, not on the size. Unrelated images give the right answer slowly.
+/// The difference between two images, where `new` was derived from `old` by replaying records. The
+/// cost depends on the changes, not on the size. For unrelated images the result is right, but
+/// slow.
 #[must_use]
 pub fn delta(old: &Image, new: &Image) -> Delta {
     let mut delta = Delta {
@@ -118,7 +117,8 @@ fn topics(old: &Image, new: &Image, delta: &mut Delta) {
 }
 
 fn partitions(before: &Arc<Topic>, after: &Arc<Topic>, delta: &mut Delta) {
-    // Partitions only ever come, so walking the new ones in step with the old finds everything.
+    // Partitions are never removed, so walking the new ones in step with the old finds every
+    // change.
     let mut earlier = before.partitions().peekable();
     for (id, new) in after.partitions() {
         while earlier.next_if(|&(other, _)| other < id).is_some() {}

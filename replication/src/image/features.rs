@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use crate::features::{METADATA_VERSION, MetadataVersion};
 
-/// Levels in force; a feature that is not listed is at level 0. `kraft.version` is not here: it
-/// lives in the quorum's control records.
+/// The finalized levels. A feature that is not listed is at level 0. `kraft.version` is not here:
+/// it is stored in the quorum's control records.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Features {
     pub(super) levels: BTreeMap<Arc<str>, i16>,

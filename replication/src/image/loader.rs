@@ -1,14 +1,15 @@
-//! From batches of the log to published images, with metadata transactions (KIP-868).
+//! Builds metadata images from the batches of the log, with metadata transactions (KIP-868).
 //!
-//! Records between `BeginTransaction` and `EndTransaction` are gathered on the side and published
-//! at the end, or dropped by `AbortTransaction`. There is one at a time.
+//! Records between `BeginTransaction` and `EndTransaction` are applied to a separate image, which
+//! is published at the end or dropped by `AbortTransaction`. Only one transaction is open at a
+//! time.
 
 use engine::ids::Offset;
 use wire::record::metadata::{MetadataRecord, MetadataRecordError};
 
 use super::{Image, Provenance, ReplayError};
 
-/// Replays the log.
+/// Replays the metadata log into images.
 #[derive(Clone, Debug, Default)]
 pub struct Loader {
     published: Image,
@@ -22,7 +23,7 @@ struct Open {
     image: Image,
 }
 
-/// What a batch of the log says beside its records.
+/// The header fields of a metadata batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchInfo {
     /// Offset of the first record.
@@ -33,21 +34,20 @@ pub struct BatchInfo {
     pub timestamp_ms: i64,
 }
 
-/// Why the log can't be followed beyond some offset.
+/// Why the metadata log cannot be replayed beyond some offset.
 #[derive(Debug, thiserror::Error)]
 #[error("metadata log, offset {offset}: {cause}")]
 pub struct LoadError {
-    /// The record.
+    /// The offset of the record.
     pub offset: Offset,
-    /// The fault.
     pub cause: LoadFault,
 }
 
-/// The fault of a record.
+/// Why a record cannot be applied.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum LoadFault {
-    /// Of an unknown type or version, or damaged.
+    /// The record has an unknown type or version, or is damaged.
     #[error(transparent)]
     Record(#[from] MetadataRecordError),
     /// The record contradicts earlier ones.
@@ -56,7 +56,7 @@ pub enum LoadFault {
     /// `BeginTransaction` inside a transaction.
     #[error("a transaction begins inside the transaction {name:?}")]
     Nested {
-        /// The outer one.
+        /// The name of the transaction that is already open.
         name: Option<String>,
     },
     /// `EndTransaction` or `AbortTransaction` outside of one.
@@ -65,13 +65,13 @@ pub enum LoadFault {
 }
 
 impl Loader {
-    /// Goes on from `image`: one loaded from a snapshot, say.
+    /// Creates a loader that continues from `image`, for example one loaded from a snapshot.
     #[must_use]
     pub fn new(image: Image) -> Self {
         Self { published: image, open: None }
     }
 
-    /// The newest image without a transaction's half-done work.
+    /// The newest image, without the changes of an open transaction.
     #[must_use]
     pub fn image(&self) -> &Image {
         &self.published
@@ -83,10 +83,11 @@ impl Loader {
         self.open.as_ref().map(|open| open.name.as_deref())
     }
 
-    /// Takes in a data batch: the values of its records in order.
+    /// Applies a data batch, given as the values of its records in order.
     ///
     /// # Errors
-    /// If a record can't be read or taken in. Fatal: the loader is at an undefined place then.
+    /// If a record cannot be decoded or applied. This is fatal: the loader's state is undefined
+    /// afterwards.
     pub fn apply_batch<'a>(
         &mut self,
         batch: BatchInfo,
@@ -103,7 +104,7 @@ impl Loader {
         Ok(())
     }
 
-    /// Takes in records whose bytes are not at hand, as one batch.
+    /// Applies already decoded records as one batch.
     ///
     /// # Errors
     /// As [`Loader::apply_batch`].
@@ -121,7 +122,7 @@ impl Loader {
         Ok(())
     }
 
-    /// Passes over a control batch, which holds nothing of the image.
+    /// Skips a control batch, which changes only the image's offset.
     pub fn skip_control(&mut self, batch: BatchInfo, end: Offset) {
         self.end_batch(end, batch);
     }

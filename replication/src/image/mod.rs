@@ -1,9 +1,9 @@
-//! The cluster's metadata: an immutable function of the records in the log.
+//! The metadata image: the cluster's state as an immutable function of the records in the log.
 //!
 //! An [`Image`] is cheap to clone (a dozen pointers) and `Send`: one core replays records into a
-//! new one ([`Loader`]), and every core swaps its own in whole. What changed between two is
-//! [`delta()`]; what must be written so that another node gets the same is
-//! [`Image::snapshot_records`].
+//! new one ([`Loader`]), and every core then replaces its own as a whole. [`delta()`] gives the
+//! changes between two images, and [`Image::snapshot_records`] the records that rebuild one on
+//! another node.
 //!
 //! | family | records |
 //! |---|---|
@@ -64,14 +64,14 @@ pub struct Image {
     next_producer_id: Option<ProducerId>,
 }
 
-/// Which prefix of the log an image is of.
+/// The position in the metadata log that an image reflects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Provenance {
-    /// Offset after the last record taken in: the end offset in the name of a snapshot.
+    /// The offset after the last applied record. A snapshot's name has it as its end offset.
     pub end: Offset,
-    /// Epoch of that record.
+    /// The epoch of the last applied record.
     pub epoch: i32,
-    /// Time of that record's batch, Unix milliseconds.
+    /// The timestamp of the last applied batch, in Unix ms.
     pub timestamp_ms: i64,
     /// Whether `end` is between two batches, as the end of a snapshot must be.
     pub batch_aligned: bool,
@@ -83,88 +83,84 @@ impl Default for Provenance {
     }
 }
 
-/// Why a record can't be part of this log. Fatal: the image would differ from everybody else's.
+/// Why a record cannot be applied to the image. This is fatal: the image would differ from that of
+/// all other nodes.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReplayError {
-    /// A broker that is not registered.
+    /// The record names a broker that is not registered.
     #[error("{record} names broker {broker}, which is not registered")]
     UnknownBroker {
-        /// Kind of record.
+        /// The record type.
         record: &'static str,
-        /// As named.
         broker: BrokerId,
     },
-    /// A controller that is not registered.
+    /// The record names a controller that is not registered.
     #[error("UnregisterController names controller {0}, which is not registered")]
     UnknownController(BrokerId),
-    /// A broker registered under another epoch.
+    /// The record's broker epoch is not the registered one.
     #[error("{record} names epoch {named} of broker {broker}, which is at epoch {registered}")]
     BrokerEpoch {
-        /// Kind of record.
+        /// The record type.
         record: &'static str,
-        /// The broker.
         broker: BrokerId,
-        /// As named.
+        /// The broker epoch in the record.
         named: i64,
-        /// As registered.
+        /// The registered broker epoch.
         registered: i64,
     },
-    /// A topic that does not exist.
+    /// The record names a topic that does not exist.
     #[error("{record} names topic {topic}, which does not exist")]
     UnknownTopic {
-        /// Kind of record.
+        /// The record type.
         record: &'static str,
-        /// Id or name as named.
+        /// The topic id or name in the record.
         topic: String,
     },
-    /// A partition that does not exist.
+    /// The record names a partition that does not exist.
     #[error("{record} names partition {partition} of topic {topic}, which does not exist")]
     UnknownPartition {
-        /// Kind of record.
+        /// The record type.
         record: &'static str,
-        /// As named.
         topic: TopicId,
-        /// As named.
         partition: PartitionId,
     },
-    /// Two live topics of one name, or of one id.
+    /// A topic with the same name or id already exists.
     #[error("Topic record for {name} ({id}), which exists already")]
     DuplicateTopic {
-        /// Name of the new one.
+        /// The name of the new topic.
         name: String,
-        /// Id of the new one.
+        /// The id of the new topic.
         id: TopicId,
     },
-    /// A number that stands for nothing known.
+    /// A field has a value that this program does not know.
     #[error("{record} has {value} as {field}, which this program does not know")]
     Value {
-        /// Kind of record.
+        /// The record type.
         record: &'static str,
-        /// The field.
+        /// The field's name.
         field: &'static str,
-        /// As written.
         value: i64,
     },
-    /// A counter that can't go on.
+    /// A leader epoch or partition epoch would overflow.
     #[error("{record} would overflow {field} of topic {topic} partition {partition}")]
     Overflow {
-        /// Kind of record.
+        /// The record type.
         record: &'static str,
-        /// The field.
+        /// The field's name.
         field: &'static str,
-        /// The topic.
         topic: TopicId,
-        /// The partition.
         partition: PartitionId,
     },
-    /// A record that opens or closes a transaction where only plain records may be.
-    #[error("{0} outside of a log: snapshots and decisions hold no transactions")]
+    /// A record that begins or ends a transaction appears where only plain records are allowed.
+    #[error(
+        "{0} is only valid in the metadata log: snapshots and controller decisions hold no transactions"
+    )]
     Transaction(&'static str),
 }
 
 impl Image {
-    /// The prefix of the log that this is of.
+    /// The position in the metadata log that this image reflects.
     #[must_use]
     pub fn provenance(&self) -> Provenance {
         self.provenance
@@ -224,7 +220,7 @@ impl Image {
         &self.tokens
     }
 
-    /// The first producer id that no block handed out contains; `None` before the first block.
+    /// The first producer id after all allocated blocks; `None` before the first block.
     #[must_use]
     pub fn next_producer_id(&self) -> Option<ProducerId> {
         self.next_producer_id
@@ -236,7 +232,7 @@ impl Image {
         self.features.metadata_version().is_none()
     }
 
-    /// Takes in one record. Transactions are the [`Loader`]'s business.
+    /// Applies one record. Transactions are handled by the [`Loader`].
     ///
     /// # Errors
     /// If the record contradicts the image; the image is unchanged then.
@@ -244,7 +240,7 @@ impl Image {
         replay::replay(self, record)
     }
 
-    /// The records that make an empty image equal to this one, in Kafka's order.
+    /// The records that rebuild this image from an empty one, in Kafka's order.
     #[must_use]
     pub fn snapshot_records(&self) -> Vec<MetadataRecord> {
         snapshot::records(self)

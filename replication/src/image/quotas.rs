@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use rpds::RedBlackTreeMapSync;
 
-/// Whom a quota holds for: entity types (`user`, `client-id`, `ip`) in order, each with a name or
-/// `None` for "all the others".
+/// The entity that a quota applies to: its types (`user`, `client-id`, `ip`) in order, each with a
+/// name or `None` for the default.
 pub type QuotaEntity = BTreeMap<Arc<str>, Option<Arc<str>>>;
 
 /// Limits by key, e.g. `producer_byte_rate`.
@@ -25,7 +25,7 @@ impl Quotas {
         self.by_entity.get(entity)
     }
 
-    /// All of them.
+    /// All entities with their limits.
     pub fn iter(&self) -> impl Iterator<Item = (&QuotaEntity, &Arc<QuotaLimits>)> {
         self.by_entity.iter()
     }

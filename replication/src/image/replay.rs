@@ -1,4 +1,4 @@
-//! One record's effect on the image.
+//! Applies one metadata record to the image.
 
 use std::sync::Arc;
 
@@ -222,7 +222,8 @@ fn change_partition(image: &mut Image, record: &PartitionChangeRecord) -> Result
     if let Some(replicas) = &record.replicas {
         reassign(partition, brokers(replicas));
     }
-    // An empty list would leave replicas without directories: Kafka keeps them as well.
+    // Ignore an empty list, which would leave the replicas without directories. Kafka does the
+    // same.
     if let Some(directories) = record.directories.as_ref().filter(|dirs| !dirs.is_empty()) {
         partition.directories.clone_from(directories);
     }
@@ -424,8 +425,8 @@ impl From<&ControllerEndpoint> for Endpoint {
     }
 }
 
-/// `leader` of a PartitionChange that keeps it.
+/// The `leader` value of a PartitionChange record that means "no change".
 pub(crate) const NO_LEADER_CHANGE: i32 = -2;
 
-/// `leaderRecoveryState` of a PartitionChange that keeps it.
+/// The `leaderRecoveryState` value of a PartitionChange record that means "no change".
 pub(crate) const NO_RECOVERY_CHANGE: i8 = -1;

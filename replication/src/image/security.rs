@@ -12,14 +12,14 @@ use crate::controller::acls::NewAcl;
 #[derive(Clone, Debug, Default)]
 pub struct Acls {
     by_id: RedBlackTreeMapSync<Uuid, Arc<Acl>>,
-    /// The same, to decide by.
+    /// The same ACLs, indexed for authorization.
     pub(super) index: AccessIndex,
 }
 
-/// One access control entry; the numbers are Kafka's.
+/// One ACL. The numeric codes are Kafka's.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Acl {
-    /// Names the entry when it is removed.
+    /// The id by which the ACL is removed.
     pub id: Uuid,
     /// 2 topic, 3 group, 4 cluster, 5 transactional id, 6 delegation token, 7 user.
     pub resource_type: i8,
@@ -27,11 +27,11 @@ pub struct Acl {
     pub resource_name: Arc<str>,
     /// 3 literal, 4 prefixed.
     pub pattern_type: i8,
-    /// `Type:name`.
+    /// The principal, as `Type:name`.
     pub principal: Arc<str>,
-    /// Address, or `*`.
+    /// An IP address, a network, or `*`.
     pub host: Arc<str>,
-    /// 2 all, 3 read, 4 write ...
+    /// Kafka's operation code: 2 all, 3 read, 4 write, and so on.
     pub operation: i8,
     /// 2 deny, 3 allow.
     pub permission_type: i8,
@@ -43,7 +43,7 @@ impl Acls {
         self.by_id.values()
     }
 
-    /// Whether there is an entry that says the same.
+    /// Whether an identical ACL already exists.
     #[must_use]
     pub(crate) fn hold(&self, acl: &NewAcl) -> bool {
         let pattern = (acl.resource_type, acl.pattern_type);
@@ -111,7 +111,7 @@ impl ScramCredentials {
         self.by_user.get(&(mechanism, user.into()))
     }
 
-    /// All of them by mechanism and user.
+    /// All credentials, by mechanism and user.
     pub fn iter(&self) -> impl Iterator<Item = (i8, &Arc<str>, &Arc<ScramCredential>)> {
         self.by_user.iter().map(|((mechanism, user), credential)| (*mechanism, user, credential))
     }
@@ -123,22 +123,23 @@ pub struct DelegationTokens {
     pub(super) by_id: RedBlackTreeMapSync<Arc<str>, Arc<DelegationToken>>,
 }
 
-/// One token; its HMAC follows from the id and the cluster's secret and is not stored.
+/// One delegation token. Its HMAC is derived from the id and the cluster's secret, and is not
+/// stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DelegationToken {
-    /// Random, 22 characters.
+    /// The token id: 22 random characters.
     pub id: Arc<str>,
-    /// Who the bearer acts as, `User:name`.
+    /// The principal that the token's bearer acts as, as `User:name`.
     pub owner: Arc<str>,
-    /// Who asked for it.
+    /// The principal that requested the token.
     pub requester: Arc<str>,
-    /// Who may prolong it.
+    /// The principals that may renew the token.
     pub renewers: Vec<Arc<str>>,
-    /// Unix milliseconds.
+    /// When the token was issued, in Unix ms.
     pub issued_ms: i64,
-    /// Unix milliseconds beyond which it can't be prolonged.
+    /// The time beyond which the token cannot be renewed, in Unix ms.
     pub max_ms: i64,
-    /// Unix milliseconds at which it ends unless prolonged.
+    /// When the token expires unless it is renewed, in Unix ms.
     pub expires_ms: i64,
 }
 

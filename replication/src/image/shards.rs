@@ -1,4 +1,5 @@
-//! A persistent map whose difference to an earlier version is found in the time of the difference.
+//! A persistent map that can be compared with an earlier version in time proportional to the
+//! changes.
 //!
 //! 256 shards, each a sorted map behind a pointer. A write copies one shard (about 40 entries with
 //! 10 000 keys), and [`Shards::diff`] skips every shard and every entry that both versions share.
@@ -8,7 +9,7 @@ use std::sync::Arc;
 
 use rpds::VectorSync;
 
-/// Keys that say which of the 256 shards they live in; must spread well and never change.
+/// A key that selects one of the 256 shards. The choice must spread keys well and never change.
 pub(crate) trait ShardKey: Ord + Clone {
     fn shard(&self) -> u8;
 }
@@ -62,7 +63,8 @@ impl<K: ShardKey, V> Shards<K, V> {
         self.shards.iter().flat_map(|shard| shard.iter())
     }
 
-    /// Calls `found(key, old, new)` for every key whose value is another object than before.
+    /// Calls `found(key, old, new)` for every key that was added or removed, or whose value is a
+    /// different `Arc`.
     pub(crate) fn diff<'a>(
         old: &'a Self,
         new: &'a Self,

@@ -23,7 +23,7 @@ pub(super) fn records(image: &Image) -> Vec<MetadataRecord> {
     configs(image, &mut out);
     quotas(image, &mut out);
     out.extend(image.next_producer_id.map(|next| {
-        // Who got the last block does not matter any more; Kafka writes −1 as well.
+        // The broker that got the last block no longer matters; Kafka also writes −1.
         let (broker_id, broker_epoch) = (-1, -1);
         ProducerIdsRecord { broker_id, broker_epoch, next_producer_id: next.0 }.into()
     }));
@@ -36,7 +36,7 @@ fn features(image: &Image, out: &mut Vec<MetadataRecord>) {
         name: name.to_string(),
         feature_level: level,
     };
-    // What follows is read in the light of metadata.version.
+    // Write `metadata.version` first, because it decides how the later records are read.
     let (first, others): (Vec<_>, Vec<_>) =
         image.features.iter().map(level).partition(|record| record.name == METADATA_VERSION);
     out.extend(first.into_iter().chain(others).map(MetadataRecord::from));
@@ -114,7 +114,7 @@ fn topics(image: &Image, version: MetadataVersion, out: &mut Vec<MetadataRecord>
     }
 }
 
-/// A partition's whole state as a record; also how the controller creates one.
+/// A partition's whole state as a record. The controller also uses it to create partitions.
 pub(crate) fn partition_record(
     topic: TopicId,
     id: PartitionId,
@@ -213,7 +213,7 @@ fn security(image: &Image, out: &mut Vec<MetadataRecord>) {
     }));
 }
 
-/// Ids as records carry them.
+/// Converts broker ids to the plain integers that records carry.
 pub(crate) fn ids(brokers: &[BrokerId]) -> Vec<i32> {
     brokers.iter().map(|broker| broker.0).collect()
 }

@@ -19,14 +19,14 @@ pub struct Topics {
 /// One topic.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Topic {
-    /// Never reused.
+    /// The topic id, which is never reused.
     pub id: TopicId,
-    /// Reused once the topic is deleted.
+    /// The topic name, which may be reused after the topic is deleted.
     pub name: Arc<str>,
     pub(super) partitions: RedBlackTreeMapSync<PartitionId, Arc<Partition>>,
 }
 
-/// What the controller says of one partition.
+/// The state of one partition in the metadata.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Partition {
     /// Assigned brokers, preferred leader first.
@@ -35,19 +35,20 @@ pub struct Partition {
     pub directories: Vec<Uuid>,
     /// Replicas that have every acknowledged record.
     pub isr: Vec<BrokerId>,
-    /// Replicas that a reassignment takes away.
+    /// The replicas that a reassignment is removing.
     pub removing: Vec<BrokerId>,
-    /// Replicas that a reassignment brings.
+    /// The replicas that a reassignment is adding.
     pub adding: Vec<BrokerId>,
-    /// Replicas outside the ISR that may lead without loss (KIP-966).
+    /// The ELR: replicas outside the ISR that may lead without losing records (KIP-966).
     pub elr: Vec<BrokerId>,
-    /// While there is no leader: the last one.
+    /// While nothing can be committed: the last leader, followed by the replicas that crashed out
+    /// of the ISR or the ELR.
     pub last_known_elr: Vec<BrokerId>,
     /// The leader, if one could be elected.
     pub leader: Option<BrokerId>,
-    /// Goes up with every election, even of the same leader.
+    /// Increases with every election, even of the same leader.
     pub leader_epoch: LeaderEpoch,
-    /// Goes up with every change.
+    /// Increases with every change of the partition.
     pub partition_epoch: i32,
     /// Whether the leader was elected uncleanly and has not finished recovering.
     pub recovery: LeaderRecovery,
@@ -65,7 +66,7 @@ pub enum LeaderRecovery {
 }
 
 impl LeaderRecovery {
-    /// From Kafka's number.
+    /// Converts Kafka's code.
     #[must_use]
     pub fn from_code(code: i8) -> Option<Self> {
         match code {
@@ -76,18 +77,19 @@ impl LeaderRecovery {
     }
 }
 
-/// Ids that stand for no particular log directory.
+/// Reserved directory ids, which stand for no particular log directory.
 pub mod directory {
     use wire::primitives::Uuid;
 
-    /// Written before directories were assigned.
+    /// The replica was created before directories were assigned.
     pub const MIGRATING: Uuid = Uuid::ZERO;
-    /// The broker picks one.
+    /// The broker has yet to pick a directory.
     pub const UNASSIGNED: Uuid = Uuid::ONE;
-    /// In a directory that is offline.
+    /// The replica is in a directory that is offline.
     pub const LOST: Uuid = Uuid([0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 2]);
 
-    /// Whether the id may not name a real directory: the first hundred are Kafka's own.
+    /// Whether the id is reserved and may not name a real directory. Kafka reserves the first
+    /// hundred.
     #[must_use]
     pub fn is_reserved(id: Uuid) -> bool {
         id.0[..15] == [0; 15] && id.0[15] < 100
@@ -101,7 +103,6 @@ impl Topics {
         self.by_id.len()
     }
 
-    /// Whether there is none.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
@@ -184,7 +185,8 @@ impl Partition {
     #[must_use]
     pub fn can_refill(&self, broker: BrokerId) -> bool {
         let mut eligible = self.isr.iter().chain(&self.elr).peekable();
-        // A candidate of a recovery keeps the evidence of its loss until another replica leads.
+        // A candidate for unclean recovery must keep the evidence of its loss until another replica
+        // leads.
         let is_candidate = self.leader.is_none() && self.last_known_elr.contains(&broker);
         !is_candidate && eligible.peek().is_some() && eligible.all(|id| *id != broker)
     }
@@ -196,7 +198,7 @@ impl Partition {
         Some(self.directories.get(at).copied().unwrap_or(directory::MIGRATING))
     }
 
-    /// Whether the first replica leads.
+    /// Whether the preferred replica, the first in the list, is the leader.
     #[must_use]
     pub fn has_preferred_leader(&self) -> bool {
         self.leader.is_some() && self.leader == self.replicas.first().copied()

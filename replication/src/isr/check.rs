@@ -1,6 +1,7 @@
 //! The invariants of [`Isr`], checked after every event.
 //!
-//! They cover what the leader itself decides. What the controller sends is input, and cannot violate them.
+//! They cover only what the leader itself decides. State from the controller is input, and cannot
+//! violate them.
 
 use engine::ids::BrokerId;
 
@@ -20,7 +21,8 @@ impl Before {
 }
 
 impl Isr {
-    /// The first invariant that does not hold. This runs for every fetch of a follower, so it allocates nothing.
+    /// Returns the first invariant that does not hold. This runs for every follower fetch, so it
+    /// allocates nothing.
     pub(super) fn check(
         &self,
         at: &Moment<'_>,
@@ -71,7 +73,8 @@ impl Isr {
         )
     }
 
-    /// Nothing else that the event led to may be done.
+    /// The effects after a violation: only the report, because nothing else that the event led to
+    /// may be done.
     #[cold]
     pub(super) fn violated(&self, violation: &'static str) -> Effects {
         if cfg!(debug_assertions) {

@@ -1,51 +1,53 @@
-//! What a leader knows of one follower, from the fetches of that.
+//! The leader's view of one follower, built from its fetches.
 
 use std::time::Duration;
 
 use engine::ids::{BrokerId, Offset};
 
-/// What a follower says when it fetches. Only for a fetch whose epoch is the leader's and whose log does
-/// not leave the leader's: before that is known its offsets mean nothing.
+/// The offsets in a follower's fetch. Use this only if the fetch has the leader's epoch and its log
+/// does not diverge from the leader's; otherwise its offsets mean nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FollowerFetch {
-    /// The follower.
+    /// The follower's broker id.
     pub replica: BrokerId,
-    /// The registration under which it fetches; −1 if it does not say.
+    /// The follower's broker epoch; −1 if the request has none.
     pub broker_epoch: i64,
-    /// Where it reads.
+    /// The fetch offset.
     pub read: Offset,
-    /// Everything below is on its disk. A Kafka broker does not say that: what it reads from counts.
+    /// The offset below which the follower has everything on disk. A Kafka broker does not send it,
+    /// and then its fetch offset counts.
     pub synced: Option<Offset>,
-    /// Its first offset.
+    /// The follower's log start offset.
     pub log_start: Offset,
 }
 
-/// A follower under the present leadership.
+/// The state of one follower in the current leader epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Follower {
-    /// The registration under which it fetched last; −1 if it did not say.
+    /// The broker epoch of its last fetch; −1 if the request had none.
     pub broker_epoch: i64,
-    /// Where it read last.
+    /// The offset of the follower's last fetch.
     pub read: Offset,
-    /// What it has on disk; none until it has fetched.
+    /// The offset up to which the follower's log is on disk; `None` until it has fetched.
     pub synced: Option<Offset>,
-    /// Its first offset.
+    /// The follower's log start offset.
     pub log_start: Offset,
-    /// When it fetched last, or when the leader began to expect it.
+    /// When the follower last fetched, or when the leader began to expect it.
     pub(super) heard: Duration,
-    /// When it last had all that the leader had; none if it never did.
+    /// When the follower was last caught up with the leader; `None` if it never was.
     pub caught_up: Option<Duration>,
-    /// Where the leader's log ended at some fetch, and when that was: once the follower has all below on
-    /// disk, it was caught up then. Under load it never has the end of this moment.
+    /// The time of an earlier fetch and the leader's log end offset then. Once the follower has
+    /// synced that offset, it counts as caught up at that time. Under load it never reaches the
+    /// current log end.
     mark: (Duration, Offset),
-    /// How long it took to get to the mark before.
+    /// How long the follower took to reach the previous mark.
     lap: Option<Duration>,
-    /// It is as near to the end of a growing log as it gets.
+    /// The follower is as close to the end of a growing log as it will get.
     pub(super) is_near: bool,
 }
 
 impl Follower {
-    /// One that has not fetched yet.
+    /// A follower that has not fetched yet.
     pub(super) fn unheard(now: Duration, in_sync: bool) -> Self {
         Self {
             broker_epoch: -1,
@@ -60,9 +62,9 @@ impl Follower {
         }
     }
 
-    /// Takes in a fetch, when the leader's log ends at `log_end`.
+    /// Records a fetch. `log_end` is the leader's log end offset.
     pub(super) fn fetched(&mut self, now: Duration, fetch: &FollowerFetch, log_end: Offset) {
-        // What is not read yet cannot be known to be the leader's.
+        // Records beyond the fetch offset are not known to match the leader's log.
         let synced = fetch.synced.unwrap_or(fetch.read).min(fetch.read);
         let first = self.synced.is_none();
         (self.broker_epoch, self.heard) = (fetch.broker_epoch, now);
@@ -72,7 +74,7 @@ impl Follower {
             (self.caught_up, self.is_near) = (Some(now), true);
         } else if synced >= end_then {
             self.caught_up = self.caught_up.max(Some(then));
-            // Who catches up needs less time for each lap than for the one before.
+            // A follower that is still catching up reaches each mark faster than the one before.
             let lap = now - then;
             self.is_near |= lap <= NEAR || self.lap.is_some_and(|before| lap >= before * 7 / 8);
             self.lap = Some(lap);
@@ -82,14 +84,15 @@ impl Follower {
         self.mark = (now, log_end);
     }
 
-    /// Whether it has all of a log that ends at `log_end`, or had so less than `lag_max` ago.
+    /// Whether the follower has synced up to `log_end`, or was caught up within the last `lag_max`.
     pub(super) fn is_caught_up(&self, now: Duration, lag_max: Duration, log_end: Offset) -> bool {
         self.synced.is_some_and(|synced| synced >= log_end)
             || self.caught_up.is_some_and(|at| now.saturating_sub(at) <= lag_max)
     }
 }
 
-/// A lap that costs clients nothing worth to mention if they wait for it once.
+/// A follower that reaches its mark within this time is near the log end: clients hardly notice
+/// such a wait once.
 const NEAR: Duration = Duration::from_millis(20);
 
 #[cfg(test)]
@@ -111,7 +114,7 @@ mod tests {
     #[test]
     fn a_follower_that_syncs_behind_a_steady_stream_is_caught_up() {
         let mut follower = Follower::unheard(Duration::ZERO, false);
-        // A record each millisecond; read at once, and synced five milliseconds later.
+        // One record per millisecond, fetched at once and synced five milliseconds later.
         for ms in 0..100_000_i64 {
             let now = Duration::from_millis(ms as u64);
             follower.fetched(now, &fetch(ms, (ms - 5).max(0)), Offset(ms + 1));

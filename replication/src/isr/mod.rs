@@ -1,7 +1,8 @@
-//! The in-sync replicas of one partition, as its leader keeps them.
+//! The ISR of one partition, as its leader maintains it.
 //!
-//! A state machine without I/O: `(moment, event) -> effects`. The shell tells it of fetches, answers and
-//! new metadata, and does what it says **at once**, before anything else happens to the partition:
+//! A state machine without I/O: `(moment, event) -> effects`. The caller feeds it fetches,
+//! controller responses and new metadata, and must apply the effects **at once**, before anything
+//! else happens to the partition:
 //!
 //! ```text
 //!  fetch of a replica ──┐                 ┌─▶ acks: how far the leader may acknowledge
@@ -11,14 +12,17 @@
 //! ```
 //!
 //! Two questions are kept apart:
-//! - **How far is everybody?** For the high watermark a member counts from the moment the leader asks to
-//!   add it, since the controller may have agreed long before the leader hears of it; and one that is to be
-//!   removed counts until that is committed. So whoever is elected next has all that was acknowledged.
-//! - **Are there enough?** For `min.insync.replicas` only the committed set counts. While that is too small
-//!   the high watermark stands still, so that those who left it last stay eligible to lead (KIP-966).
+//! - **How far have all members replicated?** For the high watermark a replica counts from the
+//!   moment the leader proposes to add it, since the controller may commit that long before the
+//!   leader learns of it. A replica to be removed counts until the removal is committed. So the
+//!   next elected leader has all acknowledged records.
+//! - **Are there enough members?** For `min.insync.replicas` only the committed ISR counts. While
+//!   it is too small the high watermark does not advance, so that the replicas that left it last
+//!   stay eligible to lead (KIP-966).
 //!
-//! Whether a follower joins, lags or leaves goes by what it has on disk, not by what it reads. One machine
-//! lives as long as a leadership: a new epoch begins a new one, and what it had proposed is void.
+//! Whether a follower joins, lags or leaves depends on what it has on disk, not on what it has
+//! fetched. Each leader epoch has its own state machine: a new epoch starts a new one, and earlier
+//! proposals are void.
 
 mod check;
 mod follower;
@@ -38,14 +42,12 @@ pub use self::follower::{Follower, FollowerFetch};
 use crate::controller::isr::AlterIsr;
 use crate::image::{LeaderRecovery, Partition};
 
-/// What holds for a leadership as long as it lasts.
+/// The settings that are fixed for one leader epoch.
 #[derive(Clone, Copy, Debug)]
 pub struct IsrSettings {
     /// `node.id` of the leader.
     pub me: BrokerId,
-    /// The partition.
     pub topic: TopicId,
-    /// The partition.
     pub partition: PartitionId,
     /// `replica.lag.time.max.ms`
     pub lag_max: Duration,
@@ -53,65 +55,65 @@ pub struct IsrSettings {
     pub plant: Option<Plant>,
 }
 
-/// The surroundings of an event.
+/// The time and the leader's state at an event.
 #[derive(Clone, Copy)]
 pub struct Moment<'a> {
     /// Monotonic time.
     pub now: Duration,
-    /// The leader's own positions.
+    /// The leader's own offsets.
     pub log: Offsets,
-    /// Where the leadership's first record goes ([`engine::partition::Leadership::start`]).
+    /// The start offset of the leader epoch ([`engine::partition::Leadership::start`]).
     pub epoch_start: Offset,
-    /// The epoch of a broker's registration; none for one that is unknown, fenced or shutting down.
+    /// Returns a broker's epoch; `None` if the broker is unknown, fenced or shutting down.
     pub active: &'a dyn Fn(BrokerId) -> Option<i64>,
 }
 
-/// What happened.
+/// An input of the ISR state machine.
 #[derive(Clone, Copy, Debug)]
 pub enum Event<'a> {
     /// A follower fetched.
     Fetched(FollowerFetch),
-    /// The metadata has this state of the partition, maybe an old one, or `min.insync.replicas` is
-    /// another.
+    /// A metadata image has this state of the partition (possibly an old one), or
+    /// `min.insync.replicas` has changed.
     Published {
-        /// The partition as it is registered.
+        /// The partition's state in the metadata.
         partition: &'a Partition,
         /// `min.insync.replicas` as configured.
         min_insync: u32,
     },
-    /// The controller answered a proposal, or will not.
+    /// The controller responded to a proposal, or the request failed.
     Answered {
         /// [`AlterIsr::partition_epoch`] of the proposal.
         partition_epoch: i32,
-        /// What it said.
+        /// The result of the proposal.
         answer: Answer<'a>,
     },
-    /// Time has passed: to be told every half [`IsrSettings::lag_max`].
+    /// A timer tick, to be sent every half [`IsrSettings::lag_max`].
     Tick,
 }
 
-/// What became of a proposal.
+/// The result of an ISR proposal.
 #[derive(Clone, Copy, Debug)]
 pub enum Answer<'a> {
-    /// It is committed.
+    /// The controller committed the proposal.
     Committed {
-        /// Epoch of the leadership that it is about.
+        /// The leader epoch in the response.
         leader_epoch: LeaderEpoch,
-        /// Goes up with every change.
+        /// The new partition epoch.
         partition_epoch: i32,
-        /// The in-sync set.
+        /// The committed ISR.
         isr: &'a [BrokerId],
     },
-    /// It was refused, with Kafka's error code for the partition or the whole request.
+    /// The proposal was rejected, with Kafka's error code for the partition or the whole request.
     Refused(i16),
-    /// Nobody knows: the connection broke, or the time ran out.
+    /// The outcome is unknown: the connection broke, or the request timed out.
     Lost,
 }
 
-/// What the shell must do at once.
+/// The actions that the caller must perform at once.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Effects {
-    /// What the leader may acknowledge from now on, if that changed.
+    /// The new limit for acknowledgements, if it changed.
     pub acks: Option<AckLimit>,
     /// A change to send to the controller.
     pub propose: Option<Proposal>,
@@ -119,44 +121,45 @@ pub struct Effects {
     pub violation: Option<&'static str>,
 }
 
-/// An in-sync set that the leader wants. Until it was answered there is no other.
+/// An ISR change that the leader proposes. There is no other until this one has a response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Proposal {
-    /// What to ask for, together with other partitions' at best.
+    /// The change for the AlterPartition request, best sent together with those of other
+    /// partitions.
     pub change: AlterIsr,
     /// Not to be sent before this monotonic time.
     pub not_before: Duration,
 }
 
-/// The state machine.
+/// The ISR state machine of one partition.
 #[derive(Clone, Debug)]
 pub struct Isr {
     settings: IsrSettings,
     leader_epoch: LeaderEpoch,
-    /// As committed.
+    /// The committed partition epoch.
     partition_epoch: i32,
     replicas: Vec<BrokerId>,
     isr: Vec<BrokerId>,
     min_insync: u32,
     followers: BTreeMap<BrokerId, Follower>,
     pending: Option<Pending>,
-    /// Those whom a proposal without an answer may still add, though it was refused when it was sent
-    /// again; until then.
+    /// The ISR of a proposal whose response was lost and whose retry was rejected, and until when
+    /// the controller may still commit the first attempt.
     doubtful: Option<(Vec<BrokerId>, Duration)>,
     acks: AckLimit,
 }
 
-/// A proposal that is under way.
+/// A proposal in flight.
 #[derive(Clone, Debug)]
 struct Pending {
     isr: Vec<BrokerId>,
-    /// It was sent once without an answer.
+    /// An earlier attempt got no response, so the controller may still commit it.
     is_doubtful: bool,
 }
 
 impl Isr {
-    /// Begins with the leadership that `partition` registers. No follower has been heard of, so nothing more
-    /// is acknowledged until all members of the in-sync set have fetched: see [`Isr::acks`].
+    /// Creates the state machine for the leader epoch in `partition`. No follower has fetched yet,
+    /// so nothing more is acknowledged until all ISR members have: see [`Isr::acks`].
     #[must_use]
     pub fn new(
         settings: IsrSettings,
@@ -181,32 +184,31 @@ impl Isr {
         isr
     }
 
-    /// How far the leader may acknowledge: what [`Effects::acks`] said last.
+    /// How far the leader may acknowledge: the latest value of [`Effects::acks`].
     #[must_use]
     pub fn acks(&self) -> AckLimit {
         self.acks
     }
 
-    /// Epoch of the leadership.
     #[must_use]
     pub fn leader_epoch(&self) -> LeaderEpoch {
         self.leader_epoch
     }
 
-    /// The committed in-sync set.
+    /// The committed ISR.
     #[must_use]
     pub fn committed(&self) -> &[BrokerId] {
         &self.isr
     }
 
-    /// Whether a broker is assigned to follow.
+    /// Whether the broker is a follower of this partition.
     #[must_use]
     pub fn has_follower(&self, id: BrokerId) -> bool {
         self.followers.contains_key(&id)
     }
 
-    /// Of the members that `is_wanted` takes and that have the record at `from`, or are to get it next, the
-    /// one that has most.
+    /// The most advanced ISR follower that `is_wanted` accepts and that has the record at `from`,
+    /// or will get it next.
     #[must_use]
     pub fn member_with(
         &self,
@@ -221,19 +223,19 @@ impl Isr {
         members.max_by_key(|(_, follower)| follower.synced).map(|(id, _)| *id)
     }
 
-    /// Whether a member of the committed set has not fetched since `since`. Nothing more is acknowledged until it
-    /// does, or the controller removes it.
+    /// Whether a member of the committed ISR has not fetched since `since`. Nothing more is
+    /// acknowledged until it does, or the controller removes it.
     #[must_use]
     pub fn has_silent_member(&self, since: Duration) -> bool {
         self.followers.iter().any(|(id, follower)| follower.heard < since && self.isr.contains(id))
     }
 
-    /// What is known of the followers.
+    /// The state of each follower.
     pub fn followers(&self) -> impl Iterator<Item = (BrokerId, &Follower)> {
         self.followers.iter().map(|(id, follower)| (*id, follower))
     }
 
-    /// Takes in what happened, and checks the invariants.
+    /// Handles an event, and checks the invariants.
     ///
     /// # Panics
     /// In a debug build, instead of reporting an [`Effects::violation`].
@@ -241,7 +243,7 @@ impl Isr {
         let before = Before::of(self);
         let effects = self.apply(at, event);
         match self.check(at, before, effects.propose.as_ref()) {
-            // A planted bug is for the simulator's invariants to find.
+            // Ignore violations under a planted bug, which the simulator's invariants must find.
             Err(violation) if self.settings.plant.is_none() => self.violated(violation),
             _ => effects,
         }
@@ -269,10 +271,10 @@ impl Isr {
     fn fetched(&mut self, at: &Moment<'_>, fetch: &FollowerFetch) -> Option<Proposal> {
         let follower = self.followers.get_mut(&fetch.replica)?;
         let registered = (at.active)(fetch.replica);
-        // This leader may hear of a new registration from the follower first.
+        // The follower's fetch may carry a new broker epoch before our metadata does.
         let newest = registered.unwrap_or(-1).max(follower.broker_epoch);
         if fetch.broker_epoch >= 0 && fetch.broker_epoch < newest {
-            // From before a restart: it may have lost what it had then.
+            // Ignore a fetch from before a restart: the follower may have lost those records.
             return None;
         }
         follower.fetched(at.now, fetch, at.log.log_end);
@@ -281,7 +283,7 @@ impl Isr {
             synced >= at.log.high_watermark && synced >= at.epoch_start
                 || self.settings.plant == Some(Plant::EarlyIsr)
         });
-        // Records that were deleted while it was away would be back once it leads.
+        // If its log start lags, records deleted while it was away would return once it leads.
         let deletes_late = follower.log_start < at.log.log_start;
         if self.pending.is_some()
             || self.isr.contains(&fetch.replica)
@@ -296,7 +298,7 @@ impl Isr {
         Some(self.propose(at, isr))
     }
 
-    /// Proposes an in-sync set without those that have been behind for too long.
+    /// Proposes an ISR without the followers that have lagged for too long.
     fn remove_laggards(&mut self, at: &Moment<'_>) -> Option<Proposal> {
         if self.pending.is_some() {
             return None;
@@ -328,14 +330,14 @@ impl Isr {
             leader_epoch: self.leader_epoch,
             partition_epoch: self.partition_epoch,
             isr: isr.iter().map(|id| (*id, epoch(id))).collect(),
-            // A leader that answers has recovered.
+            // A leader that serves requests has finished its recovery.
             recovery: LeaderRecovery::Recovered,
         }
     }
 
     fn answered(&mut self, at: &Moment<'_>, asked: i32, answer: Answer<'_>) -> Option<Proposal> {
         if asked != self.partition_epoch {
-            // The metadata was faster.
+            // The metadata has already brought a newer partition epoch.
             return None;
         }
         let mut pending = self.pending.take()?;
@@ -345,9 +347,9 @@ impl Isr {
                     true if partition_epoch > self.partition_epoch => {
                         self.commit(at.now, partition_epoch, isr);
                     }
-                    // There was nothing to change.
+                    // The controller had nothing to change.
                     true => {}
-                    // Another leader was elected, as the metadata will say.
+                    // Another leader was elected; the metadata will report it.
                     false => self.pending = Some(pending),
                 }
                 None
@@ -359,7 +361,7 @@ impl Isr {
                 None
             }
             Answer::Refused(code) if OUTDATED.contains(&code) => {
-                // Until the metadata has come, everybody counts who may have been added.
+                // Until new metadata arrives, every proposed member counts for the high watermark.
                 self.pending = Some(pending);
                 None
             }
@@ -385,11 +387,12 @@ impl Isr {
         self.assign(now, &partition.replicas);
     }
 
-    /// Takes in a state that was committed. What was proposed on an earlier one cannot be any more.
+    /// Applies a committed ISR. Proposals based on an earlier partition epoch can no longer
+    /// succeed.
     fn commit(&mut self, now: Duration, partition_epoch: i32, isr: &[BrokerId]) {
         self.partition_epoch = partition_epoch;
         for id in self.isr.iter().filter(|id| !isr.contains(id)) {
-            // It died or fell behind: how near it was says nothing about how near it will be.
+            // Reset a removed follower: its past progress says nothing about its future.
             self.followers.insert(*id, Follower::unheard(now, false));
         }
         self.isr = isr.to_vec();
@@ -405,9 +408,9 @@ impl Isr {
         }
     }
 
-    /// Whether a follower outside of the in-sync set is about to join it: the high watermark waits for it
-    /// then, which would else always be ahead of it under load. One that still has to catch up is not
-    /// waited for: clients would be, too.
+    /// Whether a follower outside the ISR is about to join it. The high watermark then waits for
+    /// it, or under load it would always stay ahead. A follower that is still catching up is not
+    /// waited for, because that would delay clients.
     fn is_joining(&self, at: &Moment<'_>, id: BrokerId, follower: &Follower) -> bool {
         follower.is_near
             && follower.is_caught_up(at.now, self.settings.lag_max, at.log.log_end)
@@ -415,7 +418,8 @@ impl Isr {
             && self.settings.plant != Some(Plant::EarlyIsr)
     }
 
-    /// The offset below which all who count have everything on disk.
+    /// The offset below which all replicas that count for the high watermark have everything on
+    /// disk.
     fn limit(&self, joins: impl Fn((BrokerId, &Follower)) -> bool) -> Offset {
         let me = self.settings.me;
         let (proposed, doubtful) = match self.settings.plant {
@@ -432,14 +436,14 @@ impl Isr {
         of_members.chain(joining).min().unwrap_or(AckLimit::ALONE.high_watermark)
     }
 
-    /// The sets that the controller may have committed without this leader's knowledge: the pending proposal,
-    /// and the doubtful one.
+    /// The ISRs that the controller may have committed without this leader's knowledge: the pending
+    /// proposal, and one whose response was lost.
     fn possible_members(&self) -> (&[BrokerId], &[BrokerId]) {
         let proposed = self.pending.as_ref().map_or(&[][..], |pending| &pending.isr);
         (proposed, self.doubtful.as_ref().map_or(&[][..], |(ids, _)| ids))
     }
 
-    /// What a follower has on disk; nothing until it has fetched.
+    /// The offset up to which a follower's log is on disk; 0 until it has fetched.
     fn synced(&self, id: BrokerId) -> Offset {
         self.followers.get(&id).and_then(|follower| follower.synced).unwrap_or_default()
     }
@@ -449,7 +453,7 @@ impl Isr {
     }
 }
 
-/// What the leader `me` of `partition` may acknowledge before it has heard of any follower.
+/// What the leader `me` of `partition` may acknowledge before any follower has fetched.
 #[must_use]
 pub fn first_acks(me: BrokerId, partition: &Partition, min_insync: u32) -> AckLimit {
     let is_alone = partition.isr.iter().all(|id| *id == me);
@@ -459,26 +463,27 @@ pub fn first_acks(me: BrokerId, partition: &Partition, min_insync: u32) -> AckLi
     }
 }
 
-/// Whether `acks=all` has fewer replicas in sync than it asks for, which are never more than there are.
+/// Whether the ISR is too small for `acks=all`. The minimum is capped at the number of replicas.
 fn shortage(replicas: &[BrokerId], isr: &[BrokerId], min_insync: u32) -> Option<Shortage> {
     let count = |brokers: &[BrokerId]| u32::try_from(brokers.len()).unwrap_or(u32::MAX);
     let (isr, min) = (count(isr), min_insync.min(count(replicas)));
     (isr < min).then_some(Shortage { isr, min })
 }
 
-/// Whether the controller would take the follower: it is registered, serves, and is the same process as
-/// when it fetched.
+/// Whether the controller would accept the follower into the ISR: it is active, and still has the
+/// broker epoch that it fetched with.
 fn may_join(at: &Moment<'_>, id: BrokerId, follower: &Follower) -> bool {
     (at.active)(id)
         .is_some_and(|epoch| follower.broker_epoch == epoch || follower.broker_epoch == -1)
 }
 
-/// Refusals after which the in-sync set is as it was: OPERATION_NOT_ATTEMPTED, INELIGIBLE_REPLICA.
+/// Error codes after which the ISR is unchanged: OPERATION_NOT_ATTEMPTED, INELIGIBLE_REPLICA.
 const NOT_TAKEN: [i16; 2] = [55, 107];
-/// Refusals that say that the controller knows more than this leader: UNKNOWN_TOPIC_OR_PARTITION,
-/// INVALID_REQUEST, FENCED_LEADER_EPOCH, INVALID_UPDATE_VERSION, UNKNOWN_TOPIC_ID, NEW_LEADER_ELECTED.
+/// Error codes that mean that this leader's metadata is out of date: UNKNOWN_TOPIC_OR_PARTITION,
+/// INVALID_REQUEST, FENCED_LEADER_EPOCH, INVALID_UPDATE_VERSION, UNKNOWN_TOPIC_ID,
+/// NEW_LEADER_ELECTED.
 const OUTDATED: [i16; 6] = [3, 42, 74, 95, 100, 108];
-/// Time before the same is asked again.
+/// The backoff before a proposal is sent again.
 const RETRY_AFTER: Duration = Duration::from_millis(50);
-/// Time in which a controller may still take a request whose connection broke.
+/// How long a controller may still process a request whose connection broke.
 const IN_FLIGHT_MAX: Duration = Duration::from_secs(30);

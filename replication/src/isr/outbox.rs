@@ -1,5 +1,5 @@
-//! Takes the proposals of all partitions that this broker leads to the controller: one request at a time,
-//! with everything that waits.
+//! Batches the ISR proposals of all partitions that this broker leads: one AlterPartition request
+//! at a time, with all waiting proposals.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,32 +9,32 @@ use engine::ids::{PartitionId, TopicId};
 use super::Proposal;
 use crate::controller::isr::AlterIsr;
 
-/// Proposals that wait, and those that are under way.
+/// The ISR proposals that are queued or in flight.
 #[derive(Clone, Debug, Default)]
 pub struct Outbox {
     waiting: BTreeMap<(TopicId, PartitionId), Proposal>,
     under_way: Vec<AlterIsr>,
 }
 
-/// What to do now.
+/// The next action for the sender of AlterPartition requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Send this, and call [`Outbox::answered`] when it was answered or will not be.
+    /// Send these changes, and call [`Outbox::answered`] when the request has completed or failed.
     Send(Vec<AlterIsr>),
-    /// Look again at this monotonic time, or when something is proposed.
+    /// Poll again at this monotonic time, or when there is a new proposal.
     At(Duration),
-    /// Nothing until something is proposed or answered.
+    /// Wait for a new proposal or for the response.
     Wait,
 }
 
 impl Outbox {
-    /// Takes in a proposal; one of the same partition that waits is void.
+    /// Queues a proposal. It replaces any queued proposal of the same partition.
     pub fn propose(&mut self, proposal: Proposal) {
         let key = (proposal.change.topic, proposal.change.partition);
         self.waiting.insert(key, proposal);
     }
 
-    /// What to do at `now`.
+    /// The next action at `now`.
     pub fn next(&mut self, now: Duration) -> Step {
         if !self.under_way.is_empty() {
             return Step::Wait;
@@ -48,9 +48,9 @@ impl Outbox {
         first.map_or(Step::Wait, Step::At)
     }
 
-    /// The request was answered, or will not be; answers what it asked for. Each partition is told what became
-    /// of its part, with [`Answer`](super::Answer): an error of the whole request, or its loss, is that of
-    /// every part.
+    /// Marks the request as completed or failed, and returns its changes. The caller passes each
+    /// partition its [`Answer`](super::Answer). An error or loss of the whole request applies to
+    /// every partition.
     pub fn answered(&mut self) -> Vec<AlterIsr> {
         std::mem::take(&mut self.under_way)
     }

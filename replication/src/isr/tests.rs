@@ -1,4 +1,4 @@
-//! The in-sync set of broker 1, which leads a partition of brokers 1, 2 and 3.
+//! Tests of the ISR state machine on broker 1, which leads a partition with replicas 1, 2 and 3.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -13,7 +13,7 @@ const ME: BrokerId = BrokerId(1);
 const TWO: BrokerId = BrokerId(2);
 const THREE: BrokerId = BrokerId(3);
 
-/// A leader with its log, at some time.
+/// The test harness: a leader with its log offsets and a clock.
 struct Leader {
     isr: Isr,
     now: Duration,
@@ -21,7 +21,7 @@ struct Leader {
     high_watermark: i64,
     epoch_start: i64,
     log_start: i64,
-    /// Registrations of those that serve.
+    /// The broker epochs of the active brokers.
     active: RefCell<BTreeMap<BrokerId, i64>>,
 }
 
@@ -152,7 +152,8 @@ fn a_member_counts_from_the_moment_it_is_proposed() {
     let effects = leader.fetch(TWO, 100, 100);
     assert_eq!(effects.acks.expect("it counts").high_watermark, Offset(100));
     assert_eq!(members(effects.propose), Some(vec![(1, 11), (2, 12)]));
-    // The answer is lost, and the second is that the controller knows more: it may be a member.
+    // The response is lost, and the retry finds our metadata outdated: the follower may be in the
+    // ISR.
     leader.log_end = 500;
     let again = leader.answer(Answer::Lost).propose.expect("asked again");
     assert_eq!((again.not_before, again.change.partition_epoch), (RETRY_AFTER, 7));
@@ -160,7 +161,7 @@ fn a_member_counts_from_the_moment_it_is_proposed() {
     leader.now = LAG * 3;
     assert_eq!(leader.tell(Event::Tick), Effects::default(), "one proposal at a time");
     assert_eq!(leader.limit(), 100);
-    // The metadata says what came of it.
+    // The metadata shows the outcome of the proposal.
     leader.publish(&[ME, TWO], 8);
     assert_eq!((leader.limit(), leader.isr.committed()), (100, &[ME, TWO][..]));
 }
@@ -180,7 +181,7 @@ fn a_member_counts_until_its_removal_is_committed() {
     let committed = Answer::Committed { leader_epoch, partition_epoch, isr: &[ME] };
     leader.answer(committed);
     assert_eq!(leader.limit(), ALONE);
-    // What is older than that is passed over.
+    // An older partition epoch is ignored.
     leader.publish(&[ME, TWO], 7);
     assert_eq!(leader.limit(), ALONE);
 }
@@ -215,7 +216,7 @@ fn the_minimum_counts_committed_members_only() {
     let (leader_epoch, partition_epoch) = (LeaderEpoch(4), 8);
     leader.answer(Answer::Committed { leader_epoch, partition_epoch, isr: &[ME, TWO] });
     assert_eq!(leader.isr.acks(), AckLimit { high_watermark: Offset(100), shortage: None });
-    // More than there are replicas are never asked for.
+    // `min.insync.replicas` is capped at the number of replicas.
     let bounded = Leader::new(&[ME, TWO, THREE], 9).isr.acks().shortage;
     assert_eq!(bounded, None);
 }
@@ -242,7 +243,7 @@ fn the_high_watermark_waits_for_who_is_about_to_join() {
     leader.epoch_start = 0;
     leader.fetch(TWO, 40, 40);
     assert_eq!(leader.limit(), ALONE, "it is far behind");
-    // It reads everything while more is written, and never has the end of the moment.
+    // The follower fetches everything while writes continue, and never reaches the current log end.
     let mut proposed = None;
     for step in 1..100 {
         leader.now += Duration::from_millis(1);
@@ -269,7 +270,7 @@ fn nobody_waits_for_a_member_that_catches_up() {
     leader.log_end += 10_000;
     let (mut synced, mut waits_for) = (100, 0);
     for _ in 0..10_000 {
-        // It reads ten times as fast as more is written.
+        // The follower fetches ten times as fast as records are written.
         leader.now += Duration::from_millis(1);
         leader.log_end += 10;
         leader.high_watermark = leader.high_watermark.max(leader.log_end.min(leader.limit()));
@@ -319,7 +320,7 @@ fn only_members_count_as_silent() {
     assert!(leader.isr.has_silent_member(second(6)));
 }
 
-/// The violation in the state that `bug` makes of a leader which has just proposed to add broker 3.
+/// Applies `bug` to a leader that has just proposed to add broker 3, and returns the violation.
 fn violation(bug: fn(&mut Isr, &mut Proposal)) -> &'static str {
     let mut leader = Leader::new(&[ME, TWO], 2);
     leader.fetch(TWO, 100, 100);

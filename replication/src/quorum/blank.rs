@@ -1,7 +1,8 @@
-//! A voter that may lack votes that it gave, or records that it acknowledged. It earns its vote back in two steps:
+//! A *blank* voter may have lost votes that it cast, or records that it acknowledged. It regains
+//! its vote in two steps:
 //!
-//! 1. It asks other voters for their epochs. Until enough have responded its fetches must not count: it could
-//!    give a majority to a leader that it helped to replace.
+//! 1. It asks other voters for their epochs. Until enough have responded its fetches must not
+//!    count: it could give a majority to a leader that it helped to replace.
 //! 2. It fetches everything that the leader has committed. Only then does it vote.
 //!
 //! | why it is blank | what differs |
@@ -10,7 +11,8 @@
 //! | [`Loss::Log`] | it learns the voters from the log, so its fetches count only after both steps |
 //! | [`Loss::Votes`] | its log is whole, so the first step is enough |
 //!
-//! From `kraft.version` 1 on an empty disk has a new directory id, and is no voter at all. A damaged one keeps its id.
+//! From `kraft.version` 1 on, an empty disk has a new directory id and so is not a voter at all. A
+//! damaged disk keeps its id.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -22,22 +24,22 @@ use super::{Effect, Quorum, State};
 /// What a controller is known to have lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Loss {
-    /// `quorum-state`.
+    /// The `quorum-state` file is lost.
     Votes,
-    /// Records of the log, and perhaps `quorum-state`.
+    /// Records of the log are lost, and perhaps `quorum-state` too.
     Log,
 }
 
-/// What a blank voter has heard since its start.
+/// What a blank voter has learned since its start.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Blank {
-    /// None if the log was merely empty.
+    /// What was lost; `None` if the log was merely empty.
     loss: Option<Loss>,
     /// Voters whose logs are empty too.
     empty: BTreeSet<BrokerId>,
     /// Voters whose epochs this node has reached.
     heard: BTreeSet<BrokerId>,
-    /// When it may ask the others again.
+    /// When to ask the other voters for their epochs again.
     asks_at: Duration,
 }
 
@@ -48,14 +50,15 @@ impl Blank {
 }
 
 impl Quorum {
-    /// Whether this voter has no vote yet. The shell notes that on disk before it appends, and passes it to the
-    /// next start as [`Recovered::was_blank`](super::Recovered::was_blank).
+    /// Whether this voter may not vote yet. The caller persists that before it appends, and passes
+    /// it to the next start as [`Recovered::was_blank`](super::Recovered::was_blank).
     #[must_use]
     pub fn is_blank(&self) -> bool {
         self.loss().is_some() || self.blank.is_some() && self.is_voter()
     }
 
-    /// What this node has lost and not recovered yet. Until then its set of voters may be an old one.
+    /// What this node has lost and not recovered yet. Until it has recovered, its voter set may be
+    /// out of date.
     #[must_use]
     pub fn loss(&self) -> Option<Loss> {
         self.blank.as_ref()?.loss
@@ -67,20 +70,21 @@ impl Quorum {
         self.loss().is_none() && !self.needs_epochs()
     }
 
-    /// Whether the first step is still to be done.
+    /// Whether this node still needs the epochs of other voters (step 1 in the module docs).
     fn needs_epochs(&self) -> bool {
         let Some(blank) = &self.blank else { return false };
         let voters = self.voters();
-        // So many others share a member with every majority that this node was part of.
+        // Any set of this many other voters overlaps every majority that this node was part of.
         let needed = voters.voters.len().div_ceil(2);
         self.is_voter()
             && (blank.loss.is_some() || self.kraft_version() < 1)
             && voters.ids().filter(|id| blank.heard.contains(id)).count() < needed
     }
 
-    /// A voter has asked for a vote, and its log ends at `log_end`.
+    /// Notes the log end offset from a voter's Vote request.
     pub(super) fn note_log_of(&mut self, voter: BrokerId, log_end: Offset, out: &mut Vec<Effect>) {
-        // It may have lost its disk, and then its fetches do not tell the leader so.
+        // Lower the voter's progress: it may have lost its disk, and then its fetches do not show
+        // that.
         if let State::Leader(leadership) = &mut self.state {
             let of_voter = leadership.replicas.iter_mut().filter(|(key, _)| key.id == voter);
             of_voter.for_each(|(_, progress)| progress.end = progress.end.min(log_end));
@@ -98,7 +102,8 @@ impl Quorum {
         self.note_heard(voter, out);
     }
 
-    /// This node has heard of a voter, and is in that voter's epoch or a later one.
+    /// Notes a message from a voter whose epoch this node has reached, and ends the blank state if
+    /// possible.
     pub(super) fn note_heard(&mut self, voter: BrokerId, out: &mut Vec<Effect>) {
         let Some(blank) = &mut self.blank else { return };
         blank.heard.insert(voter);
@@ -106,13 +111,15 @@ impl Quorum {
             return;
         }
         if self.loss() == Some(Loss::Votes) && self.is_voter() {
-            // It may have voted in this epoch already. A vote for itself rules out another.
+            // This node may have voted in this epoch already. Recording a vote for itself prevents
+            // a second one.
             self.voted = self.voted.or(Some(self.own_key()));
             self.blank = None;
             return out.push(self.persist());
         }
         let State::Follower(following) = &self.state else { return };
-        // A new leader's high watermark may lag. Its first record follows all that was committed before.
+        // A new leader's high watermark may lag, so also require a record of its epoch, which
+        // follows all earlier commits.
         let has_all = following.committed > Offset::ZERO
             && self.log_end >= following.committed
             && self.last_epoch == self.epoch;
@@ -121,7 +128,7 @@ impl Quorum {
         }
     }
 
-    /// Asks by a pre-vote, which changes nothing at the other voters.
+    /// Asks the other voters for their epochs with a pre-vote, which changes nothing there.
     pub(super) fn ask_for_epochs(&mut self, out: &mut Vec<Effect>) {
         if self.needs_epochs()
             && let Some(blank) = self.blank.as_mut().filter(|blank| blank.asks_at <= self.now)

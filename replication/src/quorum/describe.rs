@@ -12,37 +12,35 @@ use super::{Quorum, State};
 /// The quorum as its leader sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QuorumDescription {
-    /// Who leads.
     pub leader: BrokerId,
-    /// Since which epoch.
+    /// The leader's epoch.
     pub epoch: LeaderEpoch,
-    /// End of what is committed, exclusive.
+    /// The end of the committed records, exclusive.
     pub high_watermark: Option<Offset>,
-    /// Who decides.
     pub voters: Vec<ReplicaDescription>,
-    /// Who follows without a vote.
+    /// The replicas that follow the log without a vote.
     pub observers: Vec<ReplicaDescription>,
-    /// Where the voters are.
+    /// The endpoints of the voters.
     pub nodes: Vec<(BrokerId, Vec<VoterEndpoint>)>,
 }
 
-/// How far a replica of the metadata log is.
+/// The progress of one replica of the metadata log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplicaDescription {
-    /// Node.
+    /// The node id.
     pub id: BrokerId,
-    /// Directory, zero if not known.
+    /// The directory id; zero if unknown.
     pub directory: Uuid,
-    /// End of its log, if it has fetched.
+    /// The replica's log end offset, if it has fetched.
     pub log_end: Option<Offset>,
-    /// Unix milliseconds of its last fetch.
+    /// The time of the replica's last fetch, in Unix ms.
     pub last_fetch_ms: Option<i64>,
-    /// Unix milliseconds at which it last had everything.
+    /// When the replica was last caught up, in Unix ms.
     pub last_caught_up_ms: Option<i64>,
 }
 
 impl Quorum {
-    /// For DescribeQuorum, as a leader sees it; `None` if another node leads.
+    /// Describes the quorum for DescribeQuorum; `None` if this node is not the leader.
     #[must_use]
     pub fn describe(&self, wall_ms: i64) -> Option<QuorumDescription> {
         let State::Leader(leadership) = &self.state else { return None };

@@ -1,7 +1,7 @@
-//! `quorum-state`: what a node must not forget about elections.
+//! The `quorum-state` file: the election state that a node must persist.
 //!
-//! One line of JSON, written by the quorum's owner alone, replaced atomically and synced **before**
-//! anything that depends on it leaves the node: a vote given, or leadership taken.
+//! It is one line of JSON, written only by the quorum's owner. It is replaced atomically and synced
+//! **before** anything that depends on it leaves the node, such as a vote or a claim of leadership.
 
 use engine::ids::BrokerId;
 use serde::{Deserialize, Serialize};
@@ -12,13 +12,13 @@ use super::voters::ReplicaKey;
 /// The state of the newest election that this node knows of.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ElectionState {
-    /// Never goes back.
+    /// The epoch, which never decreases.
     pub epoch: i32,
-    /// The winner, once known.
+    /// The elected leader, once known.
     pub leader: Option<BrokerId>,
-    /// Whom this node voted for in this epoch; forgotten once the winner is known.
+    /// The candidate that this node voted for in this epoch; cleared once the leader is known.
     pub voted: Option<ReplicaKey>,
-    /// Voters by static configuration; only kept while `kraft.version` is 0.
+    /// The statically configured voters; stored only while `kraft.version` is 0.
     pub voters: Vec<BrokerId>,
 }
 
@@ -35,7 +35,7 @@ pub enum DataVersion {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ElectionStateError {
-    /// Not a line of the expected JSON.
+    /// The file is not a line of the expected JSON.
     #[error("quorum-state is damaged: {0}")]
     Damaged(String),
     /// Written by a newer version of Kafka or Odradek.
@@ -112,7 +112,7 @@ impl ElectionState {
     /// Reads the file's content.
     ///
     /// # Errors
-    /// If it is not a whole quorum-state of a version known here.
+    /// If the file is damaged or has an unknown version.
     pub fn decode(text: &str) -> Result<Self, ElectionStateError> {
         let damaged = |error: serde_json::Error| ElectionStateError::Damaged(error.to_string());
         let line = text.lines().next().unwrap_or_default();

@@ -1,4 +1,4 @@
-//! The follower: who is followed, and what of its log is committed.
+//! The follower state of the metadata quorum: tracks the leader and its high watermark.
 
 use std::time::Duration;
 
@@ -10,11 +10,11 @@ use super::{Effect, Quorum, State, Timer};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Following {
     pub(super) leader: BrokerId,
-    /// Whether the leader has answered a Fetch in this epoch.
+    /// Whether the leader has responded to a Fetch in this epoch.
     pub(super) heard: bool,
     /// Whether the leader has resigned or its process is gone.
     pub(super) ended: bool,
-    /// What the leader says is committed; this node may not have all of it yet.
+    /// The leader's high watermark. This node may not have all records up to it yet.
     pub(super) committed: Offset,
 }
 
@@ -42,9 +42,9 @@ impl Quorum {
         self.set_timer(Timer::Fetch, self.options.fetch_timeout, out);
     }
 
-    /// The leader has not answered for too long. A voter stands for election; an observer looks for
-    /// another leader. It may be a voter by now without having read that, so it no longer refuses its
-    /// vote for this leader's sake.
+    /// Handles a fetch timeout. A voter stands for election; an observer looks for another leader.
+    /// The observer may have become a voter without knowing it, so it stops rejecting votes in
+    /// favour of this leader.
     pub(super) fn leader_silent(&mut self, out: &mut Vec<Effect>) {
         if self.is_voter() {
             return self.stand(out);
@@ -66,13 +66,15 @@ impl Quorum {
         self.commit_as_follower(out);
     }
 
-    /// Whether the log may be cut at `end`: what is committed stays, whatever a leader says.
+    /// Whether the log may be truncated to `end`. Committed records are never truncated, whatever a
+    /// leader says.
     #[must_use]
     pub fn may_truncate(&self, end: Offset) -> bool {
         self.high_watermark.is_none_or(|high_watermark| end >= high_watermark)
     }
 
-    /// The log was cut, or was begun anew behind a snapshot, which holds only what is committed.
+    /// Notes that the log was truncated, or was restarted after a snapshot, which holds only
+    /// committed records.
     pub(super) fn restarted(&mut self, end: Offset, last_epoch: LeaderEpoch) {
         if end < self.log_end {
             self.voters.truncate(end);
@@ -112,8 +114,8 @@ impl Quorum {
         }
     }
 
-    /// The leader's port refuses connections. Its followers notice that together: they ask for pre-votes in
-    /// turn, so as not to split the vote.
+    /// Handles a leader whose port refuses connections. Its followers notice that at the same time,
+    /// so they request pre-votes in turn to avoid a split vote.
     pub(super) fn leader_gone(
         &mut self,
         leader: BrokerId,
@@ -127,7 +129,8 @@ impl Quorum {
         }
         following.ended = true;
         if is_voter {
-            // Who has the lowest id stands first, and the others in turn if that does not help.
+            // The voter with the lowest id stands first; the others follow in turn if it does not
+            // win.
             let before = self.voters().ids().filter(|id| *id != leader && *id < self.config.node);
             let place = u32::try_from(before.count()).unwrap_or(u32::MAX);
             let wait = LEADER_GONE_SPREAD * place.min(9) + self.part_of(LEADER_GONE_SPREAD / 5);
@@ -138,5 +141,5 @@ impl Quorum {
     }
 }
 
-/// Long enough for a vote to be given and synced before the next candidate stands.
+/// The delay between successive candidates: long enough for a vote to be granted and synced.
 const LEADER_GONE_SPREAD: Duration = Duration::from_millis(100);

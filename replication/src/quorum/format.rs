@@ -1,4 +1,4 @@
-//! What formatting writes before the first start.
+//! The files that formatting writes before the first start.
 
 use engine::ids::Offset;
 use wire::error::EncodeError;
@@ -12,7 +12,7 @@ use crate::features::{KRAFT_VERSION, MetadataVersion, SUPPORTED};
 /// `bootstrap.checkpoint`: the feature levels of the new cluster, in Kafka's order.
 ///
 /// # Errors
-/// Never for levels known here; the error is that of the encoder.
+/// Only if encoding fails, which it does not for the levels known here.
 pub fn bootstrap_checkpoint(now_ms: i64) -> Result<Vec<u8>, EncodeError> {
     let place = Place { epoch: 0, now_ms };
     snapshot::file(place, 0, None, &bootstrap_levels(), MetadataVersion::LATEST)
@@ -21,15 +21,15 @@ pub fn bootstrap_checkpoint(now_ms: i64) -> Result<Vec<u8>, EncodeError> {
 /// `00000000000000000000-0000000000.checkpoint`: this node as the first voter.
 ///
 /// # Errors
-/// If a listener's name or host is beyond 32 767 bytes.
+/// If a listener's name or host is longer than 32 767 bytes.
 pub fn empty_log_checkpoint(config: &QuorumConfig, now_ms: i64) -> Result<Vec<u8>, EncodeError> {
     let voters = (1, own_voter_set(config));
     let place = Place { epoch: 0, now_ms };
     snapshot::file(place, now_ms, Some(&voters), &[], MetadataVersion::LATEST)
 }
 
-/// Levels of a default cluster: `metadata.version` first, the others by name. `kraft.version` is
-/// in the 0-0 checkpoint.
+/// The feature levels of a new cluster: `metadata.version` first, the others by name.
+/// `kraft.version` is stored in the checkpoint of the empty log instead.
 #[must_use]
 pub fn bootstrap_levels() -> Vec<MetadataRecord> {
     let levels = SUPPORTED.iter().filter(|feature| feature.name != KRAFT_VERSION);
@@ -51,5 +51,5 @@ pub fn own_voter_set(config: &QuorumConfig) -> VoterSet {
     VoterSet::of_one(config.node, voter)
 }
 
-/// Where the records of the 0-0 checkpoint count as standing: before the log.
+/// The offset given to the records in the checkpoint of the empty log: before the log's start.
 pub const BEFORE_LOG: Offset = Offset(-1);

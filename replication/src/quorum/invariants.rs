@@ -1,11 +1,11 @@
-//! What must hold after every event. No request of another node can break these rules, so a failure is a bug here,
-//! and a panic is safer than a second vote or a second leader.
+//! The invariants of the quorum, checked after every event. No request of another node can break
+//! them, so a violation is a bug here, and a panic is safer than a second vote or a second leader.
 
 use engine::ids::{BrokerId, Offset};
 
 use super::{Effect, Quorum, ReplicaKey, State, Timer};
 
-/// What other nodes may rely on, as it was before an event.
+/// The state that other nodes may rely on, as it was before an event.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Promises {
     epoch: i32,

@@ -1,4 +1,4 @@
-//! The leader: what is committed, who still follows, and resignation.
+//! The leader state of the metadata quorum: the high watermark, check-quorum, and resignation.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,36 +12,38 @@ use super::voters::{ReplicaKey, Voter, VoterSet, voters_record};
 use super::{Effect, OWN_KRAFT_VERSIONS, Quorum, State, Timer, observe};
 use crate::record::ControlRecord;
 
-/// What a leader knows.
+/// The state of the quorum leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Leadership {
     /// Offset of this epoch's `LeaderChange` record.
     pub epoch_start: Offset,
-    /// Since when.
+    /// When this node became the leader.
     since: Duration,
-    /// End of this node's own log on disk, as far as it was reported in this epoch.
+    /// The durable end of this node's own log, as reported in this epoch.
     pub(super) durable: Option<Offset>,
     /// The other replicas, voters and observers.
     pub(super) replicas: BTreeMap<ReplicaKey, Progress>,
-    /// Whether the controller has been told; it is once `epoch_start` is committed.
+    /// Whether the controller has been told of the leadership. That happens once `epoch_start` is
+    /// committed.
     pub(super) announced: bool,
-    /// What other voters have said of themselves while the log does not keep that: below
-    /// `kraft.version` 1.
+    /// The details that other voters have reported about themselves. Below `kraft.version` 1 the
+    /// log does not store them.
     pub(super) told: BTreeMap<BrokerId, Voter>,
 }
 
-/// How far another replica is.
+/// The replication progress of another replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Progress {
-    /// End of what it has on disk.
+    /// The offset up to which the replica's log is on disk.
     pub(super) end: Offset,
     pub(super) fetched: Duration,
-    /// When it last had everything that this node has.
+    /// When the replica was last caught up with this node.
     pub(super) caught_up: Option<Duration>,
 }
 
 impl Quorum {
-    /// The election is won: the epoch begins with a record that says so.
+    /// Becomes the leader after winning an election, and begins the epoch with a `LeaderChange`
+    /// record.
     pub(super) fn lead(&mut self, out: &mut Vec<Effect>) {
         let granting = match &self.state {
             State::Candidate(ballot) => ballot.granted.iter().copied().collect(),
@@ -82,14 +84,14 @@ impl Quorum {
         }
     }
 
-    /// Tells the other voters who leads, and begins to watch whether they fetch.
+    /// Sends BeginQuorumEpoch to the other voters, and starts the check-quorum timer.
     pub(super) fn watch_others(&mut self, out: &mut Vec<Effect>) {
         self.remind(out);
         self.set_timer(Timer::CheckQuorum, self.check_period(), out);
     }
 
-    /// The voter set, if this epoch must start with it: it is only in the 0-0 snapshot so far, or
-    /// this node is reached in another way than it says.
+    /// The voter set, if this epoch must begin by writing it: so far it is only in the snapshot of
+    /// the empty log, or this node's entry in it is out of date.
     fn voters_to_write(&self) -> Option<VoterSet> {
         if self.kraft_version() < 1 {
             return None;
@@ -138,21 +140,23 @@ impl Quorum {
         self.commit_as_leader(out);
     }
 
-    /// A download can take longer than the leader waits for a Fetch, and the replica sends none meanwhile.
+    /// Counts a snapshot fetch as a sign of life: a download can outlast the fetch timeout, and the
+    /// replica sends no Fetch meanwhile.
     pub(super) fn fetched_snapshot(&mut self, replica: ReplicaKey, out: &mut Vec<Effect>) {
-        // Its log does not continue this one, whatever it had before.
+        // Reset its progress: a replica that needs a snapshot has no log that continues ours.
         self.fetched(replica, Offset::ZERO, out);
     }
 
-    /// The high watermark that other nodes are told: none until this node has committed in its own epoch. What it
-    /// knew as a follower may be less than they know, and Kafka's nodes stop when a high watermark falls.
+    /// The high watermark to send to other nodes: `None` until this node has committed in its own
+    /// epoch. The value that it knew as a follower may be lower than theirs, and Kafka's nodes stop
+    /// when a high watermark falls.
     #[must_use]
     pub fn leader_high_watermark(&self) -> Option<Offset> {
         let State::Leader(leadership) = &self.state else { return None };
         self.high_watermark.filter(|_| leadership.announced)
     }
 
-    /// Commits what a majority has on disk.
+    /// Advances the high watermark to what a majority has on disk.
     pub(super) fn commit_as_leader(&mut self, out: &mut Vec<Effect>) {
         let State::Leader(leadership) = &self.state else { return };
         let late = self.high_watermark.filter(|_| self.options.plant == Some(Plant::LateVoters));
@@ -164,7 +168,8 @@ impl Quorum {
         let mut ends: Vec<Offset> = set.voters.iter().map(end).collect();
         ends.sort_unstable_by(|a, b| b.cmp(a));
         let Some(&majority) = ends.get(ends.len() / 2) else { return };
-        // A leader commits by counting only from its own epoch on (Raft §5.4.2).
+        // A leader commits by counting replicas only once that includes a record of its own epoch
+        // (Raft §5.4.2).
         if majority <= leadership.epoch_start || Some(majority) <= self.high_watermark {
             return;
         }
@@ -177,7 +182,7 @@ impl Quorum {
             leadership.announced = true;
             out.push(Effect::BecameLeader { epoch, next });
         }
-        // It was removed, and the others have agreed.
+        // This node was removed from the voters, and that change is now committed.
         if !is_voter && voters_at < majority {
             self.resign(out);
         }
@@ -187,7 +192,8 @@ impl Quorum {
         self.options.fetch_timeout * 3 / 2
     }
 
-    /// Resigns where a majority has not fetched for a while: another leader may be elected by now.
+    /// Resigns if a majority has not fetched for a while, because another leader may have been
+    /// elected by now.
     pub(super) fn check_quorum(&mut self, out: &mut Vec<Effect>) {
         let State::Leader(leadership) = &self.state else { return };
         let set = self.voters();
@@ -197,7 +203,7 @@ impl Quorum {
         let mut times: Vec<Duration> = others.map(fetched).collect();
         times.sort_unstable_by(|a, b| b.cmp(a));
         let needed = set.voters.len() / 2 + 1 - usize::from(self.is_voter());
-        // The majority lasts as long as the one that fetched longest ago of those that are needed.
+        // The time since which enough voters for a majority have fetched.
         let last = match needed {
             0 => self.now,
             needed => times.get(needed - 1).copied().unwrap_or_default(),
@@ -208,7 +214,7 @@ impl Quorum {
         }
     }
 
-    /// Tells voters that have not fetched lately who leads.
+    /// Sends BeginQuorumEpoch to the voters that have not fetched lately.
     pub(super) fn remind(&mut self, out: &mut Vec<Effect>) {
         let State::Leader(leadership) = &self.state else { return };
         let (set, period) = (self.voters(), self.options.fetch_timeout / 2);
@@ -224,7 +230,8 @@ impl Quorum {
         self.set_timer(Timer::BeginQuorumEpoch, period, out);
     }
 
-    /// Gives leadership up, and tells the others who should stand first: who has most of the log.
+    /// Resigns, and sends EndQuorumEpoch with the preferred successors: the voters with the longest
+    /// logs first.
     pub(super) fn resign(&mut self, out: &mut Vec<Effect>) {
         let State::Leader(leadership) = &self.state else { return };
         let set = self.voters();
@@ -255,14 +262,14 @@ impl Quorum {
 }
 
 impl Leadership {
-    /// How far the voter `id` is; `None` if it has not fetched, or if another directory of that node has.
+    /// The progress of voter `id`; `None` if it has not fetched, or only with another directory id.
     pub(super) fn progress(&self, set: &VoterSet, id: BrokerId) -> Option<Progress> {
         let of_node = self.replicas.iter().filter(|(key, _)| key.id == id && set.has(**key));
         of_node.map(|(_, progress)| *progress).max_by_key(|progress| progress.fetched)
     }
 }
 
-/// Kafka forgets an observer that has not fetched for so long.
+/// An observer that has not fetched for this long may be dropped, as in Kafka.
 const OBSERVER_EXPIRY: Duration = Duration::from_secs(300);
-/// More replicas than this are only remembered while they fetch.
+/// With more replicas than this, those that have stopped fetching are dropped.
 const REPLICAS_MAX: usize = 100;

@@ -1,7 +1,7 @@
 //! Voters that are added, removed and updated while the quorum runs (KIP-853).
 //!
-//! A new voter set counts from the moment it is in the leader's log, and the next change waits until it
-//! is committed. So two majorities that follow on each other always share a voter.
+//! A new voter set takes effect as soon as it is in the leader's log, and the next change waits
+//! until it is committed. So the majorities of two consecutive sets always share a voter.
 
 use std::time::Duration;
 
@@ -16,18 +16,18 @@ use crate::record::ControlRecord;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum VoterChange {
-    /// AddRaftVoter: an observer gets a vote.
+    /// AddRaftVoter: an observer becomes a voter.
     Add(ReplicaKey, Voter),
     /// RemoveRaftVoter.
     Remove(ReplicaKey),
-    /// UpdateRaftVoter: other endpoints or levels.
+    /// UpdateRaftVoter: a voter's endpoints or supported levels change.
     Update(ReplicaKey, Voter),
-    /// `kraft.version` goes from 0 to 1: the log keeps the voters from then on, as they have told of
-    /// themselves.
+    /// `kraft.version` goes from 0 to 1: from then on the log stores the voters, with the details
+    /// that they have reported.
     Upgrade,
 }
 
-/// Why a change is not made; the shell has Kafka's code for each.
+/// Why a change of the voter set is rejected. Each variant's doc names Kafka's error code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum VoterRefusal {
@@ -54,7 +54,8 @@ pub enum VoterRefusal {
     LastVoter,
     /// INVALID_UPDATE_VERSION.
     #[error(
-        "voter {0} has not told yet that it knows kraft.version 1: start it, or a version that does"
+        "voter {0} has not reported yet that it supports kraft.version 1: start it, or upgrade \
+         it to a release that does"
     )]
     Silent(BrokerId),
 }
@@ -63,7 +64,7 @@ impl Quorum {
     /// Changes the voters. `log_end` is where the leader's log ends now, synced or not.
     ///
     /// # Errors
-    /// If the change is not possible now, or never.
+    /// If the change is not possible, either for now or at all.
     pub fn change_voters(
         &mut self,
         now: Duration,
@@ -127,7 +128,8 @@ impl Quorum {
         Ok(effects)
     }
 
-    /// No change, and no response about the voters, may rest on a set that a later leader can take back.
+    /// Checks that the current voter set is committed. No change or response may depend on a set
+    /// that a later leader can revert.
     fn check_voters_committed(&self) -> Result<(), VoterRefusal> {
         let (voters_at, _) = self.voters.last().ok_or(VoterRefusal::NotLeader)?;
         match self.leader_high_watermark() {
@@ -136,10 +138,11 @@ impl Quorum {
         }
     }
 
-    /// Whether a replica could be given a vote now: nobody asks an address that is none of a replica's.
+    /// Checks whether a replica could become a voter now. Call this first, so that no request goes
+    /// to an address that is not a replica's.
     ///
     /// # Errors
-    /// If it is a voter, or has not been up to date lately.
+    /// If the replica is already a voter, or has not been caught up lately.
     pub fn may_add(&self, key: ReplicaKey) -> Result<(), VoterRefusal> {
         let State::Leader(leadership) = &self.state else { return Err(VoterRefusal::NotLeader) };
         if self.kraft_version() < 1 {
@@ -156,7 +159,7 @@ impl Quorum {
         }
     }
 
-    /// Notes what a voter says of itself, for the day when the log keeps it.
+    /// Stores the details that a voter reports about itself, for the upgrade to `kraft.version` 1.
     fn note_told(&mut self, key: ReplicaKey, voter: Voter) -> Result<(), VoterRefusal> {
         let is_voter = self.voters().has(key);
         let State::Leader(leadership) = &mut self.state else {
@@ -169,7 +172,7 @@ impl Quorum {
         Ok(())
     }
 
-    /// The static voters as they are: all must have told.
+    /// The static voters with their reported details. Fails unless all of them have reported.
     fn told_voters(&self, leadership: &Leadership) -> Result<VoterSet, VoterRefusal> {
         let told = |id: BrokerId| match id == self.config.node {
             true => Some(self.own_voter()),
@@ -183,7 +186,7 @@ impl Quorum {
         Ok(VoterSet { voters: voters.collect::<Result<_, _>>()? })
     }
 
-    /// This node as a voter.
+    /// This node's entry for the voter set.
     #[must_use]
     pub fn own_voter(&self) -> Voter {
         Voter {
@@ -193,7 +196,7 @@ impl Quorum {
         }
     }
 
-    /// What a follower should do about its place among the voters.
+    /// What a follower should do about its entry in the voter set.
     #[must_use]
     pub fn place(&self) -> Place {
         let State::Follower(following) = &self.state else { return Place::Fine };
@@ -214,18 +217,19 @@ impl Quorum {
     }
 }
 
-/// A follower's place among the voters, as its log has it.
+/// The status of a follower's entry in the voter set of its log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Place {
-    /// Nothing is to be done, or nobody is there to do it.
+    /// Nothing needs to be done, or there is no leader to do it.
     Fine,
-    /// A voter that the leader has to hear of: what the log says of it is out of date, or nothing yet.
+    /// This voter must send its details to the leader: its entry in the log is out of date or
+    /// missing.
     Differs,
-    /// The log has this node with another directory, whose disk is gone.
+    /// The voter set has this node with another directory id, whose disk is gone.
     Replaced(ReplicaKey),
-    /// No voter.
+    /// This node is not a voter.
     Observer,
 }
 
-/// How long ago a new voter may have had the whole log.
+/// A replica may become a voter only if it was caught up within this time.
 const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(3600);

@@ -1,93 +1,89 @@
-//! What voters of the metadata quorum say to each other, without the wire's form.
+//! The messages between voters of the metadata quorum, independent of their wire format.
 
 use engine::ids::{BrokerId, LeaderEpoch, Offset};
 
 use super::voters::ReplicaKey;
 
-/// The newest epoch that a node knows, and who leads in it.
+/// The newest epoch that a node knows, and its leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Known {
-    /// The epoch.
     pub epoch: LeaderEpoch,
-    /// Its leader, if known.
+    /// The epoch's leader, if known.
     pub leader: Option<BrokerId>,
 }
 
-/// What one voter asks of another.
+/// A request from one voter to another.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Request {
     /// Vote (52).
     Vote(VoteRequest),
-    /// BeginQuorumEpoch (53): the sender leads.
+    /// BeginQuorumEpoch (53): the sender is the leader.
     BeginEpoch {
-        /// Who leads.
         leader: BrokerId,
-        /// Since which epoch.
         epoch: LeaderEpoch,
-        /// The replica that is meant; `None` from senders that do not say.
+        /// The intended receiver; `None` if the sender does not name one.
         receiver: Option<ReplicaKey>,
     },
-    /// EndQuorumEpoch (54): the sender leads no more.
+    /// EndQuorumEpoch (54): the sender has resigned.
     EndEpoch {
-        /// Who led.
+        /// The leader that resigned.
         leader: BrokerId,
-        /// In which epoch.
+        /// The epoch that ends.
         epoch: LeaderEpoch,
-        /// Voters, the best successor first.
+        /// The other voters, with the preferred successor first.
         successors: Vec<ReplicaKey>,
     },
 }
 
-/// A candidate asks for a vote.
+/// A candidate's Vote request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VoteRequest {
-    /// Who wants to lead.
     pub candidate: ReplicaKey,
-    /// The epoch in which it wants to lead; for a pre-vote, the one it is in.
+    /// The epoch in which the candidate wants to lead; in a pre-vote, its current epoch.
     pub epoch: LeaderEpoch,
     /// Epoch of the last record in the candidate's log; 0 if there is none.
     pub last_epoch: LeaderEpoch,
     /// End of the candidate's log.
     pub log_end: Offset,
-    /// Whether this only asks how an election would end (KIP-996).
+    /// Whether this is a pre-vote, which only asks how an election would end (KIP-996).
     pub pre_vote: bool,
-    /// The replica that is meant; `None` from senders that do not say.
+    /// The intended receiver; `None` if the sender does not name one.
     pub receiver: Option<ReplicaKey>,
 }
 
-/// What a node answers.
+/// The response to a quorum request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Answer {
-    /// The newest epoch that the answering node knows.
+    /// The newest epoch and leader that the responding node knows.
     pub known: Known,
-    /// Why the request was not taken, if it was not.
+    /// The error, if the request was rejected.
     pub fault: Option<Fault>,
-    /// For a vote that was asked for: whether it is given.
+    /// The vote, in the response to a Vote request.
     pub vote: Option<Vote>,
 }
 
-/// A vote that was given or refused.
+/// A vote that was granted or rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Vote {
-    /// As in the request.
+    /// Whether the request was a pre-vote.
     pub pre_vote: bool,
-    /// Whether the candidate has it.
     pub granted: bool,
 }
 
-/// Why a request was not taken; the shell has Kafka's code for each.
+/// Why a quorum request was rejected. Each variant's doc names Kafka's error code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Fault {
     /// FENCED_LEADER_EPOCH: the sender's epoch is over.
     OldEpoch,
-    /// UNKNOWN_LEADER_EPOCH: this node has not heard of the sender's epoch yet.
+    /// UNKNOWN_LEADER_EPOCH: the sender's epoch is newer than this node's.
     UnknownEpoch,
-    /// NOT_LEADER_OR_FOLLOWER: another node leads, or none.
+    /// NOT_LEADER_OR_FOLLOWER: this node is not the leader.
     NotLeader,
-    /// INVALID_VOTER_KEY: the request is for another replica, as of a disk that was replaced.
+    /// INVALID_VOTER_KEY: the request is for another replica, for example this node's replaced
+    /// disk.
     OtherReplica,
-    /// INVALID_REQUEST: the request contradicts itself.
+    /// INVALID_REQUEST: the request is inconsistent.
     Contradiction,
 }

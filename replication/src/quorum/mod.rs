@@ -1,9 +1,9 @@
-//! KRaft: who leads the metadata log, in which epoch, and what of it is committed.
+//! KRaft: leader election and commit for the metadata log.
 //!
-//! A sans-I/O state machine (KIP-595, KIP-853, KIP-996). The shell replays the log into
-//! [`Recovered`], calls [`Quorum::start`], and from then on reports events and executes effects **in
-//! order**: an effect may assume that the ones before it are durable. So a vote is on disk before the
-//! answer that gives it leaves.
+//! A state machine without I/O (KIP-595, KIP-853, KIP-996). The caller replays the log into
+//! [`Recovered`], calls [`Quorum::start`], and from then on reports events and executes effects
+//! **in order**: an effect may assume that those before it are durable. So a vote is on disk before
+//! the response that grants it is sent.
 //!
 //! ```text
 //!            election timeout               majority of pre-votes        majority of votes
@@ -67,18 +67,18 @@ pub use self::voters::{History, ReplicaKey, Voter, VoterEndpoint, VoterSet};
 use crate::image::LevelRange;
 use crate::record::ControlRecord;
 
-/// What the node is.
+/// The identity of this node in the quorum.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QuorumConfig {
     /// `node.id`.
     pub node: BrokerId,
     /// `directory.id` of the directory that holds the metadata log.
     pub directory: Uuid,
-    /// Controller listeners as others reach them.
+    /// The advertised controller listeners.
     pub endpoints: Vec<VoterEndpoint>,
 }
 
-/// How patient the node is with others.
+/// The timeouts and other options of the quorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct QuorumOptions {
     /// `controller.quorum.election.timeout.ms`.
@@ -87,7 +87,8 @@ pub struct QuorumOptions {
     pub election_backoff_max: Duration,
     /// `controller.quorum.fetch.timeout.ms`.
     pub fetch_timeout: Duration,
-    /// Where random waits begin. Two nodes with one seed would stand for election at the same time.
+    /// The seed for random waits. Two nodes with the same seed would stand for election at the same
+    /// time.
     pub seed: u64,
     /// A bug that a simulation has planted.
     pub plant: Option<Plant>,
@@ -105,14 +106,14 @@ impl Default for QuorumOptions {
     }
 }
 
-/// The state machine.
+/// The Raft state machine of one node.
 #[derive(Clone, Debug)]
 pub struct Quorum {
     config: QuorumConfig,
     options: QuorumOptions,
     state: State,
     epoch: i32,
-    /// Whom this node voted for in `epoch`.
+    /// The candidate that this node voted for in `epoch`.
     voted: Option<ReplicaKey>,
     voters: History<VoterSet>,
     kraft_version: History<i16>,
@@ -121,209 +122,206 @@ pub struct Quorum {
     log_end: Offset,
     /// Epoch of the last record before `log_end`; 0 for none.
     last_epoch: i32,
-    /// When each timer that is set runs out. A timer that was moved may still ring at its old time.
+    /// The deadline of each timer that is set. A timer that was reset may still fire at its old
+    /// time.
     timers: BTreeMap<Timer, Duration>,
     /// Time of the newest event.
     now: Duration,
     random: u64,
-    /// Elections that this node has lost since there was a leader.
+    /// The number of elections that this node has lost since it last knew a leader.
     elections_lost: u32,
-    /// Stands for the voters until they are known.
+    /// An empty set, returned until the voters are known.
     nobody: VoterSet,
-    /// Set while this node may lack what it once acknowledged.
+    /// Set while this node may have lost votes or records that it acknowledged.
     blank: Option<Blank>,
 }
 
-/// What this node is in the present epoch.
+/// This node's role in the current epoch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum State {
-    /// Knows the epoch, not its leader.
+    /// The node knows the epoch, but not its leader.
     Unattached,
-    /// Asks whether an election could be won, without an epoch of its own yet (KIP-996).
+    /// The node requests pre-votes, without having bumped the epoch yet (KIP-996).
     Prospective(Ballot),
-    /// Asks for votes.
+    /// The node requests votes.
     Candidate(Ballot),
-    /// Leads.
+    /// The node is the leader.
     Leader(Leadership),
-    /// Fetches from the leader.
+    /// The node fetches from the leader.
     Follower(Following),
-    /// Led until now and leads no more.
+    /// The node was the leader of this epoch, and has resigned.
     Resigned,
 }
 
-/// Everything that can run out. One timer of each kind exists; setting it again moves it.
+/// The timers of the quorum. There is one of each kind; setting it again replaces its deadline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum Timer {
-    /// Unattached, Prospective, Candidate, Resigned: time to try (again) for leadership. Random
-    /// in `[t, 2t)` with `controller.quorum.election.timeout.ms`. Follower: its leader's process seems
-    /// gone, so it asks for pre-votes without waiting for the fetch timeout.
+    /// Unattached, Prospective, Candidate, Resigned: time to stand for election (again). Random in
+    /// `[t, 2t)`, where t is `controller.quorum.election.timeout.ms`. Follower: the leader's
+    /// process seems gone, so request pre-votes without waiting for the fetch timeout.
     Election,
-    /// Follower: the leader has not answered for `controller.quorum.fetch.timeout.ms`. A voter stands
-    /// for election then, an observer looks for another leader.
+    /// Follower: the leader has not responded for `controller.quorum.fetch.timeout.ms`. A voter
+    /// then stands for election, and an observer looks for another leader.
     Fetch,
     /// Leader: a majority has not fetched for 1.5 × the fetch timeout.
     CheckQuorum,
-    /// Leader: remind voters that have not fetched, every half fetch timeout.
+    /// Leader: resend BeginQuorumEpoch to voters that have not fetched, every half fetch timeout.
     BeginQuorumEpoch,
 }
 
-/// What happened.
+/// An input of the quorum state machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Event {
     /// Leader: the log ends at `end`, all of it durable. Reported after every sync, and after the
     /// [`Effect::Append`] of an epoch's start.
     Durable {
-        /// The epoch in which the records were appended. The event is ignored in any other.
+        /// The epoch in which the records were appended. The event is ignored unless that is the
+        /// current epoch.
         epoch: LeaderEpoch,
         /// End offset, exclusive.
         end: Offset,
     },
-    /// Follower: records of the leader are durable here. Their control records were observed before.
+    /// Follower: records from the leader are durable here. Their control records must have been
+    /// passed to `observe` before.
     Replicated {
         /// End offset, exclusive.
         end: Offset,
         /// Epoch of the last record.
         last_epoch: LeaderEpoch,
     },
-    /// Follower: the log was cut where it differs from the leader's, or begins anew behind a snapshot.
+    /// Follower: the log was truncated where it diverges from the leader's, or was restarted after
+    /// a snapshot.
     Restarted {
-        /// End of the log now.
+        /// The new log end offset.
         end: Offset,
-        /// Epoch of the last record before it.
+        /// The epoch of the last record before `end`.
         last_epoch: LeaderEpoch,
     },
-    /// Follower: the leader has answered a Fetch of this node.
+    /// Follower: the leader has responded to a Fetch of this node.
     FetchAnswered {
-        /// Who answered.
+        /// The leader that responded.
         leader: BrokerId,
-        /// In which epoch.
+        /// The leader's epoch.
         epoch: LeaderEpoch,
-        /// What it says is committed.
+        /// The leader's high watermark.
         high_watermark: Offset,
     },
     /// Leader: a replica has fetched from an offset where the logs agree.
     Fetched {
-        /// Who.
+        /// The replica that fetched.
         replica: ReplicaKey,
-        /// The epoch of its request. The event is ignored in any other.
+        /// The epoch in the request. The event is ignored unless that is the current epoch.
         epoch: LeaderEpoch,
-        /// End of what the replica has on disk.
+        /// The offset up to which the replica's log is on disk.
         end: Offset,
     },
     /// Leader: a replica has fetched a part of a snapshot, so it still follows.
     FetchedSnapshot {
-        /// Who.
+        /// The replica that fetched.
         replica: ReplicaKey,
-        /// The epoch of its request. The event is ignored in any other.
+        /// The epoch in the request. The event is ignored unless that is the current epoch.
         epoch: LeaderEpoch,
     },
-    /// The answer to a Fetch named another epoch or leader.
+    /// A Fetch response named another epoch or leader.
     Learned(Known),
     /// The leader's process has ended: its port refuses connections.
     LeaderGone {
-        /// Who led.
+        /// The leader that is gone.
         leader: BrokerId,
-        /// In which epoch.
+        /// That leader's epoch.
         epoch: LeaderEpoch,
     },
-    /// Another node asks.
+    /// A request has arrived from another node.
     Received {
-        /// Comes back in [`Effect::Answer`].
+        /// Identifies the request in [`Effect::Answer`].
         id: RequestId,
-        /// What it asks.
         request: Request,
     },
-    /// Another node has answered a [`Effect::Send`].
+    /// Another node has responded to an [`Effect::Send`].
     Answered {
-        /// Who.
+        /// The node that responded.
         from: BrokerId,
-        /// What.
         answer: Answer,
     },
-    /// A timer ran out.
+    /// A timer has fired.
     Timer(Timer),
-    /// The node stops: give up leadership.
+    /// The node is shutting down, so a leader resigns.
     Shutdown,
 }
 
-/// Names a request that waits for its answer.
+/// Identifies a request that waits for its response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestId(pub u64);
 
-/// What the shell must do, in this order.
+/// An action for the caller. Effects must be executed in order.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub enum Effect {
     /// Replace `quorum-state` by `ElectionState::encode(version)` and sync it.
     Persist {
-        /// What to write.
         state: ElectionState,
-        /// In which layout.
+        /// The file format to write.
         version: DataVersion,
     },
     /// Append one control batch of this epoch, whose first record gets the offset `at`.
     Append {
-        /// Where the log must end now.
+        /// The expected log end offset.
         at: Offset,
         /// Epoch of the batch.
         epoch: LeaderEpoch,
-        /// Its records.
         records: Vec<ControlRecord>,
     },
-    /// Everything below is committed: apply it.
+    /// The high watermark has advanced: apply the records below it.
     CommitAdvanced {
-        /// Exclusive.
+        /// The new high watermark, exclusive.
         high_watermark: Offset,
     },
-    /// Leadership of `epoch` holds and its start is committed: once everything below `start` is
-    /// applied, the controller may activate.
+    /// This node leads in `epoch`, and the epoch's first batch is committed. Once everything below
+    /// `next` is applied, the controller may activate.
     BecameLeader {
-        /// The epoch.
         epoch: LeaderEpoch,
         /// Offset after the epoch's start batch: where the controller's first record goes.
         next: Offset,
     },
-    /// The controller must stop; what it has not seen committed may be lost.
+    /// This node no longer leads: the controller must stop, and its uncommitted records may be
+    /// lost.
     LostLeadership {
         /// The epoch that is over.
         epoch: LeaderEpoch,
     },
-    /// Fetch from this leader from now on, and from nobody else.
+    /// Fetch only from this leader from now on.
     Follow {
-        /// Who leads.
         leader: BrokerId,
-        /// In which epoch.
+        /// The leader's epoch.
         epoch: LeaderEpoch,
     },
-    /// Nobody is known to lead: ask the other voters or the bootstrap servers, by a Fetch, in turn.
+    /// No leader is known: send a Fetch to the other voters or the bootstrap servers in turn.
     FindLeader,
-    /// Send a request; its answer is a [`Event::Answered`]. It is not repeated when it fails.
+    /// Send a request, and report its response as an [`Event::Answered`]. A failed request is not
+    /// retried.
     Send {
-        /// To which voter.
+        /// The destination voter.
         to: BrokerId,
-        /// What.
         request: Request,
     },
-    /// Answer a request.
+    /// Respond to a request.
     Answer {
-        /// Which.
+        /// The request to respond to.
         to: RequestId,
-        /// What.
         answer: Answer,
     },
     /// (Re)start a timer.
     SetTimer {
-        /// Which.
         timer: Timer,
-        /// Monotonic time at which it runs out.
+        /// The monotonic time at which the timer fires.
         at: Duration,
     },
 }
 
 impl Quorum {
-    /// Takes in what happened.
+    /// Handles an event and returns its effects.
     ///
     /// # Panics
     /// If that breaks an invariant of elections, which is a bug in this state machine.
@@ -361,25 +359,25 @@ impl Quorum {
         effects
     }
 
-    /// Notes a control record that this node appended beside the epoch's start, or replicated. Voters
-    /// count from then on, committed or not.
+    /// Notes a control record that this node has replicated, or appended other than at the start of
+    /// its epoch. A new voter set takes effect at once, committed or not.
     pub fn observe(&mut self, at: Offset, record: &ControlRecord) {
         observe(&mut self.voters, &mut self.kraft_version, at, record);
     }
 
-    /// Forgets voter sets that only a log starting earlier needs.
+    /// Drops the voter sets that a log starting at `log_start` no longer needs.
     pub fn trim(&mut self, log_start: Offset) {
         self.voters.trim(log_start);
         self.kraft_version.trim(log_start);
     }
 
-    /// The present epoch.
+    /// The current epoch.
     #[must_use]
     pub fn epoch(&self) -> LeaderEpoch {
         LeaderEpoch(self.epoch)
     }
 
-    /// What this node is.
+    /// This node's role in the current epoch.
     #[must_use]
     pub fn state(&self) -> &State {
         &self.state
@@ -397,7 +395,7 @@ impl Quorum {
         self.config.directory
     }
 
-    /// Who leads, if known.
+    /// The current leader, if known.
     #[must_use]
     pub fn leader(&self) -> Option<BrokerId> {
         match &self.state {
@@ -409,7 +407,7 @@ impl Quorum {
         }
     }
 
-    /// What this node tells others of the present epoch.
+    /// The epoch and leader that this node reports to others.
     #[must_use]
     pub fn known(&self) -> Known {
         let leader = match &self.state {
@@ -419,33 +417,35 @@ impl Quorum {
         Known { epoch: self.epoch(), leader }
     }
 
-    /// End of what this node knows to be committed, exclusive. A new leader may know less than its followers, so
-    /// other nodes are told [`Self::leader_high_watermark`].
+    /// The high watermark as this node knows it. A new leader may know a lower one than its
+    /// followers, so other nodes are sent [`Self::leader_high_watermark`].
     #[must_use]
     pub fn high_watermark(&self) -> Option<Offset> {
         self.high_watermark
     }
 
-    /// The level of `kraft.version` in force.
+    /// The current level of `kraft.version`.
     #[must_use]
     pub fn kraft_version(&self) -> i16 {
         self.kraft_version.last().map_or(0, |(_, &level)| level)
     }
 
-    /// The voters, committed or not: the last set in the log counts at once. Empty on an observer that
-    /// has not heard of them yet.
+    /// The voters: the last set in the log, committed or not. Empty on an observer that has not
+    /// learned them yet.
     #[must_use]
     pub fn voters(&self) -> &VoterSet {
         self.voters.last().map_or(&self.nobody, |(_, set)| set)
     }
 
-    /// Whether this node decides alone. A log that is being fetched again may name it alone, as it once was.
+    /// Whether this node is the only voter. False while a lost log is being fetched again, because
+    /// an old voter set in it may name only this node.
     #[must_use]
     pub fn is_only_voter(&self) -> bool {
         self.loss().is_none() && self.is_voter() && self.voters().is_only(self.config.node)
     }
 
-    /// What a snapshot that ends at `end` must say of the quorum: `None` below `kraft.version` 1.
+    /// The `kraft.version` and voters to store in a snapshot that ends at `end`; `None` below
+    /// `kraft.version` 1.
     #[must_use]
     pub fn snapshot_voters(&self, end: Offset) -> Option<(i16, VoterSet)> {
         let level = *self.kraft_version.before(end)?;
@@ -466,7 +466,8 @@ impl Quorum {
         self.voters().ids().filter(|id| *id != self.config.node).collect()
     }
 
-    /// Takes over what another node knows of epochs and leaders. Whether that changed this node's state.
+    /// Adopts the epoch and leader that another node reports. Returns whether this node's state
+    /// changed.
     fn learn(&mut self, known: Known, out: &mut Vec<Effect>) -> bool {
         let Known { epoch, leader } = known;
         let leader = leader.filter(|leader| *leader != self.config.node);
@@ -481,7 +482,7 @@ impl Quorum {
         let is_news = match &self.state {
             State::Unattached | State::Candidate(_) => true,
             State::Prospective(ballot) => ballot.leader.is_none(),
-            // An observer takes back that a leader is gone when others still follow it.
+            // An observer follows a leader that it thought gone again, if others still follow it.
             State::Follower(following) => {
                 following.leader == leader && following.ended && !self.is_voter()
             }
@@ -493,7 +494,7 @@ impl Quorum {
         is_news
     }
 
-    /// Nobody is known to lead in `epoch`.
+    /// Moves to `epoch` without a known leader.
     fn detach(&mut self, epoch: LeaderEpoch, out: &mut Vec<Effect>) {
         if matches!(self.state, State::Leader(_)) {
             out.push(Effect::LostLeadership { epoch: self.epoch() });
@@ -505,7 +506,7 @@ impl Quorum {
         out.push(Effect::FindLeader);
     }
 
-    /// Moves to `epoch`, which may be the present one, and stops all timers.
+    /// Moves to `epoch`, which may be the current one, and stops all timers.
     fn enter(&mut self, epoch: LeaderEpoch) {
         if epoch.0 > self.epoch {
             self.epoch = epoch.0;
@@ -545,7 +546,7 @@ impl Quorum {
         }
     }
 
-    /// A random part of `span`.
+    /// A random duration below `span`.
     fn part_of(&mut self, span: Duration) -> Duration {
         // SplitMix64: waits need to differ, not to be unpredictable.
         self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
@@ -574,7 +575,7 @@ fn observe(
 /// Highest level of `kraft.version` known here.
 const KRAFT_VERSION_MAX: i16 = 1;
 
-/// What this node says of itself in the voter set.
+/// The range of `kraft.version` that this node advertises in the voter set.
 pub(crate) const OWN_KRAFT_VERSIONS: LevelRange = LevelRange { min: 0, max: KRAFT_VERSION_MAX };
 
 #[cfg(test)]

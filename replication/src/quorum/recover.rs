@@ -1,4 +1,4 @@
-//! The state after a start, from what is on disk.
+//! Recovers the quorum state from disk at a start.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use super::{
 };
 use crate::record::ControlRecord;
 
-/// What the shell read back from disk.
+/// The state that the caller has read from disk.
 #[derive(Clone, Debug, Default)]
 pub struct Recovered {
     /// Content of `quorum-state`, if the file exists.
@@ -24,52 +24,51 @@ pub struct Recovered {
     pub log_end: Offset,
     /// Epoch of the last batch, or of the snapshot that the log starts at; 0 if neither exists.
     pub last_epoch: i32,
-    /// Whether the node stopped while [`Quorum::is_blank`] held.
+    /// Whether the node stopped while [`Quorum::is_blank`] was true.
     pub was_blank: bool,
-    /// What this start or an earlier one found damaged, unless the node has recovered it since.
+    /// The damage that this start or an earlier one found, unless the node has recovered from it
+    /// since.
     pub loss: Option<Loss>,
     pub(super) voters: History<VoterSet>,
     pub(super) kraft_version: History<i16>,
 }
 
-/// Why the node can't take part.
+/// Why the node cannot take part in the quorum.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum StartError {
     /// Neither the log nor `quorum-state` names any voter.
     #[error(
-        "the metadata log names no voters: the directory is not formatted, or is a broker's of a \
-         cluster whose controllers are elsewhere"
+        "the metadata log names no voters: the directory is not formatted, or belongs to a \
+         broker whose controllers run on other nodes"
     )]
     NoVoters,
-    /// This node may not vote.
+    /// This node is not a voter.
     #[error("node {node} (directory {directory}) is not among the voters {voters:?}")]
     NotAVoter {
-        /// This node.
         node: BrokerId,
-        /// This directory.
         directory: Uuid,
         /// Ids of the voters.
         voters: Vec<BrokerId>,
     },
-    /// There are others.
+    /// This node is not the only voter.
     #[error("the metadata log has the voters {voters:?}, so this node cannot lead alone")]
     OtherVoters {
         /// Ids of the voters.
         voters: Vec<BrokerId>,
     },
-    /// The log asks for a protocol that is not known here.
+    /// The log has a `kraft.version` that this program does not support.
     #[error("the metadata log has kraft.version {0}; this program supports 0 and 1")]
     KraftVersion(i16),
-    /// Epochs are 31 bits.
+    /// The epoch has reached `i32::MAX`.
     #[error("the quorum epoch {0} cannot be raised any more")]
     EpochExhausted(i32),
 }
 
 impl Recovered {
-    /// Notes a control record found in the log, or in the snapshot it starts at. Records of the
-    /// 0-0 snapshot, which stands for the empty log, have offset −1; those of another snapshot
-    /// the offset before its end.
+    /// Notes a control record from the log, or from the snapshot that the log starts at. Records of
+    /// the snapshot of the empty log have offset −1; those of any other snapshot have the offset
+    /// before its end.
     pub fn observe(&mut self, at: Offset, record: &ControlRecord) {
         observe(&mut self.voters, &mut self.kraft_version, at, record);
     }
@@ -84,7 +83,7 @@ impl Recovered {
         }
     }
 
-    /// Whether the log keeps the voters itself: then the configuration has no say in it.
+    /// Whether the log stores the voters itself. The configured voters are then ignored.
     #[must_use]
     pub fn names_voters(&self) -> bool {
         self.voters.last().is_some()
@@ -92,10 +91,11 @@ impl Recovered {
 }
 
 impl Quorum {
-    /// Starts the only voter on what was recovered. It leads at once, in a new epoch.
+    /// Starts the only voter from the recovered state. It becomes the leader at once, in a new
+    /// epoch.
     ///
     /// # Errors
-    /// If this node is not the only voter, or the log is of a protocol not known here.
+    /// If this node is not the only voter, or the log has an unsupported `kraft.version`.
     pub fn start(
         now: Duration,
         config: QuorumConfig,
@@ -110,7 +110,7 @@ impl Quorum {
     /// Starts a node of a quorum of any size, as a voter or as an observer.
     ///
     /// # Errors
-    /// If the log is of a protocol not known here.
+    /// If the log has an unsupported `kraft.version`.
     pub fn join(
         now: Duration,
         config: QuorumConfig,
@@ -138,7 +138,7 @@ impl Quorum {
         {
             voters.push(Offset(-1), static_voters(&config, ids));
         }
-        // A log that is ahead of the file: the file's vote and leader are of an epoch that is over.
+        // If the log has a newer epoch than the file, the file's vote and leader are stale.
         let election = election.filter(|election| election.epoch >= last_epoch);
         let epoch = election.as_ref().map_or(last_epoch, |election| election.epoch);
         if epoch == i32::MAX {
@@ -146,7 +146,7 @@ impl Quorum {
         }
         let leader = election.as_ref().and_then(|election| election.leader);
         let state = match leader {
-            // It led before it stopped, and must not lead in the same epoch again.
+            // This node led before it stopped, and must not lead in the same epoch again.
             Some(leader) if leader == config.node => State::Resigned,
             Some(leader) => State::Follower(super::Following::new(leader)),
             None => State::Unattached,
@@ -200,8 +200,8 @@ impl Quorum {
     }
 }
 
-/// Voters that only `quorum-state` names: static configuration, with directories and the others'
-/// endpoints not known.
+/// Builds the set of static voters that only `quorum-state` names. Their directory ids and the
+/// other voters' endpoints are unknown.
 fn static_voters(config: &QuorumConfig, ids: &[BrokerId]) -> VoterSet {
     let voter = |&id: &BrokerId| {
         let endpoints = if id == config.node { config.endpoints.clone() } else { Vec::new() };

@@ -1,42 +1,44 @@
-//! Which snapshots, and how much of the log before them, may go.
+//! Retention of the metadata log: which snapshots, and how much of the log before them, may be
+//! deleted.
 //!
-//! The log may only start where a snapshot ends, and the newest snapshot never goes. So a snapshot
-//! goes by moving the log's start to the end of the next one: whole segments below go with it.
+//! The log may only start where a snapshot ends, and the newest snapshot is never deleted. So to
+//! delete a snapshot, the log start offset moves to the end of the next one, and whole segments
+//! below it are deleted too.
 
 use engine::ids::Offset;
 
 use super::snapshot::SnapshotId;
 
-/// When old snapshots go.
+/// The limits beyond which old snapshots are deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RetentionPolicy {
-    /// `metadata.max.retention.bytes`: of log and snapshots together; `None` (−1) for no limit.
+    /// `metadata.max.retention.bytes`: the size of log and snapshots together; `None` (−1) for no
+    /// limit.
     pub bytes_max: Option<u64>,
-    /// `metadata.max.retention.ms`: age of what a snapshot contains; `None` (−1) for no limit.
+    /// `metadata.max.retention.ms`: the age of a snapshot's last record; `None` (−1) for no limit.
     pub age_max_ms: Option<i64>,
 }
 
 /// A snapshot on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StoredSnapshot {
-    /// Its name.
     pub id: SnapshotId,
     /// Size of the file.
     pub bytes: u64,
-    /// Time of the last record it contains, from its header; Unix milliseconds.
+    /// The timestamp of the snapshot's last record, from its header, in Unix ms.
     pub timestamp_ms: i64,
 }
 
-/// What to do.
+/// The steps that retention requires.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RetentionPlan {
-    /// Move the log's start here first, if at all.
+    /// First move the log start offset here, if set.
     pub log_start: Option<Offset>,
-    /// Then delete these.
+    /// Then delete these snapshots.
     pub delete: Vec<SnapshotId>,
 }
 
-/// Plans which of `snapshots` (in any order) go. `log_bytes` is the size of the log.
+/// Plans which of `snapshots` (in any order) to delete. `log_bytes` is the size of the log.
 #[must_use]
 pub fn retain(
     policy: RetentionPolicy,

@@ -22,12 +22,12 @@ use crate::features::MetadataVersion;
 use crate::image::{Image, LoadError, Loader, Provenance};
 use crate::record::{self, BatchPlace, Content, ControlRecord, MetadataRecord, OpenError};
 
-/// Which prefix of the log a snapshot stands for.
+/// Identifies a snapshot by the prefix of the log that it replaces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SnapshotId {
     /// Offset after the last record contained.
     pub end: Offset,
-    /// Epoch of that record.
+    /// The epoch of the last record contained.
     pub epoch: i32,
 }
 
@@ -35,7 +35,7 @@ impl SnapshotId {
     /// The snapshot of the empty log, which only formatting writes.
     pub const EMPTY_LOG: Self = Self { end: Offset::ZERO, epoch: 0 };
 
-    /// From a file's name; `None` if it is not a snapshot's.
+    /// Parses a file name; `None` if it is not that of a snapshot.
     #[must_use]
     pub fn parse(file_name: &str) -> Option<Self> {
         let (end, epoch) = file_name.strip_suffix(".checkpoint")?.split_once('-')?;
@@ -55,10 +55,10 @@ impl fmt::Display for SnapshotId {
     }
 }
 
-/// Everything a snapshot file says.
+/// The contents of a snapshot file.
 #[derive(Clone, Debug)]
 pub struct Snapshot {
-    /// The image, with the provenance of the file's name.
+    /// The image. Its end offset and epoch come from the file's name.
     pub image: Image,
     /// `kraft.version` and voters, from level 1 on.
     pub voters: Vec<ControlRecord>,
@@ -68,40 +68,25 @@ pub struct Snapshot {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SnapshotError {
-    /// Not record batches.
+    /// The file does not consist of valid record batches.
     #[error("{id}: {cause}")]
-    Batch {
-        /// The file.
-        id: SnapshotId,
-        /// Why.
-        cause: BatchError,
-    },
-    /// A batch that can't be opened.
+    Batch { id: SnapshotId, cause: BatchError },
+    /// A batch cannot be decoded.
     #[error("{id}: {cause}")]
-    Open {
-        /// The file.
-        id: SnapshotId,
-        /// Why.
-        cause: OpenError,
-    },
-    /// Records that contradict each other.
+    Open { id: SnapshotId, cause: OpenError },
+    /// The records contradict each other.
     #[error("{id}: {cause}")]
-    Load {
-        /// The file.
-        id: SnapshotId,
-        /// Why.
-        cause: LoadError,
-    },
-    /// It does not start with its header.
+    Load { id: SnapshotId, cause: LoadError },
+    /// The file does not start with a snapshot header.
     #[error("{0} does not start with a snapshot header")]
     NoHeader(SnapshotId),
-    /// It does not end with its footer: writing it was cut short.
+    /// The file does not end with a snapshot footer: its write was interrupted.
     #[error("{0} does not end with a snapshot footer")]
     NoFooter(SnapshotId),
 }
 
 impl SnapshotError {
-    /// Whether the bytes are not those that were written. If not, they may be a newer release's.
+    /// Whether the file is damaged. If not, it may have been written by a newer release.
     #[must_use]
     pub fn is_damage(&self) -> bool {
         match self {
@@ -112,10 +97,10 @@ impl SnapshotError {
     }
 }
 
-/// The content of a snapshot file of `image`. `voters` as from `Quorum::snapshot_voters`.
+/// Encodes `image` as a snapshot file. `voters` comes from `Quorum::snapshot_voters`.
 ///
 /// # Errors
-/// If a string in it is beyond what the format can say, which replay does not let in.
+/// If a string in the image is too long for the format, which replay prevents.
 ///
 /// # Panics
 /// If the image ends inside a batch: such an image must not be a snapshot.
@@ -134,7 +119,7 @@ pub fn encode(
 /// Reads a snapshot file.
 ///
 /// # Errors
-/// If it is not whole, or says what is not known here.
+/// If the file is damaged or incomplete, or has content that this program does not know.
 pub fn decode(id: SnapshotId, bytes: &[u8]) -> Result<Snapshot, SnapshotError> {
     let mut loader = Loader::default();
     let mut voters = Vec::new();
@@ -177,7 +162,7 @@ pub fn decode(id: SnapshotId, bytes: &[u8]) -> Result<Snapshot, SnapshotError> {
 pub struct SnapshotPolicy {
     /// `metadata.log.max.record.bytes.between.snapshots`.
     pub bytes_max: u64,
-    /// `metadata.log.max.snapshot.interval.ms`; `None` (0 in Kafka) for never by time.
+    /// `metadata.log.max.snapshot.interval.ms`; `None` (0 in Kafka) disables snapshots by time.
     pub interval: Option<Duration>,
 }
 
@@ -185,7 +170,7 @@ pub struct SnapshotPolicy {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SinceSnapshot {
     bytes: u64,
-    /// Monotonic time of the first batch since then.
+    /// The monotonic time at which the first batch after the snapshot was applied.
     first: Option<Duration>,
 }
 
@@ -196,12 +181,13 @@ impl SinceSnapshot {
         self.first.get_or_insert(now);
     }
 
-    /// A snapshot of everything applied was started.
+    /// Resets the counters, because a snapshot of everything applied has been started.
     pub fn taken(&mut self) {
         *self = Self::default();
     }
 
-    /// Whether it is time for one: enough bytes, or the oldest record outside is old enough.
+    /// Whether a snapshot is due: enough bytes have been applied since the last one, or the oldest
+    /// of them is old enough.
     #[must_use]
     pub fn is_due(&self, now: Duration, policy: SnapshotPolicy) -> bool {
         let old = |first| policy.interval.is_some_and(|interval| now >= first + interval);
@@ -215,7 +201,7 @@ pub(super) struct Place {
     pub(super) now_ms: i64,
 }
 
-/// A whole snapshot file.
+/// Encodes a whole snapshot file.
 pub(super) fn file(
     place: Place,
     last_contained_log_timestamp: i64,

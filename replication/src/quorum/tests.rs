@@ -18,7 +18,7 @@ fn config() -> QuorumConfig {
     }
 }
 
-/// A directory as formatted: the 0-0 checkpoint, no log.
+/// A freshly formatted directory: the checkpoint of the empty log, and no log.
 fn formatted() -> Recovered {
     let mut recovered = Recovered::default();
     let set = format::own_voter_set(&config());
@@ -70,7 +70,7 @@ fn the_first_start_writes_the_voters_into_the_log() {
     assert_eq!(described.voters[0].last_caught_up_ms, Some(77));
 }
 
-/// The vote that a candidate of epoch 5 asks for, whose log ends at `log_end`.
+/// A Vote request from a candidate in epoch 5 whose log ends at `log_end`.
 fn asked_by(candidate: i32, log_end: i64, pre_vote: bool) -> Event {
     let request = Request::Vote(VoteRequest {
         candidate: ReplicaKey { id: BrokerId(candidate), directory: Uuid::ZERO },
@@ -101,10 +101,10 @@ fn a_voter_that_may_have_lost_its_disk_has_no_vote_until_it_has_what_is_committe
         let options = QuorumOptions::default();
         Quorum::join(Duration::ZERO, config.clone(), options, recovered).expect("known").0
     };
-    // Another has a log: this one must not help it over those that have more.
+    // The candidate has a log, so this blank voter must not help it win over voters with more.
     let mut lost = start();
     assert!(!grants(&lost.handle(Duration::ZERO, asked_by(2, 100, false))));
-    // It follows, and has a vote once it has what the leader says is committed.
+    // The blank voter follows, and may vote once it has reached the leader's high watermark.
     let (leader, epoch) = (BrokerId(3), LeaderEpoch(6));
     lost.handle(Duration::ZERO, Event::Learned(Known { epoch, leader: Some(leader) }));
     let heard = |high_watermark| Event::FetchAnswered { leader, epoch, high_watermark };
@@ -114,7 +114,8 @@ fn a_voter_that_may_have_lost_its_disk_has_no_vote_until_it_has_what_is_committe
     lost.handle(Duration::ZERO, Event::Replicated { end, last_epoch: epoch });
     lost.handle(Duration::ZERO, heard(Offset(120)));
     assert!(lost.blank.is_none());
-    // A leader alone is not believed: the third voter may have replaced it with this node's old disk.
+    // The leader's word alone is not enough: the third voter may have replaced it with this node's
+    // old vote.
     for third_epoch in [epoch, LeaderEpoch(7)] {
         let mut lost = start();
         lost.handle(Duration::ZERO, Event::Learned(Known { epoch, leader: Some(leader) }));
@@ -127,7 +128,7 @@ fn a_voter_that_may_have_lost_its_disk_has_no_vote_until_it_has_what_is_committe
         lost.handle(Duration::ZERO, Event::Answered { from: BrokerId(2), answer });
         assert_eq!((lost.epoch(), lost.is_blank()), (third_epoch, third_epoch != epoch));
     }
-    // In a new cluster nobody has a log.
+    // In a new cluster no voter has a log.
     let mut new = start();
     assert!(!grants(&new.handle(Duration::ZERO, asked_by(2, 0, true))));
     assert!(grants(&new.handle(Duration::ZERO, asked_by(3, 0, true))));
@@ -212,8 +213,8 @@ fn who_splits_the_votes_with_another_stands_again_soon() {
     assert!(election_at(answered) <= at + Duration::from_millis(100));
 }
 
-/// Two of three voters lose a leader that hangs, and the one with the longer log is the first to notice: the
-/// other refuses it as long as it has not noticed.
+/// Two of three voters lose a leader that hangs, and the one with the longer log notices first. The
+/// other rejects its pre-vote until it has noticed too.
 #[test]
 fn who_was_refused_too_early_asks_again_when_the_other_stands() {
     let voters = [1, 2, 3].map(BrokerId).to_vec();

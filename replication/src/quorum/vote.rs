@@ -1,4 +1,4 @@
-//! Standing for election, and votes given to others.
+//! Elections: standing as a candidate, and voting for others.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -9,14 +9,15 @@ use super::messages::{Answer, Fault, Request, Vote, VoteRequest};
 use super::voters::ReplicaKey;
 use super::{Effect, Known, Quorum, State, Timer};
 
-/// Votes that came in for this node.
+/// The votes that this node has received.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Ballot {
     pub(super) granted: BTreeSet<BrokerId>,
     rejected: BTreeSet<BrokerId>,
-    /// Of a pre-vote: the leader that this node has lost touch with.
+    /// In a pre-vote: the leader that this node has lost contact with.
     pub(super) leader: Option<BrokerId>,
-    /// Of a pre-vote: since when this node takes that leader for gone, and not just for silent.
+    /// In a pre-vote: since when this node considers that leader's process gone, and not just
+    /// silent.
     gone_since: Option<Duration>,
 }
 
@@ -37,16 +38,16 @@ impl Ballot {
 }
 
 impl Quorum {
-    /// Sets the time at which a voter stands for election unless it hears of a leader.
+    /// Starts a voter's election timer: it stands for election then, unless it learns of a leader.
     pub(super) fn wait_for_election(&mut self, out: &mut Vec<Effect>) {
         if self.is_voter() {
             self.rest(out);
         }
     }
 
-    /// Sets the time at which a node that has resigned takes part again: a later epoch has begun by
-    /// then, or it begins one. That holds for a node that is no voter any more, too: as long as it
-    /// claims the old epoch, those that followed it go on asking it.
+    /// Starts the election timer, also on a node that has resigned: by then a later epoch has
+    /// begun, or it begins one. A removed voter needs that too, because as long as it stays in the
+    /// old epoch, its followers keep fetching from it.
     pub(super) fn rest(&mut self, out: &mut Vec<Effect>) {
         let timeout = self.options.election_timeout;
         let wait = timeout + self.part_of(timeout);
@@ -71,8 +72,8 @@ impl Quorum {
         }
     }
 
-    /// Asks the other voters whether they would vote for this node. That leaves their epochs alone, so
-    /// a node that was cut off does not unseat a leader when it comes back.
+    /// Stands for election by requesting pre-votes. They leave the other voters' epochs unchanged,
+    /// so a node that was cut off does not unseat a leader when it comes back.
     pub(super) fn stand(&mut self, out: &mut Vec<Effect>) {
         if !self.is_voter() {
             return;
@@ -97,8 +98,8 @@ impl Quorum {
         self.state = State::Prospective(Ballot { granted, rejected, leader, gone_since });
         self.ask_for_votes(true, out);
         match gone_since {
-            // If the leader is dead, the others notice within moments and grant the next pre-vote. If only this
-            // node cannot reach it, they never do, so the pauses grow.
+            // If the leader is dead, the others notice within moments and grant the next pre-vote.
+            // If only this node cannot reach it, they never do, so the backoff grows.
             Some(since) => {
                 self.set_timer(Timer::Election, PRE_VOTE_AGAIN + (self.now - since) / 4, out);
             }
@@ -106,8 +107,8 @@ impl Quorum {
         }
     }
 
-    /// Stands for election in a new epoch, with its own vote. A lone voter has won with that; the two
-    /// states are persisted as one, as no vote is asked for in between.
+    /// Becomes a candidate in a new epoch, and votes for itself. A lone voter wins at once; only
+    /// its leader state is persisted, since no vote is requested in between.
     pub(super) fn campaign(&mut self, out: &mut Vec<Effect>) {
         if self.epoch == i32::MAX {
             return;
@@ -115,8 +116,8 @@ impl Quorum {
         if self.blank.is_some() {
             return self.wait_for_election(out);
         }
-        // The leader that is gone will not answer. Without counting it out, two of three voters that
-        // stand at the same time would wait for it until the election times out.
+        // Count the dead leader as a rejection. Otherwise two of three voters that stand at the
+        // same time would wait for its vote until the election times out.
         let rejected = match &self.state {
             State::Prospective(Ballot { leader: Some(leader), gone_since: Some(_), .. }) => {
                 BTreeSet::from([*leader])
@@ -149,7 +150,7 @@ impl Quorum {
         }
     }
 
-    /// An answer to a request of this node.
+    /// Handles the response to a request of this node.
     pub(super) fn answered(&mut self, from: BrokerId, answer: Answer, out: &mut Vec<Effect>) {
         let Answer { known, fault, vote } = answer;
         let is_news = self.learn(known, out);
@@ -171,7 +172,8 @@ impl Quorum {
         };
         ballot.record(from, vote.granted);
         let (won, lost) = (ballot.granted.len() > half, ballot.rejected.len() > half);
-        // Only the leader's own word shows that it is not gone: others may notice its end later.
+        // Only the leader's own response proves that it is alive: others may notice its death
+        // later.
         if !vote.granted && known.leader == Some(from) {
             ballot.gone_since = None;
         }
@@ -184,7 +186,8 @@ impl Quorum {
                     self.follow(leader, self.epoch(), out);
                 }
             }
-            // Tries again soon, but not when all others do; later each time, as votes may be slow.
+            // Retry after a random backoff, which grows with each lost election because votes may
+            // be slow.
             (false, false) if lost => {
                 let span = ELECTION_BACKOFF_MIN * 2_u32.saturating_pow(self.elections_lost.min(16));
                 self.elections_lost += 1;
@@ -195,7 +198,7 @@ impl Quorum {
         }
     }
 
-    /// What this node answers to another.
+    /// Handles a request from another node, and returns the response.
     pub(super) fn received(&mut self, request: Request, out: &mut Vec<Effect>) -> Answer {
         let (fault, vote) = match request {
             Request::Vote(request) => match self.vote(&request, out) {
@@ -212,7 +215,7 @@ impl Quorum {
         Answer { known: self.known(), fault, vote }
     }
 
-    /// Whether the request is meant for this replica.
+    /// Checks that the request is meant for this replica.
     pub(super) fn check_receiver(&self, receiver: Option<ReplicaKey>) -> Result<(), Fault> {
         match receiver {
             Some(ReplicaKey { id, directory })
@@ -231,7 +234,7 @@ impl Quorum {
         if epoch.0 < self.epoch {
             return Err(Fault::OldEpoch);
         }
-        // Who asks for a vote has an epoch that no log has yet.
+        // A real candidate's epoch must be newer than the last epoch in its log.
         let possible = if pre_vote { last_epoch <= epoch } else { last_epoch < epoch };
         if !possible || last_epoch.0 < 0 || log_end.0 < 0 {
             return Err(Fault::Contradiction);
@@ -247,8 +250,8 @@ impl Quorum {
             self.blank.is_none() && (last_epoch.0, log_end) >= (self.last_epoch, self.log_end);
         if pre_vote {
             let granted = up_to_date && self.would_change_leader();
-            // The candidate has lost the leader by now as well, and this log is longer than its own: asked again,
-            // it grants what it may have refused just before.
+            // The candidate has lost the leader too, and our log is longer: asked again, it grants
+            // the pre-vote that it may have just rejected.
             let has_lost_leader = match &self.state {
                 State::Follower(following) => following.ended,
                 state => matches!(state, State::Prospective(_)),
@@ -289,8 +292,9 @@ impl Quorum {
         Ok(true)
     }
 
-    /// Whether a controller is none of the static voters: its list differs from this node's, and two lists
-    /// can have two majorities. Where the log keeps the voters, this node may only not have read yet of one.
+    /// Whether a controller is not among the static voters. Its voter list then differs from ours,
+    /// and two lists can have two majorities. Always false if the log stores the voters, because
+    /// this node may just not have read about a new one yet.
     #[must_use]
     pub fn is_stranger(&self, id: BrokerId) -> bool {
         let voters = &self.voters().voters;
@@ -306,12 +310,12 @@ impl Quorum {
         })
     }
 
-    /// A node that is no voter does not count its own vote.
+    /// The initial set of granted votes: this node's own, if it is a voter.
     fn own_vote(&self) -> BTreeSet<BrokerId> {
         self.is_voter().then_some(self.config.node).into_iter().collect()
     }
 
-    /// Whether this node has no leader that it is content with.
+    /// Whether this node has no leader that it knows to be alive.
     fn would_change_leader(&self) -> bool {
         match &self.state {
             State::Leader(_) => false,
@@ -332,7 +336,7 @@ impl Quorum {
             return Err(Fault::OldEpoch);
         }
         let changed = self.learn(Known { epoch, leader: Some(leader) }, out);
-        // The leader that this node had lost touch with speaks.
+        // The leader that this node had lost contact with is back.
         if !changed && matches!(&self.state, State::Prospective(it) if it.leader == Some(leader)) {
             self.follow(leader, epoch, out);
         }
@@ -355,7 +359,8 @@ impl Quorum {
         let State::Follower(following) = &mut self.state else { return Ok(()) };
         if following.leader == leader && is_voter {
             following.ended = true;
-            // Half as long for each place further to the front; the first does not wait.
+            // Each place nearer the front of the successor list halves the wait; the first does not
+            // wait.
             let wait = match successors.iter().position(|successor| successor.id == node) {
                 Some(0) => Duration::ZERO,
                 Some(place) => {
@@ -370,9 +375,10 @@ impl Quorum {
     }
 }
 
-/// Shortest pause between two pre-votes after the leader's process seems gone.
+/// The minimum backoff between two pre-votes after the leader's process seems gone.
 const PRE_VOTE_AGAIN: Duration = Duration::from_millis(5);
-/// Longest wait after the first of several elections that this node has lost.
+/// The maximum backoff after the first lost election. It doubles with each further one.
 const ELECTION_BACKOFF_MIN: Duration = Duration::from_millis(100);
-/// Long enough for the candidate before to hear that it has not won.
+/// The longest wait before standing after a candidate with a shorter log: long enough for it to
+/// learn that it has lost.
 const STANDS_NEXT: Duration = Duration::from_millis(50);

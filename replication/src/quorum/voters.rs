@@ -1,4 +1,4 @@
-//! Voter sets: who decides, and where the log says so.
+//! Voter sets, and their history in the log.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,8 +9,8 @@ use wire::record::control::{self, KRaftVersionFeature, VotersRecord};
 
 use crate::image::LevelRange;
 
-/// A replica of the metadata log: node and log directory, since a node that lost its disk is
-/// another replica and must not vote twice.
+/// Identifies a replica of the metadata log by node and log directory. A node that lost its disk
+/// counts as another replica, so that it cannot vote twice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ReplicaKey {
     /// `node.id`.
@@ -26,11 +26,11 @@ pub struct Voter {
     pub directory: Uuid,
     /// Controller listeners.
     pub endpoints: Vec<VoterEndpoint>,
-    /// Levels of `kraft.version` that it supports.
+    /// The levels of `kraft.version` that the voter supports.
     pub kraft_version: LevelRange,
 }
 
-/// Where to reach a voter.
+/// A controller listener of a voter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VoterEndpoint {
     /// Listener name.
@@ -44,12 +44,11 @@ pub struct VoterEndpoint {
 /// The voters by id.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct VoterSet {
-    /// In order of id.
     pub voters: BTreeMap<BrokerId, Voter>,
 }
 
 impl VoterSet {
-    /// A set of one.
+    /// A set with a single voter.
     #[must_use]
     pub fn of_one(id: BrokerId, voter: Voter) -> Self {
         Self { voters: BTreeMap::from([(id, voter)]) }
@@ -60,7 +59,8 @@ impl VoterSet {
         self.voters.keys().copied()
     }
 
-    /// Whether this replica may vote. With static voters the directories are not known, and any counts.
+    /// Whether this replica is a voter. Static voters have no known directory id, so any directory
+    /// matches.
     #[must_use]
     pub fn has(&self, key: ReplicaKey) -> bool {
         let matches = |voter: &Voter| {
@@ -76,8 +76,8 @@ impl VoterSet {
     }
 }
 
-/// Values with the offset of the record that set them, so that a truncation takes them back and a
-/// snapshot at some offset shows what held there.
+/// Values with the offset of the record that set each, so that a truncation can revert them and a
+/// snapshot can find the value at its end offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct History<T> {
     entries: Vec<(Offset, T)>,
@@ -90,7 +90,7 @@ impl<T> Default for History<T> {
 }
 
 impl<T> History<T> {
-    /// Notes a value; a snapshot that stands for the empty log (0-0) notes it at offset −1.
+    /// Adds a value that was set at offset `at`. The snapshot of the empty log uses offset −1.
     pub fn push(&mut self, at: Offset, value: T) {
         self.entries.retain(|(offset, _)| *offset < at);
         self.entries.push((at, value));
@@ -102,25 +102,25 @@ impl<T> History<T> {
         self.entries.last().map(|(offset, value)| (*offset, value))
     }
 
-    /// What held for a log that ends at `end`.
+    /// The value in effect for a log that ends at `end`.
     #[must_use]
     pub fn before(&self, end: Offset) -> Option<&T> {
         self.entries.iter().rev().find(|(offset, _)| *offset < end).map(|(_, value)| value)
     }
 
-    /// Forgets what a truncation to `end` takes away.
+    /// Drops the values that a truncation to `end` removes.
     pub fn truncate(&mut self, end: Offset) {
         self.entries.retain(|(offset, _)| *offset < end);
     }
 
-    /// Forgets what no log starting at `start` needs: all but the newest value before it.
+    /// Drops the values before `start`, except the newest of them.
     pub fn trim(&mut self, start: Offset) {
         let kept = self.entries.iter().rposition(|(offset, _)| *offset < start).unwrap_or(0);
         self.entries.drain(..kept);
     }
 }
 
-/// A voter set as the control record says it.
+/// Converts a voter set to its control record.
 pub(super) fn voters_record(set: &VoterSet) -> VotersRecord {
     let voter = |(id, voter): (&BrokerId, &Voter)| control::Voter {
         voter_id: id.0,
@@ -142,7 +142,7 @@ pub(super) fn voters_record(set: &VoterSet) -> VotersRecord {
     VotersRecord { voters: set.voters.iter().map(voter).collect() }
 }
 
-/// The voter set that a control record says.
+/// Converts a control record to a voter set.
 pub(super) fn voter_set(record: &VotersRecord) -> VoterSet {
     let voter = |voter: &control::Voter| {
         let endpoint = |endpoint: &control::VoterEndpoint| VoterEndpoint {

@@ -1,7 +1,8 @@
-//! One life of a broker: it registers, takes the role that the metadata give it, leads or follows.
+//! One run of a test broker: it registers, takes the role that the metadata gives it, and leads or
+//! follows.
 //!
-//! This is how the engine's partition and the in-sync set are to be used together; only the network is
-//! missing. What others ask of a broker runs on its own core, and dies with it.
+//! This shows how the engine's partition and the ISR state machine are used together; only the
+//! network is missing. Requests to a broker run on its own core, and die with it.
 
 use std::cell::{Cell, RefCell};
 use std::path::Path;
@@ -27,19 +28,19 @@ use crate::desk::TOPIC;
 /// `replica.lag.time.max.ms`
 pub(crate) const LAG_MAX: Duration = Duration::from_millis(800);
 
-/// A running process.
+/// A running broker process.
 pub(crate) struct Broker {
     pub(crate) id: BrokerId,
     pub(crate) rt: Rt,
     pub(crate) partition: Rc<Partition>,
-    /// Of its registration.
+    /// The broker epoch.
     pub(crate) epoch: i64,
     pub(crate) cluster: Rc<Cluster>,
-    /// The metadata as it knows them.
+    /// The broker's current metadata image.
     image: RefCell<Image>,
-    /// While it leads.
+    /// The ISR state machine, while this broker leads.
     isr: RefCell<Option<Isr>>,
-    /// Readers have seen everything below.
+    /// Readers have seen all records below this offset.
     pub(crate) shown: Cell<i64>,
 }
 
@@ -62,7 +63,7 @@ pub(crate) async fn live(cluster: Rc<Cluster>, rt: Rt, id: BrokerId) {
         }
     };
     let partition = open(&rt, dir, topic, cluster.settings.segment_bytes).await;
-    // Newer than its registration: no leadership in it is one of a former life.
+    // This image is newer than the registration, so it has no leadership of an earlier incarnation.
     let image = RefCell::new(cluster.desk.borrow().image());
     let broker = Rc::new(Broker {
         id,
@@ -124,7 +125,7 @@ async fn open(
 }
 
 impl Broker {
-    /// Takes in the metadata, a little late each time.
+    /// Keeps applying new metadata, each time with a small delay.
     async fn hear(self: &Rc<Self>) {
         let mut ticked = self.rt.now();
         loop {
@@ -164,7 +165,7 @@ impl Broker {
         *self.isr.borrow_mut() = led.is_ok().then_some(isr);
     }
 
-    /// Tells the in-sync set what happened, and does what it says.
+    /// Passes an event to the ISR state machine, and performs its effects.
     pub(crate) fn tell(self: &Rc<Self>, event: Event<'_>) {
         let (log, leads) = (self.partition.offsets(), self.partition.leadership());
         let (epoch, effects) = {
@@ -191,8 +192,8 @@ impl Broker {
         }
     }
 
-    /// Asks the controller for another in-sync set. Requests and answers get lost, and a request that was
-    /// given up may arrive nevertheless.
+    /// Sends an ISR proposal to the controller. Requests and responses may get lost, and a request
+    /// that timed out may still arrive.
     async fn propose(self: &Rc<Self>, led: LeaderEpoch, proposal: Proposal) {
         let (cluster, rt, change) = (&self.cluster, &self.rt, proposal.change);
         let wait = proposal.not_before.saturating_sub(cluster.now(rt));
@@ -237,7 +238,7 @@ impl Broker {
         }
     }
 
-    /// Whom to follow, in which epoch.
+    /// The partition's leader and leader epoch, according to this broker's metadata.
     pub(crate) fn leader(&self) -> Option<(BrokerId, LeaderEpoch)> {
         let image = self.image.borrow();
         let topic = image.topics().named(TOPIC)?;
@@ -246,7 +247,6 @@ impl Broker {
         Some((leader, registered.leader_epoch))
     }
 
-    /// The end of what a reader may see here.
     pub(crate) fn high_watermark(&self) -> Offset {
         self.partition.offsets().high_watermark
     }

@@ -1,4 +1,4 @@
-//! Three brokers, what reaches them, and who breaks them.
+//! A cluster of three brokers, with its clients, message delays and faults.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -22,22 +22,22 @@ use crate::history::History;
 
 const BROKERS: u16 = 3;
 
-/// What a seed chooses.
+/// The settings that a seed chooses at random.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Settings {
     pub(crate) min_insync: u32,
     pub(crate) segment_bytes: u64,
-    /// Longest time that a message takes as a rule.
+    /// The maximum delay of an ordinary message.
     pub(crate) delay_max: Duration,
     /// Followers get one batch at a time, so that they take long to catch up.
     pub(crate) slow_fetches: bool,
 }
 
-/// What all share.
+/// The state that all brokers and clients of the test share.
 pub(crate) struct Cluster {
     pub(crate) settings: Settings,
     pub(crate) desk: RefCell<Desk>,
-    /// The processes that run, or ran last.
+    /// The current or most recent process of each broker.
     pub(crate) brokers: RefCell<BTreeMap<BrokerId, Rc<Broker>>>,
     pub(crate) history: RefCell<History>,
     next: Cell<u64>,
@@ -50,14 +50,14 @@ impl Cluster {
         Duration::from_nanos(rt.now().as_nanos())
     }
 
-    /// How long a message is under way; seldom very long.
+    /// A random message delay, which is occasionally very long.
     pub(crate) fn delay(&self, rt: &Rt) -> Duration {
         let long = if rt.random_u64().is_multiple_of(50) { 20 } else { 1 };
         let max = u64::try_from(self.settings.delay_max.as_micros()).expect("short");
         Duration::from_micros(rt.random_u64() % max * long)
     }
 
-    /// Has a broker answer, on its own core; none if it does not within some time.
+    /// Runs a request on a broker's own core. Returns `None` if it does not respond in time.
     pub(crate) async fn ask<T: 'static, F: Future<Output = T> + 'static>(
         &self,
         rt: &Rt,
@@ -76,7 +76,7 @@ impl Cluster {
     }
 }
 
-/// Produces to whoever takes records, until clients are to stop.
+/// Produces to any broker that accepts records, until the clients are told to stop.
 async fn produce(cluster: Rc<Cluster>, rt: Rt) {
     while !cluster.quiet.get() {
         rt.sleep(Duration::from_micros(rt.random_u64() % 6_000)).await;
@@ -109,8 +109,8 @@ async fn produce(cluster: Rc<Cluster>, rt: Rt) {
     }
 }
 
-/// One history of a cluster: faults while clients are busy, then peace, in which everybody has to agree.
-/// Answers how many records were acknowledged.
+/// Runs one history: faults while clients are busy, then a calm phase in which all replicas must
+/// converge. Returns how many records were acknowledged.
 pub(crate) fn run(seed: u64, plant: Option<Plant>) -> usize {
     let world = World::new(seed, SimOptions { plant, ..SimOptions::default() });
     let below = |bound: u64| world.random_u64() % bound;
@@ -177,7 +177,7 @@ pub(crate) fn run(seed: u64, plant: Option<Plant>) -> usize {
     cluster.history.borrow().acked_count()
 }
 
-/// Ends nodes, all at the same moment, and starts them again one after the other, in any order.
+/// Crashes nodes all at the same moment, and restarts them one after the other in random order.
 fn crash(
     world: &World,
     nodes: &[NodeId],
@@ -196,7 +196,7 @@ fn crash(
     }
 }
 
-/// In peace all come to have the same, and everything that was promised is in it.
+/// Checks that without faults all replicas converge, and have every acknowledged record.
 fn agree(world: &World, cluster: &Rc<Cluster>, watched: &impl Fn(Duration), seed: u64) {
     let is_done = || {
         let registered = cluster.desk.borrow().partition().expect("created").1;

@@ -1,4 +1,4 @@
-//! The controller of the cluster: the product's own, whose decisions take effect at once.
+//! The test cluster's controller: the real one, with decisions that take effect at once.
 
 use std::time::Duration;
 
@@ -17,10 +17,10 @@ use replication::image::{Image, LevelRange, Loader, Partition};
 use replication::quorum::format;
 use wire::primitives::Uuid;
 
-/// The topic with the one partition that everything is about.
+/// The topic under test, which has one partition.
 pub(crate) const TOPIC: &str = "t";
 const CLUSTER: &str = "AAECAwQFRgeICQoLDA0ODw";
-/// Short, so that a seed sees many failovers.
+/// The session timeout. It is short, so that a seed sees many failovers.
 const SESSION: Duration = Duration::from_millis(1_000);
 
 pub(crate) struct Desk {
@@ -58,7 +58,7 @@ impl Desk {
         decide(&mut self.controller, &mut turn).outcome
     }
 
-    /// The metadata as they are committed.
+    /// The committed metadata image.
     pub(crate) fn image(&self) -> Image {
         self.controller.image().clone()
     }
@@ -68,8 +68,8 @@ impl Desk {
         Some((topic.id, Partition::clone(topic.partition(PartitionId(0))?)))
     }
 
-    /// Registers a new process of a broker, which kept what it had synced; its epoch, once the session of
-    /// the former one is over.
+    /// Registers a new process of a broker that kept its synced records. Returns its broker epoch;
+    /// fails until the previous session has expired.
     pub(crate) fn register(&mut self, now: Duration, id: BrokerId) -> Result<i64, Refusal> {
         self.incarnations = self.incarnations.wrapping_add(1);
         let known = self.controller.image().brokers().get(id).map_or(-1, |known| known.epoch);
@@ -89,7 +89,7 @@ impl Desk {
         self.run(now, |desk, turn| desk.register_broker(turn, &request))
     }
 
-    /// False for a process that is registered no more.
+    /// Sends a heartbeat. Returns false if this process is no longer registered.
     pub(crate) fn beat(&mut self, now: Duration, broker: BrokerId, epoch: i64) -> bool {
         let beat = Heartbeat {
             broker,
@@ -104,7 +104,7 @@ impl Desk {
         self.run(now, |desk, turn| desk.heartbeat(turn, &beat)).is_ok()
     }
 
-    /// Fences whoever was silent for too long, and finds leaders for partitions without one.
+    /// Fences brokers whose sessions have expired, which also elects new leaders.
     pub(crate) fn watch(&mut self, now: Duration) {
         while self.run(now, |desk, _| desk.fence_stale_broker(now)).is_some() {}
     }
@@ -123,13 +123,13 @@ impl Desk {
         assert!(self.partition().is_some(), "three brokers serve");
     }
 
-    /// Gives the lead back to the preferred replica, if that can have it.
+    /// Elects the preferred replica as the leader, if possible.
     pub(crate) fn prefer(&mut self, now: Duration) {
         let chosen = [(TOPIC.to_owned(), PartitionId(0))];
         self.run(now, |desk, _| desk.elect_leaders(ElectionKind::Preferred, Some(&chosen)));
     }
 
-    /// Answers a leader's proposal; a refusal as Kafka's error code.
+    /// Handles a leader's ISR proposal. A rejection is returned as Kafka's error code.
     pub(crate) fn alter(
         &mut self,
         now: Duration,

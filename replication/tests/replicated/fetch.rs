@@ -1,4 +1,4 @@
-//! A follower's fetches, and what a leader answers.
+//! A follower's fetches, and the leader's responses.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -12,25 +12,25 @@ use replication::isr::{Event, FollowerFetch};
 
 use crate::broker::Broker;
 
-/// What a follower asks for.
+/// A follower's fetch request.
 #[derive(Clone, Copy, Debug)]
 struct Fetch {
-    /// Of the leader that it means.
+    /// The leader epoch that the follower expects.
     epoch: LeaderEpoch,
-    /// Epoch of the last record that it has.
+    /// The epoch of the follower's last record.
     last_epoch: Option<LeaderEpoch>,
     says: FollowerFetch,
 }
 
-/// What it gets.
+/// The response to a fetch.
 enum Reply {
-    /// Records that follow on the ones it has, maybe none.
+    /// The records that continue the follower's log; possibly none.
     Records(Slice, LeaderLog),
-    /// Its log leaves the leader's.
+    /// The follower's log diverges from the leader's.
     Leaves(EpochEnd),
-    /// The leader has nothing there.
+    /// The fetch offset is outside the leader's log.
     OutOfRange { log_start: Offset, log_end: Offset },
-    /// That broker does not lead in that epoch.
+    /// The broker is not the leader in that epoch.
     NotLeader,
 }
 
@@ -69,7 +69,7 @@ impl Broker {
         )
     }
 
-    /// Fetches from whoever leads, for as long as the process lives.
+    /// Fetches from the current leader for as long as the process lives.
     pub(crate) async fn follow(self: &Rc<Self>) {
         loop {
             let Some((leader, epoch)) = self.leader() else {
@@ -86,7 +86,7 @@ impl Broker {
         }
     }
 
-    /// One round trip; true if it brought something.
+    /// Does one fetch. Returns whether it made progress.
     async fn fetch_once(self: &Rc<Self>, leader: BrokerId, epoch: LeaderEpoch) -> bool {
         let offsets = self.partition.offsets();
         let synced = match self.rt.planted(Plant::UnsyncedFetch) {
@@ -103,7 +103,7 @@ impl Broker {
         let fetch = Fetch { epoch, last_epoch: self.partition.last_epoch(), says };
         let serving = async move |leader: Rc<Self>| leader.serve(fetch).await;
         let reply = self.cluster.ask(&self.rt, leader, serving).await;
-        // Whatever does not succeed is seen by the next fetch.
+        // Errors are ignored here, because the next fetch detects what was not applied.
         match reply {
             None | Some(Reply::NotLeader) => {
                 self.rt.sleep(Duration::from_millis(5)).await;
@@ -120,7 +120,7 @@ impl Broker {
         }
     }
 
-    /// Shows readers what is below the high watermark.
+    /// Keeps reading the records below the high watermark, as a consumer would.
     pub(crate) async fn show(self: &Rc<Self>) {
         loop {
             self.rt.sleep(Duration::from_micros(500 + self.rt.random_u64() % 20_000)).await;

@@ -1,17 +1,17 @@
-//! What clients were told, and what must hold of it. Every batch has one record, whose value is a number
-//! that no other has.
+//! What clients have seen, and the invariants on it. Every batch has one record, whose value is a
+//! unique number.
 
 use std::collections::BTreeMap;
 
 use engine::batch::{Batches, Records};
 use engine::ids::{BrokerId, Offset};
 
-/// Everything that somebody was promised.
+/// All records that were acknowledged or read.
 #[derive(Default)]
 pub(crate) struct History {
-    /// Numbers by offset, as they were acknowledged.
+    /// The acknowledged record numbers, by offset.
     acked: BTreeMap<i64, u64>,
-    /// The same, as somebody read them below a high watermark.
+    /// The record numbers that were read below a high watermark, by offset.
     read: BTreeMap<i64, u64>,
 }
 
@@ -27,8 +27,8 @@ impl History {
         self.acked.len()
     }
 
-    /// Takes in what a broker showed below its high watermark: all brokers show the same, for ever.
-    /// Answers the offset behind it.
+    /// Records what a broker served below its high watermark, and checks that all brokers always
+    /// serve the same. Returns the next offset.
     pub(crate) fn read(&mut self, broker: BrokerId, bytes: &[u8]) -> Option<i64> {
         let mut next = None;
         for (offset, number) in numbers(bytes) {

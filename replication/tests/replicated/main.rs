@@ -1,10 +1,11 @@
-//! Three replicas of one partition, without a network: the engine's partitions, the in-sync set and the
-//! controller together, on simulated disks and clocks.
+//! Three replicas of one partition, without a network: the engine's partitions, the ISR state
+//! machine and the controller together, on simulated disks and clocks.
 //!
-//! Brokers crash, alone or all at once, and lose what they had not synced; they stand still and go on as
-//! if they still led; leaders change; the controller's answers come late or never. Under all of that:
-//! nothing that was acknowledged is lost, replicas are equal below the high watermark, and no offset that
-//! a client has read ever has another record. Planted bugs show that each of these is watched.
+//! Brokers crash, alone or all at once, and lose what they had not synced. They pause and then
+//! continue as if they still led. Leaders change, and the controller's responses come late or
+//! never. Throughout, no acknowledged record is lost, replicas are equal below the high watermark,
+//! and no offset that a client has read ever gets another record. Planted bugs show that each of
+//! these is checked.
 
 mod broker;
 mod cluster;
@@ -26,12 +27,12 @@ fn nothing_that_was_promised_is_lost() {
     let count = number("ODRADEK_SEEDS").unwrap_or(24);
     for seed in first..first + count {
         let acked = cluster::run(seed, None);
-        // Few where a disk is slow and brokers are away for most of the time.
+        // The count can be low if a disk is slow and brokers are down most of the time.
         assert!(acked > 30, "seed {seed}: only {acked} records were acknowledged");
     }
 }
 
-/// Seeds until a planted bug is found.
+/// Tries seeds until the planted bug is found.
 fn finds(plant: Plant) {
     let found = (0..60).find_map(|seed| {
         let run = catch_unwind(AssertUnwindSafe(|| cluster::run(seed, Some(plant))));

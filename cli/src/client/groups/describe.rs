@@ -12,7 +12,7 @@ use crate::client::conn::{Conn, refused};
 use crate::client::partitions::TopicPartition;
 use crate::client::subscription::decode_assignment;
 
-/// A group of the consumer protocol; none where it is not one.
+/// Describes a group of the consumer protocol. Returns `None` for any other group.
 pub(super) fn consumer(
     conn: &mut Conn,
     coordinator: &Coordinator,
@@ -50,14 +50,14 @@ pub(super) fn consumer(
     }))
 }
 
-/// A group of the classic protocol.
+/// Describes a group of the classic protocol.
 pub(super) fn classic(conn: &mut Conn, coordinator: &Coordinator, group: &str) -> Result<Group> {
     let names = [group];
     let request = DescribeGroupsRequest { groups: (&names).into(), ..Default::default() };
     let answer: DescribeGroupsResponse<'_> = conn.call(&request)?;
     let found = answer.groups.first().context(SILENCE)?;
     refused(found.error_code, found.error_message)?;
-    // Other types of groups assign other things than partitions.
+    // Only the assignments of protocol type "consumer" contain partitions.
     let of_consumers = found.protocol_type == "consumer";
     let has = |bytes| if of_consumers { decode_assignment(bytes) } else { Ok(Vec::new()) };
     let members = found.members.iter().map(|member| {

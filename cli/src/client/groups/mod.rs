@@ -1,4 +1,4 @@
-//! Groups of consumers as an administrator sees them: listed, described, moved, deleted.
+//! Administers consumer groups: list, describe, change offsets, delete.
 
 mod describe;
 mod offsets;
@@ -17,11 +17,11 @@ use super::cluster::{Cluster, host_port};
 use super::conn::{Conn, check, check_with, code_of, is_broken, refused};
 use super::partitions::TopicPartition;
 
-/// A group as ListGroups tells of it.
+/// A group in a ListGroups response.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Listed {
     pub(crate) group: String,
-    /// `classic`, `consumer` or another.
+    /// The group type, such as `classic` or `consumer`.
     pub(crate) kind: String,
     /// Empty for a group that only has offsets.
     pub(crate) protocol_type: String,
@@ -32,15 +32,15 @@ pub(crate) struct Listed {
 #[derive(Debug, Clone)]
 pub(crate) struct Group {
     pub(crate) state: String,
-    /// How partitions are assigned; empty while that is open.
+    /// The name of the assignor; empty until one is chosen.
     pub(crate) assignor: String,
     pub(crate) coordinator: Coordinator,
-    /// Of the group and of the assignment that it is on its way to; only by KIP-848.
+    /// The group epoch and the target assignment epoch; only for the consumer protocol (KIP-848).
     pub(crate) epochs: Option<(i32, i32)>,
     pub(crate) members: Vec<Member>,
 }
 
-/// The broker that a group is with.
+/// The coordinator of a group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Coordinator {
     pub(crate) id: i32,
@@ -54,17 +54,17 @@ pub(crate) struct Member {
     pub(crate) instance: Option<String>,
     pub(crate) client: String,
     pub(crate) host: String,
-    /// In order.
+    /// The assigned partitions, sorted.
     pub(crate) has: Vec<TopicPartition>,
-    /// What else KIP-848 knows of a member.
+    /// Set only for members of the consumer protocol (KIP-848).
     pub(crate) modern: Option<Modern>,
 }
 
-/// What KIP-848 adds to a member.
+/// The additional state of a member of the consumer protocol (KIP-848).
 #[derive(Debug, Clone)]
 pub(crate) struct Modern {
     pub(crate) epoch: i32,
-    /// In order.
+    /// The target assignment, sorted.
     pub(crate) target: Vec<TopicPartition>,
 }
 
@@ -76,10 +76,10 @@ pub(crate) struct Committed {
     pub(crate) leader_epoch: i32,
 }
 
-/// What became of each of several partitions.
+/// The error code for each partition of a request.
 pub(crate) type Outcomes = BTreeMap<TopicPartition, ErrorCode>;
 
-/// Who commits: an administrator, or a member.
+/// The sender of an offset commit: an administrator or a group member.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Committer<'a> {
     pub(crate) member_id: &'a str,
@@ -97,33 +97,31 @@ impl Committer<'_> {
 pub(crate) struct Groups {
     cluster: Cluster,
     coordinators: BTreeMap<String, Coordinator>,
-    /// How long a coordinator may take to be there and ready.
+    /// How long to wait for a coordinator to become available.
     patience: Duration,
 }
 
 impl Groups {
-    /// Those of this cluster.
     pub(crate) fn of(cluster: Cluster) -> Self {
         Self { cluster, coordinators: BTreeMap::new(), patience: PATIENCE }
     }
 
-    /// Waits so long for a coordinator to be there and ready.
+    /// Sets how long to wait for a coordinator to become available.
     pub(crate) fn wait_up_to(&mut self, patience: Duration) {
         self.patience = patience;
     }
 
-    /// The cluster.
     pub(crate) fn cluster(&mut self) -> &mut Cluster {
         &mut self.cluster
     }
 
-    /// As [`list`].
+    /// Calls [`list`] for this cluster.
     pub(crate) fn list(&mut self, states: &[&str], kinds: &[&str]) -> Result<Vec<Listed>> {
         list(&mut self.cluster, states, kinds)
     }
 
-    /// State and members, of either protocol. A group that is not there is refused with
-    /// GROUP_ID_NOT_FOUND, or by old brokers described as dead.
+    /// The state and members of a group of either protocol. An unknown group fails with
+    /// GROUP_ID_NOT_FOUND; old brokers describe it as dead instead.
     pub(crate) fn describe(&mut self, group: &str) -> Result<Group> {
         let found = self.ask(group, |conn, coordinator| {
             match describe::consumer(conn, coordinator, group)? {
@@ -134,13 +132,13 @@ impl Groups {
         found.with_context(|| format!("group {group}"))
     }
 
-    /// How far a group has come.
+    /// The committed offsets of a group.
     pub(crate) fn offsets(&mut self, group: &str) -> Result<BTreeMap<TopicPartition, Committed>> {
         let found = self.ask(group, |conn, _| offsets::fetch(conn, group, None));
         found.with_context(|| format!("group {group}"))
     }
 
-    /// As [`Groups::offsets`], for a member: waits until pending transactional offsets are settled.
+    /// Like [`Groups::offsets`], but sends the member's id and epoch.
     pub(crate) fn offsets_for(
         &mut self,
         group: &str,
@@ -150,7 +148,7 @@ impl Groups {
         found.with_context(|| format!("group {group}"))
     }
 
-    /// Notes how far a group has come.
+    /// Commits offsets for a group.
     pub(crate) fn commit(
         &mut self,
         group: &str,
@@ -163,7 +161,7 @@ impl Groups {
         self.ask(group, |conn, _| offsets::commit(conn, group, by, wanted))
     }
 
-    /// Forgets how far a group has come in some partitions.
+    /// Deletes a group's committed offsets for these partitions.
     pub(crate) fn delete_offsets(
         &mut self,
         group: &str,
@@ -184,7 +182,8 @@ impl Groups {
         deleted.with_context(|| format!("group {group}"))
     }
 
-    /// Asks a group's coordinator, again for a while where that moves or is not ready.
+    /// Sends a request to a group's coordinator. Retries until the timeout if the coordinator has
+    /// moved or is not ready.
     pub(crate) fn ask<T>(
         &mut self,
         group: &str,
@@ -201,7 +200,7 @@ impl Groups {
                     thread::sleep(RETRY_PAUSE);
                     self.coordinators.remove(group);
                     if is_broken(&failure) {
-                        // Where that fails, so will the next attempt.
+                        // If reconnecting fails, the next attempt fails too and reports it.
                         let _ = self.cluster.reconnect();
                     }
                 }
@@ -239,7 +238,7 @@ impl Groups {
     }
 }
 
-/// All groups of a cluster, or only those of some states and of some kinds, in order.
+/// The groups of a cluster, sorted. `states` and `kinds` filter them unless they are empty.
 pub(crate) fn list(cluster: &mut Cluster, states: &[&str], kinds: &[&str]) -> Result<Vec<Listed>> {
     let mut listed = Vec::new();
     for broker in cluster.brokers()? {
@@ -251,7 +250,7 @@ pub(crate) fn list(cluster: &mut Cluster, states: &[&str], kinds: &[&str]) -> Re
         check(answer.error_code, &format!("groups of broker {broker}"))?;
         listed.extend(answer.groups.iter().map(|group| Listed {
             group: group.group_id.to_owned(),
-            // Brokers that do not say know no other.
+            // Brokers that report no group type support only classic groups.
             kind: if group.group_type.is_empty() { "classic" } else { group.group_type }.to_owned(),
             protocol_type: group.protocol_type.to_owned(),
             state: group.group_state.to_owned(),
@@ -261,12 +260,12 @@ pub(crate) fn list(cluster: &mut Cluster, states: &[&str], kinds: &[&str]) -> Re
     Ok(listed)
 }
 
-/// Whether the coordinator was not there or not ready, which is worth another attempt.
+/// Whether the coordinator was unreachable or not ready, so that a retry may succeed.
 pub(in crate::client) fn may_pass(failure: &anyhow::Error) -> bool {
     is_broken(failure) || is_coordinators(code_of(failure))
 }
 
-/// Whether a code says that the coordinator is elsewhere, or not ready yet.
+/// Whether the error code means that the coordinator has moved or is not ready yet.
 pub(in crate::client) fn is_coordinators(code: ErrorCode) -> bool {
     matches!(
         code,
@@ -276,7 +275,7 @@ pub(in crate::client) fn is_coordinators(code: ErrorCode) -> bool {
     )
 }
 
-const SILENCE: &str = "the broker said nothing of the group";
+const SILENCE: &str = "the broker's response has no entry for the group";
 
 const PATIENCE: Duration = Duration::from_secs(30);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);

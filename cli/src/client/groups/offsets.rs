@@ -1,4 +1,4 @@
-//! How far a group has come: fetched, committed, forgotten.
+//! Fetches, commits and deletes the offsets of a group.
 
 use std::collections::BTreeMap;
 
@@ -124,5 +124,5 @@ pub(super) fn delete(
     Ok(outcomes)
 }
 
-/// The newest versions of OffsetCommit and OffsetFetch have topic ids instead of names.
+/// The last version of OffsetCommit and OffsetFetch with topic names. Later ones use topic ids.
 const VERSION_OF_NAMES: i16 = 9;

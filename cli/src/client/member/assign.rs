@@ -1,5 +1,5 @@
-//! Who of a classic group reads what, as its leader decides: the two ways that Kafka's consumers offer.
-//! Neither looks at racks.
+//! Partition assignment by the leader of a classic group, with the two default strategies of
+//! Kafka's consumer. Neither is rack-aware.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -10,22 +10,22 @@ use wire::primitives::Uuid;
 use crate::client::partitions::TopicPartition;
 use crate::client::subscription::Subscription;
 
-/// A way to assign.
+/// A partition assignment strategy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Strategy {
-    /// Of each topic a run of neighbours for each member. All give up what they have before they
-    /// join again.
+    /// Each member gets a consecutive range of each topic's partitions. Members revoke all their
+    /// partitions before they rejoin.
     Range,
-    /// As little moves as possible. A member may read on while it joins again: what it still has is
-    /// nobody else's before it gave that up, and joined once more to say so.
+    /// Moves as few partitions as possible. A member keeps reading while it rejoins. Its partitions
+    /// go to another member only after it has revoked them and rejoined once more.
     CooperativeSticky,
 }
 
 impl Strategy {
-    /// What Kafka's consumers offer unless told otherwise, in their order.
+    /// The default strategies of Kafka's consumer, in the same order.
     pub(crate) const DEFAULT: [Self; 2] = [Self::Range, Self::CooperativeSticky];
 
-    /// As members call it to each other.
+    /// The protocol name in JoinGroup.
     pub(super) fn name(self) -> &'static str {
         match self {
             Self::Range => "range",
@@ -33,13 +33,13 @@ impl Strategy {
         }
     }
 
-    /// What each member gets, by its id; `topics` with their numbers of partitions.
+    /// The assignment of each member, by member id. `topics` maps names to partition counts.
     pub(super) fn assign(
         self,
         members: &[Candidate],
         topics: &BTreeMap<String, i32>,
     ) -> BTreeMap<String, Vec<TopicPartition>> {
-        // The broker's assignors know topics by their ids: here those are their places.
+        // The broker's assignors identify topics by id, so each topic's index serves as its id.
         let names: Vec<&String> = topics.keys().collect();
         let id = |at: usize| Uuid((at as u128).to_be_bytes());
         let ids: BTreeMap<&str, Uuid> =
@@ -73,11 +73,11 @@ impl Strategy {
     }
 }
 
-/// A member, as the leader is told of it.
+/// A member as the group leader sees it in the JoinGroup response.
 #[derive(Debug, Clone)]
 pub(super) struct Candidate {
     pub(super) id: String,
-    /// Its name, if it is static.
+    /// The instance id of a static member.
     pub(super) instance: Option<String>,
     pub(super) subscription: Subscription,
 }
@@ -109,7 +109,7 @@ fn every(partitions: &Partitions) -> impl Iterator<Item = (Uuid, i32)> {
 mod tests {
     use super::*;
 
-    /// A member by id, with what it reads and has.
+    /// A member with this id, subscription and owned partitions.
     fn member(id: &str, topics: &[&str], owned: &[TopicPartition], generation: i32) -> Candidate {
         let topics = topics.iter().map(|&topic| topic.to_owned()).collect();
         let subscription = Subscription { topics, owned: owned.to_vec(), generation };
@@ -135,7 +135,7 @@ mod tests {
         assert_eq!(assigned(Strategy::Range, &members, &topics), ["a-2 b-0 b-1", "a-0 a-1"]);
     }
 
-    /// As Kafka's leader has it: a newcomer waits for what others have to give up.
+    /// As with Kafka's leader, a new member waits until the others have revoked its partitions.
     #[test]
     fn what_a_member_still_reads_is_nobody_elses() {
         let at = |partition| TopicPartition::new("a", partition);
@@ -145,10 +145,10 @@ mod tests {
         let old = |has: &[TopicPartition]| member("m1", &["a"], has, 4);
         assert_eq!(dealt(&[old(&all), new.clone()]), ["a-0 a-1", ""]);
         assert_eq!(dealt(&[old(&all[..2]), new.clone()]), ["a-0 a-1", "a-2 a-3"]);
-        // Who missed a generation has nothing any more, whatever it says.
+        // A member that missed a generation owns nothing, whatever it claims.
         let late = member("m0", &["a"], &all[..2], 3);
         assert_eq!(dealt(&[late, old(&all[..2])]), ["a-2 a-3", "a-0 a-1"]);
-        // What nobody may read now is waited for, too.
+        // A partition must be revoked first even if its owner no longer subscribes to the topic.
         let other = member("m3", &["b"], &all[..1], 4);
         assert_eq!(dealt(&[other, new]), ["", "a-1 a-2 a-3"]);
     }

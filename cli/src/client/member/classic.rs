@@ -1,8 +1,7 @@
-//! A member of a classic group: joins, lets the leader assign, and says every few seconds that it
-//! is alive.
+//! A member of a classic group: it joins, receives the leader's assignment, and sends heartbeats.
 //!
-//! Before it joins again the member gives up all its partitions. If it offers only
-//! `cooperative-sticky`, it reads on and gives up only those that were not assigned to it again.
+//! Before it rejoins, the member revokes all its partitions. If it offers only
+//! `cooperative-sticky`, it keeps reading and revokes only those that it was not assigned again.
 //! Kafka's consumers do the same.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,7 +24,7 @@ use crate::client::subscription::{
     Subscription, decode_assignment, decode_subscription, encode_assignment, encode_subscription,
 };
 
-/// Is a member until told to leave.
+/// Runs the membership until the reader asks to leave.
 pub(super) fn run(options: &MemberOptions, line: &Line) -> Result<()> {
     let groups = Groups::of(options.connect()?);
     let mut member = Member {
@@ -42,7 +41,7 @@ pub(super) fn run(options: &MemberOptions, line: &Line) -> Result<()> {
             Ok(Ok(())) => {}
             Ok(Err(Over)) => return member.leave(),
             Err(failure) => match code_of(&failure) {
-                // A coordinator that is gone for longer than the attempts took.
+                // The coordinator stayed unavailable through all retries.
                 _ if may_pass(&failure) => std::thread::sleep(RETRY_PAUSE),
                 ErrorCode::REBALANCE_IN_PROGRESS => {}
                 ErrorCode::UNKNOWN_MEMBER_ID | ErrorCode::ILLEGAL_GENERATION => {
@@ -62,17 +61,17 @@ struct Member<'a> {
     options: &'a MemberOptions,
     line: &'a Line,
     groups: Groups,
-    /// What the reader has, and the generation in which that was assigned.
+    /// The partitions that the reader owns, and the generation in which they were assigned.
     has: Vec<TopicPartition>,
     generation: i32,
     /// The assignment strategy that the group has chosen.
     strategy: Strategy,
-    /// The partitions that there were when this member, the leader, assigned them.
+    /// If this member is the leader: the partitions that existed when it computed the assignment.
     leads: Option<BTreeSet<TopicPartition>>,
 }
 
 impl Member<'_> {
-    /// One generation: from joining until the next one begins.
+    /// Runs one generation, from JoinGroup until the next rebalance.
     fn generation(&mut self) -> Result<Result<(), Over>> {
         if let Err(over) = self.line.drain() {
             return Ok(Err(over));
@@ -85,7 +84,7 @@ impl Member<'_> {
         };
         let given = self.sync(&plan)?;
         self.generation = self.line.identity().epoch;
-        // Others wait for these, and get them when this member has joined once more.
+        // Other members wait for these partitions, and get them once this member has rejoined.
         let mut gone = std::mem::replace(&mut self.has, given.clone());
         gone.retain(|at| !given.contains(at));
         let gives_up = !gone.is_empty();
@@ -98,12 +97,12 @@ impl Member<'_> {
         }
     }
 
-    /// Whether it reads on while it joins again.
+    /// Whether the member keeps its partitions while it rejoins.
     fn keeps(&self) -> bool {
         self.options.strategies == [Strategy::CooperativeSticky]
     }
 
-    /// What the subscription comes to now.
+    /// The topics that the subscription currently matches.
     fn topics(&mut self) -> Result<Vec<String>> {
         match &self.options.wanted {
             Wanted::Topics(names) => Ok(names.clone()),
@@ -116,9 +115,9 @@ impl Member<'_> {
         }
     }
 
-    /// Joins; the leader is told what everybody wants.
+    /// Sends JoinGroup. Returns the subscriptions of all members if this member is the leader.
     fn join(&mut self, topics: Vec<String>) -> Result<Option<Vec<Candidate>>> {
-        // Who gives all up first has nothing to tell. Unchanged words begin no rebalance.
+        // An eager member owns nothing here. Unchanged metadata does not start a rebalance.
         let (owned, generation) = match self.keeps() {
             true => (self.has.clone(), self.generation),
             false => (Vec::new(), -1),
@@ -151,7 +150,8 @@ impl Member<'_> {
                 self.line.set_identity(answer.member_id, answer.generation_id);
                 let chosen = answer.protocol_name.unwrap_or_default();
                 let strategy = options.strategies.iter().find(|it| it.name() == chosen);
-                self.strategy = *strategy.with_context(|| format!("{chosen:?} was not offered"))?;
+                self.strategy =
+                    *strategy.with_context(|| format!("{chosen:?} is not one of our assignors"))?;
                 let leads = answer.leader == answer.member_id && !answer.skip_assignment;
                 let members = answer.members.iter().map(|member| {
                     Ok(Candidate {
@@ -169,7 +169,7 @@ impl Member<'_> {
         }
     }
 
-    /// Who gets what, as the leader decides.
+    /// Computes the assignment of all members, as the group leader.
     fn assign(&mut self, members: &[Candidate]) -> Result<BTreeMap<String, Vec<TopicPartition>>> {
         let names = members.iter().flat_map(|member| &member.subscription.topics);
         let names: BTreeSet<&str> = names.map(String::as_str).collect();
@@ -179,7 +179,7 @@ impl Member<'_> {
         Ok(self.strategy.assign(members, &topics.into_values().map(count).collect()))
     }
 
-    /// Hands the assignment out, or only learns what this member gets.
+    /// Sends SyncGroup, with the whole plan if this member leads, and returns its own assignment.
     fn sync(
         &mut self,
         plan: &BTreeMap<String, Vec<TopicPartition>>,
@@ -207,8 +207,8 @@ impl Member<'_> {
         })
     }
 
-    /// Says that the member is alive until it has to join again: when a rebalance has begun, and when
-    /// the reader `gives_up` what it was asked to.
+    /// Sends heartbeats until the member must rejoin: a rebalance has begun, and the reader has
+    /// released any revoked partitions. `gives_up` means that a revocation is pending.
     fn stay(&mut self, mut gives_up: bool) -> Result<Result<(), Over>> {
         let mut looked = Instant::now();
         loop {
@@ -262,7 +262,7 @@ impl Member<'_> {
         })
     }
 
-    /// Whether the leader has to assign anew because topics came, went or grew.
+    /// Whether the leader must reassign because topics were created, deleted or expanded.
     fn partitions_changed(&mut self) -> Result<bool> {
         let Some(then) = self.leads.clone() else { return Ok(false) };
         let mut names: BTreeSet<String> = then.into_iter().map(|at| at.topic).collect();
@@ -272,7 +272,7 @@ impl Member<'_> {
         Ok(self.leads.as_ref() != Some(&now))
     }
 
-    /// A static member stays in the group until its session ends, and may come back.
+    /// Leaves the group. A static member stays until its session expires, so that it can come back.
     fn leave(&mut self) -> Result<()> {
         let identity = self.line.identity();
         if self.options.instance_id.is_some() || identity.member_id.is_empty() {
@@ -286,7 +286,7 @@ impl Member<'_> {
         self.groups.ask(&self.options.group, |conn, _| {
             let mut request =
                 LeaveGroupRequest { group_id: &self.options.group, ..Default::default() };
-            // Version 3 takes several.
+            // From version 3 on, the request has a list of members.
             match conn.version::<LeaveGroupRequest<'_>>()? {
                 3.. => request.members = (&members).into(),
                 _ => request.member_id = &identity.member_id,
@@ -301,9 +301,9 @@ fn millis(span: Duration) -> i32 {
     i32::try_from(span.as_millis()).unwrap_or(i32::MAX)
 }
 
-/// A rebalance waits for the slowest member's timeout; five minutes is the default of Kafka's
-/// clients.
+/// A rebalance can last as long as the largest rebalance timeout of any member. Five minutes is the
+/// default of Kafka's clients.
 const JOIN_LIMIT: Duration = Duration::from_secs(300);
 
-/// How often the leader looks for new partitions.
+/// How often the group leader checks for new partitions.
 const LOOK_EVERY: Duration = Duration::from_secs(10);

@@ -1,5 +1,5 @@
-//! A member of a group of consumers, on a thread of its own: it stays alive however slowly its
-//! records are read.
+//! A consumer group member. It runs on its own thread, so it keeps sending heartbeats however
+//! slowly the records are read.
 //!
 //! ```text
 //!  reader                                    member's thread
@@ -30,65 +30,65 @@ use super::conn::Access;
 use super::groups::Committer;
 use super::partitions::TopicPartition;
 
-/// How a group agrees on who reads what.
+/// The group protocol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Protocol {
-    /// The members join, and one of them assigns.
+    /// One of the members computes the assignment.
     Classic,
     /// The broker assigns (KIP-848).
     Consumer,
 }
 
-/// What a group member reads.
+/// The subscription of a group member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Wanted {
     Topics(Vec<String>),
-    /// Topics whose whole names match.
+    /// The topics whose whole name matches this regular expression.
     Pattern(String),
 }
 
-/// How to be a member.
+/// The settings of a group member.
 #[derive(Debug, Clone)]
 pub(crate) struct MemberOptions {
     pub(crate) access: Access,
     pub(crate) group: String,
     pub(crate) protocol: Protocol,
     pub(crate) wanted: Wanted,
-    /// Name of a static member (KIP-345).
+    /// The instance id of a static member (KIP-345).
     pub(crate) instance_id: Option<String>,
-    /// Without a sign of life for so long, a classic group takes the member for dead.
+    /// A classic group removes the member if it sends no heartbeat for this long.
     pub(crate) session_timeout: Duration,
-    /// How long the group waits for the member to give partitions up.
+    /// How long the group waits for the member to revoke partitions.
     pub(crate) rebalance_timeout: Duration,
-    /// Between two signs of life in a classic group; the new protocol's broker says.
+    /// The heartbeat interval in a classic group. In the consumer protocol the broker sets it.
     pub(crate) heartbeat_interval: Duration,
-    /// How a classic group may assign, best first.
+    /// The assignment strategies for a classic group, in order of preference.
     pub(crate) strategies: Vec<Strategy>,
-    /// The assignor to ask the broker for, in the new protocol.
+    /// The server-side assignor to request, in the consumer protocol.
     pub(crate) assignor: Option<String>,
 }
 
 impl MemberOptions {
-    /// A cluster, known to it by the member's client id.
+    /// Connects to the cluster with the member's client id.
     pub(crate) fn connect(&self) -> Result<Cluster> {
         Cluster::connect(self.access.clone())
     }
 }
 
-/// What the reader is told.
+/// An event from the member's thread to the reader.
 #[derive(Debug)]
 pub(crate) enum Event {
-    /// All that the member has from now on.
+    /// The member's complete new assignment.
     Assigned(Vec<TopicPartition>),
-    /// To be given up, which [`Member::gave_up`] confirms.
+    /// The reader must stop reading these partitions, and confirm with [`Member::gave_up`].
     Revoke(Vec<TopicPartition>),
-    /// All is gone already: the group went on without this member, which joins anew.
+    /// All partitions are lost: the group removed this member, which now rejoins.
     Lost,
-    /// The membership is over.
+    /// The membership ended with an error.
     Failed(anyhow::Error),
 }
 
-/// The member as the coordinator knows it now.
+/// The member's current ids and epoch.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Identity {
     member_id: String,
@@ -98,14 +98,14 @@ pub(crate) struct Identity {
 }
 
 impl Identity {
-    /// For a commit.
+    /// The identity to send with an offset commit.
     pub(crate) fn committer(&self) -> Committer<'_> {
         let instance_id = self.instance_id.as_deref();
         Committer { member_id: &self.member_id, instance_id, epoch: self.epoch }
     }
 }
 
-/// A membership, seen from the reader.
+/// The reader's handle to the member's thread.
 #[derive(Debug)]
 pub(crate) struct Member {
     events: Receiver<Event>,
@@ -114,14 +114,14 @@ pub(crate) struct Member {
     ended: Receiver<()>,
 }
 
-/// What the thread is told.
+/// A message from the reader to the member's thread.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Order {
     GaveUp,
     Leave,
 }
 
-/// The thread's end of a membership.
+/// The channels and shared state that the member's thread uses to talk to the reader.
 struct Line {
     events: Sender<Event>,
     orders: Receiver<Order>,
@@ -149,7 +149,7 @@ impl Member {
                 Protocol::Consumer => modern::run(&options, &line),
             };
             if let Err(error) = outcome {
-                // The reader may be gone.
+                // Sending fails if the reader is already gone.
                 let _ = events.send(Event::Failed(error));
             }
             drop(end_sender);
@@ -157,7 +157,7 @@ impl Member {
         Self { events: event_receiver, orders: order_sender, identity, ended }
     }
 
-    /// What happened, if anything did within this time.
+    /// Waits up to `wait` for the next event.
     pub(crate) fn next_event(&self, wait: Duration) -> Result<Option<Event>> {
         match self.events.recv_timeout(wait) {
             Ok(Event::Failed(error)) => Err(error),
@@ -167,18 +167,18 @@ impl Member {
         }
     }
 
-    /// The revoked partitions are not read any more.
+    /// Confirms that the reader has stopped reading the revoked partitions.
     pub(crate) fn gave_up(&self) {
-        // A thread that has ended says so by its last event.
+        // If the thread has ended, its last event reports why.
         let _ = self.orders.send(Order::GaveUp);
     }
 
-    /// The member as the coordinator knows it now.
+    /// The member's current ids and epoch.
     pub(crate) fn identity(&self) -> Identity {
         self.identity.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Leaves the group; waits a little for that to be known.
+    /// Leaves the group, and waits briefly for the coordinator to confirm.
     pub(crate) fn leave(self) {
         let _ = self.orders.send(Order::Leave);
         let _ = self.ended.recv_timeout(LEAVE_LIMIT);
@@ -186,7 +186,7 @@ impl Member {
 }
 
 impl Line {
-    /// Tells the reader.
+    /// Sends an event to the reader.
     fn tell(&self, event: Event) -> Result<(), Over> {
         self.events.send(event).map_err(|_| Over)
     }
@@ -201,7 +201,7 @@ impl Line {
         identity.epoch = epoch;
     }
 
-    /// Waits until then for an order.
+    /// Waits for a message from the reader until the deadline.
     fn order(&self, until: Instant) -> Result<Option<Order>, Over> {
         match self.orders.recv_timeout(until.saturating_duration_since(Instant::now())) {
             Ok(Order::Leave) | Err(RecvTimeoutError::Disconnected) => Err(Over),
@@ -210,7 +210,7 @@ impl Line {
         }
     }
 
-    /// Drops orders that answer an outdated request.
+    /// Drops confirmations of outdated revocations.
     fn drain(&self) -> Result<(), Over> {
         loop {
             match self.orders.try_recv() {
@@ -222,7 +222,7 @@ impl Line {
     }
 }
 
-/// A fresh id, of Kafka's form.
+/// A random id in Kafka's UUID format.
 pub(crate) fn random_id() -> String {
     let half = || RandomState::new().hash_one(Instant::now()).to_be_bytes();
     let (high, low) = (half(), half());
@@ -232,8 +232,8 @@ pub(crate) fn random_id() -> String {
     Uuid(bytes).to_string()
 }
 
-/// How long a command that ends waits for the coordinator to hear of it.
+/// How long an exiting command waits for the coordinator to confirm that the member left.
 const LEAVE_LIMIT: Duration = Duration::from_secs(5);
 
-/// Between two attempts at what a coordinator can't do at the moment.
+/// The backoff before a retry after a retriable coordinator error.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);

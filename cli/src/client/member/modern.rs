@@ -1,4 +1,5 @@
-//! A member of a group whose broker assigns (KIP-848): one request says all, again and again.
+//! A member of a group of the consumer protocol (KIP-848): the broker assigns the partitions, and
+//! repeated heartbeats carry all state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -15,7 +16,7 @@ use crate::client::conn::{check_with, code_of};
 use crate::client::groups::{Groups, may_pass};
 use crate::client::partitions::{TopicPartition, by_topic};
 
-/// Is a member until told to leave.
+/// Runs the membership until the reader asks to leave.
 pub(super) fn run(options: &MemberOptions, line: &Line) -> Result<()> {
     let groups = Groups::of(options.connect()?);
     line.set_identity(&random_id(), JOINS);
@@ -35,9 +36,9 @@ pub(super) fn run(options: &MemberOptions, line: &Line) -> Result<()> {
             Ok(Ok(())) => {}
             Ok(Err(Over)) => return member.leave(),
             Err(failure) => match code_of(&failure) {
-                // A coordinator that is gone for longer than the attempts took.
+                // The coordinator stayed unavailable through all retries.
                 _ if may_pass(&failure) => std::thread::sleep(RETRY_PAUSE),
-                // Somebody else has its name until the session of that one ends.
+                // Another member holds this instance id until its session expires.
                 ErrorCode::UNRELEASED_INSTANCE_ID => std::thread::sleep(RETRY_PAUSE),
                 ErrorCode::UNKNOWN_MEMBER_ID | ErrorCode::FENCED_MEMBER_EPOCH => {
                     if member.begin_anew().is_err() {
@@ -54,19 +55,19 @@ struct Member<'a> {
     options: &'a MemberOptions,
     line: &'a Line,
     groups: Groups,
-    /// What the member has, and what of it the reader was asked to give up.
+    /// The partitions that the member owns, and those of them that the reader must revoke.
     has: BTreeSet<TopicPartition>,
     gives_up: BTreeSet<TopicPartition>,
-    /// What the member is to have, where that is not reached.
+    /// The target assignment, until it is reached.
     target: Option<BTreeSet<TopicPartition>>,
     interval: Duration,
-    /// The next heartbeat repeats what the coordinator may not know.
+    /// The next heartbeat must include the owned partitions, which the coordinator may not know.
     says_all: bool,
-    /// Topics by id.
+    /// Topic names by id.
     ids: BTreeMap<Uuid, String>,
 }
 
-/// What the coordinator answered.
+/// The contents of a heartbeat response.
 struct Answer {
     epoch: i32,
     interval: Duration,
@@ -74,7 +75,7 @@ struct Answer {
 }
 
 impl Member<'_> {
-    /// One heartbeat, and what follows from its answer.
+    /// Sends one heartbeat and acts on the response.
     fn turn(&mut self) -> Result<Result<(), Over>> {
         let answer = self.heartbeat()?;
         let joined = self.line.identity().epoch == JOINS;
@@ -91,7 +92,8 @@ impl Member<'_> {
             return Ok(Err(Over));
         }
         if self.says_all {
-            // The coordinator waits to hear what the member has now.
+            // Heartbeat again at once: the coordinator waits for the new assignment to be
+            // confirmed.
             return Ok(Ok(()));
         }
         let next = Instant::now() + self.interval;
@@ -122,7 +124,7 @@ impl Member<'_> {
         self.line.tell(Event::Assigned(self.has.iter().cloned().collect()))
     }
 
-    /// The group went on without this member.
+    /// Resets the state to rejoin after the group removed this member.
     fn begin_anew(&mut self) -> Result<(), Over> {
         self.has.clear();
         self.gives_up.clear();
@@ -170,7 +172,7 @@ impl Member<'_> {
         })
     }
 
-    /// What the member has, as the coordinator names it.
+    /// The owned partitions by topic id, as a heartbeat carries them.
     fn by_id(&self) -> Vec<TopicPartitions<'static>> {
         let id_of = |name: &str| self.ids.iter().find(|(_, known)| *known == name);
         let topics = by_topic(self.has.iter().map(|at| (at, ()))).into_iter();
@@ -182,7 +184,7 @@ impl Member<'_> {
         topics.collect()
     }
 
-    /// Partitions by name. Of a topic that is gone already nothing can be read.
+    /// Resolves the topic ids of an assignment to names. Deleted topics are skipped.
     fn named(&mut self, target: &[(Uuid, Vec<i32>)]) -> Result<BTreeSet<TopicPartition>> {
         if target.iter().any(|(id, _)| !self.ids.contains_key(id)) {
             let topics = self.groups.cluster().topics()?.into_iter();
@@ -195,7 +197,7 @@ impl Member<'_> {
         Ok(known.flatten().collect())
     }
 
-    /// A static member only says that it is away, and may come back.
+    /// Leaves the group. A static member leaves only temporarily and may come back.
     fn leave(&mut self) -> Result<()> {
         let identity = self.line.identity();
         if identity.epoch == JOINS {
@@ -215,7 +217,7 @@ impl Member<'_> {
     }
 }
 
-/// Member epochs with a meaning of their own.
+/// Member epochs with special meanings.
 const JOINS: i32 = 0;
 const LEAVES: i32 = -1;
 const IS_AWAY: i32 = -2;

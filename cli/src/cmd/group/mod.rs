@@ -1,4 +1,4 @@
-//! `odradek group …`: groups of consumers, how far they have come, and how to move that.
+//! `odradek group …`: lists, describes, resets and deletes consumer groups.
 
 pub(crate) mod reset;
 
@@ -36,26 +36,26 @@ pub(crate) fn run(command: GroupCommand) -> Result<()> {
     }
 }
 
-/// How far a group has come in one partition.
+/// A group's progress in one partition.
 #[derive(Debug, Clone)]
 pub(crate) struct Progress {
     pub(crate) at: TopicPartition,
-    /// Offset and leader epoch, where something is committed.
+    /// The committed offset and its leader epoch, if any.
     pub(crate) committed: Option<(i64, i32)>,
-    /// None where the partition is gone or has no leader.
+    /// The end offset; `None` if the partition was deleted or has no leader.
     pub(crate) end: Option<i64>,
-    /// The member that reads it: its place in [`Group::members`].
+    /// The assigned member, as an index into [`Group::members`].
     pub(crate) member: Option<usize>,
 }
 
 impl Progress {
-    /// Records behind; unknown where either end is.
+    /// The lag in records; `None` if the committed offset or the end offset is unknown.
     pub(crate) fn lag(&self) -> Option<i64> {
         Some(self.end? - self.committed?.0)
     }
 }
 
-/// Every partition that a group reads or has an offset in, in order.
+/// The progress in every partition that is assigned or has a committed offset, sorted.
 pub(crate) fn progress(groups: &mut Groups, name: &str, group: &Group) -> Result<Vec<Progress>> {
     let committed = groups.offsets(name)?;
     let mut members = BTreeMap::new();
@@ -125,7 +125,7 @@ fn members(groups: &mut Groups, name: &str) -> Result<()> {
     Ok(())
 }
 
-/// One line on a group as a whole.
+/// Prints a one-line summary of a group.
 fn summarize(name: &str, group: &Group) {
     let kind = if group.epochs.is_some() { "consumer" } else { "classic" };
     let assignor = if group.assignor.is_empty() { "none" } else { &group.assignor };
@@ -146,7 +146,7 @@ fn lag(groups: &mut Groups, names: Vec<String>) -> Result<()> {
     let mut rows = Vec::new();
     for name in names {
         let group = groups.describe(&name)?;
-        // Partitions, those of unknown lag, and the sum over the others.
+        // Per topic: the number of partitions, the number with unknown lag, and the total lag.
         let mut topics: BTreeMap<String, (usize, usize, i64)> = BTreeMap::new();
         for row in progress(groups, &name, &group)? {
             let lag = row.lag();

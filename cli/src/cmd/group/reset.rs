@@ -1,4 +1,4 @@
-//! `odradek group reset`: plans first, and changes something only if asked to.
+//! `odradek group reset`: plans new offsets, and applies them only with `--execute`.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -39,24 +39,24 @@ pub(super) fn run(groups: &mut Groups, args: &ResetArgs) -> Result<()> {
     }
     show(args, &plans);
     if !args.execute && !args.dry_run {
-        eprintln!("Nothing was changed: give --execute to do it.");
+        eprintln!("Nothing was changed: add --execute to apply the plan.");
     }
     Ok(())
 }
 
-/// The target offsets of each group; groups that the file does not mention stay.
+/// The reset target of each group. Groups that the file does not mention are left unchanged.
 fn targets(args: &ResetArgs, names: &[String]) -> Result<BTreeMap<String, Target>> {
     if let Some(path) = &args.to.from_file {
         return planned(path, args.all_groups, names);
     }
     let one =
         args.to_timestamp.map(Target::Time).map_or_else(|| args.to.target(), |it| Ok(Some(it)));
-    let one = one?.context("say where to, for instance --to-earliest; see --help")?;
+    let one = one?.context("no target was given; use for example --to-earliest; see --help")?;
     Ok(names.iter().map(|name| (name.clone(), one.clone())).collect())
 }
 
-/// What a file says of the groups. Of those that were named it has to say something; of others it may,
-/// as one that was exported of all groups.
+/// The targets that a plan file gives. It must have rows for every named group. It may also have
+/// rows for other groups, as an export of all groups does.
 fn planned(path: &Path, all_groups: bool, names: &[String]) -> Result<BTreeMap<String, Target>> {
     let plans = plan_file::read(path)?;
     let path = path.display();
@@ -67,7 +67,7 @@ fn planned(path: &Path, all_groups: bool, names: &[String]) -> Result<BTreeMap<S
         Some(name) => bail!("{path} has no rows for the group {name}, but for {others}"),
         None if others.is_empty() => {}
         None if all_groups => {
-            bail!("{path} has rows for groups that are not there: {others}; name them to make them")
+            bail!("{path} has rows for unknown groups: {others}; name them to create them")
         }
         None => eprintln!("odradek: {path} also has rows for {others}, which are not used"),
     }
@@ -75,16 +75,16 @@ fn planned(path: &Path, all_groups: bool, names: &[String]) -> Result<BTreeMap<S
     Ok(names.iter().filter_map(of).collect())
 }
 
-/// Nobody reads on from an offset that is changed under him.
+/// Rejects a group with members, because they would not continue from the new offsets.
 fn refuse_active(groups: &mut Groups, name: &str) -> Result<()> {
     let group = match groups.describe(name) {
-        // It comes to be with its first offset.
+        // The first commit creates the group.
         Err(error) if code_of(&error) == ErrorCode::GROUP_ID_NOT_FOUND => return Ok(()),
         found => found?,
     };
     if !is_inactive(&group.state) {
         bail!(
-            "group {name} is {} with {} members: only a group without members can be moved",
+            "group {name} is {} with {} members: only a group without members can be reset",
             group.state,
             group.members.len()
         );
@@ -97,7 +97,7 @@ pub(crate) fn commit(groups: &mut Groups, name: &str, offsets: &Offsets) -> Resu
     let failed = outcomes.iter().filter(|(_, code)| !code.is_ok());
     let failed: Vec<_> = failed.map(|(at, code)| format!("{at}: {}", code.name())).collect();
     if !failed.is_empty() {
-        bail!("group {name}: {} partitions were not moved: {}", failed.len(), failed.join(", "));
+        bail!("group {name}: {} partitions were not reset: {}", failed.len(), failed.join(", "));
     }
     Ok(())
 }
@@ -119,10 +119,12 @@ fn show(args: &ResetArgs, plans: &BTreeMap<String, Offsets>) {
 
 fn told(note: &Note) -> String {
     match note {
-        Note::AboveEnd(at, offset) => format!("{at}: {offset} is behind its end, which is taken"),
-        Note::BelowStart(at, offset) => {
-            format!("{at}: {offset} is before its first record, which is taken")
+        Note::AboveEnd(at, offset) => {
+            format!("{at}: {offset} is past the end, using the end offset")
         }
-        Note::NothingSoLate(at) => format!("{at}: no record is so late; its end is taken"),
+        Note::BelowStart(at, offset) => {
+            format!("{at}: {offset} is before the first record, using the earliest offset")
+        }
+        Note::NothingSoLate(at) => format!("{at}: no record that recent, using the end offset"),
     }
 }

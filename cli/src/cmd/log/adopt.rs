@@ -1,7 +1,7 @@
-//! `odradek log adopt`: takes partitions in that another broker, ours or Kafka's, has written.
+//! `odradek log adopt`: imports partitions that another Odradek or Kafka broker has written.
 //!
-//! Everything is read and checked first. The source is never changed, so that its broker can go on
-//! if the adoption is given up.
+//! All files are read and checked first. The source is never changed, so its broker can resume if
+//! the import is abandoned.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -20,7 +20,7 @@ use crate::args::AdoptArgs;
 use crate::loggers::Levels;
 use crate::serve::{Settings, configure};
 
-/// Takes the partitions in. Errors are printed here: each kind has its exit code.
+/// Imports the partitions. Errors are printed here, because each kind has its own exit code.
 pub(crate) fn run(args: &AdoptArgs) -> ExitCode {
     let settings =
         Settings { config: args.config.as_deref(), data: args.data.as_deref(), set: &args.set };
@@ -56,14 +56,14 @@ pub(crate) fn run(args: &AdoptArgs) -> ExitCode {
     }
 }
 
-/// A topic as its directories show it.
+/// A topic as found in the source directories.
 #[derive(Default)]
 struct Found {
     id: Option<Uuid>,
     partitions: BTreeMap<i32, AdoptedPartition>,
 }
 
-/// Keeps the brokers that own the sources from running meanwhile; refuses if one does.
+/// Locks the source directories so that their brokers cannot start. Fails if one is running.
 fn lock(paths: &[PathBuf]) -> Result<Vec<FileLock>> {
     let mut roots = BTreeSet::new();
     for path in paths {
@@ -88,15 +88,16 @@ fn lock(paths: &[PathBuf]) -> Result<Vec<FileLock>> {
     Ok(locks)
 }
 
-/// What a crash left in a commit journal is not in the partitions' files.
+/// Rejects a directory whose commit journal may hold records that, after a crash, are missing from
+/// the partitions' files.
 fn refuse_unfinished(root: &Path) -> Result<()> {
     for entry in fs::read_dir(root).with_context(|| format!("can't read {}", root.display()))? {
         let path = entry?.path();
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         if journal::is_journal(&name) && journal::may_hold_records(fs::File::open(&path)?)? {
             bail!(
-                "{} holds records that their partitions do not have yet: its broker crashed; start \
-                 it once and stop it in order",
+                "{} holds records that their partitions do not have yet: its broker crashed; \
+                 start it once and shut it down cleanly",
                 path.display()
             );
         }
@@ -104,7 +105,7 @@ fn refuse_unfinished(root: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Reads every file of every partition.
+/// Reads and verifies every file of every partition, and plans the import.
 fn survey(args: &AdoptArgs) -> Result<Adoption> {
     let mut topics: BTreeMap<String, Found> = BTreeMap::new();
     let mut internal: BTreeMap<String, usize> = BTreeMap::new();
@@ -118,7 +119,7 @@ fn survey(args: &AdoptArgs) -> Result<Adoption> {
                 continue;
             }
             let (topic, partition) = split(&dir, &name)?;
-            // The coordinators' and the metadata: what they say is about another cluster.
+            // Skip internal topics: they describe the source cluster.
             if topic.starts_with("__") {
                 *internal.entry(topic).or_default() += 1;
                 continue;
@@ -145,10 +146,10 @@ fn survey(args: &AdoptArgs) -> Result<Adoption> {
         }
     }
     for (topic, partitions) in internal {
-        eprintln!("{topic}: {partitions} partitions left out, an internal topic");
+        eprintln!("{topic}: {partitions} partitions left out, because the topic is internal");
     }
     if topics.is_empty() {
-        bail!("no partition to take in");
+        bail!("no partition to import");
     }
     let configs = args.topic_configs.iter().map(|pair| {
         let (key, value) =
@@ -164,8 +165,8 @@ fn survey(args: &AdoptArgs) -> Result<Adoption> {
 fn adopted(name: String, found: Found, configs: &[(String, String)]) -> Result<AdoptedTopic> {
     if let Some(missing) = (0..).zip(found.partitions.keys()).find(|(want, have)| want != *have) {
         bail!(
-            "{name}: partition {} is missing; name the directories of all partitions, which may lie \
-             in several places",
+            "{name}: partition {} is missing; name the directories of all partitions, which may \
+             be in several log directories",
             missing.0
         );
     }
@@ -190,7 +191,7 @@ fn split(dir: &Path, name: &str) -> Result<(String, i32)> {
     parsed.ok_or_else(|| anyhow!("{}: the name is not <topic>-<partition>", dir.display()))
 }
 
-/// Takes the topic's id from `partition.metadata`; all partitions must agree.
+/// Reads the topic id from `partition.metadata`. All partitions of a topic must agree.
 fn take_id(found: &mut Found, dir: &Path) -> Result<()> {
     let file = dir.join("partition.metadata");
     let Some(text) = read(&file)? else { return Ok(()) };
@@ -207,7 +208,8 @@ fn take_id(found: &mut Found, dir: &Path) -> Result<()> {
     }
 }
 
-/// The newest epoch of `leader-epoch-checkpoint`: version, count, then epoch and offset a line.
+/// The newest epoch in `leader-epoch-checkpoint`, which has a version, a count, and then one line
+/// of epoch and offset per entry.
 fn newest_epoch(dir: &Path) -> Result<i32> {
     let file = dir.join("leader-epoch-checkpoint");
     let Some(text) = read(&file)? else { return Ok(-1) };
@@ -217,13 +219,13 @@ fn newest_epoch(dir: &Path) -> Result<i32> {
     })
 }
 
-/// Refuses a tiered topic: its older records are in remote storage, and would be missing here.
+/// Rejects a tiered topic: its older records are in remote storage, and would be missing here.
 fn refuse_tiered(topic: &str, partition: i32, dir: &Path, root: &Root) -> Result<()> {
     if root.tiered.contains(topic) {
         bail!(
-            "{topic} has remote.storage.enable=true, and tiered storage is not built yet: leave the topic \
-             where it is, or switch tiered storage off for it in Apache Kafka first; name the directories \
-             of other topics' partitions to take in those"
+            "{topic} has remote.storage.enable=true, and tiered storage is not built yet: leave \
+             the topic where it is, or switch tiered storage off for it in Apache Kafka first; \
+             name the directories of other topics' partitions to import those"
         );
     }
     let noted = root.log_starts.get(&(topic.to_owned(), partition)).copied();
@@ -237,5 +239,5 @@ fn refuse_tiered(topic: &str, partition: i32, dir: &Path, root: &Root) -> Result
     Ok(())
 }
 
-/// Directories of topics that were deleted, of none, and of moves that were not finished.
+/// Suffixes of the directories to skip: deleted topics, stray partitions and unfinished moves.
 const PASSED_OVER: [&str; 3] = ["-delete", "-stray", "-future"];

@@ -1,4 +1,5 @@
-//! What a broker notes beside its partitions' directories, for whoever takes these in.
+//! Reads what an import needs from a log directory besides the partitions: log start offsets,
+//! tiered topics and transaction state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -15,25 +16,27 @@ use wire::record::metadata::MetadataRecord;
 use super::segment::{SegmentReader, base_offset, extension};
 use crate::client::batches::open;
 
-/// Log directories by their paths; each is read once.
+/// The source log directories by path. Each is read only once.
 #[derive(Default)]
 pub(super) struct Roots(BTreeMap<PathBuf, Root>);
 
 /// One log directory.
 #[derive(Default)]
 pub(super) struct Root {
-    /// First offsets, where they are noted.
+    /// The log start offsets from the checkpoint file.
     pub(super) log_starts: BTreeMap<TopicPartition, i64>,
-    /// Topics with records in remote storage, as far as the metadata log is here.
+    /// The topics with remote storage enabled, if this directory has the metadata log.
     pub(super) tiered: BTreeSet<String>,
-    /// Whether the metadata log is elsewhere: then where a partition starts tells whether it is tiered.
+    /// Whether this directory lacks the metadata log. Then only a partition's log start offset
+    /// shows whether it is tiered.
     pub(super) knows_no_metadata: bool,
-    /// What `__transaction_state` says of each transactional id, as far as it is here.
+    /// The state of each transactional id, from the `__transaction_state` partitions in this
+    /// directory.
     transactions: Vec<Logged>,
 }
 
 impl Roots {
-    /// The log directory in which the partition's directory `dir` lies.
+    /// The log directory that contains the partition directory `dir`.
     pub(super) fn of(&mut self, dir: &Path) -> Result<&Root> {
         let whole = dir.canonicalize()?;
         let root = whole.parent().unwrap_or(&whole).to_owned();
@@ -43,7 +46,7 @@ impl Roots {
         Ok(&self.0[&root])
     }
 
-    /// What all of them say of transactions.
+    /// The transaction state from all log directories.
     pub(super) fn into_transactions(self) -> Vec<Logged> {
         self.0.into_values().flat_map(|root| root.transactions).collect()
     }
@@ -64,7 +67,7 @@ impl Root {
 fn log_starts(root: &Path) -> Result<BTreeMap<TopicPartition, i64>> {
     let file = root.join(OffsetFile::LogStart.name());
     let Some(text) = read(&file)? else { return Ok(BTreeMap::new()) };
-    // What was deleted would be shown again where it was passed over.
+    // Ignoring a damaged checkpoint would make deleted records visible again.
     OffsetFile::decode(text.as_bytes()).map_err(|fault| anyhow!("{}: {fault}", file.display()))
 }
 
@@ -85,7 +88,7 @@ fn tiered(dir: &Path) -> Result<BTreeSet<String>> {
             let mut opened = Vec::new();
             let payload = open(&mut codecs, batch, &mut opened)?;
             for record in Records::new(payload, batch.records_count)? {
-                // Of a newer release's records nothing is known, which is not about topics' settings.
+                // Skip unknown records of newer releases: they are not topic configurations.
                 let value = record?.value.unwrap_or_default();
                 let Ok((record, _)) = MetadataRecord::decode(value) else { continue };
                 note_tiered(&record, &mut tiered);
@@ -98,7 +101,7 @@ fn tiered(dir: &Path) -> Result<BTreeSet<String>> {
 
 fn note_tiered(record: &MetadataRecord, tiered: &mut BTreeSet<String>) {
     let (name, is_tiered) = match record {
-        // One of the name may have been deleted; settings follow.
+        // A deleted topic may have had the same name. The new topic's config records follow.
         MetadataRecord::Topic(topic) => (&topic.name, false),
         MetadataRecord::Config(config)
             if config.resource_type == TOPIC && config.name == "remote.storage.enable" =>
@@ -113,7 +116,7 @@ fn note_tiered(record: &MetadataRecord, tiered: &mut BTreeSet<String>) {
     };
 }
 
-/// What the partitions of `__transaction_state` in `root` say.
+/// Reads the state of each transactional id from the `__transaction_state` partitions in `root`.
 fn transactions(root: &Path) -> Result<Vec<Logged>> {
     let (mut all, mut codecs) = (Vec::new(), Codecs::default());
     for dir in files(root)? {
@@ -139,7 +142,7 @@ fn transactions(root: &Path) -> Result<Vec<Logged>> {
     Ok(all)
 }
 
-/// What is in a directory, by name; nothing if there is none.
+/// The entries of a directory, sorted by name; empty if the directory does not exist.
 fn files(dir: &Path) -> Result<Vec<PathBuf>> {
     let entries = match fs::read_dir(dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
@@ -150,7 +153,7 @@ fn files(dir: &Path) -> Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-/// A file's text; none if it is not there.
+/// A file's text, or `None` if the file does not exist.
 pub(super) fn read(file: &Path) -> Result<Option<String>> {
     match fs::read_to_string(file) {
         Ok(text) => Ok(Some(text)),
@@ -159,5 +162,5 @@ pub(super) fn read(file: &Path) -> Result<Option<String>> {
     }
 }
 
-/// A topic as the resource that a config record is about.
+/// The resource type of a topic in a config record.
 const TOPIC: i8 = 2;

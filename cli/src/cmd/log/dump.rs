@@ -1,4 +1,4 @@
-//! `odradek log dump`: what is in the files, in the words of Kafka's own dump tool.
+//! `odradek log dump`: prints partition files in the format of Kafka's dump tool.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -17,25 +17,25 @@ use crate::client::batches::open;
 /// How much to print.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct DumpOptions {
-    /// Every record, not only the batches.
+    /// Print every record, not only the batches.
     pub(crate) deep_iteration: bool,
-    /// Keys and values too.
+    /// Also print keys and values.
     pub(crate) contents: bool,
-    /// Of records nothing else.
+    /// Print only keys and values, without the records' metadata.
     pub(crate) contents_only: bool,
-    /// What keys and values are.
+    /// How to decode keys and values.
     pub(crate) decoder: Decoder,
-    /// Of the file, about: no batch that begins behind it.
+    /// Batches that begin at or after this file position are not printed.
     pub(crate) bytes_max: u64,
 }
 
-/// What keys and values are.
+/// How to decode keys and values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Decoder {
     Text,
-    /// Records of the cluster's metadata.
+    /// As cluster metadata records.
     Metadata,
-    /// Records about groups.
+    /// As records of `__consumer_offsets`.
     Groups,
 }
 
@@ -115,7 +115,7 @@ fn dump_batches(path: &Path, options: DumpOptions) -> Result<()> {
     Ok(())
 }
 
-/// Offset and epoch of the last record that a snapshot of the metadata covers: they are its name.
+/// The end offset and epoch of a metadata snapshot, parsed from its file name.
 fn snapshot_end(path: &Path) -> Option<(i64, i32)> {
     let name = path.file_name()?.to_str()?.strip_suffix(".checkpoint")?;
     let (end, epoch) = name.split_once('-')?;
@@ -181,7 +181,7 @@ fn print_records(
     Ok(())
 }
 
-/// Where a record is, and how large.
+/// Formats a record's offset, timestamp, sizes, sequence and header keys.
 fn metadata_of(batch: &BatchView<'_>, record: &Record<'_>) -> String {
     let sequence = match batch.base_sequence {
         ..0 => -1,
@@ -199,7 +199,7 @@ fn metadata_of(batch: &BatchView<'_>, record: &Record<'_>) -> String {
     )
 }
 
-/// Key and value, as far as there is something to say of them.
+/// The formatted key and value, leaving out any that is absent or not requested.
 fn contents_of(
     offset: i64,
     key: Option<&[u8]>,
@@ -217,7 +217,7 @@ fn contents_of(
     key.into_iter().chain(value.map(|value| format!("payload: {value}")))
 }
 
-/// What the timestamps of a batch are.
+/// The name of a batch's timestamp type.
 fn dated(batch: &BatchView<'_>) -> &'static str {
     match batch.attributes.timestamp_type() {
         TimestampType::CreateTime => "CreateTime",

@@ -1,7 +1,7 @@
-//! Messages as the JSON that Kafka's own tools print: names in camel case, ids as text, bytes in
-//! base64, tagged fields only where they were written.
+//! Prints messages as the JSON of Kafka's tools: names in camel case, ids as text, bytes in base64,
+//! and tagged fields only if they were written.
 //!
-//! A declaration as data says how the bytes read, so that one function prints every record.
+//! Each message's schema is available as data, so one function can print every record type.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -12,12 +12,12 @@ use wire::schema::{At, Shape, Spec, StructShape};
 
 use crate::format::{base64, java_double};
 
-/// Prints messages.
+/// Prints messages as JSON.
 #[derive(Debug, Default)]
 pub(super) struct Printer {
-    /// What members of classic groups tell each other is taken apart.
+    /// Whether to decode the subscriptions and assignments of classic group members.
     opens_members: bool,
-    /// The members of the group in hand speak the protocol of consumers.
+    /// Whether the group being printed has the protocol type "consumer".
     of_consumers: bool,
 }
 
@@ -27,7 +27,7 @@ impl Printer {
         Self { opens_members: true, ..Self::default() }
     }
 
-    /// The message at the cursor.
+    /// Decodes the message at the cursor and returns it as JSON.
     pub(super) fn print(&mut self, shape: &Shape, cur: &mut Cursor<'_>, at: At) -> Result<String> {
         let mut text = String::new();
         self.value(&mut text, shape, cur, at)?;
@@ -52,7 +52,7 @@ impl Printer {
             Shape::F64 => text.push_str(&java_double(cur.f64()?)),
             Shape::Uuid => write!(text, "\"{}\"", cur.uuid()?)?,
             Shape::Str | Shape::Bytes | Shape::Records | Shape::List(_) => {
-                let len = length(shape, cur, at)?.context("null where none may be")?;
+                let len = length(shape, cur, at)?.context("a non-nullable field is null")?;
                 self.sized(text, shape, len, cur, at)?;
             }
             Shape::Struct(of) => self.fields(text, of, cur, at)?,
@@ -66,7 +66,7 @@ impl Printer {
         Ok(())
     }
 
-    /// Reads a value with a length in front.
+    /// Prints a string, list or byte array whose length prefix was already read.
     fn sized(
         &mut self,
         text: &mut String,
@@ -118,7 +118,7 @@ impl Printer {
         }
         let mut names: Vec<&str> = of.fields.iter().map(|(spec, _)| spec.name).collect();
         if of.name == "PartitionChangeRecord" {
-            // Kafka declares them after a field of a higher tag.
+            // Kafka declares the ELR fields after a field with a higher tag.
             names.sort_by_key(|name| ELR.contains(name));
         }
         let parts = names.iter().filter_map(|name| {
@@ -153,7 +153,7 @@ impl Printer {
         Ok(value)
     }
 
-    /// Where a tagged struct may be null, a varint says so.
+    /// Prints a tagged field. A nullable tagged struct begins with a varint that is 0 for null.
     fn tagged(&mut self, shape: &Shape, cur: &mut Cursor<'_>, at: At) -> Result<String> {
         match shape {
             Shape::Nullable(Shape::Struct(_)) if cur.uvarint()? == 0 => Ok("null".to_owned()),
@@ -162,7 +162,8 @@ impl Printer {
         }
     }
 
-    /// What consumers tell each other through a classic group; as bytes where it is something else.
+    /// Prints a classic member's subscription or assignment, or its bytes in base64 if it cannot be
+    /// decoded.
     fn of_a_member(&mut self, shape: &StructShape, bytes: &[u8]) -> Result<String> {
         let mut cur = Cursor::new(bytes);
         let text = cur.i16().map_err(Into::into).and_then(|version| {
@@ -184,7 +185,7 @@ impl Printer {
     }
 }
 
-/// The length before a value; none for null.
+/// Reads a length prefix; `None` means null.
 fn length(shape: &Shape, cur: &mut Cursor<'_>, at: At) -> Result<Option<usize>> {
     let len = match shape {
         _ if at.flexible => i64::from(cur.uvarint()?) - 1,
@@ -195,7 +196,7 @@ fn length(shape: &Shape, cur: &mut Cursor<'_>, at: At) -> Result<Option<usize>> 
     Ok(usize::try_from(len).ok())
 }
 
-/// `topic_id` is `topicId`. A few have other names in Kafka.
+/// Kafka's name of a field: `topic_id` becomes `topicId`. A few fields are named differently.
 fn field_name(of: &str, name: &str) -> String {
     match (of, name) {
         ("ConsumerGroupKey" | "ConsumerMemberKey" | "RegularExpressionKey", "group") => {
@@ -215,7 +216,7 @@ fn field_name(of: &str, name: &str) -> String {
     })
 }
 
-/// A text as Jackson quotes it.
+/// Quotes a string as Jackson, Kafka's JSON library, does.
 fn quote(out: &mut String, text: &str) {
     out.push('"');
     for letter in text.chars() {

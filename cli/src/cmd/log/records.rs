@@ -1,4 +1,4 @@
-//! Records that Kafka and Odradek keep in their own topics, in the words of Kafka's dump tool.
+//! Formats the records of internal topics as Kafka's dump tool does.
 
 use anyhow::{Context, Result, bail};
 use wire::cursor::Cursor;
@@ -17,10 +17,10 @@ use wire::schema::{At, Message, Shape};
 
 use super::json::Printer;
 
-/// Text for a record's key and value, where there is any.
+/// The formatted key and value of a record; either may be absent.
 pub(super) type Said = (Option<String>, Option<String>);
 
-/// A record of `__consumer_offsets`, as the dump tool tells it.
+/// Formats a record of `__consumer_offsets` as the dump tool does.
 pub(super) fn of_groups(offset: i64, key: Option<&[u8]>, value: Option<&[u8]>) -> Said {
     let say = || {
         let Key { kind, form, data } = group_key(key.unwrap_or_default())?;
@@ -42,8 +42,8 @@ pub(super) fn of_groups(offset: i64, key: Option<&[u8]>, value: Option<&[u8]>) -
     }
 }
 
-/// A record of `__consumer_offsets` of these types, as the console consumer's formatters tell it;
-/// nothing of others.
+/// Formats a record of `__consumer_offsets` as the console consumer's formatters do. Returns `None`
+/// if its type is not in `kinds`.
 pub(crate) fn of_types(
     kinds: &[i16],
     key: Option<&[u8]>,
@@ -64,21 +64,21 @@ pub(crate) fn of_types(
     Ok(Some(format!("{{\"key\":{{\"type\":{kind},\"data\":{data}}},\"value\":{value}}}")))
 }
 
-/// A record of the cluster's metadata.
+/// Formats a cluster metadata record.
 pub(super) fn of_metadata(offset: i64, value: Option<&[u8]>) -> Said {
     let text = metadata_value(value.unwrap_or_default())
         .unwrap_or_else(|error| format!("Error at {offset}, skipping. {error:#}"));
     (None, Some(text))
 }
 
-/// A record of a control batch.
+/// Formats a record of a control batch.
 pub(super) fn of_control(key: Option<&[u8]>, value: Option<&[u8]>) -> Result<String> {
     let (key, value) = (key.unwrap_or_default(), value.unwrap_or_default());
     let printed = |shape: Shape| {
         let mut cur = Cursor::new(value);
         let version = cur.i16()?;
         let message = Printer::default().print(&shape, &mut cur, At { version, flexible: true })?;
-        // Kafka counts the version among the fields.
+        // Kafka prints the version as the first field.
         let fields = message.strip_prefix('{').context("a message without fields")?;
         let comma = if fields == "}" { "" } else { "," };
         anyhow::Ok(format!("{{\"version\":{version}{comma}{fields}"))
@@ -108,7 +108,7 @@ pub(super) fn of_control(key: Option<&[u8]>, value: Option<&[u8]>) -> Result<Str
     })
 }
 
-/// A type of record of `__consumer_offsets`.
+/// The key and value schemas of one record type of `__consumer_offsets`.
 struct Form {
     kind: i16,
     key: Shape,
@@ -143,7 +143,7 @@ const FORMS: [Form; 10] = [
 /// A key of a record of `__consumer_offsets`.
 struct Key {
     kind: i16,
-    /// None where nothing is known of the type.
+    /// `None` if the record type is unknown.
     form: Option<&'static Form>,
     data: String,
 }
@@ -160,7 +160,7 @@ fn group_key(key: &[u8]) -> Result<Key> {
     Ok(Key { kind, form, data })
 }
 
-/// The version of a value, and what it says.
+/// Decodes a value into its version and its JSON.
 fn group_value(form: &Form, value: &[u8], mut printer: Printer) -> Result<(i16, String)> {
     let mut cur = Cursor::new(value);
     let version = cur.i16().context("value")?;
@@ -176,7 +176,7 @@ fn group_value(form: &Form, value: &[u8], mut printer: Printer) -> Result<(i16, 
 fn metadata_value(value: &[u8]) -> Result<String> {
     let (record, version) = MetadataRecord::decode(value)?;
     let mut cur = Cursor::new(value);
-    // The frame, which was understood: its version, the record's type and version.
+    // Skip the header, already checked above: frame version, record type and record version.
     for _ in 0..3 {
         cur.uvarint()?;
     }
@@ -186,7 +186,7 @@ fn metadata_value(value: &[u8]) -> Result<String> {
     Ok(format!("{{\"type\":\"{name}\",\"version\":{version},\"data\":{data}}}"))
 }
 
-/// `TopicRecord` is `TOPIC_RECORD`.
+/// Converts `TopicRecord` to `TOPIC_RECORD`.
 fn constant_case(name: &str) -> String {
     let mut text = String::new();
     for letter in name.chars() {

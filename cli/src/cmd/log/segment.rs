@@ -12,7 +12,7 @@ use engine::compress::Codecs;
 
 use crate::client::batches::OPENED_BYTES_MAX;
 
-/// The batches of a `.log` or `.checkpoint` file, one after the other.
+/// Reads the batches of a `.log` or `.checkpoint` file in order.
 pub(crate) struct SegmentReader {
     path: PathBuf,
     file: BufReader<File>,
@@ -21,19 +21,19 @@ pub(crate) struct SegmentReader {
     /// Where the next batch begins.
     position: u64,
     batch: Vec<u8>,
-    /// Bytes behind the batch that were read with it.
+    /// Bytes past the end of the current batch that were already read.
     ahead: Vec<u8>,
     codecs: Codecs,
 }
 
-/// Why reading stopped before the end of the file.
+/// What follows the last batch of a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Tail {
     /// The file ends with the last batch.
     None,
-    /// Only zeros follow: space that was set aside and not written yet.
+    /// This many zeros follow: preallocated space that was not written yet.
     Zeros(u64),
-    /// What follows is not a batch.
+    /// The bytes at this position are not a batch, for the given reason.
     Broken(u64, String),
 }
 
@@ -53,7 +53,7 @@ impl SegmentReader {
         })
     }
 
-    /// Hands over each batch, in format 2, with its position, and says how the file ends.
+    /// Passes each batch, in format 2, and its position to `visit`. Returns how the file ends.
     pub(crate) fn for_each(
         &mut self,
         mut visit: impl FnMut(u64, &BatchView<'_>) -> Result<()>,
@@ -63,7 +63,7 @@ impl SegmentReader {
             if left == 0 {
                 return Ok(Tail::None);
             }
-            // What a batch shorter than a header left over begins the next one.
+            // If the last batch was shorter than a header, the excess bytes begin the next one.
             self.batch = std::mem::take(&mut self.ahead);
             self.fill(self.batch.len(), (left as usize).min(HEADER_BYTES))?;
             if is_zero_header(&self.batch) {
@@ -137,7 +137,7 @@ pub(crate) fn read_index(path: &Path) -> Result<Vec<IndexEntry>> {
     Ok(entries
         .iter()
         .map(|e| IndexEntry { offset: base + i64::from(i32_at(e, 0)), position: i32_at(e, 4) })
-        // Kafka sets the whole file aside beforehand; only the first entry may be all zero.
+        // Kafka preallocates the whole file with zeros; only the first entry may be all zero.
         .enumerate()
         .take_while(|(i, e)| *i == 0 || e.offset > base)
         .map(|(_, e)| e)
@@ -171,7 +171,7 @@ fn i32_at(bytes: &[u8], at: usize) -> i32 {
     i32::from_be_bytes(bytes[at..at + 4].try_into().expect("4 bytes"))
 }
 
-/// The offset in a file's name.
+/// The base offset in a file's name.
 pub(crate) fn base_offset(path: &Path) -> Result<i64> {
     let stem = path.file_stem().and_then(|s| s.to_str()).unwrap_or_default();
     let digits = stem.split('-').next().unwrap_or_default();

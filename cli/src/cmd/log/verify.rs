@@ -1,4 +1,4 @@
-//! `odradek log verify`: every checksum, offset and index of partition directories.
+//! `odradek log verify`: checks every checksum, offset and index in partition directories.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -41,7 +41,7 @@ pub(crate) fn run(paths: &[PathBuf]) -> Result<()> {
     Ok(())
 }
 
-/// The path itself if it has segments, else the directories in it that have.
+/// The path itself if it contains segments, otherwise its subdirectories that do.
 pub(super) fn partition_dirs(path: &Path) -> Result<Vec<PathBuf>> {
     if !segments(path)?.is_empty() {
         return Ok(vec![path.to_owned()]);
@@ -60,7 +60,7 @@ pub(super) fn partition_dirs(path: &Path) -> Result<Vec<PathBuf>> {
     Ok(dirs)
 }
 
-/// The `.log` files of a directory, by offset.
+/// The `.log` files of a directory, sorted by offset.
 fn segments(dir: &Path) -> Result<Vec<PathBuf>> {
     let entries = fs::read_dir(dir).with_context(|| format!("can't read {}", dir.display()))?;
     let mut files: Vec<_> = entries.map(|entry| Ok(entry?.path())).collect::<Result<Vec<_>>>()?;
@@ -85,7 +85,8 @@ pub(super) struct Report {
     pub(super) last_epoch: i32,
     pub(super) producer_id_max: Option<i64>,
     pub(super) faults: Vec<String>,
-    /// How the last segment ends, if not with a batch: what a crash leaves, and recovery mends.
+    /// Describes a torn end of the last segment, if it has one. A crash can leave that, and
+    /// recovery repairs it.
     pub(super) torn: Option<String>,
 }
 
@@ -102,7 +103,7 @@ pub(super) fn verify_partition(dir: &Path) -> Result<Report> {
             verify_batch(&mut report, &mut codecs, (&path, position), batch);
             Ok(())
         })?;
-        // A torn end is a fault if anything follows.
+        // A torn end of the previous segment is a fault, because this segment follows it.
         report.faults.extend(report.torn.take());
         if let Tail::Broken(at, what) = tail {
             report.torn = Some(format!("{}: no batch at {at}: {what}", name(&path)));
@@ -112,7 +113,7 @@ pub(super) fn verify_partition(dir: &Path) -> Result<Report> {
     Ok(report)
 }
 
-/// The faults in the indexes of one segment; `index` names one of them.
+/// The faults in the index file `index`, checked against its segment.
 pub(crate) fn index_faults(index: &Path) -> Result<Vec<String>> {
     let log = index.with_extension("log");
     let (mut report, mut batches) = (Report::default(), BTreeMap::new());
@@ -174,7 +175,7 @@ fn count_records(codecs: &mut Codecs, batch: &BatchView<'_>) -> Result<u64> {
     Ok(count)
 }
 
-/// Each index entry must name a batch that is there.
+/// Checks that each index entry points to an existing batch.
 fn verify_indexes(report: &mut Report, log: &Path, batches: &BTreeMap<u64, i64>) -> Result<()> {
     let index = log.with_extension("index");
     if index.exists() {

@@ -1,4 +1,4 @@
-//! `odradek secure …`: from nothing to a broker that encrypts, and knows its users.
+//! `odradek secure …`: creates all files for a broker with TLS and authentication.
 
 mod settings;
 
@@ -39,11 +39,11 @@ fn init(dir: &Path, mut nodes: Vec<String>, port: u16) -> Result<()> {
     }
     nodes.iter().try_for_each(|node| check(node))?;
     let members = settings::cluster(&nodes, port)?;
-    fs::create_dir_all(dir).with_context(|| format!("cannot make {}", dir.display()))?;
+    fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
     let dir = whole(dir)?;
     let key = new_key()?;
     let authority = authority()?.self_signed(&key)?;
-    // First, so that what is there stays.
+    // Write the key first, so that an existing authority is never overwritten.
     match write(&dir.join(CA_KEY), &key.serialize_pem(), true) {
         Err(error) if is_there(&error) => bail!(
             "{} has a certificate authority; `odradek secure node` makes certificates for more nodes",
@@ -79,11 +79,11 @@ fn init(dir: &Path, mut nodes: Vec<String>, port: u16) -> Result<()> {
     Ok(())
 }
 
-/// A name that is a file's, too.
+/// Checks that a node's name is a host name or address that can also be a file name.
 fn check(node: &str) -> Result<()> {
     let is_sound = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | ':' | '_');
     let is_name = !node.is_empty() && !node.starts_with(['.', '-']) && node.chars().all(is_sound);
-    ensure!(is_name, "{node} is no name or address of a node");
+    ensure!(is_name, "{node} is not a valid host name or address");
     ensure!(
         !matches!(node, "ca" | "ca-key" | "admin"),
         "{node} is the name of another file in the directory"
@@ -91,7 +91,7 @@ fn check(node: &str) -> Result<()> {
     Ok(())
 }
 
-/// Certificate and settings of one node.
+/// Writes the certificate and settings of one node.
 fn add(dir: &Path, node: &str, port: u16, password: &str, member: Option<&Member>) -> Result<()> {
     check(node)?;
     let read = |name: &str| {
@@ -104,7 +104,7 @@ fn add(dir: &Path, node: &str, port: u16, password: &str, member: Option<&Member
     let certificate = certificate(node)?.signed_by(&key, &issuer)?;
     let (pem, settings) = (format!("{node}.pem"), format!("{node}.properties"));
     let (pem, settings) = (dir.join(pem), dir.join(settings));
-    // Whole or not at all: a running broker reads it when it changes.
+    // Replace the file atomically, because a running broker reloads it when it changes.
     let next = dir.join(format!("{node}.pem.new"));
     write(&next, &format!("{}{}", key.serialize_pem(), certificate.pem()), false)?;
     fs::rename(&next, &pem)?;
@@ -136,12 +136,12 @@ fn authority() -> Result<CertificateParams> {
 
 fn certificate(node: &str) -> Result<CertificateParams> {
     let mut names: Vec<String> = vec![node.to_owned()];
-    // For programs on the node itself.
+    // Add the loopback names, for clients on the node itself.
     let own = ["localhost", "127.0.0.1", "::1"].iter().filter(|own| **own != node);
     names.extend(own.map(|own| (*own).to_owned()));
     let mut params = CertificateParams::new(names)?;
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-    // Nodes are clients of each other.
+    // Nodes also connect to each other as TLS clients.
     params.extended_key_usages =
         vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
     params.use_authority_key_identifier_extension = true;
@@ -159,12 +159,12 @@ fn for_days(params: &mut CertificateParams, days: u64) {
     let day = Duration::from_secs(24 * 3600);
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let epoch = date_time_ymd(1970, 1, 1);
-    // Clocks differ.
+    // Backdate by a day to allow for clock skew.
     params.not_before = epoch + now.saturating_sub(day);
     params.not_after = epoch + (now + day * u32::try_from(days).unwrap_or(u32::MAX));
 }
 
-/// The admin's password, for the settings of another node.
+/// Reads the admin's password, which the settings of a new node need.
 fn password(dir: &Path) -> Result<String> {
     let path = dir.join(ADMIN);
     let text = fs::read_to_string(&path).with_context(|| {
@@ -178,7 +178,7 @@ fn whole(dir: &Path) -> Result<PathBuf> {
     dir.canonicalize().with_context(|| format!("cannot find {}", dir.display()))
 }
 
-/// Only its owner may read the file.
+/// Writes a file that only its owner can read. With `is_new`, fails if the file exists.
 fn write(path: &Path, text: &str, is_new: bool) -> Result<()> {
     let mut options = OpenOptions::new();
     options.write(true).mode(0o600).create_new(is_new).create(true).truncate(!is_new);

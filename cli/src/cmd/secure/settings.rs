@@ -13,14 +13,14 @@ use security::client::random_bytes;
 pub(super) struct Member {
     cluster_id: String,
     node_id: i32,
-    /// As `controller.quorum.voters` names them.
+    /// The voters in the format of `controller.quorum.voters`.
     voters: String,
     is_controller: bool,
     controller_port: u16,
 }
 
-/// The members of a new cluster, in the order of their names: the first three also vote. Of two nodes only
-/// the first does, as two voters stop when either is gone. None for a node by itself.
+/// The members of a new cluster, in the order given. The first three are voters. With two nodes
+/// only the first is, because a quorum of two stops when either fails. A single node gets `None`.
 pub(super) fn cluster(nodes: &[String], port: u16) -> Result<Vec<Option<Member>>> {
     if nodes.len() < 2 {
         return Ok(vec![None; nodes.len()]);
@@ -40,8 +40,8 @@ pub(super) fn cluster(nodes: &[String], port: u16) -> Result<Vec<Option<Member>>
     Ok((1..).take(nodes.len()).map(|node_id| Some(member(node_id))).collect())
 }
 
-/// What a further node becomes, by the settings that the directory has: a broker of their cluster, with the
-/// next `node.id`. None if they are of no cluster.
+/// The role of an additional node: a broker of the cluster that the settings in `dir` describe,
+/// with the next `node.id`. `None` if they describe no cluster.
 pub(super) fn next_member(dir: &Path) -> Result<Option<Member>> {
     let mut last: Option<Member> = None;
     for entry in fs::read_dir(dir).with_context(|| format!("cannot read {}", dir.display()))? {
@@ -59,7 +59,7 @@ pub(super) fn next_member(dir: &Path) -> Result<Option<Member>> {
         let (Some(cluster_id), Some(node_id), Some(voters)) = known else { continue };
         let node_id = node_id
             .parse()
-            .with_context(|| format!("{}: node.id={node_id} is no number", path.display()))?;
+            .with_context(|| format!("{}: node.id={node_id} is not a number", path.display()))?;
         if let Some(last) = &last {
             ensure!(
                 last.cluster_id == cluster_id,
@@ -80,7 +80,7 @@ pub(super) fn next_member(dir: &Path) -> Result<Option<Member>> {
     Ok(last.map(|last| Member { node_id: last.node_id + 1, ..last }))
 }
 
-/// A node's settings.
+/// The contents of a node's properties file.
 pub(super) fn server(
     pem: &Path,
     ca: &Path,
@@ -144,7 +144,7 @@ impl Member {
     }
 }
 
-/// The admin's, as a client.
+/// The contents of the admin's client properties file.
 pub(super) fn admin(ca: &Path, password: &str) -> String {
     format!(
         "security.protocol=SASL_SSL\n\
@@ -156,12 +156,12 @@ pub(super) fn admin(ca: &Path, password: &str) -> String {
     )
 }
 
-/// As an address has it.
+/// The node's name for use in `HOST:PORT`, with brackets around an IPv6 address.
 fn host(node: &str) -> String {
     if node.contains(':') { format!("[{node}]") } else { node.to_owned() }
 }
 
-/// As a properties file takes it.
+/// A path with its backslashes escaped for a properties file.
 fn escaped(path: &Path) -> String {
     path.display().to_string().replace('\\', "\\\\")
 }

@@ -1,18 +1,18 @@
-//! From what a machine is to how a broker should run on it.
+//! Derives broker settings and system advice from a description of the machine.
 
 use std::path::Path;
 
 use super::machine::Machine;
 use config::{CoreMemory, cpus};
 
-/// What to set, and what else to do.
+/// The recommended broker settings and changes to the system.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Advice {
     pub(super) settings: Vec<Setting>,
     pub(super) remedies: Vec<Remedy>,
 }
 
-/// A configuration key's value, as TOML, and why.
+/// A recommended configuration value in TOML syntax, with the reason for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Setting {
     pub(super) key: &'static str,
@@ -20,22 +20,22 @@ pub(super) struct Setting {
     pub(super) why: String,
 }
 
-/// Something that only the machine's administrator can change.
+/// A problem that only the machine's administrator can fix.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Remedy {
     pub(super) finding: String,
-    /// Each to be typed by root.
+    /// The commands that fix it, to be run as root.
     pub(super) commands: Vec<String>,
 }
 
-/// How long the disk takes for 4 KiB and a sync of it.
+/// The latency of writing and syncing 4 KiB.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Sync {
     pub(super) p50_ns: u64,
     pub(super) p99_ns: u64,
 }
 
-/// The advice for a machine, whose data will lie in `data`.
+/// The advice for a machine whose data directory is `data`.
 pub(super) fn advise(machine: &Machine, data: &Path, sync: Option<Sync>) -> Advice {
     let mut advice = Advice::default();
     let quoted = toml::Value::from(data.display().to_string());
@@ -77,7 +77,7 @@ impl Advice {
         }
         let busiest = |core: &&Vec<usize>| {
             let count = |cpu| machine.interrupts.get(cpu).copied().unwrap_or(0);
-            // The first of equals.
+            // On a tie, prefer the lowest CPU number.
             (core.iter().map(count).sum::<u64>(), std::cmp::Reverse(core[0]))
         };
         let left = cores.iter().max_by_key(busiest).cloned().unwrap_or_default();
@@ -97,7 +97,7 @@ impl Advice {
         self.pinned(machine, data, &left, &taken);
     }
 
-    /// What pinned cores would be disturbed by.
+    /// Advice on what would disturb pinned cores: device interrupts and NUMA boundaries.
     fn pinned(&mut self, machine: &Machine, data: &Path, left: &[usize], taken: &[usize]) {
         let left = cpus::list(left);
         if taken.iter().any(|cpu| machine.interrupted.contains(cpu)) {
@@ -129,7 +129,7 @@ impl Advice {
         }
     }
 
-    /// A slow CPU clock hurts a core that sleeps and wakes as much as a pinned one.
+    /// Checks the frequency governor. A slow CPU clock hurts unpinned cores as much as pinned ones.
     fn governor(&mut self, machine: &Machine) {
         let mut governors = machine.cpus.values().filter_map(|cpu| cpu.governor.as_deref());
         if let Some(governor) = governors.find(|governor| *governor != "performance") {
@@ -240,19 +240,20 @@ fn release(kernel: &str) -> Option<(u32, u32)> {
     Some((parts.next()?.parse().ok()?, parts.next()?.parse().ok()?))
 }
 
-/// With fewer cores, clients and kernel need each of them now and then.
+/// The minimum number of cores for pinning. With fewer, clients and the kernel need all of them at
+/// times.
 const PINNED_FROM: usize = 4;
 /// Kafka's port; further brokers on the machine take the ones after it.
 const FIRST_PORT: usize = 9092;
-/// The default of `cores.memory.bytes`, and what a suggestion is a multiple of.
+/// The default of `cores.memory.bytes`, and the step to which suggestions are rounded.
 const MEMORY_DEFAULT: u64 = 384 << 20;
 const MEMORY_STEP: u64 = 64 << 20;
-/// Those with direct I/O that does not block.
+/// The file systems whose direct I/O does not block.
 const DISK_FILE_SYSTEMS: [&str; 2] = ["xfs", "ext4"];
-/// Disks with a protected cache take a tenth of it.
+/// A sync that takes longer is slow. Disks with a power-loss-protected cache need a tenth of this.
 const SLOW_SYNC_NS: u64 = 2_000_000;
-/// 10 000 connections and a few thousand partitions.
+/// Enough for 10 000 connections and a few thousand partitions.
 const OPEN_FILES_WANTED: u64 = 65_536;
-/// Kernels before 5.12 count io_uring's memory.
+/// Kernels before 5.12 count io_uring's memory against the locked memory limit.
 const LOCKED_WANTED: u64 = 512 << 10;
 const KERNEL_MIN: (u32, u32) = (5, 8);

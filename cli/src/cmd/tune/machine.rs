@@ -1,4 +1,4 @@
-//! What Linux says of the machine, below a root that tests set up as they like.
+//! Reads the machine's properties from `/proc` and `/sys`, under a root that tests can replace.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -9,39 +9,39 @@ use anyhow::{Context, Result};
 use config::cpus;
 use net::limits;
 
-/// A machine, as far as a broker is concerned.
+/// The properties of a machine that matter to a broker.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Machine {
     /// CPUs that this process may use, by number.
     pub(super) cpus: BTreeMap<usize, Cpu>,
-    /// CPUs' worth of time that a control group allows.
+    /// The cgroup's CPU quota, in CPUs.
     pub(super) cpu_quota: Option<f64>,
     /// Bytes of memory that this process may use.
     pub(super) memory: u64,
     /// Release of the kernel.
     pub(super) kernel: String,
-    /// The kernel was told to refuse io_uring, to some or to all.
+    /// Whether `kernel.io_uring_disabled` forbids io_uring for some or all users.
     pub(super) io_uring_disabled: bool,
     /// Hard limit on locked memory in bytes; none for no limit.
     pub(super) locked_memory_max: Option<u64>,
     /// Hard limit on open files; none for no limit.
     pub(super) open_files_max: Option<u64>,
-    /// What the data would lie on.
+    /// The disk that would hold the data.
     pub(super) disk: Disk,
-    /// Device interrupts that came so far, by CPU.
+    /// The number of device interrupts so far, by CPU.
     pub(super) interrupts: BTreeMap<usize, u64>,
-    /// CPUs that the devices' interrupts go to now.
+    /// The CPUs that currently receive device interrupts.
     pub(super) interrupted: BTreeSet<usize>,
 }
 
 /// One logical CPU.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Cpu {
-    /// Package and core in it: the same for SMT siblings.
+    /// The package id and core id, which SMT siblings share.
     pub(super) core: (usize, usize),
     /// NUMA node.
     pub(super) node: usize,
-    /// How its frequency is chosen, where Linux chooses.
+    /// The frequency governor, if Linux controls the frequency.
     pub(super) governor: Option<String>,
 }
 
@@ -52,14 +52,14 @@ pub(super) struct Disk {
     pub(super) file_system: String,
     /// Name of the device's request queue in `/sys/block`.
     pub(super) device: Option<String>,
-    /// Scheduler in use.
+    /// The active I/O scheduler.
     pub(super) scheduler: Option<String>,
-    /// It has to move a head.
+    /// Whether Linux reports a rotating disk.
     pub(super) rotational: bool,
 }
 
 impl Machine {
-    /// This machine, read below `root`; the data lies in or below the directory `data`.
+    /// Inspects the machine under `root`. The data will be in or below the directory `data`.
     pub(super) fn inspect(root: &Path, data: &Path) -> Result<Self> {
         let read = |path: &str| fs::read_to_string(root.join(path)).ok();
         let status = read("proc/self/status").context("/proc/self/status cannot be read")?;
@@ -82,7 +82,7 @@ impl Machine {
         })
     }
 
-    /// The CPUs of each physical core, by their numbers.
+    /// The CPU numbers of each physical core.
     pub(super) fn cores(&self) -> Vec<Vec<usize>> {
         let mut cores: BTreeMap<(usize, usize), Vec<usize>> = BTreeMap::new();
         for (&number, cpu) in &self.cpus {
@@ -148,14 +148,14 @@ fn inspect_cpu(root: &Path, cpu: usize) -> Cpu {
         });
     let governor = fs::read_to_string(dir.join("cpufreq/scaling_governor")).ok();
     Cpu {
-        // Without a topology every CPU is a core.
+        // Without topology information, each CPU counts as a core.
         core: (id("physical_package_id").unwrap_or(0), id("core_id").unwrap_or(cpu)),
         node: node.unwrap_or(0),
         governor: governor.map(|governor| governor.trim().to_owned()),
     }
 }
 
-/// The second number of a line of `/proc/self/limits`.
+/// The hard limit, which is the second number on a line of `/proc/self/limits`.
 fn hard_limit(limits: &str, name: &str) -> Option<u64> {
     value(limits, name)?.split_whitespace().nth(1)?.parse().ok()
 }
@@ -163,7 +163,7 @@ fn hard_limit(limits: &str, name: &str) -> Option<u64> {
 fn inspect_disk(root: &Path, data: &Path) -> Disk {
     let mounts = fs::read_to_string(root.join("proc/self/mountinfo")).unwrap_or_default();
     let mount = mounts.lines().filter_map(mount).filter(|mount| data.starts_with(mount.point));
-    // Of two on one place, the later one is on top.
+    // Of two mounts on the same point, the later one is visible.
     let Some(mount) = mount.max_by_key(|mount| mount.point.len()) else { return Disk::default() };
     let mut disk = Disk { file_system: mount.file_system.to_owned(), ..Disk::default() };
     let device = root.join("sys/dev/block").join(mount.device);
@@ -189,7 +189,7 @@ struct Mount<'t> {
     file_system: &'t str,
 }
 
-/// A line of `/proc/self/mountinfo` (proc(5)).
+/// Parses a line of `/proc/self/mountinfo` (proc(5)).
 fn mount(line: &str) -> Option<Mount<'_>> {
     let (place, what) = line.split_once(" - ")?;
     let mut place = place.split(' ').skip(2);
@@ -197,8 +197,8 @@ fn mount(line: &str) -> Option<Mount<'_>> {
     Some(Mount { device, point, file_system: what.split(' ').next()? })
 }
 
-/// Of numbered interrupts, which are the devices': how many came to each CPU, and the CPUs that those
-/// which ever came go to now.
+/// Reads the device interrupts, which are the numbered ones. Returns their count per CPU, and the
+/// CPUs that now receive any interrupt that has ever fired.
 fn inspect_interrupts(root: &Path) -> (BTreeMap<usize, u64>, BTreeSet<usize>) {
     let text = fs::read_to_string(root.join("proc/interrupts")).unwrap_or_default();
     let mut lines = text.lines();
@@ -221,7 +221,8 @@ fn inspect_interrupts(root: &Path) -> (BTreeMap<usize, u64>, BTreeSet<usize>) {
     (counts, now)
 }
 
-/// The CPUs that an interrupt goes to: those it really has, where Linux tells, or may have.
+/// The CPUs that receive an interrupt: the effective affinity if Linux reports it, else the allowed
+/// one.
 fn affinity(root: &Path, interrupt: u32) -> Vec<usize> {
     let dir = root.join(format!("proc/irq/{interrupt}"));
     let read = |name| cpus::parse(fs::read_to_string(dir.join(name)).ok()?.trim());

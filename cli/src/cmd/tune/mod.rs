@@ -1,4 +1,4 @@
-//! `odradek tune`: looks at the machine and says how to run a broker on it.
+//! `odradek tune`: inspects the machine and recommends how to run a broker on it.
 
 mod advice;
 mod machine;
@@ -23,7 +23,7 @@ pub(crate) fn run(args: &TuneArgs) -> Result<()> {
     eprint!("{machine}");
     let mut limits = Limits::default();
     if !args.no_measure {
-        // What a machine refuses is told with the rest: it needs the advice most.
+        // Failed measurements are only reported: such a machine needs the advice most.
         limits = limit::measure(&data, args.duration.0);
         eprintln!("\n{limits}");
     }
@@ -58,7 +58,7 @@ fn write(advice: &Advice, output: Option<&Path>) -> Result<()> {
     let file = File::create_new(path);
     let written = file.and_then(|mut file| file.write_all(text.as_bytes()));
     written.with_context(|| {
-        format!("{}: not written; name a file that is not there yet", path.display())
+        format!("{}: not written; name a file that does not exist yet", path.display())
     })?;
     eprintln!("\nwritten: start with `odradek serve --config {}`", path.display());
     Ok(())

@@ -11,7 +11,7 @@ use crate::args::{Cli, Command};
 
 const SSD: &str = "vda";
 
-/// So many physical cores of two CPUs each: siblings are half the CPUs apart.
+/// A machine with `cores` physical cores of two CPUs each. CPU n has the sibling n + `cores`.
 fn machine(cores: usize) -> Machine {
     let cpu = |number: usize| {
         let governor = Some("performance".to_owned());
@@ -41,7 +41,7 @@ fn setting(advice: &Advice, key: &str) -> Option<String> {
     found.map(|setting| setting.value.clone())
 }
 
-/// The only remedy there is.
+/// Returns the advice's remedy, and asserts that there is exactly one.
 fn remedy(machine: &Machine, sync: Option<Sync>) -> Remedy {
     let advice = advise(machine, Path::new("/data"), sync);
     assert_eq!(advice.remedies.len(), 1, "{advice:?}");
@@ -56,7 +56,7 @@ fn a_large_machine_is_pinned_but_for_the_core_that_takes_interrupts() {
     assert_eq!(setting(&quiet, "cores.cpus").as_deref(), Some("\"1-7\""));
     assert_eq!(setting(&quiet, "cores.memory.bytes"), Some((8_u64 << 30).to_string()));
     assert!(quiet.remedies.is_empty(), "{quiet:?}");
-    // The sibling of CPU 3.
+    // CPU 11 is the sibling of CPU 3.
     large.interrupts.insert(11, 1_000);
     let busy = advice(&large);
     assert_eq!(setting(&busy, "cores.cpus").as_deref(), Some("\"0-2,4-7\""));
@@ -101,7 +101,7 @@ fn what_hurts_has_a_remedy() {
     let mut slow = machine(8);
     slow.cpus.entry(1).or_default().governor = Some("powersave".to_owned());
     assert!(remedy(&slow, None).commands[0].contains("performance"));
-    // Cores that are not pinned wake up as slowly.
+    // The governor also matters if cores are not pinned.
     let mut small = machine(2);
     small.cpus.entry(1).or_default().governor = Some("powersave".to_owned());
     assert!(remedy(&small, None).commands[0].contains("performance"));
@@ -165,7 +165,7 @@ fn the_command_gives_its_advice_where_the_disk_cannot_be_measured_too() {
     assert_eq!(fs::read_dir(home.path()).expect("a folder").count(), 2, "what was measured stays");
 }
 
-/// A file of `/proc` or `/sys`.
+/// Writes a fake file of `/proc` or `/sys` under `root`.
 fn put(root: &Path, path: &str, text: &str) {
     let path = root.join(path);
     fs::create_dir_all(path.parent().expect("below the root")).expect("a folder");
@@ -231,7 +231,7 @@ fn a_machine_is_read_from_its_files() {
             rotational: true,
         }
     );
-    // The same limits as control groups of version 1 have them.
+    // The same limits in the format of cgroup v1.
     put(root, "proc/self/cgroup", "5:memory:/a/b\n4:cpu,cpuacct:/a\n1:name=systemd:/x\n0::/\n");
     put(root, "sys/fs/cgroup/cpu/cpu.cfs_quota_us", "-1\n");
     put(root, "sys/fs/cgroup/cpu/a/cpu.cfs_quota_us", "250000\n");

@@ -18,12 +18,12 @@ use crate::support::kafka::Kafka;
 use crate::support::raw::{self, Bytes};
 use crate::support::skip;
 
-/// Of each topic; its leaders are all three brokers.
+/// Partitions per topic, so that each of the three brokers leads one.
 const PARTITIONS: i32 = 3;
-/// Transactional ids, so that each broker coordinates some.
+/// Several transactional ids, so that each broker coordinates some.
 const IDS: [&str; 4] = ["a", "b", "c", "d"];
 
-/// Three brokers, the first of which is the controller too, and the addresses of all.
+/// Starts three brokers, the first also the controller. Returns them and their bootstrap addresses.
 fn cluster() -> ([Broker; 3], String) {
     let (first, controller) = Broker::with_controller(&["node.id=1"]);
     let [second, third] = [2, 3].map(|id| join(&first, &controller, id));
@@ -31,7 +31,8 @@ fn cluster() -> ([Broker; 3], String) {
     ([first, second, third], all)
 }
 
-/// Writes a value to every partition in one transaction; whether it is committed. What has failed is aborted.
+/// Writes a value to every partition in one transaction, and returns whether it committed. A failed
+/// transaction is aborted.
 fn write(producer: &BaseProducer, topic: &str, value: &str) -> Result<bool, KafkaError> {
     producer.begin_transaction()?;
     for partition in 0..PARTITIONS {
@@ -79,7 +80,8 @@ fn transactions_over_several_brokers_are_whole_also_when_one_is_killed() {
     }
 }
 
-/// Each kind of broker verifies partitions with the other's coordinator, and writes its markers.
+/// Our broker and Kafka's each verify partitions with the other's coordinator, and write its
+/// markers.
 #[test]
 fn transactions_span_our_broker_and_apache_kafkas() {
     let Some(java) = Java::get() else { return };
@@ -117,7 +119,7 @@ fn transactions_span_our_broker_and_apache_kafkas() {
         all.filter(|it| partitions.contains(&it.id())).map(|it| it.leader()).collect()
     };
     assert_eq!(leaders("mixed", &[0, 1, 2]), [1, 2].into());
-    // The hash of an id of one letter is that letter.
+    // Java's hash code of a one-letter id is that letter's code.
     let coordinating = IDS.map(|id| i32::from(id.as_bytes()[0]) % 50);
     assert_eq!(leaders("__transaction_state", &coordinating), [1, 2].into());
 }

@@ -1,5 +1,5 @@
-//! Exactly once with libraries that build on transactions: each result is there once, also when a client, a
-//! broker or a coordinator is killed.
+//! Exactly-once processing with libraries that use transactions: each result appears once, even if
+//! a client, a broker or a coordinator is killed.
 
 mod cluster;
 
@@ -20,7 +20,7 @@ use crate::support::skip;
 
 const LIMIT: Duration = Duration::from_secs(120);
 
-/// Values of a partition's committed records, of which there are so many.
+/// Reads the values of a partition's committed records, of which there must be `count`.
 fn read_committed(address: &str, topic: &str, partition: i32, count: usize) -> Vec<Vec<u8>> {
     let reader = client::consumer(address, &[("isolation.level", "read_committed")]);
     assign(&reader, topic, partition, Offset::Beginning);
@@ -61,7 +61,7 @@ fn kafka_streams_counts_right_though_it_and_the_broker_are_killed() {
     drop(first);
     let _second = start();
     write(EACH - EACH / 2);
-    // It has begun again, or is about to.
+    // By now the restarted client has resumed, or is about to.
     thread::sleep(Duration::from_secs(4));
     broker.kill();
     broker.restart();
@@ -77,7 +77,7 @@ fn kafka_streams_counts_right_though_it_and_the_broker_are_killed() {
     }
 }
 
-/// Copies with franz-go's transactions.
+/// The commands that build a Go program that copies records with franz-go's transactions.
 fn copier(folder: &Path) -> Vec<Command> {
     std::fs::write(folder.join("main.go"), include_str!("copier.go")).expect("a writable folder");
     let module = "module copier\n\ngo 1.24.0\n\nrequire github.com/twmb/franz-go v1.22.3\n";

@@ -1,4 +1,4 @@
-//! Record batches that are not what they say.
+//! Malformed record batches, whose headers contradict their contents.
 
 use rdkafka::consumer::Consumer;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
@@ -15,7 +15,7 @@ const INVALID_RECORD: i16 = 87;
 /// The fields of a batch header, and its records.
 struct Batch {
     base_offset: i64,
-    /// Bytes announced beyond the real length.
+    /// How many bytes the length field claims beyond the real length.
     length_lie: i32,
     magic: i8,
     crc_lie: u32,
@@ -27,7 +27,7 @@ struct Batch {
 }
 
 impl Default for Batch {
-    /// One record, lawful in every field.
+    /// A batch with one record, valid in every field.
     fn default() -> Self {
         // Length 7, attributes, two deltas, null key, one byte of value, no headers.
         let record = vec![14, 0, 0, 0, 1, 2, b'x', 0];
@@ -72,7 +72,7 @@ impl Batch {
     }
 }
 
-/// CRC-32C bit by bit: slow, short, and nobody else's code.
+/// A bitwise CRC-32C: slow, but short and independent of the broker's code.
 fn crc32c(bytes: &[u8]) -> u32 {
     !bytes.iter().fold(!0_u32, |crc, byte| {
         (0..8).fold(crc ^ u32::from(*byte), |crc, _| {
@@ -81,7 +81,8 @@ fn crc32c(bytes: &[u8]) -> u32 {
     })
 }
 
-/// Produces raw bytes to partition 0; the answer's error code, or none for a closed connection.
+/// Produces raw bytes to partition 0. Returns the error code, or `None` if the connection was
+/// closed.
 fn produce(broker: &Broker, topic: &str, records: &[u8]) -> Option<i16> {
     let length = i32::try_from(records.len()).expect("small");
     let partition = Bytes::new().i32(0).i32(length).raw(records);
@@ -89,7 +90,7 @@ fn produce(broker: &Broker, topic: &str, records: &[u8]) -> Option<i16> {
     let body = Bytes::new().i16(-1).i16(-1).i32(5000).raw(&data.0);
     match raw::meet(broker.socket_address(), &body.request(0, 7, false), raw::LIMIT) {
         Met::Answered(answer) => {
-            // Correlation id, one topic, its name, one partition, its number.
+            // Skip the correlation id, topic count, topic name, partition count and index.
             let at = 4 + 4 + 2 + topic.len() + 4 + 4;
             Some(i16::from_be_bytes([answer[at], answer[at + 1]]))
         }
@@ -138,7 +139,7 @@ fn a_batch_that_lies_is_refused_and_writes_nothing() {
         assert_ne!(code, Some(0), "the first {length} bytes of a batch");
     }
     assert_eq!(end(&broker, "lied-to"), 0);
-    // The builder is right: the lawful batch passes.
+    // A valid batch is accepted, which shows that the test's builder works.
     assert_eq!(produce(&broker, "lied-to", &lawful().bytes()), Some(0));
     assert_eq!(end(&broker, "lied-to"), 1);
     witness.finish();
@@ -149,7 +150,7 @@ fn a_batch_that_lies_is_refused_and_writes_nothing() {
 fn a_decompression_bomb_is_bounded() {
     let mut broker = super::broker();
     let witness = Witness::start(&broker);
-    // Only where the topic wants another codec must the broker open the batch.
+    // The broker must decompress a batch only if the topic requires another codec.
     create_topic(broker.address(), "bombed", 1, &[("compression.type", "lz4")]);
     let zeros = Record::of(vec![0; 300 << 20]).to(0);
     for codec in ["gzip", "zstd"] {
@@ -160,7 +161,7 @@ fn a_decompression_bomb_is_bounded() {
         ];
         let producer = Producer::new(broker.address(), &settings);
         let end = producer.send_all("bombed", std::slice::from_ref(&zeros));
-        // As Kafka, which decompresses it: the contents are above max.message.bytes.
+        // Kafka does the same: decompressed, the batch exceeds max.message.bytes.
         let refused = KafkaError::MessageProduction(RDKafkaErrorCode::MessageSizeTooLarge);
         assert_eq!(end, [Err(refused)], "{codec}");
     }

@@ -1,5 +1,5 @@
-//! Every advertised API in every version, with bodies that no client would write, and with those
-//! that one would, cut short and with bits flipped.
+//! Every advertised API in every version, with nonsensical request bodies, and with valid bodies
+//! that are truncated or have bits flipped.
 
 use std::io::Write;
 use std::net::SocketAddr;
@@ -15,11 +15,11 @@ use crate::support::raw::{self, Bytes, LIMIT, Met};
 #[path = "../../../../net/wire/tests/support/mod.rs"]
 mod well_formed;
 
-/// Beginnings and flips of each well-formed body: a sample, since the same is done without a
-/// network to every length of more of them.
+/// The number of truncations and bit flips per valid body. A sample suffices, because tests without
+/// a network try every length.
 const SAMPLE: u64 = 12;
 
-/// A well-formed body, some beginnings of it, and some with a bit the other way.
+/// A valid body, some truncations of it, and some copies with one bit flipped.
 fn damaged(api: ApiKey, version: i16) -> Vec<Vec<u8>> {
     let shape = AnyRequest::shape(api).expect("what is advertised has a schema");
     let at = At { version, flexible: api.is_flexible(version) };
@@ -35,7 +35,7 @@ fn damaged(api: ApiKey, version: i16) -> Vec<Vec<u8>> {
     bodies
 }
 
-/// Bodies that lie about lengths and counts in every place at which one may stand.
+/// Bodies with false lengths and counts at every position where one may be.
 fn bodies() -> Vec<(&'static str, Vec<u8>)> {
     let count_max = i32::MAX.to_be_bytes();
     let uvarint_max = Bytes::new().uvarint(u32::MAX).0;
@@ -50,7 +50,7 @@ fn bodies() -> Vec<(&'static str, Vec<u8>)> {
         ("compact counts of 2^32-1", repeat(&uvarint_max, 12)),
         ("an endless varint", vec![0x80; 64]),
     ];
-    // The same counts behind a few bytes that a decoder has to get through first.
+    // The same counts after a few zero bytes that the decoder must read first.
     for prefix in 1..12 {
         bodies.push(("zeros, then a count", [&vec![0; prefix], &count_max[..]].concat()));
         bodies.push(("zeros, then compact", [&vec![0; prefix], &uvarint_max[..]].concat()));
@@ -60,8 +60,8 @@ fn bodies() -> Vec<(&'static str, Vec<u8>)> {
     bodies
 }
 
-/// Sends the request and a harmless one behind it: an answer to either, or a closed connection,
-/// but not silence.
+/// Sends the request followed by a harmless one. The broker must respond to either or close the
+/// connection, but not stay silent.
 fn assert_dealt_with(address: SocketAddr, request: &[u8], what: &str) {
     let mut stream = raw::connect(address);
     let harmless = Bytes::new().i16(18).i16(0).i32(8).string("raw").frame();
@@ -111,7 +111,7 @@ fn every_api_survives_damaged_requests() {
         let api = ApiKey::from_key(key).expect("an API of the protocol");
         for version in lowest..=highest {
             for (number, body) in damaged(api, version).iter().enumerate() {
-                // A flipped bit may make a Fetch wait; nobody waits behind its answer.
+                // A flipped bit may make a Fetch wait, but that must not hang the connection.
                 let request =
                     Bytes::new().raw(body).request(key, version, api.is_flexible(version));
                 assert_dealt_with(address, &request, &format!("API {key} v{version}, {number}"));
@@ -139,7 +139,7 @@ fn a_transactional_id_is_refused_by_name() {
     let body = Bytes::new().string("payments").i32(1000);
     let met = raw::meet(broker.socket_address(), &body.request(22, 0, false), LIMIT);
     let Met::Answered(answer) = met else { panic!("{met:?}") };
-    // Correlation id, throttle time, error code: any code but none.
+    // After the correlation id and throttle time comes the error code, which must not be NONE.
     assert_ne!(answer[8..10], [0, 0]);
     super::assert_unharmed(&mut broker);
 }

@@ -1,4 +1,4 @@
-//! More connections than anyone means well with.
+//! Floods of connections and of oversized requests.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -12,15 +12,15 @@ use crate::support::broker::Broker;
 use crate::support::client::{Record, create_topic, produce};
 use crate::support::raw::{self, Bytes, Met};
 
-/// As many half-open connections as the issue asks for, if the limit on open files allows it.
+/// The number of half-open connections, if the limit on open files allows it.
 const CROWD: usize = 10_000;
-/// What one of them may take, in bytes: its task, its state and the 256 bytes it receives into,
-/// with room for what the allocator makes of that.
+/// The memory limit per half-open connection, in bytes. It covers the task, the state, the 256-byte
+/// receive buffer and allocator overhead.
 const HALF_OPEN_MAX: u64 = 16 << 10;
-/// Files the test process needs beside its sockets.
+/// The file descriptors that the test process needs besides its sockets.
 const SPARE_FILES: usize = 500;
 
-/// Raises this process's soft limit on open files to its hard limit; that limit.
+/// Raises this process's soft limit on open files to its hard limit, and returns it.
 fn open_files_max() -> usize {
     let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
     // SAFETY: both calls read or write the one struct, which lives until they return.
@@ -44,7 +44,7 @@ fn crowd(broker: &Broker, count: usize, first_words: &[u8]) -> Vec<TcpStream> {
 
 #[test]
 fn half_open_connections_wait_without_cost() {
-    // One after the other: together they need more open files than a process may have.
+    // Run these in sequence: together they need more open files than a process may have.
     half_open_requests();
     if !is_missing() {
         half_open_handshakes();
@@ -56,7 +56,7 @@ fn half_open_handshakes() {
     let identity = format!("ssl.keystore.location={}", store("server.pem"));
     // A client waits a second whenever it finds the backlog full.
     let mut broker = secured("SSL", &[&identity, "socket.listen.backlog.size=4096"]);
-    // The first bytes of a ClientHello of 512.
+    // The first bytes of a 512-byte ClientHello.
     let mut waiting = crowd(&broker, count, &[22, 3, 1, 2, 0, 1, 0, 1, 252, 3, 3]);
     kcat(&broker, &[], &["-P", "-t", "t"], "served\n").expect_success();
     let last = waiting.last_mut().expect("a crowd");
@@ -70,7 +70,7 @@ fn half_open_requests() {
     let mut broker = super::broker();
     let witness = Witness::start(&broker);
     let before = broker.memory_now();
-    // A third says nothing, a third half a length, a third the start of a request.
+    // A third send nothing, a third half a length prefix, a third the start of a request.
     let silent = crowd(&broker, count / 3, b"");
     let stammering = crowd(&broker, count / 3, &[0, 0]);
     let started = crowd(&broker, count / 3, &Bytes::new().i32(100).i16(3).i16(1).0);
@@ -103,13 +103,13 @@ fn large_frames_begun_and_left_are_bounded() {
     open_files_max();
     let mut broker = super::broker();
     let witness = Witness::start(&broker);
-    // Beyond its first 64 KiB a frame needs a ticket, and there are few.
+    // Past its first 64 KiB a frame needs a memory ticket, and tickets are few.
     let begun = Bytes::new().i32(100 << 20).i16(0).i16(7).i32(7).string("raw").raw(&[0; 100_000]).0;
     let starters: Vec<TcpStream> = (0..400)
         .map(|_| {
             let mut stream = raw::connect(broker.socket_address());
             stream.set_nonblocking(true).expect("a socket");
-            // As much as is taken.
+            // Write only as much as the socket accepts.
             let _ = stream.write(&begun);
             stream
         })
@@ -149,7 +149,7 @@ fn slow_readers_do_not_pin_memory() {
     let record = Record::of(vec![9; 900_000]).to(0);
     produce(broker.address(), &[("linger.ms", "0")], "pinned", &vec![record; 100]);
     let witness = Witness::start(&broker);
-    // Fetch version 4: everything from offset 0, and nobody takes it.
+    // Fetch version 4 of everything from offset 0. The clients never read the response.
     let partition = Bytes::new().i32(0).i64(0).i32(i32::MAX);
     let topics = Bytes::new().i32(1).string("pinned").i32(1).raw(&partition.0);
     let fetch = Bytes::new().i32(-1).i32(0).i32(1).i32(i32::MAX).i8(0).raw(&topics.0);
@@ -158,7 +158,7 @@ fn slow_readers_do_not_pin_memory() {
     thread::sleep(Duration::from_secs(3));
     witness.goes_on();
     witness.finish();
-    // One who does read is served whole.
+    // A client that does read gets its whole response.
     let mut reader = readers.into_iter().next_back().expect("300");
     reader.set_read_timeout(Some(Duration::from_secs(20))).expect("a socket");
     let mut length = [0; 4];
@@ -167,7 +167,7 @@ fn slow_readers_do_not_pin_memory() {
     super::assert_unharmed(&mut broker);
 }
 
-/// A Fetch of version 4 that waits, for `count` partitions of a topic that has one.
+/// A long-polling Fetch (version 4) for `count` partitions of a topic that has only one.
 fn hungry_fetch(topic: &str, count: i32) -> Vec<u8> {
     let mut partitions = Bytes::new();
     for index in 0..count {
@@ -183,10 +183,10 @@ fn requests_for_very_many_partitions_are_bounded() {
     let mut broker = super::broker();
     create_topic(broker.address(), "hungry", 1, &[]);
     let witness = Witness::start(&broker);
-    // Just below the size that is refused at once: 0.8 MB each, tens of them planned.
+    // 0.8 MB each: just below the size that is rejected at once, and far more once planned.
     let fetch = hungry_fetch("hungry", 49_000);
     let fetchers = crowd_in_background(&broker, 60, &fetch);
-    // Far more than there can be: refused.
+    // Far more partitions than can exist, so the request is rejected.
     let above = hungry_fetch("hungry", 2_000_000);
     let mut stream = raw::connect(broker.socket_address());
     let _ = stream.write_all(&above);
@@ -205,8 +205,8 @@ fn large_answers_that_nobody_takes_are_bounded() {
         create_topic(broker.address(), &format!("broad-{number}"), 100, &[]);
     }
     let witness = Witness::start(&broker);
-    // One topic named very often is one topic; all topics are 50 KB or so, asked for again and
-    // again by clients that do not read.
+    // A topic named many times counts once. Metadata for all topics is about 50 KB, and is
+    // requested repeatedly by clients that do not read.
     let name = Bytes::new().string("broad-0").0.repeat(40_000);
     let often = Bytes::new().i32(40_000).raw(&name).request(3, 1, false);
     let often = crowd_in_background(&broker, 20, &often);
@@ -219,7 +219,7 @@ fn large_answers_that_nobody_takes_are_bounded() {
     super::assert_unharmed(&mut broker);
 }
 
-/// Connections that send as much of these words as is taken, and read nothing.
+/// Opens connections that send as much of `words` as the broker accepts, and read nothing.
 fn crowd_in_background(broker: &Broker, count: usize, words: &[u8]) -> Vec<TcpStream> {
     let meet = |_| {
         let stream = raw::connect(broker.socket_address());

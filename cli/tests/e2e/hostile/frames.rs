@@ -1,4 +1,4 @@
-//! Faults before any API is reached: lengths, headers, other protocols.
+//! Input that is invalid before any API handles it: bad lengths, bad headers, other protocols.
 
 use std::io::Write;
 use std::time::Duration;
@@ -12,7 +12,7 @@ const HTTP: &[u8] = b"GET /topics HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n";
 /// One more than `socket.request.max.bytes`.
 const FRAME_MAX_AND_ONE: i32 = 100 * 1024 * 1024 + 1;
 
-/// Bytes that look like nothing, the same in every run.
+/// Pseudo-random bytes, the same in every run.
 fn noise(length: usize, mut seed: u64) -> Vec<u8> {
     let mut next = || {
         seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
@@ -76,7 +76,8 @@ fn an_unknown_version_of_api_versions_is_told_the_known_ones() {
         let bytes = Bytes::new().raw(&noise(40, 1)).request(18, version, true);
         let met = raw::meet(broker.socket_address(), &bytes, LIMIT);
         let Met::Answered(body) = met else { panic!("version {version}: {met:?}") };
-        // Version 0 of the answer: correlation id, UNSUPPORTED_VERSION, a count, and the range.
+        // A version 0 response: correlation id, UNSUPPORTED_VERSION, a count, and the version
+        // ranges.
         assert_eq!(body[..6], [0, 0, 0, 7, 0, 35], "version {version}");
         let rows: Vec<&[u8]> = body[10..].chunks_exact(6).collect();
         assert!(rows.contains(&&[0, 18, 0, 0, 0, 4][..]), "version {version}: {rows:?}");
@@ -92,7 +93,7 @@ fn a_frame_cut_short_hurts_nobody() {
         let mut stream = raw::connect(broker.socket_address());
         stream.write_all(&whole[..length]).expect("an open connection");
     }
-    // Byte by byte it is a request like any other.
+    // A request sent byte by byte is served like any other.
     let mut stream = raw::connect(broker.socket_address());
     for byte in &whole {
         stream.write_all(&[*byte]).expect("an open connection");

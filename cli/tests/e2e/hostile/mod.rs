@@ -1,5 +1,5 @@
-//! Bytes that no client should send: an error or a closed connection, bounded memory, and nothing
-//! that other clients would notice.
+//! Input that no client should send. The broker must return an error or close the connection, use
+//! bounded memory, and keep serving other clients.
 
 mod batches;
 mod bodies;
@@ -9,10 +9,10 @@ mod witness;
 
 use crate::support::broker::Broker;
 
-/// What a broker with its defaults may hold at its peak, whatever it is sent.
+/// The limit on the peak memory of a broker with default settings, whatever it is sent.
 const MEMORY_MAX: u64 = 512 << 20;
 
-/// A broker of our own, for its memory and log are looked at.
+/// Always starts an Odradek broker, because the tests inspect its memory and log.
 fn broker() -> Broker {
     Broker::own(&[])
 }

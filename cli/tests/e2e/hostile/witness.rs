@@ -1,4 +1,4 @@
-//! A well-behaved client beside the attack, who must notice nothing.
+//! A well-behaved client that runs during an attack and must not be affected.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -12,7 +12,8 @@ use crate::support::broker::Broker;
 use crate::support::client::{self, Producer, Record, create_topic};
 use crate::support::{eventually, unique};
 
-/// No turn of the witness may take longer, attack or not; librdkafka itself would wait longer.
+/// The time limit for one round of the witness, even during an attack. librdkafka itself would wait
+/// longer.
 const TURN_MAX: Duration = Duration::from_secs(5);
 
 /// Writes a record and reads it back, again and again, until told to stop.
@@ -34,16 +35,17 @@ impl Witness {
         Self { stop, turns, thread }
     }
 
-    /// Waits until a turn has begun and ended from now on: what an attack that stands does not hinder.
+    /// Waits for a full round that starts after this call, to show that an ongoing attack does not
+    /// block it.
     pub(super) fn goes_on(&self) {
-        // The turn that is under way may have begun before the attack.
+        // The current round may have begun before the attack.
         let enough = self.turns.load(Ordering::Relaxed) + 2;
         eventually("the witness is served", 2 * TURN_MAX, || {
             (self.turns.load(Ordering::Relaxed) >= enough).then_some(())
         });
     }
 
-    /// Ends the watch, and fails if anything went wrong during it.
+    /// Stops the witness, and fails if it saw an error or a slow round.
     pub(super) fn finish(self) {
         self.stop.store(true, Ordering::Relaxed);
         let longest = self.thread.join().expect("the witness was served");
@@ -65,7 +67,7 @@ fn testify(address: &str, topic: &str, stop: &AtomicBool, counted: &AtomicUsize)
         assert_eq!(written, Ok((0, i64::try_from(turns).expect("few"))));
         let read = client::take(&consumer, 1).remove(0);
         assert_eq!(read.payload(), Some(value.as_bytes()));
-        // The first turn also connects and learns.
+        // Skip the first round, which also connects and fetches metadata.
         if turns > 0 {
             longest = longest.max(started.elapsed());
         }

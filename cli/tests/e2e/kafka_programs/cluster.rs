@@ -1,4 +1,4 @@
-//! What the cluster tells Kafka's tools of itself.
+//! Kafka's tools that describe the cluster itself.
 
 use super::Programs;
 use crate::support::client::{Record, create_topic, produce};
@@ -71,7 +71,7 @@ fn the_quorum_is_this_node() {
     let replication = programs.run(quorum, &["describe", "--replication"]);
     assert!(replication.lines().any(|l| l.trim_end().ends_with("Leader")), "{replication}");
 
-    // This one wants its subcommand first.
+    // ClusterTool needs its subcommand first.
     let arguments = ["cluster-id", "--bootstrap-server", programs.address()];
     let id = programs.java.run("org.apache.kafka.tools.ClusterTool", &arguments);
     assert_eq!(id.trim(), format!("Cluster ID: {}", field("ClusterId:")));
@@ -138,7 +138,7 @@ fn feature_levels_go_down_and_up() {
 fn brokers_are_unregistered_but_not_this_one() {
     let Some(programs) = Programs::start() else { return };
     let unregister = |id: &str| {
-        // This tool wants its subcommand first.
+        // ClusterTool needs its subcommand first.
         let arguments = ["unregister", "--bootstrap-server", programs.address(), "--id", id];
         programs.java.finish("org.apache.kafka.tools.ClusterTool", &arguments, b"").expect_failure()
     };

@@ -88,7 +88,7 @@ fn a_groups_configs_change_and_hold() {
     ] {
         assert!(all.contains(line), "{line} is not in\n{all}");
     }
-    // Groups that were never joined are known by their configs.
+    // A group that has only a configuration is listed too.
     let listed = programs.run(CONFIGS, &["--entity-type", "groups", "--describe"]);
     assert!(listed.contains(&group), "{listed}");
 
@@ -125,7 +125,7 @@ fn client_metrics_are_listed_and_kept() {
     assert_eq!(programs.run(tool, &["--list"]).trim(), "");
 }
 
-/// Whatever there is to describe, ours and Kafka's program say the same of it.
+/// Our `kafka-configs` and Kafka's print the same description for every kind of entity.
 #[test]
 fn our_program_says_what_kafkas_does() {
     let Some(programs) = Programs::own() else { return };

@@ -34,14 +34,14 @@ fn our_files_are_kafkas() {
     let configs = [("segment.bytes", "1048576"), ("index.interval.bytes", "4096")];
     create_topic(broker.address(), "dumped", 1, &configs);
     for codec in ["none", "gzip", "snappy", "zstd"] {
-        // Every codec must gain by it, or librdkafka sends it as it is.
+        // The values must compress with every codec, or librdkafka sends them uncompressed.
         let value = |n: usize| (0..2000).map(|i| (i % 16 + n) as u8).collect::<Vec<u8>>();
         let records: Vec<Record> = (0..700).map(|n| Record::of(value(n)).to(0)).collect();
         let settings =
             [("compression.type", codec), ("enable.idempotence", "true"), ("batch.size", "20000")];
         produce(broker.address(), &settings, "dumped", &records);
     }
-    // librdkafka takes a broker that has no FindCoordinator for one from before lz4.
+    // Use our producer for lz4: librdkafka avoids it on brokers without FindCoordinator.
     let mut command = Command::new(broker::binary());
     command.args(["produce", "dumped", "--bootstrap-server", broker.address()]);
     command.args(["--partition", "0", "--compression", "lz4", "--batch-size", "20000"]);
@@ -74,8 +74,8 @@ fn our_files_are_kafkas() {
     assert!(producers.contains("producerId: "), "{producers}");
 }
 
-/// As backup scripts and administrators read them: two seconds after the last write a file holds
-/// nothing but its records, and every segment has its indexes.
+/// Backup scripts and administrators read the files of a running broker. Two seconds after the last
+/// write, a file holds only its records, and every segment has its indexes.
 #[test]
 fn the_files_of_a_running_broker_are_whole() {
     let Some(programs) = Programs::own() else { return };
@@ -93,7 +93,7 @@ fn the_files_of_a_running_broker_are_whole() {
         let indexes = files(&data.join("live-0"), suffix);
         assert_eq!(indexes.len(), 1, "{suffix}");
         let report = dump(java, &["--index-sanity-check"], &indexes);
-        // Two small records need no entry.
+        // An index may be empty: two small records need no entry.
         let is_sound = ["passed sanity check", "is empty"].iter().any(|told| report.contains(told));
         assert!(is_sound && !report.contains("ismatch"), "{report}");
     }
@@ -129,14 +129,14 @@ fn our_metadata_is_kafkas() {
     }
 }
 
-/// What our dump tool says, under Kafka's name.
+/// The output of our `kafka-dump-log`.
 fn our_dump(options: &[&str], file: &Path) -> String {
     let mut command = Command::new(broker::binary());
     command.arg("kafka-dump-log").args(options).arg("--files").arg(file);
     process::run(command, b"", LIMIT).expect_success()
 }
 
-/// Ours and Kafka's tool say the same of our files, byte for byte.
+/// Our dump tool and Kafka's print exactly the same for our files.
 #[test]
 fn our_tool_says_what_kafkas_does() {
     let Some(programs) = Programs::own() else { return };

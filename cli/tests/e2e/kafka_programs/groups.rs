@@ -1,4 +1,4 @@
-//! Kafka's consumers in classic groups, and its tool that looks after them.
+//! Kafka's consumers in classic groups, and `kafka-consumer-groups`.
 
 use std::path::{Path, PathBuf};
 
@@ -48,7 +48,7 @@ fn read_by(
     lines
 }
 
-/// Current and end offset of each partition, as `--describe` tells them.
+/// The current offset and end offset of each partition, as `--describe` prints them.
 fn offsets(programs: &Programs, topic: &str, group: &str) -> Vec<(String, String)> {
     let described = programs.run(GROUPS, &["--describe", "--group", group]);
     let mut rows: Vec<Vec<&str>> = described
@@ -190,7 +190,7 @@ fn a_consumer_group_is_reset() {
     assert_eq!(offsets(&programs, &topic, &group), [pair("5", "6"), pair("5", "5")]);
 }
 
-/// All records about groups, as Kafka's own decoder reads them.
+/// All records of `__consumer_offsets`, decoded by Kafka's dump tool.
 fn dump_of_groups(java: &Java, data: &Path) -> String {
     let partitions = std::fs::read_dir(data).expect("a data directory");
     let partitions = partitions.map(|entry| entry.expect("an entry").path());

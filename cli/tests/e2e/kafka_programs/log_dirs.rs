@@ -17,9 +17,9 @@ use crate::support::eventually;
 
 const REASSIGN: &str = "org.apache.kafka.tools.reassign.ReassignPartitionsCommand";
 const TOPIC: &str = "on-the-move";
-/// A JVM or two, and a copy that waits for a loaded disk.
+/// Allows for starting a JVM or two, and for a copy on a busy disk.
 const MOVE_LIMIT: Duration = Duration::from_secs(120);
-/// Slow enough that a move lasts until it is killed, whatever else the machine does.
+/// A throttle low enough that the move is still running when the broker is killed, on any machine.
 const SLOW: &str = "1000000";
 
 /// An endless idempotent load on one partition; every record is its number and a filler.
@@ -43,7 +43,7 @@ impl Load {
     fn run_for(&mut self, time: Duration) {
         let end = Instant::now() + time;
         while Instant::now() < end {
-            // Some megabytes a second: a copy has to come to the end of a log that goes on.
+            // A few megabytes per second, so that the copy can catch up with the growing log.
             while self.sent - self.acked.len() < 20 && Instant::now() < end {
                 let record = Record::of(Self::value_of(self.sent)).to(0);
                 self.producer.send(TOPIC, &record, self.sent).expect("room in the queue");
@@ -55,7 +55,7 @@ impl Load {
         }
     }
 
-    /// Sends until so many records are acknowledged.
+    /// Sends until `acked` records are acknowledged.
     fn run_to(&mut self, acked: usize) {
         let end = Instant::now() + LIMIT;
         while self.acked.len() < acked {
@@ -71,7 +71,7 @@ impl Load {
         }
     }
 
-    /// Everything that was sent is there, once and in order.
+    /// Asserts that every record sent is in the log, once and in order.
     fn verify(&mut self, address: &str) {
         self.producer.flush(LIMIT).expect("all records came to an end");
         self.collect();
@@ -87,14 +87,15 @@ impl Load {
     }
 }
 
-/// The directories of a log directory that are of the topic.
+/// The names of the topic's partition directories in a log directory.
 fn names_in(root: &Path) -> Vec<String> {
     let entries = fs::read_dir(root).expect("a log directory");
     let names = entries.map(|e| e.expect("an entry").file_name().to_string_lossy().into_owned());
     names.filter(|name| name.starts_with(TOPIC)).collect()
 }
 
-/// What `kafka-log-dirs` says of the partition: directory, size, lag, and whether it is a copy.
+/// What `kafka-log-dirs` reports for the partition: directory, size, lag, and whether it is a
+/// future replica.
 fn described(programs: &Programs) -> Vec<(String, i64, i64, bool)> {
     let arguments = ["--describe", "--topic-list", TOPIC];
     let described = programs.run("org.apache.kafka.tools.LogDirsCommand", &arguments);
@@ -112,7 +113,7 @@ fn described(programs: &Programs) -> Vec<(String, i64, i64, bool)> {
     found
 }
 
-/// Writes down that the partition is to be in `dir`.
+/// Writes a reassignment file that moves the partition to `dir`.
 fn plan(programs: &Programs, dir: &Path) -> String {
     let file = programs.home().join("moves.json");
     let part = format!(
@@ -178,7 +179,7 @@ fn a_partition_moves_under_load_and_over_a_kill() {
     );
     load.verify(programs.address());
 
-    // And back, at full speed. The caches are empty, so the records come from the disk.
+    // Move back without a throttle. The caches are empty, so the records come from the disk.
     let file = plan(&programs, from);
     programs.run(REASSIGN, &["--reassignment-json-file", &file, "--execute"]);
     eventually("the partition is back", MOVE_LIMIT, || {

@@ -18,7 +18,7 @@ use tempfile::TempDir;
 use crate::support::broker::{self, Broker};
 use crate::support::java::Java;
 
-/// A broker and the programs pointed at it.
+/// A broker, with helpers that run Kafka's programs against it.
 struct Programs {
     java: &'static Java,
     broker: Broker,
@@ -26,17 +26,17 @@ struct Programs {
 }
 
 impl Programs {
-    /// `None` where the programs can't run; see [`Java::get`].
+    /// `None` if the programs cannot run here; see [`Java::get`].
     fn start() -> Option<Self> {
         Java::get().map(|java| Self { java, broker: Broker::start(), home: broker::home() })
     }
 
-    /// With a broker that is surely ours, because its files are looked at.
+    /// Always starts an Odradek broker, for tests that inspect its files.
     fn own() -> Option<Self> {
         Self::with(&[])
     }
 
-    /// With a broker that is surely ours, with `KEY=VALUE` settings.
+    /// Always starts an Odradek broker, with `KEY=VALUE` settings.
     fn with(settings: &[&str]) -> Option<Self> {
         let broker = || Broker::own(settings);
         Java::get().map(|java| Self { java, broker: broker(), home: broker::home() })
@@ -46,7 +46,7 @@ impl Programs {
         self.broker.address()
     }
 
-    /// A place for the programs' input files.
+    /// A directory for the programs' input files.
     fn home(&self) -> &Path {
         self.home.path()
     }

@@ -1,5 +1,5 @@
-//! Tools that move leaders and replicas, and look at a partition's producers: on one node there is
-//! little to do, and they must say so rather than fail.
+//! Kafka's tools that move leaders and replicas, and describe a partition's producers. On one node
+//! they have little to do, and must report that rather than fail.
 
 use std::fs;
 

@@ -14,7 +14,7 @@ const CONSOLE_CONSUMER: &str = "org.apache.kafka.tools.consumer.ConsoleConsumer"
 /// The partition of `__consumer_offsets` that holds the group `readers`.
 const READERS_PARTITION: &str = "28";
 
-/// Lines from one partition, from offset `from` on.
+/// Reads `count` lines from one partition, starting at offset `from`.
 fn read(programs: &Programs, topic: &str, partition: &str, from: &str, count: usize) -> String {
     let count = count.to_string();
     let what = ["--topic", topic, "--partition", partition, "--offset", from];
@@ -55,7 +55,7 @@ fn the_console_clients_meet() {
     assert_eq!(lines, "Offset:1\th:2\tb\tsecond\nOffset:2\th:3\tc\tthird\n");
 }
 
-/// Ours and Kafka's console consumer print the same, whatever is asked of the formatter.
+/// Our console consumer and Kafka's print the same for all formatter options.
 #[test]
 fn messages_are_printed_alike() {
     let Some(programs) = Programs::own() else { return };

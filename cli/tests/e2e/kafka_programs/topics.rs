@@ -31,7 +31,7 @@ fn a_topic_lives_and_dies() {
     let (_, id) = head.split_once("TopicId: ").expect("a topic's id");
     let id = id.split_whitespace().next().expect("a topic's id");
     let by_id = programs.run(TOPICS, &["--describe", "--topic-id", id]);
-    // Asked by id, the program shows no eligible leaders, whichever broker answers.
+    // When describing by id, the tool shows no ELR, with any broker.
     let shown = |told: &str| -> Vec<String> {
         told.lines().map(|line| line.split("\tElr:").next().unwrap_or(line).to_owned()).collect()
     };

@@ -1,4 +1,4 @@
-//! Transactions of Java's clients, whose epoch rises with each, and the tool that looks at them.
+//! Transactions of the Java client, which bumps its epoch with each one, and `kafka-transactions`.
 
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer as _};
 use rdkafka::topic_partition_list::Offset;
@@ -36,7 +36,7 @@ fn a_topic_is_copied_exactly_once() {
     }
 }
 
-/// A transaction with a record in partition 0 of a new topic.
+/// Opens a transaction with one record in partition 0 of a new topic.
 fn open(address: &str, topic: &str) -> BaseProducer {
     create_topic(address, topic, 1, &[]);
     let settings = [("transactional.id", topic), ("log_level", "0")];

@@ -1,5 +1,5 @@
-//! Kafka's system-test clients: what one produces, a group of the others takes each once, while
-//! members come, go, are killed and fall asleep. And its measuring consumer.
+//! Kafka's verifiable producer and consumer: a group consumes each record once while members join,
+//! leave, are killed and pause. Also Kafka's consumer performance tool.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -18,10 +18,10 @@ use crate::support::{eventually, process, unique};
 const CONSUMER: &str = "org.apache.kafka.tools.VerifiableConsumer";
 const PRODUCER: &str = "org.apache.kafka.tools.VerifiableProducer";
 
-/// JVMs beside a build on two cores, and sessions of 45 s that have to run out.
+/// Allows for JVMs next to a build on two cores, and for 45 s sessions to expire.
 const LIMIT: Duration = Duration::from_secs(180);
 
-/// A running member and what it tells.
+/// A running VerifiableConsumer and its output file.
 struct Member {
     child: Child,
     out: PathBuf,
@@ -53,7 +53,7 @@ impl Member {
         assigned.iter().any(|event| event["partitions"].as_array().is_some_and(|it| !it.is_empty()))
     }
 
-    /// First and last offset of each run of records that it took, by partition.
+    /// The partition, first offset and last offset of each run of records that it consumed.
     fn taken(&self) -> Vec<(i64, i64, i64)> {
         let consumed = self.events("records_consumed").into_iter();
         let runs =
@@ -86,7 +86,7 @@ impl Drop for Member {
     }
 }
 
-/// How often each offset of each partition was taken.
+/// How often each offset of each partition was consumed.
 fn counts(members: &[&Member]) -> BTreeMap<(i64, i64), u32> {
     let mut counts = BTreeMap::new();
     for (partition, first, last) in members.iter().flat_map(|member| member.taken()) {
@@ -117,7 +117,7 @@ fn each_record_is_taken_once_over_rebalances() {
         let second = Member::join(&programs, &topic, &group, protocol);
         eventually("both have some", LIMIT, || second.has_assigned().then_some(()));
         produce(&programs, &topic, "500");
-        // In order: it commits and leaves.
+        // On SIGTERM the member commits and leaves the group.
         first.signal(libc::SIGTERM);
         eventually("one has left", LIMIT, || {
             (!first.events("shutdown_complete").is_empty()).then_some(())
@@ -153,7 +153,7 @@ fn members_change_over_to_the_other_protocol_one_by_one() {
             eventually("the next has some", LIMIT, || {
                 new[new.len() - 1].has_assigned().then_some(())
             });
-            // After the first of them the group has members of both kinds.
+            // After the first switch, the group has members of both protocols.
             produce(&programs, &topic, "300");
         }
         let members: Vec<_> = old.iter().chain(&new).collect();
@@ -181,8 +181,8 @@ fn members_that_are_killed_or_asleep_are_replaced() {
         eventually("each has one", LIMIT, || {
             members.iter().all(|member| member.has_assigned()).then_some(())
         });
-        // A consumer that is paused before it knows its position ends when it wakes. With Kafka it
-        // does so too.
+        // A consumer that is paused before it knows its position exits when it resumes. It does so
+        // with Kafka too.
         let mut end = 0;
         eventually("each has taken records", LIMIT, || {
             end = produce_to_each(&programs, &topic, 1);
@@ -206,7 +206,7 @@ fn members_that_are_killed_or_asleep_are_replaced() {
     }
 }
 
-/// Writes `count` records to each of three partitions; where those end.
+/// Writes `count` records to each of three partitions, and returns their end offset.
 fn produce_to_each(programs: &Programs, topic: &str, count: usize) -> i64 {
     let records: Vec<_> =
         (0..3 * count).map(|n| Record::of(n.to_string()).to((n % 3) as i32)).collect();
@@ -214,7 +214,7 @@ fn produce_to_each(programs: &Programs, topic: &str, count: usize) -> i64 {
     1 + at.into_iter().map(|(_, offset)| offset).max().expect("records")
 }
 
-/// Whether they took the records of all three partitions with these offsets.
+/// Whether the members consumed these offsets in all three partitions.
 fn has_all(members: &[&Member], mut offsets: Range<i64>) -> bool {
     let counts = counts(members);
     offsets.all(|offset| (0..3).all(|partition| counts.contains_key(&(partition, offset))))

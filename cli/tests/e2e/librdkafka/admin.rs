@@ -1,4 +1,4 @@
-//! Topics and configs through librdkafka's admin client, with Kafka's refusals.
+//! Topics and configs through librdkafka's admin client, with the same errors as Kafka.
 
 use rdkafka::admin::{
     AlterConfig, ConfigSource, NewPartitions, NewTopic, ResourceSpecifier, TopicReplication,
@@ -13,7 +13,7 @@ use crate::support::client::{
 };
 use crate::support::{eventually, unique};
 
-/// The code with which creating this topic is refused.
+/// Tries to create this topic, and returns the error code.
 fn refusal(broker: &Broker, topic: &NewTopic<'_>) -> RDKafkaErrorCode {
     let results = block_on(admin(broker.address()).create_topics([topic], &options()));
     let mut results = results.expect("an answer");
@@ -50,7 +50,7 @@ fn a_dry_run_creates_nothing() {
     let dry = options().validate_only(true);
     let results = block_on(admin(broker.address()).create_topics([&topic], &dry));
     assert_eq!(results.expect("an answer"), [Ok(name.clone())]);
-    // It can still be created, so it was not.
+    // The topic can still be created, so the request above did not create it.
     create_topic(broker.address(), &name, 1, &[]);
 }
 
@@ -67,7 +67,7 @@ fn a_topic_grows_and_does_not_shrink() {
     };
     assert_eq!(resize(4), Ok(name.clone()));
     assert_eq!(resize(2), Err((name.clone(), RDKafkaErrorCode::InvalidPartitions)));
-    // A client that gets the answer may use the partition at once.
+    // A client may use the new partition as soon as it gets the response.
     produce(broker.address(), &[], &name, &[Record::of("x").to(3)]);
 }
 
@@ -97,7 +97,7 @@ fn configs_are_described_and_altered() {
     create_topic(broker.address(), &name, 1, &[("retention.ms", "3600000")]);
     let admin = admin(broker.address());
     let topic = ResourceSpecifier::Topic(&name);
-    // Kafka answers a change before all its threads have seen it.
+    // Poll, because Kafka responds before all its threads have seen a change.
     let assert_value = |key: &str, value: &str, source: ConfigSource| {
         eventually(&format!("{key} is {value} by {source:?}"), LIMIT, || {
             let described = block_on(admin.describe_configs([&topic], &options()));
@@ -117,9 +117,9 @@ fn configs_are_described_and_altered() {
     };
     alter("max.message.bytes", "5000");
     assert_value("max.message.bytes", "5000", ConfigSource::DynamicTopic);
-    // This API replaces the whole set: what it does not name returns to its default.
+    // AlterConfigs replaces the whole set: keys that it omits return to their defaults.
     assert_value("retention.ms", "604800000", ConfigSource::Default);
-    // The binding drops the refusal's code; that nothing changed shows it.
+    // The Rust binding drops the error code, so check that the value did not change.
     alter("max.message.bytes", "-5");
     assert_value("max.message.bytes", "5000", ConfigSource::DynamicTopic);
 }

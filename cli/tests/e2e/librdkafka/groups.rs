@@ -1,4 +1,4 @@
-//! Consumers that share topics: who reads what, who takes over, and how far they have come.
+//! Consumer groups: assignment, takeover of partitions, and committed offsets.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -15,7 +15,7 @@ use crate::support::broker::Broker;
 use crate::support::client::{LIMIT, Producer, Record, create_topic, produce, timeout};
 use crate::support::unique;
 
-/// Members are asked for a heartbeat that often.
+/// Broker settings for a short heartbeat interval.
 const HASTY: &[&str] =
     &["group.consumer.min.heartbeat.interval.ms=200", "group.consumer.heartbeat.interval.ms=200"];
 
@@ -60,7 +60,7 @@ impl Member {
         Self(consumer)
     }
 
-    /// Serves the member for a moment; partition and offset of what it got.
+    /// Polls the member briefly. Returns the partition and offset of a record, if one arrived.
     fn serve(&self) -> Option<(i32, i64)> {
         match self.0.poll(Duration::from_millis(20)) {
             Some(Ok(message)) => Some((message.partition(), message.offset())),
@@ -98,7 +98,7 @@ impl Member {
     }
 }
 
-/// Serves all members until the partitions are where they should be.
+/// Polls all members until their assignments satisfy `settled`.
 fn settle(members: &[&Member], what: &str, settled: impl Fn(&[BTreeSet<i32>]) -> bool) {
     let deadline = Instant::now() + LIMIT;
     loop {
@@ -113,7 +113,7 @@ fn settle(members: &[&Member], what: &str, settled: impl Fn(&[BTreeSet<i32>]) ->
     }
 }
 
-/// All of `count` partitions are with somebody, and each with one alone.
+/// Whether each of `count` partitions is assigned to exactly one member.
 fn is_divided(partitions: &[BTreeSet<i32>], count: i32) -> bool {
     let all: Vec<i32> = partitions.iter().flatten().copied().collect();
     let each: BTreeSet<i32> = all.iter().copied().collect();
@@ -141,7 +141,7 @@ fn two_members_share_a_group() {
         settle(&[&first], "the first has all", |partitions| is_divided(partitions, 4));
         let second = join();
         settle(&[&first, &second], "both have some", evenly(4));
-        // It says goodbye, so nobody has to wait for its session to end.
+        // The member leaves the group, so the others need not wait for its session to expire.
         let left = Instant::now();
         drop(first);
         settle(&[&second], "the second has all", |partitions| is_divided(partitions, 4));
@@ -191,7 +191,7 @@ fn offsets_and_members_outlive_the_broker() {
             broker.kill();
         }
         broker.restart();
-        // A caller that only asks for offsets is not a member; it is told the committed ones.
+        // A client that is not a member can still fetch the committed offsets.
         let other = Member::join(broker.address(), &group, &unique("elsewhere"), &[]);
         assert_eq!(other.committed(&topic, 0), Offset::Offset(round * 100));
         assert_eq!(other.committed(&topic, 1), Offset::Offset(round * 7));
@@ -254,7 +254,7 @@ fn nobody_else_writes_what_groups_remember() {
     assert_eq!(ends, [Err(refused)]);
 }
 
-/// A member of a group of KIP-848's protocol.
+/// Joins a group with the consumer protocol (KIP-848).
 fn join_consumer_group(address: &str, group: &str, topic: &str) -> Member {
     let mut config = ClientConfig::new();
     for (key, value) in [
@@ -286,7 +286,7 @@ fn members_of_a_consumer_group_share_and_take_over() {
     settle(&[&first, &second, &third], "all have some", evenly(4));
     drop(first);
     settle(&[&second, &third], "two have some", evenly(4));
-    // They stay what they were when the broker is back.
+    // The group's members survive a broker restart.
     broker.kill();
     broker.restart();
     drop(second);

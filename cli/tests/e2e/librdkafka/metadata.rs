@@ -1,4 +1,4 @@
-//! What the cluster says of itself, and topics that come to be by being asked for.
+//! Cluster metadata, and automatic topic creation.
 
 use std::time::Duration;
 

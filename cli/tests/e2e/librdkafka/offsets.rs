@@ -1,4 +1,4 @@
-//! Finding a place in a partition: seeks, watermarks, offsets by time.
+//! Finding offsets in a partition: seeks, watermarks, offsets by time.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use crate::support::client::{
 };
 use crate::support::{eventually, unique};
 
-/// A partition of `count` records in few batches, record `n` at time `1000 * n`.
+/// A partition of `count` records in few batches. Record `n` has the timestamp `1000 * (n + 1)`.
 fn filled(broker: &Broker, count: i64) -> String {
     let topic = unique("offsets");
     create_topic(broker.address(), &topic, 1, &[]);
@@ -23,7 +23,7 @@ fn filled(broker: &Broker, count: i64) -> String {
         Record { timestamp_ms, ..Record::of(n.to_string()) }.to(0)
     };
     let records: Vec<Record> = (0..count).map(record).collect();
-    // A long linger makes batches of many records, with a codec that the broker must not open.
+    // A long linger makes large batches, compressed so that the broker must not need to open them.
     let settings = [("linger.ms", "200"), ("compression.type", "gzip")];
     produce(broker.address(), &settings, &topic, &records);
     topic
@@ -99,7 +99,7 @@ fn offsets_are_found_by_time() {
     assert_eq!(find(1001), Offset::Offset(1));
     assert_eq!(find(57_500), Offset::Offset(57));
     assert_eq!(find(100_000), Offset::Offset(99));
-    // Nothing is that young: librdkafka answers with the end.
+    // No record is that recent, so librdkafka returns the end.
     assert_eq!(find(100_001), Offset::End);
 }
 
@@ -123,7 +123,7 @@ fn a_consumer_outlives_a_restart() {
     let consumer = consumer(broker.address(), &[("reconnect.backoff.max.ms", "200")]);
     assign(&consumer, &topic, 0, Offset::Beginning);
     take(&consumer, 10);
-    // A new leader epoch makes the consumer ask where the one it has read in ended.
+    // The new leader epoch makes the consumer ask where the previous epoch ended.
     broker.kill();
     broker.restart();
     produce(broker.address(), &[], &topic, &[Record::of("after").to(0)]);

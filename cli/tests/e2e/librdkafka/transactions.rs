@@ -1,4 +1,4 @@
-//! Transactions: whole or not at all, by one producer for each transactional id.
+//! Transactions are atomic, and each transactional id has only one producer.
 
 use rdkafka::consumer::{BaseConsumer, Consumer as _};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
@@ -46,7 +46,7 @@ fn a_transaction_is_seen_whole_or_not_at_all() {
             send(&producer, &topic, partition, &format!("{round} a"));
             send(&producer, &topic, partition, &format!("{round} b"));
         }
-        // An abort would drop what was not sent.
+        // Flush first, because an abort would drop unsent records.
         producer.flush(LIMIT).expect("sent");
         match round % 3 == 1 {
             true => producer.abort_transaction(timeout()).expect("aborted"),
@@ -132,7 +132,7 @@ fn a_transaction_that_is_never_ended_is_aborted_by_its_timeout() {
     other.begin_transaction().expect("a transaction");
     send(&other, &topic, 0, "committed");
     other.commit_transaction(timeout()).expect("committed");
-    // It is behind the open one, whose end nobody knows yet.
+    // The committed record is behind the open transaction, so it appears only after the abort.
     let reader = committed_reader(broker.address(), &topic, 0);
     assert_eq!(payloads(&take(&reader, 1)), [b"committed"]);
     assert!(abandoned.commit_transaction(timeout()).is_err(), "it was aborted");
@@ -148,7 +148,7 @@ fn open_and_decided_transactions_outlive_a_killed_broker() {
         (0..3).for_each(|partition| send(&producer, "t", partition, &round.to_string()));
         producer.flush(LIMIT).expect("sent");
         if round % 2 == 0 {
-            // While it is open.
+            // Restart the broker while the transaction is open.
             broker.kill();
             broker.restart();
         }
@@ -161,7 +161,7 @@ fn open_and_decided_transactions_outlive_a_killed_broker() {
         });
         assert!(committed);
         if round % 2 == 1 {
-            // It is decided, and its markers may not be written.
+            // Restart after the commit, when the markers may not be written yet.
             broker.kill();
             broker.restart();
         }

@@ -12,17 +12,19 @@ use tempfile::TempDir;
 
 use super::TOPIC;
 
-/// The nodes' homes. It must outlive the nodes, so that it finds their files at rest.
+/// The nodes' home directories. This must outlive the nodes, so that their files no longer change
+/// when it reads them.
 pub(super) struct Evidence(Vec<PathBuf>);
 
 impl Evidence {
-    /// Takes over the removal of the homes.
+    /// Takes over responsibility for deleting the home directories.
     pub(super) fn of(homes: &mut [TempDir]) -> Self {
         homes.iter_mut().for_each(|home| home.disable_cleanup(true));
         Self(homes.iter().map(|home| home.path().to_owned()).collect())
     }
 
-    /// One line for each record that is twice in a replica, and the number of records in all replicas.
+    /// One line for each record that is duplicated in a replica, and the number of records in all
+    /// replicas.
     pub(super) fn duplicates(&self) -> (Vec<String>, usize) {
         let (mut lines, mut records) = (Vec::new(), 0);
         let replicas = self.0.iter().flat_map(|home| entries(&home.join("data")));
@@ -92,7 +94,7 @@ fn twins(segments: impl Iterator<Item = Vec<u8>>) -> (Vec<String>, usize) {
     (twins, seen.len())
 }
 
-/// Sorted; none if the directory is gone.
+/// The sorted entries of a directory; empty if it does not exist.
 fn entries(dir: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(dir).into_iter().flatten().flatten();
     let mut paths: Vec<_> = entries.map(|entry| entry.path()).collect();

@@ -1,4 +1,5 @@
-//! What goes on beside the long form of the migration: more producers, topics that come and go, and busy processors.
+//! Background stress for the long migration run: more producers, topic creation and deletion, and
+//! busy CPUs.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -18,7 +19,7 @@ pub(super) fn beside(all: &str, migrations: impl FnOnce()) {
     let is_over = AtomicBool::new(false);
     let goes_on = || !is_over.load(Ordering::Relaxed);
     thread::scope(|scope| {
-        // Also when `migrations` panics, or the scope would never end.
+        // Stops the threads even if `migrations` panics; otherwise the scope would never end.
         let _over = SetOnDrop(&is_over);
         for topic in &topics {
             scope.spawn(move || produce(all, topic, goes_on));
@@ -35,7 +36,8 @@ pub(super) fn beside(all: &str, migrations: impl FnOnce()) {
     });
 }
 
-/// The test's own load pauses while a node stops or starts, which is when the leaders move. This one does not.
+/// A load that never pauses. The test's own load pauses while a node stops or starts, which is when
+/// leaders move.
 fn produce(all: &str, topic: &str, goes_on: impl Fn() -> bool) {
     let mut load = Load::new(all, topic, "16384");
     while goes_on() {
@@ -48,7 +50,8 @@ fn produce(all: &str, topic: &str, goes_on: impl Fn() -> bool) {
     println!("{topic}: {} records, none lost, none twice", load.acked());
 }
 
-/// Names return, so nodes meet directories of earlier topics. Requests may fail while a node is away.
+/// Creates and deletes topics with recurring names, so that nodes find directories of earlier
+/// topics. Requests may fail while a node is down.
 fn create_and_delete(all: &str, goes_on: impl Fn() -> bool) {
     let (admin, options) = (client::admin(all), client::options());
     let name = |turn: usize| format!("passing{}", turn % 4);

@@ -18,7 +18,7 @@ const MECHANISMS: [&str; 3] = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"];
 /// A broker with a topic `logins`, and the users that may write to it.
 struct Guarded {
     broker: Broker,
-    /// `localhost`, which is in its certificate.
+    /// The broker's address with the host name `localhost`, which is in its certificate.
     address: String,
     issuer: Issuer,
     _home: TempDir,
@@ -72,7 +72,7 @@ impl Guarded {
 }
 
 fn visit_by_script(client: &Client) {
-    // Beside the library, where node looks for it.
+    // Put the script next to the library, where Node.js looks for it.
     let script = client.home.join(unique("logins"));
     fs::write(&script, client.script).expect("a writable target directory");
     let mut command = Command::new(&client.program);

@@ -1,4 +1,4 @@
-//! Groups of clients that are written in other languages: confluent-kafka of Python and kafkajs.
+//! Consumer groups with clients in other languages: Python's confluent-kafka and kafkajs.
 
 mod logins;
 
@@ -17,7 +17,7 @@ const KAFKAJS: &str = "kafkajs@2.2.4";
 
 const LIMIT: Duration = Duration::from_secs(120);
 
-/// A language's program and where its client library is.
+/// A language's interpreter and the directory of its client library.
 struct Client {
     program: PathBuf,
     home: PathBuf,
@@ -62,7 +62,8 @@ impl Client {
         Some(Self { program: "node".into(), home, script })
     }
 
-    /// What a member prints that takes `count` records.
+    /// Runs a member until it has consumed `count` records, and returns the numbers that it
+    /// printed.
     fn take(&self, broker: &Broker, topic: &str, group: &str, how: (&str, i32)) -> Vec<i32> {
         let (command, script) = self.member(broker, topic, group, how);
         let said = process::run(command, b"", LIMIT).expect_success();
@@ -70,7 +71,7 @@ impl Client {
         numbers(&said)
     }
 
-    /// A member that takes `count` records, not yet started, and its script.
+    /// The command and the script file for a member that consumes `count` records.
     fn member(
         &self,
         broker: &Broker,
@@ -78,7 +79,7 @@ impl Client {
         group: &str,
         (protocol, count): (&str, i32),
     ) -> (Command, PathBuf) {
-        // Beside the library, where node looks for it.
+        // Put the script next to the library, where Node.js looks for it.
         let script = self.home.join(unique("member"));
         fs::write(&script, self.script).expect("a writable target directory");
         let mut command = Command::new(&self.program);
@@ -87,7 +88,7 @@ impl Client {
         (command, script)
     }
 
-    /// The same, started: it stays until its input ends.
+    /// Starts a member that stays in the group until its standard input closes.
     fn join(&self, broker: &Broker, topic: &str, group: &str, how: (&str, i32)) -> Member {
         let (mut command, script) = self.member(broker, topic, group, how);
         let out = script.with_extension("out");
@@ -97,7 +98,7 @@ impl Client {
     }
 }
 
-/// A member that runs.
+/// A running member process.
 struct Member {
     child: Child,
     script: PathBuf,
@@ -105,7 +106,7 @@ struct Member {
 }
 
 impl Member {
-    /// What it has printed so far.
+    /// The numbers that the member has printed so far.
     fn taken(&self) -> Vec<i32> {
         numbers(&fs::read_to_string(&self.out).expect("its output"))
     }
@@ -130,7 +131,7 @@ fn numbers(lines: &str) -> Vec<i32> {
     lines.lines().map(|line| line.parse().expect("a number")).collect()
 }
 
-/// Members one after the other share a topic: each goes on where the group is.
+/// Members join one after another, and each resumes at the group's committed offsets.
 fn a_group_goes_on(client: &Client, protocol: &str) {
     let broker = Broker::own(&["group.initial.rebalance.delay.ms=0"]);
     let (topic, group) = (unique("other"), unique(protocol));

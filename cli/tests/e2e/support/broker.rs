@@ -24,10 +24,10 @@ const ADMIN: &str = "odradek admin on ";
 
 /// A running broker; dropping it kills it and removes its directory.
 pub(crate) struct Broker {
-    /// None: somebody else's broker, named by `ODRADEK_TEST_BOOTSTRAP`.
+    /// `None` for an external broker, named by `ODRADEK_TEST_BOOTSTRAP`.
     child: Option<Child>,
     address: String,
-    /// Where its admin port is told, of each start.
+    /// Receives the admin port's address after each start.
     admin: Option<Mutex<Receiver<SocketAddr>>>,
     home: TempDir,
     settings: Vec<String>,
@@ -49,17 +49,17 @@ impl Broker {
         }
     }
 
-    /// A broker of our own with `KEY=VALUE` settings.
+    /// Starts an Odradek broker with `KEY=VALUE` settings.
     pub(crate) fn own(settings: &[&str]) -> Self {
         Self::on(home(), settings)
     }
 
-    /// A broker of our own on a prepared home, whose data is in [`data_of`].
+    /// Starts an Odradek broker in a prepared home directory, with its data in [`data_of`].
     pub(crate) fn on(home: TempDir, settings: &[&str]) -> Self {
         Self::begin(home, settings, None)
     }
 
-    /// A broker of our own in a network namespace, with all its listeners among the settings.
+    /// Starts an Odradek broker in a network namespace. `settings` must define all its listeners.
     pub(crate) fn inside(namespace: &str, settings: &[&str]) -> Self {
         Self::begin(home(), settings, Some(namespace.to_owned()))
     }
@@ -72,12 +72,12 @@ impl Broker {
         broker
     }
 
-    /// A broker of our own that is a controller for others too, and where it is that.
+    /// Starts a combined node that other brokers can join. Returns it and its controller address.
     pub(crate) fn with_controller(settings: &[&str]) -> (Self, String) {
         Self::with_controller_on(home(), settings)
     }
 
-    /// The same on a prepared home.
+    /// Like `with_controller`, in a prepared home directory.
     pub(crate) fn with_controller_on(home: TempDir, settings: &[&str]) -> (Self, String) {
         let (port, controller) = (free_port(), format!("127.0.0.1:{}", free_port()));
         let listeners = format!("listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://{controller}");
@@ -132,7 +132,7 @@ impl Broker {
         self.address.parse().expect("a bound address")
     }
 
-    /// Where it tells metrics and health; to be asked once a start.
+    /// The address of the admin port. Call this only once per start.
     pub(crate) fn admin(&self) -> SocketAddr {
         let admin = self.admin.as_ref().expect("a broker of our own");
         admin
@@ -142,7 +142,7 @@ impl Broker {
             .expect("it has said where")
     }
 
-    /// What it was started with, as `KEY=VALUE`.
+    /// The broker's settings, as `KEY=VALUE`.
     pub(crate) fn settings(&self) -> &[String] {
         &self.settings
     }
@@ -155,7 +155,7 @@ impl Broker {
         self.child.as_mut().is_some_and(|c| c.try_wait().expect("a child of ours").is_none())
     }
 
-    /// `kill -9`.
+    /// Kills the broker with SIGKILL.
     pub(crate) fn kill(&mut self) {
         let mut child = self.child.take().expect("a broker of our own that runs");
         child.kill().expect("a child of ours");
@@ -166,38 +166,38 @@ impl Broker {
         process::signal(self.child.as_ref().expect("a broker of our own that runs"), signal);
     }
 
-    /// SIGTERM, and the status of a clean end.
+    /// Sends SIGTERM, waits for the shutdown, and returns the exit status.
     pub(crate) fn stop(&mut self) -> ExitStatus {
         self.signal(libc::SIGTERM);
         self.ended()
     }
 
-    /// The status with which it ends.
+    /// Waits for the broker to exit, and returns its status.
     pub(crate) fn ended(&mut self) -> ExitStatus {
         let mut child = self.child.take().expect("a broker of our own that runs");
         process::wait(&mut child, STOP_LIMIT)
             .unwrap_or_else(|| panic!("not stopped within {STOP_LIMIT:?}; log:\n{}", self.log()))
     }
 
-    /// Stops it and hands over its home, the data in [`data_of`].
+    /// Stops the broker and returns its home directory, with the data in [`data_of`].
     pub(crate) fn stop_for_home(mut self) -> TempDir {
         let status = self.stop();
         assert!(status.success(), "{status}; log:\n{}", self.log());
         std::mem::replace(&mut self.home, home())
     }
 
-    /// The most memory it ever held, in bytes.
+    /// The broker's peak resident memory, in bytes.
     pub(crate) fn memory_peak(&self) -> u64 {
         self.status_kib("VmHWM:") * 1024
     }
 
-    /// The memory it holds now, in bytes.
+    /// The broker's current resident memory, in bytes.
     pub(crate) fn memory_now(&self) -> u64 {
         self.status_kib("VmRSS:") * 1024
     }
 
-    /// The same without the pages of its program. Linux maps more or fewer of those, used or not, depending on how
-    /// the file got into the page cache.
+    /// The resident memory without the pages of the executable. How many of those Linux maps
+    /// depends on how the file got into the page cache, not on their use.
     pub(crate) fn memory_allocated(&self) -> u64 {
         (self.status_kib("RssAnon:") + self.status_kib("RssShmem:")) * 1024
     }
@@ -247,8 +247,8 @@ impl Drop for Broker {
     }
 }
 
-/// A port that was free a moment ago; no two are alike in a process. The kernel gives none of them to
-/// outgoing connections, which would take one before its broker does.
+/// A port that was free a moment ago, unique within this process. It is outside the ephemeral
+/// range, so no outgoing connection can take it before the broker binds it.
 pub(crate) fn free_port() -> u16 {
     static NEXT: LazyLock<AtomicU16> =
         LazyLock::new(|| AtomicU16::new((RandomState::new().hash_one(0) % 10_000) as u16));
@@ -262,7 +262,7 @@ pub(crate) fn free_port() -> u16 {
 
 /// A fresh home for a broker; its data directory does not exist yet.
 pub(crate) fn home() -> TempDir {
-    // Not `/tmp`, which may be memory: the broker writes past the page cache.
+    // Not `/tmp`, which may be a tmpfs: the broker uses direct I/O.
     tempfile::Builder::new()
         .prefix("broker-")
         .tempdir_in(env!("CARGO_TARGET_TMPDIR"))
@@ -281,18 +281,19 @@ pub(crate) fn serve(data: &Path, address: &str) -> Command {
     command
 }
 
-/// The same for who sets its listeners.
+/// Like `serve`, for callers that set the listeners themselves.
 fn serve_as_set(data: &Path) -> Command {
     let mut command = Command::new(binary());
     command.arg("serve").arg("--data").arg(data).stdin(Stdio::null());
-    // Many run at once, and none of them may take the default's port from another.
+    // Many brokers run at once, so they must not compete for the default admin port.
     command.args(["--set", "odradek.admin.listener=127.0.0.1:0"]);
-    // What goes from core to core is tested on any machine.
+    // Use two cores on every machine, so that calls between cores are tested.
     command.args(["--set", "cores.count=2"]);
     command
 }
 
-/// `ODRADEK_BIN`, or what was built with these tests: it also checks what a release does not.
+/// The binary under test: `ODRADEK_BIN`, or else the one built with these tests, which has debug
+/// assertions.
 pub(crate) fn binary() -> &'static Path {
     static BINARY: OnceLock<PathBuf> = OnceLock::new();
     BINARY.get_or_init(|| {
@@ -301,7 +302,8 @@ pub(crate) fn binary() -> &'static Path {
     })
 }
 
-/// Reads standard output up to the ready line, and goes on reading so that it never blocks.
+/// Reads standard output up to the ready line, and keeps reading so that the broker never blocks on
+/// it.
 fn ready_address(
     child: &mut Child,
 ) -> Result<(SocketAddr, Receiver<SocketAddr>), RecvTimeoutError> {
@@ -312,7 +314,7 @@ fn ready_address(
         for line in lines.map_while(Result::ok) {
             for (prefix, sender) in [(READY, &sender), (ADMIN, &admin_sender)] {
                 if let Some(addresses) = line.strip_prefix(prefix) {
-                    // The first listener's stands first.
+                    // The first address belongs to the first listener.
                     let address = addresses.split(',').next().unwrap_or_default();
                     let _ = sender.send(address.trim().parse().expect("HOST:PORT"));
                 }

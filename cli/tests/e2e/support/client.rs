@@ -1,4 +1,4 @@
-//! librdkafka in this process, with the few moves the behaviours need.
+//! An in-process librdkafka client, with the few operations that the tests need.
 
 use std::future::Future;
 use std::pin::pin;
@@ -17,10 +17,10 @@ use rdkafka::producer::{BaseProducer, BaseRecord, Producer as _, ProducerContext
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 use rdkafka::{ClientContext, util::Timeout};
 
-/// No single request of a test takes this long, even on a machine that builds beside it.
+/// No single request of a test takes this long, even while a build runs on the machine.
 pub(crate) const LIMIT: Duration = Duration::from_secs(120);
 
-/// Settings of a load that outlives every restart of its broker: it retries without end.
+/// Producer settings that survive every broker restart by retrying forever.
 pub(crate) const ENDLESS: [(&str, &str); 9] = [
     ("enable.idempotence", "true"),
     ("acks", "all"),
@@ -29,20 +29,20 @@ pub(crate) const ENDLESS: [(&str, &str); 9] = [
     ("reconnect.backoff.ms", "10"),
     ("reconnect.backoff.max.ms", "100"),
     ("retry.backoff.ms", "20"),
-    // What the broker takes is not to be hidden behind what the client waits.
+    // Short backoffs, so that the client's waits do not hide the broker's recovery time.
     ("retry.backoff.max.ms", "50"),
     ("topic.metadata.refresh.fast.interval.ms", "20"),
 ];
 
-/// What became of one record: its partition and offset, or why it was not written.
+/// The delivery result of one record: its partition and offset, or the error.
 pub(crate) type Delivered = Result<(i32, i64), KafkaError>;
 
-/// A producer whose every record's end is known, by the number it was sent under.
+/// A producer that reports each record's delivery result under the number it was sent with.
 pub(crate) struct Producer {
     inner: BaseProducer<Deliveries>,
 }
 
-/// A record to be sent, by default empty and to whatever partition.
+/// A record to send. By default it is empty and has no fixed partition.
 #[derive(Clone, Default)]
 pub(crate) struct Record {
     pub(crate) partition: Option<i32>,
@@ -71,7 +71,7 @@ impl Producer {
         Self { inner }
     }
 
-    /// Queues a record; its end is reported under `number`.
+    /// Queues a record. Its delivery result is reported under `number`.
     pub(crate) fn send(
         &self,
         topic: &str,
@@ -99,17 +99,17 @@ impl Producer {
         self.inner.poll(time);
     }
 
-    /// Waits for everything queued to come to an end.
+    /// Waits until every queued record is delivered or has failed.
     pub(crate) fn flush(&self, limit: Duration) -> Result<(), KafkaError> {
         self.inner.flush(limit)
     }
 
-    /// Takes the ends reported since the last call.
+    /// Takes the delivery results reported since the last call.
     pub(crate) fn delivered(&self) -> Vec<(usize, Delivered)> {
         std::mem::take(&mut *self.inner.context().ends.lock().expect("callbacks do not panic"))
     }
 
-    /// Sends all and waits for all; the ends in the order of the records.
+    /// Sends all records, waits for them, and returns their delivery results in order.
     pub(crate) fn send_all(&self, topic: &str, records: &[Record]) -> Vec<Delivered> {
         for (number, record) in records.iter().enumerate() {
             while let Err(error) = self.send(topic, record, number) {
@@ -126,7 +126,8 @@ impl Producer {
     }
 }
 
-/// Sends all records, which must all be written; their partitions and offsets in order.
+/// Sends all records, asserts that they are written, and returns their partitions and offsets in
+/// order.
 pub(crate) fn produce(
     address: &str,
     settings: &[(&str, &str)],
@@ -155,7 +156,7 @@ pub(crate) fn consumer(address: &str, settings: &[(&str, &str)]) -> BaseConsumer
     let mut config = config(
         address,
         &[
-            // librdkafka assigns nothing without a group's name, even to who never joins one.
+            // librdkafka needs a group id even for manual assignment.
             ("group.id", "outsider"),
             ("enable.auto.commit", "false"),
             ("auto.offset.reset", "error"),
@@ -175,7 +176,7 @@ pub(crate) fn assign(consumer: &BaseConsumer, topic: &str, partition: i32, from:
     consumer.assign(&list).expect("an assignment");
 }
 
-/// The next `count` messages of what the consumer is assigned; any error is one too many.
+/// The next `count` messages from the assigned partitions. Any error fails the test.
 pub(crate) fn take(consumer: &BaseConsumer, count: usize) -> Vec<OwnedMessage> {
     take_despite(consumer, count, &[])
 }
@@ -245,7 +246,7 @@ pub(crate) fn options() -> AdminOptions {
     AdminOptions::new().operation_timeout(Some(LIMIT)).request_timeout(Some(LIMIT))
 }
 
-/// Waits on this thread; librdkafka's own threads do the work.
+/// Blocks this thread on a future; librdkafka's own threads do the work.
 pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> T {
     struct Unpark(Thread);
     impl Wake for Unpark {
@@ -293,7 +294,7 @@ impl ProducerContext for Deliveries {
     }
 }
 
-/// [`LIMIT`] as librdkafka wants it.
+/// [`LIMIT`] as a librdkafka timeout.
 pub(crate) fn timeout() -> Timeout {
     Timeout::After(LIMIT)
 }

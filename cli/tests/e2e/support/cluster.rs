@@ -1,4 +1,4 @@
-//! Three brokers and their controllers, all of our own.
+//! An Odradek cluster of three brokers and their controllers.
 
 use std::time::Duration;
 
@@ -12,17 +12,18 @@ use super::eventually;
 
 pub(crate) struct Cluster {
     pub(crate) brokers: Vec<Broker>,
-    /// Nodes that are controllers only. Dropped last, so that the brokers can tell them that they go.
+    /// The controller-only nodes. They are dropped last, so that the brokers can still reach them
+    /// while they stop.
     pub(crate) controllers: Vec<Broker>,
 }
 
 impl Cluster {
-    /// Brokers 1 to 3, each in a rack of its own, under controller 100.
+    /// Starts brokers 1 to 3, each in its own rack, and controller 100.
     pub(crate) fn start(settings: &[&str]) -> Self {
         Self::on(|_| home(), settings)
     }
 
-    /// The same on prepared homes; the controller's has number 0.
+    /// Like `start`, in prepared home directories. The controller's has index 0.
     pub(crate) fn on(home: impl Fn(usize) -> TempDir, settings: &[&str]) -> Self {
         let address = format!("127.0.0.1:{}", free_port());
         let voters = format!("controller.quorum.voters=100@{address}");
@@ -41,12 +42,12 @@ impl Cluster {
         Self { brokers: (1..=3).map(broker).collect(), controllers: vec![controller] }
     }
 
-    /// Where all brokers are, for clients.
+    /// The bootstrap addresses of all brokers.
     pub(crate) fn addresses(&self) -> String {
         self.brokers.iter().map(Broker::address).collect::<Vec<_>>().join(",")
     }
 
-    /// Makes a topic with a replica on every broker, of which two have to have what is acknowledged.
+    /// Creates a topic with a replica on every broker and `min.insync.replicas=2`.
     pub(crate) fn create_topic(&self, name: &str, partitions: i32, configs: &[(&str, &str)]) {
         let mut topic = NewTopic::new(name, partitions, TopicReplication::Fixed(3));
         for (key, value) in [("min.insync.replicas", "2")].iter().chain(configs) {
@@ -70,5 +71,5 @@ impl Cluster {
     }
 }
 
-/// Long enough for sessions that have to end by themselves.
+/// Long enough for broker sessions to expire.
 const PATIENCE: Duration = Duration::from_secs(60);

@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 
 use crate::kill_nine::Random;
 
-/// Damages a data directory in a random way, and says how. `old` is a copy of its partitions from an earlier time.
+/// Damages a data directory in a random way, and returns a description. `old` is an earlier copy of
+/// its partitions.
 pub(crate) fn damage(data: &Path, old: Option<&Path>, random: &mut Random) -> String {
     let partitions = partition_dirs(data);
     match random.below(10) {
@@ -98,7 +99,8 @@ fn entries(dir: &Path) -> Vec<PathBuf> {
     paths
 }
 
-/// Without `meta.properties`, which says whose directory it is: only an operator can tell that again.
+/// The files that may be damaged. `meta.properties` is spared, because only an operator can restore
+/// the directory's identity.
 fn files(dir: &Path) -> Vec<PathBuf> {
     let is_spared = |name: &str| name.contains(".aside.") || name.ends_with("meta.properties");
     let mut files = entries(dir);

@@ -1,4 +1,4 @@
-//! What a directory holds, to be compared byte for byte.
+//! Snapshots of a directory's contents, for byte-for-byte comparison.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -19,14 +19,14 @@ use tempfile::TempDir;
 use super::broker::{data_of, home};
 use super::eventually;
 
-/// Several disks on one power supply.
+/// Several disks that lose power together.
 pub(crate) struct Disks {
     root: TempDir,
     count: usize,
 }
 
 impl Disks {
-    /// None where this process may not mount.
+    /// `None` if this process may not mount file systems.
     pub(crate) fn new(count: usize) -> Option<Self> {
         let disks = Self { root: home(), count };
         let is_made = disks.layers().iter().enumerate().all(|(layer, (image, place))| {
@@ -44,7 +44,7 @@ impl Disks {
         self.root.path().join(format!("disk-{disk}"))
     }
 
-    /// A node's home whose data is on this disk. The node's log is not.
+    /// A home directory whose data directory is on this disk. The node's text log is elsewhere.
     pub(crate) fn home(&self, disk: usize) -> TempDir {
         let (home, data) = (home(), self.path(disk).join("data"));
         fs::create_dir(&data).expect("a new disk");
@@ -52,7 +52,8 @@ impl Disks {
         home
     }
 
-    /// Cuts the power of all disks at once, and mounts them again. Their users must have ended.
+    /// Cuts the power of all disks at once, and mounts them again. The processes that use them must
+    /// have exited.
     pub(crate) fn lose_power(&self) {
         let layers = self.layers();
         let outer = File::open(&layers[0].1).expect("it is mounted");
@@ -65,7 +66,8 @@ impl Disks {
         assert_eq!(result, 0, "{}", std::io::Error::last_os_error());
         drop(outer);
         for (_, place) in layers.iter().rev() {
-            // The kernel closes the files of io_uring and of loop devices a moment after their users.
+            // The kernel closes the files of io_uring and loop devices shortly after their users
+            // exit.
             eventually("the disk is unmounted", Duration::from_secs(60), || {
                 succeeds(Command::new("umount").arg(place)).then_some(())
             });
@@ -108,6 +110,6 @@ fn succeeds(command: &mut Command) -> bool {
 }
 
 const DISK_BYTES: u64 = 2 << 30;
-/// `_IOR('X', 125, u32)`
+/// The ioctl number, `_IOR('X', 125, u32)`.
 const EXT4_IOC_SHUTDOWN: libc::Ioctl = 0x8004_587d;
 const NO_LOG_FLUSH: u32 = 2;

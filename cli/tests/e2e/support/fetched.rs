@@ -1,4 +1,4 @@
-//! Libraries and programs in the target directory.
+//! Downloads third-party libraries and programs into the target directory.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -9,7 +9,7 @@ use super::process;
 
 const FETCH_LIMIT: Duration = Duration::from_secs(600);
 
-/// A library in the target directory, fetched once for all test processes.
+/// The directory of a library, which `steps` download once for all test processes.
 pub(crate) fn fetched(name: &str, steps: impl FnOnce(&Path) -> Vec<Command>) -> PathBuf {
     let target = Path::new(env!("CARGO_TARGET_TMPDIR")).parent().expect("tmp lies in target");
     let home = target.join(name);
@@ -21,7 +21,7 @@ pub(crate) fn fetched(name: &str, steps: impl FnOnce(&Path) -> Vec<Command>) -> 
         for step in steps(&home) {
             process::run(step, b"", FETCH_LIMIT).expect_success();
         }
-        // A fetch that was cut short is made again.
+        // Mark the download as complete, so that an interrupted one is repeated.
         File::create(whole).expect("a writable target directory");
     }
     home

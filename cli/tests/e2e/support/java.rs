@@ -12,19 +12,18 @@ use super::{runner, skip};
 
 /// The release whose programs, formats and messages are the reference.
 const VERSION: &str = "4.3.1";
-/// The newest release, whose nodes and clients must get on with ours.
+/// The newest Kafka release, whose nodes and clients must interoperate with ours.
 const NEWEST: &str = "4.4.0";
-/// A JVM beside a build on two cores.
+/// Allows for a JVM that shares two cores with a build.
 const TOOL_LIMIT: Duration = Duration::from_secs(90);
 const FETCH_LIMIT: Duration = Duration::from_secs(600);
 
 /// Kafka's jars and the JVM to run them.
 pub(crate) struct Java {
     libs: PathBuf,
-    /// Classes that programs need, as the JVM has them in memory: they start in half the time.
+    /// A class data sharing archive, which halves the programs' startup time.
     classes: PathBuf,
-    /// Whether a compiler is there. Without one the JVM runs source files, one program after the
-    /// other.
+    /// Whether `javac` is available. It is needed for the JVM that runs several programs in turn.
     has_compiler: bool,
 }
 
@@ -35,7 +34,7 @@ impl Java {
         Self::once(&JAVA, VERSION)
     }
 
-    /// The same of Kafka's newest release.
+    /// Like `get`, for Kafka's newest release.
     pub(crate) fn newest() -> Option<&'static Self> {
         static JAVA: OnceLock<Option<Java>> = OnceLock::new();
         Self::once(&JAVA, NEWEST)
@@ -52,7 +51,7 @@ impl Java {
         java.as_ref()
     }
 
-    /// Runs a program to its successful end; its standard output.
+    /// Runs a program, asserts that it succeeds, and returns its standard output.
     pub(crate) fn run(&self, class: &str, arguments: &[&str]) -> String {
         self.finish(class, arguments, b"").expect_success()
     }
@@ -76,8 +75,8 @@ impl Java {
         process::run(command, b"", TOOL_LIMIT).expect_success();
     }
 
-    /// Compiles a source of this directory into `classes`, and runs it to its successful end; its standard
-    /// output.
+    /// Compiles a source file of this directory into `classes`, runs it, asserts success, and
+    /// returns its standard output.
     pub(crate) fn run_source(&self, source: &str, classes: &Path, arguments: &[&str]) -> String {
         self.compile(source, classes);
         let command = self.own_command(source.trim_end_matches(".java"), classes, arguments);
@@ -96,7 +95,7 @@ impl Java {
     /// A JVM on Kafka's class path, which logs from `level` on.
     pub(crate) fn command(&self, class: &str, level: &str) -> Command {
         let mut command = Command::new("java");
-        // A JVM that finds no such classes, or those of another version, does without.
+        // The JVM ignores an archive that is missing or from another version.
         let classes = format!("-XX:SharedArchiveFile={}", self.classes.display());
         command
             .args(["-Xmx512m", "-Xlog:disable", &classes])
@@ -106,26 +105,26 @@ impl Java {
         command
     }
 
-    /// Has everything in the target directory, once for all test processes.
+    /// Sets up the jars and the class archive in the target directory, once for all test processes.
     fn prepare(version: &str) -> Self {
         let target = Path::new(env!("CARGO_TARGET_TMPDIR")).parent().expect("tmp lies in target");
         let folder = target.join(format!("kafka-programs-{version}"));
         let lock = File::create(target.join(format!("kafka-programs-{version}.lock")))
             .expect("a lock file");
         lock.lock().expect("a lock");
-        // The JVM that runs one program after the other is made for this release's classes.
+        // The reusable JVM works only with the reference release's classes.
         let has_compiler = version == VERSION && process::available("javac", "-version");
         let classes = folder.join("programs.jsa");
         let java = Self { libs: fetch(&folder, version), classes, has_compiler };
-        // It pays where many programs run.
+        // The archive pays off only for the reference release, which runs many programs.
         if version == VERSION && !java.classes.exists() {
             java.keep_classes();
         }
         java
     }
 
-    /// Saves a class archive of a program that talks to a broker: of the programs that run most,
-    /// the one with the most classes of its own.
+    /// Creates the class archive by running a program against a broker. Among the frequently used
+    /// programs, this one loads the most classes.
     fn keep_classes(&self) {
         let broker = Broker::own(&[]);
         let kept = self.classes.with_extension("new");
@@ -137,14 +136,14 @@ impl Java {
         command.args(["--bootstrap-server", broker.address(), "--describe"]);
         command.args(["--entity-type", "brokers", "--entity-default"]);
         process::run(command, b"", TOOL_LIMIT).expect_success();
-        // Not every JVM can; then programs start slowly.
+        // Not every JVM supports archives. Without one, programs just start more slowly.
         if let Err(error) = fs::rename(kept, &self.classes) {
             println!("the JVM kept no classes: {error}");
         }
     }
 }
 
-/// These end their JVM, or wait for its end to tell what they did.
+/// Programs that need their own JVM: they exit it, or report only when it shuts down.
 const ALONE: [&str; 2] = ["kafka.Kafka", "org.apache.kafka.tools.VerifiableProducer"];
 
 /// The quick compiler and the small collector start fastest.
@@ -164,7 +163,7 @@ fn fetch(folder: &Path, version: &str) -> PathBuf {
         maven.args(["-q", "-B", "dependency:copy-dependencies", "-DoutputDirectory=libs"]);
         maven.current_dir(&project);
         process::run(maven, b"", FETCH_LIMIT).expect_success();
-        // Whole or not at all: a fetch that was cut short is made again.
+        // Rename last, so that an interrupted download is repeated.
         fs::rename(project.join("libs"), folder.join("libs")).expect("one file system");
     }
     folder.join("libs")

@@ -18,7 +18,7 @@ const STOP_LIMIT: Duration = Duration::from_secs(60);
 pub(crate) struct Kafka {
     child: Child,
     address: String,
-    /// Where other nodes reach its controller; empty for one that has none.
+    /// The controller's address; empty for a broker-only node.
     controller: String,
     log: PathBuf,
 }
@@ -26,12 +26,12 @@ pub(crate) struct Kafka {
 impl Kafka {
     /// Boots on `data`, formatting it first when it has no `meta.properties`.
     ///
-    /// `settings` are lines of `server.properties` that go beyond one node's minimum.
+    /// `settings` are lines of `server.properties` in addition to a single node's minimum.
     pub(crate) fn boot(java: &Java, home: &Path, data: &Path, settings: &[&str]) -> Self {
         Self::boot_formatted(java, home, data, settings, &[])
     }
 
-    /// The same, with more `options` for `kafka-storage format`.
+    /// Like `boot`, with more `options` for `kafka-storage format`.
     pub(crate) fn boot_formatted(
         java: &Java,
         home: &Path,
@@ -68,8 +68,8 @@ impl Kafka {
         kafka
     }
 
-    /// Boots a broker without a controller, which joins the cluster of these voters, and waits until it
-    /// shows as many brokers.
+    /// Starts a broker-only node in the cluster of these voters, and waits until it reports the
+    /// expected number of brokers.
     pub(crate) fn join(
         java: &Java,
         home: &Path,
@@ -96,8 +96,8 @@ impl Kafka {
         Self::start(java, home, port, brokers)
     }
 
-    /// Boots a broker and controller that votes with others, on what is in the home or on a new directory, and
-    /// waits until it shows as many brokers. `settings` name it and the voters.
+    /// Starts a combined node as one of several voters, on existing or new data, and waits until it
+    /// reports the expected number of brokers. `settings` give its id and the voters.
     pub(crate) fn vote(
         java: &Java,
         home: &Path,
@@ -110,7 +110,8 @@ impl Kafka {
         Self::start(java, home, port, brokers)
     }
 
-    /// Writes the settings of such a node, and formats its directory with `options` if it is new.
+    /// Writes the settings of a combined voter node, and formats its directory with `options` if it
+    /// is new.
     pub(crate) fn format_voter(
         java: &Java,
         home: &Path,
@@ -127,7 +128,7 @@ impl Kafka {
         }
     }
 
-    /// Starts the node of `home`, and waits until it shows as many brokers.
+    /// Starts the node in `home`, and waits until it reports `brokers` brokers.
     fn start(java: &Java, home: &Path, port: u16, brokers: usize) -> Self {
         let log = home.join("kafka.log");
         let file = File::create(&log).expect("a writable home");
@@ -152,7 +153,7 @@ impl Kafka {
         kafka
     }
 
-    /// Where other nodes reach its controller.
+    /// The address of this node's controller.
     pub(crate) fn controller(&self) -> &str {
         &self.controller
     }
@@ -161,14 +162,14 @@ impl Kafka {
         &self.address
     }
 
-    /// SIGTERM, and the clean end that closes its files.
+    /// Sends SIGTERM and waits for the clean shutdown, which closes Kafka's files.
     pub(crate) fn stop(mut self) {
         process::signal(&self.child, libc::SIGTERM);
         let status = process::wait(&mut self.child, STOP_LIMIT);
         assert!(status.is_some(), "Kafka does not stop\n{}", self.output());
     }
 
-    /// `kill -9`.
+    /// Kills the node with SIGKILL.
     pub(crate) fn kill(self) {
         drop(self);
     }

@@ -1,4 +1,4 @@
-//! What the behaviours share: the broker under test, and clients that drive it.
+//! Shared test support: the broker under test, and the clients that drive it.
 
 pub(crate) mod broker;
 pub(crate) mod client;
@@ -18,13 +18,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 use std::{process as std_process, thread};
 
-/// A topic name that no other test uses, nor another run against the same outside broker.
+/// A topic name that is unique across tests, and across runs against the same external broker.
 pub(crate) fn unique(stem: &str) -> String {
     static NEXT: AtomicU64 = AtomicU64::new(0);
     format!("{stem}-{}-{}", std_process::id(), NEXT.fetch_add(1, Ordering::Relaxed))
 }
 
-/// Asks again until there is an answer; what takes longer than `limit` has failed.
+/// Polls until `ask` returns a value, and panics after `limit`.
 pub(crate) fn eventually<T>(what: &str, limit: Duration, mut ask: impl FnMut() -> Option<T>) -> T {
     let deadline = Instant::now() + limit;
     loop {
@@ -36,7 +36,7 @@ pub(crate) fn eventually<T>(what: &str, limit: Duration, mut ask: impl FnMut() -
     }
 }
 
-/// Says why a test proves nothing here. In CI every program must be there, so this fails.
+/// Reports why a test is skipped. In CI all programs must be installed, so it fails instead.
 pub(crate) fn skip(why: &str) {
     assert!(std::env::var_os("CI").is_none(), "{why}, and CI must not skip");
     println!("skipped: {why}");

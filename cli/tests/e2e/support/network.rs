@@ -1,20 +1,20 @@
 //! A network of its own for each node, so that any of them can be cut off from all others.
 //!
-//! Each node runs in a network namespace, whose one cable leads to a bridge; the test stands at the bridge
-//! itself. This needs the right to change the machine's network.
+//! Each node runs in a network namespace that is linked to a bridge, and the test connects through
+//! the bridge itself. This needs permission to change the machine's network.
 
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 
 /// A bridge, and the nodes on it.
 pub(crate) struct Network {
-    /// Sets the names apart from those of other tests and test runs.
+    /// Makes device and namespace names unique across tests and test runs.
     run: u32,
     nodes: u8,
 }
 
 impl Network {
-    /// As many nodes, all connected; none without the right to make them.
+    /// Creates a connected network of `nodes` nodes; `None` without the needed permission.
     pub(crate) fn new(nodes: u8) -> Option<Self> {
         static MADE: AtomicU32 = AtomicU32::new(0);
         let run = std::process::id() * 4 + MADE.fetch_add(1, Ordering::Relaxed);
@@ -39,18 +39,19 @@ impl Network {
             && ip(&["-n", &name, "link", "set", "lo", "up"])
     }
 
-    /// Pulls a node's cable, or plugs it in again.
+    /// Takes a node's link down, or brings it up again.
     pub(crate) fn connect(&self, node: u8, on: bool) {
         let state = if on { "up" } else { "down" };
         assert!(ip(&["link", "set", &self.cable(node), state]), "node {node} {state}");
     }
 
-    /// Drops everything between a node and the other nodes, or ends that. The test still reaches all of them.
+    /// Starts or stops dropping all packets between a node and the other nodes. The test still
+    /// reaches all of them.
     pub(crate) fn isolate(&self, node: u8, on: bool) {
         let others = (1..=self.nodes).filter(|other| *other != node);
         for (from, to) in others.flat_map(|other| [(node, other), (other, node)]) {
             let (namespace, address) = (self.namespace(from), self.address(to));
-            // Packets for a hardware address that nobody has vanish without an error.
+            // Packets for an unused MAC address vanish without an error.
             let change: &[&str] = match on {
                 true => &["replace", &address, "lladdr", "02:00:00:00:00:01", "nud", "permanent"],
                 false => &["del", &address],
@@ -59,7 +60,7 @@ impl Network {
         }
     }
 
-    /// The node's address, from 1 on.
+    /// The IP address of a node. Nodes are numbered from 1.
     pub(crate) fn address(&self, node: u8) -> String {
         format!("10.{}.{}.{node}", 200 + self.run % 50, self.run / 50 % 250)
     }
@@ -88,7 +89,7 @@ impl Drop for Network {
     }
 }
 
-/// The same command in a namespace.
+/// Wraps a command so that it runs in a network namespace.
 pub(crate) fn inside(namespace: &str, command: &Command) -> Command {
     let mut inside = Command::new("ip");
     inside.args(["netns", "exec", namespace]).arg(command.get_program()).args(command.get_args());
@@ -96,7 +97,7 @@ pub(crate) fn inside(namespace: &str, command: &Command) -> Command {
     inside
 }
 
-/// Runs `ip`; whether it worked.
+/// Runs `ip` and returns whether it succeeded.
 fn ip(arguments: &[&str]) -> bool {
     let mut command = Command::new("ip");
     command.args(arguments).stdout(Stdio::null()).stderr(Stdio::null());

@@ -6,7 +6,7 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// What a program left behind.
+/// The exit status and output of a finished program.
 pub(crate) struct Finished {
     pub(crate) status: ExitStatus,
     pub(crate) out: String,
@@ -32,7 +32,7 @@ impl Finished {
 /// Runs a program to its end with `input` on its standard input.
 ///
 /// # Panics
-/// When it can't be started or takes longer than `limit`; it is killed then.
+/// If the program cannot be started, or takes longer than `limit`, in which case it is killed.
 pub(crate) fn run(mut command: Command, input: &[u8], limit: Duration) -> Finished {
     let file = || tempfile::tempfile().expect("a temporary file");
     let (mut out, mut err) = (file(), file());
@@ -59,7 +59,7 @@ pub(crate) fn run(mut command: Command, input: &[u8], limit: Duration) -> Finish
     Finished { status, out, err }
 }
 
-/// Waits for the end; kills and answers `None` when it takes longer than `limit`.
+/// Waits for the child to exit. After `limit`, kills it and returns `None`.
 pub(crate) fn wait(child: &mut Child, limit: Duration) -> Option<ExitStatus> {
     let deadline = Instant::now() + limit;
     loop {
@@ -83,14 +83,14 @@ pub(crate) fn signal(child: &Child, signal: i32) {
     assert_eq!(result, 0, "kill({pid}, {signal})");
 }
 
-/// Whether a program is on the PATH and answers to `argument`.
+/// Whether a program is on the PATH and can be run with `argument`.
 pub(crate) fn available(program: &str, argument: &str) -> bool {
     let mut command = Command::new(program);
     command.arg(argument).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     command.status().is_ok_and(|status| status.success())
 }
 
-/// Has a program start with this limit on open files, soft and hard.
+/// Makes a program start with this soft and hard limit on open files.
 pub(crate) fn limit_open_files(command: &mut Command, files: u64) {
     use std::os::unix::process::CommandExt as _;
     let limit = libc::rlimit { rlim_cur: files, rlim_max: files };
@@ -105,7 +105,7 @@ pub(crate) fn limit_open_files(command: &mut Command, files: u64) {
     unsafe { command.pre_exec(set) };
 }
 
-/// A program that is killed at the end.
+/// A running program that is killed on drop.
 pub(crate) struct Running(pub(crate) Child);
 
 impl Running {

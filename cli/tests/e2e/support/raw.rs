@@ -1,4 +1,4 @@
-//! Bytes on a socket, for what no client library would send.
+//! Raw requests on a socket, for input that no client library would send.
 
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -53,27 +53,27 @@ impl Bytes {
         self
     }
 
-    /// A request header (version 1, or 2 when `flexible`) and this as its body, framed.
+    /// Frames these bytes as the body of a request, with header version 1, or 2 if `flexible`.
     pub(crate) fn request(self, key: i16, version: i16, flexible: bool) -> Vec<u8> {
         let header = Self::new().i16(key).i16(version).i32(7).string("raw");
         let header = if flexible { header.uvarint(0) } else { header };
         header.raw(&self.0).frame()
     }
 
-    /// This behind its length.
+    /// These bytes with a length prefix.
     pub(crate) fn frame(self) -> Vec<u8> {
         let length = i32::try_from(self.0.len()).expect("a small frame");
         [&length.to_be_bytes(), self.0.as_slice()].concat()
     }
 }
 
-/// How the broker met some bytes.
+/// How the broker reacted to some bytes.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Met {
-    /// One whole frame, without its length.
+    /// The broker sent this response frame, shown without its length prefix.
     Answered(Vec<u8>),
     Closed,
-    /// Neither within the limit: it waits for more.
+    /// The broker neither responded nor closed within the limit: it waits for more bytes.
     Silent,
 }
 
@@ -83,8 +83,8 @@ pub(crate) fn connect(address: SocketAddr) -> TcpStream {
     stream
 }
 
-/// A connection with answers that nobody reads, records of a new topic, and more of them than fit
-/// into the sockets: a broker's drain waits for them.
+/// Opens a connection that fetches more records than the socket buffers hold and never reads them.
+/// A graceful shutdown has to wait for these responses.
 pub(crate) fn answers_unread(broker: &Broker, topic: &str) -> TcpStream {
     create_topic(broker.address(), topic, 1, &[]);
     let records: Vec<Record> = (0..8).map(|n| Record::of(vec![n; 900_000]).to(0)).collect();
@@ -100,7 +100,7 @@ pub(crate) fn answers_unread(broker: &Broker, topic: &str) -> TcpStream {
 /// Sends bytes on a new connection and waits for the reaction.
 pub(crate) fn meet(address: SocketAddr, bytes: &[u8], limit: Duration) -> Met {
     let mut stream = connect(address);
-    // A broker that has closed already makes writing fail; reading tells the same.
+    // Writing fails if the broker has already closed, which the read below detects too.
     let _ = stream.write_all(bytes);
     read_frame(&mut stream, limit)
 }
@@ -140,7 +140,7 @@ pub(crate) fn advertised(address: SocketAddr) -> Vec<(i16, i16, i16)> {
         .collect()
 }
 
-/// An answer to a small request.
+/// The timeout for the response to a small request.
 pub(crate) const LIMIT: Duration = Duration::from_secs(10);
 
 fn is_timeout(error: &io::Error) -> bool {

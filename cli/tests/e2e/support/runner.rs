@@ -1,4 +1,4 @@
-//! JVMs that stay, and run one of Kafka's programs after the other.
+//! A pool of long-lived JVMs, each of which runs Kafka's programs one after another.
 
 use std::io::{self, Read, Write};
 use std::os::unix::process::ExitStatusExt;
@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use super::process::Finished;
 
-/// What runs in such a JVM; it says how it is spoken to.
+/// The Java source that such a JVM runs. It documents the protocol used here.
 pub(super) const SOURCE: &str =
     concat!(env!("CARGO_MANIFEST_DIR"), "/tests/e2e/support/Programs.java");
 
-/// As many as ran at a time until now. They end with this process, which holds their input open.
+/// The idle JVMs. They exit with this process, which holds their standard input open.
 static IDLE: Mutex<Vec<Runner>> = Mutex::new(Vec::new());
 
 struct Runner {
@@ -22,8 +22,8 @@ struct Runner {
     answers: ChildStdout,
 }
 
-/// Runs the program that `words` name, its class first, to its end. `start` starts a JVM if all are
-/// busy.
+/// Runs a program to completion; `words` are its class and arguments. `start` starts another JVM if
+/// all are busy.
 ///
 /// # Panics
 /// When the program takes longer than `limit`, or ends its JVM.
@@ -39,7 +39,7 @@ pub(super) fn run(
     let (done, answer) = mpsc::channel();
     thread::spawn(move || {
         let finished = runner.ask(&request);
-        // Nobody listens any more once the limit is over.
+        // The receiver is gone if the time limit has passed.
         let _ = done.send(finished.map(|finished| (finished, runner)));
     });
     let answer = answer.recv_timeout(limit);
@@ -63,7 +63,7 @@ impl Runner {
         self.requests.write_all(request)?;
         let code = self.number()?;
         let (out, err) = (self.text()?, self.text()?);
-        // As `wait` has the exit code.
+        // Encode the exit code as `wait` returns it.
         let status = ExitStatus::from_raw((code.cast_signed() & 0xff) << 8);
         Ok(Finished { status, out, err })
     }

@@ -1,4 +1,4 @@
-//! Offsets committed and asked for.
+//! OffsetCommit and OffsetFetch.
 
 use std::sync::Arc;
 
@@ -10,20 +10,19 @@ use super::out::{AfterAppend, Answer, fitting};
 use super::{GroupError, NAME_LEN_MAX, Now, PlantedBug, Shard, Ticket, TxnCommit};
 use crate::host::InTxn;
 
-/// Offsets that a member, or somebody who is none, wants to be kept.
+/// An OffsetCommit request, from a member or from a client outside the group.
 #[derive(Clone, Debug, Default)]
 pub struct CommitRequest {
-    /// The group.
     pub group: String,
     /// −1 for a caller that is not a member.
     pub generation: i32,
     /// Empty for a caller that is not a member.
     pub member: String,
-    /// A static member's name.
+    /// The group instance id, for a static member.
     pub instance: Option<String>,
-    /// The client knows the epochs of consumer groups (version 9 on).
+    /// The client supports the member epochs of consumer groups (from version 9).
     pub knows_epochs: bool,
-    /// The offsets; an answer has as many parts, in this order.
+    /// The offsets to commit. The response has one result for each, in the same order.
     pub offsets: Vec<NewOffset>,
 }
 
@@ -33,27 +32,25 @@ impl CommitRequest {
     }
 }
 
-/// An offset to keep.
+/// An offset to commit.
 #[derive(Clone, Debug, Default)]
 pub struct NewOffset {
-    /// Topic name.
     pub topic: Arc<str>,
-    /// The topic's id now; zero for unknown.
+    /// The topic's current id; zero if unknown.
     pub topic_id: Uuid,
-    /// Index within the topic.
     pub partition: i32,
-    /// Of the next record to read.
+    /// The offset of the next record to read.
     pub offset: i64,
-    /// Of the last record read; −1 for unknown.
+    /// The leader epoch of the last record read; −1 if unknown.
     pub leader_epoch: i32,
-    /// The client's own note.
+    /// Free-form metadata from the client.
     pub metadata: String,
-    /// How long to keep it, milliseconds; none for as the broker's settings say.
+    /// Retention of this offset in milliseconds; `None` uses the broker's setting.
     pub retention_ms: Option<i64>,
 }
 
 impl Shard {
-    /// Keeps offsets. The answer says of each whether it is kept, once it is.
+    /// Handles OffsetCommit. The response is sent after the write and has one result per offset.
     pub fn commit(&mut self, now: Now, ticket: Ticket, request: &CommitRequest) {
         if let Err(error) = self.try_commit(now, ticket, request, None) {
             self.out.answer(ticket, Answer::Parts(Err(error)));
@@ -72,14 +69,14 @@ impl Shard {
         let caller = Caller { member: &request.member, instance: request.instance.as_deref() };
         let checked = self.with_group(now, &request.group, |group, cx| {
             match (&mut group.classic, &group.consumer) {
-                // Producers of old clients do not say which member they commit for.
+                // Transactional commits of old clients do not name a member.
                 _ if txn.is_some() && request.names_no_member() => Ok(()),
                 (Some(it), _) => match it.check_commit(cx, caller, request.generation) {
                     Err(GroupError::Rebalancing) if txn.is_some() => Ok(()),
                     checked => checked,
                 },
                 (None, Some(consumer)) => consumer.check_commit(cx.topics, request),
-                // Nobody is a member here.
+                // The group has no members.
                 (None, None) if request.generation < 0 => Ok(()),
                 (None, None) => Err(GroupError::UnknownMember),
             }
@@ -111,7 +108,8 @@ impl Shard {
         self.change_offsets(&request.group, changes, Some((ticket, answer)), txn)
     }
 
-    /// Whether there is memory for an offset, beside the bytes that the request has `taken` for others.
+    /// Checks that there is memory for an offset, on top of the bytes already `taken` by the
+    /// request's other offsets.
     fn admit_offset(
         &self,
         group: &str,
@@ -160,7 +158,8 @@ impl Shard {
         Ok(())
     }
 
-    /// The records of changes were acknowledged, or were not written.
+    /// Applies or discards pending offset changes, depending on whether their records were
+    /// `written`.
     pub(super) fn settle_offsets(&mut self, group: &str, changes: Vec<Change>, written: bool) {
         let Some(found) = self.groups.get_mut(group) else { return };
         for change in changes {
@@ -171,10 +170,10 @@ impl Shard {
         }
     }
 
-    /// Whether a caller may ask for the group's offsets: members of consumer groups say who they are.
+    /// Validates an OffsetFetch request. Members of consumer groups send their member id and epoch.
     ///
     /// # Errors
-    /// It is no member, or has another epoch.
+    /// The caller is not a member, or its epoch is not the current one.
     pub fn check_fetch(
         &self,
         group: &str,
@@ -185,7 +184,8 @@ impl Shard {
         consumer.map_or(Ok(()), |consumer| consumer.check_fetch(member, epoch))
     }
 
-    /// A group's offset in a partition. One of another topic that had the name is none.
+    /// The group's committed offset for a partition. An offset of an earlier topic with the same
+    /// name is ignored.
     #[must_use]
     pub fn offset(
         &self,
@@ -219,7 +219,7 @@ fn change(now: Now, new: &NewOffset) -> Change {
     Change { topic: (&*new.topic).into(), partition: new.partition, offset: Some(offset) }
 }
 
-/// Whether a record can hold the name.
+/// Checks that the name is short enough to be stored in a record.
 pub(super) fn check_name(name: &str) -> Result<(), GroupError> {
     match name.len() {
         len if len > NAME_LEN_MAX => Err(GroupError::NameTooLong { len, max: NAME_LEN_MAX }),

@@ -1,4 +1,4 @@
-//! Groups and offsets deleted on demand, and with their topics.
+//! DeleteGroups, OffsetDelete, and deletion of the offsets of deleted topics.
 
 use std::rc::Rc;
 
@@ -10,7 +10,7 @@ use crate::host::Entry;
 use wire::primitives::Uuid;
 
 impl Shard {
-    /// Forgets a group without members, and its offsets. The answer has no parts.
+    /// Deletes an empty group and its offsets. A successful response has an empty list of parts.
     pub fn delete_group(&mut self, ticket: Ticket, group: &str) {
         let outcome = match self.groups.get(group) {
             _ if self.is_unserved(group) => Err(GroupError::NotFound),
@@ -24,9 +24,8 @@ impl Shard {
         }
     }
 
-    /// Appends the tombstones of a group without members and of all that it holds. Where one batch
-    /// cannot hold them the group's own comes last, so that an interrupted deletion leaves a group to
-    /// be deleted again.
+    /// Appends tombstones for an empty group and all its records. If they need several batches, the
+    /// group's own tombstone comes last, so that an interrupted deletion can be repeated.
     pub(super) fn append_group_tombstones(&mut self, group: &str, ticket: Option<Ticket>) {
         let Some(found) = self.groups.get_mut(group) else { return };
         let own = match &found.consumer {
@@ -43,8 +42,8 @@ impl Shard {
             .append(records, AfterAppend::GroupDeleted { group: group.into(), changes, answer });
     }
 
-    /// The tombstones of a group were written, or could not be; then the group stays. A member that
-    /// has joined meanwhile stays too.
+    /// Called when the write of a group's tombstones has completed. The group stays if the write
+    /// failed or a member has joined meanwhile.
     pub(super) fn group_deleted(
         &mut self,
         group: &str,
@@ -61,7 +60,7 @@ impl Shard {
         self.settle_offsets(group, changes, outcome.is_ok());
     }
 
-    /// Appends tombstones of offsets, in as many batches as they take.
+    /// Appends tombstones for offsets, in as many batches as needed.
     pub(super) fn forget_offsets(&mut self, group: &str, gone: Vec<Change>) {
         let (records, changes) = self.tombstones(group, gone);
         if !records.is_empty() {
@@ -76,7 +75,7 @@ impl Shard {
         let all = offsets::entries(group, &gone).expect("keys that were written before");
         for (change, record) in gone.into_iter().zip(all) {
             bytes += record.bytes();
-            // Half of what fits, so that the group's own tombstone finds room.
+            // Fill batches only half, so that the group's own tombstones fit into the last one.
             if bytes > self.settings.append_bytes_max / 2 && !records.is_empty() {
                 bytes = 0;
                 let changes = std::mem::take(&mut changes);
@@ -92,8 +91,8 @@ impl Shard {
         (records, changes)
     }
 
-    /// Forgets offsets of a group, but those in topics that its members read. The answer has a part
-    /// for each.
+    /// Handles OffsetDelete. Offsets of subscribed topics are not deleted. The response has one
+    /// result per partition.
     pub fn delete_offsets(&mut self, ticket: Ticket, group: &str, places: &[(String, i32)]) {
         if let Err(error) = self.try_delete_offsets(ticket, group, places) {
             self.out.answer(ticket, Answer::Parts(Err(error)));
@@ -139,8 +138,8 @@ impl Shard {
         self.change_offsets(group, changes, Some((ticket, answer)), None)
     }
 
-    /// A topic is gone, and with it the offsets that are of it for all that is known, those under way
-    /// included.
+    /// Deletes the offsets of a deleted topic, including pending ones. Offsets that are known to
+    /// belong to another topic id stay.
     pub fn topic_deleted(&mut self, topic: &str, id: Uuid) {
         let of_it = |known: Uuid| known.is_zero() || id.is_zero() || known == id;
         let lost: Vec<_> = self

@@ -2,107 +2,99 @@
 
 use super::{Group, Shard};
 
-/// A group in a list.
+/// One entry of a ListGroups response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listing {
-    /// Its id.
     pub group: String,
     /// Empty for a group that only has offsets, or has not had a member yet.
     pub protocol_type: String,
-    /// Kafka's name of its state.
+    /// The group state, as Kafka names it.
     pub state: &'static str,
-    /// Kafka's name of its kind: `classic` or `consumer`.
+    /// The group type: `classic` or `consumer`.
     pub kind: &'static str,
 }
 
-/// A group with its members.
+/// The description of a classic group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Description {
-    /// Kafka's name of its state.
+    /// The group state, as Kafka names it.
     pub state: &'static str,
-    /// Empty if there is none.
+    /// Empty if the group has no protocol type.
     pub protocol_type: String,
     /// The chosen protocol of a stable group.
     pub protocol: String,
-    /// In order of id.
+    /// Sorted by member id.
     pub members: Vec<MemberDescription>,
 }
 
-/// A member.
+/// The description of a member of a classic group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberDescription {
-    /// Its id.
     pub member: String,
-    /// A static member's name.
+    /// The group instance id, for a static member.
     pub instance: Option<String>,
-    /// As the client calls itself.
     pub client_id: String,
-    /// Where it is.
     pub client_host: String,
-    /// Of the chosen protocol, in a stable group.
+    /// The metadata for the selected protocol; empty unless the group is stable.
     pub metadata: Vec<u8>,
-    /// In a stable group.
+    /// Empty unless the group is stable.
     pub assignment: Vec<u8>,
 }
 
 /// Partitions by topic id.
 pub(super) type Owned = super::OwnedPartitions;
 
-/// A consumer group with its members.
+/// The description of a consumer group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumerDescription {
-    /// Kafka's name of its state.
+    /// The group state, as Kafka names it.
     pub state: &'static str,
-    /// The group's.
+    /// The group epoch.
     pub epoch: i32,
-    /// Of what the members are to have.
+    /// The epoch of the target assignment.
     pub target_epoch: i32,
-    /// Who computes that.
+    /// The name of the server-side assignor.
     pub assignor: &'static str,
-    /// In order of id.
+    /// Sorted by member id.
     pub members: Vec<ConsumerMemberDescription>,
 }
 
 /// A member of a consumer group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumerMemberDescription {
-    /// Its id.
     pub member: String,
-    /// A static member's name.
+    /// The group instance id, for a static member.
     pub instance: Option<String>,
-    /// Where it is.
     pub rack: Option<String>,
-    /// Its epoch.
+    /// The member epoch.
     pub epoch: i32,
-    /// As the client calls itself.
     pub client_id: String,
-    /// Where it is.
     pub client_host: String,
-    /// What it reads, by name.
+    /// The subscribed topic names.
     pub topics: Vec<String>,
-    /// And by expression; empty for none.
+    /// The subscribed regular expression; empty for none.
     pub pattern: String,
-    /// What it has.
+    /// The current assignment.
     pub assignment: Owned,
-    /// What it is to have.
+    /// The target assignment.
     pub target: Owned,
-    /// It speaks the classic protocol.
+    /// The member uses the classic protocol.
     pub is_classic: bool,
 }
 
-/// Why there is nothing to describe.
+/// Why a group cannot be described.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Absent {
-    /// Nobody knows such a group.
+    /// The group does not exist.
     Unknown,
-    /// It is a consumer group.
+    /// The group is a consumer group.
     NotClassic,
-    /// It is a classic group.
+    /// The group is a classic group.
     NotConsumer,
 }
 
 impl Absent {
-    /// The same in Kafka's words.
+    /// The error message that Kafka sends for this case.
     #[must_use]
     pub fn message(self, group: &str) -> String {
         match self {
@@ -125,7 +117,7 @@ impl Shard {
         })
     }
 
-    /// All groups in order of their ids: id, Kafka's name of the type, and of the state.
+    /// The id, type and state of all groups, sorted by id. Types and states have Kafka's names.
     pub fn states(&self) -> impl Iterator<Item = (&str, &'static str, &'static str)> {
         self.groups.iter().map(|(name, group)| (&**name, group.kind(), group.state()))
     }
@@ -136,20 +128,20 @@ impl Shard {
         offsets.map(|(topic, partition, committed)| (&**topic, partition, committed.offset))
     }
 
-    /// A consumer group.
+    /// Describes a consumer group.
     ///
     /// # Errors
-    /// There is none of this name.
+    /// There is no consumer group with this id.
     pub fn describe_consumer(&self, group: &str) -> Result<ConsumerDescription, Absent> {
         let consumer = &self.groups.get(group).ok_or(Absent::Unknown)?.consumer;
         let consumer = consumer.as_ref().ok_or(Absent::NotConsumer)?;
         Ok(consumer.describe(self.settings.consumer.assignors.first().copied()))
     }
 
-    /// A classic group, or one of offsets alone.
+    /// Describes a classic group, or a group that only has offsets.
     ///
     /// # Errors
-    /// There is none of this name.
+    /// There is no such group, or it is a consumer group.
     pub fn describe(&self, group: &str) -> Result<Description, Absent> {
         let served = self.groups.get(group).filter(|_| !self.is_unserved(group));
         let group = served.ok_or(Absent::Unknown)?;
@@ -191,7 +183,8 @@ impl Group {
             || self.consumer.as_ref().is_some_and(|consumer| !consumer.is_empty())
     }
 
-    /// Whether members read the topic, or may.
+    /// Returns a predicate: whether the members subscribe to a topic. True if their subscriptions
+    /// are unknown.
     pub(super) fn topics_read(&self) -> impl Fn(&str) -> bool {
         let classic = self.classic.as_ref().map(|classic| classic.topics_read());
         move |topic| {

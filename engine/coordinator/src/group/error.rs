@@ -1,20 +1,21 @@
-//! Why a group says no.
+//! Errors of the group coordinator.
 
 use crate::memory::OutOfMemory;
 
-/// A request to a group was refused, or could not be done.
+/// Why a group request was rejected or failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum GroupError {
-    /// The group's id may not be empty here.
+    /// This request requires a group id that is not empty.
     #[error("the group id is empty")]
     InvalidGroupId,
-    /// The session timeout asked for is outside of what the broker allows.
+    /// The requested session timeout is outside the range that the broker allows.
     #[error(
-        "session timeout {asked_ms} ms; group.min.session.timeout.ms and group.max.session.timeout.ms allow {min_ms} to {max_ms}"
+        "the session timeout of {asked_ms} ms is out of range: group.min.session.timeout.ms and \
+         group.max.session.timeout.ms allow {min_ms} to {max_ms}"
     )]
     InvalidSessionTimeout {
-        /// Asked for.
+        /// The requested timeout.
         asked_ms: i32,
         /// `group.min.session.timeout.ms`.
         min_ms: i32,
@@ -22,31 +23,31 @@ pub enum GroupError {
         max_ms: i32,
     },
     /// A name is longer than a record can hold.
-    #[error("a name of {len} bytes; a record holds up to {max}")]
+    #[error("a name of {len} bytes is too long: a record holds names of up to {max} bytes")]
     NameTooLong {
-        /// Its bytes.
+        /// The name's length in bytes.
         len: usize,
         /// The limit.
         max: usize,
     },
-    /// The group has as many members as it may have.
+    /// The group has reached its maximum size.
     #[error("the group has {max} members, as many as {key} allows")]
     Full {
-        /// The key that limits them.
+        /// The configuration key that sets the limit.
         key: &'static str,
-        /// Its value.
+        /// The limit.
         max: usize,
     },
-    /// Groups take as much memory as they may.
+    /// Groups have used up their memory limit.
     #[error("groups use all of this core's share of odradek.group.memory.bytes")]
     OutOfMemory,
     /// No such group.
     #[error("no such group")]
     NotFound,
-    /// The group is a classic one, and stays one.
+    /// The group is a classic group and is not converted.
     #[error("the group is not a consumer group")]
     NotConsumer,
-    /// The same, and why.
+    /// The classic group cannot be upgraded to a consumer group, for the given reason.
     #[error("the group is not upgraded because {0}")]
     NotUpgraded(&'static str),
     /// A member's subscription cannot be read.
@@ -55,7 +56,7 @@ pub enum GroupError {
     /// The group has members.
     #[error("the group has members")]
     NotEmpty,
-    /// A new member must come again with the id that it is given.
+    /// A new member must rejoin with the member id in the response.
     #[error("a member id is required")]
     MemberIdRequired,
     /// The member is not, or no longer, in the group.
@@ -65,64 +66,67 @@ pub enum GroupError {
     #[error("another member has the instance id")]
     FencedInstance,
     /// The group is in another generation.
-    #[error("generation {asked}, the group is in another")]
+    #[error("generation {asked} is not the group's current generation")]
     IllegalGeneration {
-        /// The caller's.
+        /// The generation in the request.
         asked: i32,
     },
-    /// The request contradicts itself, or says too little.
+    /// The request is inconsistent or lacks a required field.
     #[error("{0}")]
     InvalidRequest(&'static str),
-    /// The broker does not have the assignor that was asked for.
-    #[error("the assignor is none of group.consumer.assignors")]
+    /// The requested assignor is not enabled on this broker.
+    #[error("the requested assignor is not listed in group.consumer.assignors")]
     UnsupportedAssignor,
-    /// The expression is none, or takes too much memory.
+    /// The regular expression is invalid or needs too much memory.
     #[error("the regular expression is not valid")]
     InvalidPattern,
-    /// The member's epoch is not what the group knows: it has to give up all it has, and join again.
+    /// The member epoch differs from the coordinator's. The member must give up all its partitions
+    /// and rejoin.
     #[error(
-        "member epoch {said}, and the group knows the member at {known}: it must give up all \
-         partitions and join again"
+        "member epoch {said} differs from the coordinator's epoch {known}: the member must give \
+         up all partitions and join again"
     )]
     FencedMemberEpoch {
-        /// The caller's.
+        /// The epoch in the request.
         said: i32,
-        /// The group's.
+        /// The member epoch that the coordinator has.
         known: i32,
     },
-    /// The member has another epoch by now.
-    #[error("member epoch {said} is not the member's any more")]
+    /// The member epoch in the request is not the current one.
+    #[error("member epoch {said} is not the member's current epoch")]
     StaleMemberEpoch {
-        /// The caller's.
+        /// The epoch in the request.
         said: i32,
     },
     /// Another member has the instance id and has not left.
     #[error("the instance id belongs to a member that has not left")]
     UnreleasedInstance,
-    /// The client is too old for a member of this group.
+    /// The request version is too old for a member of a consumer group.
     #[error("members of consumer groups need a newer version of the request")]
     UnsupportedVersion,
-    /// The members are joining again; so must the caller.
+    /// The group is rebalancing, so the caller must rejoin.
     #[error("the group is rebalancing")]
     Rebalancing,
-    /// The member's protocols do not go with the group's.
-    #[error("the protocols do not go with those of the group")]
+    /// The member's protocols are incompatible with the group's.
+    #[error("the member's protocols are incompatible with those of the group")]
     InconsistentProtocol,
-    /// A commit's note is longer than `offset.metadata.max.bytes`.
-    #[error("metadata of {len}; offset.metadata.max.bytes is {max}")]
+    /// The metadata of an offset commit is longer than `offset.metadata.max.bytes`.
+    #[error("offset metadata of length {len} is too long: offset.metadata.max.bytes is {max}")]
     MetadataTooLarge {
-        /// Its length.
+        /// The length of the metadata.
         len: usize,
         /// The limit.
         max: usize,
     },
-    /// The group reads the topic: its offsets are in use.
+    /// The group subscribes to the topic, so its offsets cannot be deleted.
     #[error("the group is subscribed to the topic")]
     Subscribed,
-    /// The records are larger than one batch of the topic may be.
-    #[error("{bytes} bytes to remember; max.message.bytes of __consumer_offsets is {max}")]
+    /// The records exceed the maximum batch size of `__consumer_offsets`.
+    #[error(
+        "the group's records of {bytes} bytes are too large: max.message.bytes of __consumer_offsets is {max}"
+    )]
     TooLarge {
-        /// Bytes of the records.
+        /// The size of the records in bytes.
         bytes: usize,
         /// The limit.
         max: usize,
@@ -136,16 +140,16 @@ pub enum GroupError {
     /// The offsets belong to a transaction that is not open.
     #[error("the transaction is not open")]
     NotInTxn,
-    /// A transaction's end comes from a coordinator that was replaced.
+    /// A transaction marker comes from a transaction coordinator that has been replaced.
     #[error("a newer transaction coordinator has taken over")]
     CoordinatorFenced,
-    /// The group lives elsewhere now, or nowhere.
-    #[error("the group is not coordinated here")]
+    /// This shard is no longer the group's coordinator.
+    #[error("this broker is not the group's coordinator")]
     NotHere,
 }
 
 impl GroupError {
-    /// The same in Kafka's words, where it has some that tell more than its code.
+    /// The error message for the client: Kafka's text where it has a specific one, otherwise ours.
     #[must_use]
     pub fn message(self, group: &str) -> String {
         match self {

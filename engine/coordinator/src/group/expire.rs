@@ -1,11 +1,11 @@
-//! Offsets, and groups, that nobody has used for long.
+//! Expiry of old offsets and of unused groups.
 
 use super::offsets::{Change, CommittedOffset};
 use super::{Group, GroupSettings, Now, Shard};
 
 impl Shard {
-    /// Removes expired offsets (older than `offsets.retention.minutes`, in groups that do not read
-    /// their topic any more) and groups without members and offsets.
+    /// Removes expired offsets (older than `offsets.retention.minutes`, of topics that the group no
+    /// longer subscribes to) and groups without members and offsets.
     pub fn expire_offsets(&mut self, now: Now) {
         let served = self.groups.keys().filter(|name| !self.is_unserved(name));
         let names: Vec<_> = served.cloned().collect();
@@ -46,7 +46,7 @@ impl Group {
         expired.map(change).collect()
     }
 
-    /// What the time of the group's offsets is counted from; none while they do not expire.
+    /// The start of the retention period of the group's offsets; `None` while they cannot expire.
     fn base(&self) -> Option<Base> {
         let Some(classic) = &self.classic else { return Some(Base::Commit) };
         if classic.is_empty() {
@@ -59,11 +59,12 @@ impl Group {
         (classic.is_consumer() && classic.is_stable()).then_some(Base::Commit)
     }
 
-    /// Whether somebody is about to join, or a record is under way.
+    /// Whether a member is about to join, an offset write is in flight, or the group has only just
+    /// been created or emptied.
     fn is_young(&self, now: Now) -> bool {
         let joining = self.classic.as_ref().is_some_and(|classic| classic.is_expected());
         joining || self.offsets.places().any(|(topic, id)| self.offsets.is_moving(topic, id)) || {
-            // Made a moment ago, by a member that has not come back yet.
+            // The group may have just been created by a client that has not rejoined yet.
             let since = self.classic.as_ref().map_or(-1, |classic| classic.since_ms());
             since >= 0 && now.wall_ms - since < YOUNG_MS
         }
@@ -72,11 +73,12 @@ impl Group {
 
 #[derive(Clone, Copy)]
 enum Base {
-    /// Each offset's commit.
+    /// Retention counts from each offset's commit time.
     Commit,
-    /// When the group became empty, Unix ms.
+    /// Retention counts from when the group became empty, in Unix ms.
     At(i64),
 }
 
-/// A group is not forgotten while a client may be between two of its first requests.
+/// How long an empty group is protected from expiry, because a client may be between its first two
+/// requests.
 const YOUNG_MS: i64 = 60_000;

@@ -1,5 +1,5 @@
-//! A shard from its log: each record in order, then
-//! [`Coordinator::loaded`](crate::host::Coordinator::loaded).
+//! Loads a shard from its log: replays each record in order, then
+//! [`Coordinator::loaded`](crate::host::Coordinator::loaded) is called.
 
 use std::rc::Rc;
 
@@ -10,8 +10,8 @@ use super::consumer::Consumer;
 use super::{Now, PlantedBug, Shard};
 
 impl Shard {
-    /// Applies one record. Loaded state is never refused, whatever memory it takes: it was
-    /// acknowledged.
+    /// Applies one record. Loaded state is never rejected for lack of memory, because it was
+    /// already acknowledged.
     pub fn replay(&mut self, record: GroupRecord) {
         self.free_id(&record);
         match record {
@@ -61,7 +61,8 @@ impl Shard {
         }
     }
 
-    /// A tombstone may be all that is left of a group that there was.
+    /// Applies a consumer group record. A tombstone does not create the group: it may be all that
+    /// is left of a deleted one.
     fn replay_consumer(&mut self, group: &str, record: GroupRecord) {
         let memory = Rc::clone(&self.memory);
         let known = self.groups.get(group).is_some_and(|group| group.consumer.is_some());
@@ -73,7 +74,7 @@ impl Shard {
         group.consumer.get_or_insert_with(|| Box::new(Consumer::new())).replay(record, &memory);
     }
 
-    /// The members' sessions begin anew.
+    /// Restarts the sessions of all members after a load.
     pub(super) fn resume_all(&mut self, now: Now) {
         let names: Vec<_> = self.groups.keys().cloned().collect();
         for name in names {

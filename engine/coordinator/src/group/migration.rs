@@ -1,4 +1,4 @@
-//! A group with members changes its protocol, while they go on.
+//! Online upgrade and downgrade of a group between the classic and the consumer protocol.
 //!
 //! ```text
 //!             the first member comes that speaks KIP-848's protocol
@@ -7,9 +7,9 @@
 //!             the last one of these goes, and classic members are left
 //! ```
 //!
-//! Members take over what they have. A consumer group can have members of the classic protocol; the
-//! broker assigns to them too. All records of a change are one batch: a group is never found half
-//! changed.
+//! Members keep their partitions. A consumer group can have members that use the classic protocol;
+//! the broker assigns partitions to them too. All records of a migration are written in one batch,
+//! so a group is never loaded half converted.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -23,18 +23,18 @@ use super::{Group, GroupCx, GroupError, Ticket};
 /// Which groups with members may change their protocol: `group.consumer.migration.policy`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MigrationPolicy {
-    /// None.
+    /// Neither upgrade nor downgrade.
     Disabled,
-    /// Classic ones, to KIP-848's.
+    /// Classic groups may become consumer groups.
     Upgrade,
-    /// Those of KIP-848, to the classic protocol.
+    /// Consumer groups may become classic groups.
     Downgrade,
-    /// All.
+    /// Both upgrade and downgrade.
     Bidirectional,
 }
 
 impl MigrationPolicy {
-    /// The policy of Kafka's name, in any case.
+    /// Parses Kafka's name of a policy, ignoring case.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         let all = [Self::Disabled, Self::Upgrade, Self::Downgrade, Self::Bidirectional];
@@ -59,7 +59,7 @@ impl MigrationPolicy {
     }
 }
 
-/// A member whose group changes its protocol, as both protocols know it.
+/// A member of a group that changes its protocol, in a form that both protocols understand.
 #[derive(Debug)]
 pub(super) struct MigratingMember {
     pub(super) id: Rc<str>,
@@ -69,16 +69,15 @@ pub(super) struct MigratingMember {
     pub(super) session_timeout: Duration,
     pub(super) rebalance_timeout: Duration,
     pub(super) protocols: Protocols,
-    /// What it has of a classic group, or is to have of a consumer group.
+    /// The member's assignment in the classic group. Used only in an upgrade.
     pub(super) assigned: ByTopic,
 }
 
-/// Tombstones that could not be written: what they forget is of a consumer group that there is no
-/// more.
+/// Tombstones of a removed consumer group whose write failed and must be retried.
 #[derive(Debug, Default)]
 pub(super) struct PendingTombstones {
     keys: Vec<Key>,
-    /// When to write them again.
+    /// When to retry the write.
     pub(super) again: Option<Duration>,
 }
 
@@ -89,13 +88,13 @@ impl PendingTombstones {
 }
 
 impl Group {
-    /// The consumer group that this one becomes.
+    /// Builds the consumer group that this group is upgraded to.
     ///
     /// # Errors
-    /// It stays what it is.
+    /// The group cannot be upgraded, and stays unchanged.
     pub(super) fn upgraded(&self, cx: &mut GroupCx<'_>) -> Result<Consumer, GroupError> {
         let mut consumer = Consumer::new();
-        // What it could not forget yet comes first.
+        // Tombstones that are still unwritten go first.
         self.pending_tombstones.keys.iter().for_each(|key| consumer.touch(key.clone()));
         let Some(classic) = &self.classic else { return Ok(consumer) };
         consumer.touch(Key::Classic);
@@ -117,8 +116,8 @@ impl Group {
         Ok(consumer)
     }
 
-    /// Ends a call in which a consumer group may have changed: with only classic members left, it
-    /// becomes a classic group. The answer waits for the records.
+    /// Ends a call that may have changed a consumer group, and downgrades the group if only classic
+    /// members are left. The response waits for the records.
     pub(super) fn finish(&mut self, cx: &mut GroupCx<'_>, answer: Option<(Ticket, Answer)>) {
         let Some(consumer) = &mut self.consumer else { return };
         let lost = consumer.take_lost();
@@ -142,7 +141,7 @@ impl Group {
     ) {
         let settled = self.consumer.take().is_some_and(|consumer| consumer.is_settled());
         let (joiner, answer) = match answer {
-            // Not all have what they are to have: they join a new generation, and so does it.
+            // The group is not stable, so all members, including this one, join a new generation.
             Some((ticket, Answer::Joined(Ok(joined)))) if !settled => {
                 (Some((ticket, joined.member)), None)
             }
@@ -152,12 +151,12 @@ impl Group {
         let (group, answers) = (Rc::clone(cx.name), answer.into_iter().collect());
         let (keys, records) = batch;
         cx.out.append(records, AfterAppend::Consumer { group, keys, answers });
-        // A static member that takes its own place disturbs nobody.
+        // A static member that only replaces its old member id causes no rebalance.
         classic.take_over(cx, !joins, joiner);
         self.classic = Some(classic);
     }
 
-    /// Forgets an empty consumer group.
+    /// Deletes an empty consumer group.
     pub(super) fn end_consumer(&mut self, cx: &mut GroupCx<'_>) {
         let Some(consumer) = self.consumer.take() else { return };
         let keys = consumer.all_keys();
@@ -171,8 +170,8 @@ impl Group {
         cx.out.append(records, AfterAppend::Consumer { group, keys, answers: Vec::new() });
     }
 
-    /// Records of a consumer group are kept, or could not be. Those are written again, as what is
-    /// true by then.
+    /// Called when an append of consumer group records has completed. Failed records are written
+    /// again, from the state at that time.
     pub(super) fn written(
         &mut self,
         cx: &mut GroupCx<'_>,
@@ -182,7 +181,7 @@ impl Group {
         match &mut self.consumer {
             Some(consumer) => consumer.written(cx, keys, outcome),
             None if outcome.is_err() => {
-                // Of the classic group that it is by now there are records of its own.
+                // The group is a classic group now, so its classic record must not be deleted.
                 self.pending_tombstones
                     .keys
                     .extend(keys.into_iter().filter(|key| *key != Key::Classic));
@@ -192,7 +191,7 @@ impl Group {
         }
     }
 
-    /// Tries tombstones again that could not be written.
+    /// Retries the write of pending tombstones, if it is due.
     pub(super) fn write_tombstones_again(&mut self, cx: &mut GroupCx<'_>) {
         let due = self.pending_tombstones.again.is_some_and(|at| at <= cx.now.at);
         if due && self.consumer.is_none() {
@@ -202,17 +201,18 @@ impl Group {
     }
 }
 
-/// Why a group stays classic: what its members say, or their leader, cannot be read.
+/// The upgrade fails because a member's subscription or assignment cannot be parsed.
 pub(super) const MALFORMED: GroupError =
     GroupError::NotUpgraded("the embedded consumer protocol is malformed");
-/// Its leader keeps data of its own, which nobody could keep in a consumer group.
+/// The upgrade fails because the leader's assignor uses user data, which a consumer group cannot
+/// keep.
 pub(super) const CUSTOM_ASSIGNOR: GroupError = GroupError::NotUpgraded(
     "an unsupported custom assignor is in use. Please refer to the documentation or switch to a \
      default assignor before re-attempting the upgrade",
 );
 
-/// Records, and what they are of.
+/// The keys of the consumer group records in a batch, and the batch's encoded records.
 pub(super) type Batch = (Vec<Key>, Vec<crate::host::Entry>);
 
-/// How long to wait before what could not be written is written again.
+/// The delay before a failed write is retried.
 pub(super) const WRITE_AGAIN_AFTER: Duration = Duration::from_secs(1);

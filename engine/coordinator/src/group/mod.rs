@@ -1,15 +1,15 @@
-//! Groups of consumers and how far they have come: what a coordinator knows and decides.
+//! The group coordinator: group membership and committed offsets.
 //!
-//! A [`Shard`] holds the groups whose records are in one partition of `__consumer_offsets`, and is
-//! driven as [`Coordinator`] says.
+//! A [`Shard`] holds the groups whose records are in one partition of `__consumer_offsets`. Its
+//! host drives it through [`Coordinator`].
 //!
-//! What a group *is* changes at once and waits for no disk; what it was
-//! *promised* to keep (offsets, assignments, who is a static member) counts when its record is
-//! acknowledged, and nobody is told before. A failed append is told to whoever waits for it; the
-//! group goes on with what it had. A log that failed altogether ends the shard: [`Coordinator::unload`].
+//! Membership changes at once, without waiting for the disk. State that must be durable (offsets,
+//! assignments, static members) takes effect when its record is acknowledged, and no client learns
+//! of it before. A failed append is reported to the requests that wait for it, and the group keeps
+//! its previous state. If the whole log fails, the shard is unloaded: [`Coordinator::unload`].
 //!
-//! **Bounded**: by `group.max.size`, and by the [`Memory`] that all shards of a core share. A
-//! request that waits is one of a member's two (join, sync) and holds no more than its ticket.
+//! **Bounded** by `group.max.size`, and by the [`Memory`] that all shards of a core share. A member
+//! has at most two parked requests (JoinGroup and SyncGroup), and each holds only its ticket.
 
 mod assign;
 mod classic;
@@ -78,11 +78,11 @@ pub struct GroupSettings {
     pub metadata_len_max: usize,
     /// `offsets.retention.minutes`.
     pub retention_ms: i64,
-    /// Bytes of records in one append: a batch must be able to hold them.
+    /// The maximum size of the records in one append. They must fit into one batch.
     pub append_bytes_max: usize,
-    /// Of groups of KIP-848's protocol.
+    /// Settings for groups that use the consumer protocol (KIP-848).
     pub consumer: ConsumerSettings,
-    /// A bug that a simulation has planted in groups; none on a real node.
+    /// A bug that a simulation has planted in the group coordinator; `None` on a real node.
     pub plant: Option<PlantedBug>,
 }
 
@@ -99,31 +99,33 @@ pub struct Shard {
     memory: Rc<Memory>,
     topics: Rc<dyn TopicSource>,
     groups: BTreeMap<Rc<str>, Group>,
-    /// Ids of groups that are not served. A streams group's offsets are in `groups`.
+    /// Ids of share and streams groups, which are not served. A streams group's offsets are in
+    /// `groups`.
     unserved: BTreeMap<Rc<str>, Unserved>,
-    /// When to look at which group again; at most one entry each.
+    /// When to check each group's deadlines next. At most one entry per group.
     wakes: BTreeSet<(Duration, Rc<str>)>,
     out: Out,
-    /// Where transactions have offsets that have not taken effect yet, by producer id.
+    /// The pending offsets of open transactions, by producer id.
     txns: Txns,
 }
 
 /// A group: members, offsets, or both.
 #[derive(Debug)]
 struct Group {
-    /// None where only offsets are known: a *simple* group, whose consumers assign themselves.
+    /// The state of a classic group. `None` for a consumer group, and for a *simple* group, which
+    /// only has offsets.
     classic: Option<Classic>,
-    /// The same of KIP-848's protocol; at most one of the two.
+    /// The state of a consumer group (KIP-848). At most one of `classic` and `consumer` is set.
     consumer: Option<Box<Consumer>>,
     offsets: Offsets,
     pending_tombstones: PendingTombstones,
-    /// Its entry in [`Shard::wakes`].
+    /// The time of this group's entry in [`Shard::wakes`].
     wake: Option<Duration>,
-    /// Its name and itself.
+    /// The memory charged for this struct and the group id.
     _charge: Charge,
 }
 
-/// What a call to one group works with.
+/// The context of a call to one group.
 struct GroupCx<'a> {
     now: Now,
     name: &'a Rc<str>,
@@ -136,7 +138,7 @@ struct GroupCx<'a> {
 }
 
 impl GroupCx<'_> {
-    /// The group has to be looked at then.
+    /// Schedules a check of the group's deadlines `after` from now, and returns that time.
     fn arm(&mut self, after: Duration) -> Duration {
         let at = self.now.at + after;
         self.arm_at(at);
@@ -154,7 +156,7 @@ impl GroupCx<'_> {
 }
 
 impl Shard {
-    /// A shard without groups.
+    /// Creates an empty shard.
     #[must_use]
     pub fn new(
         settings: Rc<GroupSettings>,
@@ -173,14 +175,14 @@ impl Shard {
         }
     }
 
-    /// Rebalances begun so far: of a classic group, when its members are to join again; of a consumer
-    /// group, when they are to be assigned anew.
+    /// The number of rebalances started so far: a classic group entering `PreparingRebalance`, or a
+    /// consumer group bumping its epoch.
     #[must_use]
     pub fn rebalances(&self) -> u64 {
         self.out.rebalances
     }
 
-    /// Groups there are.
+    /// The number of groups.
     #[must_use]
     pub fn len(&self) -> usize {
         self.groups.len()
@@ -192,7 +194,8 @@ impl Shard {
         self.groups.is_empty()
     }
 
-    /// Runs `work` on a group that there is, and sees to its deadlines.
+    /// Runs `work` on an existing group, schedules the deadlines that it set, and removes the group
+    /// if nothing is left of it.
     fn with_group<T>(
         &mut self,
         now: Now,
@@ -226,7 +229,7 @@ impl Shard {
         Some(result)
     }
 
-    /// The group, made if there is none.
+    /// Returns the group, creating it if it does not exist.
     fn obtain(&mut self, name: &str) -> &mut Group {
         if !self.groups.contains_key(name) {
             let group = Group {
@@ -261,7 +264,7 @@ impl Coordinator for Shard {
         self.wakes.first().map(|(at, _)| *at)
     }
 
-    /// Removes members that are silent, and ends rebalances that have waited long enough.
+    /// Removes members whose session has expired, and ends rebalances that have timed out.
     fn expire_due(&mut self, now: Now) {
         while let Some((at, name)) = self.wakes.first().cloned()
             && at <= now.at
@@ -355,7 +358,7 @@ impl Coordinator for Shard {
         }
     }
 
-    /// The members' sessions begin anew.
+    /// Restarts the sessions of all members.
     fn loaded(&mut self, now: Now) {
         self.resume_all(now);
     }
@@ -376,15 +379,16 @@ impl Coordinator for Shard {
 }
 
 impl Group {
-    /// Neither members nor offsets nor a generation to remember.
+    /// Whether the group has no members, offsets, generation or pending tombstones left, and can be
+    /// removed.
     fn is_vacant(&self) -> bool {
         let known = self.classic.is_some() || self.consumer.is_some() || !self.offsets.is_empty();
         !known && self.pending_tombstones.is_empty()
     }
 }
 
-/// What a group takes, beside its name, members and offsets.
+/// Memory overhead of a group, in addition to its id, members and offsets.
 const GROUP_BYTES: usize = 512;
-/// Longest name of any kind: a record's strings have lengths of 15 bits, and a member's id is a name
-/// of its own with 37 bytes more.
+/// The maximum length of any name. String lengths in records have 15 bits, and a generated member
+/// id is 37 bytes longer than the name that it is made from.
 const NAME_LEN_MAX: usize = 32_000;

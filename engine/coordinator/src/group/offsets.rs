@@ -1,10 +1,10 @@
-//! How far a group has come, by topic and partition.
+//! A group's committed offsets, by topic and partition.
 //!
-//! An offset counts when its record is acknowledged. Until then the partition's place is kept with
-//! the number of records under way, so that a deletion in between reaches it too: records take
-//! effect in the order of the log.
+//! An offset takes effect when its record is acknowledged. Until then the partition has a slot that
+//! counts its records in flight, so that a deletion in between covers it too: records take effect
+//! in log order.
 //!
-//! An offset that belongs to a transaction waits beside the committed one until the transaction ends.
+//! A transactional offset stays pending, beside the committed one, until its transaction ends.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -21,22 +21,22 @@ use crate::memory::Charge;
 /// An offset that a group has committed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommittedOffset {
-    /// Of the next record to read.
+    /// The offset of the next record to read.
     pub offset: i64,
-    /// Of the last record read; −1 for unknown.
+    /// The leader epoch of the last record read; −1 if unknown.
     pub leader_epoch: i32,
-    /// The client's own note.
+    /// Free-form metadata from the client.
     pub metadata: Box<str>,
-    /// Unix ms.
+    /// The commit time, in Unix ms.
     pub commit_ms: i64,
-    /// Unix ms; −1 for as the broker's settings say.
+    /// The expiry time, in Unix ms; −1 if the broker's retention applies.
     pub expire_ms: i64,
-    /// The topic's id at that time; zero for unknown.
+    /// The topic's id at commit time; zero if unknown.
     pub topic_id: Uuid,
 }
 
 impl CommittedOffset {
-    /// As it is stored.
+    /// Converts the offset to the value of its record.
     fn value(&self) -> OffsetCommitValue {
         OffsetCommitValue {
             offset: self.offset,
@@ -66,7 +66,7 @@ impl From<OffsetCommitValue> for CommittedOffset {
     }
 }
 
-/// The records of changes to a group's offsets. A partition without offset is forgotten.
+/// Encodes changes to a group's offsets as records. A change without an offset becomes a tombstone.
 pub(super) fn entries(group: &str, changes: &[Change]) -> Result<Vec<Entry>, EncodeError> {
     let mut key = OffsetCommitKey { group: group.to_owned(), ..OffsetCommitKey::default() };
     let entry = |change: &Change| {
@@ -86,12 +86,12 @@ pub(super) fn entries(group: &str, changes: &[Change]) -> Result<Vec<Entry>, Enc
     changes.iter().map(entry).collect()
 }
 
-/// One partition's change, under way.
+/// A pending change to the offset of one partition.
 #[derive(Clone, Debug)]
 pub(super) struct Change {
     pub(super) topic: Rc<str>,
     pub(super) partition: i32,
-    /// None where it is forgotten.
+    /// The new offset; `None` deletes the offset.
     pub(super) offset: Option<CommittedOffset>,
 }
 
@@ -107,11 +107,11 @@ pub(super) struct Offsets {
 #[derive(Debug, Default)]
 struct Slot {
     committed: Option<CommittedOffset>,
-    /// Records appended and not acknowledged.
+    /// The number of records appended but not yet acknowledged.
     under_way: u32,
-    /// The topic's id in the last of them; zero for unknown.
+    /// The topic id in the newest of those records; zero if unknown.
     newest_id: Uuid,
-    /// Offsets that take effect with their transactions, in the order of the log; one for each producer.
+    /// Pending transactional offsets in log order, at most one per producer.
     in_txns: Vec<InTxn>,
 }
 
@@ -143,15 +143,15 @@ impl Offsets {
         })
     }
 
-    /// Every partition that has an offset, or will have.
+    /// Every partition that has a committed or a pending offset.
     pub(super) fn places(&self) -> impl Iterator<Item = (&Rc<str>, i32)> {
         self.topics
             .iter()
             .flat_map(|(topic, partitions)| partitions.keys().map(move |id| (topic, *id)))
     }
 
-    /// The partitions of a topic that have an offset, or will have, each with the topic's id as its
-    /// newest record says it.
+    /// The partitions of `topic` that have a committed or a pending offset, each with the topic id
+    /// of its newest record.
     pub(super) fn in_topic(&self, topic: &str) -> impl Iterator<Item = (&Rc<str>, i32, Uuid)> {
         self.topics.get_key_value(topic).into_iter().flat_map(|(topic, partitions)| {
             partitions.iter().map(move |(id, slot)| {
@@ -162,30 +162,32 @@ impl Offsets {
         })
     }
 
-    /// Whether a record of the partition is under way, or waits for the end of its transaction.
+    /// Whether the partition has an offset record in flight, or one that waits for its transaction
+    /// to end.
     pub(super) fn is_moving(&self, topic: &str, partition: i32) -> bool {
         let slot = self.topics.get(topic).and_then(|partitions| partitions.get(&partition));
         slot.is_some_and(|slot| slot.under_way > 0 || !slot.in_txns.is_empty())
     }
 
-    /// Whether a transaction is open that changes the partition's offset if it is committed.
+    /// Whether an open transaction has a pending offset for the partition.
     pub(super) fn is_in_txn(&self, topic: &str, partition: i32) -> bool {
         let slot = self.topics.get(topic).and_then(|partitions| partitions.get(&partition));
         slot.is_some_and(|slot| !slot.in_txns.is_empty())
     }
 
-    /// Bytes of a partition's note; none if the partition has no offset and none is under way.
+    /// The length of the committed offset's metadata; `None` if the partition has neither a
+    /// committed nor a pending offset.
     pub(super) fn note_len(&self, topic: &str, partition: i32) -> Option<usize> {
         let slot = self.topics.get(topic)?.get(&partition)?;
         Some(slot.committed.as_ref().map_or(0, CommittedOffset::bytes))
     }
 
-    /// What the first offset of a partition may take.
+    /// The most memory that the first offset of a partition can use.
     pub(super) fn bytes_of_new(topic: &str, note_len: usize) -> usize {
         SLOT_BYTES + topic.len() + note_len
     }
 
-    /// A change's record is appended. Returns the topic's name to be shared.
+    /// Notes that a change's record is being appended. Returns the shared copy of the topic name.
     pub(super) fn begin(&mut self, change: &Change) -> Rc<str> {
         let (name, slot) =
             obtain(&mut self.topics, &mut self.charge, &change.topic, change.partition);
@@ -194,12 +196,12 @@ impl Offsets {
         name
     }
 
-    /// A change's record was acknowledged, or was not written.
+    /// Applies a change whose record was acknowledged, or discards one that was not `written`.
     pub(super) fn settle(&mut self, change: Change, written: bool) {
         let Change { topic, partition, offset } = change;
         let partitions = self.topics.get_mut(&topic);
         let Some(slot) = partitions.and_then(|partitions| partitions.get_mut(&partition)) else {
-            // The group was forgotten in between.
+            // The group was removed while the record was in flight.
             if written {
                 self.put(&topic, partition, offset);
             }
@@ -215,8 +217,8 @@ impl Offsets {
         }
     }
 
-    /// As [`Offsets::settle`] for a record that waits for the end of its transaction. Returns whether it
-    /// does.
+    /// Like [`Offsets::settle`], for a transactional offset. Returns whether the offset is now
+    /// pending until its transaction ends.
     pub(super) fn settle_in_txn(
         &mut self,
         change: Change,
@@ -236,7 +238,7 @@ impl Offsets {
         waits
     }
 
-    /// What a record of a transaction in the log says.
+    /// Applies a transactional offset record from the log.
     pub(super) fn put_in_txn(
         &mut self,
         topic: &str,
@@ -249,7 +251,8 @@ impl Offsets {
         slot.keep_in_txn(producer_id, offset, &mut self.charge);
     }
 
-    /// A transaction has ended: its offset counts, unless a later record has replaced it, or is dropped.
+    /// Ends a transaction for one partition. A commit applies its offset, unless a later record has
+    /// replaced it. An abort drops it.
     pub(super) fn end_txn(&mut self, topic: &str, partition: i32, producer_id: i64, commit: bool) {
         let partitions = self.topics.get_mut(topic);
         let slot = partitions.and_then(|partitions| partitions.get_mut(&partition));
@@ -259,7 +262,7 @@ impl Offsets {
         let offset = slot.in_txns.remove(at).offset;
         self.charge.sub(SLOT_BYTES + offset.bytes());
         if commit {
-            // What other transactions wrote before it counts no more, whenever they end.
+            // Offsets that other transactions wrote earlier are superseded, whenever those end.
             slot.forget_in_txns(at, &mut self.charge);
             slot.keep(Some(offset), &mut self.charge);
         }
@@ -268,7 +271,7 @@ impl Offsets {
         }
     }
 
-    /// What a record in the log says.
+    /// Applies an offset record or a tombstone from the log.
     pub(super) fn put(&mut self, topic: &str, partition: i32, offset: Option<CommittedOffset>) {
         let (_, slot) = obtain(&mut self.topics, &mut self.charge, topic, partition);
         slot.forget_in_txns(slot.in_txns.len(), &mut self.charge);
@@ -278,7 +281,7 @@ impl Offsets {
         }
     }
 
-    /// Removes a place that holds nothing.
+    /// Removes an empty slot.
     fn remove(&mut self, topic: &str, partition: i32) {
         let Some(partitions) = self.topics.get_mut(topic) else { return };
         if partitions.remove(&partition).is_some() {
@@ -307,7 +310,7 @@ impl Slot {
         self.in_txns.push(InTxn { producer_id, offset });
     }
 
-    /// A later record replaces the first `count`.
+    /// Drops the first `count` pending transactional offsets, which a later record has superseded.
     fn forget_in_txns(&mut self, count: usize, charge: &mut Charge) {
         for replaced in self.in_txns.drain(..count) {
             charge.sub(SLOT_BYTES + replaced.offset.bytes());
@@ -319,7 +322,7 @@ impl Slot {
     }
 }
 
-/// A partition's place, which may be a new one, and its topic's name to be shared.
+/// Returns the shared copy of the topic name and the partition's slot, creating them if needed.
 fn obtain<'a>(
     topics: &'a mut Topics,
     charge: &mut Charge,
@@ -340,8 +343,8 @@ fn obtain<'a>(
     (name, slot)
 }
 
-/// What a record's key and value seldom exceed.
+/// A size that the key and value of an offset record seldom exceed.
 const USUAL_BYTES: usize = 128;
 
-/// What an offset takes beside its note.
+/// Memory overhead of an offset, in addition to its metadata.
 const SLOT_BYTES: usize = 160;

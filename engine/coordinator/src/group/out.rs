@@ -1,4 +1,4 @@
-//! Effects of a shard.
+//! The effects that a group shard hands to its host: responses, appends and requests.
 
 use std::rc::Rc;
 
@@ -11,35 +11,35 @@ use super::consumer::{self, HeartbeatOutcome};
 use super::offsets::Change;
 use crate::host::{AppendId, Effect, Entry, InTxn, Outbox, Ticket, TxnEnd};
 
-/// Find out which topics these expressions of a group stand for, and tell
-/// [`Shard::resolved`](super::Shard::resolved).
+/// A request to the host: find the topics that match a group's regular expressions, and pass them
+/// to [`Shard::resolved`](super::Shard::resolved).
 #[derive(Clone, Debug, PartialEq)]
 pub struct Resolve {
-    /// The group.
     pub group: Rc<str>,
-    /// Valid expressions: [`Pattern`](super::Pattern)s.
+    /// The regular expressions. Each is a valid [`Pattern`](super::Pattern).
     pub patterns: Vec<Rc<str>>,
-    /// Only topics count that this user may describe.
+    /// Only topics that this principal may describe can match.
     pub user: String,
-    /// Where the user is, as the member's heartbeat said it.
+    /// The client host of the heartbeat, for the ACL check.
     pub client_host: String,
 }
 
-/// What a request is told.
+/// The response to a group request.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Answer {
-    /// To a join: the member's generation, or why not and the id that the member is to use.
+    /// JoinGroup: the member's generation, or an error and the member id to use.
     Joined(Result<Joined, (GroupError, String)>),
-    /// To a sync: the member's assignment.
+    /// SyncGroup: the member's assignment.
     Synced(Result<Synced, GroupError>),
-    /// To a heartbeat of a consumer group's member: what it is to have.
+    /// ConsumerGroupHeartbeat: the member's epoch and assignment.
     Heartbeat(Result<HeartbeatOutcome, GroupError>),
-    /// For requests with several parts: the result of each, or why nothing was done.
+    /// Requests with several parts: a result for each part, or one error for the whole request.
     Parts(Result<Vec<Result<(), GroupError>>, GroupError>),
 }
 
 impl Answer {
-    /// The answer, now that the outcome of the records that it waited for is known.
+    /// Returns this response if the write that it waited for succeeded, otherwise an error
+    /// response.
     pub(super) fn after(self, written: Result<(), GroupError>) -> Self {
         match written {
             Ok(()) => self,
@@ -47,7 +47,7 @@ impl Answer {
         }
     }
 
-    /// The same, had it not been written.
+    /// Turns this response into an error response of the same kind.
     pub(super) fn failed(self, error: GroupError) -> Self {
         match self {
             Self::Joined(Ok(joined)) => Self::Joined(Err((error, joined.member))),
@@ -59,27 +59,27 @@ impl Answer {
     }
 }
 
-/// What an append leads to.
+/// What to do when an append completes.
 #[derive(Debug)]
 pub(super) enum AfterAppend {
-    /// Answers that wait for nothing else.
+    /// Send these responses.
     Answers(Vec<(Ticket, Answer)>),
-    /// Offsets of a group change.
+    /// Apply changes to a group's offsets.
     Offsets { group: Rc<str>, changes: Vec<Change>, answer: Option<(Ticket, Answer)> },
-    /// Offsets are kept that take effect with a transaction.
+    /// Keep these offsets pending until their transaction ends.
     TxnOffsets { group: Rc<str>, changes: Vec<Change>, producer_id: i64, answer: (Ticket, Answer) },
-    /// A transaction has ended.
+    /// Apply a transaction marker.
     TxnEnd { end: TxnEnd, ticket: Ticket },
-    /// A group and its offsets are forgotten.
+    /// Remove a deleted group and its offsets.
     GroupDeleted { group: Rc<str>, changes: Vec<Change>, answer: Option<(Ticket, Answer)> },
-    /// A classic group goes on.
+    /// Continue a classic group's SyncGroup or JoinGroup.
     Classic { group: Rc<str>, then: classic::AfterStore },
-    /// This of a consumer group is kept.
+    /// Tell a consumer group the outcome for these records, and send the responses.
     Consumer { group: Rc<str>, keys: Vec<consumer::Key>, answers: Vec<(Ticket, Answer)> },
 }
 
 impl AfterAppend {
-    /// The outcome will never be known.
+    /// Fails the waiting requests, because the outcome of the append will never be known.
     pub(super) fn abandon(self, out: &mut Out, error: GroupError) {
         match self {
             Self::Answers(answers) | Self::Consumer { answers, .. } => {
@@ -101,11 +101,11 @@ impl AfterAppend {
     }
 }
 
-/// Effects not taken yet, and what waits for appends.
+/// The effects that the host has not polled yet, and the actions that wait for appends.
 #[derive(Debug, Default)]
 pub(super) struct Out {
     outbox: Outbox<Answer, Resolve, AfterAppend>,
-    /// Begun so far.
+    /// The number of rebalances started so far.
     pub(super) rebalances: u64,
 }
 
@@ -126,7 +126,7 @@ impl Out {
         self.outbox.append(records, then)
     }
 
-    /// The same for a transaction.
+    /// Appends transactional records, or a transaction marker.
     pub(super) fn append_in_txn(&mut self, records: Vec<Entry>, in_txn: InTxn, then: AfterAppend) {
         self.outbox.append_in_txn(records, in_txn, then);
     }
@@ -136,17 +136,17 @@ impl Out {
         self.outbox.last_append()
     }
 
-    /// What waits for an append that may still be under way.
+    /// The action that waits for append `id`, if that is still in flight.
     pub(super) fn then(&mut self, id: AppendId) -> Option<&mut AfterAppend> {
         self.outbox.waiting(id)
     }
 
-    /// What waits for an append whose outcome is known now.
+    /// Removes and returns the action that waited for the completed append `id`.
     pub(super) fn take_then(&mut self, id: AppendId) -> Option<AfterAppend> {
         self.outbox.take(id)
     }
 
-    /// The outcome of all appends will never be known.
+    /// Fails all requests that wait for appends, whose outcomes will never be known.
     pub(super) fn abandon_all(&mut self, error: GroupError) {
         for then in self.outbox.take_all() {
             then.abandon(self, error);
@@ -154,12 +154,12 @@ impl Out {
     }
 }
 
-/// Encodes records for one batch, if one batch can hold them.
+/// Encodes records for one batch. Fails if they exceed `max` bytes.
 pub(super) fn entries(records: &[GroupRecord], max: usize) -> Result<Vec<Entry>, GroupError> {
     fitting(records.iter().map(entry).collect(), max)
 }
 
-/// The same, if one batch can hold them.
+/// Returns the encoded records if they fit into one batch of `max` bytes.
 pub(super) fn fitting(
     entries: Result<Vec<Entry>, EncodeError>,
     max: usize,

@@ -1,17 +1,17 @@
-//! Subscriptions by regular expression, of the RE2 kind: matched in time that grows with the name
-//! alone, whatever the expression.
+//! Subscriptions by RE2-style regular expression. Matching time grows only with the length of the
+//! topic name, whatever the expression.
 
 use regex::bytes::{Regex, RegexBuilder};
 
 use super::GroupError;
 
-/// Topics that a member of a consumer group reads, by expression. A name has to match as a whole.
+/// A compiled subscription expression. It must match the whole topic name.
 #[derive(Clone, Debug)]
 pub struct Pattern(Regex);
 
 impl Pattern {
     /// # Errors
-    /// It is none, or takes more memory than an expression may.
+    /// The expression is invalid, too long, or needs too much memory.
     pub fn new(text: &str) -> Result<Self, PatternError> {
         if text.len() > TEXT_LEN_MAX {
             let len = text.len();
@@ -20,7 +20,7 @@ impl Pattern {
             )));
         }
         let text = unquoted(text);
-        // By itself first: parentheses that go with those around it are no way out of them.
+        // Compile it alone first, so that unbalanced parentheses cannot escape the anchoring group.
         let whole = |unicode| {
             compile(&text, unicode).and_then(|_| compile(&format!(r"\A(?:{text})\z"), unicode))
         };
@@ -29,21 +29,21 @@ impl Pattern {
         compiled.map(Self).map_err(|error| PatternError::of(&error))
     }
 
-    /// Whether it stands for the topic.
+    /// Whether the expression matches the topic name.
     #[must_use]
     pub fn matches(&self, topic: &str) -> bool {
         self.0.is_match(topic.as_bytes())
     }
 }
 
-/// What is wrong with an expression.
+/// Why a regular expression is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct PatternError(String);
 
 impl PatternError {
-    /// The compiler shows the expression and marks a place in it, over several lines; the last one says
-    /// what is wrong.
+    /// Keeps only the last line of the regex error, which states the problem. The lines before it
+    /// show the expression and a position.
     fn of(error: &regex::Error) -> Self {
         let text = error.to_string();
         let last = text.lines().last().unwrap_or_default();
@@ -66,7 +66,7 @@ fn compile(text: &str, unicode: bool) -> Result<Regex, regex::Error> {
         .build()
 }
 
-/// RE2's `\Q…\E`, which is taken literally, in other words. A quotation may lack its end.
+/// Rewrites RE2's literal sections `\Q…\E` as escaped text. The closing `\E` may be missing.
 fn unquoted(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     let mut rest = text;
@@ -90,9 +90,9 @@ fn unquoted(text: &str) -> String {
     out
 }
 
-/// Longest expression: some hundred names of topics.
+/// The maximum length of an expression: enough for some hundred topic names.
 const TEXT_LEN_MAX: usize = 32_000;
-/// Largest program: real ones take some kilobytes.
+/// The maximum size of a compiled expression. Real ones take a few kilobytes.
 const COMPILED_BYTES_MAX: usize = 1 << 20;
 
 #[cfg(test)]

@@ -1,18 +1,18 @@
-//! What members of a classic `consumer` group and their leader write to each other.
+//! Kafka's embedded consumer protocol: the subscriptions and assignments of a classic `consumer`
+//! group.
 //!
-//! A subscription: version i16, topics as an array of strings, bytes of the member's own; since 1 the
-//! partitions that it has, since 2 the generation in which it got them, since 3 its rack. An
-//! assignment: version i16, partitions by topic, bytes of the assignor's own. Newer versions only add
-//! to the end.
+//! A subscription is: version (i16), topics (array of strings), user data (bytes); from version 1
+//! the owned partitions, from 2 their generation, from 3 the rack. An assignment is: version (i16),
+//! partitions by topic, user data (bytes). Newer versions only add fields at the end.
 
 use std::collections::BTreeSet;
 
 use wire::cursor::Cursor;
 
-/// The type of groups whose metadata are subscriptions.
+/// The protocol type of groups whose member metadata are subscriptions.
 pub(super) const CONSUMER: &str = "consumer";
 
-/// Adds the topics of a subscription; `None` where the bytes are none.
+/// Adds the topics of a subscription to `topics`. Returns `None` if it is malformed.
 pub(super) fn read_topics(metadata: &[u8], topics: &mut BTreeSet<String>) -> Option<()> {
     let mut cur = Cursor::new(metadata);
     let version = cur.i16().ok()?;
@@ -28,11 +28,11 @@ pub(super) fn read_topics(metadata: &[u8], topics: &mut BTreeSet<String>) -> Opt
     Some(())
 }
 
-/// What a member says about itself.
+/// A member's parsed subscription.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Subscription {
     pub(super) topics: Vec<String>,
-    /// What it has, by topic; nothing where its version cannot say.
+    /// The owned partitions by topic; empty in version 0.
     pub(super) owned: ByTopic,
     pub(super) rack: Option<String>,
 }
@@ -41,7 +41,7 @@ pub(super) struct Subscription {
 pub(super) type ByTopic = Vec<(String, Vec<i32>)>;
 
 impl Subscription {
-    /// `None` where the bytes are none.
+    /// Parses a subscription. Returns `None` if it is malformed.
     pub(super) fn read(metadata: &[u8]) -> Option<Self> {
         let mut cur = Cursor::new(metadata);
         let version = read_version(&mut cur)?;
@@ -56,7 +56,7 @@ impl Subscription {
     }
 }
 
-/// The partitions of an assignment, and whether the assignor wrote something of its own.
+/// Parses an assignment: its partitions, and whether it has user data.
 pub(super) fn read_assignment(assignment: &[u8]) -> Option<(ByTopic, bool)> {
     let mut cur = Cursor::new(assignment);
     read_version(&mut cur)?;
@@ -64,7 +64,7 @@ pub(super) fn read_assignment(assignment: &[u8]) -> Option<(ByTopic, bool)> {
     Some((partitions, bytes(&mut cur)? > 0))
 }
 
-/// An assignment, in the version of this member's metadata.
+/// Encodes an assignment in the version of the member's subscription `metadata`.
 pub(super) fn write_assignment(metadata: &[u8], partitions: &ByTopic) -> Vec<u8> {
     let version = read_version(&mut Cursor::new(metadata)).unwrap_or(0).min(VERSION_MAX);
     let count = |len: usize| i32::try_from(len).expect("few enough to be in memory").to_be_bytes();
@@ -89,7 +89,7 @@ fn array<'a, T>(
     one: impl Fn(&mut Cursor<'a>) -> Option<T>,
 ) -> Option<Vec<T>> {
     let count = cur.i32().ok().filter(|count| *count >= 0)?;
-    // Not made as large as it says: it may lie.
+    // Do not preallocate: the count comes from the client and may be false.
     let mut all = Vec::new();
     for _ in 0..count {
         all.push(one(cur)?);
@@ -101,23 +101,23 @@ fn topic(cur: &mut Cursor<'_>) -> Option<(String, Vec<i32>)> {
     Some((text(cur)??, array(cur, |cur| cur.i32().ok())?))
 }
 
-/// A text, or none; outside, whether there is anything of the kind.
+/// Reads a nullable string. The outer `None` means malformed, the inner one null.
 fn text(cur: &mut Cursor<'_>) -> Option<Option<String>> {
     let Ok(len) = usize::try_from(cur.i16().ok()?) else { return Some(None) };
     let text = cur.sub(len).ok()?;
     Some(Some(std::str::from_utf8(text.rest()).ok()?.to_owned()))
 }
 
-/// How many bytes there are; none are as many as no bytes.
+/// Skips a nullable byte array and returns its length. Null counts as 0.
 fn bytes(cur: &mut Cursor<'_>) -> Option<usize> {
     let Ok(len) = usize::try_from(cur.i32().ok()?) else { return Some(0) };
     cur.sub(len).ok()?;
     Some(len)
 }
 
-/// The newest version of both.
+/// The newest version of subscriptions and assignments.
 const VERSION_MAX: i16 = 3;
-/// Length of bytes that are none.
+/// The length that encodes null bytes.
 const NONE: i32 = -1;
 
 #[cfg(test)]

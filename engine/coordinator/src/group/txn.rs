@@ -1,8 +1,8 @@
-//! Offsets that take effect with a transaction.
+//! Transactional offset commits (TxnOffsetCommit).
 //!
-//! They are records of the producer's transaction in the log, as any others. The group's coordinator keeps
-//! them beside the committed ones until the transaction's end, which it appends itself: so the end comes
-//! after all of them, here as in the log.
+//! The offsets are ordinary records of the producer's transaction in the log. The group coordinator
+//! keeps them pending until the transaction marker, which it appends itself. So the marker follows
+//! all of them, in memory as in the log.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -15,20 +15,20 @@ use super::{CommitRequest, Now, Shard, Ticket};
 use crate::host::{InTxn, TxnEnd};
 use crate::txn::Producer;
 
-/// Where a commit of offsets takes effect later.
+/// The transaction that an offset commit belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TxnCommit {
-    /// Whose transaction.
+    /// The producer that owns the transaction.
     pub producer: Producer,
-    /// The number by which the host knows that the transaction is open; none where the partition has
-    /// records of it.
+    /// The host's token for having verified that the transaction is open; `None` if the partition
+    /// already has records of it.
     pub check: Option<u64>,
 }
 
-/// A partition's offset in a group.
+/// A group, a topic and a partition.
 type Place = (Rc<str>, Rc<str>, i32);
 
-/// By producer id, the places in which its transaction has offsets.
+/// For each producer id, the partitions in which its transaction has pending offsets.
 #[derive(Debug, Default)]
 pub(super) struct Txns(BTreeMap<i64, BTreeSet<Place>>);
 
@@ -39,8 +39,8 @@ impl Txns {
 }
 
 impl Shard {
-    /// Keeps offsets that take effect when their transaction is committed. The answer says of each whether
-    /// it is kept.
+    /// Handles TxnOffsetCommit: the offsets take effect when the transaction commits. The response
+    /// has one result per offset.
     pub fn commit_in_txn(
         &mut self,
         now: Now,
@@ -53,24 +53,25 @@ impl Shard {
         }
     }
 
-    /// Ends a producer's transaction in this partition. The answer has no parts.
+    /// Appends the marker of a producer's transaction to this partition. A successful response has
+    /// an empty list of parts.
     pub fn end_txn(&mut self, ticket: Ticket, end: TxnEnd) {
         self.out.append_in_txn(Vec::new(), InTxn::End(end), AfterAppend::TxnEnd { end, ticket });
     }
 
-    /// Whether a transaction is open that changes the group's offset in a partition if it is committed.
+    /// Whether an open transaction has a pending offset for the group and partition.
     #[must_use]
     pub fn is_in_txn(&self, group: &str, topic: &str, partition: i32) -> bool {
         self.groups.get(group).is_some_and(|group| group.offsets.is_in_txn(topic, partition))
     }
 
-    /// How many transactions have offsets that have not taken effect yet.
+    /// The number of transactions with pending offsets.
     #[must_use]
     pub fn open_txns(&self) -> usize {
         self.txns.0.len()
     }
 
-    /// Applies a record that a transaction wrote. Only offsets are written so.
+    /// Applies a transactional record from the log. Only offsets are written in transactions.
     pub fn replay_in_txn(&mut self, producer_id: i64, record: GroupRecord) {
         if let GroupRecord::OffsetCommit(key, Some(value)) = record {
             self.replay_txn_offset(producer_id, &key, value);
@@ -89,7 +90,8 @@ impl Shard {
         self.txns.0.entry(producer_id).or_default().insert(place);
     }
 
-    /// The offsets' records were acknowledged, or were not written.
+    /// Makes transactional offsets pending if their records were `written`, and discards them
+    /// otherwise.
     pub(super) fn settle_txn_offsets(
         &mut self,
         group: &Rc<str>,
@@ -106,7 +108,7 @@ impl Shard {
         self.forget_if_vacant(group);
     }
 
-    /// A transaction has ended: its offsets take effect, or are dropped.
+    /// Applies the pending offsets of a committed transaction, or drops those of an aborted one.
     pub fn txn_ended(&mut self, producer_id: i64, commit: bool) {
         for (group, topic, partition) in self.txns.0.remove(&producer_id).unwrap_or_default() {
             if let Some(found) = self.groups.get_mut(&group) {

@@ -1,13 +1,14 @@
 //! Groups of types that are not served: share groups and streams groups, which Apache Kafka wrote.
 //!
-//! Their ids stay taken. Kafka could not load a consumer group's records behind those of another type, and
-//! would give up all groups of the partition with them. A streams group's offsets are kept for it.
+//! Their group ids stay reserved. Kafka could not load a consumer group's records after those of
+//! another group type, and would fail to load all groups of the partition. A streams group's
+//! offsets are preserved.
 
 use wire::record::group::{GroupRecord, UnservedGroup};
 
 use super::{GroupError, Shard};
 
-/// The type of such a group.
+/// The type of a group that is not served.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Unserved {
     Share,
@@ -15,7 +16,7 @@ pub(super) enum Unserved {
 }
 
 impl Shard {
-    /// Takes what a record says of a group that is not served.
+    /// Applies a log record of a group that is not served.
     pub fn replay_unserved(&mut self, group: UnservedGroup) {
         let (group, kind) = match group {
             UnservedGroup::Share(group) => (group, Unserved::Share),
@@ -34,7 +35,7 @@ impl Shard {
         self.unserved.len()
     }
 
-    /// A classic group's record takes its id from a group of any other type, as it does in Kafka.
+    /// A classic group's record releases the id from a group of any other type, as in Kafka.
     pub(super) fn free_id(&mut self, record: &GroupRecord) {
         if let GroupRecord::GroupMetadata(key, _) = record {
             self.unserved.remove(&*key.group);
@@ -46,10 +47,11 @@ impl Shard {
         self.unserved.contains_key(group)
     }
 
-    /// Whether offsets may be committed for the id: those of a streams group may, by whoever is no member.
+    /// Checks that offsets may be committed for this group id. A streams group accepts commits from
+    /// clients that are not members.
     ///
     /// # Errors
-    /// A share group has it.
+    /// The id belongs to a share group.
     pub(super) fn check_commits_to(&self, group: &str) -> Result<(), GroupError> {
         match self.unserved.get(group) {
             Some(Unserved::Share) => Err(GroupError::NotConsumer),

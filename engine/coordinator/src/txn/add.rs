@@ -1,4 +1,4 @@
-//! AddPartitionsToTxn: a transaction grows, or is asked whether it has a partition.
+//! AddPartitionsToTxn: adds partitions to a transaction, or verifies that it has them.
 
 use std::rc::Rc;
 
@@ -6,24 +6,24 @@ use super::metadata::{Metadata, TxnState};
 use super::waiting::Request;
 use super::{Now, Partitions, Producer, Protocol, Shard, Ticket, TxnError};
 
-/// A producer is about to write to partitions.
+/// An AddPartitionsToTxn request: a producer is about to write to these partitions.
 ///
-/// AddOffsetsToTxn is the same for the partition of `__consumer_offsets` that the group belongs to.
+/// AddOffsetsToTxn is the same request for the group's partition of `__consumer_offsets`.
 #[derive(Clone, Copy, Debug)]
 pub struct AddPartitions<'a> {
     /// The transactional id.
     pub id: &'a str,
-    /// Who writes.
+    /// The producer id and epoch.
     pub producer: Producer,
-    /// Where.
+    /// The partitions to add.
     pub partitions: &'a Partitions,
-    /// Which protocol the producer follows.
+    /// The version of the transaction protocol that the producer uses.
     pub protocol: Protocol,
 }
 
 impl Shard {
-    /// Adds partitions to a transaction, and begins one if there is none. The producer may write to them
-    /// once this is answered.
+    /// Adds partitions to a transaction, and begins one if none is open. The producer may write to
+    /// them after the response.
     pub fn add_partitions(&mut self, now: Now, ticket: Ticket, request: AddPartitions<'_>) {
         if let Err(error) = self.try_add(now, &[ticket], request) {
             let AddPartitions { id, producer, partitions, protocol } = request;
@@ -58,11 +58,11 @@ impl Shard {
         self.change(now, &id, next, Some((tickets.to_vec(), Ok(Producer::NONE))))
     }
 
-    /// Says of each partition whether the producer's transaction has it: a partition's leader asks before
-    /// it appends.
+    /// Verifies for each partition that it is in the producer's transaction. A partition leader
+    /// requests this before it appends.
     ///
     /// # Errors
-    /// It is not the producer's transaction, or it is about to end.
+    /// The producer does not own the transactional id, or the transaction is ending.
     pub fn verify_partitions(
         &self,
         id: &str,

@@ -1,4 +1,4 @@
-//! What DescribeTransactions and ListTransactions tell.
+//! DescribeTransactions and ListTransactions.
 
 use super::metadata::Metadata;
 use super::{Now, Partitions, Producer, Shard, TxnError, TxnState};
@@ -7,39 +7,40 @@ use crate::group::Pattern;
 /// A transactional id and its newest transaction.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TransactionDescription {
-    /// Where the transaction is.
+    /// The state of the transaction.
     pub state: TxnState,
-    /// After which it is aborted.
+    /// The transaction timeout, after which an open transaction is aborted.
     pub timeout_ms: i32,
-    /// When it began, Unix ms; −1 for none.
+    /// When the transaction began, in Unix ms; −1 if there is none.
     pub start_ms: i64,
-    /// Who has the transactional id.
+    /// The producer that owns the transactional id.
     pub producer: Producer,
-    /// Partitions that it has written to and not ended in.
+    /// The transaction's partitions that have no marker yet.
     pub partitions: Partitions,
 }
 
-/// A transactional id among others.
+/// One entry of a ListTransactions response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TransactionListing {
     /// The transactional id.
     pub id: String,
-    /// Of the producer that has it.
+    /// The id of the producer that owns the transactional id.
     pub producer_id: i64,
-    /// Where its newest transaction is.
+    /// The state of the newest transaction.
     pub state: TxnState,
 }
 
-/// Which transactional ids to list. What is empty or none allows all.
+/// The filters of a ListTransactions request. An empty or `None` filter allows all.
 #[derive(Clone, Debug, Default)]
 pub struct Filter {
-    /// With one of these producers.
+    /// Only these producer ids.
     pub producer_ids: Vec<i64>,
-    /// In one of these states. A request whose names are all unknown asks for none: leave the shard out.
+    /// Only these states. If a request names only unknown states, nothing matches: the caller must
+    /// skip the shard.
     pub states: Vec<TxnState>,
-    /// Whose transaction has been open for longer, milliseconds; negative for all.
+    /// Only transactions that have been open for longer than this; a negative value allows all.
     pub open_for_ms: Option<i64>,
-    /// Whose name matches as a whole.
+    /// Only transactional ids that match this expression as a whole.
     pub pattern: Option<Pattern>,
 }
 
@@ -47,7 +48,7 @@ impl Shard {
     /// Describes a transactional id.
     ///
     /// # Errors
-    /// There is none of this name.
+    /// The transactional id is invalid or unknown.
     pub fn describe(&self, id: &str) -> Result<TransactionDescription, TxnError> {
         super::check_id(id)?;
         let known = self.ids.get(id).filter(|known| !known.metadata.is_none());
@@ -67,7 +68,7 @@ impl Shard {
         known.map(|known| known.metadata.state)
     }
 
-    /// The transactional ids that a filter allows, in order.
+    /// The transactional ids that pass the filter, sorted.
     pub fn list<'a>(
         &'a self,
         now: Now,

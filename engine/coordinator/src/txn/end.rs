@@ -1,4 +1,4 @@
-//! EndTxn, and transactions that the coordinator ends by itself.
+//! EndTxn, and transactions that the coordinator aborts by itself.
 
 use std::rc::Rc;
 
@@ -6,30 +6,30 @@ use super::metadata::{EPOCH_MAX, Metadata, TxnState};
 use super::waiting::Request;
 use super::{Now, PlantedBug, Producer, Protocol, Shard, Ticket, TxnError};
 
-/// A producer ends its transaction.
+/// An EndTxn request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EndTxn<'a> {
     /// The transactional id.
     pub id: &'a str,
-    /// Whose transaction.
+    /// The producer id and epoch.
     pub producer: Producer,
-    /// Whether what was written takes effect.
+    /// True for a commit, false for an abort.
     pub commit: bool,
-    /// Which protocol the producer follows.
+    /// The version of the transaction protocol that the producer uses.
     pub protocol: Protocol,
 }
 
-/// What an EndTxn that is allowed leads to.
+/// How a valid EndTxn request is handled.
 enum Step {
-    /// The transaction is ended.
+    /// End the transaction.
     End,
-    /// It was ended already, by the same request.
+    /// The request is a retry: the transaction has already ended in the same way.
     Repeated,
 }
 
 impl Shard {
-    /// Decides a transaction. It is answered once the decision is durable, with what to produce with next;
-    /// the markers are written afterwards.
+    /// Commits or aborts a transaction. The response, with the next producer id and epoch, is sent
+    /// once the decision is durable. The markers are written afterwards.
     pub fn end_txn(&mut self, now: Now, ticket: Ticket, request: EndTxn<'_>) {
         if let Err(error) = self.try_end(now, &[ticket], request) {
             let EndTxn { id, producer, commit, protocol } = request;
@@ -72,8 +72,8 @@ impl Shard {
         Ok(())
     }
 
-    /// Aborts a transaction whose producer did not ask for it, and fences that producer: its epoch rises
-    /// with the decision, so the markers carry the new one.
+    /// Aborts a transaction without a request from its producer, and fences that producer: the
+    /// epoch is bumped with the decision, so the markers carry the new one.
     pub(super) fn abort_unasked(&mut self, now: Now, id: &Rc<str>) -> Result<(), TxnError> {
         let Some(known) = self.ids.get(id) else { return Err(TxnError::InvalidProducerIdMapping) };
         let protocol = Protocol::of_level(self.cluster.transaction_version());
@@ -83,7 +83,8 @@ impl Shard {
                 next.producer.epoch = next.producer.epoch.saturating_add(1);
                 next.last_epoch = -1;
             }
-            // The client may learn the new epoch by repeating its own EndTxn, so it needs one to follow.
+            // The client may learn the bumped epoch by retrying its EndTxn, so it needs a new
+            // producer id.
             Protocol::V2 if known.metadata.is_exhausted() => {
                 next.next_id = Some(self.new_producer_id()?);
             }
@@ -101,8 +102,9 @@ impl Shard {
 }
 
 impl Metadata {
-    /// Protocol 1 has one epoch for many transactions. A request that was delayed until the next
-    /// transaction is open cannot be told from one that ends it: only protocol 2 is safe from that.
+    /// Validates EndTxn in protocol 1, which uses one epoch for many transactions. A request that
+    /// was delayed until the next transaction is open looks like one that ends it; only protocol 2
+    /// prevents that.
     fn end_v1(&self, changing: bool, request: EndTxn<'_>) -> Result<Step, TxnError> {
         let has = self.producer;
         match (self.state, request.commit) {
@@ -120,20 +122,20 @@ impl Metadata {
         }
     }
 
-    /// Protocol 2 has an epoch for each transaction. A repeated request names the epoch before the present
-    /// one; a request of an earlier transaction is fenced.
+    /// Validates EndTxn in protocol 2, which bumps the epoch for each transaction. A retry carries
+    /// the previous epoch; a request of an earlier transaction is fenced.
     fn end_v2(&self, changing: bool, request: EndTxn<'_>) -> Result<Step, TxnError> {
         let (has, asked) = (self.producer, request.producer);
         let got_new_id = self.previous_id == asked.id && asked.epoch == EPOCH_MAX && has.epoch == 0;
-        // The very last epoch is nobody's: it fences, or leads to a new id. After an end by protocol 1 the
-        // epoch is that of the producer which ended it, and the one before was fenced.
+        // No client gets `i16::MAX`: that epoch fences, or leads to a new id. Protocol 1 does not
+        // bump the epoch, so after it the previous epoch is a fenced one.
         let got_next_epoch = self.client_version == Protocol::V2.level()
             && (has.epoch <= EPOCH_MAX || self.next_id.is_some())
             && has.epoch == asked.epoch.saturating_add(1);
         let is_current = has.epoch == asked.epoch;
         let is_known = match self.state {
             TxnState::Empty | TxnState::Ongoing => is_current,
-            // The client may have the next epoch already, and nothing to end in it.
+            // The client may already have the next epoch, with no transaction in it yet.
             TxnState::PrepareCommit | TxnState::PrepareAbort => got_next_epoch || is_current,
             TxnState::CompleteCommit | TxnState::CompleteAbort => {
                 got_next_epoch || got_new_id || is_current

@@ -1,4 +1,4 @@
-//! Transactional ids that nobody has used for long.
+//! Expiry of unused transactional ids.
 
 use std::rc::Rc;
 
@@ -8,8 +8,8 @@ use super::metadata::entry;
 use super::{Now, Shard, Then};
 
 impl Shard {
-    /// Forgets ids without an open transaction whose newest record is older than
-    /// `transactional.id.expiration.ms`. Their producers are told that the id is unknown.
+    /// Deletes transactional ids that have no open transaction and whose newest record is older
+    /// than `transactional.id.expiration.ms`. Their producers are then told that the id is unknown.
     pub fn expire_ids(&mut self, now: Now) {
         let oldest_ms = now.wall_ms.saturating_sub(self.settings.expiration_ms);
         let (mut ids, mut records, mut bytes) = (Vec::new(), Vec::new(), 0);
@@ -36,7 +36,7 @@ impl Shard {
         }
     }
 
-    /// The tombstones of ids are durable, or will never be.
+    /// Called when the write of tombstones for transactional ids has succeeded or failed.
     pub(super) fn forgotten(&mut self, now: Now, ids: Vec<Rc<str>>, written: bool) {
         for id in ids {
             match written {

@@ -1,4 +1,5 @@
-//! InitProducerId: a producer takes a transactional id over, or goes on with a new epoch.
+//! InitProducerId: a new producer takes over a transactional id, or its current producer bumps the
+//! epoch.
 
 use std::rc::Rc;
 
@@ -6,14 +7,15 @@ use super::metadata::{EPOCH_MAX, Metadata, TxnState};
 use super::waiting::Request;
 use super::{Now, Producer, Shard, Ticket, TxnError};
 
-/// Whoever sends this owns the transactional id from then on.
+/// An InitProducerId request. Its sender becomes the owner of the transactional id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct InitProducerId<'a> {
     /// The transactional id.
     pub id: &'a str,
-    /// After which an open transaction is aborted.
+    /// The transaction timeout, after which an open transaction is aborted.
     pub timeout_ms: i32,
-    /// What the producer has had so far, to go on with it; [`Producer::NONE`] from a new one.
+    /// The producer's current id and epoch, for an epoch bump; [`Producer::NONE`] from a new
+    /// producer.
     pub current: Producer,
 }
 
@@ -79,7 +81,7 @@ impl Shard {
         }
     }
 
-    /// The producer that the request goes on with, if it names one.
+    /// Validates the request. Returns the current producer id and epoch, if it has them.
     fn check_init(&self, request: InitProducerId<'_>) -> Result<Option<Producer>, TxnError> {
         let current = match (request.current.id, request.current.epoch) {
             (-1, -1) => None,
@@ -98,8 +100,8 @@ impl Shard {
 }
 
 impl Metadata {
-    /// Whether a producer that names what it has had so far is not fenced by its producer id. Its epoch is
-    /// looked at later.
+    /// Whether the producer id in the request may continue with this transactional id. The epoch is
+    /// checked later.
     fn may_go_on(&self, current: Producer) -> bool {
         let repeats_last_epoch = current.id == self.previous_id && current.epoch >= EPOCH_MAX;
         self.is_none()
@@ -108,8 +110,8 @@ impl Metadata {
             || self.is_next(current)
     }
 
-    /// What a producer gets, and the epoch that it may still name when it repeats its request; none if it
-    /// needs a new producer id.
+    /// The producer's next id and epoch, and the old epoch that a retry may still carry. `None` if
+    /// it needs a new producer id.
     fn next_epoch(&self, current: Option<Producer>) -> Result<Option<(Producer, i16)>, TxnError> {
         let has = self.producer.epoch;
         let is_current = current.is_none_or(|current| self.is_none() || current.epoch == has);
@@ -120,7 +122,7 @@ impl Metadata {
             let last_epoch = current.map_or(-1, |_| has);
             Ok(Some((Producer { epoch: has + 1, ..self.producer }, last_epoch)))
         } else if repeats && has <= EPOCH_MAX {
-            // The answer to the first time was lost.
+            // A retry: the first response was lost.
             Ok(Some((self.producer, self.last_epoch)))
         } else {
             Err(TxnError::ProducerFenced)

@@ -1,4 +1,4 @@
-//! What must hold of a transactional id after every event, and of every record before it is written.
+//! Invariants of a transactional id, checked after every event and before every record is written.
 //!
 //! A violation is a bug. A debug build panics; otherwise the host stops the coordinator. The rules concern
 //! only what this coordinator does, so that no record that Kafka wrote can break them.
@@ -7,13 +7,13 @@ use super::metadata::{Metadata, TxnState};
 use super::{Producer, Shard, TransactionalId, TxnError};
 
 impl Shard {
-    /// The first invariant that was found broken. Such a shard must not serve any more.
+    /// The first invariant violation found. A shard with a violation must stop serving.
     #[must_use]
     pub fn violation(&self) -> Option<&str> {
         self.violation.as_deref()
     }
 
-    /// Checks the id that an event has concerned.
+    /// Checks the transactional id that an event affected.
     pub(super) fn check_invariants(&mut self, id: &str) {
         let Some((key, known)) = self.ids.get_key_value(id) else { return };
         let has_timer = known.wake.is_none_or(|at| self.wakes.contains(&(at, key.clone())));
@@ -23,7 +23,7 @@ impl Shard {
         }
     }
 
-    /// Checks the next record of an id. One that breaks a rule is never written.
+    /// Checks the next record of a transactional id. A record that breaks a rule is never written.
     pub(super) fn check_change(&mut self, id: &str, next: &Metadata) -> Result<(), TxnError> {
         let rule = self.ids.get(id).and_then(|known| match known.changing {
             true => Some("two records are in flight"),
@@ -37,7 +37,7 @@ impl Shard {
 
     #[cold]
     fn violated(&mut self, id: &str, rule: &str) {
-        // Planted bugs are there to show that the simulations find them from outside.
+        // Ignore violations under a planted bug: the simulations must find it from outside.
         if self.settings.plant.is_some() {
             return;
         }

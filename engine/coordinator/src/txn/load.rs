@@ -1,4 +1,4 @@
-//! A shard from its log: each record in order, then what they ask for.
+//! Loads a shard from its log: replays each record in order, then resumes unfinished transactions.
 
 use std::rc::Rc;
 
@@ -13,10 +13,11 @@ use super::{ID_BYTES, Now, Shard, TransactionalId, TxnState};
 pub struct UnknownState(pub i8);
 
 impl Shard {
-    /// Takes what one record says. What is loaded is not refused, whatever memory it takes.
+    /// Applies one record. Loaded state is never rejected for lack of memory.
     ///
     /// # Errors
-    /// Its state is unknown. Without it, partitions of a transaction could end in different ways.
+    /// The record's state is unknown. Skipping it could make a transaction end differently in
+    /// different partitions.
     pub fn replay(&mut self, record: TransactionRecord) -> Result<(), UnknownState> {
         let id: Rc<str> = record.id.into();
         let Some(value) = record.value else {
@@ -33,7 +34,8 @@ impl Shard {
         Ok(())
     }
 
-    /// Ends what was decided, and gives open transactions the rest of their time.
+    /// After a load: resends the markers of decided transactions, and sets the timeouts of open
+    /// ones.
     pub(super) fn begin_again(&mut self, now: Now) {
         let ids: Vec<_> = self.ids.keys().cloned().collect();
         for id in ids {
@@ -52,10 +54,11 @@ impl Shard {
 }
 
 impl Metadata {
-    /// When an open transaction is aborted. None for one of two phases (KIP-939), which has no timeout.
+    /// When an open transaction times out. `None` for a two-phase commit (KIP-939), which has no
+    /// timeout.
     pub(super) fn timeout_at(&self, now: Now) -> Option<std::time::Duration> {
         let timeout = i64::from(self.timeout_ms);
-        // A wall clock that was set back must not prolong it.
+        // A wall clock that was set back must not extend the timeout.
         let open = now.wall_ms.saturating_sub(self.start_ms).clamp(0, timeout.max(0));
         let left = std::time::Duration::from_millis(u64::try_from(timeout - open).unwrap_or(0));
         (self.timeout_ms != i32::MAX).then(|| now.at + left)

@@ -1,4 +1,5 @@
-//! Markers: the end of a transaction, written into each of its partitions.
+//! Transaction markers: the commit or abort record that is written into each partition of a
+//! transaction.
 //!
 //! ```text
 //! decided ──▶ by leader ──▶ queue of a broker ──▶ request ──▶ written: the partition is done
@@ -6,12 +7,12 @@
 //!                 └──────────────── a while later ───────────────────┘
 //! ```
 //!
-//! A transaction has ended when all of its partitions are done; that is its last record. A coordinator
-//! that takes over begins again with all partitions that the record of the decision names. To write a
-//! marker twice does no harm.
+//! A transaction is complete when all its partitions have their markers; then its last record is
+//! written. A new coordinator resends the markers to all partitions in the prepare record. Writing
+//! a marker twice does no harm.
 //!
-//! **Bounded**: a broker has at most [`REQUESTS_MAX`] requests under way, each of at most
-//! [`PARTITIONS_MAX`] partitions. What waits is no more than the transactions that are ending.
+//! **Bounded**: at most [`REQUESTS_MAX`] requests per broker are in flight, each with at most
+//! [`PARTITIONS_MAX`] partitions. The queues hold only markers of transactions that are ending.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
@@ -21,55 +22,58 @@ use super::metadata::{Metadata, TxnState};
 use super::waiting::Waiting;
 use super::{Now, Partitions, Producer, Shard};
 
-/// Names a request of markers of one shard.
+/// Identifies a WriteTxnMarkers request of one shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct MarkersId(u64);
 
-/// Markers that a broker is to write into partitions that it leads: one WriteTxnMarkers.
+/// A WriteTxnMarkers request: markers that a broker must write into partitions that it leads.
 #[derive(Clone, Debug, PartialEq)]
 pub struct WriteMarkers {
-    /// For [`Shard::markers_answered`].
+    /// The id to pass to [`Shard::markers_answered`].
     pub id: MarkersId,
-    /// The broker; possibly this one.
+    /// The destination broker, which may be this one.
     pub broker: i32,
-    /// At least one. No two have the same producer id.
+    /// At least one marker. No two have the same producer id.
     pub markers: Vec<Marker>,
 }
 
-/// The end of one transaction.
+/// The marker of one transaction.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Marker {
-    /// Whose transaction. With protocol 2 the epoch is the one after it.
+    /// The transaction's producer. With protocol 2 the epoch is already bumped.
     pub producer: Producer,
-    /// Whether it takes effect.
+    /// True for a commit, false for an abort.
     pub commit: bool,
-    /// Leader epoch of the coordinator's partition: a partition refuses markers of an older one.
+    /// The leader epoch of the coordinator's partition. A partition rejects markers with an older
+    /// one.
     pub coordinator_epoch: i32,
-    /// 2 if the epoch rose with the transaction, which partitions then insist on.
+    /// 2 if the producer epoch was bumped at the end of the transaction; partitions then require a
+    /// higher epoch.
     pub transaction_version: i16,
-    /// Where to write it.
+    /// The partitions to write the marker to.
     pub partitions: Vec<(Rc<str>, i32)>,
 }
 
-/// What became of a marker in one partition.
+/// The result of writing a marker to one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MarkerOutcome {
-    /// It is durable there.
+    /// The marker is durable.
     Written,
-    /// There is nothing to end: the partition knows a newer epoch of the producer (47), or cannot hold
+    /// No marker is needed: the partition has a newer producer epoch (error 47), or cannot hold
     /// transactions (35, 43).
     NotNeeded,
-    /// Not now: another leader (6), too few replicas (19, 20), a failed disk (56), a partition that is
-    /// not known yet (3), a timeout (7), a coordinator with a newer epoch (52), or anything unexpected.
+    /// Retry later: not the leader (error 6), too few replicas (19, 20), a failed disk (56), an
+    /// unknown partition (3), a timeout (7), a coordinator with a newer epoch (52), or any
+    /// unexpected error.
     Later,
 }
 
-/// Who leads a partition.
+/// The leader of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Leader {
-    /// This broker.
+    /// The broker with this id leads the partition.
     Broker(i32),
-    /// Nobody at the moment.
+    /// The partition has no leader at the moment.
     Unavailable,
     /// The partition does not exist any more.
     Deleted,
@@ -82,7 +86,7 @@ struct Job {
     marker: Marker,
 }
 
-/// What is on its way to brokers.
+/// The markers that are queued for brokers or in flight.
 #[derive(Debug, Default)]
 pub(super) struct Sender {
     brokers: BTreeMap<i32, Broker>,
@@ -97,7 +101,8 @@ struct Broker {
 }
 
 impl Sender {
-    /// The next request that a broker can take.
+    /// Builds the next request for a broker, if markers are queued and the in-flight limit allows
+    /// it.
     fn next_request(&mut self, broker: i32) -> Option<WriteMarkers> {
         let queue = self.brokers.get_mut(&broker)?;
         if queue.requests >= REQUESTS_MAX || queue.waiting.is_empty() {
@@ -112,7 +117,7 @@ impl Sender {
         Some(WriteMarkers { id, broker, markers })
     }
 
-    /// The request is answered, or will not be.
+    /// Removes a request that has completed or failed. Returns its broker and its markers.
     fn take(&mut self, id: MarkersId) -> Option<(i32, Vec<Job>)> {
         let (broker, jobs) = self.under_way.remove(&id)?;
         let queue = self.brokers.get_mut(&broker)?;
@@ -125,8 +130,8 @@ impl Sender {
 }
 
 impl Broker {
-    /// Oldest first, as many as one request may have. A transaction with more partitions is divided, and
-    /// goes on in the next request.
+    /// Takes the oldest queued markers, as many as fit into one request. A marker with too many
+    /// partitions is split, and the rest goes into the next request.
     fn take_jobs(&mut self) -> Vec<Job> {
         let (mut jobs, mut room) = (Vec::<Job>::new(), PARTITIONS_MAX);
         while room > 0
@@ -149,8 +154,8 @@ impl Broker {
 }
 
 impl Shard {
-    /// Sends a decided transaction's markers to the leaders of these partitions, or looks for the leaders
-    /// again later.
+    /// Sends a decided transaction's markers to the leaders of these partitions. Partitions without
+    /// a leader are retried later.
     pub(super) fn send_markers(&mut self, now: Now, id: &Rc<str>, partitions: &Partitions) {
         let Some(known) = self.ids.get_mut(id) else { return };
         let metadata = &mut known.metadata;
@@ -187,9 +192,9 @@ impl Shard {
         }
     }
 
-    /// A broker has answered a request of markers: of each marker, in order, what became of it in each of
-    /// its partitions, in order. None if the broker could not be asked, or did not answer in time: each
-    /// request has to end one way or the other.
+    /// Handles a WriteTxnMarkers response: for each marker the outcome in each of its partitions,
+    /// both in request order. `answer` is `None` if the request could not be sent or timed out. The
+    /// host must call this for every request.
     pub fn markers_answered(
         &mut self,
         now: Now,
@@ -214,7 +219,8 @@ impl Shard {
         self.send_next(broker);
     }
 
-    /// Ends a transaction whose partitions are all done, or sees to those that could not be reached.
+    /// Completes a transaction whose markers are all written, or schedules a retry for the
+    /// remaining partitions.
     pub(super) fn go_on(&mut self, now: Now, id: &Rc<str>) {
         let Some(known) = self.ids.get_mut(id) else { return };
         if known.changing || !known.metadata.state.is_ending() {
@@ -226,8 +232,8 @@ impl Shard {
             if begins && self.begin_next(now, id, ended.clone()) {
                 return;
             }
-            // It is smaller than the record before it. Should the limit have been lowered, the next try
-            // may find another.
+            // This record is smaller than the previous one, but the limit may have been lowered.
+            // Retry later.
             if self.change(now, id, ended, None).is_err() {
                 self.set_due(id, Some(now.at + RESEND_AFTER_MAX));
             }
@@ -238,9 +244,9 @@ impl Shard {
         }
     }
 
-    /// Begins the transaction that waits for the end of this one, whose partitions all have their markers.
-    /// The record of the end is left out, so that the producer waits for one write less: a coordinator that
-    /// finds only the decision has the markers written again, which does no harm.
+    /// Begins the waiting next transaction, once all markers of this one are written. The
+    /// completion record is skipped, which saves the producer one write: a coordinator that loads
+    /// only the prepare record resends the markers, which does no harm.
     fn begin_next(&mut self, now: Now, id: &Rc<str>, ended: Metadata) -> bool {
         if let Some(known) = self.ids.get_mut(id) {
             known.metadata = ended;
@@ -249,7 +255,8 @@ impl Shard {
         self.ids.get(id).is_some_and(|known| known.changing)
     }
 
-    /// Tries again what could not be sent, or not be recorded.
+    /// Retries the markers that could not be sent, or the completion record that could not be
+    /// written.
     pub(super) fn resend(&mut self, now: Now, id: &Rc<str>) {
         let Some(known) = self.ids.get_mut(id) else { return };
         let partitions = std::mem::take(&mut known.to_resend);
@@ -257,13 +264,14 @@ impl Shard {
     }
 }
 
-/// Requests that a broker may have under way from one shard: while one waits for a disk, the next
-/// gathers what has come meanwhile.
+/// The maximum number of requests in flight from one shard to one broker. While one waits for the
+/// disk, the next collects the markers that arrive meanwhile.
 pub const REQUESTS_MAX: usize = 2;
-/// Partitions in a request. A broker handles them in one go, beside its other work.
+/// The maximum number of partitions in a request. A broker handles them in one go, beside its other
+/// work.
 pub const PARTITIONS_MAX: usize = 1_000;
-/// Pause before a partition is tried again; each further one is twice as long. A new leader is mostly
+/// The first retry backoff for a marker; it doubles with each failure. A new leader is usually
 /// known within milliseconds.
 const RESEND_AFTER_MIN: Duration = Duration::from_millis(20);
-/// Longest such pause: somebody waits for the end of the transaction.
+/// The maximum retry backoff. It is short, because clients wait for the transaction to end.
 const RESEND_AFTER_MAX: Duration = Duration::from_secs(1);

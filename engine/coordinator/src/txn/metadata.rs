@@ -1,6 +1,7 @@
-//! What is kept of a transactional id, and how it changes.
+//! The stored metadata of a transactional id, and its state transitions.
 //!
-//! The functions here make the next state from the present one. It counts when its record is durable.
+//! The functions here compute the next state from the current one. It takes effect when its record
+//! is durable.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -13,17 +14,17 @@ use crate::host::Entry;
 /// State of a transactional id's newest transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TxnState {
-    /// The producer has its epoch, and no transaction in it.
+    /// The producer has its epoch, but has not begun a transaction.
     Empty,
-    /// Partitions were added.
+    /// A transaction is open: partitions have been added.
     Ongoing,
-    /// It is decided that the transaction takes effect; markers are being written.
+    /// The commit is decided, and its markers are being written.
     PrepareCommit,
-    /// It is decided that the transaction has no effect; markers are being written.
+    /// The abort is decided, and its markers are being written.
     PrepareAbort,
-    /// All markers are written.
+    /// All commit markers are written.
     CompleteCommit,
-    /// All markers are written.
+    /// All abort markers are written.
     CompleteAbort,
 }
 
@@ -38,7 +39,7 @@ impl TxnState {
         Self::CompleteAbort,
     ];
 
-    /// Kafka's name.
+    /// The state's name in Kafka.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -51,7 +52,7 @@ impl TxnState {
         }
     }
 
-    /// The state of this name.
+    /// Parses Kafka's name of a state.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|state| state.name() == name)
@@ -63,31 +64,34 @@ impl TxnState {
     }
 }
 
-/// What the newest record says of a transactional id.
+/// The state of a transactional id according to its newest record.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Metadata {
     pub(super) producer: Producer,
-    /// The producer id before the last change; the same one unless its epochs were used up.
+    /// The producer id before the last change. It differs from the current one only after the
+    /// epochs were exhausted.
     pub(super) previous_id: i64,
-    /// The id that the producer gets when this transaction has ended, as its epochs are used up.
+    /// The producer id to use after this transaction, if the epochs of the current one are
+    /// exhausted.
     pub(super) next_id: Option<i64>,
-    /// The epoch before the present one, if the same producer had it; −1 otherwise. A repeated
-    /// request may still name it. Kafka does not write it, so a new coordinator fences such requests.
+    /// The previous epoch if the same producer had it, otherwise −1. A retried request may still
+    /// carry it. Kafka does not store it, so a new coordinator fences such requests.
     pub(super) last_epoch: i16,
     pub(super) timeout_ms: i32,
     pub(super) state: TxnState,
-    /// While markers are written: partitions whose marker is not written.
+    /// The transaction's partitions. While it is ending, only those whose marker is not written
+    /// yet.
     pub(super) partitions: Partitions,
     /// When the transaction began, Unix ms; −1 for none.
     pub(super) start_ms: i64,
     /// Time of the newest record, Unix ms.
     pub(super) update_ms: i64,
-    /// `transaction.version` that the client made the last change with.
+    /// The `transaction.version` that the client used for the last change.
     pub(super) client_version: i16,
 }
 
 impl Metadata {
-    /// Of an id that has no record yet.
+    /// The metadata of a transactional id that has no record yet.
     pub(super) fn none() -> Self {
         Self {
             producer: Producer::NONE,
@@ -108,12 +112,13 @@ impl Metadata {
         self.producer.epoch < 0
     }
 
-    /// Whether no client may get an epoch after this one: the last is kept to fence its producer.
+    /// Whether the epoch cannot be bumped for a client any more: the last value is reserved for
+    /// fencing.
     pub(super) fn is_exhausted(&self) -> bool {
         self.producer.epoch >= EPOCH_MAX
     }
 
-    /// After InitProducerId.
+    /// The state after InitProducerId.
     pub(super) fn initialized(
         &self,
         now: Now,
@@ -133,7 +138,7 @@ impl Metadata {
         }
     }
 
-    /// With more partitions, which may begin a transaction.
+    /// The state after partitions were added, which begins a transaction if none is open.
     pub(super) fn extended(&self, now: Now, more: &Partitions, protocol: Protocol) -> Self {
         let mut next = self.changed(now);
         if self.state != TxnState::Ongoing {
@@ -145,8 +150,8 @@ impl Metadata {
         next
     }
 
-    /// The end of the transaction is decided. With protocol 2 the epoch rises with each transaction, so
-    /// that nothing sent before can reach the next one.
+    /// The state after a commit or an abort is decided. Protocol 2 bumps the epoch here, so that no
+    /// delayed request can reach the next transaction.
     pub(super) fn ending(&self, now: Now, commit: bool, protocol: Protocol) -> Self {
         let mut next = self.changed(now);
         if self.state != TxnState::Ongoing {
@@ -161,7 +166,7 @@ impl Metadata {
         next
     }
 
-    /// All markers are written.
+    /// The state after all markers are written.
     pub(super) fn ended(&self, now: Now) -> Self {
         let commit = self.state == TxnState::PrepareCommit;
         Self {
@@ -173,13 +178,14 @@ impl Metadata {
         }
     }
 
-    /// What the client produces with once this transaction has ended.
+    /// The producer id and epoch that the client uses once this transaction has ended.
     pub(super) fn producer_after(&self) -> Producer {
         self.next_id.map_or(self.producer, |id| Producer { id, epoch: 0 })
     }
 
-    /// Whether `producer` is the new id that EndTxn has handed out, which counts once the markers are
-    /// written. Its requests have to wait: any other error would be fatal for the client.
+    /// Whether `producer` is the new id that EndTxn has handed out, which becomes valid once the
+    /// markers are written. Its requests have to wait: any other error would be fatal for the
+    /// client.
     pub(super) fn is_next(&self, producer: Producer) -> bool {
         self.state.is_ending() && self.next_id.is_some() && self.producer_after() == producer
     }
@@ -189,7 +195,7 @@ impl Metadata {
         Self { previous_id: self.producer.id, update_ms, ..self.clone() }
     }
 
-    /// The record, in the version that the cluster's feature `transaction.version` asks for.
+    /// Encodes the record in the version that the cluster's `transaction.version` feature requires.
     pub(super) fn record(&self, id: &str, transaction_version: i16) -> Option<Entry> {
         let topic = |(topic, partitions): (&Rc<str>, &BTreeSet<i32>)| TransactionPartitions {
             topic: topic.to_string(),
@@ -212,7 +218,7 @@ impl Metadata {
         entry(&TransactionRecord { id: id.to_owned(), value: Some(value) }, transaction_version)
     }
 
-    /// From a record; none if its state is unknown.
+    /// Converts a record's value. Returns `None` if its state is unknown.
     pub(super) fn of(value: TransactionLogValue) -> Option<Self> {
         let state = usize::try_from(value.transaction_status).ok()?;
         let topics = value.transaction_partitions.unwrap_or_default();
@@ -234,7 +240,7 @@ impl Metadata {
     }
 }
 
-/// A record as it is appended; none if a name in it is too long for the format.
+/// Encodes a record for an append. Returns `None` if a name in it is too long for the format.
 pub(super) fn entry(record: &TransactionRecord, transaction_version: i16) -> Option<Entry> {
     let mut both = record.key().ok()?;
     let (key_len, value) = (both.len(), record.value(transaction_version.clamp(0, 1)).ok()?);
@@ -242,5 +248,5 @@ pub(super) fn entry(record: &TransactionRecord, transaction_version: i16) -> Opt
     Some(Entry::new(both, key_len, value.is_some()))
 }
 
-/// The last epoch that a client gets. One more is left, to fence that client.
+/// The highest epoch that a client gets. One more is reserved to fence that client.
 pub(super) const EPOCH_MAX: i16 = i16::MAX - 1;

@@ -1,7 +1,8 @@
-//! Transactions: which producer has a transactional id, where its transaction has written, how it ends.
+//! The transaction coordinator: which producer owns a transactional id, which partitions its
+//! transaction has, and how it ends.
 //!
 //! A [`Shard`] coordinates the transactional ids whose records are in one partition of
-//! `__transaction_state`. It is driven as [`Coordinator`] says.
+//! `__transaction_state`. Its host drives it through [`Coordinator`].
 //!
 //! ```text
 //!              partitions           EndTxn, timeout,             all markers
@@ -12,20 +13,21 @@
 //!     └──────────────────────────────────── InitProducerId ─────────────────────────┘
 //! ```
 //!
-//! **Only what is durable is true.** Each change is a record. It takes effect when the record is below
-//! the high watermark: then the caller is answered, and markers go out. So a decision that others have
-//! heard of can never be lost, and no transaction ends in two ways. Other requests for the same
-//! transactional id wait until then, though not for long.
+//! **Only durable state counts.** Each change is a record, and takes effect when the record is
+//! below the high watermark. Only then does the caller get its response, and markers are sent. So a
+//! decision that others have seen is never lost, and no transaction ends in two ways. Other
+//! requests for the same transactional id wait until then, for a limited time.
 //!
-//! **Both protocols**: [`Protocol::V1`], and [`Protocol::V2`] of KIP-890, which gives each transaction an
-//! epoch of its own.
+//! **Both protocols** are supported: [`Protocol::V1`], and [`Protocol::V2`] of KIP-890, which gives
+//! each transaction its own epoch.
 //!
-//! **Where this differs from Kafka 4.3**: a transaction is aborted when its time is over, not up to ten
-//! seconds later; a partition that has seen a newer epoch of the producer counts as done, where Kafka
-//! leaves the transaction unfinished until the coordinator moves; a repeated InitProducerId at the last epoch
-//! gets its answer again, where Kafka reports an unknown error.
+//! **Differences from Kafka 4.3**: a transaction is aborted as soon as it times out, not up to ten
+//! seconds later. A partition that has seen a newer producer epoch counts as done, where Kafka
+//! leaves the transaction unfinished until the coordinator moves. A retried InitProducerId at the
+//! last epoch gets the same response again, where Kafka reports an unknown error.
 //!
-//! **Checked**: after every event, the id that it concerned must satisfy the rules in `invariants`.
+//! **Checked**: after every event, the affected transactional id must satisfy the rules in
+//! `invariants`.
 //!
 //! **Bounded**: by the [`Memory`] that all shards of a core share, by the size of a record, and by
 //! `transactional.id.expiration.ms`.
@@ -71,35 +73,37 @@ use crate::memory::{Charge, Memory};
 /// A producer id with its epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Producer {
-    /// Given out once in the cluster.
+    /// The producer id, unique in the cluster.
     pub id: i64,
     /// Of two producers with the same id, the one with the lower epoch is fenced.
     pub epoch: i16,
 }
 
 impl Producer {
-    /// No producer, as requests and answers say it.
+    /// The value for "no producer" in requests and responses.
     pub const NONE: Self = Self { id: -1, epoch: -1 };
 }
 
-/// Which protocol a producer follows. The version of its request tells: Produce 12, TxnOffsetCommit 5
-/// and EndTxn 5 are the first of [`Protocol::V2`]. Leaders ask with AddPartitionsToTxn 5 for such producers.
+/// The version of the transaction protocol that a producer uses. The request version shows it:
+/// Produce 12, TxnOffsetCommit 5 and EndTxn 5 are the first of [`Protocol::V2`]. Partition leaders
+/// send AddPartitionsToTxn 5 for such producers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Protocol {
     /// The producer adds partitions itself, and keeps its epoch.
     V1,
-    /// KIP-890: partitions' leaders add them, and the epoch rises with each transaction.
+    /// KIP-890: partition leaders add the partitions, and the epoch is bumped after each
+    /// transaction.
     V2,
 }
 
 impl Protocol {
-    /// That of a level of the feature `transaction.version`.
+    /// The protocol for a level of the `transaction.version` feature.
     #[must_use]
     pub fn of_level(level: i16) -> Self {
         if level >= 2 { Self::V2 } else { Self::V1 }
     }
 
-    /// As records and markers have it.
+    /// The number that records and markers store for this protocol.
     fn level(self) -> i16 {
         match self {
             Self::V1 => 0,
@@ -108,44 +112,45 @@ impl Protocol {
     }
 }
 
-/// What is configured about transactions.
+/// The settings of the transaction coordinator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TxnSettings {
     /// `transaction.max.timeout.ms`.
     pub timeout_ms_max: i32,
     /// `transactional.id.expiration.ms`.
     pub expiration_ms: i64,
-    /// Bytes of records in one append: a batch must be able to hold them.
+    /// The maximum size of the records in one append. They must fit into one batch.
     pub append_bytes_max: usize,
-    /// How long a request waits for the transaction before it to end, until the client is told to try again.
+    /// How long a request waits for the previous transaction to end before the client is told to
+    /// retry.
     pub patience: Duration,
-    /// A bug that a simulation has planted; none on a real node.
+    /// A bug that a simulation has planted; `None` on a real node.
     pub plant: Option<PlantedBug>,
 }
 
-/// A bug in transactions. A real broker has none of them.
+/// A planted bug in the transaction coordinator. A real broker has none of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum PlantedBug {
     /// Markers are sent before the decision is durable.
     EarlyMarkers,
-    /// A transaction is aborted without its producer being fenced, which then goes on with the rest.
+    /// A transaction is aborted without fencing its producer, which then writes the rest of it.
     UnfencedProducers,
 }
 
-/// What transactions need of the cluster around them.
+/// What the transaction coordinator needs to know about the cluster.
 pub trait Cluster: fmt::Debug {
-    /// A producer id that nobody has had. None while the broker is fetching new ones.
+    /// An unused producer id. `None` while the broker is fetching a new block of ids.
     fn next_producer_id(&self) -> Option<i64>;
 
-    /// Who leads a partition.
+    /// The current leader of a partition.
     fn leader(&self, topic: &str, partition: i32) -> Leader;
 
     /// The finalized level of the feature `transaction.version`.
     fn transaction_version(&self) -> i16;
 }
 
-/// What a request is answered: what to produce with, or [`Producer::NONE`] where the answer has no room
-/// for it.
+/// The response to a request: the producer id and epoch to use, or [`Producer::NONE`] if the
+/// response has no such fields.
 pub type Answer = Result<Producer, TxnError>;
 
 /// The transactional ids of one partition of `__transaction_state`.
@@ -157,7 +162,7 @@ pub struct Shard {
     memory: Rc<Memory>,
     cluster: Rc<dyn Cluster>,
     ids: BTreeMap<Rc<str>, TransactionalId>,
-    /// When to look at which id again; at most one entry each.
+    /// When to check each transactional id's deadlines next. At most one entry per id.
     wakes: BTreeSet<(Duration, Rc<str>)>,
     sender: Sender,
     out: Outbox<Answer, WriteMarkers, Then>,
@@ -165,39 +170,39 @@ pub struct Shard {
     violation: Option<String>,
 }
 
-/// A transactional id.
+/// The in-memory state of a transactional id.
 #[derive(Debug)]
 struct TransactionalId {
-    /// What its newest durable record says.
+    /// The state according to the newest durable record.
     metadata: Metadata,
-    /// Whether another record is under way. There is one at most.
+    /// Whether a record of this id is in flight. There is at most one.
     changing: bool,
-    /// When an open transaction is aborted.
+    /// When the open transaction times out.
     timeout_at: Option<Duration>,
     /// Partitions whose marker has to be sent again.
     to_resend: Partitions,
-    /// How often in a row markers of this transaction could not be written.
+    /// The number of consecutive failures to write this transaction's markers.
     failures: u32,
-    /// When an open transaction is aborted, or markers are sent again.
+    /// When to abort the open transaction, or to resend markers.
     due: Option<Duration>,
     /// A request that waits for the end of the transaction.
     waiting: Option<Waiting>,
-    /// Its entry in [`Shard::wakes`].
+    /// The time of this id's entry in [`Shard::wakes`].
     wake: Option<Duration>,
     charge: Charge,
 }
 
-/// What a durable record leads to.
+/// What to do when an append completes.
 #[derive(Debug)]
 enum Then {
-    /// A transactional id changes.
+    /// Apply the next state of a transactional id, and respond to the waiting requests.
     Change { id: Rc<str>, next: Box<Metadata>, told: Option<(Vec<Ticket>, Answer)> },
-    /// Transactional ids are forgotten.
+    /// Remove these expired transactional ids.
     Forget(Vec<Rc<str>>),
 }
 
 impl Shard {
-    /// A shard that knows nothing yet. `epoch` is the leader epoch of its partition.
+    /// Creates an empty shard. `epoch` is the leader epoch of its partition.
     #[must_use]
     pub fn new(
         epoch: i32,
@@ -230,7 +235,8 @@ impl Shard {
         self.ids.is_empty()
     }
 
-    /// Appends the next state of a transactional id. Once it is durable, it holds, and the caller is told.
+    /// Appends the next state of a transactional id. Once it is durable it takes effect, and the
+    /// response in `told` is sent.
     fn change(
         &mut self,
         now: Now,
@@ -242,8 +248,8 @@ impl Shard {
         let max = self.settings.append_bytes_max;
         let record = next.record(id, self.cluster.transaction_version());
         let bytes = record.as_ref().map_or(usize::MAX, Entry::bytes);
-        // The record of the decision has a few bytes more. There must be room for it, or the transaction
-        // could never end.
+        // The prepare record is a few bytes larger. Reserve room for it, or the transaction could
+        // never end.
         let reserved = if next.state == TxnState::Ongoing { DECISION_BYTES } else { 0 };
         let record = record.filter(|_| bytes.saturating_add(reserved) <= max);
         let Some(record) = record else { return Err(TxnError::TooLarge { bytes, max }) };
@@ -257,7 +263,7 @@ impl Shard {
         Ok(())
     }
 
-    /// The next state is durable.
+    /// Applies the next state, now that its record is durable.
     fn changed(&mut self, now: Now, id: &Rc<str>, next: Metadata) {
         let Some(known) = self.ids.get_mut(id) else { return };
         let begins = next.state == TxnState::Ongoing && known.metadata.state != TxnState::Ongoing;
@@ -277,7 +283,7 @@ impl Shard {
         }
     }
 
-    /// The next state will never be: the present one goes on.
+    /// Keeps the current state, because the write of the next one failed.
     fn not_changed(&mut self, now: Now, id: &Rc<str>) {
         let Some(known) = self.ids.get_mut(id) else { return };
         known.changing = false;
@@ -288,11 +294,11 @@ impl Shard {
         }
     }
 
-    /// Sets when to look at an id again by itself.
+    /// Sets the id's next deadline: the transaction timeout, or a retry.
     fn watch(&mut self, now: Now, id: &Rc<str>) {
         let Some(known) = self.ids.get(id) else { return };
         let at = match known.metadata.state {
-            // If it is over already, its abort has just failed.
+            // If the timeout has already passed, the abort has just failed: retry soon.
             TxnState::Ongoing => {
                 let soon = now.at + RETRY_AFTER;
                 known.timeout_at.map(|at| if at > now.at { at } else { soon })
@@ -303,10 +309,10 @@ impl Shard {
         self.set_due(id, at);
     }
 
-    /// Aborts a transaction whose time is over, or sends markers again.
+    /// Aborts a transaction that has timed out, or resends markers.
     fn act(&mut self, now: Now, id: &Rc<str>) {
         self.set_due(id, None);
-        // What is under way sets the next time when it is done.
+        // An append in flight sets the next deadline when it completes.
         let known = self.ids.get(id).filter(|known| !known.changing);
         let Some(state) = known.map(|known| known.metadata.state) else { return };
         if state.is_ending() {
@@ -316,7 +322,7 @@ impl Shard {
         }
     }
 
-    /// Forgets an id. The client whose request waits for it begins anew.
+    /// Removes a transactional id. A request that waits for it is told to retry.
     fn forget(&mut self, id: &Rc<str>) {
         self.send_back(id, TxnError::ConcurrentTransactions);
         self.set_due(id, None);
@@ -330,7 +336,7 @@ impl Shard {
         self.rearm(id);
     }
 
-    /// Notes when the id has to be looked at next.
+    /// Updates the id's entry in `wakes` to its earliest deadline.
     fn rearm(&mut self, id: &Rc<str>) {
         let Some(known) = self.ids.get_mut(id) else { return };
         let waits_until = known.waiting.as_ref().map(|waiting| waiting.until);
@@ -356,7 +362,7 @@ impl Coordinator for Shard {
         self.wakes.first().map(|(at, _)| *at)
     }
 
-    /// Aborts transactions that have been open for too long, and tries markers again.
+    /// Aborts transactions that have timed out, and retries markers.
     fn expire_due(&mut self, now: Now) {
         while let Some((at, id)) = self.wakes.first().cloned()
             && at <= now.at
@@ -377,7 +383,7 @@ impl Coordinator for Shard {
         }
     }
 
-    /// None: the shard says only what is durable.
+    /// Always `None`: this shard reports only durable state.
     fn unsettled(&self) -> Option<AppendId> {
         None
     }
@@ -405,7 +411,7 @@ impl Coordinator for Shard {
         }
     }
 
-    /// Goes on with what was decided, and times open transactions.
+    /// Resumes decided transactions, and sets the timeouts of open ones.
     fn loaded(&mut self, now: Now) {
         self.begin_again(now);
     }
@@ -425,7 +431,7 @@ impl Coordinator for Shard {
 }
 
 impl TransactionalId {
-    /// One without a record.
+    /// A transactional id that has no record yet.
     fn new(memory: &Rc<Memory>, id: &str) -> Self {
         Self {
             metadata: Metadata::none(),
@@ -441,7 +447,7 @@ impl TransactionalId {
     }
 }
 
-/// Whether it can be a transactional id.
+/// Checks that a transactional id is neither empty nor too long.
 fn check_id(id: &str) -> Result<(), TxnError> {
     match id.len() {
         0 => Err(TxnError::InvalidRequest("the transactional id is empty")),
@@ -452,11 +458,12 @@ fn check_id(id: &str) -> Result<(), TxnError> {
     }
 }
 
-/// What a transactional id takes, beside its name and partitions.
+/// Memory overhead of a transactional id, in addition to its name and partitions.
 const ID_BYTES: usize = 512;
-/// A record's key has a length of 15 bits.
+/// The string length in a record's key has 15 bits.
 const ID_LEN_MAX: usize = 32_767;
-/// What the record of a decision may have more than the one before it: two producer ids and a version.
+/// How much larger the prepare record can be than the record before it: two producer ids and a
+/// version.
 const DECISION_BYTES: usize = 32;
-/// Pause after a record that could not be written.
+/// The delay before a failed write is retried.
 const RETRY_AFTER: Duration = Duration::from_millis(500);

@@ -8,30 +8,28 @@ use std::rc::Rc;
 pub struct Partitions(BTreeMap<Rc<str>, BTreeSet<i32>>);
 
 impl Partitions {
-    /// Whether there is none.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// How many there are.
+    /// The number of partitions, over all topics.
     #[must_use]
     pub fn len(&self) -> usize {
         self.0.values().map(BTreeSet::len).sum()
     }
 
-    /// Whether the partition is one of them.
     #[must_use]
     pub fn contains(&self, topic: &str, partition: i32) -> bool {
         self.0.get(topic).is_some_and(|partitions| partitions.contains(&partition))
     }
 
-    /// All of them, in order of topic and partition.
+    /// All partitions, sorted by topic and index.
     pub fn iter(&self) -> impl Iterator<Item = (&Rc<str>, i32)> {
         self.0.iter().flat_map(|(topic, all)| all.iter().map(move |partition| (topic, *partition)))
     }
 
-    /// The same by topic.
+    /// The partitions grouped by topic.
     pub fn topics(&self) -> impl Iterator<Item = (&Rc<str>, &BTreeSet<i32>)> {
         self.0.iter()
     }
@@ -53,12 +51,12 @@ impl Partitions {
         }
     }
 
-    /// Whether all of `others` are among them.
+    /// Whether this set includes all of `others`.
     pub(super) fn contain(&self, others: &Self) -> bool {
         others.iter().all(|(topic, partition)| self.contains(topic, partition))
     }
 
-    /// What they take in memory, by estimate.
+    /// The estimated memory use of the set.
     pub(super) fn bytes(&self) -> usize {
         let topic = |(topic, partitions): (&Rc<str>, &BTreeSet<i32>)| {
             TOPIC_BYTES + topic.len() + partitions.len() * PARTITION_BYTES
@@ -77,7 +75,7 @@ impl<'a> FromIterator<(&'a str, i32)> for Partitions {
     }
 }
 
-/// A topic's name, its share of the tree, and the set behind it.
+/// Memory overhead of a topic: its name's allocation, its map entry and its set.
 const TOPIC_BYTES: usize = 128;
-/// A partition's share of its set.
+/// Memory overhead of a partition in a set.
 const PARTITION_BYTES: usize = 8;

@@ -1,8 +1,10 @@
-//! Requests that wait until the transaction before has ended.
+//! Requests that wait until the previous transaction has ended.
 //!
-//! Kafka refuses them, and its clients come again after 20 to 100 ms. Here the markers are mostly written
-//! within a millisecond, so a request waits for them: [`TxnSettings::patience`](super::TxnSettings::patience)
-//! at most, and one for each transactional id. Cores that add partitions for the same producer count as one.
+//! Kafka rejects them, and its clients retry after 20 to 100 ms. Here the markers are usually
+//! written within a millisecond, so a request waits for them, for at most
+//! [`TxnSettings::patience`](super::TxnSettings::patience). Only one request waits per
+//! transactional id. Requests of several cores that add partitions for the same producer are merged
+//! into one.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -12,11 +14,11 @@ use super::{
     Ticket, TxnError,
 };
 
-/// A request that waits.
+/// A request that waits for the previous transaction to end.
 #[derive(Debug)]
 pub(super) struct Waiting {
     tickets: Vec<Ticket>,
-    /// When it is refused after all.
+    /// When the request is rejected if it still waits.
     pub(super) until: Duration,
     request: Request,
 }
@@ -29,14 +31,15 @@ pub(super) enum Request {
 }
 
 impl Waiting {
-    /// Whether it begins a transaction.
+    /// Whether the request would begin a new transaction.
     pub(super) fn begins_transaction(&self) -> bool {
         matches!(self.request, Request::Add { .. })
     }
 }
 
 impl Request {
-    /// Takes another one in that can be served with it; else gives it back.
+    /// Merges `other` into this request if both can be served together. Otherwise returns it as the
+    /// error.
     fn join(&mut self, other: Self) -> Result<(), Self> {
         if let Self::Add { producer, partitions, protocol } = self
             && let Self::Add { producer: same, partitions: more, protocol: follows } = &other
@@ -51,12 +54,13 @@ impl Request {
 }
 
 impl Shard {
-    /// When a request that comes now is refused if it has to wait.
+    /// The deadline for a request that starts to wait now.
     pub(super) fn patient_until(&self, now: Now) -> Duration {
         now.at + self.settings.patience
     }
 
-    /// Answers a request that was tried and refused, or has it wait.
+    /// Responds to a failed request with its error, or parks it if the error is
+    /// `ConcurrentTransactions`.
     pub(super) fn refuse(
         &mut self,
         now: Now,
@@ -77,7 +81,7 @@ impl Shard {
                 Err(other) => request = other,
             }
         }
-        // The newest one stays: the client has given the other up, or is being fenced.
+        // Keep the newest request: the client has abandoned the other, or is being fenced.
         self.send_back(&id, TxnError::ConcurrentTransactions);
         self.wait(&id, Waiting { tickets, until, request });
     }
@@ -89,12 +93,12 @@ impl Shard {
         self.rearm(id);
     }
 
-    /// Answers requests that were served together.
+    /// Sends the same response to requests that were merged.
     pub(super) fn answer_all(&mut self, tickets: &[Ticket], answer: Answer) {
         tickets.iter().for_each(|ticket| self.out.answer(*ticket, answer));
     }
 
-    /// Refuses the request that waits.
+    /// Rejects the waiting request, if there is one.
     pub(super) fn send_back(&mut self, id: &Rc<str>, error: TxnError) {
         let waiting = self.ids.get_mut(id).and_then(|known| known.waiting.take());
         if let Some(waiting) = waiting {
@@ -102,7 +106,8 @@ impl Shard {
         }
     }
 
-    /// Tries the request that waits again, if the transactional id is free.
+    /// Retries the waiting request, unless the id has a record in flight or a transaction that is
+    /// ending.
     pub(super) fn try_waiting(&mut self, now: Now, id: &Rc<str>) {
         let Some(known) = self.ids.get_mut(id) else { return };
         if known.changing || known.metadata.state.is_ending() {

@@ -11,7 +11,7 @@ pub(crate) struct Old<'a> {
     pub(crate) value: Option<&'a [u8]>,
 }
 
-/// One message; `attributes` are those of the format.
+/// Encodes one message. `attributes` is the attribute byte of format 0 or 1.
 pub(crate) fn message(magic: u8, attributes: u8, message: &Old<'_>) -> Vec<u8> {
     let mut covered = vec![magic, attributes];
     if magic == 1 {
@@ -27,8 +27,8 @@ pub(crate) fn message(magic: u8, attributes: u8, message: &Old<'_>) -> Vec<u8> {
     [&message.offset.to_be_bytes()[..], &size.to_be_bytes(), &crc, &covered].concat()
 }
 
-/// Messages inside one compressed message, as a broker stored them: in format 1 their offsets count
-/// from the first.
+/// Encodes messages inside one compressed message, as a broker stored them. In format 1 their
+/// offsets are relative to the first.
 pub(crate) fn compressed(
     magic: u8,
     codec: u8,

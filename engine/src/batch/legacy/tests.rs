@@ -26,7 +26,7 @@ fn seen(bytes: &[u8]) -> Vec<Seen> {
 fn messages() -> [Old<'static>; 3] {
     [
         Old { offset: 40, timestamp: 700, key: Some(b"a"), value: Some(b"x") },
-        // Compaction removed the one between.
+        // Compaction removed the record in between.
         Old { offset: 42, timestamp: 900, key: None, value: Some(b"") },
         Old { offset: 43, timestamp: 800, key: Some(b"b"), value: None },
     ]
@@ -50,7 +50,7 @@ fn messages_become_records_with_the_same_offsets_times_keys_and_values() {
                 let mut out = Vec::new();
                 Codecs::default().compress(Compression::new(codec), bytes, &mut out);
                 if magic == 0 && codec == Codec::Lz4 {
-                    // As clients of that time summed it.
+                    // The wrong descriptor checksum that clients of that time wrote.
                     let mut hasher = XxHash32::with_seed(0);
                     hasher.write(&out[..6]);
                     out[6] = (hasher.finish() >> 8) as u8;
@@ -101,7 +101,8 @@ fn damage_is_found_and_takes_no_memory() {
         let mut damaged = sound.clone();
         damaged[at] ^= 0x55;
         let read = to_format_2(&damaged, &mut codecs, 1 << 20);
-        // The offset is not covered; a damaged size or magic leaves no whole message.
+        // The checksum does not cover the offset. A damaged size or magic leaves no complete
+        // message.
         let outside = at < CRC || at == MAGIC;
         assert!(outside || read.is_err(), "byte {at}");
     }

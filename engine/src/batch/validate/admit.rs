@@ -1,4 +1,4 @@
-//! One batch from a client or a coordinator: is it sound, and in which form is it stored.
+//! Validates one batch from a client or a coordinator, and decides in which form it is stored.
 
 use super::append::AppendBatch;
 use super::error::{
@@ -15,7 +15,7 @@ use crate::batch::scratch::Scratch;
 use crate::checksum::{CrcTrail, crc32c};
 use crate::compress::{Codec, Codecs, Compression, DecompressError};
 
-/// Checks `batch`, which lies at `start` of its request.
+/// Validates `batch`, which begins at byte `start` of its request.
 pub(super) fn admit(
     batch: &BatchView<'_>,
     start: usize,
@@ -55,8 +55,9 @@ pub(super) fn admit(
     };
     let kept = Compression::new(codec);
     let rewritten = if seen.misplaced {
-        // Some clients number their records wrongly. Kafka does the same under compression; without it,
-        // it stores such records as they are, and consumers see their offsets twice.
+        // Some clients send wrong offset deltas, so renumber the records. Kafka does so only for
+        // compressed batches; it stores uncompressed ones as they are, and consumers see offsets
+        // twice.
         Some(renumber(batch, payload, target.unwrap_or(kept), codecs)?)
     } else {
         target.map(|target| repack(batch, payload, target, codecs))
@@ -81,8 +82,8 @@ pub(super) fn check_size(
     if size > limit { Err(ValidateError::MessageTooLarge { size, limit }) } else { Ok(()) }
 }
 
-/// Checks the checksum of a batch that will begin at `position` of its file. Returns how the
-/// payload's part of it was computed, for the checksums of blocks.
+/// Verifies the checksum of a batch that will begin at `position` of its file. Returns the
+/// intermediate CRC values, from which the checksums of the file's blocks are derived.
 pub(super) fn check_checksum(
     batch: &BatchView<'_>,
     position: u64,
@@ -98,7 +99,7 @@ pub(super) fn check_checksum(
     }
 }
 
-/// What a client's header must say.
+/// Checks that the header fields of a client's batch are consistent.
 fn check_shape(batch: &BatchView<'_>) -> Result<(), InvalidBatch> {
     let (base_offset, last_offset) = (batch.base_offset, batch.last_offset());
     let count = batch.records_count;
@@ -121,8 +122,8 @@ fn check_shape(batch: &BatchView<'_>) -> Result<(), InvalidBatch> {
     Ok(())
 }
 
-/// What to compress to, when that is not what the batch already has. Control records stay
-/// uncompressed if they came so.
+/// The compression to convert the batch to, if the topic requires another codec. Uncompressed
+/// control batches stay uncompressed.
 fn recompression(
     batch: &BatchView<'_>,
     codec: Codec,
@@ -132,9 +133,9 @@ fn recompression(
     options.compression.filter(|target| target.codec() != codec && !control)
 }
 
-/// Whether the largest timestamp is said to be below the first. Some clients leave the field out
-/// under compression, relying on a broker that looks inside; the log's index by time needs the
-/// truth, so this one does.
+/// Whether the header's maximum timestamp is below its first one. Some clients leave the field
+/// unset in compressed batches and rely on the broker to compute it. The time index needs the true
+/// value, so such a batch is decompressed.
 fn claims_the_impossible(batch: &BatchView<'_>) -> bool {
     batch.attributes.timestamp_type() == TimestampType::CreateTime
         && batch.max_timestamp < batch.base_timestamp
@@ -145,13 +146,13 @@ fn claims_the_impossible(batch: &BatchView<'_>) -> bool {
 fn claims_too_many(batch: &BatchView<'_>, codec: Option<Codec>, opened_bytes_max: usize) -> bool {
     let bytes = batch.payload().len();
     let growth = match codec {
-        // A match of 258 bytes takes at least two bits.
+        // Maximum expansion: a match of 258 bytes takes at least two bits.
         Some(Codec::Gzip) => 1_032,
-        // A copy of 64 bytes takes three.
+        // A copy of 64 bytes takes three bytes.
         Some(Codec::Snappy) => 22,
-        // A byte of length stands for 255.
+        // One length byte stands for 255 bytes.
         Some(Codec::Lz4) => 255,
-        // A block of 128 KiB takes four.
+        // A block of 128 KiB takes four bytes.
         Some(Codec::Zstd) => 32_768,
         Some(Codec::None) | None => 1,
     };
@@ -167,15 +168,15 @@ fn unopened(error: DecompressError) -> ValidateError {
     }
 }
 
-/// What looking at the records (or at the header alone) showed.
+/// The result of inspecting the records, or only the header.
 struct Seen {
-    /// By the producers' clocks.
+    /// The largest timestamp that the producer set.
     max_timestamp: i64,
-    /// A record is not numbered by its place.
+    /// A record's offset delta differs from its position in the batch.
     misplaced: bool,
 }
 
-/// Looks at every record.
+/// Validates every record.
 fn walk(
     batch: &BatchView<'_>,
     payload: &[u8],
@@ -199,7 +200,8 @@ fn walk(
     Ok(seen)
 }
 
-/// Looks at the header of a batch that stays closed: its two timestamps are those of records.
+/// Validates the two timestamps in the header of a batch that is not decompressed. Both belong to
+/// records.
 fn glance(batch: &BatchView<'_>, options: &ValidateOptions) -> Result<Seen, ValidateError> {
     let max_timestamp = batch.max_timestamp;
     let mut refusals = Refusals::default();
@@ -213,8 +215,8 @@ fn glance(batch: &BatchView<'_>, options: &ValidateOptions) -> Result<Seen, Vali
     Ok(Seen { max_timestamp, misplaced: false })
 }
 
-/// Kafka's rule, with its wrapping arithmetic: a time at the end of the range is not let in by an
-/// overflow on the way.
+/// Why a record's timestamp is rejected, if it is. Follows Kafka's rule with its wrapping
+/// arithmetic, so that an overflow does not let an extreme timestamp pass.
 fn misdated(
     batch: &BatchHeader,
     timestamp: i64,
@@ -263,7 +265,7 @@ impl Refusals {
     }
 }
 
-/// The same records under another codec: the payload is compressed anew, nothing inside changes.
+/// Recompresses the batch with another codec. The records do not change.
 fn repack(
     batch: &BatchView<'_>,
     payload: &[u8],
@@ -285,7 +287,7 @@ fn repack(
     bytes
 }
 
-/// The same records, numbered by their place.
+/// Rebuilds the batch with consecutive offset deltas.
 fn renumber(
     batch: &BatchView<'_>,
     payload: &[u8],
@@ -318,7 +320,7 @@ fn renumber(
     Ok(builder.build(codecs))
 }
 
-/// Dates and seals a batch that was written anew.
+/// Sets the timestamp type, maximum timestamp and checksum of a rewritten batch.
 fn seal_rewritten(bytes: &mut [u8], who: TimestampType, max_timestamp: i64) {
     let header = BatchHeader::decode(bytes).expect("written just now");
     let dated = BatchHeader {
@@ -330,8 +332,9 @@ fn seal_rewritten(bytes: &mut [u8], who: TimestampType, max_timestamp: i64) {
     seal(bytes);
 }
 
-/// What large batches open to at most, by their size, where nobody looks: as
-/// [`OPENED_BYTES_MAX`](super::OPENED_BYTES_MAX) stands to the default `max.message.bytes`.
+/// The highest plausible compression ratio of a large batch that is not decompressed. It equals the
+/// ratio of [`OPENED_BYTES_MAX`](super::OPENED_BYTES_MAX) to the default `max.message.bytes`.
 const OPENED_GROWTH_MAX: usize = 32;
-/// A record without anything: its length, attributes, two deltas, and three lengths of nothing.
+/// The size of an empty record: its length, attributes, two deltas, and the lengths of key, value
+/// and headers.
 const RECORD_BYTES_MIN: usize = 7;

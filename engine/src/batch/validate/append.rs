@@ -1,4 +1,4 @@
-//! A batch that may be appended, and how it gets into the log's memory.
+//! A validated batch, and how it is copied into the log's memory.
 
 use std::ops::Range;
 
@@ -8,12 +8,12 @@ use crate::batch::header::{
 use crate::checksum::{CrcTrail, crc32c};
 use crate::ids::{LeaderEpoch, Offset};
 
-/// Where a batch goes.
+/// How a batch gets its base offset and leader epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Placement {
-    /// On a leader: these offset and epoch are written into the header.
+    /// On a leader: this offset and epoch are written into the header.
     At(Offset, LeaderEpoch),
-    /// On a follower, and for the metadata quorum: as the batch says itself.
+    /// On a follower, and in the metadata quorum: the batch keeps the offset and epoch that it has.
     AsIs,
 }
 
@@ -23,10 +23,10 @@ pub enum Placement {
 pub struct AppendBatch {
     header: BatchHeader,
     content: Content,
-    /// What the header is to say, where that differs from what the producer sealed.
+    /// The timestamp type and maximum timestamp to store, if they differ from what the producer
+    /// sent.
     restamp: Option<(TimestampType, i64)>,
-    /// How the payload's checksum was computed when it was checked; none for a payload that was
-    /// written anew.
+    /// The intermediate CRC values from verifying the payload; `None` for a rewritten payload.
     trail: Option<CrcTrail>,
 }
 
@@ -52,8 +52,8 @@ impl AppendBatch {
         Self { header, content, restamp: None, trail: None }
     }
 
-    /// The same with this timestamp type and maximum; the producer's seal stays when they are
-    /// what it already says.
+    /// Sets the timestamp type and maximum timestamp. The producer's checksum stays if both are
+    /// unchanged.
     pub(super) fn dated(mut self, who: TimestampType, max_timestamp: i64) -> Self {
         let header = &mut self.header;
         if header.attributes.timestamp_type() != who || header.max_timestamp != max_timestamp {
@@ -82,13 +82,13 @@ impl AppendBatch {
         }
     }
 
-    /// How the payload's checksum came about, if it is stored as it came.
+    /// The intermediate CRC values of the payload, if it is stored unchanged.
     #[must_use]
     pub fn trail(&self) -> Option<&CrcTrail> {
         self.trail.as_ref()
     }
 
-    /// Bytes in the log.
+    /// The size of the batch in the log.
     #[must_use]
     pub fn size(&self) -> usize {
         match &self.content {
@@ -97,7 +97,7 @@ impl AppendBatch {
         }
     }
 
-    /// The range of the request that is stored; `None` when the batch was written anew.
+    /// The byte range of the request that is stored; `None` if the batch was rewritten.
     #[must_use]
     pub fn source_range(&self) -> Option<Range<usize>> {
         match &self.content {
@@ -106,7 +106,7 @@ impl AppendBatch {
         }
     }
 
-    /// The placed header and the payload.
+    /// The bytes to store: the final header, with `placement` applied, and the payload.
     #[must_use]
     pub fn pieces<'a>(
         &'a self,

@@ -1,4 +1,4 @@
-//! Why an append is refused: one variant for each of Kafka's codes, with Kafka's texts.
+//! Why an append is rejected: one variant for each of Kafka's error codes, with Kafka's texts.
 
 use std::fmt;
 
@@ -7,25 +7,26 @@ use crate::batch::records;
 use crate::compress::DecompressError;
 use crate::ids::{LeaderEpoch, Offset};
 
-/// Why nothing of a request is appended. Each variant stands for one error code of the protocol.
+/// Why all records for a partition are rejected. Each variant maps to one error code of the
+/// protocol.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ValidateError {
-    /// CORRUPT_MESSAGE: damaged on the way, or cut; sending it again may help.
+    /// CORRUPT_MESSAGE: the batch was damaged or truncated in transit; a retry may help.
     #[error("Record is corrupt ({0})")]
     CorruptMessage(BatchError),
-    /// CORRUPT_MESSAGE: the checksum says that bytes changed.
+    /// CORRUPT_MESSAGE: the checksum does not match.
     #[error("Record is corrupt (stored crc = {stored}, computed crc = {computed})")]
     CorruptChecksum {
-        /// What the batch carries.
+        /// The checksum in the batch.
         stored: u32,
-        /// What its bytes give.
+        /// The checksum of the received bytes.
         computed: u32,
     },
-    /// INVALID_RECORD: the client wrote something that no retry mends.
+    /// INVALID_RECORD: the batch is invalid, and a retry cannot help.
     #[error(transparent)]
     InvalidRecord(#[from] InvalidBatch),
-    /// INVALID_TIMESTAMP: records are dated outside of what the topic takes.
+    /// INVALID_TIMESTAMP: record timestamps are outside the range that the topic accepts.
     #[error("One or more records have been rejected due to invalid timestamp")]
     InvalidTimestamp(RecordErrors),
     /// MESSAGE_TOO_LARGE: a client that sees it splits its batch.
@@ -33,12 +34,13 @@ pub enum ValidateError {
         "Message batch size is {size} bytes which exceeds the maximum configured size of {limit}."
     )]
     MessageTooLarge {
-        /// Bytes of the batch, as it came or as it would be stored.
+        /// The size of the batch, as received or as it would be stored.
         size: usize,
         /// `max.message.bytes`.
         limit: usize,
     },
-    /// MESSAGE_TOO_LARGE: a batch that must be opened opens to too much.
+    /// MESSAGE_TOO_LARGE: a batch that must be decompressed exceeds the limit for its decompressed
+    /// size.
     #[error(
         "The record batch cannot be validated: {0}; a larger max.message.bytes of the topic allows more"
     )]
@@ -53,7 +55,7 @@ pub enum ValidateError {
         /// `segment.bytes`.
         limit: usize,
     },
-    /// UNSUPPORTED_COMPRESSION_TYPE: nobody defined this codec.
+    /// UNSUPPORTED_COMPRESSION_TYPE: the codec id is unknown.
     #[error("Unknown compression type id: {id}")]
     UnsupportedCompressionType {
         /// Bits 0–2 of the attributes.
@@ -80,8 +82,8 @@ impl ValidateError {
         }
     }
 
-    /// Faults of single records, as a Produce response lists them. Empty if the batch as a whole is
-    /// refused.
+    /// The errors of single records, as a Produce response lists them. Empty if the batch is
+    /// rejected as a whole.
     #[must_use]
     pub fn record_errors(&self, topic: &str, partition: i32) -> Vec<RecordError> {
         match self {
@@ -114,7 +116,7 @@ impl From<BatchError> for ValidateError {
 pub struct RecordError {
     /// Position of the record in its batch.
     pub index: i32,
-    /// The fault.
+    /// The error message.
     pub message: String,
 }
 
@@ -122,13 +124,13 @@ pub struct RecordError {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum InvalidBatch {
-    /// A partition without a batch.
+    /// The request has no batch for the partition.
     #[error("Produce requests must have at least one record batch per partition")]
     NoBatch,
     /// More than one batch for a partition.
     #[error("Produce requests are only allowed to contain exactly one record batch per partition")]
     SeveralBatches,
-    /// A client's batch in a dead format.
+    /// A client sent a batch in format 0 or 1.
     #[error(
         "Produce requests are only allowed to contain record batches with magic version 2, not {magic}"
     )]
@@ -136,69 +138,50 @@ pub enum InvalidBatch {
         /// 0 or 1.
         magic: i8,
     },
-    /// Clients number from 0.
+    /// A client's batch must have base offset 0.
     #[error("The baseOffset of the record batch should be 0, but it is {base_offset}")]
-    BaseOffset {
-        /// What the batch says.
-        base_offset: Offset,
-    },
+    BaseOffset { base_offset: Offset },
     /// The last offset is before the first.
     #[error("Batch has an invalid offset range: [{base_offset}, {last_offset}]")]
-    OffsetRange {
-        /// First.
-        base_offset: Offset,
-        /// Last.
-        last_offset: Offset,
-    },
-    /// No records.
+    OffsetRange { base_offset: Offset, last_offset: Offset },
+    /// The record count is zero or negative.
     #[error("Invalid reported count for record batch: {count}")]
-    Count {
-        /// What the batch says.
-        count: i32,
-    },
-    /// Offsets and count disagree.
+    Count { count: i32 },
+    /// The offset range does not match the record count.
     #[error(
         "Inconsistent batch offset range [{base_offset}, {last_offset}] and count of records {count}"
     )]
-    CountOfOffsets {
-        /// First.
-        base_offset: Offset,
-        /// Last.
-        last_offset: Offset,
-        /// What the batch says.
-        count: i32,
-    },
-    /// Control batches are for brokers.
+    CountOfOffsets { base_offset: Offset, last_offset: Offset, count: i32 },
+    /// A client sent a control batch.
     #[error("Clients are not allowed to write control records")]
     Control,
-    /// A producer id without a sequence.
+    /// The batch has a producer id but no sequence number.
     #[error("Invalid sequence number {sequence} in record batch with producerId {producer_id}")]
     Sequence {
         /// The base sequence.
         sequence: i32,
-        /// The producer.
         producer_id: i64,
     },
-    /// The records are not what the batch claims.
+    /// The records are malformed.
     #[error(transparent)]
     Structure(#[from] records::RecordError),
-    /// The records don't open.
+    /// The records cannot be decompressed.
     #[error("Failed to decompress record stream: {0}")]
     Compressed(DecompressError),
-    /// Single records are at fault.
+    /// Individual records are invalid.
     #[error(transparent)]
     Records(RecordErrors),
-    /// A controller's batch carries another epoch than its leader has.
+    /// A controller's batch does not carry the current leader epoch.
     #[error(
         "Append from Raft leader did not set the batch epoch correctly, expected {expected} but the batch has {found}"
     )]
     LeaderEpoch {
-        /// In the batch.
+        /// The epoch in the batch.
         found: LeaderEpoch,
-        /// The partition's.
+        /// The partition's leader epoch.
         expected: LeaderEpoch,
     },
-    /// Given offsets that don't grow.
+    /// Preassigned offsets do not increase.
     #[error("Out of order offsets found in append: {first} after {last:?}")]
     OffsetOrder {
         /// Last offset of the batch before, if there is one.
@@ -222,18 +205,19 @@ impl InvalidBatch {
     }
 }
 
-/// The records at fault. A full message is kept for the first [`RECORD_ERRORS_MAX`], so that a
-/// batch of a million bad records doesn't become an answer larger than itself.
+/// The invalid records of a batch. Only the first [`RECORD_ERRORS_MAX`] are listed, so that a batch
+/// of a million bad records does not cause a response larger than itself.
 #[derive(Debug)]
 pub struct RecordErrors {
-    /// Records at fault.
+    /// The number of invalid records.
     pub total: usize,
-    /// The first of them.
+    /// The first invalid records.
     pub listed: Vec<RecordRefusal>,
 }
 
 impl RecordErrors {
-    /// The first three errors; `place` ends their texts where Kafka says which partition it is.
+    /// A message with the first three errors. `place` names the partition, and is appended where
+    /// Kafka's texts do so.
     fn summary(&self, place: &str) -> String {
         let told = |refusal: &RecordRefusal| {
             let (index, message) = (refusal.index, refusal.message(place));
@@ -257,12 +241,11 @@ impl fmt::Display for RecordErrors {
 
 impl std::error::Error for RecordErrors {}
 
-/// One record at fault.
+/// One invalid record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordRefusal {
     /// Position of the record in its batch.
     pub index: i32,
-    /// The fault.
     pub reason: RefusalReason,
 }
 
@@ -286,23 +269,23 @@ impl RecordRefusal {
     }
 }
 
-/// The fault of a record.
+/// Why a record is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RefusalReason {
-    /// INVALID_RECORD: a compacted topic keeps the last value of each key.
+    /// INVALID_RECORD: a compacted topic requires a key.
     NoKey,
-    /// INVALID_TIMESTAMP: too far from now.
+    /// INVALID_TIMESTAMP: the timestamp is too far from the current time.
     Timestamp {
-        /// The record's, Unix ms.
+        /// The record's timestamp, in Unix ms.
         timestamp: i64,
-        /// Oldest that is taken.
+        /// The oldest accepted timestamp.
         earliest: i64,
-        /// Newest that is taken.
+        /// The newest accepted timestamp.
         latest: i64,
     },
-    /// INVALID_TIMESTAMP: only brokers date by append time.
+    /// INVALID_TIMESTAMP: only brokers may set LogAppendTime.
     AppendTime,
 }
 
-/// Record errors that keep their message.
+/// The maximum number of record errors that are listed individually.
 pub const RECORD_ERRORS_MAX: usize = 1_000;

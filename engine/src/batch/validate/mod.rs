@@ -1,15 +1,16 @@
-//! What a partition may append: a pure function from bytes and rules to batches or a refusal.
+//! Validates batches before an append: a pure function from bytes and options to batches or an
+//! error.
 //!
 //! ```text
 //! bytes ─► frame (lengths, magic) ─► size, checksum, shape ─► records ─► as they are
 //!                                                                    └─► re-sealed, recompressed
 //! ```
 //!
-//! Records are stored as the producer sent them. Uncompressed records are walked. A compressed
-//! batch is opened only for a compacted topic (every record needs a key), to be recompressed, when
-//! [`ValidateOptions::open_compressed`] asks for it, or when its header can't be true (times the
-//! wrong way round, more records than the bytes can hold); otherwise the header's times are
-//! checked. Kafka opens every compressed batch: a documented difference.
+//! Records are stored as the producer sent them. Uncompressed records are checked one by one. A
+//! compressed batch is decompressed only for a compacted topic (every record needs a key), for
+//! recompression, if [`ValidateOptions::open_compressed`] is set, or if its header is impossible
+//! (maximum timestamp below the first, more records than the bytes can hold). Otherwise only the
+//! header's timestamps are checked. Kafka decompresses every batch: a documented difference.
 //!
 //! A batch that is stored unchanged causes no allocation. A batch that is decompressed uses the
 //! core's [`Scratch`], whose size [`ValidateOptions::opened_bytes_max`] bounds.
@@ -33,7 +34,7 @@ use super::scratch::Scratch;
 use crate::compress::Compression;
 use crate::ids::{LeaderEpoch, Offset};
 
-/// Who appends; decides how much is taken on trust.
+/// The source of an append, which decides how much is validated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin {
     /// A Produce request: nothing is trusted, exactly one batch.
@@ -43,23 +44,23 @@ pub enum Origin {
     Coordinator,
     /// The metadata quorum's leader on this node: offsets and epoch are already in the batches.
     Controller,
-    /// A follower's fetch: the leader has validated and placed the batches.
+    /// A follower's fetch: the leader has validated the batches and assigned their offsets.
     Replica,
 }
 
-/// The rules of one partition at one moment.
+/// The settings and state of a partition that validation depends on.
 #[derive(Clone, Copy, Debug)]
 pub struct ValidateOptions {
-    /// Who appends.
+    /// The source of the append.
     pub origin: Origin,
     /// Unix ms.
     pub now: i64,
-    /// The partition's epoch. A controller's batches must carry it; of a follower's fetch,
-    /// batches of a later epoch and everything behind them are left out (KAFKA-18723).
+    /// The partition's leader epoch. A controller's batches must carry it. In a follower's fetch, a
+    /// batch of a later epoch and all batches after it are left out (KAFKA-18723).
     pub leader_epoch: LeaderEpoch,
     /// `max.message.bytes`: largest batch from a producer, before and after recompression.
     pub message_bytes_max: usize,
-    /// `segment.bytes`: nothing larger fits any file.
+    /// `segment.bytes`: a larger append fits into no segment.
     pub segment_bytes: usize,
     /// `message.timestamp.type`.
     pub timestamp_type: TimestampType,
@@ -71,12 +72,12 @@ pub struct ValidateOptions {
     pub compression: Option<Compression>,
     /// Whether `cleanup.policy` holds `compact`: every record needs a key.
     pub compacted: bool,
-    /// `odradek.batch.validation=records`: also walk what is compressed.
+    /// `odradek.batch.validation=records`: also check the records of compressed batches.
     pub open_compressed: bool,
-    /// What a compressed batch may open to.
+    /// The maximum decompressed size of a batch.
     pub opened_bytes_max: usize,
-    /// Expected position of the first batch in its file. If it is right, the checksums of the
-    /// file's blocks follow from the batch's own.
+    /// The expected position of the first batch in its file. If it is right, the checksums of the
+    /// file's blocks can be derived from the batch's checksum.
     pub position: u64,
 }
 
@@ -101,10 +102,11 @@ impl Default for ValidateOptions {
     }
 }
 
-/// What may be appended. Offsets are relative to the log's end until a batch is placed.
+/// The batches that passed validation. Their offsets are relative to the log end until they are
+/// assigned.
 #[derive(Debug, Default)]
 pub struct Validated {
-    /// In order. Exactly one from a client; none is possible from a replica.
+    /// The batches in order: exactly one from a client, possibly none from a follower's fetch.
     pub batches: SmallVec<[AppendBatch; 1]>,
 }
 
@@ -115,18 +117,17 @@ impl Validated {
         self.batches.iter().map(AppendBatch::size).sum()
     }
 
-    /// Offsets that the batches take up.
+    /// The number of offsets that the batches use.
     #[must_use]
     pub fn offset_count(&self) -> i64 {
         self.batches.iter().map(|batch| i64::from(batch.header().last_offset_delta) + 1).sum()
     }
 }
 
-/// Decides what of `bytes` may be appended.
+/// Validates `bytes` and returns the batches to append.
 ///
 /// # Errors
-/// The first reason to refuse, in the order in which Kafka finds them. Nothing of `bytes` may be
-/// appended then.
+/// The first error, in the order in which Kafka checks. Nothing of `bytes` may be appended then.
 pub fn validate(
     bytes: &[u8],
     options: &ValidateOptions,
@@ -153,7 +154,7 @@ fn client(
 ) -> Result<Validated, ValidateError> {
     let mut batches = Batches::new(bytes);
     let batch = match batches.next() {
-        // Of bytes that end within the first batch Kafka sees none. No retry mends that: the client has
+        // Like Kafka, treat a truncated first batch as no batch. A retry cannot help: the client
         // announced fewer bytes than the batch has.
         None | Some(Err(BatchError::Truncated { .. })) => return Err(InvalidBatch::NoBatch.into()),
         Some(Err(BatchError::Magic { magic: magic @ 0..=1 })) => {
@@ -163,7 +164,8 @@ fn client(
     };
     let rest = &bytes[batches.position()..];
     if !rest.is_empty() {
-        // Kafka drops an unfinished batch at the end; acknowledging half of a request is no help.
+        // Kafka drops an incomplete batch at the end. We reject it rather than acknowledge half a
+        // request.
         BatchView::decode(rest)?;
         return Err(InvalidBatch::SeveralBatches.into());
     }
@@ -196,7 +198,8 @@ fn coordinator(
     Ok(validated)
 }
 
-/// Batches whose offsets and epochs are given: only lengths, checksums and order are looked at.
+/// Validates batches that already have offsets and epochs: only lengths, checksums and order are
+/// checked.
 fn placed(bytes: &[u8], options: &ValidateOptions) -> Result<Validated, ValidateError> {
     let replica = options.origin == Origin::Replica;
     let mut validated = Validated::default();
@@ -206,7 +209,7 @@ fn placed(bytes: &[u8], options: &ValidateOptions) -> Result<Validated, Validate
         let start = batches.position();
         let batch = match batches.next() {
             None => break,
-            // A leader may cut its answer anywhere.
+            // A fetch response may end in the middle of a batch.
             Some(Err(BatchError::Truncated { .. })) if replica => break,
             Some(batch) => batch?,
         };
@@ -234,23 +237,25 @@ fn placed(bytes: &[u8], options: &ValidateOptions) -> Result<Validated, Validate
     Ok(validated)
 }
 
-/// A damaged batch is reported as that, whatever its damage made it look like: a client sends it
-/// again then.
+/// Reports a checksum error instead of `error` if the batch is damaged, because the client then
+/// retries.
 fn unless_corrupt(batch: &BatchView<'_>, error: ValidateError) -> ValidateError {
     let too_large = matches!(error, ValidateError::MessageTooLarge { .. });
     if too_large { error } else { admit::check_checksum(batch, 0).err().unwrap_or(error) }
 }
 
-/// What a compressed batch may open to in a topic that takes batches of `message_bytes_max`.
+/// The maximum decompressed size of a batch in a topic whose `max.message.bytes` is
+/// `message_bytes_max`.
 #[must_use]
 pub fn opened_bytes_max(message_bytes_max: usize) -> usize {
     let opened = message_bytes_max.saturating_mul(OPENED_PER_MESSAGE_BYTE);
-    // The lengths inside a batch are of this type.
+    // The lengths inside a batch are `i32`.
     opened.clamp(OPENED_BYTES_MAX, i32::MAX as usize)
 }
 
-/// What a compressed batch may open to at least: 32 times the default `max.message.bytes`, which covers
-/// text that compresses very well.
+/// The lowest limit for a batch's decompressed size: 32 times the default `max.message.bytes`,
+/// which covers text that compresses very well.
 pub const OPENED_BYTES_MAX: usize = 32 << 20;
-/// The same for each byte of a larger `max.message.bytes`. A core holds all of it in memory for a moment.
+/// With a larger `max.message.bytes`, the decompressed size may be this multiple of it. A core
+/// briefly holds all of that in memory.
 const OPENED_PER_MESSAGE_BYTE: usize = 8;

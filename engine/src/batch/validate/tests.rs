@@ -60,7 +60,7 @@ fn copy(batch: &AppendBatch, source: &[u8], placement: Placement) -> Vec<u8> {
     copied
 }
 
-/// A patch of one header field, sealed again.
+/// Overwrites one header field and recomputes the checksum.
 fn forged(mut bytes: Vec<u8>, at: usize, field: &[u8]) -> Vec<u8> {
     bytes[at..at + field.len()].copy_from_slice(field);
     seal(&mut bytes);
@@ -94,7 +94,7 @@ fn a_sound_batch_is_stored_as_it_came() {
 fn damage_is_corruption_whatever_it_looks_like() {
     for codec in Codec::ALL {
         let bytes = batch(codec);
-        // Recompressed, damage would be sealed under a checksum of its own.
+        // Recompression must not hide damage under a new checksum.
         for target in [None, Some(Codec::None), Some(Codec::Gzip)] {
             let compression = target.map(Compression::new);
             let options = ValidateOptions { compression, ..rules() };
@@ -161,7 +161,7 @@ fn records_are_numbered_by_their_place() {
     let misplaced = forged(bytes, second + 3, &[10]);
     assert_eq!(stored(&misplaced, &rules())[16..], batch(Codec::None)[16..]);
 
-    // Under compression it takes a batch that is opened at all.
+    // A compressed batch is renumbered only if it is decompressed anyway.
     let mut packed = misplaced[..HEADER_BYTES].to_vec();
     Codecs::default().compress(
         Compression::new(Codec::Gzip),
@@ -197,7 +197,7 @@ fn create_time_is_held_to_the_topics_window() {
             let refused = check(&of(bad), &window).expect_err("outside");
             assert!(matches!(refused, ValidateError::InvalidTimestamp(_)));
             let errors = refused.record_errors("t", 0);
-            // Nobody looks into a batch that stays closed: which record it was is not known.
+            // A compressed batch is not decompressed, so the record's index is unknown.
             let index = if codec == Codec::None { index } else { 0 };
             let message = format!(
                 "Timestamp {time} of message with offset {index} is out of range. The timestamp \
@@ -208,7 +208,7 @@ fn create_time_is_held_to_the_topics_window() {
             assert_eq!(errors, [RecordError { index, message }]);
         }
     }
-    // The default window has no start.
+    // By default there is no limit for old timestamps.
     check(&batch_of(BatchOptions::default(), &[0, 5, -7]), &rules()).expect("inside");
 }
 
@@ -216,7 +216,7 @@ fn create_time_is_held_to_the_topics_window() {
 fn the_stored_maximum_is_the_true_one() {
     for codec in Codec::ALL {
         let truth = batch(codec);
-        // What a client leaves out, and what it gets wrong where anyone looks.
+        // A missing maximum is always corrected, a wrong one only if the records are read.
         for claimed in [NO_TIMESTAMP, NOW - 100, NOW + 50] {
             let bytes = forged(truth.clone(), 35, &claimed.to_be_bytes());
             let plausible = codec != Codec::None && claimed > NOW;
@@ -234,11 +234,11 @@ fn append_time_replaces_the_producers() {
             let options = ValidateOptions { compression: target.map(Compression::new), ..options };
             assert_eq!(times(&stored(&batch(codec), &options)), [NOW; 3]);
         }
-        // A producer may not say that the broker dated its records.
+        // A producer may not set LogAppendTime.
         let claimed = forged(batch(codec), 22, &[0x08 | codec.id()]);
         let refused = check(&claimed, &options).expect_err("refused");
         assert!(matches!(refused, ValidateError::InvalidTimestamp(_)));
-        // Where producers date, the claim is cleared.
+        // In a CreateTime topic the bit is cleared.
         let stored = stored(&claimed, &rules());
         assert_eq!(stored[22], codec.id());
     }
@@ -384,7 +384,7 @@ fn a_closed_batch_claims_no_more_records_than_its_bytes_hold() {
             assert!(structure, "{codec}: {count} records: {refused:?}");
         }
     }
-    // Where a count is possible, nothing is opened to know it: this one holds nothing but zeros.
+    // A batch with a plausible count is not decompressed to check it: this one holds only zeros.
     let mut tight = Vec::new();
     Codecs::default().compress(Compression::new(Codec::Zstd), &vec![0; 7 << 20], &mut tight);
     let mut bytes = batch(Codec::Zstd);

@@ -12,29 +12,29 @@ use crate::error::{LogError, is_out_of_files};
 use crate::log::FileKind;
 use crate::rt::{DmaBuf, Instant};
 
-/// The first `len` bytes of `buf` go to `start`.
+/// A device write of the first `len` bytes of `buf` at file position `start`.
 pub(in crate::log) struct Write {
     pub(in crate::log) start: u64,
     pub(in crate::log) buf: Rc<DmaBuf>,
     pub(in crate::log) len: usize,
-    /// It is durable when it completes.
+    /// Whether the write uses `O_DSYNC`, so that it is durable when it completes.
     pub(in crate::log) through: bool,
 }
 
-/// So many bytes are worth a sync of their own, and an open file more: the journal takes no appends
-/// beyond that by default.
+/// Smallest write that uses `O_DSYNC`, which costs a sync and one more open file. By default the
+/// journal accepts appends up to this size.
 const THROUGH_MIN: u64 = 48 * 1024;
 
 impl Appender {
-    /// Whether much is to be written that has to be synced at once.
+    /// Whether at least `THROUGH_MIN` bytes wait to be written and must be synced immediately.
     pub(in crate::log) fn is_awaited(&self) -> bool {
         let state = self.state.borrow();
         let bytes = state.committed().saturating_sub(state.journaling.max(state.submitted));
         self.policy.get().sync_at_once && bytes >= THROUGH_MIN
     }
 
-    /// The next write for the device, if one may go now. Where it `may_go_through`, no sync is needed
-    /// for it.
+    /// The next write for the device, if one may start now. With `may_go_through` it may use
+    /// `O_DSYNC`, and then needs no separate sync.
     pub(in crate::log) fn next_write(&self, may_go_through: bool) -> Option<Write> {
         let mut state = self.state.borrow_mut();
         if state.failed.is_some() || state.in_flight.len() >= WRITES_MAX || state.is_held_back() {
@@ -63,15 +63,16 @@ impl Appender {
         }
         let (buf, padded) = match chunk.is_sealed() && from == chunk.start() {
             true => chunk.seal(),
-            // Written from a copy, as any part of a buffer is, so the chunk can be filled further
-            // and takes no more memory than its bytes.
+            // Write from a copy, as for any partial buffer, so that the chunk can still be filled
+            // and uses no more memory than its bytes need.
             false => self.cx.rt.copied(chunk.bytes_from(from)),
         };
-        // Little is better synced together with what follows.
+        // Only large writes use `O_DSYNC`; small ones share a later sync.
         if state.committed() - state.submitted >= THROUGH_MIN {
             state.through_wanted = state.committed();
         }
-        // It makes nothing durable that was written before.
+        // `O_DSYNC` does not cover earlier writes, so use it only if none of them still needs a
+        // sync.
         let through = may_go_through
             && state.submitted < state.through_wanted
             && self.policy.get().sync_at_once
@@ -93,7 +94,7 @@ impl Appender {
         Some(Write { start: from, buf, len: padded, through })
     }
 
-    /// Takes in the end of a write.
+    /// Handles the completion of a write.
     pub(in crate::log) fn wrote(&self, start: u64, result: io::Result<()>) {
         if let Err(error) = result {
             self.fail_io("write failed", &error);
@@ -129,7 +130,8 @@ impl Appender {
         (self.on_progress)();
     }
 
-    /// Whether to start a sync now; writes that are under way will be covered by a later one.
+    /// The position that a sync would cover, if one should start now. Writes in flight are covered
+    /// by a later sync.
     pub(in crate::log) fn next_sync(&self) -> Option<u64> {
         let mut state = self.state.borrow_mut();
         let unsynced = state.written - state.synced;
@@ -151,7 +153,7 @@ impl Appender {
         Some(state.written)
     }
 
-    /// When the policy wants a sync, if something waits for one.
+    /// The time at which the flush policy requires a sync, if there is unsynced data.
     pub(in crate::log) fn deadline(&self) -> Option<Instant> {
         let state = self.state.borrow();
         if !state.needs_sync() || state.failed.is_some() {
@@ -164,7 +166,7 @@ impl Appender {
         state.unsynced_since.map(|since| since + self.policy.get().unsynced_for)
     }
 
-    /// Takes in the end of a sync that covered everything below `covered`.
+    /// Handles the completion of a sync that covered everything below `covered`.
     pub(in crate::log) fn synced(&self, covered: u64, result: io::Result<()>) {
         if let Err(error) = result {
             self.fail_io("sync failed", &error);
@@ -177,15 +179,16 @@ impl Appender {
                 return;
             }
             state.note_synced(covered);
-            // Bytes that were appended before the sync began, and that it does not cover, are
-            // hardly older than its start.
+            // Bytes that this sync does not cover were appended shortly before its start at the
+            // earliest, so count their age from then.
             state.unsynced_since = began.filter(|_| state.end > covered);
         }
         self.moved.wake_all();
         (self.on_progress)();
     }
 
-    /// Takes in the end of a sync of many logs, which covered everything of this one below `covered`.
+    /// Handles the completion of a sync shared by many logs, which covered this log below
+    /// `covered`.
     pub(in crate::log) fn synced_with_others(&self, covered: u64, result: &io::Result<()>) {
         if let Err(error) = result {
             self.fail_io("sync failed", error);
@@ -203,13 +206,14 @@ impl Appender {
         (self.on_progress)();
     }
 
-    /// Length to grow the file to, if an append waits for it or soon will.
+    /// How far to grow the file, if an append waits for space or soon will.
     pub(in crate::log) fn next_growth(&self) -> Option<Growth> {
         let mut state = self.state.borrow_mut();
         if state.failed.is_some() || state.grow_error.is_some() {
             return None;
         }
-        // Also while the log is being closed: the close may wait for an append that waits here.
+        // Grow even while the log is closing, because the close may wait for an append that waits
+        // for space.
         let now = self.cx.rt.now();
         let ahead = state.no_growth_ahead_until.is_none_or(|until| until <= now);
         let growth = state.wanted_growth().filter(|growth| growth.need > 0 || ahead)?;
@@ -217,7 +221,7 @@ impl Appender {
         Some(growth)
     }
 
-    /// Takes in the end of a growth to `length`.
+    /// Handles the completion of a file growth. `result` holds the new length.
     pub(in crate::log) fn grew(&self, growth: Growth, result: io::Result<u64>) {
         {
             let mut state = self.state.borrow_mut();
@@ -225,7 +229,7 @@ impl Appender {
             match result {
                 Ok(length) => {
                     state.allocated = state.allocated.max(length);
-                    // An append may have come to wait for more than this growth was to give.
+                    // A later append may need more space than this growth provided.
                     if state.grow_to <= state.allocated {
                         state.grow_to = 0;
                     }
@@ -238,14 +242,15 @@ impl Appender {
                     }
                     state.no_growth_ahead_until = Some(self.cx.rt.now() + NO_GROWTH_AHEAD);
                 }
-                // As on a full disk: nothing was accepted that could be lost.
+                // Treat running out of file descriptors like a full disk: no data has been accepted
+                // that could be lost.
                 Err(error) if is_out_of_files(&error) => {
                     let path = self.segment.path(FileKind::Log);
                     state.grow_error = Some(Box::new(LogError::io("open", &path, &error)));
                 }
                 Err(error) => {
                     drop(state);
-                    self.fail_io("cannot grow the file", &error);
+                    self.fail_io("failed to grow the segment file", &error);
                     return;
                 }
             }

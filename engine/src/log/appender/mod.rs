@@ -1,27 +1,30 @@
 //! Turns appends to one segment file into device writes and syncs.
 //!
-//! Appends copy into the open chunk. A separate task ([`super::flush`]) writes chunks to the
-//! device, at most [`WRITES_MAX`] at a time, and syncs the writes. Three positions move to the
-//! right:
+//! Appends copy their bytes into the open chunk. A separate task ([`super::flush`]) writes chunks
+//! to the device, at most [`WRITES_MAX`] at a time, and syncs them. Three positions only ever
+//! increase:
 //!
 //! ```text
 //!   synced ≤ written ≤ end          bytes; written and synced are prefixes of completed writes
 //! ```
 //!
-//! - A chunk that is full goes out whole. What one holds that is not goes out when the device is
-//!   idle, padded with zeros to whole blocks, from a copy; its unfinished last block goes out again
-//!   with what follows, which waits for it, at the head of another chunk if this one is nearly full.
-//! - One sync covers everything written when it starts, and overlaps with further writes. A large
-//!   write that is waited for brings its own (`O_DSYNC`), if nothing before it lacks one.
-//! - The file grows ahead of the data, never by a write: an append first reserves its room, which
-//!   is where a full disk shows, before anything was accepted.
-//! - After the first failed write or sync nothing is tried again.
+//! - A full chunk is written whole. A partly filled chunk is written when the device is idle, from
+//!   a copy padded with zeros to whole blocks. Its incomplete last block is written again with the
+//!   following data, after the first write has completed. If the chunk is nearly full, that block
+//!   moves to the head of a new chunk.
+//! - One sync covers everything that was written when it starts, and overlaps with further writes.
+//!   A large write that a caller waits for uses `O_DSYNC` instead, if no earlier write still needs
+//!   a sync.
+//! - The file is extended ahead of the data, never by a write. An append first reserves its space,
+//!   so a full disk is detected before any data is accepted.
+//! - After the first failed write or sync, nothing is retried.
 //!
-//! What waits for durability waits for an *offset*, by [`Appender::progress`]: which file or
-//! journal made it durable is no one else's business.
+//! Callers wait for durability by *offset*, using [`Appender::progress`]. They do not need to know
+//! whether the file or the journal made it durable.
 //!
-//! What went to the core's journal ([`super::journal`]) is durable when that is synced, and held
-//! back from the file until it is worth a write of its own, or the journal needs its room.
+//! Bytes that also went to the core's journal ([`super::journal`]) are durable once the journal is
+//! synced. They are held back from the segment file until there are enough for a large write, or
+//! the journal needs its space.
 
 mod device;
 mod state;
@@ -49,29 +52,31 @@ use crate::waiters::{Signal, Waiters};
 /// When written data is synced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct FlushPolicy {
-    /// Sync as soon as something is written; otherwise within the bounds below.
+    /// Sync as soon as something is written. If false, sync when one of the limits below is
+    /// reached.
     pub(crate) sync_at_once: bool,
-    /// Written but unsynced bytes that start a sync.
+    /// The number of written but unsynced bytes that triggers a sync.
     pub(crate) unsynced_bytes: u64,
-    /// Age of the oldest unsynced byte that starts a sync.
+    /// The age of the oldest unsynced byte that triggers a sync.
     pub(crate) unsynced_for: Duration,
-    /// Unsynced records that start a sync (`flush.messages`).
+    /// The number of unsynced records that triggers a sync (`flush.messages`).
     pub(crate) unsynced_records: u64,
 }
 
-/// How far an appender got, as offsets.
+/// An appender's progress, as offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Progress {
-    /// Every record below is with the device.
+    /// All records below this offset have been written to the device.
     pub(crate) written: i64,
-    /// Every record below survives a power loss.
+    /// All records below this offset survive a power loss.
     pub(crate) synced: i64,
-    /// Every record below does so in the file alone.
+    /// All records below this offset are synced in the segment file itself, not only in the
+    /// journal.
     pub(crate) in_file: i64,
 }
 
-/// The write side of one segment file.
-/// Its fields are in order of use, as those of [`Log`](super::Log).
+/// The write side of one segment file. Fields are ordered by use for cache locality, as in
+/// [`Log`](super::Log).
 #[repr(C)]
 pub(crate) struct Appender {
     /// Woken when room was reserved, writes completed, or the appender failed.
@@ -82,16 +87,16 @@ pub(crate) struct Appender {
     tail: Rc<Tail>,
     pub(super) state: RefCell<State>,
     pub(super) policy: Cell<FlushPolicy>,
-    /// None where there is no journal.
+    /// This segment's slot in the core's journal, or `None` if there is no journal.
     pub(super) slot: Option<JournalSlot>,
     pub(super) log: Arc<str>,
     pub(super) uid: SegmentUid,
     pub(super) segment: Rc<Segment>,
-    /// Something for the flush task to do.
+    /// Raised when the flush task has work.
     pub(super) work: Signal,
 }
 
-/// What an appender is made from.
+/// The parameters for creating an appender.
 pub(crate) struct AppenderSpec {
     pub(crate) log: Arc<str>,
     pub(crate) segment: Rc<Segment>,
@@ -102,9 +107,9 @@ pub(crate) struct AppenderSpec {
     pub(crate) end_offset: i64,
     /// Length of the file.
     pub(crate) allocated: u64,
-    /// The bytes of the block that `end` lies in, up to `end`.
+    /// The bytes of the last, incomplete block, up to `end`.
     pub(crate) last_block: Vec<u8>,
-    /// Its place in the core's journal, if it has one.
+    /// The segment's slot in the core's journal, if it has one.
     pub(crate) slot: Option<JournalSlot>,
 }
 
@@ -139,12 +144,13 @@ impl Appender {
         })
     }
 
-    /// The segment's file, opening it if need be: of thousands of logs few are written to at a time.
+    /// The segment's file, opened on demand because few of a core's thousands of logs are written
+    /// to at a time.
     pub(super) async fn file(&self) -> io::Result<File> {
         self.segment.try_file(&self.cx).await
     }
 
-    /// Position behind the last appended byte.
+    /// The position after the last appended byte.
     pub(crate) fn end(&self) -> u64 {
         self.state.borrow().end
     }
@@ -167,11 +173,12 @@ impl Appender {
         self.work.raise();
     }
 
-    /// Waits until `bytes` more may be appended: the file has room for them, and not too much is
-    /// waiting for the device. One caller at a time (the holder of the log's append lock).
+    /// Waits until `bytes` more may be appended: the file has room for them, and the backlog of
+    /// unwritten bytes is small enough. Only the holder of the log's append lock may call this.
     ///
     /// # Errors
-    /// `DiskFull`, after which nothing has changed; the appender's failure.
+    /// `DiskFull`, which leaves the appender unchanged, or the error with which the appender
+    /// failed.
     pub(crate) async fn reserve(self: &Rc<Self>, bytes: u64) -> Result<(), LogError> {
         if !self.room_for(bytes)? {
             self.start();
@@ -185,13 +192,13 @@ impl Appender {
                 .await?;
         }
         self.cx.dirty.room().await;
-        // That may have taken long.
+        // The appender may have failed during that wait.
         self.failure().map_or(Ok(()), Err)?;
         self.choose_way(bytes);
         Ok(())
     }
 
-    /// The same, if there is room already.
+    /// Like `reserve`, but returns false instead of waiting.
     pub(crate) fn reserve_now(&self, bytes: u64) -> bool {
         let has_room = {
             let state = self.state.borrow();
@@ -220,8 +227,8 @@ impl Appender {
         Ok(state.has_room(bytes))
     }
 
-    /// Appends bytes for which [`Appender::reserve`] made room, through `fill`, which is called
-    /// with each piece of memory in turn and must fill it whole; `bytes` in all.
+    /// Appends `bytes` bytes, for which [`Appender::reserve`] made room. `fill` is called with each
+    /// piece of buffer in turn and must fill it completely.
     pub(crate) fn append_with(self: &Rc<Self>, bytes: usize, mut fill: impl FnMut(&mut [u8])) {
         assert!(
             (self.state.borrow().end + bytes as u64) <= self.state.borrow().allocated,
@@ -282,7 +289,8 @@ impl Appender {
             state.unsynced_since.get_or_insert(now);
             state.has_work()
         };
-        // Most small appends leave it nothing to do, and it would be one more task for each.
+        // Most small appends give the flush task nothing to do, so do not spawn or wake it for
+        // each.
         if has_work {
             self.start();
             self.work.raise();
@@ -300,7 +308,7 @@ impl Appender {
         self.sync_through(self.end()).await
     }
 
-    /// Waits until everything below `target` is with the device, or the log has failed.
+    /// Waits until everything below `target` is written to the device, or the log has failed.
     pub(super) async fn write_through(self: &Rc<Self>, target: u64) {
         {
             let mut state = self.state.borrow_mut();
@@ -341,7 +349,8 @@ impl Appender {
             .await
     }
 
-    /// When nothing will have been appended for `time`; `None` if nothing ever was.
+    /// The instant at which the appender will have been idle for `time`. `None` if nothing was ever
+    /// appended.
     pub(crate) fn idle_at(&self, time: Duration) -> Option<Instant> {
         self.state.borrow().last_append.map(|at| at + time)
     }
@@ -361,12 +370,12 @@ impl Appender {
         self.work.raise();
     }
 
-    /// As above, and waits until no file growth is under way: it could make a file that was
-    /// truncated meanwhile longer than its data again.
+    /// Like `rest`, and also waits until no file growth is in flight, which could extend the file
+    /// again after it is truncated.
     pub(crate) async fn rest_and_settle(&self) {
         {
             let mut state = self.state.borrow_mut();
-            // Of an append that was given up.
+            // Drop the growth request of a cancelled append.
             state.grow_to = 0;
             state.grow_error = None;
         }
@@ -378,8 +387,8 @@ impl Appender {
         self.moved.until(0, still).await;
     }
 
-    /// Cuts the file to its data and makes that durable; the caller drained before and keeps
-    /// appends away. The file does not grow again before the next append.
+    /// Truncates the file to the end of its data and syncs it. The caller has drained the appender
+    /// and blocks appends. The file does not grow again before the next append.
     pub(crate) async fn trim(&self) -> io::Result<()> {
         if self.cut().await? {
             self.file().await?.sync().await?;
@@ -388,9 +397,9 @@ impl Appender {
         Ok(())
     }
 
-    /// Cuts the file to its data, all of which is written; the caller keeps appends away. A crash may
-    /// bring zeros back, so another segment must not follow. Answers whether the shorter length is still
-    /// to be synced.
+    /// Truncates the file to the end of its data, which must all be written. The caller blocks
+    /// appends. Returns whether the new length still needs a sync. Until then a crash may restore
+    /// the trailing zeros, so no segment may follow this one.
     pub(crate) async fn cut(&self) -> io::Result<bool> {
         self.rest_and_settle().await;
         let (end, allocated) = {
@@ -408,33 +417,34 @@ impl Appender {
         Ok(self.state.borrow().cut_unsynced)
     }
 
-    /// Why there was no room a moment ago.
+    /// The error of a recent append that found no room, while later appends are still rejected with
+    /// it.
     pub(crate) fn refuses(&self) -> Option<LogError> {
         let state = self.state.borrow();
         let (until, error) = state.refusal.as_deref()?;
         (self.cx.rt.now() < *until).then(|| error.clone())
     }
 
-    /// Notes that there was no room for an append.
+    /// Rejects appends with `error` for a short time, after an append found no room.
     pub(crate) fn refuse_for_a_while(&self, error: &LogError) {
         let until = self.cx.rt.now() + REFUSE_AFTER_FAILURE;
         self.state.borrow_mut().refusal = Some(Box::new((until, error.clone())));
     }
 
-    /// The file now ends with the data.
+    /// Records that the file was truncated to the end of its data.
     pub(crate) fn was_cut(&self) {
         let mut state = self.state.borrow_mut();
         state.allocated = state.end;
     }
 
-    /// Gives up for good.
+    /// Marks the appender as permanently failed.
     pub(crate) fn fail(&self, error: LogError) {
         {
             let mut state = self.state.borrow_mut();
             if state.failed.is_some() {
                 return;
             }
-            tracing::error!(log = &*self.log, %error, "a log stopped serving");
+            tracing::error!(log = &*self.log, %error, "log failed and no longer serves reads or writes");
             self.cx.metrics.logs_failed.inc();
             state.failed = Some(Box::new(error));
             self.cx.dirty.remove(state.end - state.written);
@@ -444,12 +454,13 @@ impl Appender {
         (self.on_progress)();
     }
 
-    /// The chunk that takes the next byte, of a size that fits `need` and the traffic.
+    /// The chunk for the next byte, sized for `need` and for the recent write rate.
     fn chunk_for(&self, need: usize) -> Rc<Chunk> {
         let mut state = self.state.borrow_mut();
         let end = state.end;
         let before = match state.open.take() {
-            // A small start of a large append moves to a chunk of the right size.
+            // If a large append would start in a small, nearly empty chunk, move to a chunk of the
+            // right size.
             Some(open) if open.room() < need && open.end() - open.start() <= BLOCK as u64 => {
                 Some((open.start(), open))
             }
@@ -483,14 +494,15 @@ impl Appender {
     }
 }
 
-/// Device writes in flight: four of 256 KiB fill the disks this was measured on.
+/// Maximum device writes in flight. Four of 256 KiB saturate the disks that this was measured on.
 pub(super) const WRITES_MAX: usize = 4;
 /// Largest device write.
 const CHUNK_MAX: usize = 1 << 20;
-/// A chunk that is not full goes out beside other writes from this size on; smaller ones wait and
-/// merge.
+/// A partly filled chunk is written while other writes are in flight only if it has this many new
+/// bytes. Smaller writes wait and are merged.
 const PARTIAL_WHILE_BUSY: u64 = 256 * 1024;
-/// As long as requests that a producer sent one behind the other take to arrive, and some.
+/// How long appends are rejected after one found no room. Long enough for a producer's pipelined
+/// requests to arrive.
 const REFUSE_AFTER_FAILURE: Duration = Duration::from_millis(100);
-/// A full disk is asked for room that nobody needs yet this often.
+/// How long to stop growing the file ahead of its data after the disk was full.
 const NO_GROWTH_AHEAD: Duration = Duration::from_secs(1);

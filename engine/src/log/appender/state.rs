@@ -1,4 +1,4 @@
-//! Where an appender is with the bytes of its file.
+//! An appender's state: how far its bytes are appended, written and synced.
 
 use std::collections::VecDeque;
 use std::rc::Rc;
@@ -10,18 +10,19 @@ use crate::buf::{BLOCK, Chunk};
 use crate::error::LogError;
 use crate::rt::Instant;
 
-/// Its fields are in order of use, as those of [`Log`](crate::log::Log).
+/// Fields are ordered by use for cache locality, as in [`Log`](crate::log::Log).
 #[repr(C)]
 pub(in crate::log) struct State {
     pub(in crate::log) failed: Option<Box<LogError>>,
-    /// Appends are refused until then because one found no room. Appends that were sent behind it,
-    /// and might fit, must not get in before it is sent again.
+    /// Appends are rejected until this instant because one found no room. Smaller appends that were
+    /// sent after it must not overtake its retry.
     pub(super) refusal: Option<Box<(Instant, LogError)>>,
     pub(super) grow_error: Option<Box<LogError>>,
     pub(in crate::log) end: u64,
     pub(in crate::log) written: u64,
     pub(in crate::log) synced: u64,
-    /// Everything between `synced` and here was given to the journal, and is durable there.
+    /// Everything between `synced` and this position was given to the journal. It is durable there
+    /// up to `journaled`.
     pub(super) journaling: u64,
     pub(super) journaled: u64,
     pub(in crate::log) progress: Progress,
@@ -29,45 +30,48 @@ pub(in crate::log) struct State {
     pub(super) marks: VecDeque<Mark>,
     /// End of the last chunk that was given to the device or is ready for it.
     pub(super) submitted: u64,
-    /// Sync up to here whatever the policy says.
+    /// Sync up to this position regardless of the flush policy.
     pub(super) sync_to: u64,
-    /// Hold nothing back up to here.
+    /// Write up to this position without holding anything back.
     pub(super) write_to: u64,
     /// Length of the file.
     pub(in crate::log) allocated: u64,
-    /// Length that an append waits for.
+    /// The file length that a waiting append needs.
     pub(super) grow_to: u64,
-    /// Running mean of the bytes between two submissions: how large a chunk will be filled.
+    /// Running mean of the bytes between two write submissions, used to size new chunks.
     pub(super) stride: u64,
-    /// Accepts appends.
+    /// The chunk that appends are copied into.
     pub(in crate::log) open: Option<Rc<Chunk>>,
     /// Appends until the next commit also go to the journal.
     pub(super) tees: bool,
-    /// The file is being made longer now.
+    /// Whether a file growth is in flight.
     pub(super) growing: bool,
     pub(in crate::log) running: bool,
     pub(in crate::log) closing: bool,
-    /// Whether records were appended since the last close, so that the file may grow ahead of them.
-    /// A file that was cut to its data must not grow, whatever syncs it.
+    /// Whether records were appended since the last close, which allows the file to grow ahead of
+    /// them. A file that was truncated to its data must not grow just because it is synced.
     pub(super) continues: bool,
     pub(super) unsynced_records: u64,
     pub(super) last_append: Option<Instant>,
     /// When the oldest unsynced byte was appended.
     pub(super) unsynced_since: Option<Instant>,
-    /// Full, not yet given to the device.
+    /// Full chunks that have not been submitted to the device yet.
     pub(super) ready: VecDeque<Rc<Chunk>>,
-    /// The chunk before `open`; its unfinished block starts the next one.
+    /// The chunk before `open`. Its incomplete last block is copied to the start of the next chunk.
     pub(super) last: Option<Rc<Chunk>>,
-    /// Given to the device, in file order.
+    /// Writes that were submitted to the device, in file order.
     pub(super) in_flight: SmallVec<[WriteInFlight; WRITES_MAX]>,
-    /// Everything between `synced` and here is durable once the writes under way are done.
+    /// Everything between `synced` and this position is durable once the `O_DSYNC` writes in flight
+    /// complete.
     pub(super) through: u64,
-    /// What begins below is part of much that came together, and is written so that it needs no sync.
+    /// Writes that start below this position belong to a large burst and use `O_DSYNC`, so they
+    /// need no sync.
     pub(super) through_wanted: u64,
-    /// Until then the file does not grow ahead of its data: the disk was full for that.
+    /// The file does not grow ahead of its data until this instant, because the last attempt found
+    /// the disk full.
     pub(super) no_growth_ahead_until: Option<Instant>,
     pub(super) sync_began: Option<Instant>,
-    /// The file was cut, and a crash may bring back the zeros behind its data.
+    /// The file was truncated but not synced, so a crash may restore the zeros after its data.
     pub(super) cut_unsynced: bool,
 }
 
@@ -78,7 +82,7 @@ pub(super) struct WriteInFlight {
     pub(super) padded_end: u64,
     pub(super) chunk: Rc<Chunk>,
     pub(super) done: bool,
-    /// Durable when it is done.
+    /// Whether the write uses `O_DSYNC`, so that it is durable when it completes.
     pub(super) through: bool,
 }
 
@@ -89,7 +93,7 @@ pub(super) struct Mark {
 }
 
 impl State {
-    /// All of the file is synced, and `last` holds its unfinished block.
+    /// The state for a fully synced file. `last` holds its incomplete last block.
     pub(super) fn new(spec: &AppenderSpec, last: Option<Rc<Chunk>>) -> Self {
         Self {
             open: None,
@@ -132,7 +136,7 @@ impl State {
         }
     }
 
-    /// Nothing waits for the device.
+    /// Whether everything is synced and no write or growth is pending.
     pub(in crate::log) fn is_quiet(&self) -> bool {
         self.synced == self.end && self.in_flight.is_empty() && self.grow_to <= self.allocated
     }
@@ -143,8 +147,8 @@ impl State {
             let wish = self.grow_to.max(self.allocated.next_multiple_of(BLOCK as u64) + step);
             return Some(Growth { need: self.grow_to, wish });
         }
-        // Keep ahead of the data, so that appends hardly ever wait here: all partitions of a topic may
-        // need room at about the same time. Ahead of a stream of large ones by more.
+        // Grow ahead of the data so that appends rarely wait: all partitions of a topic may need
+        // room at about the same time. Use a larger margin for a stream of large appends.
         let ahead = self.allocated - self.end.min(self.allocated);
         let is_fast = self.end > GROWTH_MAX && self.stride >= CHUNK_MAX as u64 / 8;
         let margin = if is_fast { step / 2 } else { step / 4 };
@@ -152,7 +156,7 @@ impl State {
         soon.then(|| Growth { need: 0, wish: self.allocated.next_multiple_of(BLOCK as u64) + step })
     }
 
-    /// The highest offset that is known to end at or before `position`, but not below `before`.
+    /// The end offset of the last append that ends at or before `position`, but at least `before`.
     pub(super) fn offset_at(&self, position: u64, before: i64) -> i64 {
         let passed = self.marks.partition_point(|mark| mark.position <= position);
         passed.checked_sub(1).map_or(before, |at| self.marks[at].offset.max(before))
@@ -163,7 +167,7 @@ impl State {
         note(&mut self.marks, mark, self.synced.max(self.journaled));
     }
 
-    /// Everything below `covered` is synced in the file.
+    /// Records that the file is synced up to `covered`.
     pub(super) fn note_synced(&mut self, covered: u64) {
         self.synced = covered;
         self.progress.in_file = self.offset_at(covered, self.progress.in_file);
@@ -172,7 +176,8 @@ impl State {
         self.marks.drain(..passed);
     }
 
-    /// The same, by something else than a sync of this file that was begun for its age.
+    /// Like `note_synced`, for an `O_DSYNC` write or a shared sync. Also resets the unsynced age
+    /// and count if nothing is left.
     pub(super) fn note_synced_alone(&mut self, covered: u64) {
         self.note_synced(covered);
         if self.end <= covered {
@@ -186,12 +191,13 @@ impl State {
         self.progress.written = self.progress.written.max(self.progress.synced);
     }
 
-    /// Length of the file with `bytes` more.
+    /// The file length needed to append `bytes` more.
     pub(super) fn need(&self, bytes: u64) -> u64 {
         (self.end + bytes).next_multiple_of(BLOCK as u64)
     }
 
-    /// Whether the file has room for `bytes` more, and not too much waits for the device.
+    /// Whether the file has room for `bytes` more, and the backlog of unwritten bytes is below its
+    /// limit.
     pub(super) fn has_room(&self, bytes: u64) -> bool {
         self.need(bytes) <= self.allocated && self.end - self.written < UNWRITTEN_MAX
     }
@@ -201,8 +207,8 @@ impl State {
         self.marks.back().map_or(self.synced, |mark| mark.position)
     }
 
-    /// Whether something that was written is durable by a sync of the file alone. What went to the
-    /// journal is durable there, and the file synced when the journal needs its room.
+    /// Whether written bytes need a sync of the file to become durable. Journaled bytes do not: for
+    /// them the file is synced only when the journal needs its space.
     pub(super) fn needs_sync(&self) -> bool {
         self.written > self.synced.max(self.journaling)
     }
@@ -212,8 +218,8 @@ impl State {
         !self.is_held_back() || self.needs_sync() || self.wanted_growth().is_some()
     }
 
-    /// Whether everything that the device might be given is in the journal, and can wait to be
-    /// written together with more.
+    /// Whether all unwritten bytes are in the journal, so that their write can wait and be merged
+    /// with later appends.
     pub(super) fn is_held_back(&self) -> bool {
         let committed = self.committed();
         self.journaling >= committed
@@ -222,8 +228,8 @@ impl State {
     }
 }
 
-/// Notes where an append ends. Within `durable` a mark now and then is enough: these marks only
-/// tell how far the file is, and there may be many until it is written.
+/// Records where an append ends. Below `durable`, only occasional marks are kept: they only track
+/// the file's progress, and many could pile up before the file is written.
 fn note(marks: &mut VecDeque<Mark>, mark: Mark, durable: u64) {
     while let Some(before) = marks.len().checked_sub(2)
         && marks[before + 1].position <= durable
@@ -234,18 +240,20 @@ fn note(marks: &mut VecDeque<Mark>, mark: Mark, durable: u64) {
     marks.push_back(mark);
 }
 
-/// A longer file: what must fit, and what would save the next appends the wait.
+/// A request to grow the file: `need` is the required length, and `wish` the length that spares
+/// later appends a wait.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::log) struct Growth {
     pub(in crate::log) need: u64,
     pub(in crate::log) wish: u64,
 }
 
-/// What the journal has of a log is written to its file from here on: enough for one good write.
+/// Journaled bytes are written to the segment file once this many have accumulated, which makes one
+/// efficient write.
 const HELD_BACK_MAX: u64 = 256 << 10;
-/// Appends of a log that is held back are told apart this far apart.
+/// Distance between the marks that are kept for journaled appends.
 const MARK_DISTANCE: u64 = 64 << 10;
-/// Bytes of one log that may wait for the device before appends wait.
+/// Maximum unwritten bytes of one log. Beyond this, appends wait.
 const UNWRITTEN_MAX: u64 = 8 << 20;
 /// Steps in which the file grows: small at first, since many partitions stay small.
 const GROWTH_MIN: u64 = 64 * 1024;
@@ -260,7 +268,7 @@ mod tests {
         const BYTES: u64 = 1_000;
         let mut marks = VecDeque::new();
         for number in 1..=1_000 {
-            // Every now and then several are under way together.
+            // Vary how many appends are in flight at a time.
             let durable = (number - 1_u64).saturating_sub(number % 5);
             let mark = Mark { position: number * BYTES, offset: number.cast_signed() };
             note(&mut marks, mark, durable * BYTES);

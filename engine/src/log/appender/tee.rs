@@ -1,4 +1,4 @@
-//! What goes to the core's journal beside the file, and what follows from that.
+//! Copies small appends to the core's journal in addition to the segment file.
 
 use std::rc::Rc;
 
@@ -33,7 +33,7 @@ impl Appender {
         true
     }
 
-    /// Everything below `end` is durable in the journal.
+    /// Records that everything below `end` is durable in the journal.
     pub(in crate::log) fn journaled(&self, end: u64) {
         {
             let mut state = self.state.borrow_mut();
@@ -47,8 +47,8 @@ impl Appender {
         (self.on_progress)();
     }
 
-    /// The journal takes nothing any more: what it has not synced, and what it has, goes to the
-    /// file.
+    /// Falls back to syncing the segment file, for all appended bytes, because the journal accepts
+    /// no more writes.
     pub(in crate::log) fn without_journal(self: &Rc<Self>) {
         {
             let mut state = self.state.borrow_mut();
@@ -59,8 +59,8 @@ impl Appender {
         self.work.raise();
     }
 
-    /// Has nothing of this log that the journal has written to the file again after a crash. The
-    /// caller drained before.
+    /// Voids this log's journal entries, so that they are not replayed after a crash. The caller
+    /// has drained the appender.
     pub(crate) async fn leave_journal(&self) -> Result<(), LogError> {
         match &self.slot {
             Some(slot) => slot.journal.void(slot).await,

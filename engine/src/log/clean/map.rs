@@ -1,27 +1,28 @@
-//! Where in the uncleaned part of a log each key was written last.
+//! Compaction's offset map: the latest offset of each key in the dirty part of a log.
 //!
-//! A key is known by 128 bits of a keyed hash only, as in Kafka (which takes MD5): two keys that
-//! share them would be taken for one, so nobody who chooses keys may be able to choose such. Open
-//! addressing in tables of 24 bytes per slot, at most three quarters full.
+//! As in Kafka (which uses MD5), a key is identified only by a 128-bit hash. Two colliding keys
+//! would be treated as one, so the hash is keyed to keep producers from choosing collisions. The
+//! tables use open addressing with 24 bytes per slot, and are at most three quarters full.
 //!
-//! How many keys there are shows only on the way: a log may have millions of records of a few keys. So
-//! the tables begin small. There are many, that to copy one which grows takes little memory.
+//! The number of keys is not known in advance: a log may have millions of records but few keys. So
+//! the tables start small. There are many of them, so that growing one needs little extra memory.
 
 use crate::rt::{Rt, WideHash};
 
 /// The newest offset of each key seen.
 pub(super) struct OffsetMap {
     tables: Vec<Table>,
-    /// Slots of a table at most.
+    /// Maximum number of slots per table.
     slots_max: usize,
-    /// Offset that those in the slots count from.
+    /// The offset that the offsets in the slots are relative to.
     base: i64,
     hasher: WideHash,
 }
 
 #[derive(Default)]
 struct Table {
-    /// Hash, and the offset after the map's base plus one; 0 in the last for a slot in no use.
+    /// Each slot holds the hash and the relative offset plus one. An unused slot has 0 in its last
+    /// word.
     slots: Vec<Slot>,
     used: usize,
 }
@@ -29,7 +30,7 @@ struct Table {
 type Slot = [u64; 3];
 
 impl OffsetMap {
-    /// For keys at offsets from `base` on, in `bytes` at most.
+    /// A map for offsets from `base` on that uses at most `bytes` of memory.
     pub(super) fn new(rt: &Rt, base: i64, bytes: u64) -> Self {
         let slots_max = bytes / (TABLES * size_of::<Slot>()) as u64;
         let seeds = [[rt.random_u64(), rt.random_u64()], [rt.random_u64(), rt.random_u64()]];
@@ -41,8 +42,8 @@ impl OffsetMap {
         }
     }
 
-    /// Notes that `key` was written at `offset`, behind everything before. False, and nothing noted, when
-    /// there is no room for it; where it `must` be noted that takes more memory.
+    /// Records `offset` as the latest offset of `key`. If there is no room, returns false and
+    /// records nothing, unless `must` is set, which allows exceeding the memory limit.
     pub(super) fn put(&mut self, key: &[u8], offset: i64, must: bool) -> bool {
         let [a, b] = self.hasher.hash(key);
         let table = &mut self.tables[Self::table(a)];
@@ -65,7 +66,7 @@ impl OffsetMap {
         true
     }
 
-    /// Where `key` was written last.
+    /// The latest offset of `key`.
     pub(super) fn get(&self, key: &[u8]) -> Option<i64> {
         let [a, b] = self.hasher.hash(key);
         let table = &self.tables[Self::table(a)];
@@ -83,7 +84,7 @@ impl Table {
         self.used >= self.slots.len() / 4 * 3
     }
 
-    /// The slot of a hash, or the free slot for it; none in a table without slots.
+    /// The slot that holds this hash, or the free slot for it. `None` if the table has no slots.
     fn find(&self, a: u64, b: u64) -> Option<usize> {
         let count = self.slots.len();
         // The upper half of a product spreads a hash evenly over any number of slots.
@@ -107,10 +108,10 @@ impl Table {
     }
 }
 
-/// Of a map.
+/// The number of tables in a map.
 const TABLES: usize = 64;
 
-/// Of a table that has a key.
+/// The minimum number of slots in a non-empty table.
 const SLOTS_MIN: usize = 16;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Compaction: of each key the newest record stays.
+//! Log compaction, which keeps the newest record of each key.
 //!
 //! ```text
 //!  [ 0 .. cleaned ..)[ cleaned .. first dirty │ dirty ..)[ dirty ..)[ .. high watermark .. active
@@ -6,16 +6,17 @@
 //!                                             └─── keys of these go into the map ───┘
 //! ```
 //!
-//! A pass finds the last position of each key in the dirty closed segments. Then it writes all
-//! segments up to there again without superseded records, group by group, and swaps each group in
-//! ([`swap`]). Offsets stay, and readers of an old segment finish on its open file.
-//! [`sift`](crate::batch::sift) decides which records of a batch stay, and [`txns`] when a
-//! transaction marker may go. The rules are those of Kafka 4.3 (`LogCleaner`, `Cleaner`) with two
-//! exceptions: the last batch of every cleaned segment stays, if necessary empty, so that the
-//! segment's offsets tell which segments it replaces; and only the broker's clock decides when a
-//! tombstone's horizon has passed.
+//! A pass finds the latest offset of each key in the dirty closed segments. It then rewrites all
+//! segments up to there without superseded records, group by group, and swaps each group in
+//! ([`swap`]). Offsets do not change, and readers of an old segment finish on its open file.
+//! [`sift`](crate::batch::sift) decides which records of a batch are kept, and [`txns`] when a
+//! transaction marker may be removed. The rules are those of Kafka 4.3 (`LogCleaner`, `Cleaner`),
+//! with two exceptions. The last batch of every cleaned segment is kept, empty if necessary, so
+//! that the segment's offsets show which segments it replaces. And only the broker's clock decides
+//! when a tombstone's delete horizon has passed.
 //!
-//! Removing or replacing closed segments takes the log's `segments_lock`; appends go on.
+//! Removing or replacing closed segments takes the log's `segments_lock`, which does not block
+//! appends.
 
 mod map;
 pub(super) mod sink;
@@ -42,16 +43,16 @@ use sink::Sink;
 use source::Source;
 use txns::{Marker, TxnTrack};
 
-/// A log that it is time to clean.
+/// A log that is due for compaction.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct DirtyLog {
     /// Records from here on were never cleaned.
     first_dirty: i64,
-    /// First offset that may not be cleaned yet, where a segment begins.
+    /// The first offset that may not be cleaned yet. It is the base offset of a segment.
     end: i64,
     clean_bytes: u64,
     dirty_bytes: u64,
-    /// A record waits for longer than `max.compaction.lag.ms`.
+    /// Whether a record has waited longer than `max.compaction.lag.ms`.
     overdue: bool,
 }
 
@@ -68,9 +69,9 @@ impl DirtyLog {
         self.dirty_bytes as f64 / (self.clean_bytes + self.dirty_bytes).max(1) as f64
     }
 
-    /// The share of a core's time that cleaning it is worth. Who appends feels what compaction
-    /// takes, and a pass costs less for each byte the dirtier the log is: so it starts low and rises
-    /// with the dirt, to keep up with a log that is written to fast.
+    /// The share of a core's time to spend on cleaning this log. Compaction slows down appends, and
+    /// costs less per byte the dirtier the log is. So the share starts low and rises with the dirty
+    /// ratio, to keep up with a busy log.
     fn share(&self) -> f64 {
         if self.overdue {
             return SHARE_MAX;
@@ -80,16 +81,16 @@ impl DirtyLog {
     }
 }
 
-/// What a pass did.
+/// The result of a compaction pass.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Cleaned {
     /// Records below this offset are clean now.
     pub through: i64,
     /// Bytes of the segments that were read.
     pub bytes_before: u64,
-    /// Bytes of those in their place.
+    /// Bytes of the segments that replaced them.
     pub bytes_after: u64,
-    /// Records that are gone.
+    /// The number of records that were removed.
     pub records_removed: u64,
 }
 
@@ -100,14 +101,15 @@ struct Pass<'a> {
     /// The map knows every key up to this offset.
     latest: i64,
     txns: TxnTrack,
-    /// Of the log, when the pass began: what superseded others may be gone after a further one.
+    /// The log's truncation count when the pass began. Another truncation may remove records that
+    /// superseded others.
     truncations: u64,
     now_ms: i64,
     done: Cleaned,
 }
 
 impl Log {
-    /// Whether the log should be cleaned, as far as its records are below `last_stable`.
+    /// Returns the part of the log below `last_stable` that is due for compaction, if any.
     pub(crate) async fn dirty_log(
         self: &Rc<Self>,
         last_stable: i64,
@@ -155,13 +157,14 @@ impl Log {
         Ok(due.then_some(dirty_log))
     }
 
-    /// The offset from which on nothing was cleaned yet.
+    /// The first offset that has not been compacted yet.
     pub(crate) fn first_dirty(&self) -> i64 {
         let (start, end) = (self.log_start(), self.log_end());
         self.cleaned_through.get().filter(|at| (start..=end).contains(at)).unwrap_or(start)
     }
 
-    /// Whether a pass has met damage: the log is not cleaned again before a repair or the next start.
+    /// Whether compaction found damage. The log is then not compacted again until a repair or the
+    /// next start.
     pub(crate) fn is_uncleanable(&self) -> bool {
         self.uncleanable.get()
     }
@@ -169,8 +172,8 @@ impl Log {
     /// Cleans the log once. One caller at a time.
     ///
     /// # Errors
-    /// `Closed` or `Retry` when the log changed under it; a damaged log is not cleaned again. What
-    /// was swapped before stays.
+    /// `Closed` or `Retry` if the log changed during the pass. A damaged log is not cleaned again.
+    /// Groups that were already swapped in are kept.
     pub(crate) async fn clean(
         self: &Rc<Self>,
         cleaner: &Cleaner,
@@ -214,7 +217,7 @@ impl Log {
             done: Cleaned::default(),
         };
         self.learn(&mut pass, dirty_log).await?;
-        // From here on its old place in the file is nobody's: see the journal's replay.
+        // Compaction moves records within their files, so the journal must no longer replay them.
         self.leave_journal().await?;
         pass.txns = TxnTrack::default();
         for group in self.groups(pass.latest) {
@@ -229,7 +232,7 @@ impl Log {
         Ok(pass.done)
     }
 
-    /// Puts the keys of the dirty segments into the map, as many as it takes.
+    /// Adds the keys of the dirty segments to the offset map, until it is full.
     async fn learn(
         self: &Rc<Self>,
         pass: &mut Pass<'_>,
@@ -288,7 +291,7 @@ impl Log {
                 let record = record.map_err(|error| bad(error.to_string()))?;
                 let offset = record.offset(&view).0;
                 let Some(key) = record.key.filter(|_| offset >= first) else { continue };
-                // One batch at least, or the log would never become clean.
+                // Always accept the first batch, or compaction would never make progress.
                 if !pass.map.put(key, offset, none_yet) {
                     return Ok(false);
                 }
@@ -329,7 +332,7 @@ impl Log {
                 None => groups.push((size, vec![segment])),
             }
         }
-        // Nothing would be left to tell which offsets it stands for.
+        // Skip empty groups: they would have no batch to show which offsets they replace.
         groups.into_iter().filter(|(bytes, _)| *bytes > 0).map(|(_, group)| group).collect()
     }
 
@@ -353,7 +356,7 @@ impl Log {
         result.map(|_| ())
     }
 
-    /// Writes a group anew and swaps it in; false when there is nothing to change.
+    /// Rewrites a group of segments and swaps it in. Returns false if nothing needed to change.
     async fn rewrite_group(
         self: &Rc<Self>,
         pass: &mut Pass<'_>,
@@ -361,7 +364,8 @@ impl Log {
     ) -> Result<bool, LogError> {
         let cx = &self.site.cx;
         for segment in group {
-            // Readers go on with the open files after the names belong to other segments.
+            // Pin the segment, so that readers can keep using its open file after the name belongs
+            // to the new segment.
             segment.pin(cx);
             segment.file(cx).await?;
             segment.load_sidecar(cx).await?;
@@ -405,7 +409,8 @@ impl Log {
         Ok(true)
     }
 
-    /// What stays of one batch goes to `out`; with it an aborted transaction whose marker stays.
+    /// Filters one batch into `out`. Also returns the aborted transaction whose marker this batch
+    /// is, if the marker is kept.
     fn sift(
         &self,
         pass: &mut Pass<'_>,
@@ -461,8 +466,8 @@ impl Log {
         Ok((sifted, ended))
     }
 
-    /// Whether a producer that is remembered wrote this batch last: it says which sequence and epoch
-    /// come next.
+    /// Whether this is the last batch of a producer that is still tracked. Such a batch determines
+    /// the producer's next sequence and epoch.
     fn is_producers_last(&self, batch: &BatchView<'_>) -> bool {
         batch.has_producer()
             && self.producers(|producers| {
@@ -484,11 +489,12 @@ impl Log {
     }
 }
 
-/// A log with this share of dirty bytes, or a smaller one, may be cleaned slowly.
+/// A log with at most this dirty ratio is cleaned at the lowest rate.
 const PATIENT_RATIO: f64 = 0.5;
-/// One with this share is cleaned as fast as may be.
+/// A log with at least this dirty ratio is cleaned at the highest rate.
 const URGENT_RATIO: f64 = 0.9;
-/// What a batch may open to at least: `max.message.bytes` may have been larger when it was appended.
+/// The lowest limit on a batch's decompressed size, since `max.message.bytes` may have been larger
+/// when the batch was appended.
 const OPENED_BYTES_MAX: usize = 256 << 20;
 
 #[cfg(test)]

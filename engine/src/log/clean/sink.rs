@@ -1,6 +1,6 @@
-//! The segment that takes the place of others, while it is written.
+//! Writes the new segment that will replace others.
 //!
-//! Its files end in `.cleaned` until all of them are durable; a start removes such files.
+//! Its files end in `.cleaned` until all of them are durable. Startup removes such files.
 
 use std::io;
 use std::path::PathBuf;
@@ -16,7 +16,7 @@ use crate::error::LogError;
 use crate::producer::txn_index::AbortedTxn;
 use crate::rt::{File, OpenMode};
 
-/// A segment in the making.
+/// A replacement segment that is being written.
 pub(in crate::log) struct Sink<'a> {
     site: &'a Site,
     pub(in crate::log) segment: Rc<Segment>,
@@ -24,7 +24,7 @@ pub(in crate::log) struct Sink<'a> {
     dir: PathBuf,
     path: PathBuf,
     file: File,
-    /// Bytes behind what the device was given.
+    /// Bytes that have not been written to the file yet.
     pending: Vec<u8>,
     written: u64,
     interval: u64,
@@ -45,7 +45,7 @@ impl<'a> Sink<'a> {
         let path = FileKind::Log.path_at(&dir, base, Stage::Cleaned);
         let opened: io::Result<File> = async {
             let file = site.cx.rt.open(&path, OpenMode::Create).await?;
-            // Left by an attempt that broke off.
+            // The file may be left over from an interrupted attempt.
             if file.len().await? > 0 {
                 file.truncate(0).await?;
             }
@@ -69,7 +69,7 @@ impl<'a> Sink<'a> {
         Ok(())
     }
 
-    /// Adds bytes that are no batch.
+    /// Adds `count` zero bytes that are not part of any batch.
     pub(in crate::log) fn push_zeros(&mut self, count: usize) {
         let (position, zeros) = (self.segment.size(), vec![0; count]);
         self.segment.note_bytes(position, &zeros);
@@ -77,19 +77,19 @@ impl<'a> Sink<'a> {
         self.pending.extend_from_slice(&zeros);
     }
 
-    /// Keeps an aborted transaction whose marker was added last.
+    /// Records the aborted transaction whose marker was just added.
     pub(in crate::log) fn note_aborted(&self, txn: AbortedTxn) {
         self.segment.note_aborted(&[txn]);
     }
 
-    /// Makes all of it durable under its `.cleaned` names.
+    /// Makes the segment's files durable under their `.cleaned` names.
     pub(in crate::log) async fn finish(self) -> Result<Rc<Segment>, LogError> {
         self.segment.finish_time_index();
         self.segment.close_sidecar();
         self.finish_open().await
     }
 
-    /// The same for a segment that is appended to further on.
+    /// Like `finish`, for a segment that will receive further appends.
     pub(in crate::log) async fn finish_open(mut self) -> Result<Rc<Segment>, LogError> {
         let size = self.segment.size();
         if !self.pending.is_empty() {
@@ -119,7 +119,7 @@ impl<'a> Sink<'a> {
         Ok(segment)
     }
 
-    /// Gives the device the first `count` pending bytes; only the last write ends inside a block.
+    /// Writes the first `count` pending bytes. Only the last write may end inside a block.
     async fn write(&mut self, count: usize) -> Result<(), LogError> {
         let len = count.next_multiple_of(BLOCK);
         let mut buf = self.site.cx.rt.alloc(len);

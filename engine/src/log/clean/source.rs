@@ -24,7 +24,7 @@ pub(in crate::log) struct Source {
     cx: Rc<EngineCx>,
     tail: Rc<Tail>,
     segment: Rc<Segment>,
-    /// Bytes of the segment: it is closed.
+    /// The segment's size, which is fixed because the segment is closed.
     size: u64,
     position: u64,
     read_at: u64,
@@ -35,7 +35,7 @@ pub(in crate::log) struct Source {
 type Read = Pin<Box<dyn Future<Output = Result<Rc<Chunk>, LogError>>>>;
 
 impl Source {
-    /// From the batch at byte `from` on.
+    /// A reader that starts with the batch at byte `from`.
     pub(in crate::log) fn new(site: &Site, segment: &Rc<Segment>, from: u64) -> Self {
         Self {
             cx: Rc::clone(&site.cx),
@@ -49,7 +49,7 @@ impl Source {
         }
     }
 
-    /// Puts the next batch into `batch`; false behind the last one.
+    /// Reads the next batch into `batch`. Returns false at the end of the segment.
     pub(in crate::log) async fn next(&mut self, batch: &mut Vec<u8>) -> Result<bool, LogError> {
         batch.clear();
         self.segment.check_position(self.position)?;
@@ -62,7 +62,7 @@ impl Source {
         let corrupt = |reason: &str| segment.damaged(at, reason);
         let header = stored_header(batch).map_err(|error| corrupt(&error.to_string()))?;
         if header.size() as u64 > left {
-            return Err(corrupt("a batch ends behind its segment"));
+            return Err(corrupt("a batch extends past the end of its segment"));
         }
         self.copy(header.size() as u64, batch).await?;
         // A message in an old format may be shorter than a header.
@@ -76,7 +76,7 @@ impl Source {
         Ok(true)
     }
 
-    /// The same in format 2, whatever format the segment has it in.
+    /// Like `next`, but converts older message formats to format 2.
     pub(in crate::log) async fn next_in_format_2(
         &mut self,
         batch: &mut Vec<u8>,
@@ -132,7 +132,7 @@ impl Source {
             self.read_at += WINDOW;
         }
         let window = self.reads.next().await.ok_or(LogError::Retry)??;
-        // The segment's end was cut off meanwhile.
+        // The segment was truncated meanwhile.
         if is_wanted && window.end() <= at {
             return Err(LogError::Retry);
         }
@@ -141,5 +141,5 @@ impl Source {
     }
 }
 
-/// Windows that are read at the same time: enough to hide the disk behind the work on them.
+/// The number of concurrent window reads: enough to overlap disk reads with processing.
 const READS_MAX: usize = 2;

@@ -1,13 +1,14 @@
-//! A cleaned segment takes the place of those it was made from, whatever happens in between.
+//! Replaces old segments with their cleaned segment in a crash-safe way.
 //!
 //! ```text
 //!  .cleaned ──1──▶ .swap ──────────────3──▶ (no suffix)
 //!             old segments ──2──▶ .deleted ── after file.delete.delay.ms ──▶ gone
 //! ```
 //!
-//! The names are durable after each step. Before the end of step 1 a start removes what was
-//! written; after it a start finishes: the `.swap` segment replaces every segment that begins inside
-//! of its offsets. These are Kafka's steps and names, so either finishes what the other began.
+//! The renames are durable after each step. After a crash before the end of step 1, startup removes
+//! the new files. After a later crash it completes the swap: the `.swap` segment replaces every
+//! segment that begins within its offsets. These are Kafka's steps and names, so either broker can
+//! finish what the other began.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -24,13 +25,13 @@ use crate::error::LogError;
 use crate::rt::{OpenMode, Rt};
 
 impl Log {
-    /// Puts `fresh`, whose files are `.cleaned`, into the place of `old`, if the log still has those
-    /// and was not truncated since it had been so `truncations` times. The caller pinned them with
-    /// all they need in memory.
+    /// Replaces `old` with `fresh`, whose files are `.cleaned`, provided that the log still has the
+    /// old segments and its truncation count still equals `truncations`. The caller has pinned the
+    /// old segments with all their state in memory.
     ///
     /// # Errors
-    /// `Retry` when the log changed, as any error before step 1: the caller removes the files.
-    /// `Failed` later.
+    /// `Retry` if the log changed. After that or any other error before step 1, the caller removes
+    /// the files. Later errors are `Failed`.
     pub(in crate::log) async fn swap(
         self: &Rc<Self>,
         fresh: &Rc<Segment>,
@@ -46,7 +47,8 @@ impl Log {
         if has_active || !old.iter().all(|segment| self.segments.contains(segment)) {
             return Err(LogError::Retry);
         }
-        // Tasks that write files beside these segments have seen them unpinned by now.
+        // Wait for tasks that are still writing side files of these segments, which they saw
+        // unpinned.
         drop(self.side_files_lock.lock().await);
         match self.swap_files(fresh, old).await {
             Ok(deleted) => {
@@ -67,7 +69,7 @@ impl Log {
         Ok(())
     }
 
-    /// Renames everything; answers what waits for removal.
+    /// Performs the renames of a swap. Returns the files to delete later.
     async fn swap_files(
         &self,
         fresh: &Segment,
@@ -82,7 +84,8 @@ impl Log {
         let mut deleted = Vec::new();
         for segment in old {
             for kind in FileKind::ALL {
-                // As of the segment's first offset, which stays.
+                // Keep the producer snapshot at the first offset, because the new segment has the
+                // same base offset.
                 if kind == FileKind::Snapshot && segment.base == fresh.base {
                     continue;
                 }
@@ -102,14 +105,14 @@ impl Log {
         Ok(deleted)
     }
 
-    /// Removes the files of a compacted segment that was given up.
+    /// Removes the files of an abandoned compacted segment.
     pub(in crate::log) async fn discard_cleaned(&self, base: i64) {
         let (rt, dir) = (&self.site.cx.rt, self.site.path());
         for kind in SWAPPED {
             let path = kind.path_at(&dir, base, Stage::Cleaned);
             match rt.remove_file(&path).await {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                    tracing::warn!(path = %path.display(), %error, "cannot remove a leftover");
+                    tracing::warn!(path = %path.display(), %error, "failed to remove a file of an abandoned compaction");
                 }
                 _ => {}
             }
@@ -140,9 +143,9 @@ pub(in crate::log) async fn finish_swaps(cx: &EngineCx, dir: &Path) -> Result<()
             }
             continue;
         }
-        // Not all of it was durable, so nothing was replaced yet.
+        // The new files were not all durable, so no old segment was replaced yet.
         let path = kind.path_at(dir, base, stage);
-        tracing::info!(path = %path.display(), "left by a compaction that broke off, removed");
+        tracing::info!(path = %path.display(), "removing a file left by an interrupted compaction");
         remove_if_there(rt, &path).await?;
     }
     for base in swaps {
@@ -151,7 +154,8 @@ pub(in crate::log) async fn finish_swaps(cx: &EngineCx, dir: &Path) -> Result<()
     Ok(())
 }
 
-/// Puts the segment of `base`, whose files are `.swap`, into the place of what `files` tells of.
+/// Completes the swap of the `.swap` segment at `base`, replacing the old segments in `files` that
+/// it covers.
 async fn finish(
     cx: &EngineCx,
     dir: &Path,
@@ -161,8 +165,8 @@ async fn finish(
     let (rt, path) = (&cx.rt, FileKind::Log.path_at(dir, base, Stage::Swap));
     let (end, whole) = measure(rt, &path).await?;
     if !whole && files.contains(&(FileKind::Log, base)) {
-        // The compacted segment is damaged, or has no batch that tells what it replaces: the old
-        // segments are better.
+        // The compacted segment is damaged, or has no batch that shows what it replaces, so keep
+        // the old segments.
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let aside = dir.join(names::aside(&name, "damaged"));
         tracing::error!(path = %aside.display(), "a damaged compacted segment was set aside");
@@ -172,9 +176,9 @@ async fn finish(
         }
         return sync(rt, dir).await;
     }
-    tracing::info!(path = %path.display(), "a compaction that was interrupted is finished");
-    // Each by itself: the crash may have come when a segment's log was renamed already and others of
-    // its files were not, which would be taken for the new log's.
+    tracing::info!(path = %path.display(), "completing an interrupted compaction");
+    // Handle each file separately: the crash may have come after a segment's log was renamed but
+    // before its other files were, and those would be mistaken for the new segment's.
     for &(kind, old) in files {
         if kind != FileKind::Snapshot && (old == base || (old > base && old < end)) {
             let from = kind.path(dir, old);
@@ -189,7 +193,8 @@ async fn finish(
     sync(rt, dir).await
 }
 
-/// The offset behind the last batch of a file, and whether the file is whole batches and not none.
+/// The offset after a file's last batch, and whether the file is non-empty and consists of complete
+/// batches.
 async fn measure(rt: &Rt, path: &Path) -> Result<(i64, bool), LogError> {
     let failed = |error: io::Error| LogError::io("read", path, &error);
     let file = rt.open(path, OpenMode::Read).await.map_err(failed)?;
@@ -215,6 +220,6 @@ async fn sync(rt: &Rt, dir: &Path) -> Result<(), LogError> {
     rt.sync_dir(dir).await.map_err(|error| LogError::io("sync", dir, &error))
 }
 
-/// The files that a cleaned segment brings along, the log first: without it the others are nothing.
+/// The files of a cleaned segment. The log comes first, because the others are useless without it.
 pub(in crate::log) const SWAPPED: [FileKind; 4] =
     [FileKind::Log, FileKind::Index, FileKind::TimeIndex, FileKind::TxnIndex];

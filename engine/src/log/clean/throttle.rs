@@ -1,4 +1,4 @@
-//! What compaction may take of a core: memory, disk and time.
+//! Limits the memory, disk bandwidth and CPU time that compaction uses on a core.
 
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::batch::sift::Sieve;
 use crate::rt::{Instant, Rt};
 
-/// What one core's compaction may take.
+/// The resource limits of one core's compaction.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct CleanerLimits {
     /// Memory for the keys of one pass. A log with more of them is cleaned in several.
@@ -22,19 +22,19 @@ pub struct Cleaner {
     pub(super) sieve: RefCell<Sieve>,
 }
 
-/// How fast a core reads and writes for what nobody waits for.
+/// Limits the I/O rate and CPU time of a core's background work.
 pub struct Throttle {
     rt: Rt,
     bytes_per_second: Cell<f64>,
-    /// Of the core's time.
+    /// The allowed share of the core's time.
     share: Cell<f64>,
-    /// When the I/O done so far fits the allowed rate.
+    /// The instant at which the I/O done so far is within the allowed rate.
     paid_at: Cell<Instant>,
     worked: Cell<Duration>,
 }
 
 impl Cleaner {
-    /// For the core of `rt`.
+    /// Creates the cleaner for the core of `rt`.
     #[must_use]
     pub fn new(rt: &Rt, limits: CleanerLimits) -> Self {
         Self {
@@ -56,7 +56,7 @@ impl Cleaner {
 }
 
 impl Throttle {
-    /// For the core of `rt`.
+    /// Creates a throttle for the core of `rt`.
     #[must_use]
     pub fn new(rt: &Rt, bytes_per_second: f64) -> Self {
         Self {
@@ -73,14 +73,14 @@ impl Throttle {
         self.bytes_per_second.set(bytes_per_second);
     }
 
-    /// Takes `share` of the core's time from now on, of the half at most that may go here.
+    /// Sets the allowed share of the core's time, which is at most one half.
     pub(in crate::log) fn set_share(&self, share: f64) {
         self.share.set(share.clamp(SHARE_MIN, SHARE_MAX));
     }
 
-    /// Lets others have the core, and the disk, as long as is due after `bytes` of input and output
-    /// and the work since `began`: no more than the share of the core's time goes here, in slices
-    /// that nobody who waits for the core feels.
+    /// Pauses after `bytes` of I/O and the work done since `began`, long enough to keep within the
+    /// rate and the time share. Work runs in slices that are too short to delay other tasks
+    /// noticeably.
     pub(in crate::log) async fn pause(&self, bytes: usize, began: Instant) {
         let now = self.rt.now();
         let price = Duration::try_from_secs_f64(bytes as f64 / self.bytes_per_second.get());
@@ -98,11 +98,11 @@ impl Throttle {
     }
 }
 
-/// Of a core's time, for what can wait no longer, and where no share is set.
+/// The share of a core's time for urgent work, and the default.
 pub(super) const SHARE_MAX: f64 = 0.5;
-/// Of a core's time, for what can wait.
+/// The share of a core's time for work that is not urgent.
 pub(super) const SHARE_MIN: f64 = 0.125;
-/// Work at a stretch.
+/// How long to work before a pause.
 const SLICE: Duration = Duration::from_micros(100);
-/// A minute for one batch: a rate that is next to nothing is still one.
+/// Longest pause for one batch, so that a rate near zero still makes progress.
 const PRICE_MAX: Duration = Duration::from_secs(60);

@@ -1,8 +1,8 @@
-//! Which transactions' records and markers may go.
+//! Decides which transactional records and markers compaction may remove.
 //!
-//! Records of an aborted transaction go at once. A marker stays as long as a record of its
-//! transaction does, and then until its horizon: a reader that is inside of the transaction needs
-//! it. Fed with every batch of a pass, in order.
+//! Records of an aborted transaction are removed immediately. A marker is kept as long as any
+//! record of its transaction is, and then until its delete horizon, because a reader in the middle
+//! of the transaction needs it. The tracker must see every batch of a pass, in order.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,26 +22,26 @@ pub(super) struct TxnTrack {
     committed: BTreeSet<ProducerId>,
 }
 
-/// What becomes of a control batch.
+/// Whether compaction still needs a control batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Marker {
-    /// Something of its transaction is left, or it is no transaction's.
+    /// Records of its transaction remain, or it is not a transaction marker.
     Needed,
     /// The marker of an aborted transaction that still has batches.
     NeededByAborted(AbortedTxn),
-    /// Nothing of its transaction is left.
+    /// No record of its transaction remains.
     Outlived,
 }
 
 impl TxnTrack {
-    /// Takes in transactions that the log's index has of the offsets that come next.
+    /// Adds the aborted transactions from the log's index for the offsets that come next.
     pub(super) fn add(&mut self, aborted: &[AbortedTxn]) {
         for txn in aborted {
             self.ahead.insert((txn.first.0, txn.producer_id), *txn);
         }
     }
 
-    /// Whether the records of a batch that is no control batch were aborted.
+    /// Whether a data batch belongs to an aborted transaction.
     pub(super) fn is_aborted(&mut self, batch: &BatchView<'_>) -> bool {
         self.advance(batch.last_offset().0);
         if !batch.attributes.is_transactional() {
@@ -59,7 +59,7 @@ impl TxnTrack {
         }
     }
 
-    /// Judges a control batch.
+    /// Decides whether a control batch is still needed.
     pub(super) fn judge(&mut self, batch: &BatchView<'_>) -> Marker {
         self.advance(batch.last_offset().0);
         if batch.records_count == 0 {

@@ -1,5 +1,5 @@
-//! What logs that are being closed leave beside their segments, written together: at a stop thousands
-//! of them are closed, and each would wait for syncs of its own.
+//! Batches the side files of closing logs. A shutdown closes thousands of logs, and each would
+//! otherwise wait for its own syncs.
 
 use std::cell::RefCell;
 use std::io;
@@ -8,24 +8,25 @@ use std::path::PathBuf;
 use super::LogDir;
 use crate::error::LogError;
 
-/// What is still to be written.
+/// The pending writes of closed logs.
 #[derive(Default)]
 pub(super) struct Closed(RefCell<Leaving>);
 
-/// What one or more logs leave when they are closed.
+/// The files that one or more closing logs still need written or synced.
 #[derive(Default)]
 pub(crate) struct Leaving {
-    /// Small files and what they are to hold.
+    /// Small files with their contents.
     pub(crate) files: Vec<(PathBuf, Vec<u8>)>,
-    /// Directories with a segment file that was cut to its data.
+    /// Directories with a segment file that was truncated to its data and needs a sync.
     pub(crate) cut: Vec<PathBuf>,
 }
 
 impl LogDir {
-    /// Takes what a log leaves; [`LogDir::checkpoint_last`] writes it, or this, if there is much.
+    /// Queues a closing log's files. [`LogDir::checkpoint_last`] writes them, or this call does if
+    /// the queue is large.
     ///
     /// # Errors
-    /// When it cannot be made durable.
+    /// Fails if the files cannot be made durable.
     pub(crate) async fn leave_behind(&self, leaving: Leaving) -> Result<(), LogError> {
         let bytes: usize = {
             let mut closed = self.closed.0.borrow_mut();
@@ -39,10 +40,11 @@ impl LogDir {
         }
     }
 
-    /// Writes what closed logs have left.
+    /// Writes the queued files of closed logs.
     ///
     /// # Errors
-    /// When it cannot be made durable: the directory must not pass for one that was stopped in order.
+    /// Fails if the files cannot be made durable. The directory must then not be marked as cleanly
+    /// shut down.
     pub(super) async fn write_left_behind(&self) -> Result<(), LogError> {
         let Leaving { files, cut } = self.closed.0.take();
         let written: io::Result<()> = async {
@@ -59,5 +61,5 @@ impl LogDir {
     }
 }
 
-/// So much waits in memory to be written together.
+/// Queued files are written once they hold this many bytes.
 const TOGETHER_BYTES_MAX: usize = 16 << 20;

@@ -1,7 +1,8 @@
-//! Partitions that were deleted and whose bytes go later.
+//! Delayed removal of the files of deleted partitions.
 //!
-//! A delete renames the directory, which is what makes it durable; readers that still hold files
-//! of it finish. `file.delete.delay.ms` later the files go. A restart finds the names again.
+//! A delete becomes durable by renaming the directory. Readers that still hold its files can
+//! finish. The files are removed after `file.delete.delay.ms`, or after a restart, which finds the
+//! renamed directories.
 
 use std::collections::VecDeque;
 use std::io;
@@ -18,15 +19,14 @@ use crate::error::LogError;
 use crate::ids::TopicId;
 use crate::rt::{Instant, Rt};
 
-/// A place in the log directory `root`, used by nobody yet, for a partition's directory that waits
-/// for removal.
+/// An unused path in the log directory `root` for a partition directory that awaits removal.
 pub(super) fn deleted_path(rt: &Rt, root: &Path, topic: &str, partition: i32) -> PathBuf {
     let mut unique = [0; 16];
     rt.fill_random(&mut unique);
     root.join(deleted_dir_name(topic, partition, Uuid(unique)))
 }
 
-/// What waits for removal, in the order of its time.
+/// Paths that await removal, ordered by due time.
 #[derive(Default)]
 pub(super) struct PendingDeletes {
     queue: VecDeque<(Instant, Vec<PathBuf>)>,
@@ -42,7 +42,8 @@ impl LogDir {
         deleted.queue.insert(at, (due, paths));
     }
 
-    /// Has what waited for removal when the last process ended removed. To be called on one core.
+    /// Schedules the removal of directories that the previous process had marked as deleted. Call
+    /// it on one core only.
     pub fn delete_leftovers(&self) {
         let left = &self.contents.deleted;
         left.iter().for_each(|path| self.delete_later(vec![path.clone()], Duration::ZERO));
@@ -52,14 +53,14 @@ impl LogDir {
     /// renamed, and removed later.
     ///
     /// # Errors
-    /// When it could not be renamed, or the name is not durable.
+    /// Fails if the directory cannot be renamed, or the rename cannot be synced.
     pub async fn discard(&self, topic: &str, partition: i32) -> Result<(), LogError> {
         let from = self.partition_path(topic, partition);
         let renamed = self.put_away(&from, &self.deleted_path(topic, partition)).await;
         renamed.map_err(|error| LogError::io("rename", &from, &error))
     }
 
-    /// Renames a directory and has it removed.
+    /// Renames a directory and schedules its removal.
     pub(super) async fn put_away(&self, from: &Path, to: &Path) -> io::Result<()> {
         self.rt.rename(from, to).await?;
         self.rt.sync_dir(self.path()).await?;
@@ -77,8 +78,8 @@ impl LogDir {
         topic_id(&self.rt, &self.partition_path(topic, partition)).await
     }
 
-    /// Whether the partition's directory is there with nothing in it, as a creation leaves it for
-    /// which there was no room.
+    /// Whether the partition's directory exists but is empty, as after a creation that failed on a
+    /// full disk.
     pub async fn is_bare(&self, topic: &str, partition: i32) -> bool {
         let listed = self.rt.list_dir(&self.partition_path(topic, partition)).await;
         let is_unfinished = |name: &str| name.ends_with(".tmp");
@@ -100,7 +101,7 @@ impl LogDir {
             let Some((_, paths)) = due else { return };
             for path in paths {
                 if let Err(error) = self.remove(&path).await {
-                    tracing::warn!(path = %path.display(), %error, "cannot remove deleted data");
+                    tracing::warn!(path = %path.display(), %error, "failed to remove the files of a deleted partition or segment");
                 }
             }
             self.rt.yield_now().await;

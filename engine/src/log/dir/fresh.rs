@@ -1,8 +1,8 @@
-//! Logs that are new: they survive a crash, and the checkpoint knows them, before anybody may use them.
-//! From then on none can get lost unnoticed.
+//! Makes new logs durable and adds them to the checkpoint before they are used, so that losing one
+//! is always noticed.
 //!
-//! Both cost about the same for one log as for thousands, so whoever opens many calls
-//! [`LogDir::keep_new`] once for all.
+//! Both steps cost about the same for one log as for thousands, so a caller that opens many logs
+//! calls [`LogDir::keep_new`] once for all.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -14,14 +14,14 @@ use super::LogDir;
 use crate::error::LogError;
 use crate::waiters::FifoLock;
 
-/// What is still to be done for new logs.
+/// The pending work for new logs.
 #[derive(Default)]
 pub(super) struct Fresh {
-    /// Directories that were made and may be lost with the power, or torn.
+    /// New directories that are not synced yet, so a power loss may lose or tear them.
     made: RefCell<BTreeSet<PathBuf>>,
-    /// Logs were opened that the checkpoint does not name.
+    /// Whether logs were opened that are not in the checkpoint yet.
     unnamed: Cell<bool>,
-    /// Held while it is done.
+    /// Held while `keep_new` runs.
     lock: FifoLock,
 }
 
@@ -31,22 +31,23 @@ impl LogDir {
         self.fresh.made.borrow_mut().insert(path.to_owned());
     }
 
-    /// Whether the log in this directory may be gone after a loss of power: no checkpoint names it yet.
+    /// Whether the log in this directory could vanish in a power loss, so that no checkpoint may
+    /// list it yet.
     pub(super) fn may_vanish(&self, path: &Path) -> bool {
         self.fresh.made.borrow().contains(path)
     }
 
-    /// Notes that a log was opened that the checkpoint does not name.
+    /// Notes that a log was opened that is not in the checkpoint.
     pub(crate) fn note_unnamed(&self) {
         self.fresh.unnamed.set(true);
     }
 
-    /// Makes all new logs durable, and then known to the checkpoint: a log that the checkpoint names
-    /// must be there.
+    /// Makes all new logs durable and then adds them to the checkpoint, in this order because a
+    /// checkpointed log must exist.
     ///
     /// # Errors
-    /// When one or the other could not be written: the new logs must not be used. Where the directories
-    /// are not durable, they are removed. On a full disk the checkpoint alone may be missing.
+    /// Fails if either step fails, and then the new logs must not be used. Directories that could
+    /// not be synced are removed. A checkpoint that fails on a full disk is not an error.
     pub async fn keep_new(self: &Rc<Self>) -> Result<(), LogError> {
         let _appends = self.fresh.lock.lock().await;
         let made: Vec<PathBuf> = self.fresh.made.borrow().iter().cloned().collect();
@@ -58,21 +59,22 @@ impl LogDir {
             self.fresh.made.borrow_mut().remove(path);
         }
         if let Err(error) = synced {
-            // After a failed sync the next one proves nothing: they are to be made again.
+            // After a failed sync a later sync proves nothing, so the directories must be created
+            // again.
             for path in &made {
                 if let Err(error) = self.rt.remove_dir_all(path).await {
-                    tracing::warn!(path = %path.display(), %error, "a new partition's directory stays");
+                    tracing::warn!(path = %path.display(), %error, "failed to remove a new partition's directory after its sync failed");
                 }
             }
             return Err(LogError::io("sync", self.path(), &error));
         }
-        // A checkpoint for others may have left these out until now.
+        // Earlier checkpoints may have omitted these logs.
         let is_unnamed = self.fresh.unnamed.replace(false);
         if made.is_empty() && !is_unnamed {
             return Ok(());
         }
         match self.checkpoint().await {
-            // A start on a full disk serves what is there.
+            // A broker that starts on a full disk must still serve its existing data.
             Err(LogError::Io { kind: ErrorKind::StorageFull, .. }) => Ok(()),
             Err(error) => {
                 self.fresh.unnamed.set(true);

@@ -8,19 +8,19 @@ use super::super::text;
 use crate::error::DirError;
 use crate::rt::Rt;
 
-/// A partition as these files name it.
+/// A topic name and partition index, as in Kafka's checkpoint files.
 pub type TopicPartition = (String, i32);
 
-/// Which of Kafka's checkpoint files.
+/// One of Kafka's offset checkpoint files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OffsetFile {
     /// Offsets below which everything is synced.
     RecoveryPoint,
     /// High watermarks.
     HighWatermark,
-    /// First offsets that a reader may ask for.
+    /// Log start offsets.
     LogStart,
-    /// Offsets from which on a compacted topic was not cleaned yet.
+    /// The first dirty offset of each compacted partition.
     Cleaner,
 }
 
@@ -36,11 +36,11 @@ impl OffsetFile {
         }
     }
 
-    /// The offsets in the file below `dir`; none when it is absent.
+    /// Reads this file in `dir`. A missing file yields no offsets.
     ///
     /// # Errors
-    /// When it cannot be read or is of a newer version. A garbled one counts as absent, as it
-    /// does for Kafka's own recovery, and is reported.
+    /// Fails if the file cannot be read or has a newer version. A garbled file is logged and
+    /// treated as missing, as in Kafka's own recovery.
     pub async fn read(
         self,
         rt: &Rt,
@@ -53,7 +53,7 @@ impl OffsetFile {
             Err(error) => return Err(DirError::io("read", &path, &error)),
         };
         if bytes.is_empty() && self == Self::Cleaner {
-            // As a new broker of Kafka's leaves it.
+            // A new Kafka broker leaves this file empty.
             return Ok(BTreeMap::new());
         }
         match Self::decode(&bytes) {
@@ -62,16 +62,16 @@ impl OffsetFile {
                 Err(DirError::unreadable(&path, reason))
             }
             Err(reason) => {
-                tracing::warn!(path = %path.display(), reason, "a checkpoint file is passed over");
+                tracing::warn!(path = %path.display(), reason, "ignoring a damaged offset checkpoint file");
                 Ok(BTreeMap::new())
             }
         }
     }
 
-    /// The offsets in a file of these bytes.
+    /// Parses the content of a checkpoint file.
     ///
     /// # Errors
-    /// What is wrong with it, as the rest of a sentence about the file.
+    /// A phrase that describes the problem and completes a sentence about the file.
     pub fn decode(bytes: &[u8]) -> Result<BTreeMap<TopicPartition, i64>, String> {
         text::decode(bytes)?.into_iter().map(entry).collect()
     }
@@ -79,7 +79,7 @@ impl OffsetFile {
     /// Replaces the file. One caller per directory at a time.
     ///
     /// # Errors
-    /// What the file system reports; the old file stays.
+    /// Any file system error. The old file is then unchanged.
     pub async fn write(
         self,
         rt: &Rt,
@@ -102,11 +102,11 @@ fn entry(line: &str) -> Result<(TopicPartition, i64), String> {
     Ok(((topic.to_owned(), partition), offset))
 }
 
-/// `.kafka_cleanshutdown`: the last one to use the directory stopped in order, as the broker
-/// registration of this epoch (KIP-966).
+/// `.kafka_cleanshutdown`: the last broker to use the directory shut down cleanly, with this broker
+/// epoch (KIP-966).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CleanShutdown {
-    /// −1 where the file is older than broker epochs.
+    /// The broker epoch, or −1 if the file predates broker epochs.
     pub broker_epoch: i64,
 }
 
@@ -114,10 +114,10 @@ impl CleanShutdown {
     /// The file's name.
     pub const FILE: &'static str = ".kafka_cleanshutdown";
 
-    /// Reads the file below `dir`.
+    /// Reads the file in `dir`.
     ///
     /// # Errors
-    /// What the file system reports, other than its absence.
+    /// Any file system error other than a missing file.
     pub async fn read(rt: &Rt, dir: &Path) -> Result<Option<Self>, DirError> {
         let path = dir.join(Self::FILE);
         match rt.read_file(&path, 4096).await {
@@ -130,7 +130,7 @@ impl CleanShutdown {
     /// Writes the file, durably.
     ///
     /// # Errors
-    /// What the file system reports.
+    /// Any file system error.
     pub async fn write(self, rt: &Rt, dir: &Path) -> io::Result<()> {
         let text = format!("{{\"version\":0,\"brokerEpoch\":{}}}", self.broker_epoch);
         rt.replace_file(&dir.join(Self::FILE), text.as_bytes()).await
@@ -140,7 +140,7 @@ impl CleanShutdown {
     /// leaves behind.
     ///
     /// # Errors
-    /// What the file system reports, other than its absence.
+    /// Any file system error other than a missing file.
     pub async fn clear(rt: &Rt, dir: &Path) -> io::Result<()> {
         match rt.remove_file(&dir.join(Self::FILE)).await {
             Ok(()) => rt.sync_dir(dir).await,
@@ -150,7 +150,7 @@ impl CleanShutdown {
     }
 }
 
-/// The number behind `"brokerEpoch":` in the file's one JSON object.
+/// Parses the number after `"brokerEpoch":` in the file's JSON object.
 fn broker_epoch(bytes: &[u8]) -> Option<i64> {
     let text = std::str::from_utf8(bytes).ok()?;
     let (_, rest) = text.split_once("\"brokerEpoch\"")?;
@@ -159,7 +159,7 @@ fn broker_epoch(bytes: &[u8]) -> Option<i64> {
     number[..end].parse().ok()
 }
 
-/// Bytes of a checkpoint file with a million entries.
+/// Maximum size of a checkpoint file, enough for a million entries.
 const CHECKPOINT_MAX: usize = 256 << 20;
 
 #[cfg(test)]

@@ -19,17 +19,18 @@ use crate::waiters::Waiters;
 pub(super) struct Ledger {
     open: RefCell<BTreeMap<(Uuid, i32), Weak<Log>>>,
     entries: RefCell<BTreeMap<(Uuid, i32), Known>>,
-    /// Of logs that were closed in order, or not opened.
+    /// The offsets of logs that were closed cleanly or were not opened.
     closed: RefCell<BTreeMap<TopicPartition, CheckpointOffsets>>,
     /// Logs that could not be opened.
     unopened: RefCell<BTreeSet<(Uuid, i32)>>,
     /// Bytes appended since the last checkpoint began.
     appended: Cell<u64>,
-    /// Logs that were appended to since then, or hardly fewer.
+    /// The approximate number of logs that were appended to since the last checkpoint began.
     changed: Cell<u64>,
     /// Bytes of the last checkpoint.
     file_bytes: Cell<u64>,
-    /// Checkpoints asked for, begun and ended; a run serves everyone who asked before it began.
+    /// Counters of requested and completed checkpoints. One run serves all requests made before it
+    /// began.
     asked: Cell<i64>,
     ended: Cell<i64>,
     running: Cell<bool>,
@@ -39,12 +40,12 @@ pub(super) struct Ledger {
 
 struct Known {
     entry: Entry,
-    /// Noted by an earlier run, and not yet by this one.
+    /// Whether the entry comes from an earlier run and has not been updated by this one.
     inherited: bool,
 }
 
 impl Ledger {
-    /// The log is closed here; its noted entry stays.
+    /// Removes a log from the open logs but keeps its checkpoint entry.
     pub(super) fn leave(&self, key: (Uuid, i32)) {
         self.open.borrow_mut().remove(&key);
     }
@@ -79,15 +80,15 @@ impl LogDir {
         }
     }
 
-    /// Keeps the earlier entries of a log that cannot be opened. The directory is then not marked
-    /// as stopped in order.
+    /// Keeps the earlier checkpoint entries of a log that cannot be opened. The directory is then
+    /// not marked as cleanly shut down.
     pub fn leave_unopened(&self, topic: &str, topic_id: TopicId, partition: PartitionId) {
         self.ledger.unopened.borrow_mut().insert((topic_id.0, partition.0));
         self.keep_notes(topic, topic_id, partition);
     }
 
-    /// Leaves a log as it is which Odradek does not serve, and all that was noted of it. The directory
-    /// can be left as one that was stopped in order if it was found so.
+    /// Keeps a log that Odradek does not serve unchanged, along with its checkpoint entries. The
+    /// directory can still be marked as cleanly shut down if it was at startup.
     pub fn leave_untouched(&self, topic: &str, topic_id: TopicId, partition: PartitionId) {
         if self.contents.clean.is_none() {
             self.ledger.unopened.borrow_mut().insert((topic_id.0, partition.0));
@@ -126,7 +127,8 @@ impl LogDir {
         self.ledger.open.borrow().values().filter_map(Weak::upgrade).collect()
     }
 
-    /// Entries of this core's file, as the last run left it: kept until their logs are opened.
+    /// Loads the entries of this core's checkpoint from the last run. They are kept until their
+    /// logs are opened.
     pub(super) fn inherit(&self, entries: impl Iterator<Item = Entry>) {
         let mut known = self.ledger.entries.borrow_mut();
         known.extend(entries.map(|entry| (entry.key(), Known { entry, inherited: true })));
@@ -141,8 +143,8 @@ impl LogDir {
         positions
     }
 
-    /// Counts appended bytes, and logs that the last checkpoint knows whole and the next one does
-    /// not; after enough a checkpoint is written.
+    /// Counts appended bytes and logs that changed since the last checkpoint, and starts a
+    /// checkpoint once there are enough.
     pub(crate) fn note_appended(self: &Rc<Self>, bytes: u64, was_captured: bool) {
         let ledger = &self.ledger;
         ledger.appended.set(ledger.appended.get() + bytes);
@@ -156,7 +158,8 @@ impl LogDir {
         }
     }
 
-    /// Lets a checkpoint be written that knows everything up to now.
+    /// Starts a background checkpoint that covers everything up to now. Returns a ticket to wait
+    /// for.
     pub(crate) fn checkpoint_soon(self: &Rc<Self>) -> i64 {
         let ledger = &self.ledger;
         let ticket = ledger.asked.get() + 1;
@@ -168,10 +171,10 @@ impl LogDir {
         ticket
     }
 
-    /// Writes a checkpoint that knows everything up to now.
+    /// Writes a checkpoint that covers everything up to now.
     ///
     /// # Errors
-    /// When it could not be written; the one before stays.
+    /// Fails if the checkpoint cannot be written. The previous one is then unchanged.
     pub async fn checkpoint(self: &Rc<Self>) -> Result<(), LogError> {
         let ticket = self.checkpoint_soon();
         let ledger = &self.ledger;
@@ -179,23 +182,23 @@ impl LogDir {
         ledger.failure.borrow().clone().map_or(Ok(()), Err)
     }
 
-    /// Writes this core's last checkpoint, without what it never opened, behind what its closed logs
-    /// have left.
+    /// Writes the queued files of closed logs, and then this core's final checkpoint, which omits
+    /// logs that the core never opened.
     ///
     /// # Errors
-    /// When it could not be written; the one before stays.
+    /// Fails if the checkpoint cannot be written. The previous one is then unchanged.
     pub async fn checkpoint_last(self: &Rc<Self>) -> Result<(), LogError> {
         self.write_left_behind().await?;
         self.ledger.entries.borrow_mut().retain(|_, known| !known.inherited);
         self.checkpoint().await
     }
 
-    /// Notes a log's present state. Facts that the log cannot tell again stay as noted before.
+    /// Updates a log's checkpoint entry. Without a new capture, the previous entry is kept.
     fn note(&self, log: &Log, captured: Option<Entry>) {
         let key = log.key();
         let open = self.ledger.open.borrow();
         if !open.get(&key).is_some_and(|open| std::ptr::eq(open.as_ptr(), log)) {
-            // Closed or deleted meanwhile.
+            // The log was closed or deleted meanwhile.
             return;
         }
         let mut entries = self.ledger.entries.borrow_mut();
@@ -204,7 +207,7 @@ impl LogDir {
             None => {
                 let first = || Known { entry: log.bare_entry(), inherited: false };
                 let known = entries.entry(key).or_insert_with(first);
-                // True whatever else could not be noted.
+                // The log start offset is valid even if the rest could not be captured.
                 known.entry.log_start = log.noted_log_start();
             }
         }
@@ -241,7 +244,7 @@ async fn run(running: Running) {
         let serves = ledger.asked.get();
         let result = dir.write_checkpoint().await;
         if let Err(error) = &result {
-            tracing::warn!(%error, "cannot write a checkpoint");
+            tracing::warn!(%error, "failed to write the core's log checkpoint");
         }
         *ledger.failure.borrow_mut() = result.err();
         ledger.ended.set(serves);
@@ -264,9 +267,10 @@ impl Drop for Running {
     }
 }
 
-/// Appended bytes of one core after which a start should not have to read further back.
+/// A core writes a checkpoint after this many appended bytes, which bounds what startup must
+/// reread.
 const CHECKPOINT_BYTES: u64 = 64 << 20;
-/// The same for each of many logs, since each has some files to write and sync; but a start shall
-/// not have to read more than the second.
+/// The threshold grows by this much per changed log, because each has files to write and sync.
+/// `CHECKPOINT_BYTES_MAX` caps it.
 const CHECKPOINT_BYTES_PER_LOG: u64 = 1 << 20;
 const CHECKPOINT_BYTES_MAX: u64 = 1 << 30;

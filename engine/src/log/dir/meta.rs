@@ -1,4 +1,5 @@
-//! `meta.properties`: whose directory this is. Written once, by whoever formatted it.
+//! `meta.properties`: the cluster and node that own a directory. It is written once, when the
+//! directory is formatted.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -7,15 +8,15 @@ use wire::primitives::Uuid;
 
 use crate::error::DirError;
 
-/// What the file says.
+/// The content of `meta.properties`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MetaProperties {
-    /// `cluster.id`: 22 characters of base64url in a cluster that was formatted by today's tools,
-    /// any text in an older one.
+    /// `cluster.id`: 22 characters of base64url if formatted by current tools, but any text in
+    /// older clusters.
     pub cluster_id: String,
     /// `node.id`.
     pub node_id: i32,
-    /// `directory.id`; a Kafka before 3.7 wrote none.
+    /// `directory.id`. Kafka before 3.7 did not write it.
     pub directory_id: Option<Uuid>,
 }
 
@@ -39,7 +40,7 @@ impl MetaProperties {
     /// Reads the file at `path`, which is named in errors.
     ///
     /// # Errors
-    /// When it is of another version, or lacks or garbles a field.
+    /// Fails if the file has another version, or a field is missing or malformed.
     pub fn decode(path: &Path, bytes: &[u8]) -> Result<Self, DirError> {
         let bad = |reason: &str| DirError::unreadable(path, reason);
         let properties =
@@ -61,9 +62,10 @@ impl MetaProperties {
         }
         let cluster_id = field("cluster.id").ok_or_else(|| bad("without cluster.id"))?;
         let node_id = field("node.id").ok_or_else(|| bad("without node.id"))?;
-        let node_id = node_id.parse().map_err(|_| bad("with a node.id that is no number"))?;
+        let node_id = node_id.parse().map_err(|_| bad("with a node.id that is not a number"))?;
         let directory_id = field("directory.id").map(|id| id.parse()).transpose();
-        let directory_id = directory_id.map_err(|_| bad("with a directory.id that is no id"))?;
+        let directory_id =
+            directory_id.map_err(|_| bad("with a directory.id that is not a UUID"))?;
         Ok(Self { cluster_id, node_id, directory_id })
     }
 }

@@ -1,11 +1,11 @@
 //! A log directory: one root, usually one disk, with partitions below it.
 //!
-//! Several may exist, and one may fail alone. A directory is read once at start, on one core
-//! ([`DirContents`], which is `Send`); every core then has its own [`LogDir`] on it. The root holds
-//! what Kafka has there and, beside it, plain files of ours whose names start with `odradek`:
-//! Kafka's loader passes over plain files and stops at directories it does not know.
+//! A node may have several, and each can fail independently. A directory is read once at startup,
+//! on one core ([`DirContents`], which is `Send`). Every core then has its own [`LogDir`] for it.
+//! The root holds Kafka's files, and our own plain files whose names start with `odradek`: Kafka's
+//! loader ignores plain files but fails on unknown directories.
 //!
-//! Nothing that is not understood is changed. Refusals name the thing and the remedy.
+//! Unrecognized content is never changed. Errors name the file and the remedy.
 
 mod closed;
 mod deleted;
@@ -39,10 +39,10 @@ use crate::error::{DirError, LogError, is_full};
 use crate::ids::{PartitionId, TopicId};
 use crate::rt::{FileLock, Rt};
 
-/// What a path that is to be a log directory holds now.
+/// The state of a path that is configured as a log directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DirState {
-    /// Nothing, or it does not exist: may be formatted.
+    /// The directory is empty or missing, and may be formatted.
     Empty,
     /// A data directory of this node or another.
     Formatted(MetaProperties),
@@ -53,52 +53,55 @@ pub enum DirState {
 pub struct DirContents {
     /// The root.
     pub path: PathBuf,
-    /// Whose it is.
+    /// The cluster and node that own the directory.
     pub meta: MetaProperties,
     /// Partitions by name, sorted.
     pub partitions: Vec<TopicPartition>,
     /// Directories that wait for removal.
     pub deleted: Vec<PathBuf>,
-    /// Unfinished copies of partitions that were on their way here.
+    /// Incomplete copies of partitions that were being moved to this directory.
     pub futures: Vec<(TopicPartition, PathBuf)>,
-    /// How the last process left it; `None` after a crash.
+    /// The clean shutdown marker of the last process, or `None` after a crash.
     pub clean: Option<CleanShutdown>,
     /// Offsets below which Kafka, or an earlier run, synced everything.
     pub recovery_points: BTreeMap<TopicPartition, i64>,
     /// High watermarks as of a few seconds before the last stop.
     pub high_watermarks: BTreeMap<TopicPartition, i64>,
-    /// First offsets.
+    /// Log start offsets.
     pub log_starts: BTreeMap<TopicPartition, i64>,
     /// Offsets below which compacted topics are clean.
     pub cleaned_through: BTreeMap<TopicPartition, i64>,
-    /// What a replay does about damage; it fails unless this is set.
+    /// How a journal replay handles damage. By default it fails.
     pub on_journal_damage: OnDamage,
-    /// What we left, if it can still be believed.
+    /// Our state file from the last run, if it can still be trusted.
     own: Option<OwnState>,
-    /// Number of the stretch of time in which only we use the directory.
+    /// Identifies the period in which only Odradek has used the directory.
     generation: u64,
-    /// All names and files in it are durable, whoever wrote them; known once a run has begun.
+    /// Whether all names and files in the directory are durable, whichever process wrote them. Set
+    /// by `begin`.
     pub(crate) settled: bool,
-    /// Checkpoints by core, sorted by log; none when somebody else used the directory since.
+    /// The checkpoint entries of each core, sorted by log. Empty if another program has used the
+    /// directory since.
     checkpoints: BTreeMap<u16, Vec<Entry>>,
-    /// Logs that have gone since, and may come back empty. All cores share this; it is seldom used.
+    /// Logs that have moved to another broker since startup, and so may come back empty. All cores
+    /// share this rarely used set.
     gone: Mutex<BTreeSet<(Uuid, i32)>>,
 }
 
 /// Offsets of one log, for the files that Kafka reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CheckpointOffsets {
-    /// Everything below is synced.
+    /// Everything below this offset is synced.
     pub recovery_point: i64,
-    /// Everything below is acknowledged.
+    /// Everything below this offset is committed.
     pub high_watermark: i64,
     /// First readable offset.
     pub log_start: i64,
-    /// Everything below was compacted; `None` where nothing ever was.
+    /// Everything below this offset was compacted. `None` if the log was never compacted.
     pub cleaned_through: Option<i64>,
 }
 
-/// One core's hold on a log directory.
+/// One core's handle to a log directory.
 pub struct LogDir {
     rt: Rt,
     contents: Arc<DirContents>,
@@ -115,7 +118,7 @@ impl DirContents {
     /// Describes the directory at `path` without changing it.
     ///
     /// # Errors
-    /// When something is there that is no data directory, or that cannot be read.
+    /// Fails if the path cannot be read, or holds something other than a data directory.
     pub async fn inspect(rt: &Rt, path: &Path) -> Result<DirState, DirError> {
         let file = path.join(MetaProperties::FILE);
         match rt.read_file(&file, META_MAX).await {
@@ -138,10 +141,10 @@ impl DirContents {
         }
     }
 
-    /// Takes the directory for this process; to be held as long as it runs.
+    /// Locks the directory for this process. Hold the lock as long as the process runs.
     ///
     /// # Errors
-    /// When another process has it.
+    /// Fails if another process holds the lock.
     pub fn lock(rt: &Rt, path: &Path) -> Result<FileLock, DirError> {
         let file = path.join(LOCK_FILE);
         rt.lock_file(&file).map_err(|error| match error.kind() {
@@ -150,23 +153,23 @@ impl DirContents {
         })
     }
 
-    /// Takes the directory as [`DirContents::lock`] does, if anybody ever did: changes nothing.
+    /// Like [`DirContents::lock`], but only if the lock file already exists, so nothing is created.
     ///
     /// # Errors
-    /// When another process has it.
+    /// Fails if another process holds the lock.
     pub async fn lock_again(rt: &Rt, path: &Path) -> Result<Option<FileLock>, DirError> {
         let file = path.join(LOCK_FILE);
         match rt.exists(&file).await {
             Ok(true) => Self::lock(rt, path).map(Some),
             Ok(false) => Ok(None),
-            Err(error) => Err(DirError::io("look at", &file, &error)),
+            Err(error) => Err(DirError::io("inspect", &file, &error)),
         }
     }
 
-    /// Makes an empty directory this node's.
+    /// Formats an empty directory for this node.
     ///
     /// # Errors
-    /// What the file system reports.
+    /// Any file system error.
     pub async fn format(rt: &Rt, path: &Path, meta: &MetaProperties) -> Result<(), DirError> {
         let file = path.join(MetaProperties::FILE);
         let made: io::Result<()> = async {
@@ -184,7 +187,7 @@ impl DirContents {
     /// Reads a formatted directory's root, changing nothing.
     ///
     /// # Errors
-    /// When it holds something that is not understood.
+    /// Fails if the directory has unrecognized content.
     pub async fn read(rt: &Rt, path: &Path) -> Result<Self, DirError> {
         let DirState::Formatted(meta) = Self::inspect(rt, path).await? else {
             let reason = "missing; the directory is not formatted";
@@ -203,7 +206,7 @@ impl DirContents {
                     futures.push(((topic, partition), path.join(&entry.name)));
                 }
                 Some(DirKind::Parked) => {
-                    tracing::warn!(path = %path.join(&entry.name).display(), "left alone");
+                    tracing::warn!(path = %path.join(&entry.name).display(), "ignoring a stray partition directory");
                 }
                 None if harmless(&name) => {}
                 None => {
@@ -223,9 +226,9 @@ impl DirContents {
             }
         }
         let offsets = async |file: OffsetFile| match file.read(rt, path).await {
-            // We wrote it last, so a version that we do not know is damage.
+            // We were the last to write this file, so an unknown version means damage.
             Err(error @ DirError::Unreadable { .. }) if own.is_some() => {
-                tracing::warn!(%error, "a damaged checkpoint file is passed over");
+                tracing::warn!(%error, "ignoring a damaged offset checkpoint file");
                 Ok(BTreeMap::new())
             }
             read => read,
@@ -252,21 +255,22 @@ impl DirContents {
 }
 
 impl DirContents {
-    /// Begins a run on the directory: from here on nothing that was noted about a clean stop may
-    /// be believed by who comes next. To be called once, after every directory of the node was
-    /// read, and before any partition is opened.
+    /// Marks the directory as in use, so that the next process does not trust the earlier clean
+    /// shutdown. Call it once, after all directories of the node are read and before any partition
+    /// is opened.
     ///
     /// # Errors
-    /// What the file system reports.
+    /// Any file system error.
     pub async fn begin(&mut self, rt: &Rt) -> Result<(), DirError> {
         self.settled = self.clean.is_some() || self.settle(rt).await;
         let running = OwnState { generation: self.generation, stopped: None };
         let begun: io::Result<()> = async {
-            // Replacing the file also makes the names in the root durable, which a killed process
-            // may have left undone.
+            // Replacing the file also syncs the names in the root, which a killed process may not
+            // have done.
             match running.write(rt, &self.path).await {
                 Err(error) if is_full(&error) => {
-                    // Without it nothing is believed at the next start, which is slow and safe.
+                    // Without the state file the next start trusts no checkpoint, which is slow but
+                    // safe.
                     OwnState::forget(rt, &self.path).await?;
                 }
                 other => other?,
@@ -274,27 +278,27 @@ impl DirContents {
             CleanShutdown::clear(rt, &self.path).await
         }
         .await;
-        begun.map_err(|error| DirError::io("begin on", &self.path, &error))
+        begun.map_err(|error| DirError::io("start using", &self.path, &error))
     }
 
-    /// Makes durable what a killed process left in the partitions' directories, which need not survive a
-    /// loss of power yet. Where that fails, each log does it for itself, and may fail alone.
+    /// Syncs whatever a killed process left unsynced in the partition directories. If that fails,
+    /// each log syncs its own files and may fail individually.
     async fn settle(&self, rt: &Rt) -> bool {
         let dirs = self.partitions.iter();
         let dirs = dirs.map(|(topic, partition)| self.path.join(partition_dir(topic, *partition)));
         let settled = rt.sync_trees(&self.path, dirs.collect()).await;
         if let Err(error) = &settled {
-            tracing::warn!(path = %self.path.display(), %error, "cannot sync a log directory as a whole");
+            tracing::warn!(path = %self.path.display(), %error, "failed to sync the whole log directory, will sync each log separately");
         }
         settled.is_ok()
     }
 
-    /// Looks whether what a crash left in the journals of the directory, of all cores, can be
-    /// written to its logs; changes nothing.
+    /// Checks that the records left by a crash in all cores' journals can be replayed into their
+    /// logs. Changes nothing.
     ///
     /// # Errors
-    /// When a journal is not understood, or somebody else used the directory since. What the file
-    /// system reports.
+    /// Fails if a journal is unreadable, if another program has used the directory since the crash,
+    /// or on a file system error.
     pub async fn check_journals(&self, rt: &Rt) -> Result<(), DirError> {
         journal::check(
             rt,
@@ -306,12 +310,11 @@ impl DirContents {
         .await
     }
 
-    /// Writes what a crash left in the journals of the directory, which were
-    /// [checked](Self::check_journals), to its logs, and removes the journals that none of `cores`
-    /// cores will use. To be called once, before [`DirContents::begin`].
+    /// Replays the [checked](Self::check_journals) journals into their logs, and removes the
+    /// journals that none of `cores` cores will use. Call it once, before [`DirContents::begin`].
     ///
     /// # Errors
-    /// What the file system reports.
+    /// Any file system error.
     pub async fn replay_journals(&self, rt: &Rt, cores: usize) -> Result<(), DirError> {
         let replayed = journal::replay(rt, &self.path, cores, self.on_journal_damage).await?;
         if replayed.journals > 0 {
@@ -324,7 +327,7 @@ impl DirContents {
     /// Writes the offsets of all cores' logs into the files that Kafka reads. One caller at a time.
     ///
     /// # Errors
-    /// What the file system reports; each file is the old or the new one.
+    /// Any file system error. Each file then has either its old or its new content.
     pub async fn write_positions(
         &self,
         rt: &Rt,
@@ -346,11 +349,11 @@ impl DirContents {
         Ok(())
     }
 
-    /// Ends a run in order, as the broker registration of `broker_epoch`: all logs are closed, and
-    /// every core has written its last checkpoint and `positions` holds them all.
+    /// Records a clean shutdown with `broker_epoch`. All logs must be closed, every core must have
+    /// written its final checkpoint, and `positions` must cover all logs.
     ///
     /// # Errors
-    /// What the file system reports; the next start then takes the directory for one that crashed.
+    /// Any file system error. The next start then treats the shutdown as a crash.
     pub async fn end(
         &self,
         rt: &Rt,
@@ -370,19 +373,19 @@ impl DirContents {
         self.partitions.binary_search_by(|(t, p)| (t.as_str(), *p).cmp(&wanted)).is_ok()
     }
 
-    /// Whether an earlier run had a log here.
+    /// Whether an earlier run had this partition's log in this directory.
     #[must_use]
     pub fn knows(&self, topic_id: TopicId, partition: i32) -> bool {
         self.entries_of(topic_id, partition).next().is_some()
     }
 
-    /// Another broker has the log now: what was here counts no more.
+    /// Disregards a log's checkpoint entries, because the partition has moved to another broker.
     pub fn forget(&self, topic_id: TopicId, partition: PartitionId) {
         let mut gone = self.gone.lock().unwrap_or_else(PoisonError::into_inner);
         gone.insert((topic_id.0, partition.0));
     }
 
-    /// Whether a log was here that another broker has had since.
+    /// Whether this log was here but has since moved to another broker.
     pub(crate) fn has_forgotten(&self, topic_id: TopicId, partition: i32) -> bool {
         let gone = self.gone.lock().unwrap_or_else(PoisonError::into_inner);
         gone.contains(&(topic_id.0, partition))
@@ -397,7 +400,7 @@ impl DirContents {
         })
     }
 
-    /// What checkpoints say of a log, the furthest first.
+    /// A log's entries in all checkpoints, highest offset first.
     fn entries(&self, topic_id: TopicId, partition: i32) -> Vec<Entry> {
         let mut entries: Vec<Entry> = self.entries_of(topic_id, partition).cloned().collect();
         entries.sort_by_key(|entry| std::cmp::Reverse(entry.offset));
@@ -425,14 +428,14 @@ async fn read_checkpoint(
             Err(DirError::unreadable(&path, error.to_string()))
         }
         Err(OwnFileError::Damaged) => {
-            tracing::warn!(path = %path.display(), "damaged, and passed over: logs are read instead");
+            tracing::warn!(path = %path.display(), "ignoring a damaged checkpoint file, will recover the logs from their segments");
             Ok(None)
         }
     }
 }
 
 impl LogDir {
-    /// This core's hold on a directory that was read.
+    /// Creates this core's handle to a directory that has been read.
     #[must_use]
     pub fn attach(rt: &Rt, contents: &Arc<DirContents>) -> Rc<Self> {
         let journal = contents.path.join(Journal::file_name(rt.core().0));
@@ -458,7 +461,7 @@ impl LogDir {
         self.journal.set_limits(limits);
     }
 
-    /// Bytes of this core's journal that are in use: their logs' files may not have them yet.
+    /// Bytes in use in this core's journal. The segment files may not have these bytes yet.
     #[must_use]
     pub fn journal_used_bytes(&self) -> u64 {
         self.journal.used_bytes()
@@ -472,20 +475,22 @@ impl LogDir {
         &self.long_files
     }
 
-    /// Leaves this core's journal empty; its logs are closed.
+    /// Empties and closes this core's journal. Its logs must be closed.
     ///
     /// # Errors
-    /// When it holds what could not be synced in its log, or cannot be written.
+    /// Fails if the journal holds data that could not be synced to its log, or if it cannot be
+    /// written.
     pub async fn close_journal(&self) -> Result<(), LogError> {
         self.journal.close().await
     }
 
-    /// What earlier runs knew of a log, the furthest first; each entry has to prove itself.
+    /// A log's checkpoint entries from earlier runs, highest offset first. Each must be verified
+    /// before use.
     pub(crate) fn entries(&self, topic_id: TopicId, partition: i32) -> Vec<Entry> {
         self.contents.entries(topic_id, partition)
     }
 
-    /// Number of the stretch of time in which only we use the directory.
+    /// Identifies the period in which only Odradek has used the directory.
     pub(crate) fn generation(&self) -> u64 {
         self.contents.generation
     }
@@ -494,8 +499,8 @@ impl LogDir {
         &self.rt
     }
 
-    /// Whether nobody else used the directory since our last run. Of its logs that holds from when
-    /// we opened them on, which their entries tell.
+    /// Whether no other program has used the directory since our last run. For a single log this
+    /// holds only once we have opened it, which its checkpoint entries show.
     pub(crate) fn is_ours(&self) -> bool {
         self.contents.own.is_some()
     }
@@ -506,7 +511,7 @@ impl LogDir {
         &self.contents.path
     }
 
-    /// What it held at start.
+    /// The directory's contents at startup.
     #[must_use]
     pub fn contents(&self) -> &DirContents {
         &self.contents
@@ -535,13 +540,13 @@ impl LogDir {
 
 impl Drop for LogDir {
     fn drop(&mut self) {
-        // It knows its logs, and they know it.
+        // Break the reference cycle between the journal and its logs.
         self.journal.forget();
     }
 }
 
-/// What file systems and people leave in a root, and what the node itself puts there before the
-/// directory is formatted.
+/// Whether a name may appear in an unformatted directory: files left by file systems or people, or
+/// written by the node before it formats.
 fn harmless(name: &str) -> bool {
     name == "lost+found"
         || name == REMOTE_INDEX_CACHE
@@ -550,11 +555,11 @@ fn harmless(name: &str) -> bool {
         || name.ends_with(".tmp")
 }
 
-/// What Kafka read of tiered topics' indexes; it makes the directory anew where it is missing.
+/// Kafka's cache of tiered topics' indexes. Kafka recreates the directory if it is missing.
 const REMOTE_INDEX_CACHE: &str = "remote-log-index-cache";
 /// Kafka's lock file; holding it keeps Kafka out as well.
 const LOCK_FILE: &str = ".lock";
-/// A checkpoint of a million partitions.
+/// Maximum size of a core's checkpoint, enough for a million partitions.
 const CHECKPOINT_MAX: usize = 1 << 30;
 /// `meta.properties` has four short lines.
 const META_MAX: usize = 64 << 10;

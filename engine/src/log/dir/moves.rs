@@ -1,4 +1,4 @@
-//! Partitions that move between log directories, as their directories see it.
+//! The directory side of moving partitions between log directories.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -18,12 +18,12 @@ use crate::log::Log;
 use crate::rt::Rt;
 
 impl DirContents {
-    /// Finishes moves between `dirs` that a crash interrupted at their last step: of a partition
-    /// that is in two of them, and in one with a note that it came from the other, one goes. To be
-    /// called once journals are replayed.
+    /// Completes moves between `dirs` that a crash interrupted at their last step. If a partition
+    /// exists in two directories, and one copy has a note that it came from the other, one of them
+    /// is removed. Call it after the journals are replayed.
     ///
     /// # Errors
-    /// What the file system reports.
+    /// Any file system error.
     pub async fn finish_moves(rt: &Rt, dirs: &mut [Self]) -> Result<(), DirError> {
         let mut holders: BTreeMap<TopicPartition, Vec<usize>> = BTreeMap::new();
         for (index, dir) in dirs.iter().enumerate() {
@@ -43,7 +43,7 @@ impl DirContents {
         Ok(())
     }
 
-    /// Renames a partition's directory to be removed.
+    /// Renames a partition's directory to mark it for removal.
     async fn let_go(&mut self, rt: &Rt, name: &TopicPartition) -> Result<(), DirError> {
         let from = self.path.join(partition_dir(&name.0, name.1));
         let to = deleted_path(rt, &self.path, &name.0, name.1);
@@ -53,14 +53,14 @@ impl DirContents {
         }
         .await;
         gone.map_err(|error| DirError::io("rename", &from, &error))?;
-        tracing::info!(path = %from.display(), "moved to another log directory, removed here");
+        tracing::info!(path = %from.display(), "removing the old copy of a partition that was moved to another log directory");
         self.partitions.retain(|other| other != name);
         self.deleted.push(to);
         Ok(())
     }
 }
 
-/// Which of the `holders` of a partition others stand in for.
+/// The `holders` of a partition whose copy is superseded by another holder's.
 async fn superseded(
     rt: &Rt,
     dirs: &[DirContents],
@@ -81,7 +81,7 @@ async fn superseded(
         }
         let stayed = place(source).join(Note::stayed(Uuid(note.id)));
         let stayed = rt.exists(&stayed).await;
-        let stayed = stayed.map_err(|error| DirError::io("look at", &place(source), &error))?;
+        let stayed = stayed.map_err(|error| DirError::io("inspect", &place(source), &error))?;
         superseded.insert(if stayed { copy } else { source });
     }
     Ok(superseded)
@@ -91,7 +91,7 @@ impl LogDir {
     /// Removes the directory of an unfinished copy, if it is there.
     ///
     /// # Errors
-    /// What the file system reports.
+    /// Any file system error.
     pub async fn discard_future(&self, path: &Path) -> Result<(), LogError> {
         match self.put_away(path, &self.deleted_path("moved", 0)).await {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
@@ -101,20 +101,20 @@ impl LogDir {
         }
     }
 
-    /// The topic that an unfinished copy belongs to, if it says so.
+    /// The topic id of an incomplete copy, if it has one.
     pub async fn topic_of_future(&self, path: &Path) -> Option<TopicId> {
         topic_id(&self.rt, path).await
     }
 
-    /// A log continues in another directory. Its entry here stays until that is known everywhere
-    /// ([`LogDir::forget`]), so a start without the other directory notices that the log is
-    /// missing.
+    /// Detaches a log that has moved to another directory. Its checkpoint entry stays until the
+    /// move is recorded everywhere ([`LogDir::forget`]), so that a start without the other
+    /// directory notices that the log is missing.
     pub(crate) fn leave(&self, log: &Log) {
         self.ledger.leave(log.key());
     }
 
-    /// Forgets a log that went to another directory, once the controller and the home file name
-    /// that directory.
+    /// Drops the checkpoint entry of a moved log, once the controller and the home file name its
+    /// new directory.
     pub fn forget(self: &Rc<Self>, topic_id: TopicId, partition: PartitionId) {
         if self.ledger.forget((topic_id.0, partition.0)) {
             self.checkpoint_soon();

@@ -1,9 +1,9 @@
-//! `odradek.state`: who used a log directory last.
+//! `odradek.state`: detects whether another program has used a log directory since our last run.
 //!
-//! Kafka may run on our directory between two runs of ours, and rewrite what our checkpoint and
-//! sidecars speak of. It leaves `.kafka_cleanshutdown` with another broker epoch, or none; our own
-//! file says what we left. Where the two do not fit, a new `generation` begins, and nothing of an
-//! older one is believed.
+//! Kafka may run on our directory between two of our runs, and rewrite the data that our checkpoint
+//! and sidecars describe. It then leaves `.kafka_cleanshutdown` with another broker epoch, or no
+//! such file. Our own file records what we left. If the two do not match, a new `generation`
+//! begins, and nothing from an older generation is trusted.
 
 use std::io;
 use std::path::Path;
@@ -13,12 +13,12 @@ use super::CleanShutdown;
 use crate::error::DirError;
 use crate::rt::Rt;
 
-/// What the file says.
+/// The content of `odradek.state`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OwnState {
-    /// Changes whenever somebody else may have changed the directory.
+    /// Changes whenever another program may have changed the directory.
     pub generation: u64,
-    /// Broker epoch with which we stopped in order; `None` while we run.
+    /// The broker epoch of our clean shutdown. `None` while we run.
     pub stopped: Option<i64>,
 }
 
@@ -39,7 +39,7 @@ impl OwnState {
                 Err(DirError::unreadable(&path, error.to_string()))
             }
             Err(OwnFileError::Damaged) => {
-                tracing::warn!(path = %path.display(), "damaged, and passed over");
+                tracing::warn!(path = %path.display(), "ignoring a damaged state file, will recover the logs without checkpoints");
                 Ok(None)
             }
         }
@@ -61,7 +61,7 @@ impl OwnState {
         }
     }
 
-    /// Whether nobody else used the directory since, as far as can be told.
+    /// Whether no other program has used the directory since our last run, as far as we can tell.
     pub(super) fn continues(&self, clean: Option<CleanShutdown>) -> bool {
         self.stopped == clean.map(|clean| clean.broker_epoch)
     }

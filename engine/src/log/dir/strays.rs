@@ -13,7 +13,7 @@ impl LogDir {
     /// is free then, and nothing is deleted. Returns where the directory is now.
     ///
     /// # Errors
-    /// When it could not be renamed, or the name is not durable.
+    /// Fails if the directory cannot be renamed, or the rename cannot be synced.
     pub async fn set_aside(&self, topic: &str, partition: i32) -> Result<PathBuf, LogError> {
         let mut unique = [0; 16];
         self.rt.fill_random(&mut unique);
@@ -26,7 +26,7 @@ impl LogDir {
         tracing::warn!(
             from = %from.display(),
             to = %to.display(),
-            "set aside: it belongs to no topic of this cluster"
+            "partition directory was set aside: it belongs to no topic of this cluster"
         );
         Ok(to)
     }

@@ -45,7 +45,7 @@ impl Journal {
         true
     }
 
-    /// Every log in a half is synced, so the half is not needed any more.
+    /// Writes and syncs every log that has bytes in a half, so that the half can be reused.
     async fn clean_half(&self, index: usize) -> Result<(), LogError> {
         let owners = self.state.borrow().halves[index].owners.clone();
         let began = self.rt.now();
@@ -71,9 +71,9 @@ impl Journal {
         Ok(())
     }
 
-    /// Whether the next of a half's logs are to be written, after the first `written` of them.
-    /// Appends wait behind these writes, so they are spread over four fifths of the time in which the
-    /// other half takes as much, or over [`CLEANING`] where that is shorter.
+    /// Whether to write the next logs of a half, after the first `written`. These writes delay
+    /// appends, so they are spread over four fifths of the time that the other half takes to fill
+    /// as far, or over [`CLEANING`] if that is shorter.
     fn is_due(
         &self,
         index: usize,
@@ -99,7 +99,7 @@ impl Journal {
         for (owner, _) in owners {
             match owner.file().await {
                 Ok(file) => files.push(file),
-                // Each syncs its own, and tells.
+                // Fall back to one sync per log, which also reports the error.
                 Err(_) => return,
             }
         }
@@ -114,7 +114,7 @@ impl Journal {
         }
     }
 
-    /// Has everything in the journal synced, and says so in the file.
+    /// Syncs all logs with bytes in the journal, and marks the journal file as empty.
     pub(super) async fn empty(self: &Rc<Self>) -> Result<(), LogError> {
         let (file, generation, is_filled) = loop {
             self.moved
@@ -133,7 +133,8 @@ impl Journal {
                 self.clean_half(index).await?;
             }
             let mut state = self.state.borrow_mut();
-            // Appends go past it by now, but a log may have been cut off meanwhile, which is noted here.
+            // Appends bypass the journal by now, but a log truncated meanwhile may have added a
+            // void entry.
             if state.is_settled() {
                 state.stage = Stage::Closed;
                 state.halves = <[Half; 2]>::default();
@@ -144,7 +145,8 @@ impl Journal {
         let Some(file) = file else { return Ok(()) };
         let retired = self.retire(file, generation, is_filled).await;
         if retired.is_err() {
-            // The file may still be marked as in use, so the directory must not count as closed in order.
+            // The file may still be marked as in use, so the directory must not count as cleanly
+            // shut down.
             self.state.borrow_mut().stage = Stage::Failed;
         }
         retired
@@ -158,7 +160,8 @@ impl Journal {
         }
         file.close().await.map_err(failed)?;
         if !is_filled {
-            // Nothing is in it, and the next start makes another.
+            // The file is empty and was never fully initialized, and the next start creates a new
+            // one.
             self.rt.remove_file(&self.path).await.map_err(failed)?;
         }
         Ok(())
@@ -170,23 +173,24 @@ async fn clean(journal: Rc<Journal>, index: usize) {
         Ok(()) => {
             let mut state = journal.state.borrow_mut();
             state.halves[index] = Half::default();
-            // Appends that wait for memory by now do not ask for it again.
+            // Appends that already wait for memory do not request cleaning again, so check for them
+            // here.
             let mut owners = state.half().owners.iter();
             let is_short = owners.next().is_some_and(|(owner, _)| owner.cx.dirty.is_half_full());
             state.clean_now |= is_short;
         }
-        // Some of it may be nowhere else.
+        // The half may hold the only copy of some records, so it must not be reused.
         Err(error) => journal.fail(&error.to_string()),
     }
     journal.moved.wake_all();
     journal.work.raise();
 }
 
-/// From so many logs on one sync of the file system is cheaper than one for each.
+/// With at least this many logs, one sync of the file system is cheaper than one sync per log.
 const TOGETHER_MIN: usize = 8;
 /// Longest time over which a half's logs are written.
 const CLEANING: Duration = Duration::from_secs(2);
-/// How often it is looked whether more of them are due.
+/// How often to check whether more logs of a half are due to be written.
 const PAUSE: Duration = Duration::from_millis(5);
 /// Logs that are written to at a time.
 const WRITES_MAX: usize = 16;

@@ -23,8 +23,8 @@ impl Journal {
         self.work.raise();
     }
 
-    /// Sees to it that a frame of `bytes` has its place: begins the other half where this one is
-    /// full. Nothing is on its way to the device.
+    /// Ensures that there is room for a frame of `bytes`, switching halves if this one is full. No
+    /// write may be in flight.
     async fn make_place(self: &Rc<Self>, bytes: u64) -> io::Result<()> {
         let half_bytes = self.half_bytes();
         if !self.state.borrow().half().takes(bytes, half_bytes) && !self.switch().await {
@@ -37,17 +37,17 @@ impl Journal {
             }
             (state.file(), state.active as u64 * half_bytes, state.generation)
         };
-        // Before any frame: under the head of its last use, a half with a frame of this one would
-        // look damaged.
+        // Write the head before any frame: a new frame under the head of the half's previous use
+        // would look like damage.
         self.write_head(&file, start, generation, true).await?;
-        // Cleaning may have failed meanwhile, when nobody knew of the frame that this is for.
+        // Cleaning may have failed meanwhile, without failing the frame that the caller holds.
         match self.state.borrow().stage {
-            Stage::Failed => Err(io::Error::other("it failed before")),
+            Stage::Failed => Err(io::Error::other("the journal had already failed")),
             _ => Ok(()),
         }
     }
 
-    /// Gives a frame its place, and returns its write.
+    /// Assigns a frame its position in the journal, and returns its write.
     fn send(&self, mut frame: Frame) -> impl Future<Output = io::Result<()>> + use<> {
         let (len, payload) = (frame.whole_len(), frame.len - format::FRAME_HEAD_BYTES);
         let mut state = self.state.borrow_mut();
@@ -75,7 +75,7 @@ impl Journal {
         async move { file.write_at(Rc::new(frame.buf), len, at).await }
     }
 
-    /// Takes in that the frame longest under way is durable, and tells its owners.
+    /// Marks the oldest frame in flight as durable, and notifies its appenders.
     fn landed(&self) {
         let owners = {
             let mut state = self.state.borrow_mut();
@@ -108,7 +108,7 @@ impl Journal {
     pub(super) fn fail(&self, reason: &str) {
         if self.state.borrow().stage != Stage::Failed {
             let path = self.path.display();
-            tracing::error!(%path, reason, "the commit journal failed: appends go on without it");
+            tracing::error!(%path, reason, "the commit journal failed, appends continue without it");
             self.leave(Stage::Failed);
         }
     }
@@ -145,7 +145,7 @@ async fn run(guard: Guard) {
                 && let Err(error) = journal.make_place(frame.whole_len() as u64).await
             {
                 journal.fail(&error.to_string());
-                // Where it had failed before, these were not found among those who wait.
+                // If the journal had already failed, `fail` did not find this frame's appenders.
                 frame.owners.iter().for_each(|(owner, _)| owner.without_journal());
                 return;
             }
@@ -160,7 +160,7 @@ async fn run(guard: Guard) {
             }
         }
         if alarm.is_some_and(|due| due <= journal.rt.now()) {
-            // Where that fails there is nothing more to do, which is seen at once.
+            // If the switch fails, the next iteration sees the failed state and exits.
             let _ = journal.switch().await;
             continue;
         }
@@ -191,12 +191,12 @@ async fn run(guard: Guard) {
 #[derive(Clone, Copy)]
 enum Wait {
     ForWork,
-    /// Then the half in use is to be cleaned.
+    /// Wait until this instant, then clean the active half.
     Until(Instant),
 }
 
 impl State {
-    /// None when the task may end.
+    /// What to wait for, or `None` if the task may exit.
     fn wait(&self) -> Option<Wait> {
         let cleaning = self.halves.iter().any(|half| half.cleaning);
         let over = matches!(self.stage, Stage::Closed | Stage::Failed);
@@ -219,7 +219,7 @@ impl State {
     }
 }
 
-/// Marks the task as ended; a panic in it stops the journal, loudly.
+/// Marks the flush task as ended. If it panicked, fails the journal with an error.
 struct Guard(Rc<Journal>);
 
 impl Drop for Guard {

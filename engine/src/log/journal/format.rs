@@ -13,36 +13,38 @@
 //!        40 data bytes u32  44 name of the partition's directory, then data
 //! ```
 //!
-//! All numbers are little-endian. A frame counts if its checksum is right, its generation that of
-//! its half's head, and its number the next one. Several are written at a time, and a frame is
-//! acknowledged when those before it are durable, too; so the first that does not count ends the
-//! half. Each says how many before it were still under way when it was sealed: all earlier ones were
-//! durable, and if one of them does not count now, that is damage and not a crash.
+//! All numbers are little-endian. A frame is valid if its checksum is right, its generation matches
+//! its half's head, and its number is the next one. Several frames are written at a time, and a
+//! frame is acknowledged only when all earlier ones are durable, so the first invalid frame ends
+//! the half. Each frame records how many frames before it were still in flight when it was sealed.
+//! All earlier ones were durable, so if one of those is invalid now, the cause is damage and not a
+//! crash.
 
 use crc32fast::Hasher;
 use wire::primitives::Uuid;
 
 use crate::buf::BLOCK;
 
-/// Bytes in front of a half's first frame.
+/// Size of a half's head, which precedes its first frame.
 pub(super) const HEAD_BYTES: usize = BLOCK;
-/// Bytes in front of a frame's first entry.
+/// Size of a frame's head, which precedes its first entry.
 pub(super) const FRAME_HEAD_BYTES: usize = 64;
 /// Bytes of an entry without its name and data.
 pub(super) const ENTRY_HEAD_BYTES: usize = 44;
 
-/// What the head of a half says.
+/// The head of a journal half.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Head {
-    /// Its frames are needed, as far as they count.
+    /// Whether the half's valid frames must be replayed.
     pub(super) in_use: bool,
-    /// Every block of the file was written to. Earlier releases do not say so.
+    /// Whether every block of the file has been written at least once. Earlier releases do not set
+    /// this.
     pub(super) is_filled: bool,
     /// Rises with each use of either half.
     pub(super) generation: u64,
     /// The log directory that the journal belongs to.
     pub(super) directory: Uuid,
-    /// Of each half, its head included.
+    /// The size of each half, including its head.
     pub(super) half_bytes: u64,
 }
 
@@ -50,34 +52,34 @@ pub(super) struct Head {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum BadHead {
     #[error(
-        "of version {0}, which a newer release of Odradek wrote; use that release, and stop it in \
-         order before this one is started"
+        "of version {0}, which a newer release of Odradek wrote; use that release, and shut it \
+         down cleanly before starting this one"
     )]
     Newer(u16),
     #[error("damaged")]
     Damaged,
 }
 
-/// A range of bytes in a file.
+/// The segment and position that an entry's bytes belong to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Target<'a> {
-    /// Of the partition's directory.
+    /// The name of the partition's directory.
     pub(super) name: &'a str,
     pub(super) topic_id: Uuid,
     pub(super) partition: i32,
     /// Base offset of the segment.
     pub(super) base: i64,
-    /// Of the first byte.
+    /// The position of the first byte in the segment.
     pub(super) position: u64,
 }
 
 /// One entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Entry<'a> {
-    /// These bytes belong there.
+    /// Bytes to write at the target.
     Bytes(Target<'a>, &'a [u8]),
-    /// Earlier entries of the partition do not count any more: its end was cut off, and is written
-    /// anew.
+    /// Cancels the partition's earlier entries, because its log was truncated and is being
+    /// rewritten.
     Void(Target<'a>),
 }
 
@@ -115,19 +117,19 @@ impl Head {
     }
 }
 
-/// Where a frame stands.
+/// A frame's position in the sequence of frames.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct FramePosition {
-    /// Of its half.
+    /// The generation of the frame's half.
     pub(super) generation: u64,
-    /// In its half, from 0 on.
+    /// The frame's number within its half, starting at 0.
     pub(super) number: u64,
-    /// Frames right before it that are not known to be durable.
+    /// The number of directly preceding frames that are not known to be durable.
     pub(super) under_way: usize,
 }
 
-/// The checksum of a frame's first entries, taken while the processor's cache still has them: at the end
-/// they would have to be fetched again.
+/// The running checksum of a frame's entries. It is updated while they are still in the CPU cache,
+/// to avoid loading them again at the end.
 #[derive(Clone, Debug, Default)]
 pub(super) struct FrameSum {
     hasher: Hasher,
@@ -135,7 +137,7 @@ pub(super) struct FrameSum {
 }
 
 impl FrameSum {
-    /// Takes in what the payload has more than the last time. It only grows from here on.
+    /// Adds the part of `payload` that is new since the last call. The payload must only grow.
     pub(super) fn follow(&mut self, payload: &[u8]) {
         self.hasher.update(&payload[self.bytes..]);
         self.bytes = payload.len();
@@ -154,8 +156,8 @@ impl FrameSum {
     }
 }
 
-/// Completes the frame at the front of `buf`: `payload` bytes of `entries` entries lie behind the
-/// room for its head, and `sum` is of the first of them.
+/// Completes the frame at the start of `buf`. After the space for its head come `entries` entries
+/// with `payload` bytes in total, and `sum` covers a prefix of them.
 pub(super) fn seal(
     buf: &mut [u8],
     position: FramePosition,
@@ -176,8 +178,8 @@ pub(super) fn seal(
     buf[36..FRAME_HEAD_BYTES].fill(0);
 }
 
-/// The entries of the frame at the front of `bytes`, and its bytes with padding; none if it does
-/// not count.
+/// Parses the frame at the start of `bytes`. Returns its entries and padded length, or `None` if it
+/// is invalid.
 pub(super) fn open(bytes: &[u8], generation: u64, number: u64) -> Option<(Vec<Entry<'_>>, usize)> {
     let head = bytes.get(..FRAME_HEAD_BYTES)?;
     let named =
@@ -214,8 +216,8 @@ pub(super) fn entry_bytes(name: &str) -> usize {
 }
 
 impl Target<'_> {
-    /// Writes the part of an entry before its data; the number of data bytes comes with
-    /// [`set_data_bytes`].
+    /// Writes the part of an entry before its data. [`set_data_bytes`] fills in the data length
+    /// later.
     pub(super) fn encode(&self, is_void: bool, at: &mut [u8]) {
         at[0] = if is_void { VOID } else { BYTES };
         at[1] = u8::try_from(self.name.len()).expect("a file name");
@@ -229,7 +231,7 @@ impl Target<'_> {
     }
 }
 
-/// Says how many data bytes follow the entry that begins at the front of `entry`.
+/// Sets the data length in the entry at the start of `entry`.
 pub(super) fn set_data_bytes(entry: &mut [u8], count: usize) {
     let count = u32::try_from(count).expect("an entry is small");
     entry[40..44].copy_from_slice(&count.to_le_bytes());

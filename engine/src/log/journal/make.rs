@@ -1,4 +1,4 @@
-//! Making a journal's file.
+//! Creates and initializes a journal's file.
 //!
 //! The file is usable as soon as it has its length. But the first write to a block also changes the
 //! file system's metadata, and waits for that. So the unused half is filled with zeros, little by
@@ -15,22 +15,23 @@ use crate::rt::{File, OpenMode};
 /// A journal's file that can be used.
 struct Made {
     file: File,
-    /// The highest that either half had.
+    /// The highest generation in either half.
     generation: u64,
-    /// The same file, for what need not be durable at once; none where nothing is to be filled.
+    /// A second handle without `O_DSYNC`, for filling the file with zeros. `None` if it is already
+    /// filled.
     unfilled: Option<File>,
 }
 
 /// Which blocks of a new file were never written.
 #[derive(Default)]
 pub(super) struct Fresh {
-    /// Bytes of each half in front of them; as many as it has when there are none.
+    /// How many bytes of each half have been written. It equals the half's size when none are left.
     written: [u64; 2],
-    /// The half that zeros are on their way to.
+    /// The half that a write of zeros is in flight to.
     filling: Option<usize>,
-    /// Somebody sees to them.
+    /// Whether a task is filling the unwritten blocks.
     looked_after: bool,
-    /// There are some still.
+    /// Whether unwritten blocks remain.
     remain: bool,
 }
 
@@ -38,14 +39,14 @@ pub(super) struct Fresh {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Gap {
     None,
-    /// The rest of a half, from there on.
+    /// The rest of the given half, from the given position on.
     At(usize, u64),
-    /// Something of the half that frames are written to.
+    /// Part of the active half, which cannot be filled while frames are written to it.
     InUse,
 }
 
 impl Journal {
-    /// Creates the file, or takes the existing one. The first frames wait for that.
+    /// Creates the file, or opens the existing one. The first frames wait for this.
     pub(super) fn make(self: &Rc<Self>) {
         self.state.borrow_mut().stage = Stage::Making;
         let journal = Rc::clone(self);
@@ -53,18 +54,18 @@ impl Journal {
             let unfilled = match journal.open_file().await {
                 Ok(made) => journal.ready(made),
                 Err(error) => {
-                    // Nothing is in it, and nothing will be.
+                    // The journal is still empty, so it can simply be closed.
                     let path = journal.path.display();
-                    tracing::warn!(%path, "appends go without a commit journal: {error}");
+                    tracing::warn!(%path, "failed to create the commit journal, appends continue without it: {error}");
                     journal.leave(Stage::Closed);
                     None
                 }
             };
             if let Some(file) = unfilled {
                 if let Err(error) = journal.fill(file).await {
-                    // Frames tell of their own errors.
+                    // Only log this: frame writes report their own errors.
                     let path = journal.path.display();
-                    tracing::warn!(%path, "the commit journal stays slower than it might be: {error}");
+                    tracing::warn!(%path, "failed to prefill the commit journal with zeros, so its first writes will be slower: {error}");
                 }
                 journal.state.borrow_mut().fresh.looked_after = false;
                 journal.moved.wake_all();
@@ -76,7 +77,7 @@ impl Journal {
     fn ready(self: &Rc<Self>, made: Made) -> Option<File> {
         let mut state = self.state.borrow_mut();
         if state.stage != Stage::Making {
-            // Nobody will write any more.
+            // The journal was closed or failed meanwhile.
             return None;
         }
         (state.file, state.generation) = (Some(made.file), made.generation);
@@ -123,13 +124,14 @@ impl Journal {
         Ok(Made { file, generation, unfilled })
     }
 
-    /// Gives a file its blocks, none of them written.
+    /// Allocates the file's blocks without writing them.
     async fn allocate(&self, file: &File, bytes: u64) -> io::Result<()> {
         let space = self.rt.space(self.path.parent().unwrap_or(&self.path)).await?;
         if space.free_bytes < bytes * SPACE_FACTOR {
             return Err(io::Error::new(io::ErrorKind::StorageFull, "the disk is nearly full"));
         }
-        // Of another size: what it said was replayed at the start.
+        // An existing file has the wrong size. Its content was replayed at startup, so it can be
+        // dropped.
         file.truncate(0).await?;
         file.allocate(bytes).await
     }
@@ -141,7 +143,7 @@ impl Journal {
         zeros.fill(0);
         let zeros = Rc::new(zeros);
         loop {
-            // Woken when a half is free, and when it is over.
+            // Woken when a half becomes free, and when the journal closes or fails.
             let gap = self.moved.until(0, || match self.next_gap(half_bytes) {
                 Gap::InUse => {
                     self.clean_soon();
@@ -158,7 +160,7 @@ impl Journal {
             self.state.borrow_mut().fresh.filled(half, at + count as u64);
             self.moved.wake_all();
             written?;
-            // Every sync of others waits for what the device has taken of this.
+            // Pause between writes, because other syncs have to wait for these zeros.
             self.rt.sleep(FILL_PAUSES * (self.rt.now() - began)).await;
         }
         file.sync().await?;
@@ -168,7 +170,7 @@ impl Journal {
         Ok(())
     }
 
-    /// Where zeros go next.
+    /// The next unwritten region to fill with zeros.
     fn next_gap(&self, half_bytes: u64) -> Gap {
         let state = self.state.borrow();
         if state.closing || state.stage != Stage::Ready {
@@ -198,12 +200,12 @@ impl Fresh {
         self.written[half] = self.written[half].max(end);
     }
 
-    /// Whether zeros are on their way to a half: frames have to wait for them.
+    /// Whether a write of zeros to this half is in flight. Frames must wait for it.
     pub(super) fn is_filling(&self, half: usize) -> bool {
         self.filling == Some(half)
     }
 
-    /// Whether nothing more is written but frames.
+    /// Whether the filling task has ended, so that only frames are written.
     pub(super) fn is_settled(&self) -> bool {
         !self.looked_after
     }
@@ -214,7 +216,7 @@ impl Fresh {
     }
 }
 
-/// How much longer than each write of zeros is the pause behind it.
+/// The pause after each write of zeros, as a multiple of the write's duration.
 const FILL_PAUSES: u32 = 2;
-/// How often the journal has to fit into the free room of the disk to be made.
+/// The journal is created only if the free disk space is at least this multiple of its size.
 const SPACE_FACTOR: u64 = 4;

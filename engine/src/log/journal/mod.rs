@@ -1,13 +1,13 @@
 //! A core's commit journal in one log directory: many small durable appends, one sync.
 //!
-//! An append of a few kilobytes pays for a write and a sync of its log's file, and where a hundred
-//! logs are appended to, none of that is shared. So small appends go to the journal as well: what
-//! all logs of the core append while a frame is being written is the next frame, and that is what
-//! acknowledges them. A frame is one synchronous write (`O_DSYNC`): an fdatasync behind each write
-//! takes a thread of the kernel, and twice the CPU. The logs' own files take the same bytes later,
-//! in larger writes, and are synced when the journal needs its room again. Its own file is made once
-//! and never grows, so a write of it has no file system's bookkeeping to wait for once all of it was
-//! written to ([`make`]): that pays off for one log, too.
+//! An append of a few kilobytes costs a write and a sync of its log's file, and a hundred logs
+//! cannot share that cost. So small appends also go to the journal. Everything that the core's logs
+//! append while one frame is being written forms the next frame, whose write acknowledges those
+//! appends. A frame is one `O_DSYNC` write, because an fdatasync after each write would need a
+//! kernel thread and twice the CPU. The logs' own files get the same bytes later, in larger writes,
+//! and are synced when the journal needs its space again. The journal file is created once and
+//! never grows. Once all its blocks have been written ([`make`]), its writes wait for no file
+//! system metadata, which pays off even for a single log.
 //!
 //! ```text
 //! append ─┬─▶ the log's chunk ─────────────── written when large, or when the half is cleaned ─▶ file
@@ -16,10 +16,10 @@
 //!                          └─ every log in it synced ─▶ may be used again
 //! ```
 //!
-//! What a crash leaves in the journal is written to the files before any log is opened
-//! ([`replay`]). A stop in order leaves nothing in it. Appends that are large go straight to their
-//! files: the journal would only write them twice. Nothing waits for room in the journal: while
-//! there is none, appends go straight, too.
+//! After a crash, the journal is replayed into the segment files before any log is opened
+//! ([`replay`]). A clean shutdown leaves it empty. Large appends go directly to their files, since
+//! the journal would only write them twice. No append waits for space in the journal: while it is
+//! full, appends go directly to their files too.
 //!
 //! [`replay`]: mod@replay
 
@@ -49,7 +49,7 @@ use crate::error::LogError;
 use crate::rt::{DmaBuf, File, Instant, Rt};
 use crate::waiters::{Signal, Waiters};
 
-/// How much of a journal there is, and when it is used.
+/// The journal's size, and the conditions for using it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct JournalLimits {
     /// Bytes of one core's file in one log directory; 0 for no journal.
@@ -57,7 +57,7 @@ pub struct JournalLimits {
     /// Largest append that goes to the journal. It is at most half a frame: writing a larger one
     /// twice costs more than a sync.
     pub append_bytes_max: u64,
-    /// Logs that have to be appended to at about the same time for the journal to be worth it.
+    /// The journal is used only if at least this many logs are appended to at about the same time.
     pub logs_min: usize,
 }
 
@@ -72,7 +72,7 @@ pub fn is_journal(name: &str) -> bool {
     core_of(name).is_some()
 }
 
-/// Whose journal a file of this name is.
+/// The core that a journal file with this name belongs to.
 fn core_of(name: &str) -> Option<u16> {
     name.strip_prefix(PREFIX)?.strip_suffix(SUFFIX)?.parse().ok()
 }
@@ -80,7 +80,7 @@ fn core_of(name: &str) -> Option<u16> {
 /// Whether a core's journal may hold records that their logs do not have, as after a crash.
 ///
 /// # Errors
-/// When it cannot be read.
+/// Fails if the file cannot be read.
 pub fn may_hold_records(mut file: impl Read + Seek) -> io::Result<bool> {
     let half = file.seek(SeekFrom::End(0))? / 2;
     for start in [0, half] {
@@ -101,25 +101,25 @@ pub(crate) struct Journal {
     directory: Uuid,
     limits: Cell<JournalLimits>,
     state: RefCell<State>,
-    /// Something for the flush task to do.
+    /// Raised when the flush task has work.
     work: Signal,
     /// Woken when the file is made, a frame or zeros were written, a half is clean, and when the journal
     /// fails or is to be closed.
     moved: Waiters,
 }
 
-/// A log's place in its core's journal, for one of its segments.
+/// A log's handle to its core's journal, for one of its segments.
 pub(crate) struct JournalSlot {
     pub(crate) journal: Rc<Journal>,
-    /// Of the partition's directory.
+    /// The name of the partition's directory.
     pub(crate) name: Arc<str>,
     pub(crate) topic_id: Uuid,
     pub(crate) partition: i32,
     /// Base offset of the segment.
     pub(crate) base: i64,
-    /// Window in which it was counted last.
+    /// The last window of `ActiveLogs` in which this log was counted.
     window: Cell<u64>,
-    /// Where it stands among the owners of a half, and the generation of that.
+    /// The generation of a half, and this log's index in that half's `owners`.
     owner_index: Cell<Option<(u64, usize)>>,
 }
 
@@ -127,28 +127,28 @@ pub(crate) struct JournalSlot {
 struct State {
     stage: Stage,
     file: Option<File>,
-    /// Takes entries.
+    /// The frame that new entries are added to.
     open: Option<Frame>,
-    /// Full, in order.
+    /// Full frames that wait to be written, in order.
     ready: VecDeque<Frame>,
-    /// Who is to be told of each frame that is on its way to the device, in order.
+    /// For each frame in flight, in order: the appenders to notify and their end positions.
     in_flight: VecDeque<Vec<(Rc<Appender>, u64)>>,
     halves: [Half; 2],
     /// Index of the half in use.
     active: usize,
     fresh: Fresh,
-    /// Of the half in use, the highest so far.
+    /// The generation of the active half, which is the highest so far.
     generation: u64,
-    /// Frames begun, and written.
+    /// The number of frames begun, and of frames written.
     begun: u64,
     written: u64,
-    /// The half in use shall be cleaned although there is room in it.
+    /// Whether to clean the active half even though it still has room.
     clean_now: bool,
     running: bool,
     active_logs: ActiveLogs,
-    /// Appends that the journal would have been for before it was made.
+    /// The number of appends that qualified for the journal before it was created.
     unused: u64,
-    /// Somebody waits for it to be closed.
+    /// Whether a caller is waiting for the journal to close.
     closing: bool,
 }
 
@@ -157,7 +157,7 @@ enum Stage {
     /// Not used since the start.
     #[default]
     Unused,
-    /// Its file is being made, and frames wait for that.
+    /// The file is being created, and frames wait for that.
     Making,
     Ready,
     /// Empty and closed.
@@ -176,25 +176,25 @@ struct Half {
     since: Option<Instant>,
     /// Which logs have bytes in it, each once, and up to which position.
     owners: Vec<(Rc<Appender>, u64)>,
-    /// Its logs are being synced.
+    /// Whether the half's logs are being synced.
     cleaning: bool,
 }
 
 /// Entries that are written and synced together.
 struct Frame {
     buf: DmaBuf,
-    /// Bytes filled, the room for its head included.
+    /// Bytes filled, including the space for the frame's head.
     len: usize,
     entries: u32,
-    /// Of the entries before the last one.
+    /// The running checksum of all entries but the last.
     sum: FrameSum,
-    /// Where an entry began that is not complete.
+    /// The start of an entry that is not complete yet.
     unfinished: Option<usize>,
-    /// Who is to be told, and how far each came.
+    /// The appenders to notify when the frame is durable, with their end positions.
     owners: Vec<(Rc<Appender>, u64)>,
 }
 
-/// How many logs were appended to in the last while.
+/// Counts the logs that were appended to recently.
 #[derive(Default)]
 struct ActiveLogs {
     window: u64,
@@ -232,12 +232,12 @@ impl Journal {
         (half - half % FRAME_BYTES as u64).max(HALF_BYTES_MIN)
     }
 
-    /// Bytes that are in use: their logs' files may not have them yet.
+    /// Bytes in use. The segment files may not have these bytes yet.
     pub(crate) fn used_bytes(&self) -> u64 {
         self.state.borrow().halves.iter().map(|half| half.end).sum()
     }
 
-    /// Lets go of all logs: nobody will write any more.
+    /// Drops all references to logs, because nothing more will be written.
     pub(crate) fn forget(&self) {
         let mut state = self.state.borrow_mut();
         let (ready, open) = (std::mem::take(&mut state.ready), state.open.take());
@@ -249,10 +249,10 @@ impl Journal {
         self.moved.wake_all();
     }
 
-    /// Cleans the half in use soon: memory runs short.
+    /// Requests early cleaning of the active half, because memory is running short.
     pub(crate) fn clean_soon(&self) {
         let mut state = self.state.borrow_mut();
-        // Cleaning frees memory, too.
+        // A cleaning that is already running frees memory too.
         let cleaning = state.halves.iter().any(|half| half.cleaning);
         if state.stage == Stage::Ready && !state.clean_now && !cleaning {
             state.clean_now = true;
@@ -261,15 +261,15 @@ impl Journal {
         }
     }
 
-    /// Sees to it that nothing of a log that is in the journal now is replayed: its end is about to
-    /// be cut off. The caller has everything of it synced.
+    /// Ensures that none of this log's current entries is replayed, because the log is about to be
+    /// truncated. The caller has synced the whole log.
     ///
     /// # Errors
-    /// When it could not be noted; then it must not be cut.
+    /// Fails if the void entry cannot be written. The log must then not be truncated.
     pub(crate) async fn void(self: &Rc<Self>, slot: &JournalSlot) -> Result<(), LogError> {
         match self.state.borrow().stage {
             Stage::Unused | Stage::Closed => return Ok(()),
-            // A frame behind the failed one would make the failed one look like damage.
+            // A frame after the failed one would make the failed one look like damage.
             Stage::Failed => return Err(LogError::Closed),
             Stage::Making | Stage::Ready => {}
         }
@@ -287,10 +287,11 @@ impl Journal {
             .await
     }
 
-    /// Leaves the journal empty: the logs are closed.
+    /// Empties and closes the journal. Its logs must be closed.
     ///
     /// # Errors
-    /// When something of a log that could not be synced is in it, or it cannot be written.
+    /// Fails if the journal holds data that could not be synced to its log, or if it cannot be
+    /// written.
     pub(crate) async fn close(self: &Rc<Self>) -> Result<(), LogError> {
         match self.state.borrow().stage {
             Stage::Unused | Stage::Closed => return Ok(()),
@@ -302,7 +303,7 @@ impl Journal {
         self.empty().await
     }
 
-    /// Begins an entry; answers the number of its frame.
+    /// Begins an entry and returns the number of its frame.
     fn begin(&self, slot: &JournalSlot, position: u64, bytes: usize, is_void: bool) -> u64 {
         let mut state = self.state.borrow_mut();
         let need = format::entry_bytes(&slot.name) + bytes;
@@ -335,9 +336,9 @@ impl JournalSlot {
         Self { journal, name, topic_id, partition, base, window, owner_index }
     }
 
-    /// Whether an append of so many bytes goes to the journal, too; if so its entry is begun, at
-    /// `position` of the segment. It takes `before` bytes first, which precede the append and are
-    /// not durable: what is in the journal of a log follows on what is durable of it.
+    /// Decides whether an append of `bytes` also goes to the journal, and if so begins its entry at
+    /// segment `position`. The entry first takes the `before` bytes that precede the append and are
+    /// not durable yet, so that a log's journaled bytes continue its durable bytes without a gap.
     pub(crate) fn begin(&self, position: u64, before: u64, bytes: u64) -> bool {
         let journal = &self.journal;
         let limits = journal.limits.get();
@@ -368,7 +369,7 @@ impl JournalSlot {
         true
     }
 
-    /// More bytes of the entry.
+    /// Appends bytes to the open entry.
     pub(crate) fn extend(&self, bytes: &[u8]) {
         let mut state = self.journal.state.borrow_mut();
         let frame = state.open.as_mut().expect("an entry is begun");
@@ -376,7 +377,7 @@ impl JournalSlot {
         frame.len += bytes.len();
     }
 
-    /// The entry is complete: it ends at position `end` of `owner`, which is told when it is
+    /// Completes the entry, which ends at position `end` of `owner`. `owner` is notified when it is
     /// durable.
     pub(crate) fn finish(&self, owner: &Rc<Appender>, end: u64) {
         let mut state = self.journal.state.borrow_mut();
@@ -421,8 +422,8 @@ impl State {
         frame.entries += 1;
     }
 
-    /// The next frame to write, if it may be written beside those under way: a half is begun only
-    /// when there are none.
+    /// The next frame to write, if it may start alongside those in flight. A new half is begun only
+    /// when none is in flight.
     fn next_frame(&mut self, half_bytes: u64) -> Option<Frame> {
         self.drop_unfinished();
         if self.stage == Stage::Making {
@@ -446,8 +447,8 @@ impl State {
         self.file.clone().expect("a journal that is used has a file")
     }
 
-    /// Drops the entry of an append that was given up. Such an entry is never completed, because
-    /// appends take turns.
+    /// Drops the entry of a cancelled append. Appends run one at a time, so such an entry will
+    /// never be completed.
     fn drop_unfinished(&mut self) {
         if let Some(open) = &mut self.open
             && let Some(at) = open.unfinished.take()
@@ -463,7 +464,8 @@ impl Half {
         self.end > 0 && self.end + bytes <= half_bytes
     }
 
-    /// Notes that it has bytes of a log up to `end`. Found by its slot: this is done for every append.
+    /// Records that this half has a log's bytes up to `end`. This runs for every append, so the
+    /// log's slot caches its index.
     fn note(&mut self, generation: u64, owner: &Rc<Appender>, end: u64) {
         let slot = owner.slot.as_ref().expect("its log has a place in the journal");
         match slot.owner_index.get() {
@@ -477,14 +479,14 @@ impl Half {
 }
 
 impl Frame {
-    /// Bytes that are written of it: whole blocks.
+    /// The frame's size on disk, padded to whole blocks.
     fn whole_len(&self) -> usize {
         self.len.next_multiple_of(BLOCK)
     }
 }
 
 impl ActiveLogs {
-    /// Counts a log in, and answers how many there are.
+    /// Counts this log as active, and returns the number of active logs.
     fn count(&mut self, now: Instant, window: &Cell<u64>) -> usize {
         if self.ends.is_none_or(|ends| now >= ends) {
             let recent = self.ends.is_some_and(|ends| now < ends + WINDOW);
@@ -501,22 +503,23 @@ impl ActiveLogs {
 
 const PREFIX: &str = "odradek-core-";
 const SUFFIX: &str = ".journal";
-/// Largest frame: usually the appends of one sync's duration.
+/// Maximum frame size. A frame usually holds the appends that arrive during one sync.
 const FRAME_BYTES: usize = 256 << 10;
-/// Frames on their way to the device at a time: one is written while the answers for the one before
-/// go out.
+/// Maximum frames in flight, so that one can be written while the responses for the previous one
+/// are sent.
 const FLYING_MAX: usize = 4;
-/// What a log that went straight has at most under way when it turns to the journal: that is written
-/// a second time.
+/// Maximum unsynced bytes that a log may have when it switches from direct writes to the journal.
+/// These bytes are written a second time.
 const CATCH_UP_MAX: u64 = FRAME_BYTES as u64 * 7 / 16;
-/// Full frames that wait for the device; more appends go straight to their files.
+/// Maximum full frames that wait for the device. Further appends go directly to their files.
 const READY_MAX: usize = 8;
-/// A journal is made after one append for this many of its bytes: who writes little needs none.
+/// The journal is created after one qualifying append for every this many bytes of its size, so a
+/// core that writes little never gets one.
 const BYTES_PER_UNUSED: u64 = 2 << 20;
 /// Smallest half: a few frames.
 const HALF_BYTES_MIN: u64 = HEAD_BYTES as u64 + 4 * FRAME_BYTES as u64;
-/// Time in which appends keep each other company.
+/// Appends within this window count as concurrent for `logs_min`.
 const WINDOW: Duration = Duration::from_millis(100);
-/// Age at which a half is cleaned, so that a start after a crash has little to replay, and logs
-/// that are not appended to any more come to rest.
+/// Age at which a half is cleaned, so that little is replayed after a crash, and logs without
+/// further appends can become idle.
 const HALF_AGE: Duration = Duration::from_secs(10);

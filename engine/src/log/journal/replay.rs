@@ -1,9 +1,9 @@
-//! What a crash left in the journals goes to the files, before any log is opened.
+//! Replays the journals into the segment files after a crash, before any log is opened.
 //!
-//! Every byte in a journal was acknowledged, or was about to be, and its place in a file is known.
-//! Bytes that are in the file already are written again, which changes nothing. Where the file has a
-//! whole batch that is another one, somebody else wrote there: then nothing is started, since either
-//! side may be right.
+//! Every byte in a journal was acknowledged, or was about to be, and its position in a file is
+//! known. Rewriting bytes that are already in the file is harmless. If the file has a different
+//! complete batch at that position, another program wrote it. Startup then fails, because either
+//! version may be the right one.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -24,25 +24,25 @@ use crate::rt::{File, OpenMode, Rt};
 /// Totals of a replay of a log directory's journals.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Replayed {
-    /// Journals with something in them.
+    /// The number of journals that were not empty.
     pub(crate) journals: usize,
-    /// Logs that got bytes.
+    /// The number of logs that received bytes.
     pub(crate) logs: usize,
-    /// The bytes.
+    /// The number of bytes replayed.
     pub(crate) bytes: u64,
 }
 
-/// Bytes for the segments of one log, by base offset; stretches in the order of their entries.
+/// The byte ranges to replay into one log, by segment base offset, in journal order.
 type Stretches = BTreeMap<i64, Vec<(u64, Vec<u8>)>>;
-/// By partition directory, topic and partition.
+/// The bytes to replay, by partition directory, topic id and partition.
 type Wanted = BTreeMap<(String, Uuid, i32), Stretches>;
 
-/// Looks whether every journal in the log directory `root`, whichever core's it was, can be replayed,
-/// and changes nothing. `closed_in_order` says that the last program to use the directory did so.
+/// Checks that every core's journal in the log directory `root` can be replayed, and changes
+/// nothing. `closed_in_order` says that the last program to use the directory shut down cleanly.
 ///
 /// # Errors
-/// When a journal is of a newer release or another directory, or damaged, or somebody else used the
-/// directory since. When a file cannot be read.
+/// Fails if a journal is damaged, is from a newer release or another directory, if another program
+/// has used the directory since, or if a file cannot be read.
 pub(crate) async fn check(
     rt: &Rt,
     root: &Path,
@@ -62,7 +62,7 @@ pub(crate) async fn check(
 /// them empty. Removes journals that none of `cores` cores will use.
 ///
 /// # Errors
-/// When a file cannot be read or written: what was replayed until then is replayed again.
+/// Fails if a file cannot be read or written. The next attempt repeats the whole replay.
 pub(crate) async fn replay(
     rt: &Rt,
     root: &Path,
@@ -92,7 +92,7 @@ pub(crate) async fn replay(
     Ok(replayed)
 }
 
-/// Keeps a journal that was not replayed whole. The core makes a new one.
+/// Sets aside a journal that was only partly replayed. The core creates a new one.
 async fn set_aside(rt: &Rt, root: &Path, path: &Path, damage: &str) -> Result<(), DirError> {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let kept = root.join(names::aside(&name, &format!("damaged-{}", rt.wall_ms())));
@@ -100,8 +100,9 @@ async fn set_aside(rt: &Rt, root: &Path, path: &Path, damage: &str) -> Result<()
     rt.sync_dir(root).await.map_err(|error| DirError::io("sync", root, &error))?;
     tracing::error!(
         kept = %kept.display(),
-        "the commit journal was replayed only in part: {damage}. Partitions fetch what they lack from their \
-         other replicas; one without others may have lost the records of its last seconds"
+        "the commit journal was replayed only in part: {damage}. Partitions will fetch missing \
+         records from their other replicas; a partition without other replicas may have lost the \
+         records of its last seconds"
     );
     Ok(())
 }
@@ -116,7 +117,7 @@ async fn journals(rt: &Rt, root: &Path) -> Result<Vec<PathBuf>, DirError> {
 /// How the bytes of a log are applied.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Act {
-    /// Only looks whether they may be written.
+    /// Only checks that the bytes can be written.
     Compare,
     Write,
 }
@@ -126,11 +127,11 @@ enum Act {
 pub enum OnDamage {
     /// The start fails: the journal may hold the only copy of acknowledged records.
     Fail,
-    /// What is sound is replayed, and the journal is set aside. Other replicas have the rest.
+    /// The intact part is replayed, and the journal is set aside. Other replicas have the rest.
     Salvage,
 }
 
-/// A journal with something in it.
+/// A journal that has something to replay.
 struct Found {
     path: PathBuf,
     heads: Vec<(u64, Head)>,
@@ -140,12 +141,12 @@ struct Found {
 
 struct Damage {
     policy: OnDamage,
-    /// The first damage that was passed over.
+    /// The first damage that was tolerated.
     first: Option<String>,
 }
 
 impl Damage {
-    /// Passes over an error about damaged bytes, if the policy allows.
+    /// Ignores an error about damaged bytes, if the policy allows it.
     fn tolerate<T: Default>(
         &mut self,
         result: Result<T, DirError>,
@@ -168,7 +169,7 @@ impl Found {
         let len = file.len().await.map_err(failed)?;
         let half = len / 2;
         if half < HEAD_BYTES as u64 || !half.is_multiple_of(BLOCK as u64) {
-            // It was never whole, so nothing was ever in it.
+            // The file's creation never completed, so it holds no records.
             return Ok(None);
         }
         let (mut heads, mut damage) = (Vec::new(), Damage { policy, first: None });
@@ -177,7 +178,8 @@ impl Found {
             match Head::decode(&block) {
                 Ok(head) if head.half_bytes == half => heads.push((start, head)),
                 Ok(_) => {
-                    let error = DirError::unreadable(&path, "of another size than it says");
+                    let error =
+                        DirError::unreadable(&path, "of a different size than its header records");
                     damage.tolerate::<()>(Err(error), "it is cut short")?;
                 }
                 Err(BadHead::Damaged) if block.iter().all(|byte| *byte == 0) => {}
@@ -196,7 +198,8 @@ impl Found {
         heads.sort_unstable_by_key(|(_, head)| head.generation);
         let mut wanted = Wanted::new();
         for (start, head) in &heads {
-            // Later entries may void earlier ones, or lie after a gap.
+            // Stop at the first damage: later entries may follow a gap, or the lost ones may have
+            // voided others.
             if damage.first.is_none() {
                 let read = read_half(&file, &path, *start, head, &mut wanted).await;
                 damage.tolerate(read, "a frame is damaged")?;
@@ -207,7 +210,7 @@ impl Found {
     }
 
     fn check(&self, directory: Option<Uuid>, closed_in_order: bool) -> Result<(), DirError> {
-        let away = "move the file away to go on with what the logs have";
+        let away = "move the file away to continue with the records that the logs have";
         let owner = self.heads.iter().find(|(_, head)| Some(head.directory) != directory);
         if let Some((_, head)) = owner {
             let reason = format!(
@@ -226,7 +229,7 @@ impl Found {
         Ok(())
     }
 
-    /// Takes its bytes to their logs; returns how many logs got some, and the bytes.
+    /// Applies the journal's bytes to their logs. Returns the number of logs and of bytes.
     async fn put(&mut self, rt: &Rt, root: &Path, act: Act) -> Result<(usize, u64), DirError> {
         let (mut logs, mut bytes) = (0, 0);
         for ((name, topic, _), stretches) in &self.wanted {
@@ -238,7 +241,7 @@ impl Found {
         Ok((logs, bytes))
     }
 
-    /// Says that nothing in it is needed.
+    /// Marks the journal as empty.
     async fn empty(&self, rt: &Rt) -> Result<(), DirError> {
         let emptied: io::Result<()> = async {
             let file = rt.open(&self.path, OpenMode::ReadWrite).await?;
@@ -255,7 +258,7 @@ impl Found {
     }
 }
 
-/// Takes in the frames of one half.
+/// Reads the frames of one half into `wanted`.
 async fn read_half(
     file: &File,
     path: &Path,
@@ -277,13 +280,15 @@ async fn read_half(
             taken += whole;
             number += 1;
         }
-        // A frame that is not whole at the front of so many bytes does not count.
+        // The buffer holds several frames, so if it does not start with a valid one, the half ends
+        // here.
         if taken == 0 {
             break;
         }
         at += taken as u64;
     }
-    // What a crash tore was under way: no frame behind it says that it was durable.
+    // A frame torn by a crash was in flight. If a later frame says that it was durable, it is
+    // damaged instead.
     while at < end {
         let count = usize::try_from(end - at).unwrap_or(STEP_BYTES).min(STEP_BYTES);
         let bytes = file.read_at(at, count).await.map_err(failed)?;
@@ -315,7 +320,7 @@ fn take(wanted: &mut Wanted, entry: Entry<'_>) {
     }
 }
 
-/// Takes its bytes to a log, if it is still there; returns how many.
+/// Applies journaled bytes to a log, if the log still exists. Returns the number of bytes.
 async fn put_log(
     rt: &Rt,
     place: &Path,
@@ -325,7 +330,7 @@ async fn put_log(
     act: Act,
 ) -> Result<u64, DirError> {
     if try_topic_id(rt, place).await?.is_none_or(|found| found.0 != topic) {
-        // Deleted, or deleted and made anew.
+        // The topic was deleted, and possibly created again.
         return Ok(0);
     }
     let listed = rt.list_dir(place).await.map_err(|error| DirError::io("list", place, &error))?;
@@ -352,9 +357,9 @@ async fn put_log(
                 return Err(DirError::unreadable(
                     journal,
                     format!(
-                        "holds records that were acknowledged before a crash, but {} has others in \
-                         their place at position {position}: another program wrote there; move \
-                         the journal away to go on with what the log has",
+                        "holds records that were acknowledged before a crash, but {} has others \
+                         in their place at position {position}: another program wrote there; \
+                         move the journal away to continue with the records that the log has",
                         path.display()
                     ),
                 ));
@@ -362,7 +367,8 @@ async fn put_log(
             put += bytes.len() as u64;
         }
         if act == Act::Write {
-            // After a sync that failed its length, too, may be in memory alone.
+            // After a failed sync, the file's length may also exist only in memory, so set it
+            // again.
             let len = file.len().await.map_err(failed)?;
             file.truncate(len).await.map_err(failed)?;
             file.sync().await.map_err(failed)?;
@@ -375,13 +381,13 @@ async fn put_log(
 struct SegmentFile<'a> {
     rt: &'a Rt,
     file: &'a File,
-    /// No segment follows it.
+    /// Whether this is the log's last segment.
     is_last: bool,
     act: Act,
 }
 
 impl SegmentFile<'_> {
-    /// Writes `bytes` at `position`; false if something else is there.
+    /// Writes `bytes` at `position`. Returns false if the file has conflicting data there.
     async fn put(&self, position: u64, bytes: &[u8]) -> io::Result<bool> {
         let len = self.file.len().await?;
         let start = position - position % BLOCK as u64;
@@ -399,12 +405,13 @@ impl SegmentFile<'_> {
         }
         let inside = usize::try_from(position - start).expect("less than a block");
         let is_there = end <= len && there[inside..inside + bytes.len()] == *bytes;
-        // A segment that has a successor was synced whole before that began.
+        // A segment with a successor was fully synced before the roll, so it must already have the
+        // bytes.
         if !is_there && (!self.is_last || is_another(&there[inside..], bytes)) {
             return Ok(false);
         }
-        // What can be read of the last one may be in memory alone: after a sync that failed, the next
-        // one leaves it out.
+        // Always rewrite the last segment: after a failed sync its bytes may exist only in memory,
+        // and a later sync would skip them.
         if self.act == Act::Compare || !self.is_last {
             return Ok(true);
         }
@@ -419,8 +426,8 @@ impl SegmentFile<'_> {
     }
 }
 
-/// Whether a whole batch begins at the front of `there` that is not the one of `ours`. Its base offset
-/// does not count: no checksum covers it, and a write that was torn right behind it leaves zeros there.
+/// Whether `there` starts with a complete batch that differs from the one in `ours`. Base offsets
+/// are not compared: no checksum covers them, and a torn write can leave zeros there.
 fn is_another(there: &[u8], ours: &[u8]) -> bool {
     let (Ok(found), Ok(wanted)) = (BatchHeader::decode(there), BatchHeader::decode(ours)) else {
         return false;
@@ -433,8 +440,8 @@ fn is_another(there: &[u8], ours: &[u8]) -> bool {
 fn damaged(path: &Path) -> DirError {
     DirError::unreadable(
         path,
-        "damaged, and may hold records that were acknowledged before a crash; restore it, or move \
-         it away to go on without them",
+        "damaged, and may hold records that were acknowledged before a crash; restore it, or \
+         move it away to continue without them",
     )
 }
 

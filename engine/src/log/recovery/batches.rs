@@ -13,8 +13,8 @@ use crate::log::truncate::remove_if_there;
 use crate::rt::File;
 
 impl Recovery<'_> {
-    /// Reads the batches of `start..len` as far as they continue the log. Answers how far it read,
-    /// and why no further.
+    /// Reads the batches in `start..len` for as long as they continue the log. Returns how far it
+    /// read, and why it stopped.
     pub(super) async fn scan(
         &mut self,
         segment: &Rc<Segment>,
@@ -62,7 +62,7 @@ impl Recovery<'_> {
                     Err(why) => why,
                 },
                 Err(End::OfFile) => return Ok((seen, String::new())),
-                // The room that was allocated ahead: the usual end after a crash.
+                // Preallocated zeros are the usual end of the log after a crash.
                 Err(end @ End::Zeros) if self.successor.is_none() && !self.spec.closed_in_order => {
                     return Ok((seen, end.to_string()));
                 }
@@ -76,12 +76,13 @@ impl Recovery<'_> {
         }
     }
 
-    /// Whether the offset at `position` is unknown: an index has told where to start reading.
+    /// Whether the offset at `position` is unknown, because reading started at a position from the
+    /// index.
     pub(super) fn is_lost_at(&self, segment: &Segment, position: u64) -> bool {
         position > 0 && self.next == segment.base
     }
 
-    /// Goes on after the damage at the segment's end so far, unless the log ends there.
+    /// Skips the damage at the segment's current end. Returns false if the log ends there instead.
     async fn skip_hole(
         &mut self,
         segment: &Segment,
@@ -99,8 +100,8 @@ impl Recovery<'_> {
         Ok(true)
     }
 
-    /// Whether a batch skips offsets or leader epochs because those fields are damaged. No checksum covers
-    /// them, and such a log would seem more complete than the sound ones.
+    /// Whether a batch skips offsets or leader epochs because those fields are damaged. No checksum
+    /// covers them, and such a log would seem more complete than the intact replicas.
     async fn jumps_wrongly(
         &self,
         segment: &Segment,
@@ -131,14 +132,15 @@ impl Recovery<'_> {
         }
     }
 
-    /// Begins a sidecar anew, together with the reading of its segment.
+    /// Starts a new sidecar for a segment that is read from its beginning.
     pub(super) async fn restart_sidecar(&self, segment: &Segment) -> Result<(), LogError> {
         remove_if_there(&self.site.cx.rt, &segment.path(FileKind::Sidecar)).await?;
         segment.start_sidecar();
         Ok(())
     }
 
-    /// Whether a batch that checks continues the log; if so, what it teaches is taken in.
+    /// Checks that a batch with a valid checksum continues the log, and applies it to the epochs
+    /// and the producer state.
     fn take(&mut self, segment: &Segment, found: &Found) -> Result<(), String> {
         let header = &found.header;
         let (base, epoch) = (header.base_offset.0, header.leader_epoch.0);

@@ -12,9 +12,9 @@ use crate::log::segment::Segment;
 use crate::log::{FileKind, aside};
 
 impl Recovery<'_> {
-    /// Sets empty segments in the middle aside if the segment before them goes on behind their base:
-    /// whoever began such a segment went on without it, and it would hide those records. Other empty
-    /// segments stay: Apache Kafka's compaction leaves them.
+    /// Sets aside empty segments in the middle if the preceding segment extends past their base
+    /// offset. The writer abandoned such a segment, and it would hide those records. Other empty
+    /// segments are kept, because Apache Kafka's compaction leaves them.
     pub(super) async fn drop_misplaced(
         &mut self,
         segments: &mut BTreeMap<i64, Rc<Segment>>,
@@ -41,13 +41,13 @@ impl Recovery<'_> {
         Ok(())
     }
 
-    /// The offset behind the last batch of a segment, as far as its batches are whole.
+    /// The offset after the last complete batch of a segment.
     async fn end_of(&self, segment: &Segment) -> Result<i64, OpenError> {
         let path = segment.path(FileKind::Log);
         let file = segment.file(&self.site.cx).await?;
         let indexes = indexes_from_files(&self.site.cx, segment, i64::MAX).await?;
         let indexed = indexes.map_or(0, |indexes| indexes.offsets.last_position());
-        // An index that does not fit its segment leads nowhere.
+        // If the index does not match the segment, scan from the start instead.
         for from in [indexed, 0] {
             let (rt, from) = (&self.site.cx.rt, u64::from(from));
             let mut scanner = Scanner::new(rt, file.clone(), from, segment.size());

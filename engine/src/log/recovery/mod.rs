@@ -1,10 +1,11 @@
 //! Recovery after a crash: reads the end of a log, keeps the whole batches, sets the rest aside.
 //!
-//! Reading starts where an earlier run knew everything to be synced. From there on batches must
-//! check, and offsets and leader epochs must not go backwards: Kafka's format has no salt, so an
-//! old batch in a reused place would check too. Where a crash may have torn the first that does not fit, the
-//! log ends; what follows is moved to a file that neither Kafka nor Odradek takes for part of the log. Other
-//! faults become holes, which [`repair`](super::repair) fills.
+//! Reading starts at the last point that an earlier run knew to be synced. From there on, each
+//! batch must have a valid checksum, and offsets and leader epochs must not decrease: Kafka's
+//! format has no salt, so a stale batch in reused space would pass its checksum too. If a crash
+//! could have torn the first invalid batch, the log ends there, and the rest is moved to a file
+//! that both Kafka and Odradek ignore. Other faults become holes, which [`repair`](super::repair)
+//! fills.
 //!
 //! | step | module |
 //! |---|---|
@@ -33,25 +34,27 @@ use crate::ids::Offset;
 use crate::producer::ProducerStates;
 use crate::rt::sim::Plant;
 
-/// What opening a log had to do.
+/// What recovery did when a log was opened.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Report {
     /// Bytes that had to be read.
     pub rescanned_bytes: u64,
-    /// Bytes that did not belong to a whole batch, without zeros.
+    /// Bytes that were cut off because they belong to no complete batch, not counting trailing
+    /// zeros.
     pub cut_bytes: u64,
-    /// Where they are kept.
+    /// The files that those bytes were set aside in.
     pub aside: Vec<PathBuf>,
-    /// Offsets whose records are gone, zeros in their place: the first, and the one behind the
-    /// last.
+    /// Offset ranges whose records were lost and replaced by zeros, each as start and exclusive
+    /// end.
     pub lost: Vec<(i64, i64)>,
-    /// Leader epoch and offset of the last batch, if it begins that epoch. Nothing confirms the epoch then.
+    /// The leader epoch and offset of the last batch, if that batch starts a new epoch. No later
+    /// batch confirms such an epoch.
     pub(crate) unconfirmed_epoch: Option<(i32, i64)>,
     /// Records below this offset were not read.
     pub(crate) rescanned_from: i64,
 }
 
-/// Bytes behind the log's end for which the disk had no other place.
+/// Invalid bytes after the log end that could not be set aside because the disk was full.
 #[derive(Clone, Debug)]
 pub(super) struct Leftover {
     pub(super) end: u64,
@@ -59,23 +62,23 @@ pub(super) struct Leftover {
     pub(super) why: String,
 }
 
-/// A log as it may be served.
+/// The state of a recovered log, ready to be served.
 pub(super) struct Recovered {
     pub(super) segments: BTreeMap<i64, Rc<Segment>>,
     pub(super) log_start: i64,
     pub(super) end: i64,
     pub(super) epochs: EpochCache,
-    /// Checksum of the file of epochs, if there is one.
+    /// The checksum of the leader epoch file, if there is one.
     pub(super) epochs_file: Option<u32>,
     pub(super) producers: ProducerStates,
     pub(super) high_watermark: i64,
-    /// Closed segments that were read: what stands beside them has to be written again.
+    /// Closed segments that were rescanned, whose side files must be rewritten.
     pub(super) reread: Vec<Rc<Segment>>,
     pub(super) report: Report,
     pub(super) leftover: Option<Leftover>,
 }
 
-/// One run over one log.
+/// The recovery of one log.
 pub(super) struct Recovery<'a> {
     site: &'a Site,
     spec: &'a LogSpec,
@@ -83,18 +86,19 @@ pub(super) struct Recovery<'a> {
     producers: ProducerStates,
     /// Batches below this offset are known to `producers`.
     producers_from: i64,
-    /// The offset that the next batch must not be below.
+    /// The lowest offset that the next batch may have.
     next: i64,
     reread: Vec<Rc<Segment>>,
     report: Report,
     leftover: Option<Leftover>,
     /// Whether the hints in `spec` are about this log.
     trusts_hints: bool,
-    /// Why the file of leader epochs cannot be used.
+    /// Why the leader epoch file is unusable, if it is.
     bad_epochs: Option<String>,
     /// Base offset of the segment after the one that is being read.
     successor: Option<i64>,
-    /// The leader epochs of the file, if it may be older than the last closed segment.
+    /// The epochs from the leader epoch file, if that file may be older than the last closed
+    /// segment.
     old_epochs: Option<EpochCache>,
 }
 
@@ -126,14 +130,14 @@ impl<'a> Recovery<'a> {
         }
     }
 
-    /// Whatever was noted under this name was about another log.
+    /// Ignores the checkpointed hints, because they describe an earlier log of the same name.
     pub(super) fn forget_hints(&mut self) {
         self.trusts_hints = false;
     }
 
     pub(super) async fn run(mut self, listing: &Listing) -> Result<Recovered, OpenError> {
         if !self.spec.settled {
-            // Files whose names a killed process saw, or made, need not survive a power loss yet.
+            // A killed process may have left file names that are not durable yet.
             let synced = self.site.cx.rt.sync_dir(&self.spec.path).await;
             synced.map_err(|error| LogError::io("sync", &self.spec.path, &error))?;
         }
@@ -166,12 +170,13 @@ impl<'a> Recovery<'a> {
         if self.bad_epochs.is_some() {
             self.site.report_file(&self.spec.path.join(EPOCHS_FILE));
         }
-        // Offsets below the log's start are not given again, whatever else was lost.
+        // Never reuse offsets below the log start offset, even if records were lost.
         self.next = self.next.max(log_start);
         self.epochs.truncate_end(self.next);
         self.epochs.truncate_start(log_start);
         if self.producers.end() < Offset(log_start) {
-            // The log was to begin anew there: between what they did last and its start records lack.
+            // The log was about to restart at a later offset, so records are missing between the
+            // producer state and the log start.
             self.producers = ProducerStates::new(self.site.cx.producer_limits(), Offset(log_start));
         }
         self.producers.on_log_start(Offset(log_start));
@@ -200,7 +205,7 @@ fn read_epochs(file: &[u8]) -> Result<EpochCache, String> {
     entries.map(EpochCache::from_entries)
 }
 
-/// Takes in what a segment's index files say.
+/// Installs the indexes that were read from a segment's files.
 pub(super) fn adopt_indexes(segment: &Segment, indexes: Indexes) {
     if let Some((timestamp_ms, relative)) = indexes.times.last() {
         let offset = segment.base + i64::from(relative);
@@ -210,10 +215,10 @@ pub(super) fn adopt_indexes(segment: &Segment, indexes: Indexes) {
     segment.set_indexes(Some(indexes));
 }
 
-/// Those of the sorted `snapshots` that are not behind `offset`.
+/// The sorted `snapshots` that are at or below `offset`.
 pub(super) fn snapshots_at_most(snapshots: &[i64], offset: i64) -> &[i64] {
     &snapshots[..snapshots.partition_point(|&at| at <= offset)]
 }
 
-/// Kafka's file of leader epochs.
+/// Kafka's leader epoch file.
 pub(super) const EPOCHS_FILE: &str = "leader-epoch-checkpoint";

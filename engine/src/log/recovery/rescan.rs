@@ -16,7 +16,7 @@ use crate::rt::File;
 use crate::rt::sim::Plant;
 
 impl Recovery<'_> {
-    /// Reads everything from `start` on; cuts the log at the first thing that does not fit.
+    /// Reads everything from `start` on, and truncates the log at the first invalid data.
     pub(super) async fn rescan(
         &mut self,
         segments: &mut BTreeMap<i64, Rc<Segment>>,
@@ -61,7 +61,7 @@ impl Recovery<'_> {
         Ok(())
     }
 
-    /// Takes in a segment whose file is empty, without opening it: of many partitions most may be.
+    /// Initializes an empty segment without opening its file, because most partitions may be empty.
     async fn begin_empty(&mut self, segment: &Segment, listing: &Listing) -> Result<(), LogError> {
         self.epochs.truncate_end(segment.base);
         segment.set_indexes(Some(Indexes::default()));
@@ -75,15 +75,20 @@ impl Recovery<'_> {
         }
     }
 
-    /// Notes records that were synced once and are zeros now.
+    /// Reports records that were once synced and are now zeros.
     fn miss(&mut self, first: i64, behind: i64) {
         let log = &*self.site.name;
-        tracing::error!(log, first, behind, "records are lost: there are zeros in their place");
+        tracing::error!(
+            log,
+            first,
+            behind,
+            "records are lost: the segment file contains zeros where they were"
+        );
         self.site.cx.metrics.damage_found.inc();
         self.report.lost.push((first, behind));
     }
 
-    /// Reads a segment from `start` on; answers what lay behind its last batch.
+    /// Reads a segment from `start` on. Returns what happened to the bytes after its last batch.
     async fn rescan_segment(
         &mut self,
         segment: &Rc<Segment>,
@@ -95,8 +100,8 @@ impl Recovery<'_> {
         let len = file.len().await.map_err(failed)?;
         let (mut start, mut read) = (start, self.scan(segment, &file, start, len).await?);
         if segment.size() == start && self.is_lost_at(segment, start) {
-            // An index told where to start, not at which offset: without a whole batch there, only
-            // those before it can say where the log ends.
+            // The index gave a position but no offset. Without a complete batch there, rescan from
+            // the start to find the log end offset.
             start = 0;
             read = self.scan(segment, &file, 0, len).await?;
         }
@@ -128,9 +133,9 @@ impl Recovery<'_> {
 
     /// Syncs records that recovery read, before they are served.
     ///
-    /// A sync alone may not do it: if one failed before the process ended, what it left behind
-    /// can still be read and counts as written, yet no later sync writes it. So it is all written
-    /// again, and the length is set again.
+    /// A sync alone may not be enough. If a sync failed before the process ended, its data is still
+    /// readable and counts as written, but no later sync writes it. So the data is rewritten, and
+    /// the file length is set again.
     async fn harden(
         &self,
         segment: &Segment,
@@ -152,7 +157,7 @@ impl Recovery<'_> {
         hardened.map_err(|error| LogError::io("make durable", &path, &error))
     }
 
-    /// Writes the blocks of `start..end` again, as they are; the file may become longer by zeros.
+    /// Rewrites the blocks of `start..end` unchanged. The file may be extended with zeros.
     async fn rewrite(&self, file: &File, start: u64, end: u64) -> io::Result<()> {
         let mut at = start - start % BLOCK as u64;
         while at < end {

@@ -15,7 +15,7 @@ use crate::log::segment::{Segment, TimestampOffset};
 use crate::producer::ProducerStates;
 
 impl Recovery<'_> {
-    /// Where to start, with the producers as of there or earlier.
+    /// Chooses where to start reading, and loads the producer state as of that point or earlier.
     pub(super) async fn start(
         &mut self,
         segments: &BTreeMap<i64, Rc<Segment>>,
@@ -32,7 +32,7 @@ impl Recovery<'_> {
         }
         let base_of =
             |offset: i64| segments.range(..=offset).next_back().map_or(first, |(base, _)| *base);
-        // An empty one at the end may be misplaced: the one before it tells.
+        // An empty last segment may be misplaced, which only reading the one before it reveals.
         let filled = segments.iter().rev().find(|(_, segment)| segment.size() > 0);
         let last = filled.map_or(first, |(base, _)| *base);
         let whole_below = match self.spec.closed_in_order {
@@ -67,7 +67,7 @@ impl Recovery<'_> {
         Ok(Start { base, position, offset: base })
     }
 
-    /// Behind what a checkpoint's entry covers, if the entry is true of this log.
+    /// The start position after a checkpoint entry, if the entry matches this log.
     async fn start_at(
         &mut self,
         entry: &Entry,
@@ -102,7 +102,7 @@ impl Recovery<'_> {
         Ok(Some(Start { base, position, offset }))
     }
 
-    /// Whether a segment's file of aborted transactions is sound and has at least `count` of them.
+    /// Whether a segment's aborted transaction index is intact and has at least `count` entries.
     async fn has_txns(&self, segment: &Segment, count: usize) -> Result<bool, LogError> {
         match segment.txns(&self.site.cx).await {
             Ok(txns) => Ok(txns.borrow().entries().len() >= count),

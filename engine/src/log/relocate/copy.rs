@@ -1,7 +1,7 @@
-//! The copy of a log that moves: one fresh segment for each of the log's.
+//! The copy of a log that is being moved, with one new segment for each of the log's segments.
 //!
-//! Files end in `.cleaned` until their segment is whole and closed, as compaction's do: a start of
-//! Odradek or Kafka removes those of an unfinished copy.
+//! As in compaction, files end in `.cleaned` until their segment is complete and closed, so both
+//! Odradek and Kafka remove an unfinished copy's files at startup.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -24,11 +24,11 @@ use crate::error::LogError;
 /// The segments copied so far.
 pub(super) struct Copies<'a> {
     to: &'a Relocation,
-    /// Of closed segments, by base offset: which segment of the log it is the copy of.
+    /// The finished copies of closed segments by base offset, each with the id of its original.
     done: BTreeMap<i64, (SegmentUid, Rc<Segment>)>,
-    /// Of the segment that was being copied last, mostly the active one.
+    /// The segment that is being copied, usually the active one.
     open: Option<Open<'a>>,
-    /// Of the log when the copy began.
+    /// The log's truncation count when the copy began.
     truncations: u64,
 }
 
@@ -42,7 +42,7 @@ impl<'a> Copies<'a> {
         Self { to, done: BTreeMap::new(), open: None, truncations: log.truncations.get() }
     }
 
-    /// Takes out what the log does not have any more.
+    /// Removes the copies of segments that the log no longer has.
     pub(super) async fn reconcile(&mut self, log: &Log) -> Result<(), LogError> {
         let cut = log.truncations.get() != self.truncations;
         self.truncations = log.truncations.get();
@@ -74,7 +74,7 @@ impl<'a> Copies<'a> {
         Ok(())
     }
 
-    /// Whether the log's end was cut off since the last look.
+    /// Whether the log was truncated since the last `reconcile`.
     pub(super) fn are_of_cut_log(&self, log: &Log) -> bool {
         log.truncations.get() != self.truncations
     }
@@ -164,7 +164,7 @@ impl<'a> Copies<'a> {
         Ok(())
     }
 
-    /// Makes the copy of a closed segment whole and durable.
+    /// Completes the copy of a closed segment and makes it durable.
     async fn close(&mut self, log: &Log) -> Result<(), LogError> {
         let Some(Open { original, sink }) = self.open.take() else { return Ok(()) };
         if sink.segment.size() != original.size() {
@@ -181,8 +181,8 @@ impl<'a> Copies<'a> {
         Ok(())
     }
 
-    /// Copies the active segment whole and durably, ready for appends; then the copy has all
-    /// segments. The caller keeps appends away.
+    /// Completes the copy of the active segment, durable and ready for appends. The copy then has
+    /// all segments. The caller blocks appends.
     pub(super) async fn close_active(
         &mut self,
         log: &Log,
@@ -205,7 +205,7 @@ impl<'a> Copies<'a> {
         if same { Ok((fresh, segments)) } else { Err(LogError::Retry) }
     }
 
-    /// Gives a segment's files their names.
+    /// Writes a copied segment's remaining side files, and renames its files to their final names.
     async fn put(
         &self,
         log: &Log,
@@ -227,7 +227,7 @@ impl<'a> Copies<'a> {
             let saved = fresh.save_pages(cx, pages).await;
             saved.map_err(|error| LogError::io("write", &fresh.path(FileKind::Sidecar), &error))?;
         }
-        // The log last: what stands beside it is nothing without it.
+        // Rename the log file last, because the side files are ignored without it.
         for kind in SWAPPED.into_iter().rev() {
             let from = kind.path_at(&place, fresh.base, Stage::Cleaned);
             rename_if_there(cx, &from, &kind.path(&place, fresh.base)).await?;
@@ -258,5 +258,5 @@ async fn rename_if_there(cx: &crate::cx::EngineCx, from: &Path, to: &Path) -> Re
     }
 }
 
-/// Of as many producers as there can be.
+/// Maximum size of a producer snapshot, enough for any number of producers.
 const SNAPSHOT_MAX: usize = 1 << 30;

@@ -1,4 +1,4 @@
-//! A log moves to another log directory of its core while it is served, as Kafka's does
+//! Moves a log to another log directory on the same core while it is being served
 //! (AlterReplicaLogDirs, KIP-113).
 //!
 //! ```text
@@ -10,10 +10,10 @@
 //! ```
 //!
 //! A crash before step 1 leaves the log in A and an unfinished copy, which the next start begins
-//! anew. A crash behind it leaves the partition in both; the copy's note names A, so the one in A is
-//! taken for what it is ([`dir`](super::dir)). The note stays until a checkpoint in B says as much.
-//! Appends that are acknowledged after the move wait until step 3 is done, so at no moment can a
-//! start find an older log where it looks first.
+//! again. A later crash leaves the partition in both directories. The copy's note names A, so the
+//! one in A is recognized as outdated ([`dir`](super::dir)). The note stays until a checkpoint in B
+//! has the same information. Appends after the move are acknowledged only after step 3, so startup
+//! can never mistake the older log for the current one.
 //!
 //! Every batch is checked as it is copied. Segments that retention or compaction removes meanwhile
 //! are also removed from the copy. A truncation of the log starts the copy again. A failure leaves
@@ -41,13 +41,13 @@ use super::site::{Site, SiteSpec};
 use super::{Log, Throttle};
 use crate::error::LogError;
 
-/// A log on its way to another log directory.
+/// The state of a log's move to another log directory.
 pub(crate) struct Relocation {
-    /// The log as it will be there; its directory is the unfinished copy's.
+    /// The log's site in the target directory. Its path is that of the unfinished copy.
     site: Site,
     /// Directory of the unfinished copy.
     future: PathBuf,
-    /// Names the move in files.
+    /// Identifies the move in file names and notes.
     id: Uuid,
     cancelled: Cell<bool>,
     /// Everything below this offset is in the copy.
@@ -55,21 +55,21 @@ pub(crate) struct Relocation {
     bytes: Cell<u64>,
 }
 
-/// How a move ended that did not fail.
+/// The outcome of a move that did not fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Ended {
     /// The log is in its new directory.
     Moved,
-    /// Nobody wants it any more.
+    /// The move was cancelled.
     Cancelled,
 }
 
 impl Relocation {
-    /// Begins a move of `log` to `target`: an empty directory there, durably, which a later start
-    /// finds and goes on from.
+    /// Begins moving `log` to `target` by durably creating an empty directory there, from which a
+    /// later start resumes the move.
     ///
     /// # Errors
-    /// What the file system reports.
+    /// Any file system error.
     pub(crate) async fn begin(log: &Log, target: &Rc<LogDir>) -> Result<Rc<Self>, LogError> {
         let cx = &log.site.cx;
         let mut id = [0; 16];
@@ -87,7 +87,7 @@ impl Relocation {
         };
         let made: io::Result<()> = async {
             if cx.rt.exists(&target.partition_path(&log.site.topic, partition)).await? {
-                return Err(io::Error::other("a log of this name is there already"));
+                return Err(io::Error::other("a log of this name already exists there"));
             }
             cx.rt.create_dir_all(&path).await?;
             let text = format!("version: 0\ntopic_id: {}", log.site.topic_id.0);
@@ -106,7 +106,7 @@ impl Relocation {
         }))
     }
 
-    /// Where it goes.
+    /// The target log directory.
     pub(crate) fn target(&self) -> Rc<LogDir> {
         self.site.dir()
     }
@@ -121,7 +121,7 @@ impl Relocation {
         self.bytes.get()
     }
 
-    /// Nobody wants the move any more; who runs it stops, and discards what there is.
+    /// Cancels the move. The task that runs it stops and discards the copy.
     pub(crate) fn cancel(&self) {
         self.cancelled.set(true);
     }
@@ -130,10 +130,10 @@ impl Relocation {
         self.cancelled.get()
     }
 
-    /// Removes the copy, of a move that did not come about; nothing where it did.
+    /// Removes the copy of an incomplete move. Does nothing after a completed move.
     ///
     /// # Errors
-    /// What the file system reports.
+    /// Any file system error.
     pub(crate) async fn discard(&self) -> Result<(), LogError> {
         self.target().discard_future(&self.future).await
     }
@@ -155,12 +155,12 @@ impl Relocation {
 }
 
 impl Log {
-    /// Runs a move to its end. Appends wait at the end alone, for as long as a few syncs take and
-    /// [`SWITCH_BYTES`] to copy.
+    /// Runs a move to completion. Appends wait only during the final switch, for a few syncs and
+    /// the copying of [`SWITCH_BYTES`].
     ///
     /// # Errors
-    /// The log is where it was, and serves on but after `Failed`; the copy may be discarded, but
-    /// after `Closed`: a start goes on with it.
+    /// The log stays in its old directory, and keeps serving unless the error is `Failed`. The copy
+    /// may be discarded, except after `Closed`, when the next start resumes the move.
     pub(crate) async fn relocate(
         self: &Rc<Self>,
         to: &Relocation,
@@ -176,14 +176,14 @@ impl Log {
             match step {
                 Ok(true) => return Ok(Ended::Moved),
                 Ok(false) => retries = 0,
-                // A segment went while it was read: the next pass does without it.
+                // A segment was removed while it was being read. The next pass skips it.
                 Err(LogError::Retry | LogError::Io { kind: io::ErrorKind::NotFound, .. })
                     if retries < RETRIES_MAX =>
                 {
                     retries += 1;
                 }
                 Err(error @ LogError::Corrupt { .. }) => {
-                    // The bytes may belong to a truncation that is under way.
+                    // A truncation in progress can look like damage, so wait for it and check.
                     drop(self.append_lock.lock().await);
                     if !copies.are_of_cut_log(self) {
                         return Err(error);
@@ -195,7 +195,7 @@ impl Log {
         }
     }
 
-    /// One pass; true once the log has moved.
+    /// Runs one copy pass. Returns true once the log has moved.
     async fn relocate_step<'a>(
         self: &Rc<Self>,
         to: &'a Relocation,
@@ -213,10 +213,10 @@ impl Log {
     }
 }
 
-/// Removes a note, which is not needed any more, from the log directory `place`.
+/// Removes the move note from the partition directory `place` once it is no longer needed.
 ///
 /// # Errors
-/// What the file system reports.
+/// Any file system error.
 pub(crate) async fn forget_note(rt: &crate::rt::Rt, place: &Path) -> Result<(), LogError> {
     let path: PathBuf = place.join(Note::FILE);
     super::truncate::remove_if_there(rt, &path).await?;
@@ -225,7 +225,7 @@ pub(crate) async fn forget_note(rt: &crate::rt::Rt, place: &Path) -> Result<(), 
 
 /// The remainder to copy while appends wait: a few milliseconds' worth.
 const SWITCH_BYTES: u64 = 2 << 20;
-/// Passes in a row that found something gone.
+/// Maximum consecutive passes that may fail because a segment was removed.
 const RETRIES_MAX: u32 = 100;
-/// Between two passes.
+/// The pause between two passes.
 const BREAK: Duration = Duration::from_millis(1);

@@ -1,7 +1,8 @@
-//! `moved.odradek`: where a log came from, and what was known of it when it was moved.
+//! `moved.odradek`: the directory that a moved log came from, and the log's state at the time of
+//! the move.
 //!
-//! The file lies in the log's directory until a checkpoint of the new log directory has the same
-//! facts. With it a start can tell the log from its original, and need not read it.
+//! The file stays in the log's directory until a checkpoint of the new log directory has the same
+//! facts. It lets startup distinguish the moved log from its original, and avoids rescanning it.
 
 use std::io;
 use std::path::Path;
@@ -18,11 +19,11 @@ use crate::rt::Rt;
 /// The file's payload.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub(crate) struct Note {
-    /// The `directory.id` of the log directory that it came from.
+    /// The `directory.id` of the source log directory.
     pub(crate) from: [u8; 16],
-    /// Of the move.
+    /// The id of the move.
     pub(crate) id: [u8; 16],
-    /// What a checkpoint would have said when it was done.
+    /// The log's checkpoint entry at the time of the move.
     pub(crate) entry: Entry,
 }
 
@@ -32,7 +33,8 @@ impl Note {
     /// The note in a log's directory, if there is one.
     ///
     /// # Errors
-    /// When it cannot be read, or is of a newer release. A damaged one was never whole.
+    /// Fails if the note cannot be read, or is from a newer release. A damaged note was never
+    /// completely written, and counts as missing.
     pub(crate) async fn read(rt: &Rt, place: &Path) -> Result<Option<Self>, LogError> {
         let path = place.join(Self::FILE);
         let bytes = match rt.read_file(&path, NOTE_MAX).await {
@@ -43,7 +45,7 @@ impl Note {
         match Self::decode(&bytes) {
             Ok(note) => Ok(Some(note)),
             Err(OwnFileError::Damaged) => {
-                tracing::warn!(path = %path.display(), "damaged, and passed over");
+                tracing::warn!(path = %path.display(), "ignoring a damaged note of a move between log directories");
                 Ok(None)
             }
             Err(newer) => Err(LogError::io("read", &path, &io::Error::other(newer.to_string()))),
@@ -59,8 +61,8 @@ impl Note {
         own::restore(KIND, file)
     }
 
-    /// Name of the file that says that the move of this id was given up at its last step: the log
-    /// that has it is the right one.
+    /// The name of the file that marks the move with this id as abandoned at its last step. The log
+    /// that has this file is the valid one.
     pub(crate) fn stayed(id: Uuid) -> String {
         let id: String = id.0.iter().map(|byte| format!("{byte:02x}")).collect();
         format!("stayed-{id}.odradek")
@@ -68,7 +70,7 @@ impl Note {
 }
 
 const KIND: Kind = Kind { name: *b"MOVE", version: 1 };
-/// With as many producers as there can be.
+/// Maximum size of a note, enough for any number of producers.
 const NOTE_MAX: usize = 1 << 30;
 
 #[cfg(test)]

@@ -22,10 +22,12 @@ use crate::error::LogError;
 use crate::rt::{OpenMode, Rt};
 
 impl Log {
-    /// Copies the rest and goes on in the copy; false if too much was appended to do that now.
+    /// Copies the remainder and switches the log to the copy. Returns false if too much was
+    /// appended to do that now.
     ///
     /// # Errors
-    /// The log is where it was; after `Failed` nobody knows.
+    /// The log stays in its old directory. After `Failed`, it is unknown which directory has the
+    /// log.
     pub(super) async fn switch_to_copy<'a>(
         self: &Rc<Self>,
         to: &'a Relocation,
@@ -41,7 +43,7 @@ impl Log {
         self.clear_leftover().await?;
         self.appender().drain().await?;
         copies.advance(self, None).await?;
-        // Tasks that write files beside a segment have finished.
+        // Wait for tasks that are writing side files.
         let _files = self.side_files_lock.lock().await;
         let (fresh, segments) = copies.close_active(self).await?;
         self.copy_beside(to).await?;
@@ -66,7 +68,7 @@ impl Log {
         committed.map(|()| true)
     }
 
-    /// Brings along what stands beside the segments and is of no segment.
+    /// Copies the files in the log's directory that belong to no segment.
     async fn copy_beside(&self, to: &Relocation) -> Result<(), LogError> {
         let (rt, from, place) = (&self.site.cx.rt, self.site.path(), to.site.path());
         let listed = rt.list_dir(&from).await;
@@ -92,7 +94,8 @@ impl Log {
         written.map_err(|error| LogError::io("write", &path, &error))
     }
 
-    /// Writes the log's state, together with everything else in the copy, durably.
+    /// Durably writes the note with the log's state, which also syncs the names in the copy's
+    /// directory.
     async fn leave_note(&self, to: &Relocation, fresh: &Segment) -> Result<(), LogError> {
         let mut entry = self.entry_now();
         let (offsets, times) =
@@ -107,7 +110,7 @@ impl Log {
         written.map_err(|error| LogError::io("write", &path, &error))
     }
 
-    /// Gives the copy the log's name: from here on it is the log.
+    /// Renames the copy to the partition's directory name, which makes it the log.
     async fn commit_move(&self, to: &Relocation) -> Result<(), LogError> {
         let (rt, from, target) = (&self.site.cx.rt, to.site.path(), to.target());
         let path = target.partition_path(&self.site.topic, self.site.partition);
@@ -123,20 +126,21 @@ impl Log {
             },
             Err(error) => LogError::io("rename", &from, &error),
         };
-        // The next start may find the copy under the log's name, or not: this tells it to let go of
-        // it. Without, records that are appended from here on could be lost.
+        // The rename may or may not be durable. This marker makes the next start discard the copy;
+        // without it, records appended from now on could be lost.
         let stayed = self.site.path().join(Note::stayed(to.id));
         if let Err(second) = rt.replace_file(&stayed, b"").await {
-            return Err(self.fail(&format!("cannot be moved, nor stay: {error}; {second}")));
+            return Err(self.fail(&format!("failed both to complete and to undo the move to another log directory: {error}; {second}")));
         }
         if is_renamed {
-            // To be discarded there; if that fails, too, the next start does it.
+            // Rename the copy back so that it is discarded. If that fails too, the next start
+            // discards it.
             drop(rt.rename(&path, &from).await);
         }
         Err(error)
     }
 
-    /// Takes the copy for the log, in memory; answers where it was before.
+    /// Switches the in-memory log to the copy. Returns the old log directory and path.
     fn go_on(
         self: &Rc<Self>,
         to: &Relocation,
@@ -168,7 +172,7 @@ impl Log {
             self.site.dir().register(self);
         }
         self.ends.set([None; 2]);
-        // Compaction read segments that are the log's no more.
+        // Count this as a truncation, so that compaction drops what it read from the old segments.
         self.truncations.set(self.truncations.get() + 1);
         self.note_change();
         for segment in &old {
@@ -178,8 +182,8 @@ impl Log {
         (dir, place)
     }
 
-    /// Takes the log's old directory out of sight, as a deleted one's. If that fails the note tells
-    /// the next start what it is.
+    /// Renames the log's old directory for deletion. If that fails, the note lets the next start
+    /// recognize it.
     async fn retire(&self, dir: &Rc<LogDir>, place: &CurrentPath) {
         let rt = &self.site.cx.rt;
         let from = place.get();
@@ -201,18 +205,19 @@ impl Log {
                 dir.delete_later(vec![to], Duration::from_millis(delay));
             }
             Err(error) => tracing::error!(
-                path = %from.display(), %error, "what was moved away stays until the next start"
+                path = %from.display(), %error, "failed to remove the old directory of a moved partition, will retry at the next start"
             ),
         }
     }
 }
 
-/// A panic while the copy takes the log's name leaves open which one is the log.
+/// Fails the log on a panic while the copy is being renamed, because it is then unknown which one
+/// is the log.
 struct Committing<'a>(&'a Log);
 
 impl Drop for Committing<'_> {
     fn drop(&mut self) {
-        // Told where the log fails.
+        // `fail` already logs the error.
         let _ = self.0.fail("a move was interrupted");
     }
 }
@@ -240,5 +245,5 @@ async fn copy_file(rt: &Rt, from: &Path, to: &Path) -> io::Result<()> {
     target.close().await
 }
 
-/// Bytes of one read and write.
+/// Bytes per read and write when a file is copied.
 const COPY_BYTES: usize = 1 << 20;

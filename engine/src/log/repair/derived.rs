@@ -9,11 +9,11 @@ use crate::batch::header::BatchView;
 use crate::ids::ProducerId;
 use crate::producer::txn_index::AbortedTxn;
 
-/// Follows a segment's batches along its offset index and time index.
+/// Verifies a segment's offset index and time index against its batches.
 pub(super) struct IndexCheck {
     stored: Indexes,
     base: i64,
-    /// Entries of each index that were confirmed.
+    /// The number of confirmed entries in each index.
     offsets: usize,
     times: usize,
     newest_ms: i64,
@@ -24,7 +24,7 @@ impl IndexCheck {
         Self { stored, base, offsets: 0, times: 0, newest_ms: -1 }
     }
 
-    /// A wrong entry is never confirmed, and neither is any after it.
+    /// Checks the next batch. A wrong entry is never confirmed, and neither is any entry after it.
     pub(super) fn see(&mut self, found: &Found) {
         let (first, last) = (found.header.base_offset.0, found.header.last_offset().0);
         if let Some((relative, position)) = self.stored.offsets.get(self.offsets)
@@ -51,8 +51,8 @@ impl IndexCheck {
     }
 }
 
-/// Follows a segment's batches along its index of aborted transactions. It knows nothing of earlier segments,
-/// so it accepts any start there.
+/// Verifies a segment's aborted transaction index against its batches. It accepts any first offset
+/// that lies in an earlier segment, which it cannot see.
 pub(super) struct TxnCheck {
     stored: std::vec::IntoIter<AbortedTxn>,
     /// From this offset on the segment has every batch.

@@ -1,4 +1,4 @@
-//! Reads one segment from end to end, notes its holes, and rebuilds what is wrong in the files beside it.
+//! Reads one whole segment, records its holes, and rebuilds side files that are wrong.
 
 use std::io;
 use std::path::Path;
@@ -36,7 +36,7 @@ struct Findings {
     holes: Vec<Hole>,
     /// The stored indexes, if they are right.
     indexes: Option<Indexes>,
-    /// Holds indexes that were made from the sound batches.
+    /// A scratch segment with the indexes rebuilt from the intact batches.
     rebuilt: Rc<Segment>,
     are_txns_right: bool,
     /// Block checksums to replace the stored ones.
@@ -46,7 +46,8 @@ struct Findings {
 }
 
 impl Log {
-    /// Examines a segment. False if it is the active one and has a fault: it has to be closed first.
+    /// Examines a segment. Returns false if it is the active segment and has a fault, in which case
+    /// it must be closed first.
     pub(super) async fn examine(
         self: &Rc<Self>,
         segment: &Rc<Segment>,
@@ -71,7 +72,8 @@ impl Log {
             if is_sound {
                 segment.health.set_examined(Vec::new());
             } else if self.site.is_metadata() {
-                // No repair task closes this log's segments and examines them again.
+                // Report the metadata log's damage now, because no repair task will close and
+                // re-examine its segments.
                 self.report(segment, &findings.holes);
             }
             return Ok(is_sound);
@@ -83,7 +85,7 @@ impl Log {
         }
         segment.health.set_examined(std::mem::take(&mut findings.holes));
         if segment.is_pinned() {
-            // Compaction is about to give the names of its files to another segment.
+            // Compaction is about to give this segment's file names to another segment.
             return Err(LogError::Retry);
         }
         self.rebuild_derived(segment, findings).await?;
@@ -91,7 +93,8 @@ impl Log {
         Ok(true)
     }
 
-    /// What is synced of the active segment. Appends go on meanwhile.
+    /// A snapshot of the active segment, which is synced up to that point. Appends continue
+    /// meanwhile.
     async fn active_subject(&self, segment: &Rc<Segment>) -> Result<Subject, LogError> {
         let cx = &self.site.cx;
         segment.load_sidecar(cx).await?;
@@ -116,7 +119,7 @@ impl Log {
 
     async fn closed_subject(&self, segment: &Rc<Segment>) -> Result<Subject, LogError> {
         let cx = &self.site.cx;
-        // After a roll its files are still being written.
+        // After a roll, wait until the segment's side files are written.
         let _files = self.side_files_lock.lock().await;
         self.check_open()?;
         let end = self.segments.next_base(segment).filter(|_| self.segments.contains(segment));
@@ -140,7 +143,8 @@ impl Log {
         })
     }
 
-    /// Puts an empty file in the place of one that has vanished, unless it is the log that is changing.
+    /// Replaces a vanished segment file with an empty one, unless the log's segments are being
+    /// changed.
     async fn create_lost_file(&self, segment: &Rc<Segment>) -> Result<(), LogError> {
         let Some(_segments) =
             self.segments.lock.try_lock().filter(|_| self.segments.contains(segment))
@@ -199,14 +203,15 @@ impl Log {
         })
     }
 
-    /// Logs and counts the holes that were not known.
+    /// Logs and counts newly found holes.
     fn report(&self, segment: &Segment, holes: &[Hole]) {
         let known = segment.health.holes();
         let is_new = |hole: &&Hole| known.iter().all(|known| known.offsets != hole.offsets);
         holes.iter().filter(is_new).for_each(|hole| self.site.report_hole(segment, hole));
     }
 
-    /// The caller holds the lock of the side files.
+    /// Rewrites the side files that the examination found wrong. The caller holds
+    /// `side_files_lock`.
     async fn rebuild_derived(
         &self,
         segment: &Rc<Segment>,
@@ -243,12 +248,13 @@ impl Log {
         Ok(())
     }
 
-    /// Has the producer snapshot at the end of a closed segment written again if it is damaged.
+    /// Schedules a rewrite of the producer snapshot at the end of a closed segment, if it is
+    /// damaged.
     async fn check_snapshot(&self, segment: &Segment) -> Result<(), LogError> {
         let Some(end) = self.segments.next_base(segment) else { return Ok(()) };
         let (cx, dir) = (&self.site.cx, self.site.path());
         let path = FileKind::Snapshot.path(&dir, end);
-        if !cx.rt.exists(&path).await.map_err(|error| LogError::io("look at", &path, &error))? {
+        if !cx.rt.exists(&path).await.map_err(|error| LogError::io("inspect", &path, &error))? {
             return Ok(());
         }
         let loaded = load_snapshot(&cx.rt, &dir, [end].into_iter(), cx.producer_limits(), -1).await;
@@ -276,7 +282,7 @@ impl Site {
         );
     }
 
-    /// Reports a damaged file that can be made again from the records.
+    /// Reports a damaged file that can be rebuilt from the records.
     pub(in crate::log) fn report_file(&self, path: &Path) {
         self.cx.metrics.damage_found.inc();
         self.cx.metrics.files_rebuilt.inc();

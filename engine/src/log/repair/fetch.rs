@@ -11,7 +11,7 @@ use crate::ids::Offset;
 
 /// The other replicas of a partition, numbered from 0 in order of preference.
 pub trait OtherReplicas {
-    /// How many there are, reachable or not.
+    /// The number of other replicas, reachable or not.
     fn count(&self) -> usize;
 
     /// Fetches batches from one of them, beginning with the one that holds `from`: up to its high watermark, or
@@ -25,9 +25,9 @@ pub trait OtherReplicas {
 pub enum Fetched {
     /// Batches, of which the last may be cut short.
     Batches(Vec<u8>),
-    /// Its log starts after the offset.
+    /// The replica's log starts after the requested offset.
     Deleted,
-    /// It is unreachable, damaged there, or not that far.
+    /// The replica is unreachable, is damaged at that offset, or has not reached it.
     Unavailable,
 }
 
@@ -62,7 +62,7 @@ impl Log {
 }
 
 impl Wanted {
-    /// The next piece from one replica, with whatever gaps it has.
+    /// Fetches the next piece from one replica, accepting any offset gaps that it has.
     pub(super) async fn fetch_from(
         &self,
         replicas: &dyn OtherReplicas,
@@ -74,8 +74,9 @@ impl Wanted {
         }
     }
 
-    /// The next piece from any replica. A gap is accepted only if all of them have it: one may have lost the
-    /// records unawares. `may_be_empty` says that the range may never have held any.
+    /// Fetches the next piece from any replica. A gap is accepted only if all replicas have it,
+    /// because one may have lost the records without noticing. `may_be_empty` says that the range
+    /// may never have held records.
     pub(super) async fn fetch_from_any(
         &self,
         replicas: &dyn OtherReplicas,
@@ -112,7 +113,8 @@ impl Wanted {
         (self.floor, self.offsets.start) = (piece.next, piece.next);
     }
 
-    /// The sound batches at the front of a response that fit; `None` if they bring no progress.
+    /// The intact batches at the start of a response that fit the wanted range. `None` if they make
+    /// no progress.
     fn piece(&self, bytes: Vec<u8>, spans_gaps: bool) -> Option<Piece> {
         let (mut batches, mut first) = (Vec::new(), None);
         let (mut at, mut floor, mut next) = (0, self.floor, self.offsets.start);

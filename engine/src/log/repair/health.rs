@@ -7,12 +7,12 @@ use std::sync::Arc;
 
 use crate::waiters::Waiters;
 
-/// A range of a segment without sound batches.
+/// A range of a segment that has no intact batches.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Hole {
-    /// Empty where the file was cut short.
+    /// The damaged byte range. It is empty if the file was cut short.
     pub(crate) bytes: Range<u64>,
-    /// From the end of the sound batch before it to the start of the one after it.
+    /// The offsets between the intact batches before and after the hole.
     pub(crate) offsets: Range<i64>,
     /// False for a mere gap in the offsets, which Kafka's compaction or retention may have left. Such a gap is
     /// accepted if no other replica has records there.
@@ -29,12 +29,14 @@ pub(crate) struct Alarm {
 
 /// The health of one segment.
 pub(crate) struct Health {
-    /// There are holes or unchecked bytes. All that a read of a sound segment looks at.
+    /// Whether there are holes or unchecked bytes. A read of an intact segment checks only this
+    /// flag.
     needs_care: Cell<bool>,
     is_suspect: Cell<bool>,
-    /// This process has read the segment from end to end.
+    /// Whether this process has read the whole segment.
     is_examined: Cell<bool>,
-    /// Spans all bytes that came from the disk without a block checksum to compare them with.
+    /// A range that covers all bytes that were read from disk without a block checksum to verify
+    /// them.
     unchecked: Cell<(u64, u64)>,
     holes: RefCell<Vec<Hole>>,
     /// The position of the first block that the disk could not read in the last examination.
@@ -50,7 +52,7 @@ impl Alarm {
         self.waiters.wake_all();
     }
 
-    /// Waits until it was raised since the last wait ended.
+    /// Waits until the alarm has been raised since the last wait ended.
     pub(crate) async fn wait(&self) {
         self.waiters.until(0, || self.is_raised.take().then_some(())).await;
     }
@@ -70,7 +72,7 @@ impl Health {
         }
     }
 
-    /// Has the repair task examine the segment.
+    /// Schedules the segment for examination by the repair task.
     pub(crate) fn suspect(&self) {
         if !self.is_suspect.replace(true) {
             self.alarm.raise();
@@ -90,7 +92,7 @@ impl Health {
         self.is_suspect.set(true);
     }
 
-    /// Takes in what an examination found.
+    /// Records the holes that an examination found.
     pub(super) fn set_examined(&self, holes: Vec<Hole>) {
         self.is_examined.set(true);
         if !holes.is_empty() && holes != *self.holes.borrow() {
@@ -116,15 +118,16 @@ impl Health {
         }
     }
 
-    /// The position at which the log can be truncated to offset `end`, if that lies in a hole. The part of the
-    /// hole below `end` stays: other replicas may count on this one's end offset.
+    /// The position at which to truncate the log to offset `end`, if that offset lies in a hole.
+    /// The part of the hole below `end` is kept, because other replicas may rely on this replica's
+    /// log end offset.
     pub(crate) fn truncation_in_hole(&self, end: i64) -> Option<u64> {
         let holes = self.holes.borrow();
         let hole = holes.iter().find(|hole| hole.offsets.start <= end && end < hole.offsets.end)?;
         Some(if end == hole.offsets.start { hole.bytes.start } else { hole.bytes.end })
     }
 
-    /// The segment now ends at offset `end`.
+    /// Adjusts the holes after the segment was truncated to offset `end`.
     pub(crate) fn truncated(&self, end: i64) {
         let mut holes = self.holes.borrow_mut();
         holes.retain(|hole| hole.offsets.start < end);

@@ -21,12 +21,12 @@ pub(in crate::log) const FILE: &str = "damaged.odradek";
 pub(in crate::log) struct Marks {
     segments: RefCell<BTreeSet<i64>>,
     must_refetch: Cell<bool>,
-    /// What the file holds; `None` without one.
+    /// The file's current content, or `None` if there is no file.
     saved: RefCell<Option<Vec<u8>>>,
 }
 
 impl Marks {
-    /// Lines that are not understood are skipped: a scrub finds the damage again.
+    /// Parses the file. Unknown lines are skipped, because a scrub finds the damage again.
     pub(in crate::log) fn decode(file: Option<&[u8]>) -> Self {
         let text = String::from_utf8_lossy(file.unwrap_or_default());
         Self {

@@ -6,9 +6,9 @@
 //!  scrubbing ───────────────────────────┘            └─▶ holes ──▶ fetch, rewrite the segment ──▶ replay
 //! ```
 //!
-//! A *hole* is a range of a segment without sound batches. The log keeps its offsets and serves what lies
-//! before and after it; a read of the hole itself fails. So a repair never shortens a log, and replicas that
-//! are damaged in different places can repair each other.
+//! A *hole* is a range of a segment without intact batches. The log keeps its offsets and serves
+//! the records before and after it; a read of the hole itself fails. So a repair never shortens a
+//! log, and replicas that are damaged in different places can repair each other.
 //!
 //! | module | job |
 //! |---|---|
@@ -54,7 +54,7 @@ impl Log {
         self.segments.any(|segment| segment.health.is_suspect())
     }
 
-    /// Has the repair task go on with what the last process had not finished.
+    /// Schedules the repairs that the last process did not finish.
     pub(super) fn continue_repairs(&self) {
         if self.marks.any() {
             let segments = self.segments.all();
@@ -77,7 +77,7 @@ impl Log {
             .collect()
     }
 
-    /// Examines every segment, the newest first: those are the ones that a crash may have hurt.
+    /// Examines every segment, newest first, because a crash most likely damaged those.
     pub(crate) async fn scrub(self: &Rc<Self>, throttle: &Throttle) -> Result<(), LogError> {
         let mut result = Ok(());
         for segment in self.segments.starting_at(self.log_start()).iter().rev() {
@@ -113,7 +113,7 @@ impl Log {
         self.save_marks().await
     }
 
-    /// Fills the holes that `replicas` have the records of. The others stay.
+    /// Fills the holes whose records `replicas` can supply. Other holes remain.
     pub(crate) async fn repair(
         self: &Rc<Self>,
         replicas: &dyn OtherReplicas,
@@ -134,8 +134,8 @@ impl Log {
         self.save_marks().await
     }
 
-    /// Has a segment examined again if the disk reads what it could not before. I/O errors may pass, and no other
-    /// replica may have the records.
+    /// Schedules a segment for re-examination if a previously unreadable block can now be read. I/O
+    /// errors may be transient, and no other replica may have the records.
     async fn retry_unreadable(&self) {
         for segment in self.segments_with_holes() {
             if let Some(position) = segment.health.unreadable.get()
@@ -147,14 +147,15 @@ impl Log {
         }
     }
 
-    /// Gives up the records that `replicas` cannot supply, so that readers pass over them. Returns their offsets.
+    /// Discards the damaged records that `replicas` cannot supply, so that readers skip them.
+    /// Returns their offsets.
     pub(crate) async fn discard_damaged(
         self: &Rc<Self>,
         replicas: &dyn OtherReplicas,
         throttle: &Throttle,
     ) -> Result<Vec<Range<Offset>>, LogError> {
         let _rewrite = self.rewrite_lock.lock().await;
-        // Also in a compacted log: a deleted key that returns is better than a lost one.
+        // Patch even a compacted log: a deleted key that reappears is better than a lost one.
         for segment in self.segments_with_holes() {
             self.patch(&segment, replicas, throttle).await?;
         }
@@ -184,8 +185,8 @@ impl Log {
         Ok(())
     }
 
-    /// Whether a gap at `offset` is a sign of damage. Kafka's compaction leaves empty segments; those that have
-    /// lost their records were marked when the log was opened.
+    /// Whether a gap at `offset` indicates damage. An empty segment counts only if it was marked
+    /// when the log was opened, because Kafka's compaction also leaves empty segments.
     fn should_hold(&self, segment: &super::Segment, offset: i64) -> bool {
         if segment.size() == 0 { self.marks.contains(segment.base) } else { !self.may_lack(offset) }
     }

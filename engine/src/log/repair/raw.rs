@@ -14,7 +14,7 @@ use crate::cx::EngineCx;
 use crate::error::{LogError, is_bad_sector};
 use crate::rt::{DmaBuf, File, Rt};
 
-/// What the block checksums say of some bytes.
+/// The result of verifying some bytes against the block checksums.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Blocks {
     Good,
@@ -35,7 +35,7 @@ pub(super) struct RawReader<'a> {
     bad_blocks: BTreeSet<u64>,
     /// Bytes that the stored checksums may have been computed from after they were damaged.
     unchecked: Range<u64>,
-    /// Checksums of what was read, from the start on.
+    /// Checksums computed from the bytes read so far, starting at position 0.
     computed: Sidecar,
     /// The position of the first block that the disk could not read.
     pub(super) unreadable: Option<u64>,
@@ -65,7 +65,7 @@ impl<'a> RawReader<'a> {
         })
     }
 
-    /// The bytes from `position` on, as far as one window has them; none at the end.
+    /// The bytes from `position` to the end of its window. Empty at the end of the file.
     pub(super) async fn bytes_at(&mut self, position: u64) -> Result<&[u8], LogError> {
         if position >= self.len {
             return Ok(&[]);
@@ -81,7 +81,7 @@ impl<'a> RawReader<'a> {
         Ok(&self.windows[index].1[usize::try_from(position - start).expect("in a window")..])
     }
 
-    /// Shows `see` the bytes of `range` that the file has, in order.
+    /// Calls `see` with the bytes of `range` that the file has, in order.
     pub(super) async fn visit(
         &mut self,
         range: Range<u64>,
@@ -129,7 +129,7 @@ impl<'a> RawReader<'a> {
         self.len
     }
 
-    /// The verdict on bytes that were read.
+    /// Whether bytes that were already read match their block checksums.
     pub(super) fn blocks(&self, bytes: Range<u64>) -> Blocks {
         let first = bytes.start / BLOCK_BYTES * BLOCK_BYTES;
         if self.bad_blocks.range(first..bytes.end).next().is_some() {
@@ -143,7 +143,7 @@ impl<'a> RawReader<'a> {
         }
     }
 
-    /// Checksums for the whole file, if the stored ones are not those.
+    /// New checksums for the whole file, if the stored ones are wrong or incomplete.
     pub(super) fn better_checksums(mut self) -> Option<Sidecar> {
         self.computed.close();
         let is_stored = self.bad_blocks.is_empty() && self.stored.covered() == self.len;
@@ -210,5 +210,5 @@ pub(super) async fn read_block(file: &File, position: u64) -> io::Result<Option<
 
 /// A batch may span two windows, and the header after it a third.
 const WINDOWS_KEPT: usize = 3;
-/// An error that passes must not make a hole.
+/// Attempts to read a block, so that a transient error does not create a hole.
 const BLOCK_READS_MAX: usize = 3;

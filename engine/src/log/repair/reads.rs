@@ -1,8 +1,8 @@
-//! Keeps readers away from damaged bytes, and from passing over missing records unawares.
+//! Prevents readers from getting damaged bytes, or from silently skipping missing records.
 //!
-//! Block checksums cover nearly all that is read from the disk. These checks cover the rest. None of them runs
-//! for a read of a sound, covered segment. A doubt that only an examination can settle fails the read once; the
-//! client retries.
+//! Block checksums cover nearly everything that is read from disk, and these checks cover the rest.
+//! None of them runs for an intact segment that has block checksums. If only an examination can
+//! tell whether data is damaged, the read fails once and the client retries.
 
 use std::ops::Range;
 
@@ -15,7 +15,7 @@ use crate::buf::Slice;
 use crate::error::LogError;
 
 impl Segment {
-    /// The error for bytes that are not what was written. Has the segment examined.
+    /// The error for damaged bytes. It also schedules the segment for examination.
     #[cold]
     pub(crate) fn damaged(&self, position: u64, reason: &str) -> LogError {
         self.health.suspect();
@@ -28,7 +28,8 @@ impl Segment {
         self.corrupt(hole.bytes.start, &reason)
     }
 
-    /// Where to look for `offset`, if the index says `floor`: a search must not walk through a hole.
+    /// The position at which to start searching for `offset`, given the index's `floor`. A search
+    /// must not pass through a hole.
     #[cold]
     pub(in crate::log) fn search_from(&self, offset: i64, floor: u64) -> Result<u64, LogError> {
         match self.health.find_hole(|hole| hole.offsets.contains(&offset)) {
@@ -52,7 +53,8 @@ impl Segment {
 }
 
 impl Log {
-    /// A search for `offset`, which began at position `floor`, has found a later batch at `position`.
+    /// Checks a gap: a search for `offset`, begun at position `floor`, found only a later batch at
+    /// `position`.
     #[cold]
     pub(in crate::log) fn check_gap(
         &self,
@@ -64,7 +66,7 @@ impl Log {
         if position == floor && floor > segment.health.sound_from(offset) {
             return Err(segment.damaged(position, "the index points past the offset"));
         }
-        // Of a compressed message in an old format the header has the last offset only.
+        // For a compressed message in an old format, the header has only the last offset.
         let is_doubtful = header.leader_epoch.0 >= 0
             && offset < header.base_offset.0
             && segment.base <= offset
@@ -72,7 +74,7 @@ impl Log {
         self.check_missing(segment, offset, position, is_doubtful)
     }
 
-    /// A search for `offset` has reached the end of `segment`.
+    /// Checks for missing records after a search for `offset` reached the end of `segment`.
     #[cold]
     pub(in crate::log) fn check_end(&self, segment: &Segment, offset: i64) -> Result<(), LogError> {
         let offset = offset.max(segment.base);
@@ -138,7 +140,8 @@ impl Log {
         Ok(())
     }
 
-    /// Whether the fields that a batch's checksum leaves out are as expected after a batch that ends at `next`.
+    /// Whether the offset and leader epoch, which the batch's checksum does not cover, are as
+    /// expected after a batch that ends at `next`.
     fn is_plausible(&self, header: &BatchHeader, next: Option<i64>) -> bool {
         let (base, epoch) = (header.base_offset.0, header.leader_epoch.0);
         epoch == -1

@@ -1,4 +1,5 @@
-//! Damage that opening a log finds: holes with sound batches after them, and segment files that are missing.
+//! Handles damage found when a log is opened: holes followed by intact batches, and missing segment
+//! files.
 //!
 //! A crash tears only what was not synced, and a torn write leaves zeros from a batch's start to the end of a
 //! sector. Recovery truncates there. Other faults are damage, and the log keeps the batches after them.
@@ -23,17 +24,17 @@ use crate::rt::{DirEntry, DirFiles, OpenMode};
 pub(in crate::log) struct Stop<'a> {
     /// The length of the file.
     pub(in crate::log) len: u64,
-    /// The offset after the last sound batch.
+    /// The offset after the last intact batch.
     pub(in crate::log) next: i64,
     /// The base offset of the next segment, if this one was synced before that began.
     pub(in crate::log) successor: Option<i64>,
-    /// No crash can have torn the file.
+    /// Whether the file was fully synced, so that no crash can have torn it.
     pub(in crate::log) is_synced: bool,
     pub(in crate::log) why: &'a str,
 }
 
-/// Notes a hole at the end of what `segment` holds so far, if the log goes on after it. Returns the offset
-/// there; the segment's size is the position.
+/// Records a hole at the current end of `segment`, if the log continues after it. Returns the
+/// offset at which it continues, and sets the segment's size to that position.
 pub(in crate::log) async fn skip_hole(
     site: &Site,
     segment: &Segment,
@@ -66,7 +67,8 @@ pub(in crate::log) async fn skip_hole(
     Ok(Some(next))
 }
 
-/// Whether a sector is zero from its start, or from the start of `bytes`, to its end.
+/// Whether `bytes` look like a torn write: some sector is zero from its start, or from the start of
+/// `bytes`, to its end.
 async fn is_torn(reader: &mut RawReader<'_>, bytes: Range<u64>) -> Result<bool, LogError> {
     let mut at = bytes.start;
     while at < bytes.end {
@@ -81,8 +83,8 @@ async fn is_torn(reader: &mut RawReader<'_>, bytes: Range<u64>) -> Result<bool, 
     Ok(false)
 }
 
-/// Whether a batch that jumps ahead of offset `next` or of `epoch` is damaged in that field: the batch `after`
-/// it continues as if it had not.
+/// Whether a batch that jumps ahead of offset `next` or of `epoch` is damaged in that field,
+/// because the batch `after` it continues as if there were no jump.
 pub(in crate::log) fn is_contradicted(
     header: &BatchHeader,
     after: &BatchHeader,
@@ -95,8 +97,9 @@ pub(in crate::log) fn is_contradicted(
             || (epoch..header.leader_epoch.0).contains(&after.leader_epoch.0))
 }
 
-/// Adds the leader epochs that began after the `old` ones and before `read_from`, where recovery began to read.
-/// Only the core's checkpoint has them for certain. A leader without them would send followers back for ever.
+/// Recovers the leader epochs that began after the `old` ones and before `read_from`, where
+/// recovery began to read. Only the core's checkpoint is certain to have them. A leader without
+/// them would make its followers truncate endlessly.
 pub(in crate::log) async fn relearn_epochs(
     site: &Site,
     segments: &BTreeMap<i64, Rc<Segment>>,
@@ -121,7 +124,8 @@ pub(in crate::log) async fn relearn_epochs(
                 Step::End => break,
             };
             let (epoch, base) = (header.leader_epoch.0, header.base_offset.0);
-            // No checksum covers a batch's epoch: one that the next batch falls below was damaged.
+            // No checksum covers a batch's epoch. If a later batch has a lower epoch, the higher
+            // one was damaged.
             if let Some(&(latest, start)) = old.entries().last()
                 && start > known_from
                 && (known..latest).contains(&epoch)
@@ -141,8 +145,9 @@ pub(in crate::log) async fn relearn_epochs(
     Ok(())
 }
 
-/// Creates an empty file for each closed segment that is known to have been there, and returns their base
-/// offsets with those of emptied ones. Otherwise a lost first segment would pass for retention, and followers would delete their copies.
+/// Creates an empty file for each closed segment that is known to be missing. Returns their base
+/// offsets, along with those of segments that lost their content. Otherwise a lost first segment
+/// would look like retention, and followers would delete their copies.
 pub(in crate::log) async fn create_lost_segments(
     site: &Site,
     spec: &LogSpec,
@@ -162,7 +167,8 @@ pub(in crate::log) async fn create_lost_segments(
     // If the checkpoint is lost too, the indexes are the only trace of a lost segment.
     let noted_start = spec.entries.iter().map(|entry| entry.log_start).max();
     let start = noted_start.or_else(|| orphans().min()).unwrap_or(first);
-    // Retention may have gone further than the checkpoint knows: earlier releases wrote none after it.
+    // Retention may have advanced beyond the checkpoint, because earlier releases wrote no
+    // checkpoint after it.
     let starts = &spec.dir.contents().log_starts;
     let start =
         starts.get(&(spec.topic.clone(), spec.partition)).map_or(start, |it| start.max(*it));
@@ -177,7 +183,7 @@ pub(in crate::log) async fn create_lost_segments(
     };
     let mut lost: Vec<i64> = orphans().filter(|base| (from + 1..last).contains(base)).collect();
     lost.extend((from < first).then_some(from));
-    // Block checksums are written only for records.
+    // An empty segment with block checksums once had records.
     let summed: BTreeSet<i64> = of_kind(FileKind::Sidecar, "").filter(|it| *it < last).collect();
     let empty = names.iter().zip(&files.entries).filter(|(_, entry)| entry.len == 0);
     let empty = empty.filter_map(|(name, _)| FileKind::parse(name));
@@ -196,5 +202,5 @@ pub(in crate::log) async fn create_lost_segments(
     Ok([lost, emptied].concat())
 }
 
-/// What a disk writes whole or not at all.
+/// The unit that a disk writes atomically.
 const SECTOR: u64 = 512;

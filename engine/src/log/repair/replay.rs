@@ -53,7 +53,7 @@ impl Log {
             };
             drop(appends);
             let replayed = self.replay_segment(&segment, end, &mut producers, Some(throttle));
-            // The replay goes on when that hole is filled.
+            // The segment has another hole. The replay resumes once that is filled.
             let Some(aborted) = replayed.await? else { return Ok(()) };
             let _files = self.side_files_lock.lock().await;
             self.check_open()?;
@@ -67,7 +67,8 @@ impl Log {
                 self.save_snapshot(end, &producers.snapshot()).await;
             }
             self.marks.remove(segment.base);
-            // A snapshot has each producer's last batch only, and the hole may have hidden one that is retried.
+            // Also replay a small active segment: a snapshot has only each producer's last batch,
+            // and the hole may have hidden one that is retried.
             let active = self.active();
             let is_recent = active.base == end && active.size() <= RECENT_BYTES;
             if agrees && segment.base >= base && !self.marks.contains(end) && !is_recent {
@@ -78,7 +79,8 @@ impl Log {
         }
     }
 
-    /// The caller holds the append lock.
+    /// Replays the active segment and installs the resulting producer state. The caller holds the
+    /// append lock.
     async fn replay_active(
         self: &Rc<Self>,
         segment: &Rc<Segment>,
@@ -133,7 +135,8 @@ impl Log {
         Ok(Some(aborted))
     }
 
-    /// The newest sound snapshot of those at `offsets`; an empty state at `start` without one.
+    /// Loads the newest intact snapshot of those at `offsets`. Without one, returns an empty state
+    /// at `start`.
     async fn stored_producers(
         &self,
         offsets: impl DoubleEndedIterator<Item = i64>,
@@ -143,7 +146,7 @@ impl Log {
         load_snapshot(&cx.rt, &self.site.path(), offsets, cx.producer_limits(), start).await
     }
 
-    /// Replaces a segment's transaction index. The caller holds the lock of the side files.
+    /// Replaces a segment's transaction index. The caller holds `side_files_lock`.
     async fn set_aborted(
         &self,
         segment: &Rc<Segment>,
@@ -165,7 +168,7 @@ impl Log {
 /// An active segment up to this size is replayed in any case; appends wait meanwhile.
 const RECENT_BYTES: u64 = 16 << 20;
 
-/// Whether `stored` knows all that the replay has learnt.
+/// Whether the `stored` snapshot contains all producer state that the replay found.
 fn agrees(replayed: &ProducerStates, stored: &ProducerStates) -> bool {
     let facts = |it: ActiveProducer| {
         (it.producer_id, it.producer_epoch, it.last_sequence, it.current_txn_first)

@@ -1,5 +1,5 @@
-//! Writes a damaged segment anew and swaps it in, by the steps of compaction: a crash leaves the old segment or
-//! the new one. The damaged bytes are set aside first.
+//! Rewrites a damaged segment and swaps it in with compaction's steps, so a crash leaves either the
+//! old segment or the new one. The damaged bytes are set aside first.
 
 use std::ops::Range;
 use std::rc::Rc;
@@ -26,7 +26,7 @@ struct Rewrite<'a> {
     /// Leader epochs of the fetched batches, and where they start.
     epochs: Vec<(i32, i64)>,
     fetched_bytes: u64,
-    /// Records were given up, so the new segment does not count as a repair.
+    /// Whether records were discarded, in which case the new segment does not count as a repair.
     has_lost: bool,
 }
 
@@ -36,7 +36,7 @@ struct Staged {
     fresh: Rc<Segment>,
     epochs: Vec<(i32, i64)>,
     fetched_bytes: u64,
-    /// Records were given up, so the new segment does not count as a repair.
+    /// Whether records were discarded, in which case the new segment does not count as a repair.
     has_lost: bool,
 }
 
@@ -48,7 +48,7 @@ impl Log {
         replicas: &dyn OtherReplicas,
         throttle: &Throttle,
     ) -> Result<(), LogError> {
-        // A segment is copied only if that gains something.
+        // Rewrite the segment only if at least one hole can be filled.
         for hole in segment.health.holes() {
             let wanted = self.wanted(hole.offsets);
             if wanted.offsets.is_empty()
@@ -60,7 +60,7 @@ impl Log {
         Ok(())
     }
 
-    /// Replaces the holes of one segment with batches without records.
+    /// Replaces the holes of one segment with empty batches.
     pub(super) async fn discard_holes(
         self: &Rc<Self>,
         segment: &Rc<Segment>,
@@ -116,14 +116,15 @@ impl Log {
                 break;
             }
         }
-        // The replay that follows corrects them, should the holes have hidden any.
+        // Keep the old aborted transactions. The replay that follows adds any that the holes had
+        // hidden.
         if let Ok(txns) = old.txns(cx).await {
             txns.borrow().entries().iter().for_each(|txn| rewrite.sink.note_aborted(*txn));
         }
         rewrite.finish().await
     }
 
-    /// Adds what the replicas have of a hole. Without replicas its records are given up.
+    /// Fills a hole with the replicas' records. Without replicas, the hole's records are discarded.
     async fn fill(
         &self,
         rewrite: &mut Rewrite<'_>,
@@ -163,7 +164,7 @@ impl Log {
         if damaged.is_none() && !self.marks.must_refetch() {
             return Ok(());
         }
-        // The active segment of a follower may hold what its leader had compacted already.
+        // A follower's active segment may hold records that its leader had already compacted.
         if !self.marks.must_refetch() || self.active().health.has_holes() {
             self.close_segment(&self.active()).await?;
             self.marks.set_must_refetch(true);
@@ -183,7 +184,8 @@ impl Log {
         Ok(())
     }
 
-    /// False if the replica cannot supply all of it.
+    /// Refetches the `old` segments from one replica. Returns false if it cannot supply all of
+    /// them.
     async fn refetch_from(
         self: &Rc<Self>,
         old: &[Rc<Segment>],
@@ -192,7 +194,8 @@ impl Log {
     ) -> Result<bool, LogError> {
         let (cx, truncations) = (&self.site.cx, self.truncations.get());
         let Some(first) = old.first() else { return Ok(true) };
-        // The replica is most likely to be damaged where this one is; that must not cost a download of the log.
+        // Try the holes first: the replica is most likely damaged at the same offsets, and finding
+        // that out must not cost a full download.
         for hole in old.iter().flat_map(|segment| segment.health.holes()) {
             let wanted = self.wanted(hole.offsets);
             if !wanted.offsets.is_empty() && wanted.fetch_from(replicas, replica).await.is_none() {
@@ -242,12 +245,14 @@ impl Log {
         Ok(Rewrite { old, sink, next, epochs: Vec::new(), fetched_bytes: 0, has_lost: false })
     }
 
-    /// Adds a batch without records, as compaction leaves them: it says that nothing is missing at `offsets`.
+    /// Adds an empty batch, like those that compaction leaves, to show that nothing is missing at
+    /// `offsets`.
     async fn push_empty(&self, to: &mut Rewrite<'_>, offsets: Range<i64>) -> Result<(), LogError> {
         if offsets.is_empty() {
             return Ok(());
         }
-        // Only the last offset: a follower whose log ends inside of a batch could not append it.
+        // Cover only the last offset, because a follower whose log ends inside a batch could not
+        // append it.
         let first = offsets.end - 1;
         let epoch = self.epochs(|epochs| epochs.at(first));
         let header = BatchHeader {
@@ -288,7 +293,7 @@ impl Log {
                 Ok(_) => cx.metrics.set_aside_bytes.add(hole.bytes.end - hole.bytes.start),
                 Err(error) => {
                     let partition = &*self.site.name;
-                    tracing::warn!(partition, %error, "cannot set the damaged bytes aside");
+                    tracing::warn!(partition, %error, "failed to set the damaged bytes aside, the repair continues without a copy");
                 }
             }
         }
@@ -312,7 +317,7 @@ impl Log {
         Ok(())
     }
 
-    /// Removes what a rewrite has left of segments that were not replaced.
+    /// Removes the temporary files of segments that were not replaced.
     async fn clean_up<T>(&self, old: &[Rc<Segment>], result: &Result<T, LogError>) {
         // The next start finishes a swap that has failed half-way.
         if matches!(result, Err(LogError::Failed { .. })) {
@@ -373,5 +378,5 @@ impl Rewrite<'_> {
 const EMPTY_LENGTH: i32 = 49;
 /// Indexes hold positions as 31 bits, and one more response must fit.
 const SEGMENT_BYTES_MAX: u64 = (2 << 30) - (128 << 20);
-/// Why there is a hole in a segment that was rewritten.
+/// The reason given for a hole that remains in a rewritten segment.
 const KEPT: &str = "no other replica could supply the records";

@@ -1,7 +1,8 @@
-//! Divides a segment file into sound batches and holes.
+//! Divides a segment file into intact batches and holes.
 //!
-//! A batch's own checksum covers neither its offset nor its leader epoch. They have to agree with the
-//! neighbouring batches and the log's leader epochs: the more strictly, the less the block checksums vouch for them.
+//! A batch's own checksum covers neither its offset nor its leader epoch. These must agree with the
+//! neighbouring batches and the log's leader epochs. The check is stricter where block checksums do
+//! not confirm them.
 
 use std::ops::Range;
 
@@ -32,7 +33,7 @@ pub(super) struct Walk<'a> {
 }
 
 impl<'a> Walk<'a> {
-    /// From `position` on, where the file may hold `offsets`.
+    /// A walk that starts at `position`, where the rest of the file may hold `offsets`.
     pub(super) fn new(
         reader: RawReader<'a>,
         epochs: EpochCache,
@@ -42,7 +43,7 @@ impl<'a> Walk<'a> {
         Self { reader, epochs, position, offsets, before: None }
     }
 
-    /// The offset after the last sound batch, or after the last hole.
+    /// The offset after the last intact batch, or after the last hole.
     pub(super) fn next_offset(&self) -> i64 {
         self.offsets.start
     }
@@ -62,7 +63,7 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// Moves from the damage at the position to the next sound batch, or to the end.
+    /// Skips from the damage at the current position to the next intact batch, or to the end.
     pub(super) async fn skip_hole(&mut self, why: &str) -> Result<Hole, LogError> {
         self.before = None;
         let (position, offset) = match self.next_sound_batch().await? {
@@ -75,7 +76,8 @@ impl<'a> Walk<'a> {
     }
 
     async fn next_sound_batch(&mut self) -> Result<Option<Found>, LogError> {
-        // Most damage spares the length. Trusting it also passes over batches that a record holds as its value.
+        // Try the length field first, since most damage spares it. This also skips batches embedded
+        // in a record's value.
         if let Some(header) = self.header_at(self.position).await? {
             let after = self.position + header.size() as u64;
             let expected = self.offsets.start + i64::from(header.last_offset_delta) + 1;
@@ -103,7 +105,7 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// The batch at `position`, or why there is no sound one.
+    /// The batch at `position`, or why there is no intact one.
     async fn batch_at(&mut self, position: u64) -> Result<Result<Found, String>, LogError> {
         let head = self.reader.copy(position..position + HEADER_BYTES as u64).await?;
         let header = match stored_header(&head) {
@@ -134,7 +136,7 @@ impl<'a> Walk<'a> {
         Ok(Ok(Found { position, header, control }))
     }
 
-    /// Whether the offset and leader epoch of a batch with a good checksum can be believed.
+    /// Whether the offset and leader epoch of a batch with a valid checksum can be trusted.
     async fn is_in_place(&mut self, position: u64, header: &BatchHeader) -> Result<bool, LogError> {
         let blocks = self.reader.blocks(position..position + MAGIC_AT);
         let end = position + header.size() as u64;
@@ -145,7 +147,8 @@ impl<'a> Walk<'a> {
         };
         let is_anchored =
             header.base_offset.0 == self.offsets.start || next == Some(header.next_offset().0);
-        // A block's checksum may have been computed from bytes that were damaged already, so disorder counts.
+        // A block checksum may have been computed from already damaged bytes, so also check the
+        // order of epochs.
         let is_in_order = self.before.is_none_or(|it| it.leader_epoch <= header.leader_epoch)
             && after.is_none_or(|it| !(0..header.leader_epoch.0).contains(&it.leader_epoch.0));
         if blocks == Blocks::Bad {
@@ -155,7 +158,8 @@ impl<'a> Walk<'a> {
         }
         // Compaction leaves gaps, but it never makes batches overlap.
         let overlaps = next.is_some_and(|next| next < header.next_offset().0);
-        // Where the leader epochs disagree with several batches in a row, it is they that are wrong.
+        // If the known leader epochs disagree with several batches in a row, the epochs are wrong,
+        // not the batches.
         let mut neighbours = self.before.iter().chain(&after).peekable();
         let is_odd_one = !(self.has_known_epoch(header) || is_in_order && blocks == Blocks::Good)
             && neighbours.peek().is_some()

@@ -27,7 +27,7 @@ async fn abort(partition: &Rc<Partition>) {
     append(partition, marker, Origin::Coordinator).await.expect("taken");
 }
 
-/// Aborts one transaction, then fills its segment and begins the next.
+/// Aborts one transaction, then fills its segment and rolls a new one.
 async fn abort_and_roll(partition: &Rc<Partition>) {
     abort(partition).await;
     for tag in 2..6 {

@@ -16,7 +16,7 @@ use crate::partition::*;
 use crate::rt::sim::{Crash, NodeId, World};
 use crate::rt::{OpenMode, Rt};
 
-/// Ten batches of one record.
+/// Starts a partition and appends ten batches of one record.
 async fn fill(rt: &Rt, config: TopicConfig) -> (Kit, std::rc::Rc<Partition>) {
     let kit = Kit::start(rt).await;
     let partition = kit.lead(config, 0).await;
@@ -35,7 +35,7 @@ fn flip(world: &World, node: NodeId, batch: u64) {
     world.flip_bit(node, &log, batch * size() + 900, 3).expect("there");
 }
 
-/// Leaves a sector of a batch as it was before the write, as a loss of power may.
+/// Reverts one sector of a batch to its state before the write, as a power loss may.
 async fn tear(rt: &Rt, batch: u64) {
     let log = partition_dir().join("00000000000000000000.log");
     let mut bytes = rt.read_file(&log, 1 << 30).await.expect("there");
@@ -192,7 +192,7 @@ fn half_an_append_is_not_committed_with_the_next() {
         partition.log.prepare(load).await.expect("room");
         let (head, payload) = bytes.split_first_chunk().expect("a header");
         partition.log.append(head, payload, None);
-        // Here a panic would be caught.
+        // The append is left uncommitted, as if a panic had been caught here.
         let refused = partition.append_as_leader(batch(11, 1, 10), AppendOptions::default());
         let refused = refused.await.expect_err("the log's end is not known");
         assert!(matches!(refused, AppendError::Log(LogError::Failed { .. })), "{refused}");

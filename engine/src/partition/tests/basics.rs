@@ -57,10 +57,10 @@ fn appends_that_come_together_share_writes_and_syncs() {
             join_all((1..=100).map(|tag| produce(&partition, batch(tag, 1, 1_000)))).await;
             let writes = metrics.device_writes.get() - before.0;
             let (syncs, alone) = (metrics.syncs.get() - before.1, alone() - before.2);
-            // Their tasks have their turns between the log's, which writes what there is, and syncs
-            // beside that: how often is up to the order in which the disk answers.
+            // The appends interleave with the log's writes and syncs, so the counts depend on the
+            // order in which the disk completes them.
             assert!(writes <= 14 && alone <= 7, "{writes} writes, {alone} syncs beside them");
-            // A large write brings its own.
+            // A large write includes its own sync.
             assert!((1..=writes).contains(&syncs), "{writes} writes, {syncs} syncs in all");
             assert_eq!(read_all(&partition, 0).await.len(), 101);
         });
@@ -77,7 +77,7 @@ fn what_is_appended_at_once_is_what_would_not_have_waited() {
         let mut end = 0;
         for tag in 0..60 {
             let records = batch(tag, 2, 5_000);
-            // The file has no room at first, and a segment is full after a few.
+            // Some appends must wait: the file has no space at first, and segments fill quickly.
             let appended = match partition.append_now(&records, AppendOptions::default()) {
                 Some(appended) => {
                     at_once += 1;

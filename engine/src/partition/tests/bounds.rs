@@ -1,5 +1,5 @@
-//! How far each kind of reader is led, how long producers are known, and that a restart or a
-//! truncation leads none astray.
+//! Tests of how far each kind of reader may read and how long producer state is kept, also after a
+//! restart or a truncation.
 
 use std::rc::Rc;
 
@@ -14,7 +14,7 @@ use crate::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 use crate::partition::*;
 use crate::rt::sim;
 
-/// A leader whose in-sync set is too small: nothing more is acknowledged.
+/// A leader whose ISR is too small, so that nothing more is acknowledged.
 fn frozen(epoch: i32) -> LeaderSpec {
     let shortage = Some(Shortage { isr: 1, min: 2 });
     LeaderSpec { epoch: LeaderEpoch(epoch), acks: AckLimit { shortage, ..AckLimit::ALONE } }
@@ -69,7 +69,8 @@ fn offsets_by_time_end_where_the_reader_may_see() {
             produce(&partition, batch_at(1, 2, 3_000, time, None)).await;
             time += 10;
         }
-        // Older than the records before, then newer: the index has entries for neither.
+        // Timestamps older than the earlier records, then newer: the time index has entries for
+        // neither.
         produce(&partition, batch_at(1, 2, 10, 900, None)).await;
         partition.become_leader(frozen(0)).expect("a new epoch");
         for later in [5_000, 6_000] {
@@ -125,7 +126,7 @@ fn ended_transactions_hold_nothing_back_after_a_restart() {
         assert_eq!(partition.offsets().last_stable, Offset(2));
         partition.close().await.expect("closes");
         kit.stop(0).await;
-        // As a killed Kafka node leaves it: it noted its offsets, but no producers.
+        // Simulate a killed Kafka node: it checkpointed its offsets, but no producer state.
         let root = std::path::Path::new(ROOT);
         for ours in [root.join("odradek.state"), root.join(".kafka_cleanshutdown")] {
             rt.remove_file(&ours).await.expect("there");
@@ -170,7 +171,7 @@ fn retries_are_recognised_after_a_truncation_behind_a_snapshot() {
         for sequence in 0..3 {
             produce(&partition, sent(sequence)).await;
         }
-        // The second one begins a segment, and so a snapshot is written.
+        // The second batch rolls a segment, which writes a producer snapshot.
         produce(&partition, batch(2, 1, 600_000)).await;
         produce(&partition, batch(3, 1, 600_000)).await;
         rt.sleep(std::time::Duration::from_secs(1)).await;
@@ -195,7 +196,7 @@ fn a_snapshot_of_producers_behind_the_log_is_not_believed() {
         produce(&partition, batch_at(1, 1, 10, 5, Some((7, 0, 0)))).await;
         partition.close().await.expect("closes");
         kit.stop(0).await;
-        // As a Kafka node leaves it.
+        // Make the directory look as if Kafka had left it.
         rt.remove_file(&std::path::Path::new(ROOT).join("odradek.state")).await.expect("there");
         let stray = partition_dir().join("00000000000000000099.snapshot");
         let nobody =

@@ -1,5 +1,5 @@
-//! The journal's checkpoint: its logs are written and synced, and its room is used again, or it is
-//! left empty. A power cut may come behind every step of that.
+//! Tests of the journal's checkpoint, which writes and syncs the logs and then reuses or empties
+//! the journal. The power may fail after every step.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -14,27 +14,27 @@ use crate::ids::CoreId;
 use crate::rt::Rt;
 use crate::rt::sim::{Crash, DiskOp, NodeId, SimOptions, World};
 
-/// A node that makes checkpoints, and how far it came: always the same for the same seed.
+/// One run of a node that makes checkpoints. The same seed gives the same run.
 struct Life {
     world: World,
     node: NodeId,
     told: Rc<Told>,
-    /// Steps of the disk before the first checkpoint.
+    /// The number of disk operations before the first checkpoint.
     before: u64,
 }
 
 #[derive(Default)]
 struct Told {
-    /// Batches that were acknowledged, of each log.
+    /// The number of acknowledged batches of each log.
     acked: RefCell<Vec<usize>>,
-    /// The first checkpoint begins.
+    /// Set when the first checkpoint begins.
     began: Cell<bool>,
-    /// The node has stopped in order.
+    /// Set when the node has shut down cleanly.
     ended: Cell<bool>,
 }
 
 impl Life {
-    /// Comes to where the first checkpoint begins.
+    /// Runs the node until the first checkpoint begins.
     fn begin(seed: u64, logs: usize) -> Self {
         let world = World::new(seed, SimOptions::default());
         let node = world.add_node(1);
@@ -47,18 +47,18 @@ impl Life {
         Self { world, node, told, before }
     }
 
-    /// Steps of the disk since then.
+    /// The number of disk operations since the first checkpoint began.
     fn steps(&self) -> u64 {
         changes(&self.world, self.node) - self.before
     }
 
-    /// Goes on until then; false if that never comes.
+    /// Runs until `until` is true. Returns false if that never happens.
     fn go_on(&self, until: impl Fn() -> bool) -> bool {
         self.world.run_until(Duration::from_secs(60), until)
     }
 }
 
-/// What the disk did that a power cut may undo, or not.
+/// The number of disk operations so far that matter in a power loss.
 fn changes(world: &World, node: NodeId) -> u64 {
     [DiskOp::Write, DiskOp::Sync, DiskOp::Meta].map(|op| world.disk_ops(node, op)).iter().sum()
 }
@@ -72,7 +72,7 @@ async fn live(rt: Rt, told: &Told) {
         produce(&partitions[log], batch(tag as u64, 1, size)).await;
         told.acked.borrow_mut()[log] += 1;
     };
-    // The first append has the journal made.
+    // The first append creates the journal.
     append(0, 10).await;
     rt.sleep(Duration::from_secs(1)).await;
     for _ in 0..CHECKPOINTS {
@@ -81,7 +81,7 @@ async fn live(rt: Rt, told: &Told) {
         assert!(kit.dir.journal_used_bytes() > LARGE as u64, "it is in the journal");
         told.began.set(true);
         kit.dir.journal().clean_soon();
-        // Others come meanwhile.
+        // More appends arrive during the checkpoint.
         join_all((0..logs).map(|log| append(log, 3_000))).await;
         while kit.dir.journal_used_bytes() > LARGE as u64 {
             rt.sleep(Duration::from_micros(100)).await;
@@ -96,7 +96,7 @@ async fn live(rt: Rt, told: &Told) {
 
 #[test]
 fn a_power_cut_behind_any_step_of_a_checkpoint_loses_nothing() {
-    // Few logs are synced one by one, many together.
+    // A few logs are synced one by one, many logs together.
     for (seed, logs) in [(1, 3), (2, 9)] {
         let whole = Life::begin(seed, logs);
         assert!(whole.go_on(|| whole.told.ended.get()), "seed {seed}: it ends");
@@ -128,9 +128,9 @@ fn a_power_cut_behind_any_step_of_a_checkpoint_loses_nothing() {
     }
 }
 
-/// So many that each half of the journal is used again.
+/// Enough checkpoints that each half of the journal is reused.
 const CHECKPOINTS: usize = 3;
-/// More than all that comes during a checkpoint.
+/// Larger than all appends that arrive during a checkpoint.
 const LARGE: usize = 60_000;
-/// Power cuts behind each step.
+/// How many power losses are tried after each step.
 const FATES: usize = 4;

@@ -1,12 +1,12 @@
 //! Compaction compared with a plain map of the records written, with crashes at any moment.
 //!
-//! Whatever happens it must hold that
-//! - a record that is there is the one that was appended at its offset;
-//! - the newest value of every key is there, and a key whose newest record is a tombstone has no
-//!   older record without it;
-//! - after a pass, nothing below its end is superseded there;
+//! Invariants:
+//! - every record in the log is the one that was appended at its offset;
+//! - the newest value of every key is in the log, and a tombstone is never removed before the older
+//!   records of its key;
+//! - after a pass, no record below its end is superseded by another below that end;
 //! - a reader who went through the log while it was compacted knows every key's value;
-//! - producers may go on where they were.
+//! - producers can continue their sequences.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -32,18 +32,18 @@ use crate::testing::{Choices, for_seeds};
 /// Key, value, timestamp.
 type Written = (u64, Option<Vec<u8>>, i64);
 
-/// What must be true of the log.
+/// The expected contents of the log.
 #[derive(Default)]
 struct Model {
     seed: u64,
     /// Every record that was appended, by offset.
     written: BTreeMap<i64, Written>,
-    /// Everything below survives a power loss.
+    /// Records below this offset survive a power loss.
     safe: i64,
     log_start: i64,
     epoch: i32,
     next_value: u64,
-    /// The producer's next.
+    /// The producer's next sequence number.
     sequence: i32,
     passes: u64,
 }
@@ -69,7 +69,7 @@ fn keys(seed: u64) -> u64 {
     [5, 60, 4_000][(seed / 4 % 3) as usize]
 }
 
-/// One life of the node, until it is crashed or ends by itself.
+/// One run of the node, until it is crashed or finishes.
 async fn live(rt: Rt, model: Shared, seed: u64, steps: u64) {
     let mut random = Choices(seed);
     let kit = Kit::start(&rt).await;
@@ -79,7 +79,7 @@ async fn live(rt: Rt, model: Shared, seed: u64, steps: u64) {
     let epoch = {
         let mut model = model.borrow_mut();
         model.epoch += 1;
-        // A producer of a new epoch begins anew.
+        // With a new epoch the producer starts at sequence 0.
         model.sequence = 0;
         model.epoch
     };
@@ -91,10 +91,10 @@ async fn live(rt: Rt, model: Shared, seed: u64, steps: u64) {
         let mut model = model.borrow_mut();
         assert!(offsets.log_end.0 >= model.safe, "lost acknowledged records");
         assert!(offsets.log_start.0 >= model.log_start);
-        // What the log lost at its end never happened.
+        // Drop from the model the records that the log lost at its end.
         model.written.split_off(&offsets.log_end.0);
         model.safe = offsets.log_end.0;
-        // A torn end is nobody's; a whole segment would be.
+        // A torn tail may be set aside, but never a whole segment.
         let aside = &partition.recovery().aside;
         assert!(!aside.iter().any(|path| path.to_string_lossy().contains("unreachable")));
     }
@@ -183,7 +183,8 @@ async fn append(partition: &Rc<Partition>, model: &Shared, random: &mut Choices)
         options.timestamp_type = TimestampType::CreateTime;
     }
     if idempotent {
-        // In the order of the appends: the log's lock is taken before anything else waits.
+        // Sequences follow the append order, because the log's lock is taken before any other
+        // await.
         let mut model = model.borrow_mut();
         options.producer_id = ProducerId(9);
         options.producer_epoch = ProducerEpoch(i16::try_from(model.epoch).expect("few lives"));
@@ -203,7 +204,7 @@ async fn append(partition: &Rc<Partition>, model: &Shared, random: &mut Choices)
     let appended = partition.append_as_leader(bytes, AppendOptions::default()).await;
     let appended = match appended {
         Ok(appended) => appended,
-        // Larger than a segment.
+        // The batch is larger than a segment.
         Err(crate::error::AppendError::Batch(_)) => {
             model.borrow_mut().sequence -= if idempotent { count as i32 } else { 0 };
             return;
@@ -233,7 +234,7 @@ async fn clean(rt: &Rt, partition: &Rc<Partition>, cleaner: &Cleaner, model: &Sh
     check_clean(partition, model, cleaned).await;
 }
 
-/// Every record of whole batches, by offset; batches must follow each other.
+/// Adds the records of whole batches to `found`, by offset. The batches must be consecutive.
 fn opened(bytes: &[u8], mut next: i64, found: &mut BTreeMap<i64, Written>) -> i64 {
     let mut scratch = Scratch::default();
     for batch in Batches::new(bytes) {
@@ -266,7 +267,7 @@ async fn read_from(partition: &Rc<Partition>, from_offset: i64) -> BTreeMap<i64,
     }
 }
 
-/// What every reader may rely on.
+/// Checks the log against the model.
 async fn check(partition: &Rc<Partition>, model: &Shared) {
     let (start, end) = (partition.offsets().log_start.0, partition.offsets().high_watermark.0);
     let mut found = read_from(partition, start).await;
@@ -303,7 +304,8 @@ async fn check_clean(partition: &Rc<Partition>, model: &Shared, cleaned: Cleaned
     }
 }
 
-/// Reads the log from its start in small steps, again and again; what it saw is what there is.
+/// Reads the log from its start in small steps, again and again, and checks the values that it ends
+/// up with.
 async fn follow(rt: Rt, partition: Rc<Partition>, model: Shared, stop: Rc<Cell<bool>>) {
     loop {
         let mut next = partition.offsets().log_start.0;
@@ -336,7 +338,7 @@ async fn follow(rt: Rt, partition: Rc<Partition>, model: Shared, stop: Rc<Cell<b
                 for (key, value, _) in model.written.range(first..next).map(|(_, record)| record) {
                     expected.insert(*key, value.clone());
                 }
-                // Who is slower than delete.retention.ms may miss that a key was deleted.
+                // A reader that is slower than `delete.retention.ms` may miss a tombstone.
                 let slow = config(model.seed).delete_retention_ms < 86_400_000;
                 let gone = |key: &u64| expected.get(key).is_none_or(Option::is_none);
                 state.retain(|key, value| value.is_some() && !(slow && gone(key)));
@@ -375,8 +377,7 @@ enum Progress {
     Over,
 }
 
-/// Fills a log with `bytes`, some closed segments in which keys were written several times, and
-/// compacts it.
+/// Fills a log with `bytes` in several closed segments with repeated keys, and compacts it.
 async fn fill(rt: Rt, model: Shared, bytes: u64, progress: Rc<Cell<Progress>>) {
     let kit = Kit::start(&rt).await;
     if model.borrow().seed % 2 == 1 {
@@ -397,8 +398,8 @@ async fn fill(rt: Rt, model: Shared, bytes: u64, progress: Rc<Cell<Progress>>) {
     progress.set(Progress::Over);
 }
 
-/// Crashes the node while it fills and compacts a log, as soon as `when` says so for the number of
-/// steps, and checks the rest. Returns the state reached and the number of steps.
+/// Crashes the node while it fills and compacts a log, at the step that `when` selects, and checks
+/// the log afterwards. Returns the progress reached and the number of steps.
 fn cut_off(
     seed: u64,
     bytes: u64,

@@ -39,7 +39,7 @@ async fn put(partition: &Rc<Partition>, keys: &str, timestamp: i64) {
     }
 }
 
-/// The keys of all records there are, in their order.
+/// The keys of all records in the log, in order.
 async fn keys(partition: &Rc<Partition>) -> String {
     let (mut keys, mut next) = (String::new(), partition.offsets().log_start.0);
     loop {
@@ -57,7 +57,7 @@ async fn keys(partition: &Rc<Partition>) -> String {
     }
 }
 
-/// Compacts the log, if it is time to.
+/// Compacts the log if compaction is due.
 async fn compact(rt: &Rt, partition: &Rc<Partition>, now_ms: i64) -> bool {
     let Some(dirty_log) = partition.dirty_log(now_ms).await.expect("looked at") else {
         return false;
@@ -117,7 +117,7 @@ fn old_records_are_compacted_however_clean_the_log_is() {
         assert!(!compact(&rt, &partition, START + HOUR).await);
         assert!(compact(&rt, &partition, START + HOUR + 1).await);
         assert_eq!(keys(&partition).await, "abd");
-        // The active segment is closed by the first record that comes later than that.
+        // The first record after that time rolls the active segment.
         put(&partition, "d", START + HOUR).await;
         put(&partition, "e", START + HOUR + 1).await;
         assert!(compact(&rt, &partition, START + HOUR + 1).await);
@@ -128,7 +128,7 @@ fn old_records_are_compacted_however_clean_the_log_is() {
 
 #[test]
 fn the_cleanup_policy_says_what_goes() {
-    // Compacted, after retention, after retention and DeleteRecords.
+    // The expected keys after compaction, after retention, and after retention and DeleteRecords.
     let cases = [
         (policy(true, true), "baacaabd", "acaabd", "abd"),
         (policy(true, false), "baacaabd", "baacaabd", "abd"),

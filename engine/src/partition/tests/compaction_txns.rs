@@ -1,9 +1,10 @@
 //! Compaction of a log with transactions, over restarts, compared with the committed records.
 //!
-//! Whatever happens it must hold that
+//! Invariants:
 //! - a reader of committed records ends up with the newest committed value of every key;
-//! - a producer's last batch is known, and those of an earlier epoch are fenced;
-//! - in the end nothing is left of what was aborted, and no marker without a batch before it but a
+//! - a producer's last batch is recognised as a duplicate, and batches of an earlier epoch are
+//!   fenced;
+//! - in the end no aborted record is left, and no marker without an earlier batch, except a
 //!   producer's last.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -40,13 +41,13 @@ fn config() -> TopicConfig {
     }
 }
 
-/// A transactional producer, as it knows itself.
+/// The client-side state of a transactional producer.
 #[derive(Default)]
 struct Sender {
     id: i64,
     epoch: i16,
     sequence: i32,
-    /// What its open transaction wrote: offset, key, value.
+    /// The records of its open transaction: offset, key, value.
     open: Vec<(i64, u64, u64)>,
     /// Its last batch of this epoch.
     last: Option<Slice>,
@@ -131,8 +132,8 @@ impl Model {
         sender.open.extend(placed.map(|(offset, (key, value))| (offset, key, value)));
     }
 
-    /// Ends a producer's transaction, if it has one; sometimes another instance takes over, which
-    /// the marker's epoch tells.
+    /// Ends a producer's transaction, if it has one. Sometimes the marker bumps the epoch, as when
+    /// another instance takes over.
     async fn end_txn(&mut self, partition: &Rc<Partition>, at: usize, random: &mut Choices) {
         let sender = &mut self.senders[at];
         let (commit, fenced) = (random.one_in(2), random.one_in(4));
@@ -162,7 +163,7 @@ impl Model {
         }
     }
 
-    /// What every reader and every producer may rely on.
+    /// Checks what readers and producers see against the model.
     async fn check(&self, partition: &Rc<Partition>) {
         let stable = partition.offsets().last_stable.0;
         let newest: BTreeMap<_, _> = self.committed.range(..stable).map(|(_, it)| *it).collect();
@@ -182,7 +183,7 @@ impl Model {
         }
     }
 
-    /// Nothing that may go is left below the active segment.
+    /// Checks that nothing removable is left below the active segment.
     async fn check_clean(&self, partition: &Rc<Partition>, below: i64) {
         let mut ends = BTreeMap::new();
         let mut lonely = Vec::new();
@@ -219,7 +220,7 @@ fn opened(batch: &BatchView<'_>) -> Vec<(i64, u64, u64)> {
     records.map(|it| (it.offset(batch).0, number(it.key), number(it.value))).collect()
 }
 
-/// Shows every batch, and with the first of each read the aborted transactions in it.
+/// Visits every batch. The first batch of each read comes with the read's aborted transactions.
 async fn each_batch(
     partition: &Rc<Partition>,
     up_to: ReadBound,
@@ -242,8 +243,8 @@ async fn each_batch(
     }
 }
 
-/// The values that a consumer with `isolation.level=read_committed` ends up with, which passes over
-/// records as Kafka's does.
+/// The values that a consumer with `isolation.level=read_committed` ends up with. It skips records
+/// as Kafka's consumer does.
 async fn read_committed(partition: &Rc<Partition>) -> BTreeMap<u64, u64> {
     let mut values = BTreeMap::new();
     let (mut ahead, mut aborting) = (Vec::new(), BTreeSet::new());
@@ -289,7 +290,7 @@ async fn live(rt: Rt, mut model: Model, epoch: i32, mut random: Choices) -> Mode
     model
 }
 
-/// Ends open transactions and compacts until nothing more can go.
+/// Ends open transactions and compacts until nothing more can be removed.
 async fn settle(rt: Rt, mut model: Model, epoch: i32, mut random: Choices) {
     let partition = Kit::start(&rt).await.lead(config(), epoch).await;
     for at in 0..model.senders.len() {
@@ -299,7 +300,7 @@ async fn settle(rt: Rt, mut model: Model, epoch: i32, mut random: Choices) {
     // The last batch of a segment stays empty until a pass joins the segment to others. Then a
     // marker is removed two passes after the records before it.
     for _ in 0..8 {
-        // Each pass needs something dirty.
+        // Each pass needs new dirty records.
         for _ in 0..30 {
             model.write(&partition, &mut random).await;
         }

@@ -12,7 +12,8 @@ use crate::partition::*;
 use crate::rt::Rt;
 use crate::rt::sim::{Crash, NodeId, World};
 
-/// Two closed segments and an active one, closed in order or not; answers the bytes of a batch.
+/// Writes two closed segments and an active one, then shuts down cleanly if `in_order`. Returns the
+/// size of a batch.
 fn fill(world: &World, node: NodeId, in_order: bool) -> u64 {
     on(world, node, async move |rt| {
         let kit = Kit::start(&rt).await;
@@ -63,7 +64,7 @@ fn a_flipped_epoch_is_not_served() {
             let (kit, partition) = open(&rt).await;
             assert!(is_damage(partition.read(from(3, 100)).await));
             assert!(is_damage(partition.read(from(0, 100_000)).await));
-            // What lies elsewhere is.
+            // Records elsewhere in the log are still readable.
             assert!(partition.read(from(30, 100)).await.expect("readable").bytes > 0);
             assert!(kit.cx.metrics.damage_found.get() > 0);
         });

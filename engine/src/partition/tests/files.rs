@@ -14,7 +14,7 @@ use crate::rt::{OpenMode, Rt};
 
 const LOG: &str = "00000000000000000000.log";
 
-/// The batches of the first segment's file, which must hold nothing else; their tags.
+/// The tags of the batches in the first segment's file, which must hold nothing else.
 async fn on_disk(rt: &Rt) -> Vec<u64> {
     let bytes = rt.read_file(&partition_dir().join(LOG), 1 << 24).await.expect("there");
     tags(&bytes).into_iter().map(|(.., tag)| tag).collect()
@@ -25,7 +25,7 @@ async fn log_bytes(rt: &Rt) -> u64 {
     file.len().await.expect("known")
 }
 
-/// Names of the files whose name ends in `suffix`, without that.
+/// The names of the files that end in `suffix`, without the suffix.
 async fn bases(rt: &Rt, suffix: &str) -> Vec<String> {
     let listed = rt.list_dir(&partition_dir()).await.expect("there");
     let names = listed.iter().map(|entry| entry.name.to_string_lossy().into_owned());
@@ -89,7 +89,7 @@ fn every_segment_has_its_indexes_from_its_creation_on() {
         }
         partition.close().await.expect("closes");
         let last = bases(&rt, ".log").await.pop().expect("several");
-        // As an earlier version left it.
+        // An earlier release did not write this file.
         rt.remove_file(&partition_dir().join(last + ".timeindex")).await.expect("there");
     });
     on(&world, node, async move |rt| {

@@ -1,4 +1,4 @@
-//! A follower's log beside its leader's, and roles that change while something is under way.
+//! Tests of replication to a follower, and of role changes during an append or a truncation.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -26,7 +26,7 @@ async fn fetch(leader: &Rc<Partition>, offset: i64) -> (Slice, LeaderLog) {
     (Slice::from_vec(joined(&read)), says)
 }
 
-/// Another partition, as the follower of `epoch`.
+/// Opens another partition as a follower in `epoch`.
 async fn follower(kit: &Kit, number: i32, epoch: i32, config: TopicConfig) -> Rc<Partition> {
     let spec = PartitionSpec { partition: PartitionId(number), ..kit.spec(config) };
     let partition = Partition::open(&kit.cx, spec).await.expect("opens");
@@ -39,7 +39,8 @@ async fn copy(leader: &Rc<Partition>, follower: &Rc<Partition>) -> Offset {
     follower.append_as_follower(records, says).await.expect("it continues the log")
 }
 
-/// Copies the rest of the leader's log; the follower then begins, ends and reads as the leader does.
+/// Copies the rest of the leader's log, and checks that the follower has the same offsets and
+/// records.
 async fn assert_catches_up(rt: &Rt, leader: &Rc<Partition>, follower: &Rc<Partition>) {
     let Offsets { log_start, log_end, .. } = leader.offsets();
     assert_eq!(copy(leader, follower).await, log_end);
@@ -98,7 +99,7 @@ fn a_follower_has_what_its_leader_has() {
         for tag in 20..30 {
             produce(&leader, batch(tag, 2, 70_000)).await;
         }
-        // Some segments, whatever the leader has.
+        // The follower rolls its own segments, independently of the leader's.
         let config = TopicConfig { segment_bytes: 200_000, ..TopicConfig::default() };
         let follower = follower(&kit, 1, 5, config).await;
         assert_eq!(follower.last_epoch(), None);
@@ -111,7 +112,7 @@ fn a_follower_has_what_its_leader_has() {
         while follower.durable_end() < end {
             follower.durable_past(follower.durable_end()).await;
         }
-        // The high watermark that the leader told is taken over with what it was waiting for.
+        // The follower adopts the leader's high watermark once the records are durable.
         assert_eq!(follower.offsets(), leader.offsets());
         assert!(bytes(&follower).await == bytes(&leader).await, "the logs differ");
         assert_eq!(read_all(&follower, 0).await, read_all(&leader, 0).await);
@@ -140,7 +141,7 @@ fn what_does_not_continue_a_log_is_refused() {
         let twice = FollowError::Misplaced { found: Offset(0), expected: Offset(4) };
         assert_eq!(again.expect_err("twice").to_string(), twice.to_string());
 
-        // The former leader has records of its own where another one went on.
+        // The former leader has records that diverge from the new leader's.
         produce(&leader, batch(2, 1, 100)).await;
         let (older, _) = fetch(&leader, 4).await;
         follower.become_leader(alone(4)).expect("a new epoch");
@@ -162,7 +163,7 @@ fn a_truncation_also_gives_up_epochs_without_records() {
         let partition = kit.lead(TopicConfig::default(), 5).await;
         produce(&partition, batch(0, 10, 100)).await;
         partition.become_follower(FollowerSpec { epoch: LeaderEpoch(7) });
-        // As a Kafka broker leaves it that led in epoch 6 and took no record.
+        // Simulate a Kafka broker that led in epoch 6 without appending a record.
         partition.log.start_epoch(6, 10);
         let (epoch, end) = (LeaderEpoch(5), Offset(10));
         let answer = EpochEnd { epoch, end };
@@ -191,9 +192,9 @@ fn a_log_is_cut_where_it_leaves_the_leaders() {
         let cut = async |answer| {
             partition.truncate_by_epoch(LeaderEpoch(9), answer).await.expect("cut").0
         };
-        // The leader's epoch 3 is longer than ours, and it has no 4.
+        // The leader's epoch 3 is longer than ours, and it has no epoch 4.
         assert_eq!(cut(leaves(3, 35)).await, 30);
-        // Its epoch 2 is shorter; a batch that lies across goes whole.
+        // The leader's epoch 2 is shorter; a batch that spans the boundary is removed whole.
         assert_eq!(cut(leaves(2, 15)).await, 10);
         assert_eq!(partition.last_epoch(), Some(LeaderEpoch(1)));
         assert_eq!(partition.offsets().high_watermark, Offset(10));
@@ -266,7 +267,7 @@ fn a_leader_elected_during_a_truncation_acknowledges_nothing_of_what_goes() {
         while partition.log.append_lock.try_lock().is_some() {
             rt.yield_now().await;
         }
-        // Whoever asked for it is gone, and it comes to its end nevertheless.
+        // The truncation completes even though its caller is dropped.
         drop(truncation);
         partition.become_leader(alone(3)).expect("a new epoch");
         assert_eq!(partition.offsets().high_watermark, Offset(4));
@@ -341,7 +342,8 @@ fn a_follower_begins_inside_a_batch_where_its_leader_does() {
     });
 }
 
-/// Its own records are of a leadership that lost, and the leader has deleted what stands in their place.
+/// The follower's records are from a deposed leader, and the new leader has deleted its records at
+/// those offsets.
 #[test]
 fn a_follower_that_was_cut_to_inside_a_batch_takes_the_whole_of_it() {
     sim::run(14, async |rt| {
@@ -429,7 +431,8 @@ fn a_log_begins_anew_at_any_offset() {
         let config = TopicConfig { segment_bytes: 10_000, ..TopicConfig::default() };
         let partition = kit.open(config).await.expect("opens");
         let mut epoch = 0;
-        // Behind its end, within, at its start, before that, and where it is already.
+        // Restart after the log's end, inside it, at its start, before that, and where it already
+        // starts.
         for offset in [100, 103, 103, 40, 40, 0, 6] {
             fill(&partition, epoch).await;
             epoch += 2;
@@ -449,7 +452,7 @@ fn a_log_begins_anew_at_any_offset() {
     });
 }
 
-/// Begins a log anew at `offset` and goes on there.
+/// Restarts a log at `offset` and appends there.
 async fn restart(rt: Rt, offset: i64) {
     let kit = journaled(&rt).await;
     let config = TopicConfig { segment_bytes: 10_000, ..TopicConfig::default() };
@@ -478,7 +481,7 @@ fn a_crash_leaves_the_log_before_or_after_a_restart_and_no_gap() {
                 let offsets = partition.offsets();
                 partition.become_leader(alone(9)).expect("a new epoch");
                 let found = read_all(&partition, offsets.log_start.0).await;
-                // What there is follows on the start.
+                // The remaining records begin at the log start offset.
                 let first = found.first().map_or(offsets.log_end.0, |(first, ..)| *first);
                 assert_eq!(first, offsets.log_start.0, "{offsets:?}");
                 for pair in found.windows(2) {

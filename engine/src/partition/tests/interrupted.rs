@@ -1,4 +1,4 @@
-//! Changes that end half way.
+//! Tests of log changes that are interrupted halfway.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
@@ -28,7 +28,7 @@ fn a_panic_half_way_through_an_append_stops_the_partition() {
             crate::log::Load { bytes: both.len() as u64, max_timestamp_ms: 0, last_offset: 2 };
         partition.log.prepare(load).await.expect("room");
         let panicked = catch_unwind(AssertUnwindSafe(|| {
-            // The second batch is not there.
+            // Writing panics, because the second batch is missing from the source bytes.
             let plan = AppendPlan::new(PlanRules::trusting(origin));
             partition.write(&first, &validated, &placed, origin, plan);
         }));

@@ -1,4 +1,5 @@
-//! The commit journal: what it acknowledged is there after any crash, and nothing else gets in.
+//! Tests of the commit journal: acknowledged records survive any crash, and replay adds nothing
+//! else.
 
 use std::cell::Cell;
 use std::path::Path;
@@ -30,7 +31,7 @@ pub(super) async fn journaled(rt: &Rt) -> Kit {
 async fn lead_journaled(rt: &Rt, epoch: i32) -> (Kit, Rc<Partition>) {
     let kit = journaled(rt).await;
     let partition = kit.lead(TopicConfig::default(), epoch).await;
-    // The first append has the journal made.
+    // The first append creates the journal.
     produce(&partition, batch(0, 1, 10)).await;
     rt.sleep(Duration::from_secs(1)).await;
     (kit, partition)
@@ -113,7 +114,7 @@ fn appends_do_not_wait_behind_the_files_of_all_logs() {
         }
         let before = written.get();
         kit.dir.journal().clean_soon();
-        // Later the files are written anyway, because nothing more is appended.
+        // Later the segment files are written anyway, because the log is idle.
         rt.sleep(Duration::from_millis(500)).await;
         let early = written.get() - before;
         assert!(
@@ -153,7 +154,7 @@ fn appends_that_wait_for_memory_have_the_journal_cleaned() {
     });
 }
 
-/// Appends until the world stops; answers how many were acknowledged.
+/// Appends for `time`. Returns how many appends were acknowledged.
 fn append_for(world: &Rc<World>, node: NodeId, epoch: i32, time: Duration) -> i64 {
     let acked = Rc::new(std::cell::Cell::new(0));
     let told = Rc::clone(&acked);
@@ -174,7 +175,7 @@ fn append_for(world: &Rc<World>, node: NodeId, epoch: i32, time: Duration) -> i6
 #[test]
 fn a_crash_at_any_step_loses_nothing() {
     for seed in 0..16 {
-        // Small halves: they are cleaned and used again many times.
+        // The journal's halves are small, so they are cleaned and reused many times.
         let world = Rc::new(World::new(seed, SimOptions::default()));
         let node = world.add_node(1);
         let mut end = 0;
@@ -204,7 +205,7 @@ fn a_log_that_never_rests_turns_to_the_journal() {
         world.start_core(node, CoreId(0), async move |rt: Rt| {
             let kit = journaled(&rt).await;
             let partition = &kit.lead(TopicConfig::default(), 0).await;
-            // What one of them waits for is never all there is: the journal is made meanwhile.
+            // Concurrent producers keep appends in flight while the journal is created.
             let producers = (0..6_usize).map(|number| {
                 let (kit, tell) = (&kit, &tell);
                 async move {
@@ -237,7 +238,7 @@ fn a_journal_whose_maker_was_killed_survives_a_power_cut() {
         let world = Rc::new(World::new(seed, SimOptions::default()));
         let node = world.add_node(1);
         on(&world, node, async |rt| drop(Kit::start(&rt).await));
-        // Killed while the file is made, or soon after.
+        // Kill the node while the journal file is created, or soon after.
         append_for(&world, node, 0, Duration::from_micros(1_000 + seed * 150));
         crash(&world, node, Crash::Kill);
         let acked = append_for(&world, node, 1, Duration::from_millis(40));
@@ -261,7 +262,7 @@ fn a_journal_whose_maker_was_killed_is_filled_by_the_next_process_and_once() {
         on(&world, node, async move |rt| {
             let (_kit, partition) = lead_journaled(&rt, epoch).await;
             rt.sleep(Duration::from_secs(60)).await;
-            // The half that this append begins notes how much of the file was filled.
+            // The half that this append starts records how much of the file was filled.
             produce(&partition, batch(1, 1, 700)).await;
         });
         world.disk_ops(node, DiskOp::Write) - before
@@ -309,7 +310,7 @@ fn what_was_cut_off_does_not_come_back() {
         partition.become_follower(FollowerSpec { epoch: LeaderEpoch(1) });
         partition.truncate_to(partition.leader_epoch(), Offset(4)).await.expect("cut");
         partition.become_leader(alone(2)).expect("a new epoch");
-        // Too large for the journal: it knows of other bytes in their place.
+        // This batch is too large for the journal, which still holds other bytes for its position.
         produce(&partition, batch(77, 1, 90_000)).await;
     });
     crash(&world, node, Crash::PowerLoss);
@@ -402,7 +403,7 @@ fn a_journal_that_no_core_will_use_is_replayed_and_removed() {
     });
 }
 
-/// Crashes a node with records in its journal, has `change` done, and replays.
+/// Crashes a node with records in its journal, runs `change`, and replays the journal.
 fn replay_after(seed: u64, change: impl AsyncFnOnce(&Rt) + 'static) -> Result<(), DirError> {
     let (world, node) = world(seed);
     on(&world, node, async |rt| {
@@ -467,8 +468,9 @@ fn a_batch_whose_base_offset_was_torn_off_is_not_taken_for_another() {
     replayed.expect("replayed");
 }
 
-/// A log's file cannot be synced; the process is killed, its records are replayed, and the power
-/// goes. Of partition 0 the file was synced before that, of others neither bytes nor length.
+/// A log's sync fails, the process is killed, its records are replayed, and then the power fails.
+/// Partition 0's file was synced before the failure; for other partitions neither the bytes nor the
+/// length were.
 fn replay_after_a_failed_sync(seed: u64, number: i32) {
     let (world, node) = world(seed);
     let world = Rc::new(world);
@@ -481,7 +483,7 @@ fn replay_after_a_failed_sync(seed: u64, number: i32) {
         }
         let log = Path::new(ROOT).join(format!("t-{number}/00000000000000000000.log"));
         disk.fail_next(node, &log, DiskOp::Sync, libc::EIO);
-        // The half grows old, and its log is to be synced.
+        // The journal half ages, which triggers the sync of its log.
         rt.sleep(Duration::from_secs(30)).await;
         assert_eq!(kit.cx.metrics.logs_failed.get(), 1);
     });
@@ -550,7 +552,7 @@ fn what_a_replay_finds_in_memory_alone_is_written_again() {
     }
 }
 
-/// A batch that a broker appended as the second one.
+/// A batch at offset 1, as another broker would have appended it.
 fn batch_of_others() -> Vec<u8> {
     let mut bytes = batch(99, 1, 300).to_vec();
     bytes[..8].copy_from_slice(&1_i64.to_be_bytes());
@@ -575,7 +577,7 @@ fn a_journal_of_another_directory_is_refused() {
 fn damage_in_front_of_whole_frames_is_refused() {
     let path = Path::new(ROOT).join(FILE);
     let half = 4096 + 4 * (256 << 10);
-    // The head of the unused half, the head of the other, and its first frame.
+    // Damage the header of the unused half, the header of the used half, and its first frame.
     for at in [0, half, half + 4096 + 100] {
         let path = path.clone();
         let replayed = replay_after(9, async move |rt: &Rt| {
@@ -657,7 +659,7 @@ fn appends_wait_for_the_journal_to_be_made() {
         on(&world, node, async move |rt| {
             let kit = journaled(&rt).await;
             let partition = kit.lead(TopicConfig::default(), 0).await;
-            // It has the journal made.
+            // The first append creates the journal.
             produce(&partition, batch(0, 1, 10)).await;
             if fails {
                 disk.fail_next(node, &Path::new(ROOT).join(FILE), DiskOp::Sync, libc::EIO);
@@ -691,11 +693,11 @@ fn nothing_is_written_behind_a_frame_that_failed() {
         partition.become_follower(FollowerSpec { epoch: LeaderEpoch(1) });
         let cut = partition.truncate_to(partition.leader_epoch(), Offset(2)).await;
         cut.expect_err("what is in the journal cannot be taken back");
-        // Whatever was begun gets to the disk.
+        // Let all writes in flight reach the disk.
         rt.sleep(Duration::from_millis(50)).await;
     });
     crash(&world, node, Crash::PowerLoss);
-    // A later frame would say that the failed one was durable and is damaged now.
+    // A later frame would make replay treat the failed frame as durable and now damaged.
     on(&world, node, async |rt| {
         let partition = journaled(&rt).await.lead(TopicConfig::default(), 2).await;
         assert_eq!(read_all(&partition, 0).await.len(), 3);
@@ -759,7 +761,7 @@ fn who_waits_for_a_half_that_cannot_be_cleaned_is_answered() {
         let partition = kit.lead_number(1, 0).await;
         produce(&partition, batch(1, 1, 100)).await;
         disk.fail_next(node, &broken, DiskOp::Sync, libc::EIO);
-        // Both halves fill before that log can be synced, and nobody is in two frames.
+        // Both halves fill before that log can be synced, and no log is in two frames.
         for round in 0..10 {
             let mut appends = Vec::new();
             for number in 0..8 {

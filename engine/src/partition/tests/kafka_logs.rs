@@ -1,4 +1,4 @@
-//! Logs as Apache Kafka leaves them, with what Odradek never writes itself.
+//! Tests with logs as Apache Kafka leaves them, including content that Odradek never writes.
 
 use std::path::Path;
 use std::rc::Rc;
@@ -16,7 +16,7 @@ use crate::log::{Cleaner, CleanerLimits};
 use crate::partition::*;
 use crate::rt::Rt;
 
-/// Leaves a partition with these segments, as Kafka does when it stops in order.
+/// Creates a partition with these segments, as Kafka leaves it after a clean shutdown.
 async fn leave(rt: &Rt, segments: &[(i64, Vec<u8>)]) {
     drop(Kit::start(rt).await);
     let dir = partition_dir();
@@ -109,7 +109,7 @@ fn record_formats_0_and_1_are_served_as_they_are() {
         assert_eq!(seen(&partition).await, expected);
         let read = partition.read(from(0, 1 << 20)).await.expect("readable");
         assert_eq!(joined(&read), written[0].1, "byte by byte");
-        // An offset inside of a compressed message gets all of it.
+        // A read at an offset inside a compressed message returns the whole message.
         let read = partition.read(from(27, 1)).await.expect("readable");
         let upgraded = joined(&read);
         let upgraded = to_format_2(&upgraded, &mut Codecs::default(), 1 << 20).expect("sound");
@@ -160,7 +160,7 @@ fn compaction_writes_old_formats_anew_and_keeps_the_newest_of_each_key() {
             .await
             .expect("cleaned");
         let mut left = expected[35..].to_vec();
-        // Those of the closed segments that the active one does not take part in.
+        // Compaction has cleaned the closed segments, without considering the active one.
         assert_eq!(seen(&partition).await, left);
         partition.close().await.expect("closes");
         kit.stop(2).await;

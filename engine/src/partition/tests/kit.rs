@@ -1,4 +1,4 @@
-//! What the partition's tests share: a node with a disk, and batches to append.
+//! Helpers for the partition tests: a node with a disk, and batches to append.
 
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -53,7 +53,7 @@ impl Kit {
         Self { cx: EngineCx::new(rt.clone(), limits), dir }
     }
 
-    /// Ends the run in order, once every partition is closed.
+    /// Completes a clean shutdown. Every partition must be closed first.
     pub(super) async fn stop(&self, broker_epoch: i64) {
         self.dir.close_journal().await.expect("empty");
         self.dir.checkpoint_last().await.expect("written");
@@ -82,7 +82,7 @@ impl Kit {
         partition
     }
 
-    /// As [`Kit::lead`], another partition of the topic.
+    /// Like [`Kit::lead`], for another partition of the topic.
     pub(super) async fn lead_number(&self, number: i32, epoch: i32) -> Rc<Partition> {
         let partition = PartitionId(number);
         let spec = PartitionSpec { partition, ..self.spec(TopicConfig::default()) };
@@ -100,12 +100,12 @@ pub(super) fn partition_dir() -> PathBuf {
     Path::new(ROOT).join("t-0")
 }
 
-/// A client's batch of `count` records whose values say `tag` and have `size` bytes.
+/// A client's batch of `count` records, whose values contain `tag` and have `size` bytes.
 pub(super) fn batch(tag: u64, count: usize, size: usize) -> Slice {
     batch_at(tag, count, size, 1_000 + i64::try_from(tag).expect("small"), None)
 }
 
-/// As [`batch`], at a time, and numbered by a producer (id, epoch, first sequence).
+/// Like [`batch`], with a timestamp and optionally a producer (id, epoch, first sequence).
 pub(super) fn batch_at(
     tag: u64,
     count: usize,
@@ -138,7 +138,7 @@ pub(super) async fn produce(partition: &Rc<Partition>, records: Slice) -> Append
     appended
 }
 
-/// A read as consumers do it.
+/// The `ReadSpec` of a consumer.
 pub(super) fn from(offset: i64, max_bytes: usize) -> ReadSpec {
     ReadSpec {
         from: Offset(offset),

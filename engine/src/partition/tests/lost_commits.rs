@@ -124,7 +124,7 @@ fn without_room_for_the_copy_nothing_is_truncated() {
 
 #[test]
 fn a_follower_copies_no_batch_with_a_wrong_checksum() {
-    /// The checksum's place in a batch. It covers everything behind it.
+    /// The position of the checksum in a batch. It covers everything after it.
     const CRC: usize = 17;
     sim::run(6, async |rt| {
         let partition = Kit::start(&rt).await.open(config()).await.expect("opens");

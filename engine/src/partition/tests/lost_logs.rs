@@ -1,4 +1,4 @@
-//! What must not be believed, or forgotten, of logs that were lost, not opened, or not recovered.
+//! Tests of the checkpointed state of logs that were lost, not opened, or not recovered.
 
 use std::path::Path;
 use std::rc::Rc;
@@ -39,7 +39,7 @@ fn a_deletion_is_kept_although_the_log_cannot_say_more() {
 
 #[test]
 fn a_log_that_is_gone_does_not_come_back_empty() {
-    // Whatever was in it, and whether all of it is gone.
+    // With and without records, and with the whole directory or only its segments gone.
     for (appends, whole) in [(0, true), (0, false), (3, true), (3, false)] {
         let (world, node) = world(2);
         on(&world, node, async move |rt| {
@@ -59,7 +59,7 @@ fn a_log_that_is_gone_does_not_come_back_empty() {
                 }
             }
             for _ in 0..2 {
-                // Also at the start after that, and after a stop in order.
+                // The loss is still reported at the next start, and after a clean shutdown.
                 let kit = Kit::start(&rt).await;
                 let opened = kit.open(TopicConfig::default()).await;
                 assert!(matches!(opened, Err(OpenError::Missing { .. })), "{appends} {whole}");
@@ -96,7 +96,7 @@ fn a_creation_that_fails_anywhere_can_be_tried_again() {
     }
 }
 
-/// A whole run that leaves a log from offset 5 to 9.
+/// Runs a node that leaves a log with offsets 5 to 9.
 async fn run_to_nine(rt: &Rt) {
     let kit = Kit::start(rt).await;
     let partition = kit.lead(TopicConfig::default(), 0).await;
@@ -138,7 +138,7 @@ fn a_log_that_was_not_recovered_since_somebody_else_used_it_is_as_that_one_left_
         run_to_nine(&rt).await;
         // As when Kafka ran on the directory and crashed.
         rt.remove_file(&Path::new(ROOT).join(OwnState::FILE)).await.expect("there");
-        // Begun, and killed before the log was opened.
+        // A start that is killed before it opens the log.
         Kit::start(&rt).await;
         let kit = Kit::start(&rt).await;
         assert!(kit.dir.is_ours());

@@ -1,4 +1,4 @@
-//! What many partitions cost that nobody uses, and how many files they have open.
+//! Tests of the cost of many idle partitions, and of how many files they keep open.
 
 use std::rc::Rc;
 
@@ -83,7 +83,7 @@ fn no_checkpoint_names_a_partition_that_a_loss_of_power_may_tear() {
             let kit = Kit::start(&rt).await;
             let spec = kit.spec(TopicConfig::default());
             let _open = Partition::open_one_of_many(&kit.cx, spec).await.expect("opens");
-            // For another partition, and before this one is kept.
+            // A checkpoint for another partition, before this one has been made durable.
             kit.dir.checkpoint().await.expect("written");
         });
         world.crash(node, Crash::PowerLoss);

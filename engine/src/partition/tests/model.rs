@@ -1,9 +1,9 @@
 //! Random operations on a partition compared with a plain list of its records, with crashes.
 //!
-//! After every start it must hold that
-//! - what is there is a prefix of what was appended, and contiguous;
+//! Invariants after every start:
+//! - the log is a contiguous prefix of what was appended;
 //! - nothing that was acknowledged, or seen by a consumer, is missing;
-//! - the high watermark never went back behind what was acknowledged.
+//! - the high watermark never falls below an acknowledged offset.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -19,14 +19,14 @@ use crate::rt::Rt;
 use crate::rt::sim::Crash;
 use crate::testing::{Choices, for_seeds};
 
-/// What must be true of the log.
+/// The expected contents of the log.
 #[derive(Default)]
 struct Model {
     /// Base offset, last offset and tag of everything that was appended, in order.
     appended: Vec<(i64, i64, u64)>,
-    /// Everything below survives a crash.
+    /// Records below this offset survive any crash.
     safe: i64,
-    /// Everything below survives the process.
+    /// Records below this offset survive a kill of the process.
     safe_from_kill: i64,
     log_start: i64,
     next_tag: u64,
@@ -47,7 +47,7 @@ fn config(seed: u64) -> TopicConfig {
     }
 }
 
-/// One life of the node, until it is crashed or ends by itself.
+/// One run of the node, until it is crashed or finishes.
 async fn live(rt: Rt, model: Shared, seed: u64, steps: u64) {
     let mut random = Choices(seed);
     let kit = Kit::start(&rt).await;
@@ -90,7 +90,7 @@ async fn check_start(partition: &Rc<Partition>, model: &Shared, epoch: i32) {
     partition.become_leader(alone(epoch)).expect("a new epoch");
     let found = read_all(partition, offsets.log_start.0).await;
     let mut model = model.borrow_mut();
-    // What the log lost at its end never happened.
+    // Drop from the model the batches that the log lost at its end.
     model.appended.retain(|(_, last, _)| *last < offsets.log_end.0);
     let expected: Vec<_> = model
         .appended
@@ -165,7 +165,7 @@ fn note_acked(partition: &Rc<Partition>, model: &Shared, end: i64) {
     }
 }
 
-/// Many appends at once; they take their places in the order in which they were asked for.
+/// Starts many appends at once. They get their offsets in the order in which they were started.
 async fn burst(rt: &Rt, partition: &Rc<Partition>, model: &Shared, random: &mut Choices) {
     let mut tasks = Vec::new();
     for _ in 0..random.below(12) {
@@ -220,7 +220,7 @@ async fn follow(partition: &Rc<Partition>, model: &Shared, random: &mut Choices)
     let span = (offsets.log_end.0 - offsets.log_start.0) as u64;
     let end = offsets.log_end.0 - random.below(span + 1).min(30) as i64;
     {
-        // A crash on the way may find it done; a batch has at most three records.
+        // A crash may come after the truncation took effect; a batch has at most three records.
         let mut model = model.borrow_mut();
         model.safe = model.safe.min(end - 3);
         model.safe_from_kill = model.safe_from_kill.min(end - 3);
@@ -233,7 +233,7 @@ async fn follow(partition: &Rc<Partition>, model: &Shared, random: &mut Choices)
         model.appended.retain(|(_, last, _)| *last < log_end);
     }
     partition.become_leader(alone(epoch + 1)).expect("a new epoch");
-    // The file of an idle log may just be cut.
+    // The role may be pending, because the file of an idle log may be being trimmed.
     partition.settled().await;
 }
 

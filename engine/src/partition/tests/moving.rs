@@ -1,9 +1,9 @@
-//! A partition that moves between two log directories, whatever happens meanwhile.
+//! Tests of moving a partition between two log directories, with crashes and concurrent operations.
 //!
-//! After any crash it must hold that
-//! - exactly one directory has the partition, with everything that was acknowledged, from where the
-//!   log was made to start;
-//! - the producer may go on where it was.
+//! Invariants after any crash:
+//! - exactly one directory has the partition, with all acknowledged records from the log start
+//!   offset on;
+//! - the producer can continue its sequence.
 
 use std::cell::{Cell, RefCell};
 use std::path::Path;
@@ -109,13 +109,13 @@ fn world(seed: u64) -> (World, NodeId) {
     (world, node)
 }
 
-/// What must be true of the log.
+/// The expected contents of the log.
 #[derive(Default)]
 struct Model {
     seed: u64,
     /// First offset, last offset and tag of each batch.
     written: Vec<(i64, i64, u64)>,
-    /// Everything below survives a power loss.
+    /// Records below this offset survive a power loss.
     safe: i64,
     log_start: i64,
     epoch: i32,
@@ -178,7 +178,7 @@ async fn relocate(
     Some(outcome)
 }
 
-/// One life of the node, until it is crashed or ends by itself.
+/// One run of the node, until it is crashed or finishes.
 async fn live(rt: Rt, model: Shared, seed: u64, steps: u64) {
     let mut random = Choices(seed);
     let (journal, config) = (model.borrow().seed % 2 == 1, config(model.borrow().seed));
@@ -190,7 +190,7 @@ async fn live(rt: Rt, model: Shared, seed: u64, steps: u64) {
         let end = partition.offsets().log_end.0;
         let mut model = model.borrow_mut();
         assert!(end >= model.safe, "lost acknowledged records");
-        // What the log lost at its end never happened.
+        // Drop from the model the batches that the log lost at its end.
         model.written.retain(|batch| batch.1 < end);
         model.safe = end;
     }
@@ -230,7 +230,7 @@ async fn step(rt: &Rt, two: &Two, partition: &Rc<Partition>, model: &Shared, ran
     }
 }
 
-/// What also happens while a partition moves.
+/// Random operations that run while the partition moves.
 async fn beside(
     rt: &Rt,
     two: &Two,
@@ -263,7 +263,7 @@ async fn beside(
         16 => {
             let offsets = partition.offsets();
             let end = offsets.log_end.0 - random.below(4) as i64;
-            // What may not be lost is given up on purpose.
+            // Acknowledged records are removed on purpose here.
             model.borrow_mut().safe = 0;
             let (log_start, epoch) = (offsets.log_start.0, model.borrow().epoch);
             model.borrow_mut().epoch = epoch + 2;
@@ -304,7 +304,7 @@ fn nothing_is_lost_on_the_way() {
     assert!(moves >= lives, "{moves} moves in {lives} seeds show nothing");
 }
 
-/// Fills a log of some segments and moves it, with appends on the way.
+/// Fills a log of several segments and moves it, while appends continue.
 async fn fill_and_move(rt: Rt, model: Shared) {
     let seed = model.borrow().seed;
     let two = Two::start(&rt, seed % 2 == 1).await;
@@ -330,7 +330,7 @@ async fn fill_and_move(rt: Rt, model: Shared) {
     }
 }
 
-/// Ends it `polls` steps in; false if it was over by then.
+/// Crashes the node after `polls` steps. Returns false if the move had finished by then.
 fn cut_off(seed: u64, polls: u64, how: Crash) -> bool {
     let (world, node) = world(seed);
     let model = Shared::default();
@@ -378,7 +378,8 @@ async fn some(two: &Two, model: &Shared, config: TopicConfig) -> Rc<Partition> {
     partition
 }
 
-/// Fails a move by `fault`, and sees that the log serves on where it was, also after a power loss.
+/// Makes a move fail with `fault`, and checks that the log keeps serving from its old directory,
+/// also after a power loss.
 fn stays(fault: impl Fn(&World, NodeId) + 'static) {
     let (world, node) = world(1);
     let (world, model) = (Rc::new(world), Shared::default());
@@ -411,7 +412,7 @@ fn stays(fault: impl Fn(&World, NodeId) + 'static) {
         assert_eq!(two.holder(), 0);
         let partition = two.lead(TopicConfig::default(), 2).await;
         check(&partition, &model).await;
-        // Nothing of the attempt is in the way of the next.
+        // The failed attempt leaves nothing that blocks the next one.
         let moved = relocate(&two, &partition, &model, 1e12).await;
         assert!(matches!(moved, Some(Ok(MoveOutcome::Moved { .. }))));
         check(&partition, &model).await;
@@ -435,7 +436,8 @@ fn a_log_stays_where_it_is_if_the_other_disk_dies() {
     stays(|world, node| world.kill_disk(node, Path::new("/b")));
 }
 
-/// Lets an operation on the other disk fail so many microseconds into a move; whether it moved.
+/// Fails an operation on the target disk `micros` microseconds into a move. Returns whether the
+/// partition moved.
 fn fails_at(seed: u64, op: DiskOp, micros: u64) -> bool {
     let (world, node) = world(seed);
     let (world, model) = (Rc::new(world), Shared::default());

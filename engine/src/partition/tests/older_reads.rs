@@ -1,4 +1,4 @@
-//! Readers of older data: what they cost the disk, and those who read the newest.
+//! Tests of reads of older data: their cost in disk reads, and their effect on readers of the tail.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use crate::cx::EngineLimits;
 use crate::partition::*;
 use crate::rt::sim::{DiskOp, SimOptions, World};
 
-/// Reads as a consumer that comes to `offset` does; answers the offset behind what it got.
+/// Fetches at `offset` as a consumer does. Returns the next offset to fetch.
 async fn fetch(partition: &Rc<Partition>, offset: i64, max_bytes: usize) -> i64 {
     let read = partition.read(from(offset, max_bytes)).await.expect("readable");
     let found = tags(&joined(&read));
@@ -68,7 +68,7 @@ fn a_sequential_reader_of_older_data_finds_it_read_ahead_in_large_pieces() {
             while offset < 390 {
                 offset = fetch(&partition, offset, 10_000).await;
                 fetches += 1;
-                // Handles what it got.
+                // The consumer takes time to process the records.
                 rt.sleep(Duration::from_millis(1)).await;
             }
             let reads = disk.disk_ops(node, DiskOp::Read) - reads;
@@ -85,7 +85,7 @@ fn more_readers_than_there_is_memory_to_read_ahead_for_hardly_read_twice() {
         let world = Rc::new(World::new(seed, SimOptions::default()));
         let node = world.add_node(1);
         on(&world, node, async move |rt| {
-            // Room for two windows ahead of each reader.
+            // Memory for two windows of read-ahead per reader.
             let cold_bytes = 12 * usize::try_from(WINDOW).expect("small");
             let limits = EngineLimits { tail_bytes: 1, cold_bytes, ..EngineLimits::default() };
             let kit = Kit::start_with(&rt, limits).await;

@@ -18,7 +18,8 @@ use crate::partition::*;
 use crate::rt::sim::{Crash, NodeId, World};
 use crate::rt::{OpenMode, Rt};
 
-/// Replicas in memory: the bytes of the whole log, and for each the offsets that it cannot serve.
+/// Other replicas, in memory: the bytes of the whole log, and for each replica the offsets that it
+/// cannot serve.
 pub(super) struct Copies {
     log: Vec<u8>,
     damaged: Vec<Range<i64>>,
@@ -119,7 +120,8 @@ fn ranges(partition: &Partition) -> Vec<(i64, i64)> {
     partition.damaged_ranges().iter().map(|range| (range.start.0, range.end.0)).collect()
 }
 
-/// Every read returns the right bytes from its offset on, or fails. Returns the offsets that fail.
+/// Checks that a read at every offset returns the right bytes or fails. Returns the offsets that
+/// fail.
 async fn unreadable(partition: &Rc<Partition>, log: &[u8]) -> Vec<i64> {
     let mut failed = Vec::new();
     for offset in 0..BATCHES {
@@ -136,7 +138,8 @@ async fn unreadable(partition: &Rc<Partition>, log: &[u8]) -> Vec<i64> {
 
 #[test]
 fn a_flipped_bit_in_any_field_is_never_served_and_is_repaired() {
-    // Offset, length, leader epoch, magic, checksum, records; in closed segments and the active one.
+    // Damage the offset, length, leader epoch, magic, checksum and records, in closed segments and
+    // the active one.
     let bytes = [0, 3, 7, 8, 11, 15, 16, 18, 26, 900];
     for (is_clean, offset) in [(true, 0), (true, 18), (true, 48), (false, 25), (false, 44)] {
         for byte in bytes {

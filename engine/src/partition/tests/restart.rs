@@ -1,4 +1,4 @@
-//! Stops of every kind, and what a start makes of them.
+//! Tests of the start after every kind of shutdown or crash.
 
 use std::path::Path;
 use std::rc::Rc;
@@ -31,8 +31,7 @@ pub(super) fn on<T: 'static, Fut: Future<Output = T> + 'static>(
     result.expect("just seen").expect("no panic")
 }
 
-/// A node's life that ends by itself, or that a crash is to end at a random moment: often within
-/// `micros`.
+/// Runs a node until it finishes or until a random moment for a crash, often within `micros`.
 pub(super) fn live_a_while<Fut: Future<Output = ()> + 'static>(
     world: &World,
     node: NodeId,
@@ -75,7 +74,7 @@ fn upkeep_during_a_stop_does_not_get_in_its_way() {
             let (own, kept) = (rt.clone(), Rc::clone(&partition));
             let upkeep = rt.spawn("upkeep", async move {
                 own.sleep(Duration::from_micros(seed * 40)).await;
-                // Both write the leader epochs; the stop may be the faster one.
+                // Housekeeping and the close both write the leader epochs; the close may be first.
                 drop(kept.housekeep(0).await);
             });
             partition.close().await.expect("closes");
@@ -206,7 +205,7 @@ fn bad_bytes_are_set_aside_not_deleted() {
         assert!(len as u64 >= 3 * size);
         let name = report.aside[0].file_name().expect("a name").to_string_lossy().into_owned();
         assert!(name.ends_with(".odradek"), "{name}");
-        // Nothing of the old tail can be found again after an append and another crash.
+        // The old tail must not reappear after an append and another crash.
         produce(&partition, batch(77, 1, 10)).await;
         assert_eq!(read_all(&partition, 0).await.len(), 8);
     });
@@ -229,7 +228,7 @@ fn a_directory_that_somebody_else_used_is_read_anew() {
         produce(&partition, batch(1, 1, 50_000)).await;
         partition.close().await.expect("closes");
         kit.stop(3).await;
-        // As Kafka leaves it after a run of its own.
+        // Write the clean shutdown file that Kafka leaves after its own run.
         let root = Path::new(ROOT);
         CleanShutdown { broker_epoch: 9 }.write(&rt, root).await.expect("written");
     });

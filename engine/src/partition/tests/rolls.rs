@@ -1,4 +1,5 @@
-//! Segments that were begun and not used, and appends behind one that found no room.
+//! Tests of segments that were rolled but not used, and of appends after one that failed on a full
+//! disk.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -33,7 +34,7 @@ fn a_roll_that_fails_half_way_leaves_no_segment_and_refuses_what_comes_at_once()
         let refused = partition.append_as_leader(large.clone(), AppendOptions::default()).await;
         refused.expect_err("the roll fails");
         assert!(!rt.exists(&partition_dir().join("00000000000000000003.log")).await.expect("seen"));
-        // What its producer sent behind it must not come before it.
+        // The producer's next batch must not overtake the failed one.
         let next = batch_at(4, 1, 10, 5, Some((7, 0, 1)));
         let refused = partition.append_as_leader(next.clone(), AppendOptions::default()).await;
         refused.expect_err("it waits for the one before");
@@ -49,8 +50,8 @@ fn a_roll_that_fails_half_way_leaves_no_segment_and_refuses_what_comes_at_once()
     });
 }
 
-/// Four segments of three batches, the directory left as `leave` says, then an empty segment at
-/// `stray`; all batches are still there after a start, and after another.
+/// Writes four segments of three batches, shuts down as `leave` says, and adds an empty segment at
+/// `stray`. Checks that all batches survive two starts.
 fn survives_an_empty_segment(
     stray: i64,
     leave: impl AsyncFnOnce(Rt, Rc<Partition>, Kit) + 'static,
@@ -87,14 +88,14 @@ fn an_empty_segment_in_the_middle_of_another_hides_nothing() {
             kit.dir.checkpoint().await.expect("written");
         });
         survives_an_empty_segment(stray, async |rt, _, kit| {
-            // Nothing is known but that only we were here.
+            // Damage the checkpoint, so that all we know is that only Odradek used the directory.
             kit.dir.checkpoint().await.expect("written");
             let damage = b"damaged";
             let path = kit.dir.path().join("odradek-core-0.checkpoint");
             rt.write_file(&path, damage).await.expect("written");
         });
         survives_an_empty_segment(stray, async |rt, partition, kit| {
-            // As Kafka leaves it.
+            // Make the directory look as if Kafka had left it.
             partition.close().await.expect("closes");
             kit.stop(3).await;
             rt.remove_file(&kit.dir.path().join(OwnState::FILE)).await.expect("there");
@@ -104,7 +105,8 @@ fn an_empty_segment_in_the_middle_of_another_hides_nothing() {
     }
 }
 
-/// Fills a segment and begins the next, which leaves the files beside the first to be written.
+/// Fills a segment and rolls the next. The first segment's index and other side files are not
+/// written yet.
 async fn rolled(partition: &Rc<Partition>) -> Rc<crate::log::Segment> {
     for tag in 0..4 {
         let sequence = i32::try_from(tag).expect("small");

@@ -1,4 +1,4 @@
-//! Things that go wrong beside a log's records, and what they must not lead to.
+//! Tests that failures outside a log's records do no harm.
 
 use std::rc::Rc;
 
@@ -58,7 +58,8 @@ fn a_leadership_that_is_over_does_not_begin_again() {
         assert!(partition.is_leader());
         partition.close().await.expect("closes");
         kit.stop(1).await;
-        // Nor after a restart: others may have records of it that are lost here.
+        // The epoch is also rejected after a restart: other replicas may have records of it that
+        // are lost here.
         let partition = Kit::start(&rt).await.open(TopicConfig::default()).await.expect("opens");
         let held = EpochHeld { asked: LeaderEpoch(5), held: LeaderEpoch(5) };
         assert_eq!(partition.become_leader(alone(5)), Err(held));

@@ -1,4 +1,4 @@
-//! Files at rest end with their data: Kafka's tools stumble over zeros.
+//! Tests that idle files are trimmed to their data, because Kafka's tools fail on trailing zeros.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ fn a_steady_stream_leaves_no_zeros_behind_its_segments() {
                 let appended = partition.append_as_leader(batch(tag, 1, 1_000_000), options).await;
                 appended.expect("taken");
             }
-            // Whatever was under way when the last segment was begun has ended by now.
+            // Wait until all work that was in flight at the last roll has finished.
             rt.sleep(Duration::from_secs(1)).await;
             let bytes = async || {
                 let files = rt.list_dir(&partition_dir()).await.expect("listable");

@@ -1,4 +1,5 @@
-//! A transaction begins in a partition only while the coordinator's word holds.
+//! Tests that a transaction begins in a partition only while the coordinator's verification is
+//! still valid.
 
 use std::rc::Rc;
 
@@ -68,7 +69,8 @@ fn the_marker_of_the_transaction_before_does_not_end_the_next() {
         let partition = Kit::start(&rt).await.lead(TopicConfig::default(), 0).await;
         let first = partition.check_txn(PRODUCER, ProducerEpoch(3), true);
         write(&partition, 3, first.as_ref()).await.expect("it is open");
-        // The producer goes on with the next epoch before the marker, which has that one too, is here.
+        // The producer continues with the next epoch before the marker, which has the same epoch,
+        // arrives.
         let next = partition.check_txn(PRODUCER, ProducerEpoch(4), true);
         mark(&partition, 4).await;
         write(&partition, 4, next.as_ref()).await.expect("it is open");

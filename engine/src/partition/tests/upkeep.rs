@@ -1,4 +1,4 @@
-//! What closed segments cost, and when they go.
+//! Tests of the resources that closed segments use, and of their deletion.
 
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ fn records_without_a_time_age_from_their_files_last_change() {
         rt.sleep(Duration::from_secs(59)).await;
         partition.housekeep(rt.wall_ms()).await.expect("works");
         assert_eq!(partition.offsets().log_start.0, 0, "they are not old enough");
-        // The last file changed once more then: it was cut to its data.
+        // The last file has a later modification time, because it was trimmed to its data.
         rt.sleep(Duration::from_secs(61)).await;
         partition.housekeep(rt.wall_ms()).await.expect("works");
         assert_eq!(partition.offsets().log_start.0, 10);

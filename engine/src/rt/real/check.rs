@@ -1,4 +1,4 @@
-//! What the runtime needs of the system, and what to do when it is not there.
+//! Checks the system requirements of the runtime, and suggests remedies.
 
 use std::{
     fs, io,
@@ -11,23 +11,23 @@ use glommio::{BuilderErrorKind, GlommioError, ReactorErrorKind};
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StartError {
-    /// The kernel was told to refuse io_uring.
+    /// io_uring is disabled by a sysctl.
     #[error(
         "io_uring is switched off on this machine (kernel.io_uring_disabled={0}); \
          run: sysctl -w kernel.io_uring_disabled=0"
     )]
     Disabled(String),
-    /// Something between us and the kernel refuses io_uring.
+    /// io_uring is blocked, most likely by a seccomp profile.
     #[error(
         "io_uring is refused ({0}), most likely by a container's seccomp profile; \
          run the container with --security-opt seccomp=unconfined, or with a profile that allows \
          io_uring_setup, io_uring_enter and io_uring_register"
     )]
     Refused(io::Error),
-    /// The kernel lacks io_uring or an operation of it.
+    /// The kernel lacks io_uring or one of its operations.
     #[error("this kernel ({release}) has no {missing}; Linux 5.8 or newer is needed")]
     Kernel {
-        /// What `uname -r` says.
+        /// The kernel release, as printed by `uname -r`.
         release: String,
         /// The missing feature.
         missing: &'static str,
@@ -41,27 +41,27 @@ pub enum StartError {
     MemLock {
         /// The hard limit.
         limit_bytes: u64,
-        /// The least that works.
+        /// The required minimum.
         needed_bytes: u64,
     },
-    /// A core is to be pinned to a CPU that is not there for this process.
+    /// A core is to be pinned to a CPU that this process may not use.
     #[error("CPU {cpu} is not among those that this process may use: {available}")]
     Cpu {
-        /// The CPU asked for.
+        /// The requested CPU.
         cpu: usize,
-        /// What the scheduler says, as a list.
+        /// The list of CPUs that this process may use.
         available: String,
     },
     /// Too many open files, processes or the like.
-    #[error("the system refused what a core needs: {0}")]
+    #[error("the system denied a resource that a core needs: {0}")]
     System(#[from] io::Error),
-    /// Anything else, in the runtime's words.
+    /// Any other error, with glommio's message.
     #[error("a core could not be set up: {0}")]
     Other(String),
 }
 
-/// Finds out what would stand in the way before any thread is started; glommio would end the
-/// process or only log.
+/// Checks the requirements before any thread is started. glommio itself would exit the process, or
+/// only log the problem.
 pub(super) fn environment() -> Result<(), StartError> {
     memlock()?;
     let supported = supported_operations().map_err(from_setup)?;
@@ -73,14 +73,15 @@ pub(super) fn environment() -> Result<(), StartError> {
     }
 }
 
-/// Asks a small ring which operations the kernel knows, by their codes; `None` if it can't tell.
+/// Probes a small ring for the operations that the kernel supports, indexed by opcode. `None` if
+/// the kernel cannot be probed.
 fn supported_operations() -> io::Result<Option<[bool; OPERATIONS]>> {
     let mut params = [0_u32; PARAMS_BYTES / 4];
     // SAFETY: the kernel fills `params`, which has the size of its `io_uring_params`, in which all
     // zeros asks for nothing special.
     let ring = unsafe { libc::syscall(libc::SYS_io_uring_setup, 8, params.as_mut_ptr()) };
     let ring = match i32::try_from(ring) {
-        // SAFETY: a descriptor that was just made, and that only we know of.
+        // SAFETY: the descriptor was just created, and nothing else owns it.
         Ok(ring @ 0..) => unsafe { OwnedFd::from_raw_fd(ring) },
         _ => return Err(io::Error::last_os_error()),
     };
@@ -109,7 +110,7 @@ fn supported_operations() -> io::Result<Option<[bool; OPERATIONS]>> {
     Ok(Some(supported))
 }
 
-/// An error of a system call while a core was set up.
+/// Converts the error of a system call made while a core was set up.
 pub(super) fn from_io(e: io::Error) -> StartError {
     match e.raw_os_error() {
         Some(libc::EPERM | libc::ENOSYS) => from_setup(e),
@@ -117,7 +118,7 @@ pub(super) fn from_io(e: io::Error) -> StartError {
     }
 }
 
-/// glommio's refusal to make an executor.
+/// Converts glommio's error from creating an executor.
 pub(super) fn from_glommio(e: GlommioError<()>, cpu: Option<usize>) -> StartError {
     match (e, cpu) {
         (GlommioError::ReactorError(ReactorErrorKind::MemLockLimit(limit, needed)), _) => {
@@ -138,7 +139,7 @@ pub(super) fn from_glommio(e: GlommioError<()>, cpu: Option<usize>) -> StartErro
     }
 }
 
-/// Raises the soft limit on open files to the hard one; how many are allowed then.
+/// Raises the soft limit on open files to the hard limit, and returns the new limit.
 pub fn raise_open_files() -> u64 {
     // The soft limit is for programs that use `select`, which fails beyond 1024 files.
     raise(libc::RLIMIT_NOFILE, u64::MAX).map_or(0, |limit| limit.rlim_cur)
@@ -186,7 +187,7 @@ fn from_setup(e: io::Error) -> StartError {
             StartError::Disabled(switch.to_owned())
         }
         Some(libc::EPERM | libc::EACCES) => StartError::Refused(e),
-        // Docker's default profile answers ENOSYS for what it does not know; so does a kernel
+        // Docker's default profile returns ENOSYS for unknown system calls, as does a kernel
         // without io_uring.
         Some(libc::ENOSYS) if kernel_at_least(5, 8) => StartError::Refused(e),
         Some(libc::ENOSYS) => StartError::Kernel { release: kernel_release(), missing: "io_uring" },
@@ -228,7 +229,7 @@ const NEEDED: [(usize, &str); 11] = [
     (23, "io_uring write"),
 ];
 
-/// A code is one byte.
+/// The number of possible opcodes, which are one byte.
 const OPERATIONS: usize = 256;
 
 /// Bytes of the kernel's `io_uring_params`.
@@ -240,7 +241,7 @@ const REGISTER_PROBE: u32 = 8;
 /// `IO_URING_OP_SUPPORTED`.
 const OPERATION_SUPPORTED: u16 = 1;
 
-/// What glommio insists on per process.
+/// The locked memory that glommio requires per process.
 const MEMLOCK_BYTES_MIN: u64 = 512 << 10;
 
 #[cfg(test)]

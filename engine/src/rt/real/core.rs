@@ -1,5 +1,4 @@
-//! One real core: what an [`crate::rt::Rt`] of the real form points to, and the tasks that keep it
-//! going.
+//! One real core: the state behind a real [`crate::rt::Rt`], and its housekeeping tasks.
 
 use std::{
     cell::{Cell, RefCell},
@@ -36,16 +35,16 @@ pub(in crate::rt) struct Core {
     pool: DmaPool,
     lender: Rc<Lender>,
     in_flight: InFlight,
-    /// Devices that glommio knows not to poll.
+    /// Devices for which glommio's I/O polling has been disabled.
     probed: RefCell<BTreeSet<u64>>,
     listeners: RefCell<Vec<Weak<Accepting>>>,
     entropy: RefCell<Entropy>,
-    /// When the executor's present run of tasks was first noticed; sockets and disks are looked at
-    /// between runs.
+    /// When the executor's current run of tasks was first noticed. Sockets and disks are polled
+    /// only between runs.
     run_began: Cell<Instant>,
-    /// Tasks polled since the heartbeat last looked.
+    /// The number of tasks polled since the last heartbeat.
     polled: Cell<u64>,
-    /// Tasks of the present run are about to use a disk.
+    /// Whether tasks of the current run are about to use a disk.
     expects_io: Cell<bool>,
 }
 
@@ -86,13 +85,14 @@ impl Core {
         core
     }
 
-    /// Waits for what the kernel still works on. Nothing may be begun afterwards.
+    /// Waits for the operations that the kernel still has in flight. No operation may start
+    /// afterwards.
     pub(super) async fn settle(&self) {
         for listener in self.listeners.take().iter().filter_map(Weak::upgrade) {
             listener.shutdown();
         }
         for _ in 0..SETTLE_ROUNDS {
-            // At least once, so that glommio closes the files that were dropped.
+            // Sleep at least once, so that glommio closes the files that were dropped.
             timer::sleep(Duration::from_millis(1)).await;
             if self.in_flight.count() == 0 {
                 break;
@@ -114,7 +114,7 @@ impl Core {
     }
 
     pub(in crate::rt) fn busy(&self) -> Duration {
-        // The executor's own count starts anew whenever somebody reads it.
+        // Use the thread's clock, because the executor's own counter resets whenever it is read.
         clock(ClockId::ThreadCPUTime)
     }
 
@@ -188,7 +188,7 @@ impl Core {
         &self.probed
     }
 
-    /// Has a listener shut down before the core ends.
+    /// Registers a listener to be shut down before the core ends.
     pub(super) fn register(&self, listener: &Rc<Accepting>) {
         let mut listeners = self.listeners.borrow_mut();
         listeners.retain(|known| known.strong_count() > 0);
@@ -214,8 +214,8 @@ impl Core {
         }
     }
 
-    /// Notices if the executor has looked at its rings since the last call: glommio counts its runs
-    /// of tasks, and forgets the count when asked.
+    /// Detects whether the executor has polled its rings since the last call. glommio counts its
+    /// runs of tasks, and resets the count when it is read.
     fn note_run(&self) {
         let stats = glommio::executor().executor_stats();
         self.polled.set(self.polled.get() + stats.tasks_executed());
@@ -225,8 +225,9 @@ impl Core {
         }
     }
 
-    /// The result goes through a cell of our own: glommio's is leaked when the future is dropped,
-    /// and a panic inside glommio's would end the pool's thread.
+    /// Runs `f` on the blocking pool. The result goes through our own cell because glommio leaks
+    /// its cell when the future is dropped, and panics are caught because they would end the pool's
+    /// thread.
     pub(in crate::rt) async fn blocking<R: Send + 'static>(
         &self,
         f: impl FnOnce() -> R + Send + 'static,
@@ -248,25 +249,26 @@ fn clock(id: ClockId) -> Duration {
     Duration::from_secs(part(time.tv_sec)) + Duration::from_nanos(part(time.tv_nsec))
 }
 
-/// A yield alone would not do: glommio looks at its rings only when no task is runnable. The shortest
-/// sleep takes this task off the list; a run of tasks that all do so ends.
+/// Ends this task's part in the current run. A yield is not enough, because glommio polls its rings
+/// only when no task is runnable. The shortest sleep makes the task non-runnable, and the run ends
+/// once all tasks do so.
 async fn end_run() {
     timer::sleep(Duration::from_micros(1)).await;
 }
 
-/// Spawns a task that starts once the present one waits. glommio's plain spawn polls at once, inside
-/// the spawning task, which would find borrows that a simulated run would not.
+/// Spawns a task that starts once the current one waits. glommio's plain spawn polls the new task
+/// immediately, inside the spawner, which could hit borrows that a simulated run would not.
 fn spawn(task: impl Future<Output = ()> + 'static) {
     glommio::spawn_local_into(task, TaskQueueHandle::default())
         .expect("the default queue exists as long as its executor")
-        // Never kept and never cancelled: glommio leaks a cancelled task.
+        // Always detach, because glommio leaks a cancelled task.
         .detach();
 }
 
-/// Bounds what a known fault of glommio can do: an executor whose thread is descheduled at the
-/// wrong moment goes to sleep although tasks are ready, until something else wakes it.
+/// Wakes the executor periodically to limit a known glommio bug: if its thread is descheduled at
+/// the wrong moment, it sleeps although tasks are ready, until something else wakes it.
 ///
-/// Beats fast while tasks run, slowly when none do; and gives idle buffers back.
+/// It beats fast while tasks run and slowly otherwise. It also frees idle buffers.
 async fn heartbeat(core: Rc<Core>) {
     let mut trim_due = core.now() + TRIM_EVERY;
     let mut beat = BEAT_BUSY;
@@ -282,7 +284,8 @@ async fn heartbeat(core: Rc<Core>) {
     }
 }
 
-/// The kernel's randomness, which is ready long before a broker starts.
+/// Fills `bytes` from the kernel's random number generator, which is ready long before a broker
+/// starts.
 pub(super) fn fill_from_kernel(mut bytes: &mut [u8]) {
     while !bytes.is_empty() {
         // SAFETY: the kernel writes at most `bytes.len()` bytes into `bytes`, before it returns.
@@ -299,20 +302,20 @@ pub(super) fn fill_from_kernel(mut bytes: &mut [u8]) {
 
 const ENTROPY_BYTES: usize = 256;
 
-/// A run of tasks may go on for so long before sockets and disks get a look: what a client on an
-/// otherwise quick core would notice.
+/// How long tasks may run before sockets and disks are polled. Clients of an otherwise fast core
+/// would notice a longer delay.
 const RUN_MAX: Duration = Duration::from_micros(500);
 
-/// While tasks run. The fault's worst case is one beat.
+/// The heartbeat interval while tasks run. glommio's bug delays tasks by at most one interval.
 const BEAT_BUSY: Duration = Duration::from_millis(5);
 
-/// While none do: 0.1 % of a core.
+/// The heartbeat interval while the core is idle, which costs 0.1 % of a core.
 const BEAT_IDLE: Duration = Duration::from_millis(100);
 
-/// The heartbeat's own share of the count.
+/// The number of task polls that the heartbeat itself causes per beat.
 const POLLS_OF_A_BEAT: u64 = 2;
 
-/// How long a buffer may lie idle, at most twice.
+/// How often idle buffers are freed. A buffer stays idle for at most twice this long.
 const TRIM_EVERY: Duration = Duration::from_secs(5);
 
 /// Milliseconds that a core waits for its last operations.

@@ -1,9 +1,9 @@
-//! Files and directories of the real form: contents through glommio's `DmaFile`, names through the
-//! blocking pool.
+//! Files and directories of the real runtime. Contents go through glommio's `DmaFile`, and
+//! directory operations through the blocking pool.
 //!
-//! glommio writes whole buffers only. A buffer of a power of two that is full is written as it
-//! is; of any other only a part is to be written, which is copied into glommio's registered memory:
-//! a chunk is full under load, and small otherwise.
+//! glommio writes only whole buffers. A full buffer with a power-of-two size is written as it is.
+//! For any other, the part to write is copied into glommio's registered memory. That is cheap,
+//! because a chunk is full under load and small otherwise.
 
 use std::{
     fmt, fs,
@@ -45,7 +45,7 @@ impl Core {
         self.finish(async move {
             core.disable_polling(&path).await;
             let options = options(mode);
-            // glommio looks at the path again after it has opened it, and panics if it is gone.
+            // glommio accesses the path again after opening it, and panics if it is gone.
             let dma = AssertUnwindSafe(options.dma_open(&path)).catch_unwind().await;
             let dma = dma.map_err(|panic| {
                 let message = panic_message(panic.as_ref());
@@ -79,7 +79,7 @@ impl Core {
         let nameless = write_only.clone().tmpfile(true).dma_open(dir).await;
         let probed = match nameless {
             Ok(file) => file.close().await.is_ok(),
-            // Not every file system has files without names.
+            // Not every file system supports unnamed temporary files.
             Err(_) => {
                 let name = dir.join(format!(".probe-{}-{}", std::process::id(), self.id()));
                 let named = write_only.create_new(true).dma_open(&name).await;
@@ -125,7 +125,7 @@ impl Core {
 
     pub(in crate::rt) async fn sync_file_system(&self, dir: &Path) -> io::Result<()> {
         let dir = dir.to_owned();
-        // A new descriptor reports what fails from now on.
+        // Open a new descriptor, so that syncfs reports the errors from now on.
         self.in_pool(move || Ok(rustix::fs::syncfs(fs::File::open(dir)?)?)).await
     }
 
@@ -169,9 +169,9 @@ impl Core {
 /// A lock on a file, created if need be.
 pub(in crate::rt) fn lock_file(path: &Path) -> io::Result<fs::File> {
     let file = fs::File::options().create(true).truncate(false).write(true).open(path)?;
-    // What Java takes is a record lock, which `flock` does not see; this kind it does see, and it
-    // belongs to the open file, so a second node in one process is kept out, too.
-    // SAFETY: all-zero is a valid `flock`: plain integers.
+    // Use an OFD lock. Unlike `flock`, it conflicts with Java's record locks, and since it belongs
+    // to the open file it also excludes a second node in this process. SAFETY: all-zero is a valid
+    // `flock`: plain integers.
     let mut whole: libc::flock = unsafe { std::mem::zeroed() };
     whole.l_type = libc::F_WRLCK as libc::c_short;
     whole.l_whence = libc::SEEK_SET as libc::c_short;
@@ -200,7 +200,7 @@ impl OpenFile {
 
     async fn write_whole(&self, buf: &DmaBuf, len: usize, pos: u64) -> io::Result<()> {
         let mut done = 0;
-        // A device may take less than it was given; it says why on the next attempt.
+        // A write may be short. The next attempt then reports the reason.
         while done < len {
             let at = pos + done as u64;
             let written = match buf.device(len) {
@@ -209,7 +209,7 @@ impl OpenFile {
             };
             match written.map_err(cause) {
                 Ok(0) => return Err(io::Error::from(io::ErrorKind::WriteZero)),
-                // Bytes behind the last whole block are written again.
+                // Bytes after the last whole block are written again.
                 Ok(n) => match n - n % DMA_ALIGN {
                     0 => return Err(io::Error::from(io::ErrorKind::WriteZero)),
                     blocks => done += blocks,
@@ -236,7 +236,7 @@ impl OpenFile {
         if self.is_complete(pos, done, len)? {
             return Ok(buf);
         }
-        // The device returned less than there is, which hardly ever happens.
+        // The read was short before the end of the file, which is very rare.
         let mut whole = self.core.alloc(len);
         loop {
             whole[done - buf.len()..done].copy_from_slice(&buf);
@@ -249,7 +249,7 @@ impl OpenFile {
         }
     }
 
-    /// Only the end of the file leaves a read unaligned.
+    /// Whether a read is complete. Only the end of the file can make its length unaligned.
     fn is_complete(&self, pos: u64, done: usize, len: usize) -> io::Result<bool> {
         let all = done == len || !done.is_multiple_of(DMA_ALIGN);
         Ok(all || pos + done as u64 >= self.len()?)
@@ -257,7 +257,8 @@ impl OpenFile {
 
     async fn read_some(&self, pos: u64, len: usize) -> io::Result<DmaBuf> {
         loop {
-            // Its sibling for unaligned reads returns garbage at the end of a file.
+            // Use the aligned read, because glommio's unaligned one returns garbage at the end of a
+            // file.
             match self.dma.read_at_aligned(pos, len).await.map_err(cause) {
                 Ok(read) => return Ok(self.core.buffer_of(read, len)),
                 Err(e) if is_transient(&e) => {}
@@ -281,15 +282,16 @@ impl OpenFile {
             .await
     }
 
-    /// The same file, where each write is durable when it completes. Not by its path, which may be
-    /// another file's by now.
+    /// Reopens the file with `O_DSYNC`. It goes through the descriptor, because the path may name
+    /// another file by now.
     pub(in crate::rt) async fn write_through(&self) -> io::Result<Self> {
         let descriptor = PathBuf::from(format!("/proc/self/fd/{}", self.dma.as_raw_fd()));
         let through = self.core.open(&descriptor, OpenMode::WriteThrough).await?;
         Ok(Self { path: self.path.clone(), ..through })
     }
 
-    /// By a descriptor of its own: glommio's pool would not notice that the file was closed.
+    /// Truncates through a duplicated descriptor, because glommio's pool would not notice if the
+    /// file was closed meanwhile.
     pub(in crate::rt) async fn truncate(&self, len: u64) -> io::Result<()> {
         let fd = self.duplicate()?;
         self.core.in_pool(move || fs::File::from(fd).set_len(len)).await
@@ -304,7 +306,7 @@ impl OpenFile {
         Ok(stat.st_mtime * 1_000 + stat.st_mtime_nsec / 1_000_000)
     }
 
-    /// Asks the inode, not the path: the file may have been renamed or removed.
+    /// Uses the descriptor and not the path, because the file may have been renamed or removed.
     fn stat(&self) -> io::Result<libc::stat64> {
         // SAFETY: `stat` is plain data for the kernel to fill, for which all zeros is a value, and
         // the descriptor is open.
@@ -318,7 +320,8 @@ impl OpenFile {
         }
     }
 
-    /// The last close of a removed file frees its blocks, which takes time: it happens in the pool.
+    /// Closes the file. The last close of a removed file frees its blocks, which is slow, so it
+    /// runs in the blocking pool.
     pub(in crate::rt) async fn close(self) -> io::Result<()> {
         let last = self.duplicate()?;
         let Self { core, dma, .. } = self;
@@ -342,8 +345,8 @@ impl fmt::Debug for OpenFile {
     }
 }
 
-/// A buffer of just these bytes, and zeros to whole blocks. glommio's allocator halves its memory, so it
-/// is asked for powers of two.
+/// Copies `bytes` into a buffer padded with zeros to whole blocks. glommio has a buddy allocator,
+/// so the requested size is a power of two.
 fn copy(bytes: &[u8]) -> DmaBuffer {
     let len = bytes.len().next_multiple_of(DMA_ALIGN);
     let mut copy = glommio::allocate_dma_buffer(len.next_power_of_two());
@@ -354,7 +357,7 @@ fn copy(bytes: &[u8]) -> DmaBuffer {
     copy
 }
 
-/// The system's error in what glommio makes of it.
+/// Extracts the system error from a glommio error.
 pub(super) fn cause(e: GlommioError<()>) -> io::Error {
     match e {
         GlommioError::IoError(e) | GlommioError::EnhancedIoError { source: e, .. } => e,
@@ -382,7 +385,7 @@ pub(super) fn list(path: &Path) -> io::Result<Vec<DirEntry>> {
         let entry = entry?;
         let metadata = match entry.metadata() {
             Ok(metadata) => metadata,
-            // Removed meanwhile.
+            // The entry was removed meanwhile.
             Err(e) if e.kind() == io::ErrorKind::NotFound => continue,
             Err(e) => return Err(e),
         };

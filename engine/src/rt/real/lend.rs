@@ -1,11 +1,12 @@
-//! Sends memory by reference.
+//! Zero-copy sends, which pass memory to a socket by reference.
 //!
 //! ```text
 //! pages ── vmsplice ──▶ pipe ── splice ──▶ socket
 //! ```
 //!
-//! Readers of cached records cost a copy less, and a network card reads the cache itself. The
-//! kernel does not tell when it has finished with the pages; [`Lent`]'s contract follows from that.
+//! This saves one copy for readers of cached records, because the network card reads the cache
+//! directly. The kernel does not report when it has finished with the pages, which is the reason
+//! for [`Lent`]'s contract.
 
 use std::{
     cell::{Cell, OnceCell},
@@ -22,19 +23,21 @@ use rustix::pipe::{
 
 use crate::rt::{Lent, dma::DmaPool};
 
-/// A core's pipe, while it is of use. It is empty between calls, so that all connections can use it.
+/// A core's pipe for zero-copy sends, if one is usable. It is empty between calls, so that all
+/// connections can share it.
 pub(super) struct Lender {
     pipe: OnceCell<Option<Pipe>>,
-    /// Whose memory is lent.
+    /// The pool whose buffers are lent to sockets.
     pool: DmaPool,
 }
 
 pub(super) struct Pipe {
     reader: OwnedFd,
     writer: OwnedFd,
-    /// Takes what a socket had no room for.
+    /// `/dev/null`, for draining the bytes that a socket had no room for.
     sink: File,
-    /// Bytes left in it would go to another connection.
+    /// Whether draining failed. The pipe is then unusable, because its bytes would go to another
+    /// connection.
     is_clogged: Cell<bool>,
 }
 
@@ -48,7 +51,9 @@ impl Lender {
         let opened = self.pipe.get_or_init(|| match self.open() {
             Ok(pipe) => Some(pipe),
             Err(error) => {
-                tracing::info!("what is sent to consumers is always copied: {error}");
+                tracing::info!(
+                    "zero-copy sends are unavailable, so fetch responses will be copied: {error}"
+                );
                 None
             }
         });
@@ -62,7 +67,7 @@ impl Lender {
 }
 
 impl Pipe {
-    /// Opens a pipe and sees whether it may be used: some sandboxes forbid it.
+    /// Opens a pipe and tests that splicing works, which some sandboxes forbid.
     fn open() -> io::Result<Self> {
         let (reader, writer) = pipe_with(PipeFlags::CLOEXEC | PipeFlags::NONBLOCK)?;
         fcntl_setpipe_size(&writer, PIPE_BYTES)?;
@@ -73,8 +78,8 @@ impl Pipe {
         Ok(pipe)
     }
 
-    /// Sends as much of `lent` as the socket has room for; none if it has no room. With `more` the
-    /// kernel may wait for the next bytes before it sends less than a full segment.
+    /// Sends as much of `lent` as the socket has room for, or returns `None` if it is full. With
+    /// `more`, the kernel may wait for further bytes before it sends a partial TCP segment.
     pub(super) fn send(
         &self,
         socket: RawFd,
@@ -115,5 +120,5 @@ impl Pipe {
     }
 }
 
-/// Room for 512 KiB that begin anywhere in a page.
+/// The pipe's capacity: enough for 512 KiB that start anywhere in a page.
 const PIPE_BYTES: usize = 1 << 20;

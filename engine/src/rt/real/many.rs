@@ -1,4 +1,5 @@
-//! Many small files at once, in the real form: see [`crate::rt::Rt::look_into`] and what follows there.
+//! The real runtime's batched operations on small files. See [`crate::rt::Rt::look_into`] and the
+//! methods after it.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -81,13 +82,14 @@ impl Core {
             files.iter().map(|(path, _)| (temporary(path), path.clone())).collect();
         let writes = files.into_iter().map(|(path, contents)| (temporary(&path), contents));
         self.in_parts(writes.collect(), |(path, contents)| fs::write(path, contents)).await?;
-        // No name may stand for contents that a loss of power takes.
+        // Sync the contents before renaming, so that a power loss cannot leave a name without its
+        // data.
         self.sync_file_system(root).await?;
         self.in_parts(renames, |(from, to)| fs::rename(from, to)).await?;
         self.sync_file_system(root).await
     }
 
-    /// Does the same with every item, on all threads of the pool.
+    /// Applies `work` to every item, spread over the threads of the blocking pool.
     async fn in_parts<T: Send + 'static>(
         &self,
         items: Vec<T>,
@@ -105,5 +107,5 @@ impl Core {
     }
 }
 
-/// Small files of one trip to the pool: a few milliseconds of work.
+/// Small files per job on the blocking pool: a few milliseconds of work.
 const PART: usize = 128;

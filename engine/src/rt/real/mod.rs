@@ -1,7 +1,7 @@
-//! The real form of the runtime: one thread per core with a glommio executor on it.
+//! The real runtime: one thread per core, each with a glommio executor.
 //!
-//! All I/O on files' contents and all waiting for sockets goes through glommio. glommio 0.9.0 has
-//! faults that could each sink a broker. Where each is met:
+//! All file I/O and all waiting for sockets goes through glommio. glommio 0.9.0 has bugs that could
+//! each bring a broker down. The table shows where each is worked around:
 //!
 //! | fault | met by |
 //! |---|---|
@@ -34,7 +34,7 @@ mod start;
 #[cfg(test)]
 mod tests;
 
-// Between glommio and the kernel: the linker leads calls there.
+// Links the shim between glommio and the kernel, to which the linker redirects glommio's calls.
 use odradek_ring as _;
 
 pub(super) use self::core::Core;

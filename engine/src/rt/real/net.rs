@@ -1,7 +1,7 @@
-//! TCP of the real form: glommio accepts, receives and waits for readiness; `sendmsg` sends, because
-//! glommio has no vectored write, or [`Lender`] without a copy. Only when the socket has no room does
-//! glommio's stream wait for it, and then moves a piece itself, because it has no wait that moves
-//! nothing.
+//! TCP for the real runtime. glommio accepts, receives and waits for readiness. Sends use
+//! `sendmsg`, because glommio has no vectored write, or [`Lender`] for zero copy. Only when the
+//! socket is full does glommio's stream send a piece itself, because it cannot wait for room
+//! without sending.
 
 use std::{
     cell::{Cell, RefCell},
@@ -27,7 +27,7 @@ use crate::rt::{Lent, Outgoing};
 pub(in crate::rt) struct Listener {
     accepting: Rc<Accepting>,
     local: SocketAddr,
-    /// Until it is open: whose it is, and how many connections may wait.
+    /// The core and backlog size to use when the listener is opened. `None` afterwards.
     closed: Cell<Option<(Rc<Core>, i32)>>,
 }
 
@@ -35,25 +35,25 @@ pub(in crate::rt) struct Listener {
 /// would lose a connection that arrives meanwhile.
 pub(super) struct Accepting {
     tcp: TcpListener,
-    /// Owned by `tcp`.
+    /// The socket's descriptor, which `tcp` owns.
     fd: RawFd,
     state: RefCell<Accepted>,
 }
 
 #[derive(Default)]
 struct Accepted {
-    /// Connections, at the end perhaps an error, that nobody has taken yet.
+    /// Accepted connections that have not been taken yet, possibly followed by an error.
     queue: VecDeque<io::Result<(Handoff, SocketAddr)>>,
-    /// Accept no more before the queue is empty: the last attempt failed.
+    /// Whether the last accept failed. No more are attempted until the queue is empty.
     failed: bool,
     down: bool,
-    /// Waits for a connection.
+    /// The task that waits for a connection.
     taker: Option<Waker>,
     /// The accepting task, waiting for room.
     acceptor: Option<Waker>,
 }
 
-/// A connection between two cores.
+/// A connection that is being handed from one core to another.
 pub(in crate::rt) struct Handoff {
     fd: OwnedFd,
     local: SocketAddr,
@@ -68,10 +68,10 @@ pub(in crate::rt) struct Stream {
     lender: Rc<Lender>,
     local: SocketAddr,
     peer: SocketAddr,
-    /// SO_RCVLOWAT as it stands.
+    /// The current value of SO_RCVLOWAT.
     low_water: Cell<usize>,
     down: Cell<bool>,
-    /// The connection lives on in a handoff.
+    /// Whether the connection was moved into a handoff, so that dropping must not close it.
     moved: bool,
 }
 
@@ -153,13 +153,14 @@ impl Accepting {
                 let stream = accepted.bind_to_executor();
                 // SAFETY: the descriptor is open while `stream` lives, which outlives this borrow.
                 let fd = unsafe { BorrowedFd::borrow_raw(stream.as_raw_fd()) };
-                // glommio gives a descriptor away only as a stream of this core.
+                // Duplicate the descriptor, because glommio returns it only as a stream bound to
+                // this core.
                 fd.try_clone_to_owned().map(Socket::from)
             });
             let taker = match accepted {
                 Ok(socket) => match handoff(socket) {
                     Ok(accepted) => self.put(Ok(accepted)),
-                    // A peer that is gone already has no address any more.
+                    // The peer has already disconnected, so it has no address. Skip it.
                     Err(_) => None,
                 },
                 // The peer gave up before it was accepted.
@@ -172,7 +173,8 @@ impl Accepting {
         }
     }
 
-    /// False once the socket is shut down.
+    /// Waits for room in the queue of accepted connections. Returns false once the socket is shut
+    /// down.
     fn poll_room(&self, cx: &Context<'_>) -> Poll<bool> {
         let mut state = self.state.borrow_mut();
         if state.down {
@@ -229,7 +231,7 @@ impl Accepting {
         if let Err(e) = SockRef::from(&fd).shutdown(Shutdown::Both)
             && e.kind() != io::ErrorKind::NotConnected
         {
-            tracing::warn!(error = %e, "a listening socket did not shut down");
+            tracing::warn!(error = %e, "failed to shut down a listening socket");
         }
         wakers.into_iter().flatten().for_each(Waker::wake);
     }
@@ -252,7 +254,7 @@ impl Stream {
             let fd = unsafe { BorrowedFd::borrow_raw(tcp.as_raw_fd()) };
             let socket = SockRef::from(&fd);
             socket.set_tcp_nodelay(true)?;
-            // A splice has no flag of its own for that.
+            // The socket itself must be non-blocking, because splice has no flag that makes it so.
             socket.set_nonblocking(true)?;
             match addresses {
                 Some(both) => both,
@@ -279,8 +281,9 @@ impl Stream {
         self.peer
     }
 
-    /// One system call where something has come, and none while nothing has: glommio's stream asks
-    /// for readiness as soon as a receive took all there was, and the next one waits for that.
+    /// Receives with one system call if data has arrived, and with none while it has not. glommio's
+    /// stream registers for readiness as soon as a receive has drained the socket, and the next
+    /// receive waits for that.
     pub(in crate::rt) async fn recv(&self, buf: &mut [u8], expect: usize) -> io::Result<usize> {
         if buf.is_empty() {
             return Ok(0);
@@ -295,7 +298,8 @@ impl Stream {
         .await
     }
 
-    /// Lets the kernel wait for so many bytes before it wakes us, if that is worth a call.
+    /// Sets SO_RCVLOWAT so that the kernel wakes us only once `wanted` bytes have arrived, if that
+    /// is worth a system call.
     fn set_low_water(&self, wanted: usize) {
         let low_water = match wanted {
             ..LOW_WATER_FROM => 1,
@@ -316,7 +320,7 @@ impl Stream {
                 size,
             )
         };
-        // It is a hint: on failure more wake-ups come than need be.
+        // This is only a hint: a failure just causes more wake-ups.
         if result == 0 {
             self.low_water.set(low_water);
         }
@@ -338,7 +342,7 @@ impl Stream {
         Ok(())
     }
 
-    /// Sends by reference, or copies if the system does not want that.
+    /// Sends by reference, or copies if zero-copy sends are unavailable.
     async fn lend(&self, mut lent: Lent<'_>, more: bool) -> io::Result<()> {
         let Some(pipe) = self.lender.pipe() else {
             return self.send([lent.bytes()], more).await;
@@ -355,8 +359,8 @@ impl Stream {
         Ok(())
     }
 
-    /// Sends copies of all `bufs`. With `more` the kernel may wait for the next bytes before it
-    /// sends less than a full segment.
+    /// Sends copies of all `bufs`. With `more`, the kernel may wait for further bytes before it
+    /// sends a partial TCP segment.
     pub(in crate::rt) async fn send<'a>(
         &self,
         bufs: impl IntoIterator<Item = &'a [u8]>,
@@ -384,7 +388,7 @@ impl Stream {
         Ok(sent.unwrap_or(0))
     }
 
-    /// What fits into the socket now; `None` if nothing does.
+    /// Sends what fits into the socket now. Returns `None` if nothing fits.
     fn send_now(&self, rest: &mut [libc::iovec], more: bool) -> io::Result<Option<usize>> {
         let count = rest.len().min(IOV_MAX);
         loop {
@@ -423,8 +427,8 @@ impl Stream {
         }
     }
 
-    /// A second descriptor of the connection: the first one is pinned by the reactor, which may
-    /// still poll it.
+    /// Hands the connection over with a duplicated descriptor, because the reactor may still poll
+    /// the original.
     pub(in crate::rt) fn into_handoff(mut self) -> io::Result<Handoff> {
         self.set_low_water(1);
         // SAFETY: the descriptor is open while `self.tcp` lives, which outlives this borrow.
@@ -436,7 +440,8 @@ impl Stream {
 
 impl Drop for Stream {
     fn drop(&mut self) {
-        // The reactor may hold the socket open until its next turn; the peer should know now.
+        // Shut down now so that the peer notices: the reactor may keep the socket open until its
+        // next turn.
         if !self.moved {
             self.shutdown();
         }
@@ -449,7 +454,7 @@ fn vectors<'a>(bufs: impl IntoIterator<Item = &'a [u8]>) -> SmallVec<[libc::iove
     bufs.map(|b| libc::iovec { iov_base: b.as_ptr().cast_mut().cast(), iov_len: b.len() }).collect()
 }
 
-/// Takes `sent` bytes off the front of `rest`; how many vectors are done with.
+/// Removes `sent` bytes from the front of `rest`. Returns the number of fully sent vectors.
 fn advance(rest: &mut [libc::iovec], mut sent: usize) -> usize {
     let mut done = 0;
     for vector in rest {
@@ -475,16 +480,17 @@ fn is_peers_fault(e: &io::Error) -> bool {
     )
 }
 
-/// Below this, waiting for the rest saves no wake-up that matters.
+/// For fewer bytes than this, setting SO_RCVLOWAT saves too few wake-ups to matter.
 const LOW_WATER_FROM: usize = 64 << 10;
 
-/// Beyond this, the kernel's buffer would rather fill up than be emptied in time.
+/// The maximum SO_RCVLOWAT. With more, the kernel's buffer could fill up before we empty it.
 const LOW_WATER_MAX: usize = 256 << 10;
 
-/// So much is copied to wait for room where the rest is lent.
+/// When a zero-copy send finds the socket full, this many bytes are sent by copy in order to wait
+/// for room.
 const WAIT_BYTES: usize = 4 << 10;
 
-/// The kernel takes so many vectors per call.
+/// The kernel's limit on vectors per call.
 const IOV_MAX: usize = 1024;
 
 /// Connections accepted ahead of their use; more wait in the kernel's backlog.

@@ -1,4 +1,4 @@
-//! Operations that run to their end.
+//! File operations that always run to completion, even if their future is dropped.
 //!
 //! A dropped future of a file operation does not stop the kernel, and glommio's cancelling would
 //! lose the descriptor that an open is about to return. So an operation that has begun is never
@@ -21,17 +21,17 @@ use super::Core;
 #[derive(Default)]
 pub(super) struct InFlight {
     count: Cell<usize>,
-    /// The executor is about to go, and runs no more tasks.
+    /// Whether the executor is shutting down and runs no more tasks.
     ending: Cell<bool>,
 }
 
-/// One operation that has not ended.
+/// A guard that counts one operation as in flight.
 pub(super) struct Counted(Rc<Core>);
 
-/// An operation, and who finishes it.
+/// A future that hands its operation to a background task if it is dropped early.
 struct Finishing<F: Future + 'static> {
     core: Rc<Core>,
-    /// Boxed so that it can go on elsewhere. Absent once it has ended.
+    /// The operation, boxed so that it can move to another task. `None` once it has ended.
     op: Option<Pin<Box<F>>>,
     begun: bool,
 }
@@ -62,7 +62,7 @@ impl Drop for Counted {
 }
 
 impl Core {
-    /// Runs `op`; once it has begun, it ends even if nobody waits.
+    /// Runs `op`. Once it has begun, it completes even if the returned future is dropped.
     pub(super) fn finish<F>(self: &Rc<Self>, op: F) -> impl Future<Output = F::Output> + use<F>
     where
         F: Future + 'static,
@@ -82,7 +82,7 @@ impl<F: Future + 'static> Future for Finishing<F> {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
         self.begun = true;
-        // Taken out, so that a panic leaves nothing to finish.
+        // Take the operation out while polling, so that after a panic there is nothing to finish.
         let mut op = self.op.take().expect("an operation that has ended is not polled again");
         let polled = op.as_mut().poll(cx);
         if polled.is_pending() {
@@ -96,7 +96,7 @@ impl<F: Future + 'static> Drop for Finishing<F> {
     fn drop(&mut self) {
         match self.op.take() {
             Some(op) if !self.begun => drop(op),
-            // Nothing runs any more, so the kernel may not be done: its memory stays.
+            // No task can finish it any more, and the kernel may still use its memory, so leak it.
             Some(op) if self.core.in_flight().ending.get() => mem::forget(op),
             Some(op) => self.core.spawn(async move { drop(op.await) }),
             None => {}

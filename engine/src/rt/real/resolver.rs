@@ -14,14 +14,14 @@ use crate::rt::names::{Lookup, Names};
 /// One process's resolver.
 pub(in crate::rt) struct Resolver {
     pub(in crate::rt) names: Names,
-    /// Blocks. Tests replace it.
+    /// The blocking lookup function, which tests replace.
     look_up: fn(&str) -> io::Result<Vec<SocketAddr>>,
     queue: Mutex<Queue>,
 }
 
 #[derive(Default)]
 struct Queue {
-    /// At most one for each name in the cache.
+    /// Pending lookups, at most one for each name in the cache.
     waiting: VecDeque<Lookup>,
     threads: usize,
 }
@@ -58,7 +58,7 @@ impl Resolver {
         }
     }
 
-    /// The next lookup. Without one the calling thread counts as ended.
+    /// The next lookup. If there is none, the calling thread is counted as ended and must exit.
     fn next(&self) -> Option<Lookup> {
         let mut queue = self.queue();
         let next = queue.waiting.pop_front();

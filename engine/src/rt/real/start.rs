@@ -28,11 +28,11 @@ use crate::{
 pub struct CoreSpec {
     /// The CPU to pin its thread to; `None` leaves that to the scheduler.
     pub cpu: Option<usize>,
-    /// Direct I/O buffers kept for reuse while idle, at most; they are given back to the system
-    /// within ten seconds of quiet.
+    /// Maximum bytes of idle direct I/O buffers kept for reuse. They are returned to the system
+    /// within ten seconds of inactivity.
     pub dma_idle_bytes_max: usize,
-    /// How long to look for work before going to sleep. Halves the delay between cores and costs
-    /// CPU while idle; only for pinned cores that have their CPU to themselves.
+    /// How long to poll for work before sleeping. It halves the latency between cores but costs CPU
+    /// while idle, so use it only for pinned cores that have their CPU to themselves.
     pub spin: Option<Duration>,
 }
 
@@ -45,7 +45,7 @@ impl Default for CoreSpec {
 /// How a core ended.
 #[derive(Debug)]
 pub struct CoreExit {
-    /// Which core.
+    /// The core that ended.
     pub core: CoreId,
     /// `Ok` when its main future returned, else the panic's message.
     pub result: Result<(), String>,
@@ -60,8 +60,8 @@ pub struct RunningCores {
 /// Starts one executor per entry and runs its function on it. Returns once all are up.
 ///
 /// # Errors
-/// What stands in the way, with the remedy. Cores that had started by then are left running: the
-/// process is expected to end.
+/// The reason why the cores cannot start, with the remedy. Cores that have already started keep
+/// running, because the process is expected to exit.
 pub fn start<F, Fut>(cores: Vec<(CoreSpec, F)>) -> Result<RunningCores, StartError>
 where
     F: FnOnce(Rt) -> Fut + Send + 'static,
@@ -93,7 +93,7 @@ fn start_boxed(cores: Vec<(CoreSpec, Main)>) -> Result<RunningCores, StartError>
         let life = move || {
             let result = catch_unwind(AssertUnwindSafe(|| live(id, &spec, &common, main, up)));
             let result = result.unwrap_or_else(|payload| Err(panic_message(payload.as_ref())));
-            // Fails when nobody watches any more.
+            // The send fails if nothing watches the cores any more, which is harmless.
             drop(exit.send(CoreExit { core: id, result }));
         };
         let thread = thread::Builder::new().name(format!("core-{id}")).spawn(life);
@@ -101,13 +101,15 @@ fn start_boxed(cores: Vec<(CoreSpec, Main)>) -> Result<RunningCores, StartError>
     }
     drop((exit, up));
     for _ in 0..count {
-        ups.recv().unwrap_or_else(|_| Err(StartError::Other("a core died at its start".into())))?;
+        ups.recv().unwrap_or_else(|_| {
+            Err(StartError::Other("a core's thread exited during startup".into()))
+        })?;
     }
     Ok(RunningCores { threads, exits })
 }
 
 impl RunningCores {
-    /// Waits until a core ends, and tells how; `None` when all have.
+    /// Waits until a core ends and returns how. `None` once all have ended.
     pub fn next_exit(&self) -> Option<CoreExit> {
         self.exits.recv().ok()
     }
@@ -115,11 +117,11 @@ impl RunningCores {
     /// Waits until all cores have ended.
     ///
     /// # Errors
-    /// The exits that were not in order, except those that [`RunningCores::next_exit`] has told.
+    /// The cores that panicked, except those that [`RunningCores::next_exit`] has already returned.
     pub fn join(self) -> Result<(), Vec<CoreExit>> {
         let failed: Vec<_> = self.exits.iter().filter(|exit| exit.result.is_err()).collect();
         for thread in self.threads {
-            // Its panics have been caught and told.
+            // The thread's panics have already been caught and reported.
             drop(thread.join());
         }
         if failed.is_empty() { Ok(()) } else { Err(failed) }
@@ -171,7 +173,7 @@ fn executor(spec: &CoreSpec) -> Result<LocalExecutor, StartError> {
     let placement = spec.cpu.map_or(Placement::Unbound, Placement::Fixed);
     let builder = LocalExecutorBuilder::new(placement)
         .io_memory(GLOMMIO_BYTES)
-        // Short timers make the fault that the heartbeat bounds more likely.
+        // A shorter timer would trigger glommio's lost wake-up bug (see `heartbeat`) more often.
         .preempt_timer(Duration::from_millis(10))
         .blocking_thread_pool_placement(PoolPlacement::Unbound(2));
     let builder = match spec.spin {

@@ -1,4 +1,4 @@
-//! What only the real form promises: threads, pinning, and saying what went wrong.
+//! Tests of what only the real runtime does: threads, pinning and error reporting.
 
 use std::{
     io::Read,
@@ -76,8 +76,7 @@ fn a_pinned_core_runs_on_its_cpu() {
     start(vec![(spec, on_cpu)]).unwrap().join().unwrap();
 }
 
-/// A task that computes without end, but takes its turns, must not keep sockets and timers from
-/// being seen.
+/// A task that computes forever but yields must not starve sockets and timers.
 #[test]
 fn yields_keep_a_busy_core_responsive() {
     let busy = main(|rt| async move {
@@ -117,7 +116,7 @@ fn a_buffer_for_one_write_needs_no_copy() {
     start(vec![unpinned(writes)]).unwrap().join().unwrap();
 }
 
-/// Who does not take what it is lent must not hold up the core.
+/// A peer that does not read zero-copy data must not block the core.
 #[test]
 fn a_core_lives_on_beside_a_peer_that_does_not_read() {
     const LEN: usize = 64 << 10;
@@ -139,7 +138,7 @@ fn a_core_lives_on_beside_a_peer_that_does_not_read() {
                 stream.send_outgoing(&[lent]).await.unwrap();
             }
         });
-        // The sending task had its turn by now, and is full.
+        // By now the sending task has run and filled the socket.
         rt.sleep(Duration::from_millis(50)).await;
         alive.send(()).unwrap();
         sends.await.unwrap();
@@ -186,11 +185,11 @@ fn a_core_knows_the_processor_time_it_used() {
     let cores = start(vec![unpinned(main(move |rt| async move {
         let began = Instant::now();
         let before = rt.busy();
-        // However little of a processor this thread is given, some of it is its own.
+        // The thread gets some CPU time eventually, however busy the machine is.
         while rt.busy() < before + Duration::from_millis(5) {
             assert!(began.elapsed() < Duration::from_secs(60), "{:?}", rt.busy());
         }
-        // Two clocks, which may not agree to the last microsecond.
+        // Allow some slack, because the two clocks may not agree exactly.
         let used = rt.busy() - before;
         done.send(used <= began.elapsed() + Duration::from_millis(5)).unwrap();
     }))])

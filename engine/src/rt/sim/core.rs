@@ -1,4 +1,4 @@
-//! One simulated core: what an [`crate::rt::Rt`] of the simulated form points to.
+//! One simulated core: the state behind a simulated [`crate::rt::Rt`].
 
 use std::{
     any::Any,
@@ -98,13 +98,13 @@ impl Core {
     }
 
     pub(in crate::rt) fn spawn(&self, task: impl Future<Output = ()> + 'static) {
-        // A task of a crashed node that spawns while it is dropped gets nothing.
+        // Ignore spawns from the tasks of a crashed node, which can happen while they are dropped.
         if self.is_alive() {
             self.shared.sched.spawn(self.node, self.id, Box::pin(task));
         }
     }
 
-    /// Writes a task's panic into the world's list.
+    /// A callback that adds a task's panic to the world's list.
     pub(in crate::rt) fn witness(self: &Rc<Self>) -> Witness {
         let core = Rc::clone(self);
         Box::new(move |panicked| {
@@ -135,7 +135,8 @@ impl Core {
         }
     }
 
-    /// Scribbled over, so that no one comes to rely on fresh buffers being zero.
+    /// Allocates a buffer filled with garbage, so that no code comes to rely on fresh buffers being
+    /// zero.
     pub(in crate::rt) fn alloc(&self, len: usize) -> DmaBuf {
         let mut buf = self.pool.get(len);
         buf.fill(0xdb);
@@ -151,7 +152,7 @@ impl Core {
         self.shared.incarnation(self.node) == Some(self.incarnation)
     }
 
-    /// The world's randomness: how long things take, what faults do.
+    /// Uses the world's random generator, which decides durations and the effects of faults.
     pub(super) fn random<R>(&self, f: impl FnOnce(&mut Rng) -> R) -> R {
         self.shared.sched.random(f)
     }
@@ -195,5 +196,5 @@ impl Drop for Timer {
     }
 }
 
-/// A world has many cores; each keeps little.
+/// Each core keeps few idle buffers, because a world has many cores.
 const POOL_IDLE_BYTES_MAX: usize = 4 << 20;

@@ -1,5 +1,4 @@
-//! The simulated form of the runtime: many nodes of several cores each on one thread, under one
-//! seed.
+//! The simulated runtime: many nodes with several cores each, on one thread and driven by one seed.
 //!
 //! A [`World`] owns the clock, the disks and the network. Node programs get an [`Rt`] and can't
 //! tell the difference. Tests and drivers stand outside: they start cores, let time pass, crash
@@ -42,7 +41,7 @@ pub use resolver::ResolverOptions;
 pub use sched::present;
 use sched::{Later, Sched};
 
-/// A simulated machine, from 0.
+/// The id of a simulated machine, starting at 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeId(pub u16);
 
@@ -89,22 +88,23 @@ pub struct Backup(disk::Disks);
 
 struct Node {
     state: NodeState,
-    /// How often it was started; tells a live core from one that a crash left behind.
+    /// The node's incarnation number, which distinguishes a live core from one left over from
+    /// before a crash.
     incarnation: u32,
     cores: Vec<Option<Rc<Core>>>,
     disks: disk::Disks,
     wall_start_ms: i64,
     hash_seed: u64,
-    /// Lost in a crash.
+    /// The node's cache of host names, which a crash clears.
     names: Names,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum NodeState {
     Running,
-    /// The process is gone, the machine answers with resets.
+    /// The process is gone, and the machine responds with resets.
     Killed,
-    /// Nothing answers.
+    /// The machine is off and does not respond.
     Off,
 }
 
@@ -178,7 +178,7 @@ impl World {
         rt.spawn("main", main).detach();
     }
 
-    /// The runtime of a machine of its own for clients: one core, not to be crashed.
+    /// The runtime of a separate one-core machine for clients, which must not be crashed.
     #[must_use]
     pub fn client_rt(&self) -> Rt {
         let existing = *self.client.borrow();
@@ -205,7 +205,7 @@ impl World {
         self.shared.sched.advance_to(limit);
     }
 
-    /// Runs until `done` says so, at most `limit` of virtual time; tells whether it did.
+    /// Runs until `done` returns true, for at most `limit` of virtual time. Returns whether it did.
     pub fn run_until(&self, limit: Duration, mut done: impl FnMut() -> bool) -> bool {
         let limit = self.now() + limit;
         loop {
@@ -306,9 +306,8 @@ impl World {
         self.shared.node_lost(node, kind);
     }
 
-    /// Lets a core stand still for `time`, or until the node crashes, as one does whose process or
-    /// machine is stopped for a while: what its tasks wait for comes meanwhile, and they see it all
-    /// at once after that.
+    /// Freezes a core for `time` or until the node crashes, as if its process or machine were
+    /// suspended. Events that arrive meanwhile are all delivered afterwards.
     pub fn pause(&self, node: NodeId, core: CoreId, time: Duration) {
         let until = self.now() + time;
         self.shared.sched.pause(node, core, until);
@@ -383,7 +382,7 @@ impl World {
         self.disks(node).fail_always(path, op);
     }
 
-    /// Forgets the failures that [`World::fail_next`] asked for and that did not come about.
+    /// Removes the injected faults that are still pending.
     pub fn clear_faults(&self, node: NodeId) {
         self.disks(node).clear_faults();
     }
@@ -413,8 +412,8 @@ impl World {
         self.disks(node).unsynced()
     }
 
-    /// Operations of kind `op` that ended on the node's disks so far, well or not. One step of the
-    /// world ends one at most, so a driver can stop behind each.
+    /// The number of completed operations of kind `op` on the node's disks, successful or not. One
+    /// step of the world completes at most one, so a driver can stop after each.
     #[must_use]
     pub fn disk_ops(&self, node: NodeId, op: DiskOp) -> u64 {
         self.disks(node).ended(op)
@@ -422,7 +421,8 @@ impl World {
 
     // Links.
 
-    /// Times that somebody sent something, however much it was: on a real machine a system call each.
+    /// The number of send calls so far, regardless of size. Each would be a system call on a real
+    /// machine.
     #[must_use]
     pub fn sends(&self) -> u64 {
         self.shared.net.borrow().sends
@@ -471,8 +471,8 @@ impl World {
 
 impl Drop for World {
     fn drop(&mut self) {
-        // Tasks hold the world through their runtimes: take the circle apart. Dropping tasks can
-        // make new events, and dropping events can not make tasks.
+        // Break the reference cycle between the world and its tasks. Drop tasks first: that can
+        // create events, but dropping events cannot create tasks.
         for node in self.shared.nodes.borrow_mut().iter_mut() {
             node.state = NodeState::Off;
             node.incarnation += 1;
@@ -499,7 +499,7 @@ impl Shared {
         self.sched.step(limit)
     }
 
-    /// The number of the node's present life; `None` while it is down.
+    /// The node's current incarnation, or `None` while it is down.
     fn incarnation(&self, node: NodeId) -> Option<u32> {
         let nodes = self.nodes.borrow();
         let of = &nodes[usize::from(node.0)];

@@ -1,7 +1,7 @@
 //! Bugs to plant, so that a simulation can show that it would find them.
 //!
-//! Those of the disk live in the simulated disk; those of the engine and the node are asked for by
-//! [`crate::rt::Rt::planted`], which on a real node is constantly false.
+//! Disk bugs are implemented in the simulated disk. The engine and the node check for theirs with
+//! [`crate::rt::Rt::planted`], which is always false on a real node.
 
 use std::fmt;
 
@@ -10,55 +10,55 @@ use std::fmt;
 pub enum Plant {
     /// A sync does nothing.
     SkippedSync,
-    /// A sync answers before it is done.
+    /// A sync returns before it is done.
     EarlySync,
     /// A sync of a directory does nothing.
     SkippedDirSync,
-    /// Of two writes to a file the older one comes last.
+    /// Two writes to a file take effect in the wrong order.
     ReorderedWrites,
     /// A read returns what a block held before it was last written.
     StaleReads,
-    /// The log takes what was appended for durable.
+    /// The log treats appended records as durable before they are synced.
     AckBeforeSync,
-    /// Recovery forgets what producers had sent.
+    /// Recovery loses the producer state.
     ForgottenProducers,
-    /// Recovery does not cut off what it could not read, and appends behind it.
+    /// Recovery does not truncate unreadable bytes, and appends after them.
     LostTruncation,
-    /// The high watermark follows the log's end.
+    /// The high watermark follows the log end offset.
     WatermarkFromEnd,
-    /// The commit journal answers before it is synced.
+    /// The commit journal acknowledges writes before they are synced.
     JournalNotSynced,
     /// An unfinished block is not copied to the chunk that rewrites it.
     TailNotCopied,
-    /// A new leadership goes on under the epoch of the role before it.
+    /// A new leader keeps using the previous leader epoch.
     StaleEpoch,
-    /// A reader's knowledge of the leader epoch is not compared.
+    /// The leader epoch in a reader's request is not checked.
     OldEpochsTaken,
-    /// A group takes commits of whoever was its member once.
+    /// A group accepts offset commits from former members.
     StaleCommits,
-    /// A group gives a partition to the next member before the former one has given it up.
+    /// A group assigns a partition to a member before the previous owner has revoked it.
     EarlyHandover,
-    /// A group that is loaded has forgotten its generation.
+    /// A group loses its generation when it is loaded.
     ForgottenGenerations,
-    /// Of the markers that end a transaction one is not written.
+    /// One of the markers that end a transaction is not written.
     LostMarkers,
-    /// A partition takes records of transactions that the coordinator was not asked about.
+    /// A partition accepts transactional records without verifying them with the coordinator.
     UnguardedTransactions,
-    /// A transaction is aborted without its producer being fenced, which then goes on with the rest.
+    /// A transaction is aborted without fencing its producer, which then continues to write.
     UnfencedProducers,
-    /// A follower keeps what its leader does not have.
+    /// A follower does not truncate records that its leader lacks.
     SkippedTruncation,
-    /// A leader takes a replica for in sync that lacks acknowledged records.
+    /// A leader adds a replica to the ISR although it lacks acknowledged records.
     EarlyIsr,
-    /// A follower says that it has on disk what it has only read.
+    /// A follower reports records as synced that it has only fetched.
     UnsyncedFetch,
     /// A controller's vote is not written to disk.
     ForgottenVotes,
-    /// The active controller takes what it sends to the others for what they have.
+    /// The active controller counts metadata as replicated as soon as it has sent it.
     MinorityMetadata,
     /// A new set of voters counts only once it is committed.
     LateVoters,
-    /// A controller that loses the lead reports its waiting changes as done.
+    /// A controller that loses leadership reports its pending changes as done.
     UncommittedChanges,
     /// The address of a former leader of the quorum is preferred to the one in the set of voters.
     StaleAddresses,
@@ -66,13 +66,14 @@ pub enum Plant {
     InheritedWatermark,
     /// A broker sets partitions aside before it knows which ones the metadata gives it.
     EarlyStrays,
-    /// The controller does not fence a silent broker.
+    /// The controller does not fence a broker that sends no heartbeats.
     EndlessSessions,
-    /// Produce waits for its partitions in turn, each in the leader epoch that it has by then.
+    /// Produce waits for its partitions one by one, each in whichever leader epoch is current by
+    /// then.
     LateEpoch,
-    /// A broker claims a clean shutdown after a crash, and whatever recovery finds.
+    /// A broker claims a clean shutdown even after a crash, and regardless of what recovery finds.
     CleanAfterLoss,
-    /// A broker does not tell the controller of a replica that cannot serve.
+    /// A broker does not report a failed replica to the controller.
     UnreportedFailure,
 }
 
@@ -95,7 +96,7 @@ impl Plant {
         Self::UnreportedFailure,
     ];
 
-    /// Every one that shows on a single node.
+    /// All bugs that show on a single node.
     pub const ALL: [Self; 19] = [
         Self::SkippedSync,
         Self::EarlySync,

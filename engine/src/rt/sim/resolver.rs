@@ -13,7 +13,7 @@ use crate::rt::names::Lookup;
 pub struct ResolverOptions {
     /// How long a lookup takes.
     pub delay: Duration,
-    /// Whether it then fails.
+    /// Whether a lookup fails after the delay.
     pub fails: bool,
 }
 
@@ -37,7 +37,7 @@ impl World {
         self.shared.name_service.borrow_mut().hosts.insert(host.to_owned(), addresses.to_vec());
     }
 
-    /// Applies to the lookups that the node begins from now on.
+    /// Sets the resolver's behaviour for the lookups that the node begins from now on.
     pub fn set_resolver(&self, node: NodeId, options: ResolverOptions) {
         self.shared.name_service.borrow_mut().nodes.entry(node).or_default().0 = options;
     }

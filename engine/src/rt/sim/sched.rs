@@ -25,7 +25,7 @@ thread_local! {
     static PRESENT: Cell<Option<(Instant, NodeId)>> = const { Cell::new(None) };
 }
 
-/// Virtual time, and the node whose task runs on this thread: so that what it logs can be told apart.
+/// The virtual time and the node whose task is running on this thread, for labelling log lines.
 #[must_use]
 pub fn present() -> Option<(Duration, NodeId)> {
     PRESENT.get().map(|(now, node)| (Duration::from_nanos(now.as_nanos()), node))
@@ -38,7 +38,7 @@ pub(super) struct Sched {
     trace: Cell<u64>,
     tasks: RefCell<slab::Slab<Task>>,
     ready: Ready,
-    /// Cores that stand still.
+    /// The cores that are paused.
     paused: RefCell<BTreeMap<(NodeId, CoreId), Pause>>,
     events: RefCell<BTreeMap<EventKey, Event>>,
     next_id: Cell<u64>,
@@ -54,7 +54,7 @@ enum Event {
     Call(Box<dyn FnOnce()>),
 }
 
-/// Until when a core stands still, and its tasks that were to run meanwhile.
+/// When a core's pause ends, and the tasks that became ready meanwhile.
 struct Pause {
     until: Instant,
     held: Vec<(usize, u64)>,
@@ -198,7 +198,7 @@ impl Sched {
         self.event(at, Event::Wake(waker))
     }
 
-    /// Replaces the waker of an event that is still to come; false when it is not.
+    /// Replaces the waker of a pending event. Returns false if the event is no longer pending.
     pub(super) fn rearm(&self, key: EventKey, waker: &Waker) -> bool {
         match self.events.borrow_mut().get_mut(&key) {
             Some(Event::Wake(old)) => {
@@ -326,7 +326,7 @@ impl Sched {
         }
     }
 
-    /// Keeps a task whose core stands still until that goes on.
+    /// Holds back a task if its core is paused. Returns whether it did.
     fn hold(&self, (slot, id): (usize, u64)) -> bool {
         let mut paused = self.paused.borrow_mut();
         if paused.is_empty() {
@@ -395,6 +395,6 @@ impl fmt::Debug for Sched {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    // A poisoned list is still a list: nothing panics between its changes.
+    // Ignore poisoning: nothing panics in the middle of a change to the list.
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

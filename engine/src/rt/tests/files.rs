@@ -129,7 +129,8 @@ behaviours! {
             block.fill(i as u8);
         }
         let buf = Rc::new(buf);
-        // Several parts at once, with the whole among them; the caller reads meanwhile.
+        // Write several prefixes of the buffer concurrently, including the whole, while the caller
+        // reads it.
         let writes = [1, 3, 25, 32, 63, 64, 64].into_iter().enumerate().map(|(i, blocks)| {
             let (file, buf) = (file.clone(), Rc::clone(&buf));
             let write = rt.spawn("writes", async move {
@@ -154,7 +155,7 @@ behaviours! {
 
     async fn a_buffer_for_one_write_is_cut_to_what_it_holds(rt: Rt, dir: PathBuf) {
         let file = rt.open(&dir.join("f"), OpenMode::Create).await.unwrap();
-        // More at a time than there is memory for.
+        // Start more writes at a time than glommio has registered memory for.
         let writes = (0..200_u8).map(|round| {
             let (file, mut buf) = (file.clone(), rt.alloc_once(256 << 10));
             buf[..12288].fill(round);
@@ -179,7 +180,7 @@ behaviours! {
         for _ in 0..50 {
             let read = file.read_at(0, 65536);
             let _ = futures_util::future::select(Box::pin(read), Box::pin(rt.yield_now())).await;
-            // What the device still reads into must not be handed out.
+            // A buffer that the device is still reading into must not be handed out.
             let mine = filled(&rt, 65536, 1);
             rt.sleep(std::time::Duration::from_micros(100)).await;
             assert!(mine.iter().all(|b| *b == 1));

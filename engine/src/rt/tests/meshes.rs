@@ -1,4 +1,4 @@
-//! The mesh between the cores of one node, in both forms.
+//! Tests of the mesh between the cores of one node, on the real and the simulated runtime.
 
 use std::{
     cell::Cell,
@@ -23,10 +23,10 @@ use crate::{
 
 type Main<M> = fn(Rt, MeshPort<M>, Shared) -> Pin<Box<dyn Future<Output = ()>>>;
 
-/// What the cores of a test tell the test.
+/// The values that each core reports to the test.
 type Shared = Arc<Mutex<BTreeMap<usize, Vec<u64>>>>;
 
-/// Runs `main` on every core of a node, really and in simulation; what the cores told.
+/// Runs `main` on every core of a real and a simulated node. Returns what the cores reported.
 fn on_cores<M: Send + 'static>(
     cores: usize,
     capacity: usize,
@@ -94,7 +94,8 @@ fn a_closed_core_is_an_error_to_its_senders_and_an_end_to_its_receivers() {
     for told in on_cores(2, 1, |rt, port, shared| {
         Box::pin(async move {
             if port.core() == CoreId(0) {
-                // Fill the other's mailbox, block on it, and be told that it is gone.
+                // Fill the other core's mailbox and block on it, until the send fails because that
+                // core has stopped.
                 let mut sent = 0;
                 let failed = loop {
                     match port.send(CoreId(1), sent).await {

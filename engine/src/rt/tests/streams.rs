@@ -75,7 +75,8 @@ behaviours! {
         }
     }
 
-    /// Memory is lent after a few copies. Its next user must not be read by those who still receive.
+    /// Memory is sent by reference after a few copies. A slow receiver must not see what the
+    /// memory's next user writes.
     async fn what_was_lent_arrives_as_it_was(rt: Rt, _dir: PathBuf) {
         const LEN: usize = 64 << 10;
         let (client, server) = pair(&rt).await;
@@ -281,7 +282,7 @@ behaviours! {
         let accepting = rt.spawn("accepts", accept_loop(listener.clone()));
         for _ in 0..5 {
             let stream = rt.connect(listener.local_addr()).await.unwrap();
-            // Nobody adopts it: the connection is closed, not leaked.
+            // A handoff that is never adopted closes its connection instead of leaking it.
             assert!(matches!(stream.recv(&mut [0; 1]).await, Ok(0) | Err(_)));
         }
         listener.shutdown();

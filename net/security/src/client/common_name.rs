@@ -1,12 +1,12 @@
-//! Server certificates that have their host only in the subject's CN, as older recipes make them. Java
-//! accepts these, so clusters that come from Kafka have them.
+//! Accepts server certificates that name their host only in the subject's CN, as older guides
+//! create them. Java accepts these, so clusters migrated from Kafka have them.
 
 use rustls::pki_types::{CertificateDer, ServerName};
 use x509_parser::extensions::GeneralName;
 use x509_parser::parse_x509_certificate;
 
-/// Whether the certificate is for `host` by its most specific CN. As in Java, that counts only for
-/// names, not addresses, and only if no subjectAltName is a DNS name.
+/// Whether the certificate's most specific CN matches `host`. As in Java, the CN counts only for
+/// DNS names, not IP addresses, and only if no subjectAltName is a DNS name.
 pub(super) fn is_for(certificate: &CertificateDer<'_>, host: &ServerName<'_>) -> bool {
     let (ServerName::DnsName(host), Ok((_, parsed))) = (host, parse_x509_certificate(certificate))
     else {
@@ -22,8 +22,8 @@ pub(super) fn is_for(certificate: &CertificateDer<'_>, host: &ServerName<'_>) ->
     name.is_some_and(|name| matches(name, host.as_ref()))
 }
 
-/// Whether a CA may sign only for certain names. Those limits are checked against subjectAltName
-/// alone, so below such a CA a CN proves nothing.
+/// Whether a CA has name constraints. They are checked only against subjectAltName, so a CN proves
+/// nothing under such a CA.
 pub(super) fn limits_names(ca: &CertificateDer<'_>) -> bool {
     !parse_x509_certificate(ca).is_ok_and(|(_, ca)| matches!(ca.name_constraints(), Ok(None)))
 }

@@ -1,4 +1,5 @@
-//! Fetches a small document from an address in the configuration: the keys of tokens. Blocks.
+//! A blocking HTTP client that fetches a small document from a configured URL: the JWKS with the
+//! keys that sign OAuth tokens.
 
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use super::https::Connections;
 /// from https to http.
 ///
 /// # Errors
-/// Why it cannot be had.
+/// A message that says why the fetch failed.
 pub fn fetch(url: &str, security: &Security) -> Result<Vec<u8>, String> {
     fetch_within(TIMEOUT, url, security)
 }
@@ -21,7 +22,7 @@ fn fetch_within(timeout: Duration, url: &str, security: &Security) -> Result<Vec
     let config = Agent::config_builder()
         .timeout_global(Some(timeout))
         .max_redirects(REDIRECTS_MAX)
-        // A connection that is used again would bypass the check of the scheme.
+        // A reused connection would bypass the check against redirects from https to http.
         .max_idle_connections(0)
         // As in Kafka, variables such as HTTP_PROXY do not decide where keys come from.
         .proxy(None)
@@ -35,7 +36,7 @@ fn fetch_within(timeout: Duration, url: &str, security: &Security) -> Result<Vec
         status => Err(Error::StatusCode(status)),
     });
     body.map_err(|error| match error {
-        Error::StatusCode(status) => format!("the response has the status {status}, and not 200"),
+        Error::StatusCode(status) => format!("the response has the status {status} instead of 200"),
         Error::Timeout(_) => format!("no complete response within {timeout:?}"),
         Error::BodyExceedsLimit(max) => format!("the response is longer than {max} bytes"),
         Error::TooManyRedirects => format!("more than {REDIRECTS_MAX} redirects"),
@@ -45,11 +46,12 @@ fn fetch_within(timeout: Duration, url: &str, security: &Security) -> Result<Vec
     })
 }
 
-/// Keys have a few kilobytes.
+/// Limit on the response body. A JWKS has a few kilobytes.
 const BODY_BYTES_MAX: u64 = 1 << 20;
-/// For everything from the name's lookup to the last byte. A node's start waits this long at most.
+/// Timeout for the whole fetch, from the DNS lookup to the last byte. A node's start waits this
+/// long at most.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// Providers use one or two.
+/// Identity providers use one or two redirects.
 const REDIRECTS_MAX: u32 = 5;
 
 #[cfg(test)]
@@ -99,7 +101,7 @@ mod tests {
     }
 
     trait Socket: Read + Write {
-        /// Whether the client was still there.
+        /// Sends `text`. Returns whether the client was still connected.
         fn send(&mut self, text: &str) -> bool {
             self.write_all(text.as_bytes()).and_then(|()| self.flush()).is_ok()
         }
@@ -107,7 +109,7 @@ mod tests {
 
     impl<S: Read + Write> Socket for S {}
 
-    /// Responds as the path says.
+    /// A fake identity provider whose response depends on the path.
     fn provider(path: &str, socket: &mut dyn Socket) {
         let redirect = |to| format!("302 Found\r\nLocation: {to}\r\nContent-Length: 0\r\n\r\n");
         let response = match path {
@@ -141,7 +143,7 @@ mod tests {
         Security::load(&ClientSecurity { tls: Some(tls), login: None }).expect("a store")
     }
 
-    /// The addresses of a provider without TLS and of one with it.
+    /// The base URLs of two providers, one without TLS and one with it.
     fn providers() -> [String; 2] {
         [("http", false), ("https", true)]
             .map(|(scheme, has_tls)| format!("{scheme}://localhost:{}", serve(has_tls, provider)))

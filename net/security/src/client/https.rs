@@ -1,5 +1,5 @@
-//! Connects `ureq` by our own TLS, so that a provider's certificate is judged like a broker's: by the same
-//! stores and rules, and with the same messages.
+//! Connects `ureq` through our own TLS code, so that an identity provider's certificate is verified
+//! like a broker's: with the same stores, rules and error messages.
 
 use std::fmt;
 use std::io::{ErrorKind, Read, Write};
@@ -19,7 +19,7 @@ use super::TlsStream;
 #[derive(Debug)]
 pub(super) struct Connections {
     tls: Option<Arc<ClientConfig>>,
-    /// One of them had TLS, so all that follow need it.
+    /// Set once a connection has used TLS; all later ones must use it too.
     is_secure: AtomicBool,
 }
 
@@ -76,7 +76,8 @@ impl Transport for Secured {
     fn await_input(&mut self, timeout: NextTimeout) -> Result<bool, Error> {
         self.stream.below_mut().set_timeout(timeout);
         let len = match self.stream.read(self.buffers.input_append_buf()) {
-            // Many servers close without close_notify. A document that is cut off is no JSON.
+            // Many servers close without close_notify. That is safe: a truncated document is not
+            // valid JSON.
             Err(error) if error.kind() == ErrorKind::UnexpectedEof => 0,
             read => read?,
         };

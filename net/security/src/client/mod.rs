@@ -1,4 +1,4 @@
-//! The client's side: for our commands, and for nodes that connect to others.
+//! The client side of TLS and SASL, for our commands and for nodes that connect to other nodes.
 
 mod common_name;
 mod http;
@@ -25,12 +25,12 @@ pub use self::tls::{ClientOptions, ClientTlsError, content, server_name};
 use crate::oauth::Bearer;
 use crate::scram::{Hash, ScramClient, ScramError};
 
-/// How to reach brokers, with everything read that it takes.
+/// A client's security settings, with all their files loaded.
 #[derive(Clone, Debug, Default)]
 pub struct Security {
-    /// With TLS.
+    /// The TLS configuration; `None` for plaintext.
     pub tls: Option<Arc<ClientConfig>>,
-    /// With a login.
+    /// The SASL credentials; `None` for no login.
     pub login: Option<ClientLogin>,
 }
 
@@ -38,7 +38,7 @@ impl Security {
     /// Reads the stores that the settings name.
     ///
     /// # Errors
-    /// What is wrong with which of them.
+    /// If a store or the token file cannot be read or used.
     pub fn load(settings: &ClientSecurity) -> Result<Self, ClientTlsError> {
         let options = settings.tls.as_ref().map(ClientOptions::load).transpose()?;
         let tls = options.map(ClientOptions::build).transpose()?.map(Arc::new);
@@ -53,7 +53,8 @@ impl Security {
         Ok(Self { tls, login })
     }
 
-    /// With a whole handshake for each connection, as clients have that were not there before.
+    /// Disables TLS session resumption, so that each connection does a full handshake like a new
+    /// client.
     #[must_use]
     pub fn without_resumption(mut self) -> Self {
         if let Some(tls) = &mut self.tls {
@@ -63,16 +64,16 @@ impl Security {
     }
 }
 
-/// A login under way: what to send as SaslAuthenticate, one after the other.
+/// A SASL exchange in progress. It yields the SaslAuthenticate messages to send, one at a time.
 pub enum Exchange<'a> {
-    /// All is in the first message: user and password, or a token.
+    /// The first message holds everything: user and password, or a token.
     Once,
     /// Both sides prove that they know the password.
     Scram(Box<ScramClient<'a>>),
 }
 
 impl<'a> Exchange<'a> {
-    /// Begins; also the first message.
+    /// Starts the exchange. Also returns the first message to send.
     #[must_use]
     pub fn begin(login: &'a ClientLogin) -> (Self, Vec<u8>) {
         let (user, password) = (&login.user, login.password.reveal());
@@ -86,7 +87,8 @@ impl<'a> Exchange<'a> {
             MechanismKind::ScramSha256 => scram(Hash::Sha256),
             MechanismKind::ScramSha512 => scram(Hash::Sha512),
             MechanismKind::OAuthBearer => {
-                // A command may run for longer than its token holds, which somebody renews.
+                // Read the token file again: a command may outlive its token, and another program
+                // renews the file.
                 let renewed = login.token.as_ref().and_then(|path| fs::read_to_string(path).ok());
                 (Self::Once, Bearer::message(renewed.as_deref().map_or(password, str::trim)))
             }
@@ -94,20 +96,22 @@ impl<'a> Exchange<'a> {
         }
     }
 
-    /// Takes the broker's answer; the next message, or none when the client is logged in.
+    /// Processes the broker's response. Returns the next message, or `None` once the client is
+    /// logged in.
     ///
     /// # Errors
-    /// If the answer makes no sense, or the broker does not know the password.
+    /// If the response is malformed, or the broker cannot prove that it knows the password.
     pub fn answer(&mut self, message: &[u8]) -> Result<Option<Vec<u8>>, ScramError> {
         match self {
-            // Anything else than nothing is why a token is refused. The broker says so when it hears of us.
+            // A non-empty response means that the token was rejected. The broker sends its error
+            // once we acknowledge that with 0x01.
             Self::Once => Ok((!message.is_empty()).then(|| vec![1])),
             Self::Scram(client) => client.answer(message),
         }
     }
 }
 
-/// Random digits and letters, as Kafka's tools draw salts.
+/// Random digits and lower-case letters, like the salts that Kafka's tools generate.
 #[must_use]
 pub fn random_text() -> String {
     let mut rest = u128::from_be_bytes(random_bytes());
@@ -119,11 +123,12 @@ pub fn random_text() -> String {
     (0..24).map(letter).collect()
 }
 
-/// Bytes that nobody can guess.
+/// Cryptographically secure random bytes.
 #[must_use]
 pub fn random_bytes() -> [u8; 16] {
     let mut bytes = [0; 16];
-    // A nonce that is known beforehand weakens the login, and without random bits there is no TLS either.
-    SystemRandom::new().fill(&mut bytes).expect("the system has random bits");
+    // No fallback: a predictable nonce weakens the login, and TLS cannot work without randomness
+    // either.
+    SystemRandom::new().fill(&mut bytes).expect("the system provides random bytes");
     bytes
 }

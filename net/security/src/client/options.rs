@@ -1,4 +1,4 @@
-//! How commands are told to reach brokers: by options, or by a file with the properties of Kafka's clients.
+//! The security options of commands: given directly, or in a file with Kafka client properties.
 
 use std::fmt::Display;
 use std::fs;
@@ -10,11 +10,10 @@ use config::tls::StoreAt;
 
 use super::Security;
 
-/// Whom to believe, and who one is.
+/// Command-line options for TLS and SASL.
 #[derive(Debug, Clone, Default, Args)]
 pub struct Options {
-    /// File with the properties of Kafka's clients that say how to connect: security.protocol, sasl.*,
-    /// ssl.*.
+    /// File with Kafka client properties that say how to connect: security.protocol, sasl.*, ssl.*.
     #[arg(
         long,
         value_name = "FILE",
@@ -23,16 +22,16 @@ pub struct Options {
         hide_env_values = true
     )]
     command_config: Option<PathBuf>,
-    /// Speak TLS with brokers whose certificates this CA has signed.
+    /// Use TLS, and trust broker certificates signed by the CA in this file.
     #[arg(long, value_name = "FILE", help_heading = "Security")]
     ca: Option<PathBuf>,
-    /// File with a certificate and its key, to show who one is.
+    /// File with the client's certificate and private key, for TLS client authentication.
     #[arg(long, value_name = "FILE", help_heading = "Security")]
     cert: Option<PathBuf>,
-    /// Log in as this user. The password is in ODRADEK_PASSWORD, or asked for.
+    /// Log in as this user. The password is read from ODRADEK_PASSWORD, or prompted for.
     #[arg(long, value_name = "NAME", help_heading = "Security")]
     user: Option<String>,
-    /// How to log in [default: SCRAM-SHA-512].
+    /// SASL mechanism to log in with [default: SCRAM-SHA-512].
     #[arg(long, value_name = "NAME", requires = "user", help_heading = "Security")]
     sasl_mechanism: Option<String>,
 }
@@ -43,10 +42,10 @@ pub struct Options {
 pub struct OptionsError(String);
 
 impl Options {
-    /// Reads the files that the options name; `password` finds the password of a user.
+    /// Reads the files that the options name. `password` is called to get a user's password.
     ///
     /// # Errors
-    /// What is wrong with which of them.
+    /// If an option is invalid, or a file cannot be read or used.
     pub fn load<E: Display>(
         &self,
         password: impl FnOnce(&str) -> Result<String, E>,
@@ -55,7 +54,7 @@ impl Options {
         Security::load(&settings).map_err(|error| OptionsError(error.to_string()))
     }
 
-    /// Options win over the file.
+    /// Merges the options with the properties file. Options take precedence.
     fn settings<E: Display>(
         &self,
         password: impl FnOnce(&str) -> Result<String, E>,
@@ -91,7 +90,7 @@ impl Options {
     }
 }
 
-/// The properties of Kafka's clients that are about security.
+/// Reads the security settings from a file of Kafka client properties.
 fn read(path: &Path) -> Result<ClientSecurity, String> {
     let place = path.display();
     let bytes = fs::read(path).map_err(|error| format!("cannot read {place}: {error}"))?;
@@ -104,5 +103,5 @@ fn read(path: &Path) -> Result<ClientSecurity, String> {
     config::client::read(value).map_err(|why| format!("{place}: {why}"))
 }
 
-/// The variable that has the password of a command's user.
+/// The environment variable from which commands read the user's password.
 pub const PASSWORD: &str = "ODRADEK_PASSWORD";

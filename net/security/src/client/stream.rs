@@ -1,5 +1,5 @@
-//! A client's socket, with TLS or without, for who reads and writes by himself. It may be one that does
-//! not block.
+//! A client socket with optional TLS, for callers that do their own reads and writes. The socket
+//! may be non-blocking.
 
 use std::io::{self, BufReader, ErrorKind, IoSlice, Read, Write};
 use std::net::TcpStream;
@@ -13,25 +13,25 @@ use crate::tls::explain;
 /// A connected socket.
 #[derive(Debug)]
 pub enum ClientStream {
-    /// As it is.
+    /// Plaintext.
     Plain(TcpStream),
-    /// With TLS inside.
+    /// Encrypted with TLS.
     Tls(Box<TlsStream<TcpStream>>),
 }
 
-/// TLS over something that moves bytes.
+/// TLS over any byte stream.
 #[derive(Debug)]
 pub struct TlsStream<S> {
     tls: ClientConnection,
-    /// Reads ahead: TLS takes 4 KiB at a time, and each would be a system call.
+    /// Buffered, because rustls reads 4 KiB at a time and each read would be a system call.
     below: BufReader<S>,
 }
 
 impl ClientStream {
-    /// Shakes hands with the server of that name, if there is to be TLS. The socket has to block.
+    /// Does the TLS handshake with `host`, if `tls` is given. The socket must be blocking.
     ///
     /// # Errors
-    /// If the two do not agree, or the server is not who it should be.
+    /// If the handshake fails, or the server's certificate is not valid for `host`.
     pub fn open(
         socket: TcpStream,
         host: &str,
@@ -41,7 +41,7 @@ impl ClientStream {
         Ok(Self::Tls(Box::new(TlsStream::open(socket, host, config)?)))
     }
 
-    /// The socket itself: for its timeouts, and to wait for it.
+    /// The underlying socket, for setting timeouts and polling.
     #[must_use]
     pub fn socket(&self) -> &TcpStream {
         match self {
@@ -52,7 +52,7 @@ impl ClientStream {
 }
 
 impl<S: Read + Write> TlsStream<S> {
-    /// Shakes hands.
+    /// Does the TLS handshake.
     ///
     /// # Errors
     /// As [`ClientStream::open`].
@@ -65,12 +65,12 @@ impl<S: Read + Write> TlsStream<S> {
         Ok(Self { tls, below: BufReader::with_capacity(AHEAD_BYTES, below) })
     }
 
-    /// What moves the bytes, for its timeouts.
+    /// The underlying stream, for setting timeouts.
     pub(super) fn below_mut(&mut self) -> &mut S {
         self.below.get_mut()
     }
 
-    /// Sends what is sealed.
+    /// Sends the encrypted bytes that are pending.
     fn drain(&mut self) -> io::Result<()> {
         while self.tls.wants_write() {
             self.tls.write_tls(self.below.get_mut())?;
@@ -79,28 +79,30 @@ impl<S: Read + Write> TlsStream<S> {
     }
 }
 
-/// What to do about a server that is not believed.
+/// Rewords common handshake errors so that they name the remedy.
 fn explained(error: io::Error) -> io::Error {
     use CertificateError::{NotValidForNameContext, UnknownIssuer};
     let cause = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
     let text = match cause {
         Some(rustls::Error::InvalidCertificate(UnknownIssuer)) => {
-            "its certificate is not signed by a CA that is trusted here; give its CA as \
-             ssl.truststore.location"
+            "the server's certificate is not signed by a trusted CA; set ssl.truststore.location \
+             to its CA"
                 .to_owned()
         }
         Some(cause @ rustls::Error::InvalidCertificate(NotValidForNameContext { .. })) => {
             explain(cause)
         }
-        Some(rustls::Error::InvalidMessage(_)) => "it does not speak TLS on this port".to_owned(),
+        Some(rustls::Error::InvalidMessage(_)) => {
+            "the server does not use TLS on this port".to_owned()
+        }
         _ => return error,
     };
     io::Error::new(error.kind(), text)
 }
 
 impl<S: Read + Write> Read for TlsStream<S> {
-    /// Fills `buf` as far as it can without waiting once there is something: a short read means that nothing
-    /// more has arrived.
+    /// Once some bytes are read, fills `buf` as far as possible without waiting. So a short read
+    /// means that nothing more has arrived.
     fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
         let mut filled = 0;
         while filled < buf.len() {
@@ -131,7 +133,7 @@ impl<S: Read + Write> Write for TlsStream<S> {
     }
 
     fn write_vectored(&mut self, bufs: &[IoSlice<'_>]) -> io::Result<usize> {
-        // What was taken before has to go first, or there would be no end to it.
+        // Send the pending bytes first, or the buffer would grow without limit.
         self.drain()?;
         let taken = self.tls.writer().write_vectored(bufs)?;
         match self.drain() {
@@ -178,5 +180,5 @@ impl Write for ClientStream {
     }
 }
 
-/// Four records.
+/// Size of the read buffer: four TLS records.
 const AHEAD_BYTES: usize = 64 << 10;

@@ -1,4 +1,4 @@
-//! TLS for clients: whom to believe, and who one is.
+//! TLS for clients: the trusted certificates, and the client's own.
 
 use std::fs;
 use std::path::Path;
@@ -19,18 +19,18 @@ use rustls::{
 use super::common_name;
 use crate::tls::{Identity, describe, provider, read_identity, read_trusted};
 
-/// How a client speaks TLS.
+/// A client's TLS settings.
 #[derive(Debug)]
 pub struct ClientOptions {
-    /// Whose certificates are believed.
+    /// The trusted certificates, usually of CAs.
     pub trusted: Vec<CertificateDer<'static>>,
-    /// Who the client is, if it has a certificate.
+    /// The client's certificate and key, if it has them.
     pub identity: Option<Identity>,
-    /// Whether the server's certificate must have the name that was connected to.
+    /// Whether the server's certificate must match the host name that the client connects to.
     pub checks_names: bool,
 }
 
-/// Why a client has no TLS, or nothing to log in with.
+/// Why a client's TLS settings or credentials cannot be loaded.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct ClientTlsError(String);
@@ -45,7 +45,7 @@ impl ClientOptions {
     /// Reads the stores.
     ///
     /// # Errors
-    /// What is wrong with which of them.
+    /// If a store cannot be read or used. The message names the store.
     pub fn load(settings: &ClientTls) -> Result<Self, ClientTlsError> {
         let trusted = match &settings.trusted {
             Some(store) => {
@@ -67,14 +67,14 @@ impl ClientOptions {
         Ok(Self { trusted, identity, checks_names: settings.checks_names })
     }
 
-    /// The configuration for `rustls`.
+    /// Builds the `rustls` configuration.
     ///
     /// # Errors
-    /// If key and certificate do not fit, or nobody is believed.
+    /// If the key does not match the certificate, or no certificate is trusted.
     pub fn build(self) -> Result<ClientConfig, ClientTlsError> {
         let wrong = |error: &dyn std::fmt::Display| ClientTlsError(error.to_string());
         let mut provider = provider();
-        // For servers that know no other.
+        // Offer P-384 too, for servers that support no other key exchange group.
         provider.kx_groups.push(SECP384R1);
         let provider = Arc::new(provider);
         let mut roots = RootCertStore::empty();
@@ -96,16 +96,18 @@ impl ClientOptions {
     }
 }
 
-/// The name that a server's certificate must have: a host's or an address.
+/// The name that a server's certificate must match: a host name or an IP address.
 ///
 /// # Errors
-/// If it is neither.
+/// If `host` is neither a valid host name nor an IP address.
 pub fn server_name(host: &str) -> Result<ServerName<'static>, ClientTlsError> {
     let name = ServerName::try_from(host.to_owned());
-    name.map_err(|_| ClientTlsError(format!("{host} is no name that a certificate can have")))
+    name.map_err(|_| {
+        ClientTlsError(format!("{host} is not a valid host name or IP address for TLS"))
+    })
 }
 
-/// The bytes of a store, its password, and how to call it. Blocks.
+/// Returns a store's bytes, its password, and its name for error messages. Blocks.
 ///
 /// # Errors
 /// If its file cannot be read.
@@ -123,13 +125,13 @@ pub fn content(store: &StoreAt) -> Result<(Vec<u8>, Option<String>, String), Str
     }
 }
 
-/// What the system trusts, where Linux distributions keep it.
+/// The system's trusted certificates, from the paths that Linux distributions use.
 fn of_the_system() -> Result<Vec<CertificateDer<'static>>, ClientTlsError> {
     let bytes = SYSTEM_STORES.iter().find_map(|path| fs::read(path).ok());
     let missing = || {
         ClientTlsError(
-            "the system has no list of trusted certificates; name the CA of the brokers as \
-             ssl.truststore.location"
+            "the system has no list of trusted certificates; set ssl.truststore.location to the \
+             brokers' CA"
                 .to_owned(),
         )
     };
@@ -143,8 +145,8 @@ const SYSTEM_STORES: [&str; 4] = [
     "/etc/ssl/cert.pem",
 ];
 
-/// As Java does, also trusts a certificate that is in the trust store itself, and a host in the CN; and any
-/// name, if names are not to be checked.
+/// Verifies server certificates. As Java does, it also accepts a certificate that is itself in the
+/// trust store, and a host name in the CN. Without `checks_names` it accepts any name.
 #[derive(Debug)]
 struct Verifier {
     inner: Arc<WebPkiServerVerifier>,
@@ -163,7 +165,7 @@ impl ServerCertVerifier for Verifier {
     ) -> Result<ServerCertVerified, Error> {
         use CertificateError::{NotValidForName, NotValidForNameContext};
         match self.inner.verify_server_cert(end_entity, intermediates, name, ocsp, now) {
-            // The chain was looked at before.
+            // rustls checks the name last, so the chain has already been verified.
             Err(Error::InvalidCertificate(NotValidForName | NotValidForNameContext { .. }))
                 if !self.checks_names || self.has_in_cn(end_entity, intermediates, name) =>
             {
@@ -204,7 +206,8 @@ impl ServerCertVerifier for Verifier {
 }
 
 impl Verifier {
-    /// Which CA has signed is not known here, so one that limits names is enough to say no.
+    /// Whether the CN matches the host. The signing CA is not known here, so the CN is refused if
+    /// any CA has name constraints.
     fn has_in_cn(
         &self,
         certificate: &CertificateDer<'_>,

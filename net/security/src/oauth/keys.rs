@@ -1,4 +1,4 @@
-//! The public keys of an issuer (JWKS, RFC 7517), and the signatures that they make.
+//! An issuer's public keys (JWKS, RFC 7517), and the verification of signatures with them.
 
 use p521::ecdsa::signature::Verifier as _;
 use ring::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm};
@@ -6,7 +6,7 @@ use serde_json::{Map, Value};
 
 use super::{OAuthError, decode, shown};
 
-/// The keys that tokens are signed by.
+/// The public keys that verify tokens.
 #[derive(Debug, Default)]
 pub struct KeySet {
     usable: Vec<SigningKey>,
@@ -24,7 +24,7 @@ pub struct SkippedKey {
 #[derive(Debug)]
 struct SigningKey {
     id: Option<String>,
-    /// The only algorithm that it is for, if it says so.
+    /// The only algorithm that the key may be used with, if the JWKS names one.
     algorithm: Option<String>,
     public: PublicKey,
 }
@@ -34,7 +34,7 @@ enum PublicKey {
     Rsa(RsaPublicKeyComponents<Vec<u8>>),
     P256(Vec<u8>),
     P384(Vec<u8>),
-    /// `ring` lacks this curve.
+    /// Uses the `p521` crate, because `ring` lacks this curve.
     P521(Box<p521::ecdsa::VerifyingKey>),
     Ed25519(Vec<u8>),
 }
@@ -43,11 +43,11 @@ impl KeySet {
     /// Reads a JWKS. Keys for encryption are left out.
     ///
     /// # Errors
-    /// If it is none, or has no key that is of use.
+    /// If the JSON is not a JWKS, or has no usable key.
     pub fn read(json: &[u8]) -> Result<Self, String> {
         let set: Value =
-            serde_json::from_slice(json).map_err(|error| format!("no JWKS: {error}"))?;
-        let keys = set.get("keys").and_then(Value::as_array).ok_or("no JWKS: it has no keys")?;
+            serde_json::from_slice(json).map_err(|error| format!("not a JWKS: {error}"))?;
+        let keys = set.get("keys").and_then(Value::as_array).ok_or("not a JWKS: it has no keys")?;
         let mut set = Self::default();
         for key in keys {
             let text = |name| key.get(name).and_then(Value::as_str);
@@ -97,9 +97,9 @@ impl KeySet {
         if algorithm.eq_ignore_ascii_case("none") {
             return Err(OAuthError::Unsigned);
         }
-        // What a token says is critical has to be understood (RFC 7515), and nothing is.
+        // RFC 7515 requires extensions listed in `crit` to be understood, and we support none.
         if header.contains_key("crit") {
-            return Err(OAuthError::Malformed("the token wants an extension"));
+            return Err(OAuthError::Malformed("the token requires an unsupported extension"));
         }
         let id = text("kid");
         let named = |key: &&SigningKey| id.is_none() || key.id.as_deref() == id;
@@ -139,7 +139,8 @@ impl PublicKey {
         const BROKEN: &str = "a number in it is missing or malformed";
         let text = |name| key.get(name).and_then(Value::as_str);
         let bytes = |name| text(name).and_then(decode).ok_or(BROKEN);
-        // Some issuers put a zero before a number and others drop one (RFC 7518, section 6.3.1.1).
+        // Strip leading zeros: some issuers add one, and others drop one (RFC 7518, section
+        // 6.3.1.1).
         let number = |name| {
             bytes(name).map(|it| it.into_iter().skip_while(|byte| *byte == 0).collect::<Vec<_>>())
         };
@@ -166,11 +167,12 @@ impl PublicKey {
                 Self::P521(Box::new(key.map_err(|_| BROKEN)?))
             }
             (Some("OKP"), Some("Ed25519")) => Self::Ed25519(bytes("x")?),
-            _ => return Err("it is not of RSA, P-256, P-384, P-521 or Ed25519"),
+            _ => return Err("its type is not RSA, P-256, P-384, P-521 or Ed25519"),
         })
     }
 
-    /// Whether this key made the signature, by an algorithm that the key is for.
+    /// Whether `signature` is valid for this key. The caller has checked that `algorithm` fits the
+    /// key.
     fn verifies(&self, algorithm: &str, signed: &[u8], signature: &[u8]) -> bool {
         let by = |how: &'static dyn VerificationAlgorithm, key: &[u8]| {
             UnparsedPublicKey::new(how, key).verify(signed, signature).is_ok()
@@ -200,7 +202,7 @@ fn rsa(algorithm: &str) -> Option<&'static signature::RsaParameters> {
     })
 }
 
-/// A token without `kid` is tried with each.
+/// Limit on the number of keys, because a token without `kid` is tried with each one.
 const KEYS_MAX: usize = 64;
-/// Begins a point that has both coordinates (SEC 1).
+/// The prefix of an uncompressed elliptic curve point (SEC 1).
 const UNCOMPRESSED: u8 = 4;

@@ -1,4 +1,4 @@
-//! Tokens signed here by keys of each kind but RSA, and one of RSA from RFC 7515.
+//! Tests with tokens signed here by every key type except RSA, and with an RSA token from RFC 7515.
 
 use ring::rand::SystemRandom;
 use ring::signature::{self, EcdsaKeyPair, Ed25519KeyPair, KeyPair};
@@ -13,7 +13,7 @@ fn encoded(bytes: impl AsRef<[u8]>) -> String {
     BASE64.encode(bytes).trim_end_matches('=').to_owned()
 }
 
-/// One key, and what it signs.
+/// A token issuer with one signing key.
 struct Issuer {
     pair: EcdsaKeyPair,
 }
@@ -102,7 +102,7 @@ fn claims_are_checked_as_kafka_does() {
         (&CLAIMS, "", "lacks exp"),
         (&CLAIMS, r#","exp":999970"#, "expired"),
         (&CLAIMS, r#","exp":998000"#, "expired"),
-        (&CLAIMS, r#","exp":1000001,"nbf":1000031"#, "not hold yet"),
+        (&CLAIMS, r#","exp":1000001,"nbf":1000031"#, "not valid yet"),
         (&CLAIMS, r#","exp":1000001,"aud":"x""#, "is for"),
         (&CLAIMS, r#","exp":1000001,"scope":"""#, "empty scope"),
         (&strict, r#","exp":1000001,"iss":"me""#, "is for"),
@@ -133,7 +133,7 @@ fn keys_of_other_kinds_verify() {
     let error = check(&keys, &CLAIMS, token).expect_err("it lacks iat").to_string();
     assert!(error.contains("lacks exp or iat"), "the signature is right: {error}");
 
-    // Four letters are three zero bytes before the same number.
+    // In Base64, "AAAA" puts three zero bytes before the same number.
     let padded = set.replace(r#""n":""#, r#""n":"AAAA"#).replace("AQAB", "AAAAAQAB");
     let keys = KeySet::read(padded.as_bytes()).expect("a key");
     assert_eq!(check(&keys, &CLAIMS, token).map_err(|it| it.to_string()), Err(error));
@@ -212,7 +212,7 @@ proptest::proptest! {
         if let Ok(proven) = Bearer::read(&message).and_then(|it| it.check(&keys, &CLAIMS, NOW)) {
             assert_eq!(proven, whole);
         }
-        // What the issuer signs and publishes may be odd too.
+        // Also damage the content that the issuer signs and the keys that it publishes.
         drop(check(&keys, &CLAIMS, &issuer.token(ES256, &damage.to_text(claims))));
         drop(check(&keys, &CLAIMS, &issuer.token(&damage.to_text(ES256), claims)));
         let others = r#"{"keys":[{"kty":"EC","crv":"P-256","kid":"k","x":"AQAB","y":"AQAB"},{"kty":"RSA","n":"AQAB","e":"AQAB"}]}"#;

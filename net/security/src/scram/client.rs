@@ -1,4 +1,4 @@
-//! SCRAM, the client's side.
+//! The client side of SCRAM.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -7,25 +7,25 @@ use subtle::ConstantTimeEq;
 
 use super::{Hash, ScramError, text_of};
 
-/// A login under way, as its client sees it.
+/// The client's state during a SCRAM login.
 pub struct ScramClient<'a> {
     hash: Hash,
     password: &'a str,
     nonce: String,
-    /// The client's first message, from the user on: it is signed.
+    /// The client's first message from the user name on, which is signed.
     bare: String,
-    /// What the server must prove at the end; none before it has challenged.
+    /// The server signature expected in the final message; `None` before the challenge.
     expected: Option<Vec<u8>>,
 }
 
 impl<'a> ScramClient<'a> {
-    /// Begins; also the first message. `nonce` must not be foreseeable.
+    /// Starts a login. Also returns the first message. `nonce` must be unpredictable.
     #[must_use]
     pub fn begin(hash: Hash, user: &str, password: &'a str, nonce: u128) -> (Self, Vec<u8>) {
         Self::begin_as(hash, user, password, nonce, "")
     }
 
-    /// The same with a delegation token: `user` is its id.
+    /// Like `begin`, with a delegation token: `user` is the token id.
     #[must_use]
     pub fn delegated(hash: Hash, user: &str, password: &'a str, nonce: u128) -> (Self, Vec<u8>) {
         Self::begin_as(hash, user, password, nonce, ",tokenauth=true")
@@ -45,10 +45,11 @@ impl<'a> ScramClient<'a> {
         (Self { hash, password, nonce, bare, expected: None }, first)
     }
 
-    /// Takes the server's next message; what to answer, or none when both sides know each other.
+    /// Processes the server's next message. Returns the reply, or `None` once both sides are
+    /// authenticated.
     ///
     /// # Errors
-    /// If the message has another form, or the server does not know the password.
+    /// If the message is malformed, or the server cannot prove that it knows the password.
     pub fn answer(&mut self, message: &[u8]) -> Result<Option<Vec<u8>>, ScramError> {
         let text = text_of(message)?;
         match self.expected.take() {
@@ -89,7 +90,8 @@ impl<'a> ScramClient<'a> {
     }
 }
 
-/// Whoever asks for more wants to keep the client busy; Kafka takes at most 16 384.
+/// Limit on the iterations that a server may demand, so that it cannot tie up the client. Kafka
+/// allows at most 16 384.
 const ITERATIONS_MAX: u32 = 1_000_000;
 
 #[cfg(test)]

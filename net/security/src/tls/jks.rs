@@ -1,4 +1,4 @@
-//! Java's own key store, older than PKCS12.
+//! Reads JKS, Java's own key store format, which is older than PKCS12.
 //!
 //! ```text
 //! FE ED FE ED  version (1, 2)  count
@@ -17,7 +17,7 @@ use super::store::StoreError;
 
 pub(super) const MAGIC: [u8; 4] = [0xfe, 0xed, 0xfe, 0xed];
 
-/// The first private key.
+/// The store's first private key, with its certificate chain.
 pub(super) fn identity(
     bytes: &[u8],
     password: Option<&str>,
@@ -27,11 +27,11 @@ pub(super) fn identity(
     let mut keys = entries.into_iter().filter_map(|(key, chain)| Some((key?, chain)));
     let (encrypted, chain) = keys.next().ok_or(StoreError::NoKey)?;
     let key = decrypt(&encrypted, key_password)
-        .ok_or_else(|| StoreError::Locked("the key's password is another".to_owned()))?;
+        .ok_or_else(|| StoreError::Locked("the key's password is wrong".to_owned()))?;
     Ok(Identity { chain, key: PrivatePkcs8KeyDer::from(key).into() })
 }
 
-/// All certificates that are there to be trusted.
+/// The certificates of the store's trusted certificate entries.
 pub(super) fn trusted(
     bytes: &[u8],
     password: Option<&str>,
@@ -40,17 +40,17 @@ pub(super) fn trusted(
     Ok(entries.into_iter().filter(|(key, _)| key.is_none()).flat_map(|(_, chain)| chain).collect())
 }
 
-/// An encrypted key, if it is one's, and certificates.
+/// A store entry: the encrypted private key, if it has one, and its certificates.
 type Entry = (Option<Vec<u8>>, Vec<CertificateDer<'static>>);
 
-/// Every entry. Without a password nobody knows whether the file is as it was.
+/// Reads all entries. Without a password the checksum cannot be verified.
 fn read(bytes: &[u8], password: Option<&str>) -> Result<Vec<Entry>, StoreError> {
-    let broken = || StoreError::Locked("it ends too early".to_owned());
+    let broken = || StoreError::Locked("the file ends too early".to_owned());
     let (content, sum) = bytes.split_last_chunk::<20>().ok_or_else(broken)?;
     if let Some(password) = password {
         let signed = [&utf16(password), &b"Mighty Aphrodite"[..], content].concat();
         if digest(&SHA1, &signed).as_ref() != sum {
-            return Err(StoreError::Locked("the checksum is another".to_owned()));
+            return Err(StoreError::Locked("the checksum does not match".to_owned()));
         }
     }
     let mut content = content.strip_prefix(&MAGIC).ok_or_else(broken)?;
@@ -108,9 +108,10 @@ fn text<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
     take(rest, usize::from(u16::from_be_bytes(len)))
 }
 
-/// The key inside an `EncryptedPrivateKeyInfo`; none if the password is another.
+/// Decrypts the key in an `EncryptedPrivateKeyInfo`; `None` if the password is wrong.
 fn decrypt(info: &[u8], password: &str) -> Option<Vec<u8>> {
-    // SEQUENCE { SEQUENCE { algorithm }, OCTET STRING }: Java has one algorithm for it.
+    // SEQUENCE { SEQUENCE { algorithm }, OCTET STRING }. JKS has only one algorithm, so it is
+    // ignored.
     let mut rest = element(&mut &*info, 0x30)?;
     let _algorithm = element(&mut rest, 0x30)?;
     let data = element(&mut rest, 0x04)?;
@@ -126,7 +127,7 @@ fn decrypt(info: &[u8], password: &str) -> Option<Vec<u8>> {
     (digest(&SHA1, &[&password[..], &key].concat()).as_ref() == sum).then_some(key)
 }
 
-/// The content of the DER element at the head, which has this tag.
+/// Consumes the next DER element and returns its content, if it has this tag.
 fn element<'a>(rest: &mut &'a [u8], tag: u8) -> Option<&'a [u8]> {
     let head = take(rest, 2)?;
     let len = match head[1] {

@@ -1,4 +1,4 @@
-//! `ssl.principal.mapping.rules`: from a certificate's subject to a user's name.
+//! `ssl.principal.mapping.rules`: maps a certificate's subject to a user name.
 //!
 //! ```text
 //! RULE:^CN=([a-z]+),.*$/$1/L,DEFAULT      the first rule that matches the whole subject counts
@@ -14,14 +14,14 @@ pub struct PrincipalRules(Vec<Rule>);
 
 #[derive(Clone, Debug)]
 enum Rule {
-    /// The subject as it is.
+    /// Uses the subject unchanged.
     Default,
     Replace {
-        /// Decides whether the rule applies.
+        /// The anchored pattern, which decides whether the rule applies.
         whole: Regex,
-        /// The same without anchors: Kafka then replaces each of its matches.
+        /// The pattern without anchors. As in Kafka, each of its matches is replaced.
         pattern: Regex,
-        /// In the syntax of `regex`.
+        /// The replacement, in the syntax of the `regex` crate.
         with: String,
         case: Case,
     },
@@ -34,16 +34,16 @@ enum Case {
     Upper,
 }
 
-/// A rule that cannot be read.
+/// A malformed mapping rule.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0}; write DEFAULT or RULE:pattern/replacement/, with L or U behind it for the case")]
+#[error("{0}; write DEFAULT or RULE:pattern/replacement/, then optionally L or U for the case")]
 pub struct WrongRule(String);
 
 impl PrincipalRules {
     /// Reads a list of rules.
     ///
     /// # Errors
-    /// If one has another form, or its pattern is none.
+    /// If a rule is malformed, or its pattern is not a valid regular expression.
     pub fn read(text: &str) -> Result<Self, WrongRule> {
         let mut rules = Vec::new();
         let mut rest = text.trim();
@@ -52,7 +52,7 @@ impl PrincipalRules {
                 Some(rule) => replacing(rule)?,
                 None => match rest.strip_prefix("DEFAULT") {
                     Some(behind) => (Rule::Default, behind),
-                    None => return Err(WrongRule(format!("{rest} is no rule"))),
+                    None => return Err(WrongRule(format!("{rest} is not a rule"))),
                 },
             };
             rules.push(rule);
@@ -60,13 +60,13 @@ impl PrincipalRules {
             rest = match behind.strip_prefix(',') {
                 Some(next) => next.trim_start(),
                 None if behind.is_empty() => behind,
-                None => return Err(WrongRule(format!("{behind} stands behind a rule"))),
+                None => return Err(WrongRule(format!("unexpected {behind} after a rule"))),
             };
         }
         Ok(Self(rules))
     }
 
-    /// The user's name; none if no rule matches.
+    /// Maps a subject to a user name; `None` if no rule matches.
     #[must_use]
     pub fn apply(&self, subject: &str) -> Option<String> {
         self.0.iter().find_map(|rule| match rule {
@@ -82,9 +82,9 @@ impl PrincipalRules {
         })
     }
 
-    /// Whether a name looks like one that these rules made of a subject before it was written as
-    /// in Java: it has an `=` or `#` without a backslash that no replacement accounts for, the
-    /// hexadecimal form of a string, or a backslash that was meant for the rule.
+    /// Whether `name` looks like what these rules produced before Odradek formatted subjects as
+    /// Java does. The signs are an unescaped `=` or `#` that no replacement explains, a string in
+    /// hexadecimal, or a backslash that was meant for the rule.
     #[must_use]
     pub fn may_be_outdated(&self, name: &str) -> bool {
         let replacements = self.0.iter().filter_map(|rule| match rule {
@@ -103,7 +103,8 @@ impl PrincipalRules {
     }
 }
 
-/// Java's `replaceAll`, which unlike that of `regex` finds an empty match right behind another.
+/// Java's `replaceAll`. Unlike the `regex` crate's, it also finds an empty match right after
+/// another match.
 fn replace_all(pattern: &Regex, text: &str, with: &str) -> String {
     let (mut replaced, mut copied, mut from) = (String::new(), 0, Some(0));
     while let Some(found) = from.and_then(|from| pattern.captures_at(text, from)) {
@@ -119,7 +120,7 @@ fn replace_all(pattern: &Regex, text: &str, with: &str) -> String {
     replaced + &text[copied..]
 }
 
-/// Java's pattern for `regex`. In Java the classes of letters, digits and blanks are those of ASCII.
+/// Translates a Java pattern for the `regex` crate. In Java, `\w`, `\d` and `\s` match only ASCII.
 fn translate_pattern(java: &str) -> String {
     let (mut pattern, mut letters) = (String::new(), java.chars());
     while let Some(letter) = letters.next() {
@@ -131,7 +132,7 @@ fn translate_pattern(java: &str) -> String {
             Some('D') => pattern.push_str("[[:^digit:]]"),
             Some('s') => pattern.push_str("[[:space:]]"),
             Some('S') => pattern.push_str("[[:^space:]]"),
-            // For `regex` these two would be the edges of a word.
+            // In `regex`, `\<` and `\>` would be word boundaries.
             Some(mark @ ('<' | '>')) => pattern.push(mark),
             Some(other) => pattern.extend(['\\', other]),
         }
@@ -139,8 +140,9 @@ fn translate_pattern(java: &str) -> String {
     pattern
 }
 
-/// Java's replacement for `regex`. A backslash takes the next character as it is, and the number of a
-/// group has as many digits as name one. Kafka keeps a reference to a missing group as text.
+/// Translates a Java replacement for the `regex` crate. A backslash escapes the next character, and
+/// a group number takes as many digits as still name a group. Kafka keeps a reference to a missing
+/// group as text.
 fn translate_replacement(java: &str, groups: usize) -> String {
     let digit = |letter: &char| letter.to_digit(10).map(|digit| digit as usize);
     let (mut with, mut letters) = (String::new(), java.chars().peekable());
@@ -167,9 +169,10 @@ fn translate_replacement(java: &str, groups: usize) -> String {
     with
 }
 
-/// `pattern/replacement/` with its case, and what stands behind it.
+/// Parses `pattern/replacement/` and its optional case flag. Returns the rule and the remaining
+/// text.
 fn replacing(text: &str) -> Result<(Rule, &str), WrongRule> {
-    let incomplete = || WrongRule(format!("RULE:{text} has not two slashes"));
+    let incomplete = || WrongRule(format!("RULE:{text} needs two slashes"));
     let (pattern, rest) = until_slash(text).ok_or_else(incomplete)?;
     let (with, rest) = until_slash(rest).ok_or_else(incomplete)?;
     let (case, rest) = match rest.as_bytes().first() {
@@ -177,7 +180,7 @@ fn replacing(text: &str) -> Result<(Rule, &str), WrongRule> {
         Some(b'U') => (Case::Upper, &rest[1..]),
         _ => (Case::Kept, rest),
     };
-    let wrong = |error| WrongRule(format!("{pattern} is no pattern: {error}"));
+    let wrong = |error| WrongRule(format!("{pattern} is not a valid pattern: {error}"));
     let translated = translate_pattern(pattern);
     let whole = Regex::new(&format!("^(?:{translated})$")).map_err(wrong)?;
     let pattern = Regex::new(&translated).map_err(wrong)?;
@@ -185,7 +188,7 @@ fn replacing(text: &str) -> Result<(Rule, &str), WrongRule> {
     Ok((Rule::Replace { whole, pattern, with, case }, rest))
 }
 
-/// What is before the first slash without a backslash, and what is behind it.
+/// Splits the text at the first unescaped slash.
 fn until_slash(text: &str) -> Option<(&str, &str)> {
     let mut escaped = false;
     let end = text.find(|letter| {

@@ -1,5 +1,5 @@
-//! TLS for servers: key and trust stores, client certificates, and the configuration of `rustls` that
-//! follows from them. What moves bytes is the caller's.
+//! TLS for servers: key and trust stores, client certificates, and the resulting `rustls`
+//! configuration. The caller does the I/O.
 
 mod jks;
 mod mapping;
@@ -23,35 +23,35 @@ pub use self::spelling::principal_mistake;
 pub use self::store::{StoreError, read_identity, read_trusted};
 pub use self::subject::{Certificate, describe};
 
-/// A private key and the certificates that vouch for it, the server's own first.
+/// A private key and its certificate chain, the owner's certificate first.
 #[derive(Debug)]
 pub struct Identity {
-    /// The certificates.
+    /// The certificate chain.
     pub chain: Vec<CertificateDer<'static>>,
-    /// The key of the first.
+    /// The private key of the first certificate.
     pub key: PrivateKeyDer<'static>,
 }
 
-/// `ssl.client.auth`.
+/// The values of `ssl.client.auth`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ClientAuth {
     /// Clients are not asked for a certificate.
     #[default]
     None,
-    /// They may have one.
+    /// A client certificate is optional.
     Requested,
-    /// They must.
+    /// A client certificate is required.
     Required,
 }
 
-/// How a server speaks TLS.
+/// A server's TLS settings.
 #[derive(Debug)]
 pub struct ServerOptions<'a> {
-    /// Who it is.
+    /// The server's certificate chain and private key.
     pub identity: Identity,
-    /// Whose certificates are believed in clients.
+    /// The certificates that client certificates are verified against.
     pub trusted: Vec<CertificateDer<'static>>,
-    /// Whether clients need one.
+    /// Whether clients need a certificate.
     pub client_auth: ClientAuth,
     /// `ssl.enabled.protocols`: `TLSv1.2`, `TLSv1.3`.
     pub protocols: &'a [String],
@@ -59,22 +59,22 @@ pub struct ServerOptions<'a> {
     pub cipher_suites: &'a [String],
 }
 
-/// Why there can be no TLS.
+/// Why a TLS configuration cannot be built.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum TlsError {
-    /// None of the protocols or ciphers can be spoken.
+    /// None of the configured protocols or cipher suites is supported.
     #[error("{0}")]
     Nothing(String),
-    /// The key is of another certificate, or of a kind that is not known.
+    /// The key belongs to another certificate, or its type is not supported.
     #[error("the certificate or its key cannot be used: {}", explain(.0))]
     Identity(rustls::Error),
-    /// Client certificates could not be checked.
+    /// The verifier for client certificates cannot be built.
     #[error("client certificates cannot be checked: {0}")]
     Trust(String),
 }
 
-/// An error of `rustls` in words, with the remedy for the common mistakes in certificates.
+/// Describes a `rustls` error, with the remedy for common certificate mistakes.
 #[must_use]
 pub fn explain(error: &rustls::Error) -> String {
     use rustls::CertificateError::{
@@ -93,11 +93,11 @@ pub fn explain(error: &rustls::Error) -> String {
             let kind = if matches!(expected, ServerName::IpAddress(_)) { "IP" } else { "DNS" };
             let host = expected.to_str();
             format!(
-                "its certificate is not for {host}; connect to a name that it has, or sign it \
-                 again with subjectAltName={kind}:{host}"
+                "the server's certificate is not for {host}; connect to a name that it has, or \
+                 sign it again with subjectAltName={kind}:{host}"
             )
         }
-        // `rustls` has no variant for it.
+        // `rustls` has no error variant for X.509 version 1, so match the text.
         InvalidCertificate(Other(other)) if other.to_string().contains("UnsupportedCertVersion") => {
             "the certificate is X.509 version 1, and version 3 is needed; sign it again with an extension, \
              as in openssl x509 -req -extfile FILE with subjectAltName=DNS:HOST in FILE"
@@ -108,10 +108,10 @@ pub fn explain(error: &rustls::Error) -> String {
 }
 
 impl ServerOptions<'_> {
-    /// The configuration for `rustls`.
+    /// Builds the `rustls` configuration.
     ///
     /// # Errors
-    /// If key and certificate do not fit, or nothing is left to speak.
+    /// If the key does not match the certificate, or no protocol or cipher suite is supported.
     pub fn build(self) -> Result<ServerConfig, TlsError> {
         let provider = Arc::new(self.provider()?);
         let versions = self.versions()?;
@@ -124,7 +124,7 @@ impl ServerOptions<'_> {
         };
         let Identity { chain, key } = self.identity;
         let mut config = builder.with_single_cert(chain, key).map_err(TlsError::Identity)?;
-        // A client that comes back skips the costly part, whichever core it comes to.
+        // Session tickets let a returning client skip the full handshake, on any core.
         config.ticketer = ring::Ticketer::new().map_err(TlsError::Identity)?;
         Ok(config)
     }
@@ -137,7 +137,7 @@ impl ServerOptions<'_> {
         };
         let versions: Vec<_> = self.protocols.iter().filter_map(named).collect();
         match versions.is_empty() {
-            true => Err(TlsError::Nothing("only TLSv1.3 and TLSv1.2 can be spoken".to_owned())),
+            true => Err(TlsError::Nothing("only TLSv1.3 and TLSv1.2 are supported".to_owned())),
             false => Ok(versions),
         }
     }
@@ -147,7 +147,7 @@ impl ServerOptions<'_> {
         if self.cipher_suites.is_empty() {
             return Ok(provider);
         }
-        // `TLS13_AES_…` here is `TLS_AES_…` in Java and elsewhere.
+        // rustls calls `TLS13_AES_…` what Java and others call `TLS_AES_…`.
         let name = |suite: &rustls::SupportedCipherSuite| {
             format!("{:?}", suite.suite()).replace("TLS13_", "TLS_")
         };
@@ -155,7 +155,7 @@ impl ServerOptions<'_> {
         provider.cipher_suites.retain(|suite| self.cipher_suites.contains(&name(suite)));
         match provider.cipher_suites.is_empty() {
             true => Err(TlsError::Nothing(format!(
-                "none of the cipher suites is known; there are {}",
+                "none of the cipher suites is supported; choose from {}",
                 all.join(", ")
             ))),
             false => Ok(provider),
@@ -163,14 +163,14 @@ impl ServerOptions<'_> {
     }
 }
 
-/// What `ring` can do.
+/// The `ring` crypto provider, with our choice of key exchange groups.
 #[expect(
     deprecated,
     reason = "it lacks post-quantum key exchange, which needs another library in C"
 )]
 pub(crate) fn provider() -> CryptoProvider {
-    // With P-384 among them `rustls` takes that wherever a client knows it, which costs more processor time
-    // than all the rest of a handshake.
+    // Leave out P-384: `rustls` would pick it whenever a client supports it, and it costs more CPU
+    // time than all the rest of a handshake.
     let kx_groups = vec![ring::kx_group::X25519, ring::kx_group::SECP256R1];
     CryptoProvider { kx_groups, ..ring::default_provider() }
 }
@@ -190,7 +190,8 @@ fn verifier(
     Ok(Arc::new(OrTrustedItself { inner, trusted }))
 }
 
-/// As Java does, also believes a certificate that is in the trust store itself, whatever it is for.
+/// Verifies client certificates. As Java does, it also accepts a certificate that is itself in the
+/// trust store, whatever its purpose.
 #[derive(Debug)]
 struct OrTrustedItself {
     inner: Arc<dyn ClientCertVerifier>,

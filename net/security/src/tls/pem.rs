@@ -1,23 +1,23 @@
-//! PEM blocks, wherever they stand: behind a byte order mark, indented, or joined into one line as a
-//! properties file does it. A reader that goes by lines would skip some of them without a word.
+//! Finds PEM blocks anywhere in a text: after a byte order mark, indented, or joined into one line
+//! as in a properties file. A line-based reader would silently skip some of them.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
 use super::StoreError;
 
-/// From `-----BEGIN LABEL-----` to `-----END`.
+/// One PEM block, from `-----BEGIN LABEL-----` to `-----END`.
 pub(super) struct Block {
-    /// With single blanks between its words.
+    /// The label, with single spaces between its words.
     pub(super) label: String,
-    /// Among the blocks of the text, from 1.
+    /// The block's position in the text, counted from 1.
     number: usize,
-    /// None if the block has no end.
+    /// The Base64 text; `None` if the block has no END line.
     body: Option<String>,
 }
 
 impl Block {
-    /// The bytes in it.
+    /// Decodes the block's Base64 body.
     pub(super) fn decode(&self) -> Result<Vec<u8>, StoreError> {
         let broken = StoreError::BrokenPem { block: self.number };
         let body = self.body.as_deref().ok_or(broken.clone())?;

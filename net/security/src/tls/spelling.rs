@@ -1,8 +1,10 @@
-//! Names in ACLs and `super.users` that look like a user and are not the name that the user gets.
+//! Detects misspelled principals in ACLs and `super.users`: names that look right but differ from
+//! the name that the user gets.
 
 use super::subject::{NAMES, value_text};
 
-/// Why a principal, written as `User:anna`, matches nobody or not whom it seems to, with the remedy.
+/// If a principal such as `User:anna` matches no user, or not the intended one, returns the reason
+/// and the remedy.
 #[must_use]
 pub fn principal_mistake(principal: &str) -> Option<String> {
     let Some(user) = principal.strip_prefix("User:") else {
@@ -18,16 +20,16 @@ pub fn principal_mistake(principal: &str) -> Option<String> {
         _ => match respell(user) {
             Some(subject) if subject == user => return None,
             Some(subject) => return Some(format!("a certificate's subject is written {subject}")),
-            None if user.trim() != user => "it begins or ends with a blank",
+            None if user.trim() != user => "it begins or ends with a space",
             None => return None,
         },
     };
     Some(why.to_owned())
 }
 
-/// The name that a certificate with this subject gets; none if the text is no subject. It reads the
-/// form of keytool and openssl, with blanks, and the one that Odradek once had, without backslashes
-/// before `=` and `#` and with the older types of strings in hexadecimal.
+/// Rewrites a subject as the user name that its certificate gets; `None` if the text is not a
+/// subject. It accepts the format of keytool and openssl, with spaces. It also accepts Odradek's
+/// former format, which did not escape `=` and `#` and wrote the older string types in hexadecimal.
 pub(super) fn respell(subject: &str) -> Option<String> {
     let (mut spelled, mut rest) = (String::new(), subject);
     loop {
@@ -71,7 +73,7 @@ fn respell_value(value: &str) -> Option<String> {
             '\\' => plain.push(letters.next()?),
             _ => plain.push(letter),
         }
-        // Blanks at the end count only behind a backslash.
+        // Trailing spaces are kept only if they are escaped.
         if letter != ' ' {
             kept = plain.len();
         }
@@ -106,7 +108,7 @@ mod tests {
             ("User:User:anna", "write User:anna"),
             ("Group:ops", "type User"),
             ("User:", "empty"),
-            ("User: anna", "blank"),
+            ("User: anna", "space"),
             ("User:dev-*", "alone"),
             ("User:anna,User:bob", "several"),
             ("User:CN=anna,OU=stage=live", "written CN=anna,OU=stage\\=live"),

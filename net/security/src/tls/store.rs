@@ -1,5 +1,5 @@
-//! Key and trust stores, told apart by their content: PEM, PKCS12, JKS. Names of files and
-//! `ssl.keystore.type` do not matter, as they are wrong often enough.
+//! Reads key and trust stores in PEM, PKCS12 or JKS format, detected by content. File names and
+//! `ssl.keystore.type` are ignored, because they are often wrong.
 
 use p12_keystore::{KeyStore, KeyStoreEntry, Pkcs12ImportPolicy};
 use pkcs8::EncryptedPrivateKeyInfoRef;
@@ -8,43 +8,43 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use super::pem::{self, Block};
 use super::{Identity, jks};
 
-/// Why a store cannot be used. No password is shown.
+/// Why a store cannot be used. The error never contains a password.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum StoreError {
-    /// Of no known kind.
+    /// The format is not recognized.
     #[error("it is neither PEM, PKCS12 nor JKS")]
     Unknown,
-    /// Broken, or locked by another password.
-    #[error("it is broken, or its password is another: {0}")]
+    /// The store is corrupt, or the password is wrong.
+    #[error("it is corrupt, or its password is wrong: {0}")]
     Locked(String),
-    /// A block of PEM cannot be read. Its text may be a private key, and is not shown.
+    /// A PEM block cannot be read. Its text may be a private key, so it is not shown.
     #[error("its PEM block number {block} is cut off or is not Base64")]
     BrokenPem {
-        /// From 1.
+        /// The block's position, counted from 1.
         block: usize,
     },
-    /// The private key has OpenSSL's old encryption.
+    /// The private key uses OpenSSL's legacy encryption.
     #[error(
-        "its private key is encrypted in OpenSSL's old way; convert it by openssl pkcs8 -topk8"
+        "its private key uses OpenSSL's legacy encryption; convert it with openssl pkcs8 -topk8"
     )]
     LegacyEncryption,
     /// The private key is encrypted, and there is no password for it.
     #[error("its private key is encrypted; set ssl.key.password")]
     NeedsPassword,
-    /// There is no private key in it.
+    /// The store contains no private key.
     #[error("there is no private key in it")]
     NoKey,
-    /// There is no certificate in it.
+    /// The store contains no certificate.
     #[error("there is no certificate in it")]
     NoCertificate,
 }
 
-/// The private key of a store with its certificates. `password` is the store's, `key_password` the
-/// key's if it has another.
+/// Reads a store's private key and its certificate chain. `password` is the store's; `key_password`
+/// is the key's, if that differs.
 ///
 /// # Errors
-/// If there is none, or it cannot be read.
+/// If the store has no key or no certificate, or cannot be read.
 pub fn read_identity(
     bytes: &[u8],
     password: Option<&str>,
@@ -76,7 +76,7 @@ pub fn read_identity(
 /// The certificates of a trust store.
 ///
 /// # Errors
-/// If there are none, or they cannot be read.
+/// If the store has no certificates, or cannot be read.
 pub fn read_trusted(
     bytes: &[u8],
     password: Option<&str>,
@@ -108,7 +108,7 @@ enum Kind {
 fn kind(bytes: &[u8]) -> Result<Kind, StoreError> {
     match bytes {
         _ if bytes.starts_with(&jks::MAGIC) => Ok(Kind::Jks),
-        // A sequence of more than 127 bytes.
+        // PKCS12 starts with a DER sequence of more than 127 bytes.
         [0x30, len, ..] if *len >= 0x80 => Ok(Kind::Pkcs12),
         _ => match pem::blocks(bytes) {
             blocks if blocks.is_empty() => Err(StoreError::Unknown),
@@ -131,7 +131,7 @@ fn pem_certificates(blocks: &[Block]) -> Result<Vec<CertificateDer<'static>>, St
     let blocks = blocks.iter().filter(|block| labels.contains(&&*block.label));
     let certificates = blocks.map(|block| {
         let mut der = block.decode()?;
-        // OpenSSL puts its own notes behind a TRUSTED CERTIFICATE.
+        // Cut off the trust settings that OpenSSL appends to a TRUSTED CERTIFICATE.
         let behind = x509_parser::parse_x509_certificate(&der).map_or(0, |(rest, _)| rest.len());
         der.truncate(der.len() - behind);
         Ok(der.into())
@@ -139,7 +139,7 @@ fn pem_certificates(blocks: &[Block]) -> Result<Vec<CertificateDer<'static>>, St
     certificates.collect()
 }
 
-/// PKCS#8, PKCS#1 and SEC1, where Kafka takes the first only; also encrypted.
+/// Reads a PKCS#8 (plain or encrypted), PKCS#1 or SEC1 key. Kafka accepts only PKCS#8.
 fn pem_key(blocks: &[Block], password: Option<&str>) -> Result<PrivateKeyDer<'static>, StoreError> {
     for block in blocks {
         return Ok(match &*block.label {

@@ -1,18 +1,18 @@
-//! What a certificate says of its owner, as Kafka names principals after it: RFC 2253, the most
-//! specific part first, `CN=alice,OU=Dev,O=Acme\, Inc,C=FI`.
+//! Formats a certificate's subject as Kafka does for principal names: RFC 2253, the most specific
+//! part first, as in `CN=alice,OU=Dev,O=Acme\, Inc,C=FI`.
 
 use rustls::pki_types::CertificateDer;
 use x509_parser::asn1_rs::Tag;
 use x509_parser::x509::{AttributeTypeAndValue, X509Name};
 
-/// The facts of a certificate that people ask for.
+/// A certificate's subject and validity period.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Certificate {
-    /// Its owner, as Java writes it.
+    /// The subject, formatted as Java does.
     pub subject: String,
-    /// Unix seconds from which on it is valid.
+    /// The start of the validity period, in Unix seconds.
     pub from: i64,
-    /// Unix seconds after which it is not.
+    /// The end of the validity period, in Unix seconds.
     pub until: i64,
 }
 
@@ -24,7 +24,7 @@ impl Certificate {
     }
 }
 
-/// Reads a certificate; none if it is broken.
+/// Parses a certificate; `None` if it is malformed.
 #[must_use]
 pub fn describe(certificate: &CertificateDer<'_>) -> Option<Certificate> {
     let (_, parsed) = x509_parser::parse_x509_certificate(certificate).ok()?;
@@ -44,7 +44,8 @@ fn name(name: &X509Name<'_>) -> String {
     parts.into_iter().rev().collect::<Vec<_>>().join(",")
 }
 
-/// Java knows nine names. Anything else is shown by its number, with the bytes of its value.
+/// Formats one attribute. Java knows nine attribute names; any other is shown as its OID with the
+/// value in hexadecimal.
 fn attribute(attribute: &AttributeTypeAndValue<'_>) -> String {
     let oid = attribute.attr_type().to_id_string();
     let known = NAMES.iter().find(|(known, _)| *known == oid);
@@ -59,7 +60,7 @@ fn attribute(attribute: &AttributeTypeAndValue<'_>) -> String {
     }
 }
 
-/// The bytes before a value in DER.
+/// The DER tag and length bytes that precede a value.
 fn header(tag: u32, len: usize) -> Vec<u8> {
     let mut header = vec![u8::try_from(tag).unwrap_or_default()];
     match u8::try_from(len) {
@@ -74,12 +75,12 @@ fn header(tag: u32, len: usize) -> Vec<u8> {
     header
 }
 
-/// A value of the ASN.1 type `tag` as Java writes it; none where that is hexadecimal.
+/// Formats a value of the ASN.1 type `tag` as Java does; `None` if Java writes it in hexadecimal.
 pub(super) fn value_text(tag: u32, bytes: &[u8]) -> Option<String> {
     let text = match Tag(tag) {
         Tag::Utf8String => String::from_utf8_lossy(bytes).into_owned(),
-        // Java 17 reads these as UTF-8 and later versions as ISO-8859-1. This is the reading that
-        // gives sensible letters.
+        // Java 17 reads these as UTF-8, later versions as ISO-8859-1. Try UTF-8 first, then
+        // ISO-8859-1.
         Tag::PrintableString | Tag::T61String | Tag::Ia5String | Tag::GeneralString => {
             let latin1 = |_| bytes.iter().map(|&byte| char::from(byte)).collect();
             String::from_utf8(bytes.to_vec()).unwrap_or_else(latin1)
@@ -129,7 +130,7 @@ mod tests {
 
     use super::*;
 
-    /// The subject whose only part is a CN of this type.
+    /// The formatted subject of a name whose only part is a CN of this ASN.1 type.
     fn subject(tag: u8, value: &[u8]) -> String {
         let len = u8::try_from(value.len()).expect("short");
         let head = [0x30, 11 + len, 0x31, 9 + len, 0x30, 7 + len, 6, 3, 0x55, 4, 3, tag, len];

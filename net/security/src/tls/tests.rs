@@ -25,7 +25,8 @@ fn options(identity: Identity, client_auth: ClientAuth) -> ServerOptions<'static
     }
 }
 
-/// Lets a client shake hands with the server; the subject that the server sees.
+/// Runs a handshake between a client and the server. Returns the client's subject as the server
+/// sees it.
 fn shake(server: ServerConfig, client: Option<&[u8]>) -> Result<Option<String>, rustls::Error> {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(read_trusted(CA, None).expect("a store"));

@@ -1,4 +1,5 @@
-//! Damage to the partitions on one broker's disk: while it runs, or while it is down, at times with all others.
+//! Damages the partitions on one broker's disk, while it runs or while it is down. Sometimes all
+//! other nodes are down too.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -27,7 +28,8 @@ impl Run {
         let kind = faults::crash(&mut self.rng);
         down.iter().for_each(|place| self.crash(*place, kind));
         self.damage_files(damaged, |rt, rng| Box::pin(damage(rt, rng)));
-        // The damaged broker starts first more often than the others: then it could be elected.
+        // Start the damaged broker first more often than the others, because then it could be
+        // elected.
         down.sort_by_cached_key(|place| (*place != damaged || self.rng.one_in(2), self.rng.next()));
         for place in down {
             self.start(place);
@@ -47,7 +49,7 @@ impl Run {
         self.world.crash(machine, Crash::Kill);
     }
 
-    /// Flips a bit in one segment of each partition, behind the back of a running broker.
+    /// Flips a bit in one segment of each partition, while the broker runs.
     fn flip_bits(&mut self, place: usize) {
         let (machine, mut rng) = (self.machine(place), self.rng.fork());
         let rt = self.world.rt(machine, CoreId(0));
@@ -68,10 +70,11 @@ impl Run {
     }
 }
 
-/// Says what it has damaged. It fails on a disk that has another fault.
+/// A future that damages files and returns a description of the damage. It fails if the disk has
+/// another fault.
 pub(super) type Damage = std::pin::Pin<Box<dyn Future<Output = io::Result<String>>>>;
 
-/// Damages one file of most partitions, and at times a journal or a checkpoint.
+/// Damages one file in most partitions, and sometimes a journal or a checkpoint.
 async fn damage(rt: Rt, mut rng: Rng) -> io::Result<String> {
     let (root, mut done) = (faults::data_dir(), Vec::new());
     for dir in partition_dirs(&rt).await? {
@@ -94,7 +97,7 @@ async fn damage(rt: Rt, mut rng: Rng) -> io::Result<String> {
     rt.sync_dir(root).await.map(|()| done.join(", "))
 }
 
-/// Flips a bit in one of the files that end in `suffix`, or cuts it short, or removes it.
+/// Picks a file that ends in `suffix`, and flips a bit in it, truncates it or removes it.
 pub(super) async fn damage_one(
     rt: &Rt,
     dir: &Path,
@@ -103,7 +106,7 @@ pub(super) async fn damage_one(
 ) -> io::Result<Option<String>> {
     let Some((path, _)) = pick(rt, dir, suffix, rng).await? else { return Ok(None) };
     let mut bytes = rt.read_file(&path, FILE_BYTES_MAX).await?;
-    // A segment may end in zeros.
+    // Skip the zeros that a segment may end in.
     let used = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
     let how = if used == 0 || rng.one_in(5) {
         rt.remove_file(&path).await?;
@@ -124,7 +127,7 @@ pub(super) async fn damage_one(
     Ok(Some(format!("{} {how}", path.display())))
 }
 
-/// One of the files that end in `suffix` and are not empty, with its length.
+/// A random non-empty file that ends in `suffix`, with its length.
 async fn pick(
     rt: &Rt,
     dir: &Path,

@@ -1,4 +1,4 @@
-//! What faults do to a cluster.
+//! Injects faults into a simulated cluster.
 
 use std::time::Duration;
 
@@ -62,7 +62,7 @@ impl Run {
         self.under_way -= 1;
     }
 
-    /// Any node, and the active controller more often than others.
+    /// The index of a random node, biased towards the active controller.
     fn some_place(&mut self) -> usize {
         let any = usize::try_from(self.rng.below(self.nodes.len() as u64)).expect("an index");
         if self.rng.one_in(4) { self.active_controller() } else { any }
@@ -77,7 +77,7 @@ impl Run {
         self.nodes[place].machine
     }
 
-    /// Lets a fault last, for so many milliseconds at most; at times another one comes meanwhile.
+    /// Lets the current fault last up to `longest_ms`. Sometimes injects another fault meanwhile.
     pub(super) fn last(&mut self, longest_ms: u64) {
         let longest_ms = *self.rng.pick(&[longest_ms / 20, longest_ms / 4, longest_ms]);
         let time = Duration::from_millis(self.rng.below(longest_ms + 1));
@@ -130,7 +130,8 @@ impl Run {
         }
     }
 
-    /// Nobody reaches a node, or only clients do.
+    /// Cuts a node off from the other nodes for a while, and with `from_clients` from the clients
+    /// too.
     pub(super) fn isolate(&mut self, place: usize, from_clients: bool) {
         self.scene.history.borrow_mut().outdated = true;
         self.scene.say(|| format!("node {} is cut off", place + 1));
@@ -140,10 +141,10 @@ impl Run {
         others.iter().for_each(|other| self.world.heal(self.machine(place), *other));
     }
 
-    /// Cuts a broker off, and gives the others time to go on without it.
+    /// Cuts a broker off permanently, and gives the others time to replace it.
     pub(super) fn cut_off_for_good(&mut self) {
         let brokers = self.layout.brokers.len();
-        // Of two voters neither can be missed.
+        // A quorum of two voters cannot lose one.
         if brokers < 3 || !self.scene.history.borrow().violations.is_empty() {
             return;
         }
@@ -201,7 +202,7 @@ impl Run {
         others.iter().for_each(|other| self.world.set_link(self.machine(place), *other, &usual));
     }
 
-    /// A node stands still, and goes on as if nothing had been.
+    /// Pauses all cores of a node for a while; it then continues unaware of the pause.
     fn hang(&mut self, place: usize) {
         if !self.nodes[place].is_begun() {
             return;
@@ -227,7 +228,7 @@ impl Run {
     }
 
     fn slow_disk(&mut self, place: usize) {
-        // It learns late who leads by now, and which topics there are.
+        // The node applies metadata late, so its leaders and topics may be stale.
         self.scene.history.borrow_mut().outdated = true;
         let (node, dir) = (self.machine(place), faults::data_dir());
         self.world.set_disk(node, dir, |disk| {
@@ -243,7 +244,7 @@ impl Run {
         self.world.set_disk(self.machine(place), faults::data_dir(), |disk| *disk = usual);
     }
 
-    /// One disk fills up, and has room again later.
+    /// Fills a node's disk, and frees the space again later.
     fn fill_disk(&mut self, place: usize) {
         let (node, dir) = (self.machine(place), faults::data_dir());
         if !self.world.is_up(node) {
@@ -263,10 +264,10 @@ impl Run {
         self.usual_disk(place);
     }
 
-    /// Some operations of a kind fail, and later the machine goes down: by then a partition that saw it has
-    /// stopped.
+    /// Makes some disk operations of one kind fail, then cuts the machine's power. By then, a
+    /// partition that hit the error has stopped.
     fn fail_disk(&mut self, place: usize, fault: Fault) {
-        // A node whose metadata log has failed serves for a moment more.
+        // A node whose metadata log has failed keeps serving stale metadata for a moment.
         self.scene.history.borrow_mut().outdated = true;
         self.bad_disks.insert(place);
         let op = fault.disk_op().expect("a fault of the disk");
@@ -278,7 +279,7 @@ impl Run {
         self.bounce(place, Crash::PowerLoss);
     }
 
-    /// Ends whatever goes on.
+    /// Ends all network faults and starts every node that is down.
     pub(super) fn heal(&mut self) {
         self.world.heal_all();
         for place in 0..self.nodes.len() {
@@ -290,9 +291,9 @@ impl Run {
     }
 }
 
-/// Faults that go on at the same time.
+/// The most faults that may be active at the same time.
 const TOGETHER_MAX: u32 = 3;
 const STOP_MAX: Duration = Duration::from_secs(60);
-/// The longest session, and some rounds of electing a controller.
+/// Time to replace a lost broker: the longest broker session, plus a few controller elections.
 const REPLACEMENT_MAX: Duration = Duration::from_secs(15);
 const EIO: i32 = 5;

@@ -1,4 +1,4 @@
-//! Faults that replace a partition's leader behind its back.
+//! Faults that replace a partition's leader without its knowledge.
 
 use std::time::Duration;
 
@@ -10,12 +10,14 @@ use super::Run;
 use crate::history::{History, Place, Step};
 
 impl Run {
-    /// One request writes to several partitions of `first`, whose followers hear nothing. All but one of them go
-    /// to `second`, lose the records, and return. Only then can the one that stayed commit.
+    /// One Produce request writes to several partitions led by `first`, which is cut off from its
+    /// followers. All but one of them move to `second`, lose the records, and move back. Only then
+    /// can the partition that stayed commit.
     pub(super) fn move_leader_and_back(&mut self) {
         let mut brokers: Vec<usize> = self.layout.brokers.clone().collect();
         let places = self.some_partitions();
-        // The controller must hear of the move while `first` is cut off from the other two.
+        // `second` is the active controller if possible, so that leaders can move while `first` is
+        // cut off.
         let active = self.active_controller();
         brokers.sort_by_cached_key(|broker| (*broker != active, self.rng.next()));
         let (&[second, first, third, ..], 2..) = (&brokers[..], places.len()) else { return };
@@ -35,7 +37,7 @@ impl Run {
         self.world.heal(self.machine(first), self.machine(third));
     }
 
-    /// Enough partitions that some share a core.
+    /// Picks enough partitions that some share a core.
     fn some_partitions(&mut self) -> Vec<Place> {
         let mut places: Vec<_> =
             (0..8).filter_map(|_| self.scene.some_place(&mut self.rng)).collect();
@@ -49,7 +51,8 @@ impl Run {
         self.ask(|client| client.move_leaders(places, replicas));
     }
 
-    /// Isolates a broker until it is replaced, and kills all other nodes. It must not serve what it has led.
+    /// Isolates a broker until it is replaced as leader, then kills all other nodes. It must not
+    /// serve the partitions that it led.
     pub(super) fn leave_deposed_leader_alone(&mut self) {
         let brokers = self.layout.brokers.len() as u64;
         let alone = usize::try_from(self.rng.below(brokers)).expect("an index");
@@ -70,8 +73,8 @@ impl Run {
     }
 }
 
-/// The partitions that `broker` believes to lead, and in which it has had a follower in the ISR all the time.
-/// Without one it cannot tell that it is cut off from anything but the controllers.
+/// The partitions that `broker` believes it leads, and that always had a follower in the ISR.
+/// Without such a follower it can only tell that it is cut off from the controllers.
 fn led_with_followers(history: &History, broker: BrokerId) -> Vec<Place> {
     let published = history.steps.iter().rev().find_map(|step| match step {
         Step::Reported(node, Fact::Published(image)) if *node == broker => Some(image),
@@ -97,7 +100,7 @@ fn led_with_followers(history: &History, broker: BrokerId) -> Vec<Place> {
     places
 }
 
-/// The longest session, after the time that an isolated controller takes to resign.
+/// The longest broker session, plus the time that an isolated controller takes to resign.
 const SESSION_END_MAX: Duration = Duration::from_secs(15);
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! Faults that change who holds data and who votes: lost disks, elections, voters and replicas that come and go.
+//! Faults that change which nodes hold data and which vote: lost disks, elections, voter changes
+//! and reassignments.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -18,7 +19,7 @@ pub(super) struct Loss {
     pub(super) disk: bool,
     /// A voter was removed, or lost its disk.
     voter: bool,
-    /// A voter has another address, which not all may know.
+    /// A voter has a new address, which some nodes may not know.
     address: bool,
 }
 
@@ -40,7 +41,7 @@ impl Run {
         match fault {
             // `min.insync.replicas=2` covers one disk. Two voters cannot spare one.
             Fault::EmptyDisk => !self.loss.disk && (!votes || has_spare_voter && !self.loss.voter),
-            // No Raft survives a voter that forgets its votes under the same identity.
+            // Raft cannot survive a voter that forgets its votes but keeps its identity.
             Fault::OldDisk => !self.loss.disk && !votes,
             Fault::VoterChange => has_spare_voter && !self.loss.disk && !self.loss.address,
             // Until such a voter is back, the quorum needs all the others.
@@ -56,7 +57,7 @@ impl Run {
     pub(super) fn empty_disk(&mut self, place: usize) {
         self.loss.disk = true;
         self.loss.voter |= self.layout.controllers.contains(&place);
-        // Clients write no files.
+        // The clients write no files, so their machine's disk serves as an empty one.
         let empty = self.world.back_up(self.clients);
         self.replace_disk(place, &empty);
     }
@@ -75,15 +76,16 @@ impl Run {
         self.crash(place, Crash::Kill);
         self.scene.say(|| format!("node {} gets another disk", place + 1));
         self.world.restore(self.machine(place), disk);
-        // The copy may have been made during a fault of the disk.
+        // The copy may have been made during a disk fault.
         self.world.clear_faults(self.machine(place));
         self.usual_disk(place);
         self.last(3_000);
         self.start(place);
     }
 
-    /// Kills the active controller. The first voter that stands loses power before its requests leave, and has to
-    /// remember its vote for itself when the next one stands in the same epoch.
+    /// Kills the active controller. The first candidate loses power before its Vote requests are
+    /// sent. It must remember that it voted for itself when another candidate stands in the same
+    /// epoch.
     pub(super) fn split_vote(&mut self) {
         self.scene.history.borrow_mut().outdated = true;
         let active = self.active_controller();
@@ -97,7 +99,7 @@ impl Run {
         self.start(active);
     }
 
-    /// Lets time pass until a node reports such a fact. Returns that node's place.
+    /// Lets time pass until a node reports a wanted fact. Returns that node's index.
     pub(super) fn await_fact(
         &mut self,
         longest: Duration,
@@ -132,7 +134,8 @@ impl Run {
             client.upgrade_quorum().await;
             client.remove_voter().await;
         });
-        // A removal that cannot be committed leaves the voters with different lists.
+        // Sometimes isolate a voter: a removal that cannot commit leaves the voters with different
+        // voter sets.
         if self.rng.one_in(3) {
             self.wait_between(0, 6);
             let voters: Vec<usize> = self.layout.controllers.clone().collect();
@@ -148,5 +151,6 @@ impl Run {
     }
 }
 
-/// Voters notice within milliseconds that the leader's process has ended.
+/// How long to wait for a candidate. Voters notice within milliseconds that the leader's process
+/// has ended.
 const CANDIDATE_MAX: Duration = Duration::from_secs(1);

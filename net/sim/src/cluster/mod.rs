@@ -1,4 +1,5 @@
-//! One run of a cluster: brokers and controllers, their clients, their faults, and the verdict.
+//! One simulated run of a cluster: brokers, controllers, clients, faults, and the final check of
+//! the invariants.
 //!
 //! ```text
 //! start ─ clients at work ─ faults, at times one within another ─ clients done ─ all healed and in sync ─ audit
@@ -50,13 +51,14 @@ struct Run {
     faults: BTreeMap<Fault, u32>,
     layout: Layout,
     loss: Loss,
-    /// Places of the nodes whose disks have failed or filled up. Only these may end by themselves.
+    /// Indexes of the nodes whose disks have failed or filled up. Only these may exit by
+    /// themselves.
     bad_disks: BTreeSet<usize>,
-    /// Faults that go on now.
+    /// The number of faults that are active now.
     under_way: u32,
-    /// A fault that happens whatever the seed draws.
+    /// A fault that is added to the plan for every seed.
     forced: Option<Fault>,
-    /// Takes the place of every fault of the plan.
+    /// If set, replaces every fault of the plan.
     only: Option<Fault>,
 }
 
@@ -69,7 +71,7 @@ impl Run {
             ..SimOptions::default()
         };
         let world = Rc::new(World::new(seed, of_world));
-        // The first machine of the world.
+        // The clients run on the world's first machine.
         let rt = world.client_rt();
         let mut crews = Crews::draw(seed);
         let mut common = settings::common(&mut rng, options);
@@ -85,7 +87,7 @@ impl Run {
         let addrs = nodes[layout.brokers.clone()].iter().map(|node| node.addr).collect();
         let scene = Scene::new(rt, addrs, options.operations, history);
         let observer = Rc::clone(&scene);
-        // The clients have the first machine, so a node's machine has the number of its `node.id`.
+        // The clients have machine 0, so a node's machine number equals its `node.id`.
         world.observe(move |machine, fact| {
             let step = Step::Reported(BrokerId(machine.0.into()), fact);
             observer.history.borrow_mut().steps.push(step);
@@ -119,7 +121,8 @@ impl Run {
             self.ask(|mut client| async move { client.upgrade_quorum().await });
         }
         let scene = Rc::clone(&self.scene);
-        // Requests that only waited for the cluster are no part of the workload.
+        // Start counting now: requests that only waited for the cluster are not part of the
+        // workload.
         scene.begin_count();
         scene.populate(&mut self.rng);
         self.crews.start(&scene);
@@ -144,7 +147,7 @@ impl Run {
         });
         self.audit();
         match self.rng.below(8) {
-            // Nothing else shows this bug, so a hunt for it need not wait for the draw.
+            // Only this fault exposes this planted bug, so always inject it.
             _ if self.plant == Some(Plant::UnreportedFailure) => self.end_with(Fault::BrokenDisk),
             0 => self.cut_off_for_good(),
             1 | 2 => self.end_with(Fault::BrokenDisk),
@@ -178,7 +181,7 @@ impl Run {
         }
     }
 
-    // The nodes, by their places: one less than `node.id`.
+    // Starts all nodes. A node's `place` is its index: `node.id` minus one.
 
     fn start_all(&mut self) {
         for place in 0..self.nodes.len() {
@@ -186,7 +189,7 @@ impl Run {
         }
     }
 
-    /// Starts a node unless it runs.
+    /// Starts a node unless it is running.
     fn start(&mut self, place: usize) {
         if self.nodes[place].is_begun() {
             return;
@@ -205,8 +208,8 @@ impl Run {
         }
     }
 
-    /// Waits until all nodes, which meet no faults any more, serve and are in sync. One may still have to end
-    /// because of what it met before.
+    /// Waits, after the faults have ended, until all nodes serve and are in sync. A node may still
+    /// exit once because of an earlier fault.
     fn come_up(&mut self) {
         let voters = self.layout.controllers.len();
         self.ask(|mut client| async move {
@@ -230,8 +233,8 @@ impl Run {
         }
     }
 
-    /// Lets time pass until `done`, whether that was is told; nodes that end by themselves are started
-    /// again, as a service manager would.
+    /// Lets time pass until `done` or for `longest`, and returns whether `done` was reached. Nodes
+    /// that exit by themselves are restarted, as a service manager would do.
     fn pass(&mut self, longest: Duration, mut done: impl FnMut() -> bool) -> bool {
         let limit = self.scene.now() + longest;
         let ended = |node: &Node| node.is_begun() && node.has_ended();
@@ -275,9 +278,10 @@ impl Run {
         });
     }
 
-    /// Has a client of its own do something, in time.
+    /// Runs `what` with a new client and waits for it. A timeout is a violation.
     fn ask<F: Future<Output = ()> + 'static>(&mut self, what: impl FnOnce(Client) -> F) {
-        // The verdict stands, and a broken cluster would let every further step wait for its timeout.
+        // The run has already failed, and on a broken cluster every further step would wait for its
+        // timeout.
         if !self.scene.history.borrow().violations.is_empty() {
             return;
         }
@@ -295,13 +299,13 @@ impl Run {
     }
 }
 
-/// Clients do their operations in seconds, waiting for faults to pass included.
+/// Timeout for the workload. Clients normally need seconds, even with the waits for faults to pass.
 const RUN_MAX: Duration = Duration::from_secs(900);
 const AUDIT_MAX: Duration = Duration::from_secs(600);
 const START_MAX: Duration = Duration::from_secs(30);
-/// A service manager starts a service again after this time.
+/// The delay before the simulated service manager restarts a node.
 const SERVICE_DELAY: Duration = Duration::from_millis(20);
-/// A run takes some thousands of polls for each operation.
+/// The budget of task polls per operation. A run normally needs a few thousand.
 const POLLS_PER_OPERATION_MAX: u64 = 300_000;
-/// See [`POLLS_PER_OPERATION_MAX`].
+/// The base budget of task polls, added to that of [`POLLS_PER_OPERATION_MAX`].
 const POLLS_MAX: u64 = 150_000_000;

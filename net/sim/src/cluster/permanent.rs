@@ -1,4 +1,5 @@
-//! Faults that never heal. They end a run, because everything before expects all replicas to return.
+//! Faults that never heal. They come last in a run, because all earlier steps expect every replica
+//! to return.
 
 use engine::rt::sim::{Crash, DiskOp};
 
@@ -6,10 +7,11 @@ use super::Run;
 use crate::faults::{self, Fault};
 
 impl Run {
-    /// Injects the fault at one broker, and has every partition written and read without that broker.
+    /// Injects the fault at one broker, then writes and reads every partition without that broker.
     pub(super) fn end_with(&mut self, fault: Fault) {
         let brokers = self.layout.brokers.len();
-        // `min.insync.replicas=2` cannot spare one of two replicas, which a reassignment may have left.
+        // A reassignment may have left only two replicas, and `min.insync.replicas=2` cannot spare
+        // one of them.
         let can_spare_one = self.scene.history.borrow().newest_image().is_some_and(|image| {
             image.topics().partitions().all(|(.., partition)| partition.isr.len() >= 3)
         });
@@ -31,7 +33,8 @@ impl Run {
         self.ask(|mut client| async move { client.audit().await });
     }
 
-    /// Mostly the metadata log is spared, so that the node stays up and has to report what it cannot serve.
+    /// Breaks a disk permanently. Usually the metadata log is spared, so that the node stays up and
+    /// must report the partitions that it cannot serve.
     fn break_disk(&mut self, place: usize) {
         self.bad_disks.insert(place);
         let (machine, data) = (self.machine(place), faults::data_dir());

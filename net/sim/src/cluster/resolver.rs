@@ -1,4 +1,4 @@
-//! Clusters whose nodes know each other by name, and a name service that hangs.
+//! Clusters whose nodes reach each other by host name, and a DNS resolver that hangs.
 
 use std::time::Duration;
 
@@ -24,9 +24,10 @@ pub(super) fn use_names(nodes: &mut [Node], layout: &Layout) {
 }
 
 impl Run {
-    /// Lookups take seconds and may then fail, on one node or on all. Broken connections make the nodes need them.
+    /// DNS lookups take seconds and may then fail, on one node or on all. Connections are reset, so
+    /// that the nodes need lookups.
     pub(super) fn slow_resolver(&mut self, place: usize) {
-        // A node that starts meanwhile knows no address, and so learns nothing.
+        // A node that starts meanwhile cannot resolve the others, so its metadata stays stale.
         self.scene.history.borrow_mut().outdated = true;
         let places = if self.rng.one_in(2) { place..place + 1 } else { 0..self.nodes.len() };
         let delay = Duration::from_millis(self.rng.between(100, 10_000));

@@ -6,7 +6,7 @@ use crate::node::Node;
 use crate::rng::Rng;
 use crate::run::{Options, node_settings};
 
-/// Which nodes have which role, by their places.
+/// The index ranges of the nodes that are brokers and controllers.
 pub(super) struct Layout {
     pub(super) brokers: Range<usize>,
     pub(super) controllers: Range<usize>,
@@ -28,7 +28,8 @@ impl Layout {
     }
 }
 
-/// What all nodes have in common. Some clusters are quick to take a node for dead, some have the defaults.
+/// The settings that all nodes share. Some clusters get short failure detection timeouts, others
+/// the defaults.
 pub(super) fn common(rng: &mut Rng, options: Options) -> Vec<String> {
     let mut settings = node_settings(rng);
     let own = [
@@ -37,7 +38,7 @@ pub(super) fn common(rng: &mut Rng, options: Options) -> Vec<String> {
         "default.replication.factor=3",
         "min.insync.replicas=2",
         "transaction.state.log.min.isr=2",
-        // Lets readers compare replicas.
+        // Lets the audit fetch from followers, to compare replicas.
         "replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector",
     ];
     settings.extend(own.map(str::to_owned));
@@ -55,20 +56,20 @@ pub(super) fn common(rng: &mut Rng, options: Options) -> Vec<String> {
         settings.push(format!("controller.quorum.election.backoff.max.ms={election}"));
         settings.push(format!("controller.quorum.fetch.timeout.ms={}", election * 2));
     }
-    // Nodes restart from snapshots, and a node that was down has to fetch a snapshot.
+    // Frequent snapshots: nodes restart from them, and a node that was down has to fetch one.
     if rng.one_in(2) {
         let bytes = rng.between(1_000, 6_000);
         settings.push(format!("metadata.log.max.record.bytes.between.snapshots={bytes}"));
         settings.push(format!("metadata.max.retention.bytes={}", rng.pick(&[1, 1, 1 << 20])));
     }
-    // A few batches are a backlog then, which a follower copies in turns.
+    // Small fetches: even a few batches are a backlog that a follower copies in several rounds.
     if rng.one_in(3) {
         settings.push(format!("replica.fetch.max.bytes={}", rng.between(1, 2_000)));
     }
     settings
 }
 
-/// Tells every node who it is, and where the controllers are.
+/// Sets each node's id, roles and listeners, and the quorum's voters.
 pub(super) fn introduce(nodes: &mut [Node], layout: &Layout) {
     let voter = |place: usize| format!("{}@{}:{CONTROLLERS}", place + 1, nodes[place].addr.ip());
     let voters: Vec<String> = layout.controllers.clone().map(voter).collect();

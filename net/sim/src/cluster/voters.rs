@@ -15,12 +15,13 @@ use crate::faults;
 use crate::rng::Rng;
 
 impl Run {
-    /// The others have followed this voter at its old address. When its successor dies they need it at the new one.
+    /// Restarts the active controller at a new address, then kills its successor. The other voters
+    /// know its old address, but need it at the new one for the election.
     pub(super) fn move_voter(&mut self) {
         self.loss.note_moved_voter();
         self.ask(|mut client| async move { client.upgrade_quorum().await });
         let moved = self.active_controller();
-        // A static voter cannot move unless every node is told.
+        // A static voter cannot move unless every node is reconfigured.
         if !self.has_port(moved, |_| true) {
             return;
         }
@@ -30,7 +31,7 @@ impl Run {
         settings::move_controller(&mut self.nodes[moved]);
         self.commits_within(ELECTION_MAX / 4);
         self.start(moved);
-        // Beside another fault no majority may be left.
+        // Stop here during another fault: killing the successor might leave no majority.
         if self.under_way > 1 || !self.has_port(moved, |port| port == settings::MOVED_CONTROLLER) {
             return;
         }
@@ -44,7 +45,7 @@ impl Run {
         self.start(successor);
     }
 
-    /// Waits a few seconds for the log to name a wanted port for this voter.
+    /// Waits a few seconds until the metadata log has a wanted port for this voter.
     fn has_port(&mut self, place: usize, is_wanted: fn(u16) -> bool) -> bool {
         let id = i32::from(self.machine(place).0);
         let found = Rc::new(Cell::new(false));
@@ -60,7 +61,7 @@ impl Run {
         found.get()
     }
 
-    /// Waits until any leader commits.
+    /// Waits until any quorum leader commits. Returns whether one did in time.
     fn commits_within(&mut self, longest: Duration) -> bool {
         self.await_fact(longest, |fact| matches!(fact, Fact::Committed { .. })).is_some()
     }
@@ -80,7 +81,8 @@ impl Run {
         others.iter().for_each(|other| self.world.heal(own, *other));
     }
 
-    /// The damaged voter starts first or soon, so that it could win an election against a voter that lags.
+    /// Damages a voter's metadata log. That voter starts first or soon, so that it could win an
+    /// election against a lagging voter.
     pub(super) fn damage_voter(&mut self) {
         self.loss.note_damaged_voter();
         let damaged = self.some_voter();
@@ -103,7 +105,8 @@ impl Run {
     }
 }
 
-/// Damages one file of the metadata log, or removes them all, and says how. It fails on a disk that has a fault.
+/// Damages one file of the metadata log, or removes them all. Returns a description. Fails if the
+/// disk has a fault.
 async fn damage(rt: &Rt, mut rng: Rng) -> io::Result<String> {
     let dir = faults::data_dir().join("__cluster_metadata-0");
     if rng.one_in(8) {
@@ -118,5 +121,5 @@ async fn damage(rt: &Rt, mut rng: Rng) -> io::Result<String> {
 
 /// Time for every voter to fetch what the leader has.
 const REPLICATION: Duration = Duration::from_secs(1);
-/// A node may still hang for 20 seconds from an earlier fault.
+/// Timeout for an election. A node may still be paused for 20 seconds by an earlier fault.
 const ELECTION_MAX: Duration = Duration::from_secs(40);

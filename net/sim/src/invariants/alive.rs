@@ -1,7 +1,7 @@
-//! When faults stop, the node serves again: it starts, takes records for every partition and gives
-//! all it has. What keeps it from that is noted where it shows; here, that every topic that is
-//! left was in fact read to its end. Design §3: "a panic costs its connection or stops its
-//! partition loudly", so none may happen in a run.
+//! When the faults stop, the node serves again: it starts, accepts records for every partition, and
+//! returns all that it has. Most such failures are recorded when they happen; this file checks that
+//! every remaining topic was read to its end. A panic closes its connection or stops its partition,
+//! so no panic may happen in a run.
 
 use super::Report;
 use crate::history::{Event, History};

@@ -1,5 +1,6 @@
-//! A broken broker costs the others bounded time: soon after its session has ended, no partition that has other
-//! replicas in sync waits for it. Some runs end with a broker that is cut off for good.
+//! A failed broker delays the others only for a bounded time: soon after its session has expired,
+//! it is in no ISR that has other members. To test this, some runs end with a broker that is cut
+//! off permanently.
 
 use super::Report;
 use crate::history::History;

@@ -1,9 +1,10 @@
-//! A group's committed offset never goes back: a reader gets the last acknowledged one, or one that
-//! was sent since. This holds over kills, power cuts and restarts, and from one member to the next.
+//! A group's committed offset never goes back: a reader gets the last acknowledged offset, or one
+//! that was sent since. This holds across kills, power cuts and restarts, and from one member to
+//! the next.
 //!
-//! A commit that was not answered may take effect later than younger ones: a core that stood still
-//! finds it in a connection that its client has long given up. Nothing in such a request tells that
-//! it is old, with Apache Kafka either; unless another member has the partition by then.
+//! A commit that got no response may take effect after newer ones: a paused core may find it on a
+//! connection that the client abandoned long ago. As with Apache Kafka, nothing in such a request
+//! shows that it is old, unless another member owns the partition by then.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -14,9 +15,9 @@ use crate::history::{Event, History, Place};
 #[derive(Default)]
 struct Known {
     acknowledged: Vec<Acknowledged>,
-    /// The highest.
+    /// The highest offset sent in a commit.
     sent: i64,
-    /// With the reigns that they are of.
+    /// The commits that got no response, as offset and reign.
     unanswered: BTreeSet<(i64, u64)>,
 }
 
@@ -31,7 +32,7 @@ pub(super) fn check(history: &History, report: &mut Report) {
     let mut deleted = BTreeSet::new();
     for (at, event) in &history.events {
         match event {
-            // The offsets go with the topic.
+            // Deleting a topic deletes its committed offsets.
             Event::DeleteSent { id } => drop(deleted.insert(*id)),
             Event::CommitSent { group, place, offset, reign } => {
                 let known = known.entry((group, *place)).or_default();
@@ -65,7 +66,8 @@ pub(super) fn check(history: &History, report: &mut Report) {
 }
 
 impl Known {
-    /// From where, if it may not have: between when it was asked for and when it was `told`.
+    /// If `offset`, requested at `asked` and returned at `told`, went back illegally, returns the
+    /// acknowledged offset that it fell from.
     fn went_back(&mut self, asked: Duration, told: Duration, offset: i64) -> Option<i64> {
         let is_before = |it: &&Acknowledged| it.at <= asked && it.offset > offset;
         let before = || self.acknowledged.iter().filter(is_before);
@@ -73,8 +75,8 @@ impl Known {
         let late = self.unanswered.iter().filter(|(late, _)| *late == offset);
         let mut late = late.filter(|(_, reign)| before().all(|it| it.reign == *reign));
         let Some(&(_, reign)) = late.next() else { return Some(highest) };
-        // The member that was told this offset continues from here, and no older commit counts any
-        // more.
+        // The member that received this offset continues from here, and older commits no longer
+        // count.
         self.acknowledged.retain(|it| !is_before(&it));
         self.acknowledged.push(Acknowledged { at: told, offset, reign });
         None
@@ -101,7 +103,7 @@ mod tests {
         Event::OffsetFetched { group: "g".to_owned(), place: PLACE, sent, offset }
     }
 
-    /// An event every 10 ms.
+    /// Counts the violations in a history that has one event every 10 ms.
     fn violations(events: Vec<Event>) -> usize {
         let events = (1..).map(|n| Duration::from_millis(10 * n)).zip(events).collect();
         let mut report = Report { invariant: "committed", found: Vec::new() };

@@ -1,6 +1,6 @@
-//! Offsets have no gaps and no order but their own: an answer to a fetch begins with the batch that
-//! holds the offset asked for, each batch follows the one before, leader epochs never fall, and
-//! nothing lies at or above the high watermark. (No topic of the workload is compacted.)
+//! Offsets are contiguous and in order. A Fetch response begins with the batch that holds the fetch
+//! offset, each batch follows the one before, leader epochs never decrease, and nothing is at or
+//! above the high watermark. (No topic of the workload is compacted.)
 
 use super::Report;
 use crate::history::{History, Read};

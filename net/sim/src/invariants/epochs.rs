@@ -1,7 +1,7 @@
-//! Who is told that it knows the leader epoch of a partition makes it known: from then on no earlier
-//! one is taken for right, and nothing is appended under one. Kafka: KIP-101, KIP-320. Of several nodes a
-//! former leader may not know for a while that it is one; what it appends then is never read, unless
-//! it is elected again before another leader has written, and so keeps its log.
+//! Once a broker has accepted a request with a partition's leader epoch, no earlier epoch is
+//! accepted and nothing is appended under one (KIP-101, KIP-320). In a cluster, a former leader may
+//! not know for a while that it was replaced. What it appends then is never read, unless it is
+//! elected again before another leader has written, and so keeps its log.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use super::Report;
 use crate::history::{History, Place, Read, Step};
 
 pub(super) fn check(history: &History, report: &mut Report) {
-    // Of each partition: since when, and the highest epoch that was taken for right.
+    // Per partition: the highest leader epoch accepted so far, and since when.
     let mut known: BTreeMap<Place, Vec<(Duration, i32)>> = BTreeMap::new();
     for read in &history.reads {
         if read.known_epoch == -1 {
@@ -50,7 +50,8 @@ fn appended(history: &History, read: &Read, known: &[(Duration, i32)], report: &
     }
 }
 
-/// Whether the leader of epoch `stale` in a cluster was elected again, and could keep its records.
+/// Whether the leader of epoch `stale` in a cluster was elected again, and so could keep its
+/// records.
 fn leads_again(history: &History, place: Place, stale: i32, floor: i32) -> bool {
     let leads = history.steps.iter().filter_map(|step| {
         let Step::Reported(_, Fact::Applied(image)) = step else { return None };
@@ -77,7 +78,7 @@ fn keeps_records(
     leads_in(floor, i32::MAX) && leads_in(stale + 1, next_written.unwrap_or(i32::MAX))
 }
 
-/// The highest epoch that somebody knew at a time.
+/// The highest leader epoch that had been accepted at time `at`.
 fn floor(known: &[(Duration, i32)], at: Duration) -> i32 {
     let before = known.partition_point(|(since, _)| *since <= at);
     before.checked_sub(1).map_or(-1, |last| known[last].1)

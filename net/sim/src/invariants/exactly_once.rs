@@ -1,6 +1,6 @@
-//! Each record of an idempotent producer is in its partition at most once, in the order of its
-//! sequences and without a gap, however often it was sent (KIP-98, KIP-679). A record without
-//! sequences is there at most as often as it was sent.
+//! Each record of an idempotent producer is in its partition at most once, in sequence order and
+//! without gaps, however often it was sent (KIP-98, KIP-679). A record without a sequence number is
+//! there at most as often as it was sent.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
-//! Nobody commits for a partition of another member: once a member was told that it owns a
-//! partition, commits of the previous owner are refused.
+//! No member commits for another member's partition: once a partition is assigned to a member,
+//! commits of its previous owner are rejected.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,10 +9,10 @@ use crate::history::{Event, History, Place, Told};
 
 pub(super) fn check(history: &History, report: &mut Report) {
     if history.outdated {
-        // A coordinator that does not know that there is another one speaks for a former group.
+        // A stale coordinator that does not know of its successor may still serve the old members.
         return;
     }
-    // When members were told last that they have it, by reign; and all that were told of a partition.
+    // By reign, when its member last received the assignment; by partition, all its assignments.
     let mut reigns: BTreeMap<u64, (Duration, u64)> = BTreeMap::new();
     let mut owners: BTreeMap<(&str, Place), Vec<(Duration, &Told)>> = BTreeMap::new();
     let mut sent: BTreeMap<(u64, i64), Duration> = BTreeMap::new();
@@ -31,7 +31,8 @@ pub(super) fn check(history: &History, report: &mut Report) {
                 let Some((had, member)) = reigns.get(reign) else { continue };
                 let Some(asked) = sent.get(&(*reign, *offset)) else { continue };
                 let owners = owners.get(&(group.as_str(), *place)).into_iter().flatten();
-                // Asked for when the committer had been told, so that it comes after that.
+                // Look for a new owner that sent its request after the committer got its
+                // assignment, and got its own before the commit was sent.
                 let mut later = owners.filter(|(told, owner)| {
                     owner.member != *member && owner.asked > *had && told < asked
                 });

@@ -1,5 +1,5 @@
-//! Nodes have equal metadata images at equal offsets, whether they decided the records, fetched them, or began
-//! with a snapshot. So a change that any node has applied stays.
+//! Nodes have equal metadata images at equal offsets, whether they wrote the records as controller,
+//! fetched them, or started from a snapshot. So a change that any node has applied is never lost.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +21,8 @@ pub(super) fn check(history: &History, report: &mut Report) {
             ));
         }
     }
-    // Two leaders may end their batches at different offsets.
+    // Two leaders may end their batches at different offsets, so also check that epochs never
+    // decrease.
     let applied = || images.values().map(|(node, image)| (node, image.provenance()));
     for ((one, before), (other, after)) in applied().zip(applied().skip(1)) {
         if after.epoch < before.epoch {

@@ -1,5 +1,6 @@
-//! Every follower in a partition's ISR has synced all records that were acknowledged with `acks=all`. This is
-//! checked at each acknowledgement and at each change of the metadata, since any of them may lead next.
+//! Every follower in a partition's ISR has synced all records that were acknowledged with
+//! `acks=all`, since any of them may become the next leader. This is checked at each
+//! acknowledgement and at each metadata change.
 
 use std::collections::BTreeMap;
 
@@ -13,11 +14,11 @@ use crate::history::{History, Step};
 
 #[derive(Default)]
 struct Replicas<'a> {
-    /// The newest that any node has applied.
+    /// The newest metadata image that any node has applied.
     image: Option<&'a Image>,
-    /// End of the acknowledged records.
+    /// The end offset of the acknowledged records, by partition.
     acked: BTreeMap<PartitionKey, Offset>,
-    /// What each follower reported last.
+    /// The synced offset that each follower reported last.
     synced: BTreeMap<(PartitionKey, BrokerId), Offset>,
 }
 
@@ -50,7 +51,8 @@ impl<'a> Replicas<'a> {
         if self.image.is_some_and(|known| known.provenance().end >= image.provenance().end) {
             return;
         }
-        // A leader reports nothing, so its last report as a follower is out of date when it steps down.
+        // A leader reports no synced offsets, so drop its last report as a follower: it is stale
+        // when the leader steps down.
         if let Some(before) = self.image.replace(image) {
             self.synced.retain(|(key, node), _| {
                 let partition = before.topics().partition(key.topic, key.partition);

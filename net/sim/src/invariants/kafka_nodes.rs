@@ -1,7 +1,8 @@
-//! Kafka's nodes accept all that we send them. Kafka's process ends when a response to a Fetch of the metadata log
+//! Apache Kafka's nodes can accept every response that we send. A Kafka process exits when a
+//! response to a Fetch of the metadata log
 //!
-//! - lowers its high watermark. Any earlier leader may have told it any committed offset, so only an offset that
-//!   the leader has committed in its own epoch is safe;
+//! - lowers its high watermark. An earlier leader may have reported any committed offset, so only
+//!   an offset that the leader has committed in its own epoch is safe;
 //! - names a leader without an address, or names the fetching node itself;
 //! - is a success from a node that does not name itself as the leader;
 //! - names a snapshot that is not ahead of its log.
@@ -33,7 +34,8 @@ pub(super) fn check(history: &History, report: &mut Report) {
     }
 }
 
-/// `committed` is the high watermark of the response's epoch.
+/// Says why a Kafka node would reject this response, if it would. `committed` is the high watermark
+/// of the response's epoch.
 fn fault_of(
     node: BrokerId,
     fetch: &MetadataFetch,

@@ -1,6 +1,6 @@
-//! While a majority of voters and enough sound in-sync replicas can talk, every partition gets a leader that serves,
-//! within a bounded time. Faults that never heal count too: some runs end with one, and then append to every
-//! partition.
+//! While a majority of voters and enough undamaged ISR members can reach each other, every
+//! partition gets a serving leader within a bounded time. This includes faults that never heal:
+//! some runs end with one, and then append to every partition.
 
 use std::time::Duration;
 
@@ -17,5 +17,5 @@ pub(super) fn check(history: &History, report: &mut Report) {
     }
 }
 
-/// The longest session, some rounds of electing a controller, and a client's timeout.
+/// The longest broker session, plus a few controller elections and a client's timeout.
 const WAIT_MAX: Duration = Duration::from_secs(25);

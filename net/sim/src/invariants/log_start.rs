@@ -1,5 +1,5 @@
-//! Records leave a partition only when that was asked for: the log start never lies behind the
-//! highest offset that DeleteRecords named. (The workload's topics keep everything else.)
+//! Records are deleted only on request: the log start offset never exceeds the highest offset that
+//! DeleteRecords named. (The workload's topics have no retention limit that would delete more.)
 
 use std::collections::BTreeMap;
 

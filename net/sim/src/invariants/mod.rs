@@ -1,4 +1,5 @@
-//! What must hold of every history. One file per property; to add one, add its file and its row.
+//! The invariants that every history must satisfy, one per file. To add one, add its file and a row
+//! in `TABLE`.
 
 mod acked;
 mod alive;
@@ -44,7 +45,7 @@ struct Report {
 }
 
 impl Report {
-    /// Notes one; of many the first few tell as much.
+    /// Records a violation. Only the first few are kept, since more would add nothing.
     fn violated(&mut self, message: String) {
         if self.found.len() < REPORTED_MAX {
             self.found.push(Violation { invariant: self.invariant, message });

@@ -1,7 +1,7 @@
-//! ListOffsets leads nobody astray: whatever offset it gave is acknowledged, so the log reaches it
-//! to the end of the run, which is a power cut; the latest is no lower than a high watermark that
-//! somebody was told before, the earliest no lower than where somebody was told that the log starts
-//! after DeleteRecords.
+//! ListOffsets never misleads a client. Every offset that it returns is committed, so the log still
+//! reaches it after the power cut that ends the run. The latest offset is not below any high
+//! watermark returned before. The earliest offset is not below any log start offset that
+//! DeleteRecords returned before.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +19,7 @@ pub(super) fn check(history: &History, report: &mut Report) {
     };
     // On a full disk a crash may undo a deletion.
     let full = history.events.iter().any(|(_, event)| matches!(event, Event::DiskFull));
-    // It is asked by name: another topic may have that by the time of the answer.
+    // ListOffsets uses topic names, and a deleted topic's name may be reused before the response.
     let mut deleted = BTreeSet::new();
     for (_, event) in &history.events {
         if let Event::DeleteSent { id } = event {

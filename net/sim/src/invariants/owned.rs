@@ -1,10 +1,10 @@
-//! No partition is owned twice in one generation of a group. Generations, and the epochs of KIP-848's
-//! members, only go up.
+//! No partition has two owners in one generation of a group. Generations, and the member epochs of
+//! KIP-848, only increase.
 //!
-//! Who owns a partition is what the group has told: a member owns it from the answer that says so until
-//! the member gives it up, or the group takes the member for none. A member does not see that at once.
-//! Hence two that own a partition are a violation only if the group has answered the first one as its
-//! member after the second one was told.
+//! A member owns a partition from the response that assigns it until the member gives it up or is
+//! removed from the group. A member does not notice its removal at once. So two owners are a
+//! violation only if the coordinator still accepted the first as a member after it assigned the
+//! partition to the second.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,20 +14,21 @@ use crate::history::{Event, History, Place, Told};
 
 #[derive(Default)]
 struct Known<'a> {
-    /// Since when members have what they have.
+    /// By group and partition: the members that own it, and since when.
     owners: BTreeMap<(&'a str, Place), BTreeMap<u64, Duration>>,
-    /// What each member had when somebody else was told to have it, and when that was.
+    /// By member: its partitions that were assigned to another member, with the time and that
+    /// member.
     robbed: BTreeMap<u64, Vec<(Duration, u64, Place)>>,
-    /// Who had what in a generation.
+    /// The owner of each partition in each generation.
     by_generation: BTreeMap<(&'a str, i32, Place), u64>,
-    /// By group, and by member.
+    /// The generations seen per group; `epochs` has the last one per member.
     generations: BTreeMap<&'a str, Vec<(Duration, i32)>>,
     epochs: BTreeMap<u64, i32>,
 }
 
 pub(super) fn check(history: &History, report: &mut Report) {
     if history.outdated {
-        // A coordinator that does not know that there is another one speaks for a former group.
+        // A stale coordinator that does not know of its successor may still serve the old members.
         return;
     }
     let mut known = Known::default();
@@ -55,7 +56,7 @@ pub(super) fn check(history: &History, report: &mut Report) {
 }
 
 impl<'a> Known<'a> {
-    /// Generations go up.
+    /// Checks that generations do not decrease.
     fn look_back(&mut self, at: Duration, told: &'a Told, report: &mut Report) {
         let Told { group, member, asked, generation, .. } = told;
         let is_new = !self.epochs.contains_key(member);
@@ -65,13 +66,14 @@ impl<'a> Known<'a> {
                 "member {member} of {group} was told generation {generation} after {former}"
             ));
         }
-        // A group that was empty in between begins anew in the other protocol.
+        // A group that became empty may restart its generations under the other protocol.
         if !told.alike {
             return;
         }
         let all = self.generations.entry(group).or_default();
         let before = all.iter().filter(|(told, _)| told < asked).map(|(_, generation)| *generation);
-        // Members of KIP-848 follow their group, each in its time.
+        // Check only new members: under KIP-848, existing ones catch up with the group epoch at
+        // their own pace.
         if let Some(former) = before.max().filter(|former| is_new && former > generation) {
             report.violated(format!(
                 "member {member} came to {group} in generation {generation}, after {former}"
@@ -80,7 +82,7 @@ impl<'a> Known<'a> {
         all.push((at, *generation));
     }
 
-    /// Nobody else has what somebody is told to have.
+    /// Checks that no other member owns the partitions in this assignment.
     fn look_around(&mut self, at: Duration, told: &'a Told, report: &mut Report) {
         let Told { group, member, asked, generation, .. } = told;
         for (place, _) in &told.has {
@@ -104,7 +106,8 @@ impl<'a> Known<'a> {
         }
     }
 
-    /// The member was one when it asked, or later: so it had what it had.
+    /// The member was still in the group at `asked`, so its partitions must not have been
+    /// reassigned before that.
     fn vouched(&mut self, member: u64, asked: Duration, report: &mut Report) {
         let Some(robbed) = self.robbed.get_mut(&member) else { return };
         robbed.retain(|(at, other, place)| {
@@ -137,7 +140,7 @@ mod tests {
         Event::Vouched { member, asked: Duration::from_millis(asked_ms) }
     }
 
-    /// An event every 10 ms.
+    /// Counts the violations in a history that has one event every 10 ms.
     fn violations(events: Vec<Event>) -> usize {
         let events = (1..).map(|n| Duration::from_millis(10 * n)).zip(events).collect();
         let mut report = Report { invariant: "owned", found: Vec::new() };
@@ -154,7 +157,7 @@ mod tests {
         let given_up = Event::GaveUp { member: 1, places: vec![PLACE] };
         let between = [&both[..1], &[given_up], &both[1..], &[vouched(1, 35)]].concat();
         assert_eq!(violations(between), 0);
-        // The second one's answer may be older than the first one's.
+        // The second member's response may be older than the first member's.
         let crossed = vec![told(1, 5, 1, false), told(2, 9, 2, false), vouched(1, 25)];
         assert_eq!(violations(crossed), 0);
     }

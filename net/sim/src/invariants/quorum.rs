@@ -1,6 +1,6 @@
-//! The metadata quorum has one leader in each epoch, and a controller votes for one candidate in each epoch.
-//! The leader commits only what a majority of the newest voters has synced, and a change is reported as done only
-//! when it is committed in the epoch in which it was decided.
+//! The metadata quorum has one leader per epoch, and a controller votes for one candidate per
+//! epoch. The leader commits only what a majority of the newest voter set has synced. A change is
+//! acknowledged only once it is committed in the epoch in which it was decided.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,8 @@ use crate::history::{History, Step};
 
 pub(super) fn check(history: &History, report: &mut Report) {
     let (mut leaders, mut votes) = (BTreeMap::new(), BTreeMap::new());
-    // The most that each node ever had: its Fetch may reach the leader after it has lost its disk.
+    // The highest offset that each node ever synced: its Fetch may reach the leader after it has
+    // lost its disk.
     let mut synced = BTreeMap::new();
     let (mut epochs, mut committed) = (BTreeMap::new(), BTreeMap::new());
     for step in &history.steps {

@@ -1,4 +1,5 @@
-//! A broker deletes a replica, or sets it aside, only after committed metadata has taken it from that broker.
+//! A broker deletes a replica, or sets it aside, only after committed metadata has removed that
+//! replica from the broker.
 
 use std::collections::BTreeSet;
 

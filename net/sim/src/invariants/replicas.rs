@@ -6,7 +6,7 @@ use crate::history::History;
 pub(super) fn check(history: &History, report: &mut Report) {
     for copy in &history.copies {
         let (original, node) = (&history.audits[copy.original], copy.node);
-        // The replicas' logs may start at other offsets for a while.
+        // The replicas' log start offsets may differ for a while.
         let start = original.log_start.max(copy.audit.log_start);
         let differs = (start..original.high_watermark)
             .find(|offset| original.records.get(offset) != copy.audit.records.get(offset));

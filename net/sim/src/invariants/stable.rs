@@ -1,6 +1,5 @@
-//! The record at an offset never changes and is the one produced there: every reader sees the same
-//! record at every time, sent to this partition, at the offset its producer was told. Kafka:
-//! "messages are immutable".
+//! The record at an offset never changes: every reader always sees the same record there, and it is
+//! one that a producer sent to this partition. Kafka: "messages are immutable".
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
-//! Deleted topics stay deleted, and created topics stay under their ids. Only operations answered
-//! before the list was requested count: the result of others is open.
+//! Deleted topics stay deleted, and created topics keep their ids. Only operations that completed
+//! before the Metadata request was sent count; the outcome of the others is unknown.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

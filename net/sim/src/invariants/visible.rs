@@ -1,6 +1,5 @@
-//! Nothing unsynced is visible under durability `sync`: whatever a consumer was given, with
-//! whatever acknowledgement it was produced, survives a power cut at any later moment. Every run
-//! ends with one. Design §3, invariant 8.
+//! With durability `sync`, consumers see only synced records. Whatever a consumer has read survives
+//! a later power cut, whatever `acks` it was produced with. Every run ends with a power cut.
 
 use super::Report;
 use crate::history::History;

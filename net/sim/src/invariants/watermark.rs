@@ -1,8 +1,8 @@
-//! The high watermark never goes back: who asks after an answer came gets one as high, on any
-//! connection; over restarts too, since what the leader shows is synced. Kafka: "the high
-//! watermark is monotonic" within a leader's reign. Of several nodes the next leader may be behind at first,
-//! and the former one may not know that it is; so only those readers are compared there that name the same
-//! epoch.
+//! The high watermark never goes back: a Fetch sent after a response gets one at least as high, on
+//! any connection. This holds across restarts too, since the leader exposes only synced records.
+//! Kafka: "the high watermark is monotonic" within a leader epoch. In a cluster the next leader may
+//! lag at first, and the old one may not know that it was replaced, so only reads with the same
+//! leader epoch are compared there.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,7 +11,8 @@ use super::Report;
 use crate::history::{History, Place};
 
 pub(super) fn check(history: &History, report: &mut Report) {
-    // Reads are in the order of their answers; of each partition: when, and the highest so far.
+    // Reads are in response order. Per partition and epoch: each response's time, and the highest
+    // high watermark so far.
     let mut highest: BTreeMap<(Place, i32), Vec<(Duration, i64)>> = BTreeMap::new();
     for read in &history.reads {
         let epoch = if history.several { read.known_epoch } else { -1 };

@@ -1,4 +1,4 @@
-//! The one who makes and deletes topics, trims partitions, and lists what there is.
+//! The admin client: creates, deletes and lists topics, and deletes records.
 
 use wire::api_key::ApiKey;
 use wire::error_code::ErrorCode;
@@ -33,13 +33,13 @@ pub(super) async fn run(mut client: Client) {
     }
 }
 
-/// What it may delete.
+/// Whether the admin client may delete this topic.
 fn is_its_own(topic: &Topic) -> bool {
     !topic.doomed && topic.name != SHARED
 }
 
 async fn create_some(client: &mut Client, made: &mut u32) {
-    // A free name, sometimes one that was used before.
+    // Pick a free name, sometimes that of a deleted topic.
     let name = {
         let topics = client.scene.topics.borrow();
         let gone = topics.iter().filter(|topic| topic.doomed);
@@ -66,8 +66,8 @@ async fn delete(client: &mut Client) {
         (live[index].name.clone(), live[index].id)
     };
     client.scene.note(Event::DeleteSent { id });
-    // A broker that cannot reach the controller forwards a request later, as Kafka's do: another topic may have
-    // the name by then.
+    // In a cluster, delete by id. A broker that cannot reach the controller forwards the request
+    // later, as Kafka's do, and another topic may have the name by then.
     let by_id = client.rng.one_in(2) || !client.scene.is_alone();
     loop {
         client.turn_to_any();
@@ -88,7 +88,8 @@ async fn delete(client: &mut Client) {
             Some(ErrorCode::UNKNOWN_TOPIC_ID | ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
                 if client.scene.history.borrow().outdated =>
             {
-                // By an earlier attempt, or the controller was replaced before it heard of the topic.
+                // Inconclusive: an earlier attempt deleted the topic, or a stale controller never
+                // knew it.
                 return;
             }
             Some(
@@ -117,7 +118,7 @@ async fn trim(client: &mut Client) {
 }
 
 impl Client {
-    /// Makes a topic.
+    /// Creates a topic.
     pub(super) async fn create(&mut self, name: &str, partitions: i32) {
         let topic = CreatableTopic {
             name,
@@ -138,13 +139,13 @@ impl Client {
                 self.scene.note(Event::Created { name: name.clone(), id });
                 self.scene.topics.borrow_mut().push(Topic { name, id, partitions, doomed: false });
             }
-            // An attempt without an answer may have made it.
+            // An earlier attempt that got no response may have created it.
             Some((ErrorCode::TOPIC_ALREADY_EXISTS, _)) | None => drop(self.list_topics().await),
             Some((code, _)) => self.scene.say(|| format!("{name} is not created: {code}")),
         }
     }
 
-    /// Has everything before an offset deleted; `None` without an answer.
+    /// Deletes the records below an offset. Returns `None` if there is no response.
     pub(super) async fn delete_records(&mut self, place: Place, before: i64) -> Option<ErrorCode> {
         let name = self.scene.name_of(place.topic)?;
         self.scene.note(Event::TrimSent { place, before });
@@ -167,7 +168,7 @@ impl Client {
         Some(code)
     }
 
-    /// Lists all topics and notes the new ones. `None` without an answer.
+    /// Lists all topics and records the new ones. Returns `None` if there is no response.
     pub(crate) async fn list_topics(&mut self) -> Option<Vec<(String, Uuid)>> {
         let request = MetadataRequest { topics: None, ..MetadataRequest::default() };
         self.turn_to_any();
@@ -175,7 +176,7 @@ impl Client {
         let sent = self.scene.now();
         let answer = self.ask(12, &request, |cur, version| {
             let response = MetadataResponse::decode(cur, version)?;
-            // The node's own topics are looked at through what they are for, as is that of transactions.
+            // Skip internal topics and the transactions' ledger topic: they have their own checks.
             let others = |topic: &MetadataResponseTopic<'_>| {
                 !topic.is_internal && topic.name != Some(LEDGER)
             };
@@ -202,7 +203,7 @@ impl Client {
     }
 }
 
-/// Who leads the partitions of a topic.
+/// The leader and replicas of each partition of a topic.
 pub(super) fn leads(topic: &MetadataResponseTopic<'_>) -> Vec<Lead> {
     let partitions = topic.partitions.iter();
     let lead = |part: MetadataResponsePartition<'_>| Lead {
@@ -215,7 +216,7 @@ pub(super) fn leads(topic: &MetadataResponseTopic<'_>) -> Vec<Lead> {
     partitions.map(lead).collect()
 }
 
-/// The topic that members of groups read. It stays.
+/// The topic that group members consume. It is never deleted.
 pub(super) const SHARED: &str = "shared";
-/// Enough for all cores to have some.
+/// The most topics at a time: enough for every core to own partitions.
 const TOPICS_MAX: usize = 5;

@@ -1,4 +1,4 @@
-//! When the faults are over: the node must serve, and everything it holds is read.
+//! The audit after the faults are over: the node must serve, and everything that it holds is read.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,8 +12,8 @@ use super::reading::Wish;
 use crate::history::{AppendWait, Audit, Place};
 
 impl Client {
-    /// Appends a record to every partition that exists, and reads all of them from start to end.
-    /// What does not come to pass in time is a violation.
+    /// Appends a record to every existing partition, and reads each from start to end. Any step
+    /// that times out is a violation.
     pub(crate) async fn audit(&mut self) {
         let deadline = self.scene.now() + PATIENCE;
         let listed = loop {
@@ -42,7 +42,7 @@ impl Client {
         }
     }
 
-    /// The disk is full: existing records can be read and deleted.
+    /// Checks that existing records can be read and deleted while the disk is full.
     pub(crate) async fn check_full(&mut self, places: &[Place]) {
         let deadline = self.scene.now() + PATIENCE;
         let mut left = places.to_vec();
@@ -71,7 +71,7 @@ impl Client {
         }
     }
 
-    /// There is room again: every partition takes records.
+    /// Checks that every partition accepts records once the disk has room again.
     pub(crate) async fn check_room(&mut self, places: &[Place]) {
         for place in places {
             if !self.append(*place).await {
@@ -150,10 +150,10 @@ impl Client {
                 }
             }
             if code == Some(ErrorCode::UNKNOWN_TOPIC_ID) && self.scene.is_doomed(place.topic) {
-                // A broker has forwarded the deletion late, after the topics were listed.
+                // A broker forwarded the topic's deletion late, after the topics were listed.
                 return true;
             }
-            // Perhaps the leader epoch has changed.
+            // Refresh the metadata: the leader epoch may have changed.
             self.list_topics().await;
             if self.scene.now() > deadline {
                 let message = format!("{place} cannot be read from {from}: {code:?}");
@@ -165,7 +165,7 @@ impl Client {
     }
 }
 
-/// All that one answer may hold.
+/// A fetch of as much as one response may hold.
 fn whole(place: Place, from: i64) -> Wish {
     Wish {
         places: vec![(place, from)],
@@ -177,5 +177,6 @@ fn whole(place: Place, from: i64) -> Wish {
     }
 }
 
-/// A healthy node answers in milliseconds; what recovery takes is far below.
+/// Timeout for an audit step. A healthy node responds in milliseconds, and recovery takes far less
+/// than this.
 pub(super) const PATIENCE: Duration = Duration::from_secs(60);

@@ -1,5 +1,5 @@
-//! A consumer that belongs to no group's members, notes how far it has come in a group of its own,
-//! and asks.
+//! A standalone consumer that commits and fetches offsets under its own group id, without joining
+//! the group.
 
 use std::collections::BTreeSet;
 
@@ -34,7 +34,7 @@ pub(super) async fn run(mut client: Client) {
                 client.commit(&Commit { group: &group, committer, place, offset: next }).await
             }
         };
-        // Until somebody looks for a coordinator there is none.
+        // The coordinator does not exist until a client sends FindCoordinator.
         if code == Some(ErrorCode::NOT_COORDINATOR) {
             client.find_coordinator(&group).await;
         }
@@ -44,7 +44,7 @@ pub(super) async fn run(mut client: Client) {
     }
 }
 
-/// How far a group has come in a partition.
+/// An offset commit for one partition.
 pub(super) struct Commit<'a> {
     pub(super) group: &'a str,
     pub(super) committer: Committer<'a>,
@@ -52,24 +52,24 @@ pub(super) struct Commit<'a> {
     pub(super) offset: i64,
 }
 
-/// Who says so.
+/// The member that sends a commit.
 #[derive(Clone, Copy)]
 pub(super) struct Committer<'a> {
-    /// Or epoch.
+    /// The generation or, in a consumer group, the member epoch.
     pub(super) generation: i32,
-    /// Its id.
+    /// The member id.
     pub(super) member: &'a str,
     /// See [`Event::CommitSent`].
     pub(super) reign: u64,
 }
 
 impl Committer<'_> {
-    /// One who is no member.
+    /// A committer that is not a member of the group.
     const NOBODY: Self = Self { generation: -1, member: "", reign: 0 };
 }
 
 impl Client {
-    /// Asks for everything that was committed in the run.
+    /// Fetches the offset of every group and partition that had a commit in the run.
     pub(crate) async fn audit_offsets(&mut self) {
         let committed: BTreeSet<(String, Place)> = {
             let history = self.scene.history.borrow();
@@ -112,7 +112,7 @@ impl Client {
         Some(code)
     }
 
-    /// Notes it. `None` without an answer.
+    /// Commits an offset and records that in the history. Returns `None` if there is no response.
     pub(super) async fn commit(&mut self, commit: &Commit<'_>) -> Option<ErrorCode> {
         let Commit { group, committer, place, offset } = *commit;
         let partition = OffsetCommitRequestPartition {
@@ -148,7 +148,8 @@ impl Client {
         code
     }
 
-    /// Asks for it, as somebody with this member id and epoch, or nobody. `None` without an answer.
+    /// Fetches a committed offset, as the member `who` (id and epoch) or as a non-member. Returns
+    /// `None` if there is no response.
     pub(super) async fn fetch_offset(
         &mut self,
         group: &str,

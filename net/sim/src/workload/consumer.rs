@@ -1,5 +1,5 @@
-//! A consumer without a group: reads on where it was, or somewhere else, in every size, and asks
-//! for offsets in between.
+//! A consumer without a group. It fetches with varying sizes, from its position or a random offset,
+//! and sends ListOffsets in between.
 
 use std::collections::BTreeMap;
 
@@ -88,7 +88,7 @@ fn wish(
 }
 
 impl Client {
-    /// An offset by a special timestamp; `None` when there is none to be had.
+    /// Looks up an offset with ListOffsets; `None` if the request fails.
     pub(super) async fn list_offset(&mut self, place: Place, timestamp: i64) -> Option<i64> {
         let name = self.scene.name_of(place.topic)?;
         let partition = ListOffsetsPartition {
@@ -121,11 +121,12 @@ impl Client {
     }
 }
 
-/// Clients ask for Metadata from time to time, each at another one.
+/// A client refreshes its metadata in one round out of this many, so clients do it at different
+/// times.
 const METADATA_ONE_IN: u64 = 15;
-/// ListOffsets' timestamp for the high watermark.
+/// The ListOffsets timestamp for the high watermark.
 pub(crate) const LATEST: i64 = -1;
-/// For the log start.
+/// The ListOffsets timestamp for the log start offset.
 pub(crate) const EARLIEST: i64 = -2;
-/// For the record with the largest timestamp.
+/// The ListOffsets timestamp for the record with the largest timestamp.
 pub(crate) const NEWEST: i64 = -3;

@@ -1,5 +1,5 @@
-//! What each node has, when nothing else goes on: the same metadata, and the same records of every
-//! partition.
+//! Checks, while no other client is active, that all nodes have the same metadata and all replicas
+//! the same records.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,7 +17,8 @@ use super::reading::raw_parts;
 use crate::history::{Audit, Copy, Lead, Place};
 
 impl Client {
-    /// Waits until all nodes say of all topics what the newest metadata has, and every replica is in sync.
+    /// Waits until every node's Metadata response matches the newest metadata, and every replica is
+    /// in the ISR.
     pub(crate) async fn wait_for_calm(&mut self) {
         let began = self.scene.now();
         let deadline = began + PATIENCE * 2;
@@ -31,7 +32,8 @@ impl Client {
                 let invariant = if trouble.contains("say") { "images" } else { "alive" };
                 return self.scene.violate(invariant, trouble);
             }
-            // A cluster that is not back at once waits for a timeout of seconds.
+            // Poll less and less often: a cluster that is not back at once is waiting for a timeout
+            // of seconds.
             let waited = self.scene.now() - began;
             self.scene.rt.sleep((waited / 4).min(Duration::from_secs(2))).await;
             self.back_off().await;
@@ -40,7 +42,7 @@ impl Client {
         self.scene.say(|| "all nodes are in sync".to_owned());
     }
 
-    /// Why there is no calm yet.
+    /// Says why the cluster has not converged yet, or `None` if it has.
     fn trouble(&self, told: &[Option<Vec<Lead>>]) -> Option<String> {
         for (id, told) in (1..).zip(told) {
             let Some(leads) = told else { return Some(format!("node {id} does not answer")) };
@@ -49,7 +51,7 @@ impl Client {
                 return Some(format!("node {id}: not all replicas are back: {lead:?}"));
             }
         }
-        // All brokers may be behind the controller alike.
+        // Compare with the newest image, because all brokers may lag behind the controller equally.
         let newest = self.scene.history.borrow().newest_image().map(leads_in);
         let differ = told.iter().any(|other| *other != newest);
         differ.then(|| format!("the nodes say {told:?}, but the metadata has {newest:?}"))
@@ -102,7 +104,7 @@ impl Client {
         leads.iter().any(|lead| lead.place == place && !lead.replicas.contains(&id))
     }
 
-    /// Reads what a node has of a partition, up to the high watermark of its leader.
+    /// Reads one node's replica of a partition, up to the leader's high watermark.
     async fn read_copy(&mut self, node: usize, mut copy: Audit) -> Option<Audit> {
         let deadline = self.scene.now() + PATIENCE;
         let mut from = copy.log_start;
@@ -120,7 +122,7 @@ impl Client {
             };
             let request = FetchRequest {
                 max_bytes: 1 << 20,
-                // Whoever says where it is may read from followers.
+                // A consumer that gives a rack may read from followers.
                 rack_id: "nowhere",
                 topics: vec![topic].into(),
                 ..FetchRequest::default()
@@ -129,7 +131,8 @@ impl Client {
             let parts = self.ask(16, &request, raw_parts).await.unwrap_or_default();
             let code = parts.first().map(|part| part.code);
             if code == Some(ErrorCode::OFFSET_OUT_OF_RANGE) {
-                // Nobody was told that records were deleted, and the leader has them.
+                // This replica has deleted records that the leader still has: no client saw that
+                // deletion succeed.
                 from += 1;
                 copy.log_start = from;
                 continue;

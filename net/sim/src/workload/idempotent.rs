@@ -1,6 +1,6 @@
-//! An idempotent producer as Kafka's clients are: acks=all, several batches of a partition in
-//! flight, and after a failure all that is not acknowledged again, in order, with its sequences.
-//! What it gives up on is never sent under the same producer id again.
+//! An idempotent producer that behaves like Kafka's clients: acks=all, and several batches of a
+//! partition in flight. After a failure it resends all unacknowledged batches in order, with their
+//! sequences. A batch that it gives up on is never sent again under the same producer id.
 
 use std::collections::BTreeMap;
 
@@ -22,12 +22,12 @@ pub(super) struct Identity {
 }
 
 impl Identity {
-    /// What the next batch of a partition says of its producer.
+    /// The producer id, epoch and base sequence for the next batch of a partition.
     pub(super) fn next(&self, place: Place) -> (i64, i16, i32) {
         (self.id, self.epoch, self.next.get(&place).copied().unwrap_or(0))
     }
 
-    /// The batch has its sequences.
+    /// Advances the partition's next sequence past this batch.
     pub(super) fn passed(&mut self, batch: &Prepared) {
         *self.next.entry(batch.place).or_insert(0) += batch.count;
     }
@@ -85,7 +85,7 @@ pub(super) async fn introduce(client: &mut Client) -> Option<Identity> {
     Some(Identity { id, epoch, next: BTreeMap::new() })
 }
 
-/// Sends batches of one partition until all are acknowledged; false when it gives up.
+/// Sends one partition's batches until all are acknowledged. Returns false if it gives up.
 async fn deliver(client: &mut Client, mut left: Vec<Prepared>) -> bool {
     let mut refusals = 0;
     while !left.is_empty() {
@@ -115,8 +115,8 @@ async fn deliver(client: &mut Client, mut left: Vec<Prepared>) -> bool {
     true
 }
 
-/// Sends all that is left at once and takes in the answers; `Some` is the error of the first
-/// batch that was refused.
+/// Sends all remaining batches at once and processes the responses. `Some` is the error of the
+/// first batch that was rejected.
 async fn round(client: &mut Client, left: &mut Vec<Prepared>) -> Result<Option<ErrorCode>, Lost> {
     let mut pending = Vec::new();
     if let Some(first) = left.first() {
@@ -147,7 +147,8 @@ async fn round(client: &mut Client, left: &mut Vec<Prepared>) -> Result<Option<E
         note_told(&client.scene, &left[index], *told);
         match *told {
             Told { code, .. } if code.is_ok() => done.push(left[index].number),
-            // A later batch cannot fit once an earlier one was refused: only the first counts.
+            // Only the first error counts: after a rejected batch, the later ones are out of
+            // sequence.
             Told { code, .. } => refused = refused.or(Some(code)),
         }
     }
@@ -159,5 +160,5 @@ fn keep_others(left: &mut Vec<Prepared>, done: &[usize]) {
     left.retain(|batch| !done.contains(&batch.number));
 }
 
-/// As many batches as a broker remembers of a producer.
+/// As many batches as a broker remembers per producer.
 const IN_FLIGHT_MAX: u64 = 5;

@@ -1,5 +1,5 @@
-//! Clients that turn to one given broker, for the faults that replace leaders. Brokers are named by their
-//! places: one less than `node.id`.
+//! Clients that send to one given broker, for the faults that replace leaders. A broker is given by
+//! its index: `node.id` minus one.
 
 use wire::error_code::ErrorCode;
 use wire::msg::alter_partition_reassignments::{
@@ -17,8 +17,9 @@ use super::produce::{PRODUCE_VERSION, Size, answers, note_sent, note_told, prepa
 use crate::history::Place;
 
 impl Client {
-    /// Assigns partitions to `replicas`, and has the first of them elected. That broker gets the requests, so
-    /// it leads when they end. Other faults may prevent the move, which does no harm.
+    /// Reassigns partitions to `replicas` and elects the first of them. The requests go to that
+    /// broker, so it leads when they complete. Other faults may prevent the move, which does no
+    /// harm.
     pub(crate) async fn move_leaders(mut self, places: Vec<Place>, replicas: [usize; 3]) {
         self.routes.to = replicas[0];
         let ids = replicas.map(|place| i32::try_from(place + 1).expect("few nodes"));
@@ -53,7 +54,8 @@ impl Client {
             .await;
     }
 
-    /// Sends one request with `acks=all` and a batch for each partition, with time for two elections.
+    /// Sends one `acks=all` request with a batch for each partition, and a timeout long enough for
+    /// two elections.
     pub(crate) async fn produce_patiently(mut self, broker: usize, places: Vec<Place>) {
         self.routes.to = broker;
         let batch = |place| prepare(&self.scene, &mut self.rng, place, -1, None, Size::Any);
@@ -67,7 +69,8 @@ impl Client {
         }
     }
 
-    /// Requests the end of partitions from a broker that must not claim to know it.
+    /// Sends ListOffsets for the latest offsets to a deposed leader, which must return only
+    /// retriable errors.
     pub(crate) async fn expect_retriable_errors(mut self, broker: usize, places: Vec<Place>) {
         self.routes.to = broker;
         let named = self.by_topic(&places);
@@ -100,7 +103,8 @@ impl Client {
         }
     }
 
-    /// Partitions of the topics that clients know, by name. Those of one topic must stand together.
+    /// Groups partitions by topic name, skipping unknown topics. A topic's partitions must be
+    /// adjacent in `places`.
     fn by_topic(&self, places: &[Place]) -> Vec<(String, Vec<i32>)> {
         let topics = places.chunk_by(|one, next| one.topic == next.topic);
         let named = |places: &[Place]| {
@@ -111,6 +115,6 @@ impl Client {
     }
 }
 
-/// Just below the time for which a client waits for a response.
+/// The timeout inside requests: just below the client's own request timeout.
 const TIMEOUT_MS: i32 = 4_500;
 const PREFERRED: i8 = 0;

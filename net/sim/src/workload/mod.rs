@@ -1,8 +1,8 @@
-//! The clients: several at once, each with its own connection and its own random choices.
+//! The simulated clients. Several run at once, each with its own connections and random generator.
 //!
-//! One admin makes, deletes and trims topics, so that what exists is known in order. Producers
-//! number their records; consumers note all they read. Everyone reconnects and goes on when the
-//! node goes away, until the run's operations are done.
+//! A single admin client creates and deletes topics and records, so the order of those changes is
+//! known. Producers number their records, and consumers record all that they read. When a node goes
+//! away, every client reconnects and continues until the run's operations are done.
 
 pub(crate) mod admin;
 pub(crate) mod audit;
@@ -43,22 +43,22 @@ use crate::rng::Rng;
 /// What the clients of a run share.
 pub(crate) struct Scene {
     pub(crate) rt: Rt,
-    /// Of every broker.
+    /// The addresses of all brokers.
     pub(crate) addrs: Vec<SocketAddr>,
     pub(crate) history: RefCell<History>,
     pub(crate) topics: RefCell<Vec<Topic>>,
-    /// Answered requests so far, and when to stop.
+    /// The requests completed so far; `operations_max` is when to stop.
     pub(crate) operations: Cell<u32>,
     pub(crate) operations_max: u32,
     attempts: Cell<u32>,
-    /// How much longer clients think than they would.
+    /// A factor on the clients' think time.
     pub(crate) leisure: Cell<u64>,
-    /// Clients that have not ended.
+    /// The number of clients that are still running.
     pub(crate) busy: Cell<usize>,
     offers: RefCell<BTreeSet<ApiKey>>,
-    /// Those who have done their operations, as they stand.
+    /// The group members that have finished their operations, kept for the final check.
     members: RefCell<Vec<member::Member>>,
-    /// The last number that was given out.
+    /// The last unique number that `number` returned.
     numbers: Cell<u64>,
     pub(crate) ledger: transactions::Ledger,
 }
@@ -69,7 +69,7 @@ pub(crate) struct Topic {
     pub(crate) name: String,
     pub(crate) id: Uuid,
     pub(crate) partitions: i32,
-    /// Its deletion was asked for.
+    /// Whether a request to delete the topic was sent.
     pub(crate) doomed: bool,
 }
 
@@ -77,10 +77,10 @@ pub(crate) struct Topic {
 pub(crate) struct Client {
     pub(crate) scene: Rc<Scene>,
     pub(crate) rng: Rng,
-    /// By node, see [`Routes`].
+    /// The open connections by node index; see [`Routes`].
     connections: BTreeMap<usize, Connection>,
     routes: Routes,
-    /// Leader epochs as this client was last told by Metadata: it may be wrong by now.
+    /// The leader epochs from this client's last Metadata response; they may be stale.
     pub(crate) epochs: BTreeMap<Place, i32>,
 }
 
@@ -128,7 +128,7 @@ impl Scene {
         }
     }
 
-    /// Starts a client. The run goes on until it has ended.
+    /// Starts a client. The run continues until that client ends.
     pub(crate) fn start<F: Future<Output = ()> + 'static>(
         self: &Rc<Self>,
         rng: &mut Rng,
@@ -151,18 +151,18 @@ impl Scene {
         Duration::from_nanos(self.rt.now().as_nanos())
     }
 
-    /// Whether there is one node only.
+    /// Whether the run has a single broker.
     pub(crate) fn is_alone(&self) -> bool {
         self.addrs.len() == 1
     }
 
-    /// How many nodes have a copy of each partition.
+    /// The replication factor of the workload's topics.
     pub(crate) fn replicas(&self) -> i16 {
         i16::try_from(self.addrs.len().min(3)).expect("few")
     }
 
-    /// How often a producer is refused before it gives up, as a client's delivery timeout has it. Where
-    /// another node has to take over, it waits for that.
+    /// How many rejections a producer tolerates before it gives up, like a delivery timeout. In a
+    /// cluster it allows time for a failover.
     pub(crate) fn refusals_max(&self) -> u32 {
         if self.is_alone() { 30 } else { 1_000 }
     }
@@ -172,13 +172,13 @@ impl Scene {
         drop(self.members.take());
     }
 
-    /// Counts operations from here on.
+    /// Resets the operation counters.
     pub(crate) fn begin_count(&self) {
         self.operations.set(0);
         self.attempts.set(0);
     }
 
-    /// Whether the clients have done what they are for.
+    /// Whether the clients have used up their operations or attempts.
     pub(crate) fn is_over(&self) -> bool {
         self.operations.get() >= self.operations_max
             || self.attempts.get() >= self.operations_max.saturating_mul(ATTEMPTS_PER_OPERATION)
@@ -196,12 +196,12 @@ impl Scene {
         self.history.borrow().say(self.now(), line);
     }
 
-    /// Whether the node serves an API; known once someone was connected.
+    /// Whether the node serves an API. This is known once a client has connected.
     pub(crate) fn offers(&self, api: ApiKey) -> bool {
         self.offers.borrow().contains(&api)
     }
 
-    /// A partition of a topic that is not known to be going.
+    /// A random partition of a topic that is not being deleted.
     pub(crate) fn some_place(&self, rng: &mut Rng) -> Option<Place> {
         let topics = self.topics.borrow();
         let live: Vec<&Topic> = topics.iter().filter(|topic| !topic.doomed).collect();
@@ -213,18 +213,18 @@ impl Scene {
         Some(Place { topic: topic.id, partition: i32::try_from(partition).expect("few") })
     }
 
-    /// The name of a topic that is known.
+    /// The name of a topic that the clients know.
     pub(crate) fn name_of(&self, topic: Uuid) -> Option<String> {
         let topics = self.topics.borrow();
         topics.iter().find(|known| known.id == topic).map(|known| known.name.clone())
     }
 
-    /// Whether the topic's deletion was asked for.
+    /// Whether a request to delete the topic was sent.
     pub(crate) fn is_doomed(&self, topic: Uuid) -> bool {
         self.topics.borrow().iter().any(|known| known.id == topic && known.doomed)
     }
 
-    /// A number that nothing else in the run has; never 0.
+    /// A number that is unique in the run, and never 0.
     fn number(&self) -> u64 {
         self.numbers.set(self.numbers.get() + 1);
         self.numbers.get()
@@ -253,14 +253,14 @@ impl Client {
         self.scene.rt.sleep(Duration::from_micros(micros)).await;
     }
 
-    /// Waits as long as a client does before it tries again.
+    /// Waits before a retry, and marks the client's routes as stale.
     pub(crate) async fn back_off(&mut self) {
         self.doubt();
         let millis = self.rng.between(5, 60);
         self.scene.rt.sleep(Duration::from_millis(millis)).await;
     }
 
-    /// The connection to the node that is asked now, made if there is none.
+    /// The connection to the current target node, opened if there is none.
     pub(crate) async fn connection(&mut self) -> Result<&mut Connection, Lost> {
         let to = self.routes.to;
         if !self.connections.contains_key(&to) {
@@ -280,13 +280,13 @@ impl Client {
         Ok(self.connections.get_mut(&to).expect("made above"))
     }
 
-    /// Notes that an answer came.
+    /// Counts a completed request.
     pub(crate) fn answered(&self) {
         self.scene.attempts.set(self.scene.attempts.get() + 1);
         self.scene.count();
     }
 
-    /// Gives the connection up, for this reason, and waits a little.
+    /// Drops the connection after the error `why`, and backs off.
     pub(crate) async fn lost(&mut self, why: Lost) {
         self.connections.remove(&self.routes.to);
         self.scene.say(|| format!("connection lost: {why}"));
@@ -297,7 +297,7 @@ impl Client {
         self.back_off().await;
     }
 
-    /// Asks; `None` when the connection was lost.
+    /// Sends a request and returns its response; `None` if the connection was lost.
     pub(crate) async fn ask<'q, Q: Message<'q>, T>(
         &mut self,
         version: i16,
@@ -321,5 +321,5 @@ impl Client {
     }
 }
 
-/// A run whose node stays away ends all the same.
+/// Limits the attempts, so that a run ends even if its node never comes back.
 const ATTEMPTS_PER_OPERATION: u32 = 20;

@@ -1,8 +1,9 @@
-//! An idempotent producer with much to send, as Kafka's clients are under load: batches of some
-//! 100 KB, five of a partition under way at all times on one connection. After a disconnect or a
-//! refusal all that is not acknowledged goes again, in order, before anything new.
+//! An idempotent producer under load, like Kafka's clients: batches of about 100 KB, with five per
+//! partition always in flight on one connection. After a disconnect or a rejection it resends all
+//! unacknowledged batches in order, before any new one.
 //!
-//! Such requests come one behind another into one append, wait for memory, and are refused in rows.
+//! This exercises requests that are merged into one append, wait for memory, and are rejected in a
+//! row.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -49,7 +50,7 @@ impl Burst {
         self.unsent == 0 && self.left.is_empty()
     }
 
-    /// Sends until all is acknowledged; false when it gives up.
+    /// Sends until all batches are acknowledged. Returns false if it gives up.
     async fn deliver(mut self, client: &mut Client, me: &mut Identity) -> bool {
         let mut refusals = 0;
         while !self.is_done() {
@@ -79,8 +80,8 @@ impl Burst {
         true
     }
 
-    /// Keeps the pipe full until all is acknowledged, or something was refused and the rest of what
-    /// was under way is answered; `Some` is the first refusal.
+    /// Keeps the pipeline full until all batches are acknowledged, or until one is rejected and the
+    /// others in flight have their responses. `Some` is the first error.
     async fn stream(
         &mut self,
         client: &mut Client,
@@ -109,19 +110,21 @@ impl Burst {
             };
             note_told(&client.scene, &batch, *told);
             if told.code.is_ok() {
-                // Behind a refused batch it keeps its place: a broker remembers only the last five sequences.
+                // Keep a batch that follows a rejected one in the queue: a broker remembers only
+                // the last five.
                 if refused.is_none() {
                     self.left.retain(|other| other.number != batch.number);
                     sent -= 1;
                 }
             } else {
-                // Batches sent behind a refused one cannot fit: only the first refusal counts.
+                // Only the first error counts: after a rejected batch, the later ones are out of
+                // sequence.
                 refused = refused.or(Some(told.code));
             }
         }
     }
 
-    /// The batch behind the first `sent` of those left: one of them, or a new one.
+    /// The next batch to send after the first `sent` unacknowledged ones: a resend, or a new batch.
     fn next(&mut self, client: &mut Client, me: &mut Identity, sent: usize) -> Option<Prepared> {
         if sent == self.left.len() {
             self.unsent = self.unsent.checked_sub(1)?;
@@ -140,9 +143,9 @@ impl Burst {
     }
 }
 
-/// As many batches as a broker remembers of a producer.
+/// As many batches as a broker remembers per producer.
 const UNDER_WAY_MAX: u64 = 5;
 const BURST_MAX: u64 = 12;
-/// Of a run: enough to fill segments.
+/// The batches per run: enough to fill segments.
 const BATCHES_MAX: u64 = 40;
 const PAUSE_MS_MAX: u64 = 30;

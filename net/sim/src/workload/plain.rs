@@ -1,5 +1,5 @@
-//! A producer without an id: every kind of acknowledgement, several partitions in one request, and
-//! sometimes a second attempt, which may leave a record twice.
+//! A non-idempotent producer. It uses every `acks` value, puts several partitions in one request,
+//! and sometimes retries, which may duplicate records.
 
 use super::Client;
 use super::produce::{
@@ -31,7 +31,7 @@ pub(super) async fn run(mut client: Client) {
     }
 }
 
-/// False when no answer came.
+/// Sends the batches in one request. Returns false if an expected response did not arrive.
 async fn send(client: &mut Client, acks: i16, batches: &[Prepared]) -> bool {
     let all: Vec<&Prepared> = batches.iter().collect();
     let request = request(acks, &all);

@@ -1,4 +1,4 @@
-//! What both kinds of producers do: make batches, send them, take in the answers.
+//! Helpers shared by the producers: build batches, send them, and record the responses.
 
 use std::rc::Rc;
 
@@ -19,7 +19,7 @@ use crate::rng::Rng;
 /// A batch ready to be sent.
 #[derive(Clone, Debug)]
 pub(super) struct Prepared {
-    /// Its number in the history.
+    /// The batch's number in the history.
     pub(super) number: usize,
     pub(super) place: Place,
     pub(super) count: i32,
@@ -29,20 +29,20 @@ pub(super) struct Prepared {
 /// How large a batch is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Size {
-    /// A few bytes, or some KiB.
+    /// From a few bytes to a few KiB.
     Any,
-    /// Some 100 KB.
+    /// About 100 KB.
     Large,
 }
 
-/// What the node says of one partition.
+/// One partition's result in a Produce response.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Told {
     pub(super) code: ErrorCode,
     pub(super) base: i64,
 }
 
-/// Makes a batch and enters it in the history.
+/// Builds a batch and adds it to the history.
 pub(super) fn prepare(
     scene: &Scene,
     rng: &mut Rng,
@@ -53,7 +53,7 @@ pub(super) fn prepare(
 ) -> Prepared {
     let mut history = scene.history.borrow_mut();
     let number = history.batches.len();
-    // Now and then past the end of a block of the disk, so that batches begin anywhere in one.
+    // Sizes vary and sometimes exceed a disk block, so that batches start anywhere in a block.
     let (count, filler) = match size {
         Size::Any => (*rng.pick(&[1, 1, 1, 2, 3, 8]), *rng.pick(&[0, 10, 60, 200, 900, 3_000])),
         Size::Large => *rng.pick(&[(1, 100_000), (4, 25_000), (5, 17_777), (2, 60_000)]),
@@ -92,7 +92,7 @@ pub(super) fn prepare(
     Prepared { number, place, count: i32::try_from(count).expect("few"), bytes }
 }
 
-/// The request for some batches, one for each partition at most.
+/// A Produce request for these batches, which must be for different partitions.
 pub(super) fn request<'a>(acks: i16, batches: &'a [&'a Prepared]) -> ProduceRequest<'a> {
     let topic = |batch: &&'a Prepared| {
         let data = PartitionProduceData {
@@ -113,7 +113,7 @@ pub(super) fn request<'a>(acks: i16, batches: &'a [&'a Prepared]) -> ProduceRequ
     }
 }
 
-/// Reads the answer to such a request.
+/// Decodes a Produce response.
 pub(super) fn answers(cur: &mut Cursor<'_>, version: i16) -> Result<Vec<Told>, DecodeError> {
     let response = ProduceResponse::decode(cur, version)?;
     let mut told = Vec::new();
@@ -126,7 +126,7 @@ pub(super) fn answers(cur: &mut Cursor<'_>, version: i16) -> Result<Vec<Told>, D
     Ok(told)
 }
 
-/// Notes that batches are being sent.
+/// Records in the history that these batches are being sent.
 pub(super) fn note_sent(scene: &Scene, batches: &[&Prepared]) {
     let mut history = scene.history.borrow_mut();
     for batch in batches {
@@ -142,7 +142,7 @@ pub(super) fn note_sent(scene: &Scene, batches: &[&Prepared]) {
     }
 }
 
-/// Notes what became of a batch.
+/// Records a batch's result in the history.
 pub(super) fn note_told(scene: &Scene, batch: &Prepared, told: Told) {
     let now = scene.now();
     let mut history = scene.history.borrow_mut();
@@ -170,5 +170,5 @@ pub(super) fn note_told(scene: &Scene, batch: &Prepared, told: Told) {
     }
 }
 
-/// Topic ids instead of names.
+/// The first Produce version that uses topic ids instead of names.
 pub(super) const PRODUCE_VERSION: i16 = 13;

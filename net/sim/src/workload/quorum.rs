@@ -14,7 +14,8 @@ use super::Client;
 use super::audit::PATIENCE;
 
 impl Client {
-    /// Raises `kraft.version` to 1. The leader refuses that until every voter has sent UpdateRaftVoter.
+    /// Raises `kraft.version` to 1. The leader rejects that until every voter has sent
+    /// UpdateRaftVoter.
     pub(crate) async fn upgrade_quorum(&mut self) {
         let update = FeatureUpdateKey {
             feature: "kraft.version",
@@ -38,7 +39,8 @@ impl Client {
         }
     }
 
-    /// Removes any voter. `controller.quorum.voters` names it, so it asks to be added again.
+    /// Removes a random voter. It is listed in `controller.quorum.voters`, so it asks to be added
+    /// again.
     pub(crate) async fn remove_voter(&mut self) {
         for _ in 0..TRIES {
             let voters = self.voters().await;
@@ -56,7 +58,7 @@ impl Client {
         }
     }
 
-    /// Waits until the quorum has so many voters.
+    /// Waits until the quorum has `count` voters.
     pub(crate) async fn wait_for_voters(&mut self, count: usize) {
         let deadline = self.scene.now() + PATIENCE;
         loop {
@@ -88,7 +90,7 @@ impl Client {
         answer.flatten()
     }
 
-    /// Ids and directories of the voters; empty without an answer.
+    /// The voters' ids and directory ids; empty if there is no response.
     async fn voters(&mut self) -> Vec<(i32, Uuid)> {
         let request = describe_quorum();
         self.turn_to_any();

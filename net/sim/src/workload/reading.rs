@@ -1,4 +1,4 @@
-//! Fetching: the request, and a check of every record in the answer.
+//! Sends Fetch requests, and verifies every record in the responses.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use super::Client;
 use crate::history::{Place, Read, ReadBatch};
 use crate::record::RecordId;
 
-/// What to ask for.
+/// The parameters of a fetch.
 #[derive(Clone, Debug)]
 pub(super) struct Wish {
     pub(super) places: Vec<(Place, i64)>,
@@ -21,22 +21,22 @@ pub(super) struct Wish {
     pub(super) min_bytes: i32,
     pub(super) max_bytes: i32,
     pub(super) partition_max_bytes: i32,
-    /// Whether the leader epochs that the client knows are compared.
+    /// Whether the request includes the leader epochs that the client knows.
     pub(super) names_epoch: bool,
 }
 
-/// One partition's part of the answer.
+/// One partition's result in a Fetch response.
 #[derive(Debug)]
 pub(super) struct Part {
     pub(super) place: Place,
     pub(super) code: ErrorCode,
     pub(super) high_watermark: i64,
     pub(super) log_start: i64,
-    /// The offset after the last record that was read, the one asked for if there was none.
+    /// The offset after the last record read, or the fetch offset if there was none.
     pub(super) next: i64,
 }
 
-/// As it came, before the history has it.
+/// One partition of a Fetch response as decoded, before it is added to the history.
 pub(super) struct RawPart {
     place: Place,
     pub(super) code: ErrorCode,
@@ -46,7 +46,7 @@ pub(super) struct RawPart {
 }
 
 impl Client {
-    /// Fetches and notes the records; `None` if the connection was lost.
+    /// Fetches records and adds them to the history; `None` if the connection was lost.
     pub(super) async fn fetch(&mut self, version: i16, wish: &Wish) -> Option<Vec<Part>> {
         if let Some((first, _)) = wish.places.first() {
             self.turn_to_leader(*first).await;
@@ -89,7 +89,7 @@ impl Client {
         Some(parts)
     }
 
-    /// As clients that know it say it, and the others don't.
+    /// The leader epoch to send for a partition; −1 if it is unknown or not wanted.
     fn known_epoch(&self, wish: &Wish, place: Place) -> i32 {
         let known = self.epochs.get(&place).filter(|_| wish.names_epoch);
         known.copied().unwrap_or(-1)
@@ -136,8 +136,8 @@ pub(super) fn raw_parts(cur: &mut Cursor<'_>, version: i16) -> Result<Vec<RawPar
     Ok(parts)
 }
 
-/// The batches in `bytes`, opened, every checksum compared. The last may be cut short, as in
-/// Kafka.
+/// Decompresses the batches in `bytes` and verifies every checksum. As in Kafka, the last batch may
+/// be truncated.
 fn batches(scratch: &mut Scratch, bytes: &[u8]) -> Result<Vec<ReadBatch>, String> {
     let mut all = Vec::new();
     let mut walk = Batches::new(bytes);
@@ -178,5 +178,5 @@ fn open(scratch: &mut Scratch, batch: &BatchView<'_>) -> Result<ReadBatch, Strin
     Ok(ReadBatch { base: base.0, last: last.0, epoch: batch.leader_epoch.0, records: ids })
 }
 
-/// No batch of the workload comes near.
+/// Limit on a decompressed batch, far above any in the workload.
 const OPENED_MAX: usize = 1 << 20;

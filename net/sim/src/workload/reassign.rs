@@ -27,7 +27,7 @@ pub(crate) async fn run(mut client: Client) {
             ..AlterPartitionReassignmentsRequest::default()
         };
         client.turn_to_any();
-        // The audit reads whichever replicas the partition has in the end.
+        // The result is ignored: the audit reads whichever replicas the partition has in the end.
         let asked = client.ask(1, &request, |cur, version| {
             AlterPartitionReassignmentsResponse::decode(cur, version).map(drop)
         });

@@ -1,7 +1,8 @@
-//! Whom a client asks where there are several nodes, as Kafka's clients do it: leaders as Metadata tells
-//! them, coordinators as FindCoordinator does, anybody for the rest. After any trouble it asks anew.
+//! Routes a client's requests in a cluster, as Kafka's clients do: to leaders by Metadata, to
+//! coordinators by FindCoordinator, and otherwise to any broker. After any error it looks them up
+//! again.
 //!
-//! Where there is one node it is always that one, and nobody is asked.
+//! With a single node, all requests go to that node without a lookup.
 
 use std::collections::BTreeMap;
 
@@ -11,20 +12,20 @@ use wire::primitives::Uuid;
 use super::Client;
 use crate::history::{Lead, Place};
 
-/// What a client knows. Nodes are told apart by their places in [`super::Scene::addrs`]: one less than
-/// `node.id`.
+/// A client's routing table. A node is given by its index in [`super::Scene::addrs`]: `node.id`
+/// minus one.
 #[derive(Debug, Default)]
 pub(super) struct Routes {
-    /// Who is asked next.
+    /// The node that gets the next request.
     pub(super) to: usize,
     leaders: BTreeMap<Place, usize>,
     coordinators: BTreeMap<String, usize>,
-    /// Something went wrong since Metadata was asked for.
+    /// Whether a request has failed since the last Metadata response.
     doubts: bool,
 }
 
 impl Client {
-    /// Asks anybody from now on.
+    /// Sends the next requests to a random broker.
     pub(super) fn turn_to_any(&mut self) {
         if !self.scene.is_alone() {
             let some = self.rng.below(self.scene.addrs.len() as u64);
@@ -32,7 +33,7 @@ impl Client {
         }
     }
 
-    /// Asks a partition's leader from now on, as far as this client can know it.
+    /// Sends the next requests to a partition's leader, as far as this client knows it.
     pub(super) async fn turn_to_leader(&mut self, place: Place) {
         if self.scene.is_alone() {
             return;
@@ -45,8 +46,8 @@ impl Client {
         }
     }
 
-    /// Whether the broker that is asked next may take the name of `topic` for a deleted topic of that name.
-    /// Brokers learn of a new topic one after the other, also in a healthy cluster.
+    /// Whether the next broker may still resolve the name of `topic` to a deleted topic of that
+    /// name. Brokers learn of a new topic at different times, even in a healthy cluster.
     pub(super) fn may_reach_namesake(&self, topic: Uuid) -> bool {
         let topics = self.scene.topics.borrow();
         let name = self.scene.name_of(topic);
@@ -58,12 +59,12 @@ impl Client {
             && !self.scene.history.borrow().has_published(broker, topic)
     }
 
-    /// Whether one request can be about both, as far as this client knows.
+    /// Whether both partitions have the same leader, as far as this client knows.
     pub(super) fn have_one_leader(&self, one: Place, other: Place) -> bool {
         self.scene.is_alone() || self.routes.leaders.get(&one) == self.routes.leaders.get(&other)
     }
 
-    /// Asks a group's coordinator from now on.
+    /// Sends the next requests to a group's coordinator.
     pub(super) async fn turn_to_coordinator(&mut self, group: &str) {
         if self.scene.is_alone() {
             return;
@@ -74,21 +75,22 @@ impl Client {
         self.turn_to_known_coordinator(group);
     }
 
-    /// As [`Self::turn_to_coordinator`], for who has found it before.
+    /// Like [`Self::turn_to_coordinator`], for a coordinator that was already looked up.
     pub(super) fn turn_to_known_coordinator(&mut self, key: &str) {
         if let Some(coordinator) = self.routes.coordinators.get(key) {
             self.routes.to = *coordinator;
         }
     }
 
-    /// Takes in what FindCoordinator has told.
+    /// Stores the result of FindCoordinator.
     pub(super) fn learn_coordinator(&mut self, key: &str, node: i32) {
         if let Some(place) = self.place_of(node) {
             self.routes.coordinators.insert(key.to_owned(), place);
         }
     }
 
-    /// Takes in what a node says of leaders. It may be behind what this client has heard before.
+    /// Stores the leaders from a Metadata response, ignoring those with an older epoch than this
+    /// client knows.
     pub(super) fn learn_leaders(&mut self, leads: &[Lead]) {
         self.routes.doubts = false;
         for lead in leads {
@@ -106,7 +108,7 @@ impl Client {
         }
     }
 
-    /// What was known may not hold any more.
+    /// Marks the known leaders and coordinators as stale.
     pub(super) fn doubt(&mut self) {
         self.routes.doubts = true;
         self.routes.coordinators.clear();

@@ -18,7 +18,8 @@ use crate::api::forward::send;
 use crate::conn::reply::RequestError;
 use crate::error_codes::Failure;
 
-/// What the controller made of the resources; none if this node has become the active controller meanwhile.
+/// Returns the controller's outcome for each resource, or `None` if this node has meanwhile become
+/// the active controller.
 pub(super) async fn forward(
     cx: &Cx,
     resources: &[AlterResource],

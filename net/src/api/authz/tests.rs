@@ -20,10 +20,10 @@ use crate::testing::{Client, Whole};
 const TOPIC: i8 = 2;
 const NAMES: [&str; 2] = ["forbidden-fruit", "t"];
 
-/// By resource, what became of it.
+/// The error code of each resource, by name.
 type Codes = BTreeMap<String, ErrorCode>;
 
-/// Asks about both topics: the one is denied, and nothing is wrong with the other.
+/// Sends a request for both topics, and checks that one is denied and the other succeeds.
 async fn denied<'q>(
     client: &mut Client,
     (api, version): (ApiKey, i16),
@@ -95,7 +95,7 @@ fn each_topic_is_asked_for_by_itself() {
         let request = CreateTopicsRequest { topics: vec![topic].into(), ..Default::default() };
         client.ask(ApiKey::CreateTopics, 5, &request, |_| ()).await.expect("answered");
         configs_are_denied(&mut client).await;
-        // Placed by the node: no assignments is something else than an empty list of them.
+        // The node places the replicas: null assignments differ from an empty list.
         let topics = NAMES.map(|name| CreatePartitionsTopic { name, count: 2, assignments: None });
         let request = CreatePartitionsRequest { topics: (&topics).into(), ..Default::default() };
         denied(&mut client, (ApiKey::CreatePartitions, 2), &request, |cur| {

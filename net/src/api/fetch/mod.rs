@@ -9,20 +9,20 @@
 //!      answer ◀── say: what is news to the session ◀── read: what each partition was granted
 //! ```
 //!
-//! Bytes are granted in the request's order, within each partition's limit and the one over all;
-//! the first batch of the first partition that has one may exceed both, so that a reader always
-//! gets on. When one core owns all partitions, looking and reading are one call. While a fetch
-//! waits it holds no records and no request buffer: its plan, a registration with each partition,
-//! and one timer.
+//! The byte budget is handed out in request order, within the per-partition and total limits. The
+//! first batch of the first non-empty partition may exceed both, so that a reader always makes
+//! progress. If one core owns all partitions, checking for records and reading them take one call.
+//! A waiting fetch holds no records and no request buffer, only its plan, a registration with each
+//! partition, and one timer.
 //!
-//! Differently from Kafka, which leaves a connection's later requests in the socket, a long poll
-//! ends, with what there is, when a request that may not pass it has arrived behind it, or when
-//! others wait for memory of the core; and after five minutes whatever its `max_wait_ms`
+//! Kafka leaves a connection's later requests in the socket during a long poll. Here a long poll
+//! returns early, with what it has, when a request that must not overtake it arrives, or when other
+//! requests wait for the core's memory. It also ends after five minutes, whatever its `max_wait_ms`
 //! (`plan::MAX_WAIT`).
 //!
-//! A replica (an id from 0 on) reads up to the log's end. Where it reads from is what it has on disk: that
-//! moves the high watermark, and lets it join the in-sync set (`broker::replicas`). Its answers have memory
-//! of their own.
+//! A follower (replica id 0 or higher) reads up to the log end offset. Its fetch offset shows what
+//! it has on disk, which advances the high watermark and lets it join the ISR (`broker::replicas`).
+//! Responses to followers have their own memory budget.
 
 mod owner;
 mod plan;
@@ -58,8 +58,9 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
 }
 
 impl Plan {
-    /// Looks until there is enough, then reads. Cached memory that is read is charged to the core
-    /// before: at once for what the request may take now, or else in line for what was seen.
+    /// Waits until enough records are available, then reads them. The cache memory that the read
+    /// pins is reserved first: `max_bytes` at once if that is free, or else the bytes found, after
+    /// waiting in the queue.
     async fn fetch(&mut self, cx: &Cx) -> (Fetched, Option<Ticket>) {
         let deadline = cx.core.rt.now() + self.max_wait;
         loop {

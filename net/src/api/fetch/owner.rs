@@ -1,4 +1,4 @@
-//! The owner core's side of a fetch: looking for records, and reading them.
+//! The part of a fetch that runs on the owner core: checking for records, and reading them.
 
 use std::rc::Rc;
 
@@ -27,7 +27,8 @@ impl Serve<ApiCore> for FetchCall {
         let now = core.rt.now();
         let is_named = |part: &FetchPart| {
             let partition = core.partitions.open(part.key);
-            // The list names the brokers that send, as `kafka-reassign-partitions --throttle` writes it.
+            // The throttled replicas list names the sending brokers, as `kafka-reassign-partitions
+            // --throttle` writes it.
             partition.is_ok_and(|it| throttle.names(&it.config(), part.key.partition, core.node.id))
         };
         let has_to_wait = !throttle.wait(now).is_zero();
@@ -43,7 +44,8 @@ impl Serve<ApiCore> for FetchCall {
     }
 }
 
-/// Looks, and reads where that is asked for. Partitions for which `waits` holds have nothing now.
+/// Checks what is available, and reads it if the call's step asks for that. Partitions for which
+/// `waits` is true are throttled and count as empty.
 async fn serve(core: &Rc<ApiCore>, call: FetchCall, waits: impl Fn(&FetchPart) -> bool) -> Fetched {
     let look = |part: &FetchPart| {
         let mut found = locate_and_track_follower(core, part, &call)?;
@@ -64,8 +66,7 @@ async fn serve(core: &Rc<ApiCore>, call: FetchCall, waits: impl Fn(&FetchPart) -
         }
         FetchStep::Read(grants) => grants.clone(),
     };
-    // Cached records are read in place; the other reads wait for the disk, all at the same
-    // time.
+    // Cached records are read at once; the other reads wait for the disk concurrently.
     let mut late = Vec::new();
     for (slot, (part, grant)) in call.parts.iter().zip(grants).enumerate() {
         let ready = |found: &Found| found.is_readable() && found.available > 0;
@@ -89,7 +90,8 @@ async fn serve(core: &Rc<ApiCore>, call: FetchCall, waits: impl Fn(&FetchPart) -
     found
 }
 
-/// Looks up the available records without any I/O.
+/// Looks up the available records without any I/O. A follower's fetch also updates its position on
+/// the leader, which may advance the high watermark.
 fn locate_and_track_follower(
     core: &ApiCore,
     part: &FetchPart,
@@ -126,7 +128,7 @@ fn locate_and_track_follower(
     }
     if call.from_followers && !partition.is_leader() && part.want.from > partition.offsets().log_end
     {
-        // Not even the leader's log is known to end here.
+        // This follower cannot tell whether the offset is beyond the leader's log end too.
         return Err(ErrorCode::OFFSET_NOT_AVAILABLE);
     }
     if let Some(rack) = &call.rack {
@@ -140,7 +142,7 @@ fn locate_and_track_follower(
     Ok(found)
 }
 
-/// The leader epoch that a reader knows, to be compared.
+/// The reader's leader epoch, to check against the partition's. A planted bug skips the check.
 pub(super) fn compared(core: &Core, known: LeaderEpoch) -> LeaderEpoch {
     match core.rt.planted(Plant::OldEpochsTaken) {
         true => LeaderEpoch::NONE,
@@ -163,14 +165,17 @@ fn read(core: &Core, outcome: Result<ReadResult, ReadError>) -> Result<Found, Er
             if let ReadError::Log(error) = &error
                 && let Some(suppressed) = core.log_limits.storage.pass(core.rt.now())
             {
-                tracing::error!(suppressed, "read refused: {error}");
+                tracing::error!(
+                    suppressed,
+                    "failed to read a partition's log for a fetch: {error}"
+                );
             }
             Err(error.code())
         }
     }
 }
 
-/// Whether to answer at once: there are enough bytes, or a result that cannot wait.
+/// Whether to respond at once: there are enough bytes, or a result that cannot wait.
 pub(super) fn has_enough<'a>(
     seen: impl IntoIterator<Item = (FetchPart, &'a Result<Found, ErrorCode>)>,
     min_bytes: usize,

@@ -1,4 +1,4 @@
-//! What a fetch is about: from the request alone, or from it and its session.
+//! The plan of a fetch: its partitions and limits, from the request and its fetch session, if any.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -38,11 +38,12 @@ pub(super) struct Request {
     asked: Parts<RequestedPartition>,
     forgotten: Vec<(TopicRef, i32)>,
     terms: Terms,
-    /// Whether it has a follower's or the debugging replica id, and its principal CLUSTER_ACTION.
+    /// Whether the request has a follower's or the debugging replica id, and its principal has
+    /// CLUSTER_ACTION.
     is_node: bool,
 }
 
-/// How to fetch, apart from what.
+/// The fetch parameters that apply to all partitions.
 struct Terms {
     bound: ReadBound,
     replica: Option<FetchingReplica>,
@@ -58,9 +59,9 @@ pub(super) struct Plan {
     pub(super) slots: Parts<Slot>,
     pub(super) bound: ReadBound,
     pub(super) replica: Option<FetchingReplica>,
-    /// Where a consumer stands that reads from the nearest replica.
+    /// The consumer's rack, if it is to read from the nearest replica.
     pub(super) rack: Option<Arc<str>>,
-    /// Whether a follower may answer.
+    /// Whether this broker may serve the fetch as a follower.
     pub(super) from_followers: bool,
     pub(super) min_bytes: usize,
     pub(super) max_bytes: usize,
@@ -68,20 +69,20 @@ pub(super) struct Plan {
     pub(super) session: SessionUse,
 }
 
-/// One partition of the request, and where it is.
+/// One partition of the request, and the core that owns it.
 pub(super) struct Slot {
     pub(super) asked: RequestedPartition,
     pub(super) place: Result<(CoreId, FetchPart), ErrorCode>,
 }
 
-/// What the request makes of sessions.
+/// How the request uses a fetch session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum SessionUse {
-    /// It does without.
+    /// It uses no session.
     None,
-    /// It asks for one.
+    /// It asks to open a new session.
     Open { by_id: bool },
-    /// It goes on with one; the epoch is the request's.
+    /// It continues session `id`; `epoch` is the session epoch in the request.
     Goes { id: i32, epoch: i32 },
 }
 
@@ -100,7 +101,7 @@ impl Request {
             DEBUGGING_REPLICA => cx.is_node(),
             _ => false,
         };
-        // This exempts the connection from quotas, so a replica id alone must not do it.
+        // This flag exempts the connection from quotas, so a replica id alone must not set it.
         cx.conn.of_replica.set(is_node && replica.is_some());
         let limits = [
             size(request.max_bytes),
@@ -137,7 +138,7 @@ impl Request {
     }
 }
 
-/// The rack of a consumer, where `replica.selector.class` has it read from the nearest replica.
+/// The consumer's rack, if `replica.selector.class` makes consumers read from the nearest replica.
 fn rack(cx: &Cx, replica: Option<FetchingReplica>, rack: &str) -> Option<Arc<str>> {
     let class = cx.core.node.config.replica_selector_class.as_deref();
     let selects = class.is_some_and(|class| class.ends_with("RackAwareReplicaSelector"));
@@ -178,13 +179,13 @@ fn topic_ref(name: &str, id: Uuid, by_id: bool) -> TopicRef {
 }
 
 impl Plan {
-    /// Works out the partitions, from the session where the request goes on with one.
+    /// Determines the partitions to fetch. For an incremental fetch they come from the session.
     pub(super) async fn make(cx: &Cx, request: Request) -> Result<Self, ErrorCode> {
         let Request { session_id, session_epoch, by_id, asked, forgotten, terms, is_node } =
             request;
         let (asked, session) = match session_epoch {
             OPENS | ENDS => {
-                // Whatever session a full request names is over.
+                // A full fetch request closes the session that it names.
                 drop(session::ask(&cx.core, session_id, SessionCall::Close(session_id)).await);
                 let opens = session_epoch == OPENS;
                 (asked, if opens { SessionUse::Open { by_id } } else { SessionUse::None })
@@ -194,7 +195,8 @@ impl Plan {
                 let resuming = Resuming { id, epoch, by_id, changed: asked.into_vec(), forgotten };
                 match session::ask(&cx.core, id, SessionCall::Resume(resuming)).await {
                     Ok(SessionResponse::Resumed(Resumed::Goes(asked))) => {
-                        // The session names what the request does not.
+                        // Reserve memory for the session's partitions, which the request does not
+                        // list.
                         cx.claim(asked.len()).await;
                         (asked.into(), SessionUse::Goes { id, epoch })
                     }
@@ -218,7 +220,7 @@ impl Plan {
         })
     }
 
-    /// The partitions that this node has, with their slots.
+    /// The partitions that are on this node, each with its slot and owner core.
     pub(super) fn parts(&self) -> impl Iterator<Item = (usize, CoreId, &FetchPart)> {
         self.slots.iter().enumerate().filter_map(|(slot, entry)| match &entry.place {
             Ok((core, part)) => Some((slot, *core, part)),
@@ -226,9 +228,9 @@ impl Plan {
         })
     }
 
-    /// Looks up the available records. Reads them as well if one core has all partitions and
-    /// `min_bytes`, or if there is no time to wait for more. `may_read` is the limit, if reading is
-    /// allowed.
+    /// Looks up the available records. If one core owns all partitions it also reads them, provided
+    /// that there are `min_bytes` or the wait is `over`. `may_read` is the byte limit for that
+    /// read; `None` forbids it.
     pub(super) async fn locate(&self, cx: &Cx, over: bool, may_read: Option<usize>) -> Fetched {
         let min_bytes = if over { 0 } else { self.min_bytes };
         let mut scatter = Scatter::new();
@@ -244,10 +246,10 @@ impl Plan {
         self.ask(cx, scatter, |parts| self.call(parts, step.clone())).await
     }
 
-    /// Reads the records found, within the limits, unless that is done. Without a memory charge it
-    /// waits in line for one, past the request's deadline if necessary: a request that gave up its
-    /// place would come back behind all others, and again. Only a request without a waiting client
-    /// goes without records.
+    /// Reads the records found, within the limits, unless `look` already did. Without a memory
+    /// `charge` it queues for one, past the request's deadline if necessary: a request that left
+    /// the queue would come back at its end, again and again. It returns no records only if the
+    /// client has gone or the node is shutting down.
     pub(super) async fn read(
         &self,
         cx: &Cx,
@@ -293,14 +295,14 @@ impl Plan {
         (found, Some(charge))
     }
 
-    /// Whether these records are enough for an answer.
+    /// Whether enough was found to respond now.
     pub(super) fn is_enough(&self, found: &[Result<Found, ErrorCode>]) -> bool {
         let seen = self.parts().map(|(slot, _, part)| (*part, &found[slot]));
-        // Partitions that are not here say nothing about the others: those are waited for.
+        // Partitions that are not on this node do not end the wait for the others.
         self.parts().next().is_none() || has_enough(seen, self.min_bytes)
     }
 
-    /// The memory that the answer keeps until it is sent.
+    /// The memory budget that the response's records are charged to until it is sent.
     pub(super) fn pinned<'a>(&self, cx: &'a Cx) -> &'a Pinned {
         pinned(cx, self.replica)
     }
@@ -310,7 +312,7 @@ impl Plan {
         FetchCall { parts, bound: self.bound, replica: self.replica, rack, from_followers, step }
     }
 
-    /// Asks the owners; slots that nobody was asked about have their error, or nothing.
+    /// Calls the owner cores. Slots that were not sent to a core keep their error, or are empty.
     async fn ask<P>(
         &self,
         cx: &Cx,
@@ -336,8 +338,9 @@ fn pinned(cx: &Cx, replica: Option<FetchingReplica>) -> &Pinned {
     }
 }
 
-/// Finds the partitions. A consumer has to be allowed to read each topic; a replica, which sees more than
-/// consumers do and moves the high watermark, to act for the cluster. Either will do for the debugging id.
+/// Resolves and authorizes the partitions. A consumer needs READ on each topic. A follower needs
+/// CLUSTER_ACTION, because it sees more than consumers do and advances the high watermark. The
+/// debugging replica id may have either.
 fn slots(
     cx: &Cx,
     asked: Parts<RequestedPartition>,
@@ -375,11 +378,11 @@ fn replicated_topic(cx: &Cx, topic: &TopicRef) -> Result<TopicId, ErrorCode> {
     known.map(|topic| topic.id).ok_or(unknown)
 }
 
-/// Longest poll. Clients ask for half a second, and none for longer than they wait for any answer;
-/// what a poll keeps in memory is kept for so long.
+/// Upper limit on a long poll, and so on how long it holds its memory. Clients typically ask for
+/// half a second, and never for more than their request timeout.
 pub(super) const MAX_WAIT: Duration = Duration::from_secs(300);
-/// Session epochs with a meaning of their own.
+/// Special session epochs: 0 opens a session, −1 closes it.
 const OPENS: i32 = 0;
 const ENDS: i32 = -1;
-/// Version from which on topics go by id.
+/// The first version that identifies topics by id.
 const BY_ID: i16 = 13;

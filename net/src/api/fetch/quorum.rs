@@ -1,6 +1,6 @@
-//! Fetch at a controller's listener: the metadata log, for brokers and other controllers.
+//! Fetch on a controller listener: serves the metadata log to brokers and other controllers.
 //!
-//! A replica that has everything waits until there is more, or until more of what it has is committed.
+//! A replica that is caught up waits until there are new records or the high watermark advances.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -23,10 +23,10 @@ use crate::conn::read::Frame;
 use crate::conn::reply::{Records, Reply};
 use crate::controller::link::CONTROLLER;
 
-/// What a replica asks for.
+/// A replica's fetch of the metadata log.
 struct ReplicaFetch {
     read: ReadMetadataLog,
-    /// What it knows to be committed.
+    /// The high watermark that the replica knows.
     high_watermark: Offset,
     max_wait: Duration,
 }
@@ -46,7 +46,7 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
     loop {
         let over = cx.core.rt.now() >= deadline || cx.is_hurried();
         let Ok(Some(read)) = cx.call(CONTROLLER, asked.read.clone()).await else {
-            // The node starts or stops.
+            // The node is starting or shutting down.
             return error_response(cx, ErrorCode::BROKER_NOT_AVAILABLE);
         };
         if over || is_news(&read, asked.high_watermark) {
@@ -75,7 +75,7 @@ fn asked(cx: &Cx, request: &FetchRequest<'_>) -> Result<ReplicaFetch, ErrorCode>
         false => request.replica_id,
     };
     let key = ReplicaKey { id: BrokerId(id), directory: asked.replica_directory_id };
-    // The limit for the partition is 0 in what Kafka's replicas send.
+    // Use the request's total limit: Kafka's replicas send 0 as the partition's limit.
     let max_bytes = usize::try_from(request.max_bytes).unwrap_or(0).clamp(1, BYTES_MAX);
     let max_wait = u64::try_from(request.max_wait_ms).unwrap_or(0);
     Ok(ReplicaFetch {
@@ -92,7 +92,7 @@ fn asked(cx: &Cx, request: &FetchRequest<'_>) -> Result<ReplicaFetch, ErrorCode>
     })
 }
 
-/// Whether there is something to tell at once.
+/// Whether to respond at once: there are records, a higher high watermark, or another outcome.
 fn is_news(read: &MetadataLogRead, known: Offset) -> bool {
     match &read.found {
         Ok(MetadataFound::Records(records)) => {
@@ -153,11 +153,12 @@ fn build_response(cx: &Cx, read: MetadataLogRead) -> Reply {
 pub(in crate::api) const METADATA_TOPIC: &str = "__cluster_metadata";
 /// Version from which on topics are named by id.
 const BY_ID: i16 = 13;
-/// Version from which on a replica tells its state.
+/// The first version that sends the replica id in `replica_state`.
 const BY_STATE: i16 = 15;
-/// Version from which on a replica learns where the leader is.
+/// The first version whose response contains the leader's endpoint.
 const ENDPOINTS: i16 = 17;
-/// `controller.quorum.fetch.max.bytes` by default, and more than a replica that asks for all gets.
+/// Upper limit on the records in one response, however many bytes a replica asks for. At least the
+/// default of `controller.quorum.fetch.max.bytes`.
 const BYTES_MAX: usize = 8 << 20;
-/// Replicas ask again after half a second.
+/// Upper limit on a long poll. Replicas normally ask for half a second.
 const MAX_WAIT: Duration = Duration::from_secs(30);

@@ -23,7 +23,7 @@ use crate::conn::budget::Ticket;
 use crate::conn::reply::{Records, Reply};
 use crate::error_codes::{Coded, fetch_error_code};
 
-/// An answer that is nothing but an error of the session.
+/// A response that contains only a fetch session error.
 pub(super) fn error_response(cx: &Cx, code: ErrorCode) -> Reply {
     let throttle_time_ms = cx.throttle_ms();
     let error_code = code.into();
@@ -31,7 +31,7 @@ pub(super) fn error_response(cx: &Cx, code: ErrorCode) -> Reply {
 }
 
 impl Plan {
-    /// Answers, as far as the session has not heard it before.
+    /// Builds the response. In a fetch session, unchanged partitions are omitted.
     pub(super) async fn answer(
         &self,
         cx: &Cx,
@@ -52,7 +52,7 @@ impl Plan {
             leaders: Leaders::new(&image, cx),
         };
         let mut partitions: Parts<PartitionData<'_>> = Parts::with_capacity(self.slots.len());
-        // Topics, with where their partitions end.
+        // Each topic, with the end of its range in `partitions`.
         let mut ends: Parts<(&TopicRef, usize)> = Parts::new();
         for (at, (slot, found)) in self.slots.iter().zip(found).enumerate() {
             if news.as_ref().is_some_and(|news| !news[at]) {
@@ -87,7 +87,8 @@ impl Plan {
         cx.reply_with(&response, records, pinned)
     }
 
-    /// The session's id, and which slots are news to it; all are without a list.
+    /// Opens or updates the fetch session. Returns its id and, for each slot, whether the response
+    /// must include it. `None` means all slots.
     async fn in_session(
         &self,
         cx: &Cx,
@@ -110,7 +111,7 @@ impl Plan {
                 let said = found.iter().map(status_of).collect();
                 match session::ask(&cx.core, id, SessionCall::Settle { id, epoch, said }).await {
                     Ok(SessionResponse::Settled(news)) => Ok((id, Some(news))),
-                    Ok(_) => unreachable!("settling is answered in kind"),
+                    Ok(_) => unreachable!("a Settle call gets a Settled response"),
                     Err(error) => Err(error.code()),
                 }
             }
@@ -133,7 +134,8 @@ impl Plan {
 fn status_of(found: &Result<Found, ErrorCode>) -> PartitionStatus {
     match found {
         Ok(found) => {
-            // A follower that has to truncate ignores the offsets, so the next answer must repeat them.
+            // A follower that has to truncate ignores the offsets, so the next response must repeat
+            // them.
             let offsets = found.offsets.as_ref().filter(|_| found.diverging.is_none());
             PartitionStatus {
                 high_watermark: offsets.map_or(-1, |offsets| offsets.high_watermark.0),
@@ -252,5 +254,5 @@ fn registered<'a>(image: &'a Image, slot: &Slot) -> Option<&'a Arc<Partition>> {
     topic.partition(engine::ids::PartitionId(slot.asked.partition))
 }
 
-/// Version from which on clients understand `current_leader` of a consumer's fetch.
+/// The first version in which consumers understand `current_leader` in the response.
 const LEADERS_NAMED: i16 = 16;

@@ -1,9 +1,10 @@
-//! Fetch sessions (KIP-227): the broker remembers the partitions that a client reads, so each
-//! request names only changes and each answer only news.
+//! Fetch sessions (KIP-227): the broker remembers the partitions that a client reads, so that
+//! requests and responses list only the partitions that changed.
 //!
-//! Sessions live on the core that opened them; an id modulo the number of cores names it, since a
-//! client goes on with its session after a reconnect, wherever the connection lands. The state is
-//! [`Sessions`], without I/O; the rest is how other cores reach it.
+//! A session lives on the core that opened it, and its id modulo the number of cores identifies
+//! that core. This is needed because a client continues its session after a reconnect, which may
+//! land on any core. The state is in [`Sessions`], without I/O; this file lets other cores reach
+//! it.
 
 pub(crate) mod cache;
 
@@ -16,14 +17,14 @@ use crate::calls::sessions::{SessionCall, SessionError, SessionOutcome, SessionR
 use crate::core::Floor;
 use crate::core::Serve;
 
-/// Asks the core that holds session `id`.
+/// Sends `call` to the core that holds session `id`.
 pub(crate) async fn ask(core: &Rc<ApiCore>, id: i32, call: SessionCall) -> SessionOutcome {
     let home = home(id, core.cores()).ok_or(SessionError::NotFound)?;
-    // A core that cannot answer has lost its sessions.
+    // A core that does not respond has lost its sessions.
     core.call(home, call).await.unwrap_or(Err(SessionError::NotFound))
 }
 
-/// The holder's side.
+/// Runs on the core that holds the session.
 impl Serve<ApiCore> for SessionCall {
     async fn serve(core: Rc<ApiCore>, call: Self) -> SessionOutcome {
         let now = core.rt.now();

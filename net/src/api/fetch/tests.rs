@@ -90,7 +90,7 @@ fn bytes_are_divided_in_the_order_of_the_request() {
         let limit = i32::try_from(3 * one).expect("small");
         let (.., told) = fetch(&mut client, &all(limit)).await;
         assert_eq!(told.iter().map(|told| told.2).collect::<Vec<_>>(), [2 * one, one, 0, 0]);
-        // The first batch comes whatever the limit.
+        // The first batch is returned even if it exceeds the limit.
         let (.., told) = fetch(&mut client, &all(1)).await;
         assert_eq!(told.iter().map(|told| told.2).collect::<Vec<_>>(), [one, 0, 0, 0]);
     });
@@ -122,7 +122,7 @@ fn a_long_poll_ends_with_enough_data_wherever_it_comes() {
         let with_data: Vec<_> = told.iter().filter(|told| told.2 > 0).map(|told| told.0).collect();
         assert_eq!(with_data, [0, 3, 5]);
         feeding.await.expect("fed");
-        // Without news the deadline ends it.
+        // Without new records, the fetch returns at its deadline.
         let request = FetchRequest { max_wait_ms: 500, ..of("t", vec![part(0, 1)]) };
         let started = rt.now();
         let (.., told) = fetch(&mut client, &request).await;
@@ -178,7 +178,7 @@ fn a_session_goes_on_over_connections() {
             ..of("t", Vec::new())
         };
         for epoch in 1..4 {
-            // Each from another connection, and so from another core.
+            // Each request uses a new connection, and so another core.
             let mut client = Client::connect(&rt, addr).await;
             let told = fetch(&mut client, &within(epoch)).await;
             assert_eq!(told, (ErrorCode::NONE, session_id, Vec::new()), "nothing is new");
@@ -188,7 +188,7 @@ fn a_session_goes_on_over_connections() {
         assert_eq!((id, told.len(), told[0].0), (session_id, 1, 1));
         let (code, ..) = fetch(&mut client, &within(4)).await;
         assert_eq!(code, ErrorCode::INVALID_FETCH_SESSION_EPOCH);
-        // A full request ends it.
+        // A full fetch request closes the session.
         let ending = FetchRequest { session_id, session_epoch: -1, ..of("t", vec![part(0, 0)]) };
         let (_, id, told) = fetch(&mut client, &ending).await;
         assert_eq!((id, told.len()), (0, 1));
@@ -214,7 +214,8 @@ fn who_does_not_read_starves_nobody() {
             reader.send(&frame(ApiKey::Fetch, 12, 1, &all).repeat(3)).await.expect("sent");
             readers.push(reader);
         }
-        // A consumer of small records waits for none of them, and one who reads is served in turn.
+        // A consumer of small records is not held up by those fetches, and a client that reads its
+        // responses is served in turn.
         for turn in 0..10 {
             let started = rt.now();
             produce(&mut client, 1, 100).await;
@@ -241,7 +242,7 @@ fn what_a_connection_keeps_of_the_caches_is_one_answer() {
         let started = rt.now();
         let both = [frame(ApiKey::Fetch, 12, 1, &waits), frame(ApiKey::Fetch, 12, 2, &goes)];
         client.send(&both.concat()).await.expect("sent");
-        // Side by side they would both hold records once the first one's come.
+        // If both fetches ran concurrently, both would hold records once the first one's arrive.
         let mut producer = Client::connect(&rt, addr).await;
         rt.sleep(Duration::from_secs(1)).await;
         produce(&mut producer, 0, 1000).await;
@@ -253,7 +254,7 @@ fn what_a_connection_keeps_of_the_caches_is_one_answer() {
     });
 }
 
-/// A Fetch that nothing but the clock ends: the partition is empty.
+/// A Fetch that only its deadline can end, because the partition is empty.
 fn endless() -> FetchRequest<'static> {
     FetchRequest { max_wait_ms: i32::MAX, ..of("t", vec![part(0, 0)]) }
 }
@@ -311,7 +312,7 @@ fn long_polls_cost_nothing_while_they_wait() {
         assert_eq!(client.create("t", 4, &[]).await, ErrorCode::NONE);
         join_all((0..POLLS).map(|_| Client::connect(&rt, addr))).await
     });
-    // Turns that tasks get in a minute, on all cores; a timer that goes off is one, too.
+    // Counts the task polls on all cores in one minute; a timer that fires counts too.
     let turns = || {
         let before = node.world.polls();
         node.world.run_for(Duration::from_secs(60));
@@ -346,7 +347,8 @@ fn long_polls_give_their_memory_up_to_others() {
     node.run(|rt, addr| async move {
         let mut client = Client::connect(&rt, addr).await;
         assert_eq!(client.create("t", 1, &[]).await, ErrorCode::NONE);
-        // Each plan takes what there is for large ones; all but one partition are not there.
+        // Each of these requests takes all the memory available to large ones. Only one of its
+        // partitions exists.
         let many = |max_wait_ms| FetchRequest {
             max_wait_ms,
             ..of("t", (0..30_000).map(|index| part(index, 0)).collect())
@@ -358,11 +360,11 @@ fn long_polls_give_their_memory_up_to_others() {
             greedy.push(client);
         }
         rt.sleep(Duration::from_secs(1)).await;
-        // A small one waits for none of them.
+        // A small request does not wait for the large ones.
         let started = rt.now();
         fetch(&mut client, &of("t", vec![part(0, 0)])).await;
         assert!(rt.now().since(started) < Duration::from_millis(100));
-        // A large one waits its turn, and no poll lasts while it does.
+        // A large request waits for memory, and the long polls end early meanwhile.
         let (.., told) = fetch(&mut client, &many(0)).await;
         assert_eq!(told.len(), 30_000);
         assert!(rt.now().since(started) < Duration::from_secs(30));

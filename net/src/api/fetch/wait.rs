@@ -1,7 +1,8 @@
 //! The long poll: waits until the missing bytes have arrived.
 //!
-//! The need is divided over the cores involved: once it is met over all, one of them has seen its
-//! share, and the connection's core looks again. Until then nothing is sent and nothing runs.
+//! The missing bytes are divided evenly among the owner cores. Once they have arrived in total, at
+//! least one core has seen its share and wakes the connection's core, which checks again. Until
+//! then no message is sent and no task runs.
 
 use std::rc::Rc;
 
@@ -22,7 +23,7 @@ use crate::calls::fetch::{FetchWait, Found, WaitPart};
 use crate::core::Serve;
 
 impl Plan {
-    /// Resolves when it is worth looking again, or there is no time left.
+    /// Resolves when enough new records may have arrived, or the wait must end.
     pub(super) async fn wait(
         &self,
         cx: &Cx,
@@ -32,7 +33,7 @@ impl Plan {
         let waits = self.waits(found).into_iter().map(|(core, wait)| cx.call(core, wait));
         let mut waits: FuturesUnordered<_> = waits.collect();
         let news = async {
-            // Nothing that is left out of the need can end the wait.
+            // With no core to wait on, only the deadline or `hurried` ends the wait.
             if waits.next().await.is_none() {
                 std::future::pending::<()>().await;
             }
@@ -41,7 +42,7 @@ impl Plan {
         select(Box::pin(news), over).await;
     }
 
-    /// What each core is to wait for.
+    /// For each owner core, the partitions to watch and its share of the missing bytes.
     fn waits(&self, found: &[Result<Found, ErrorCode>]) -> Vec<(CoreId, FetchWait)> {
         let mut have = 0;
         let mut cores: Vec<(CoreId, Vec<WaitPart>)> = Vec::new();
@@ -53,7 +54,8 @@ impl Plan {
                 key: asked.key,
                 epoch: asked.want.epoch,
                 end: found.end(self.bound).max(asked.want.from),
-                // Of a partition that is behind its limit nothing is awaited but its state.
+                // No room is left once a partition reaches its limit: then only its state is
+                // watched.
                 room: asked.want.max_bytes - seen,
             };
             match cores.iter_mut().find(|(known, _)| *known == core) {
@@ -69,7 +71,7 @@ impl Plan {
     }
 }
 
-/// The owner's side of waiting.
+/// Runs on the owner core: waits until its partitions have `need` more bytes, or one changes state.
 impl Serve<ApiCore> for FetchWait {
     async fn serve(core: Rc<ApiCore>, call: Self) {
         let Self { parts, bound, from_followers, need } = call;
@@ -87,7 +89,7 @@ impl Serve<ApiCore> for FetchWait {
             let Some(partition) = served(&core, part, access) else { return };
             let available = partition.available(part.end, bound);
             let Ok(bytes) = available else { return };
-            // Woken without data: its state has changed.
+            // Woken without new data: the partition's state has changed.
             if bytes == 0 || role != partition.leader_epoch() {
                 return;
             }
@@ -104,18 +106,19 @@ impl Serve<ApiCore> for FetchWait {
                 waiting.push(readable(slot, partition, end, bound));
             }
         }
-        // All are at their limits, and the request's need is beyond them: the deadline ends the wait.
+        // All partitions are at their limits and `min_bytes` is not reached: only the deadline ends
+        // the wait.
         std::future::pending().await
     }
 }
 
-/// The partition, if its state is still what the client knows.
+/// The partition, if this broker still serves it at the leader epoch that the client knows.
 fn served(core: &ApiCore, part: &WaitPart, access: Access) -> Option<Rc<Partition>> {
     let current_epoch = compared(core, part.epoch);
     leadership::open(&core.broker, part.key, Access { current_epoch, ..access }).ok()
 }
 
-/// Waits for one partition; answers with its slot and the leader epoch from before.
+/// Waits until one partition is readable. Returns its slot and its leader epoch before the wait.
 async fn readable(
     slot: usize,
     partition: Rc<Partition>,

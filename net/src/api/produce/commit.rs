@@ -1,8 +1,9 @@
-//! The wait of `acks=all`, on the core that owns the partitions.
+//! Waits for `acks=all` appends to commit, on the core that owns the partitions.
 //!
-//! Partitions of one request mostly commit together, so they are awaited in turn, and only the first has
-//! to be woken. Once the request is slow, each one is watched by itself: a partition fails as soon as this
-//! broker stops leading it, and one that has committed keeps that result.
+//! The partitions of one request mostly commit together, so they are awaited one after another, and
+//! only the first needs a wake-up. Once the request is slow, each is watched separately: a
+//! partition fails as soon as this broker stops leading it, and one that has committed keeps that
+//! result.
 
 use std::iter::once;
 use std::time::Duration;
@@ -19,7 +20,7 @@ use crate::api::ApiCore;
 use crate::calls::produce::{ProduceRejection, Produced};
 use crate::calls::{Failure, Parts};
 
-/// Waits until each append is committed in the epoch in which it was made, or has failed.
+/// Waits until each append has failed, or is committed in the leader epoch in which it was made.
 pub(super) async fn wait(core: &ApiCore, appends: Parts<Begun>, timeout: Duration) -> Produced {
     let now = core.rt.now();
     core.broker.followed.pace.note_clients(now);
@@ -81,5 +82,6 @@ async fn watch(core: &ApiCore, append: Begun, deadline: Instant) -> Outcome {
     }
 }
 
-/// After this time a request counts as slow. It then checks this often whether its leader is cut off.
+/// After this time a request counts as slow. From then on it checks at this interval whether this
+/// leader is cut off from the cluster.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);

@@ -1,7 +1,8 @@
-//! Records of a transaction, on the core that owns their partitions.
+//! Appends transactional records, on the core that owns their partitions.
 //!
-//! A partition takes the first records of a transaction only while the coordinator says that the
-//! transaction is open and has the partition (KIP-890). What the producer sends meanwhile waits behind them.
+//! A partition accepts the first records of a transaction only after the coordinator confirms that
+//! the transaction is open and includes the partition (KIP-890). The producer's later requests wait
+//! behind them.
 
 use std::rc::Rc;
 
@@ -19,7 +20,7 @@ use crate::calls::produce::ProducePart;
 use crate::calls::transactions::ProducingTxn;
 use crate::calls::{Failure, Parts};
 
-/// What a partition's records may begin with.
+/// The outcome of the transaction check for one partition; `None` if it needs no check.
 type Checked = Result<Option<TxnCheck>, Failure>;
 
 /// Appends the parts of one request, in the order in which the producer has sent its requests.
@@ -49,14 +50,15 @@ pub(super) async fn append_all(
     begun
 }
 
-/// Who wrote the records, if they belong to a transaction.
+/// The producer of the batch, if the batch is transactional.
 fn producer(part: &ProducePart) -> Option<Producer> {
     let batch = BatchHeader::decode(&part.records).ok()?;
     let producer = Producer { id: batch.producer_id.0, epoch: batch.producer_epoch.0 };
     batch.attributes.is_transactional().then_some(producer)
 }
 
-/// Has the coordinator confirm the transaction where it has no records yet.
+/// Asks the coordinator to confirm the transaction for the partitions that have none of its records
+/// yet.
 async fn check(
     core: &Rc<ApiCore>,
     txn: &ProducingTxn,
@@ -74,7 +76,8 @@ async fn check(
             Some(other) if *other != first => {
                 Err(Failure::bare(ErrorCode::INVALID_PRODUCER_ID_MAPPING))
             }
-            // A partition that is opened while the coordinator is asked would have no check.
+            // Fail now if the partition is not open: if it opened during the call, it would skip
+            // the check.
             Some(_) => writable(core, part.key).map(|partition| {
                 let (id, epoch) = (first.id.into(), first.epoch.into());
                 let check = partition.check_txn(id, epoch, txn.protocol == Protocol::V2)?;
@@ -99,7 +102,8 @@ async fn check(
     checks
 }
 
-/// What a producer is told: it knows no coordinators in answers about partitions.
+/// Maps the coordinator's error for the producer, which does not expect coordinator errors in a
+/// Produce response.
 fn producer_error_code(code: ErrorCode, protocol: Protocol) -> ErrorCode {
     match code {
         ErrorCode::COORDINATOR_LOAD_IN_PROGRESS

@@ -1,4 +1,4 @@
-//! What each mechanism makes of a client's messages.
+//! The steps of each SASL mechanism.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::api::tokens::principal;
 use crate::calls::login::{Delegated, Exchange};
 use crate::core::deadlines::millis;
 
-/// Takes the client's next message.
+/// Processes the client's next SASL message.
 pub(super) async fn step(
     cx: &Cx,
     logins: &Logins,
@@ -21,7 +21,7 @@ pub(super) async fn step(
     message: &[u8],
 ) -> Result<Step, Failed> {
     match exchange {
-        Exchange::None => unreachable!("the caller looked"),
+        Exchange::None => unreachable!("the caller checked"),
         Exchange::Chosen(mechanism) => match mechanism.kind {
             MechanismKind::ScramSha256 => challenge(cx, mechanism, Hash::Sha256, message).await,
             MechanismKind::ScramSha512 => challenge(cx, mechanism, Hash::Sha512, message).await,
@@ -46,12 +46,12 @@ pub(super) async fn step(
     }
 }
 
-/// From now until then, both in Unix milliseconds.
+/// The time from `now_ms` to `until_ms` (Unix milliseconds), or zero if that has passed.
 fn rest(until_ms: i64, now_ms: i64) -> Duration {
     millis(until_ms.saturating_sub(now_ms))
 }
 
-/// The client shows a token that somebody else has signed.
+/// OAUTHBEARER: checks the client's token, which an identity provider has signed.
 fn bearer(cx: &Cx, logins: &Logins, mechanism: Mechanism, message: &[u8]) -> Result<Step, Failed> {
     let (Some(settings), Some(keys)) = (&logins.oauth, &cx.listener().token_keys) else {
         unreachable!("a listener that offers OAUTHBEARER has both");
@@ -113,7 +113,8 @@ async fn challenge(
     Ok(Step::Ask { exchange, message })
 }
 
-/// The user's credential, or one that no password fits: a stranger must not learn who exists.
+/// The user's credential or, for an unknown user, a decoy that matches no password. An
+/// unauthenticated client must not learn which users exist.
 fn credential(cx: &Cx, hash: Hash, user: &str) -> Credential {
     let image = cx.image();
     let id = mechanism_id(hash);
@@ -123,17 +124,18 @@ fn credential(cx: &Cx, hash: Hash, user: &str) -> Credential {
         stored_key: credential.stored_key.clone(),
         server_key: credential.server_key.clone(),
     };
-    // The same on every node, over restarts, and known to nobody who has not logged in.
+    // The decoy's secret is the same on every node and across restarts, and unknown to
+    // unauthenticated clients.
     let model = image.scram().iter().find(|(mechanism, ..)| *mechanism == id);
     let model = model.map(|(_, _, credential)| own(credential));
     let secret = model.as_ref().map_or(cx.core.node.cluster_id.as_bytes(), |it| &it.server_key);
-    // Made also where it is not needed, which takes as long.
+    // Computed for known users too, so that timing does not reveal who exists.
     let decoy = Credential::decoy(hash, secret, user, model.as_ref());
     image.scram().get(id, user).map_or(decoy, |credential| own(credential))
 }
 
-/// What a login with a delegation token is checked by, and whose it is. Of a token that is not there, what
-/// no password fits.
+/// The SCRAM credential of a delegation token, and the token's owner. An unknown token gets a decoy
+/// that matches no password.
 async fn delegated(
     cx: &Cx,
     mechanism: Mechanism,
@@ -142,24 +144,24 @@ async fn delegated(
 ) -> Result<(Credential, Option<Box<Delegated>>), Failed> {
     let failed = |why: &'static str| Failed::new(id.to_owned(), mechanism, &why);
     let secret = cx.core.node.config.token_secret().ok_or_else(|| {
-        failed("it shows a delegation token, and delegation.token.secret.key is not set here")
+        failed("the client sent a delegation token, but delegation.token.secret.key is not set")
     })?;
     let token = cx.image().tokens().get(id).cloned();
     let Some(token) = token else { return Ok((credential(cx, hash, id), None)) };
     if token.expires_ms <= cx.core.rt.wall_ms() {
-        return Err(failed("its delegation token has expired"));
+        return Err(failed("the delegation token has expired"));
     }
     let mut salt = vec![0; SALT_LEN];
     cx.core.rt.fill_random(&mut salt);
     let (secret, id) = (secret.clone(), id.to_owned());
     let made = move || security::token::credential(hash, secret.reveal(), &id, salt);
     let credential = cx.core.rt.blocking(made).await;
-    let credential = credential.map_err(|_| failed("the node failed to check it"))?;
+    let credential = credential.map_err(|_| failed("failed to check the token"))?;
     let owner = principal(&token.owner).1.to_owned();
     Ok((credential, Some(Box::new(Delegated { owner, expires_ms: token.expires_ms }))))
 }
 
-/// As Kafka's records number the mechanisms.
+/// The mechanism's number in Kafka's metadata records.
 fn mechanism_id(hash: Hash) -> i8 {
     match hash {
         Hash::Sha256 => 1,
@@ -167,6 +169,6 @@ fn mechanism_id(hash: Hash) -> i8 {
     }
 }
 
-/// As Kafka says it.
+/// Kafka's error challenge for an invalid OAUTHBEARER token.
 const INVALID_TOKEN: &[u8] = br#"{"status":"invalid_token"}"#;
 const SALT_LEN: usize = 16;

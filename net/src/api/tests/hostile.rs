@@ -1,5 +1,5 @@
-//! Sends to every API bodies that no client would send, and valid ones cut short or with flipped
-//! bits: the node must answer or close the connection, without a panic, and serve on.
+//! Sends every API nonsense bodies, and valid bodies that are truncated or have flipped bits. The
+//! node must respond or close the connection, never panic, and keep serving.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ use crate::testing::{Client, Lines, Whole, frame};
 #[path = "../../../wire/tests/support/mod.rs"]
 mod well_formed;
 
-/// Well-formed bodies, all their beginnings, and themselves with one or two bits the other way.
+/// Well-formed bodies, their truncations, and copies with one or two bits flipped.
 fn damaged(row: &Row, version: i16) -> Vec<Vec<u8>> {
     let shape = AnyRequest::shape(row.key).expect("what is served has a schema");
     let at = At { version, flexible: row.key.is_flexible(version) };
@@ -42,8 +42,8 @@ fn damaged(row: &Row, version: i16) -> Vec<Vec<u8>> {
     bodies
 }
 
-/// Bodies of all kinds: empty, zeros (which many requests are when truncated), huge counts,
-/// negative numbers, and noise of the bytes that mean something.
+/// Nonsense bodies: empty, all zeros (which parse as many requests), huge counts, negative numbers,
+/// and random mixes of bytes that are significant in the protocol.
 fn bodies(rt: &Rt) -> Vec<Vec<u8>> {
     let mut bodies = vec![Vec::new()];
     for len in [1, 2, 3, 5, 8, 13, 21, 34, 64, 300] {
@@ -62,7 +62,8 @@ fn bodies(rt: &Rt) -> Vec<Vec<u8>> {
     bodies
 }
 
-/// Sends a body, and a question behind it: all that comes back is an answer, or the end.
+/// Sends a body, followed by an ApiVersions request. Returns whether that one got a response;
+/// otherwise the connection must close.
 async fn attack(rt: &Rt, client: &Client, row: &Row, version: i16, body: &[u8]) -> bool {
     let mut writer = Writer::new();
     let mark = writer.begin_frame();
@@ -87,7 +88,7 @@ async fn attack(rt: &Rt, client: &Client, row: &Row, version: i16, body: &[u8]) 
     });
     match select(answers, rt.sleep(Duration::from_secs(30))).await {
         Either::Left((open, _)) => open,
-        // A Fetch may ask to wait for weeks, and who joins a group waits for its other members.
+        // A Fetch may ask to wait for weeks, and a joining member waits for the rest of its group.
         Either::Right(_) => {
             let waits = [ApiKey::Fetch, ApiKey::JoinGroup, ApiKey::SyncGroup];
             assert!(waits.contains(&row.key), "silence after {}", row.key.name());
@@ -106,7 +107,7 @@ fn no_damage_to_any_request_harms_the_node() {
     every_row_survives(|_, row, version| damaged(row, version));
 }
 
-/// Sends these bodies in every version of every row.
+/// Sends these bodies to every version of every API.
 fn every_row_survives(bodies: fn(&Rt, &Row, i16) -> Vec<Vec<u8>>) {
     let errors = Lines::of_errors();
     tracing::subscriber::with_default(errors.clone(), || {

@@ -9,18 +9,19 @@ use replication::backoff::Backoff;
 use replication::controller::recovery::Integrity;
 use replication::cores::PartitionKey;
 
-/// What one core knows about the health of its replicas. No map has more than an entry for each.
+/// The health of one core's replicas. Each map has at most one entry per replica.
 pub(crate) struct Availability {
     pub(crate) damaged: RefCell<BTreeSet<PartitionKey>>,
     /// Logs whose disk rejected an append.
     pub(crate) unwritable: RefCell<BTreeSet<PartitionKey>>,
-    /// Retries of those, and of logs that could not be opened.
+    /// The retry backoffs of unwritable logs, and of logs that could not be opened.
     backoffs: RefCell<BTreeMap<PartitionKey, Retry>>,
-    /// What the start found, until the replica is in sync again. Without an entry: [`Integrity::Crashed`].
+    /// Each log's assessment at startup, kept until the replica is back in the ISR. No entry means
+    /// [`Integrity::Crashed`].
     pub(crate) integrity: RefCell<BTreeMap<PartitionKey, Integrity>>,
     /// Whether the last report named any replica.
     pub(crate) has_impaired: Cell<bool>,
-    /// Holds one signal at most: core 0 needs a new report.
+    /// Signals that core 0 needs a new report. Holds one signal at most.
     pub(crate) changed: (flume::Sender<()>, flume::Receiver<()>),
 }
 
@@ -31,7 +32,7 @@ struct Retry {
 }
 
 impl Availability {
-    /// Has core 0 told soon.
+    /// Schedules a new report to core 0.
     pub(crate) fn note_change(&self) {
         let _ = self.changed.0.try_send(());
     }

@@ -1,4 +1,4 @@
-//! Partitions of one core that are on their way to another log directory.
+//! The queue of one core's partitions that are moving to another log directory.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;

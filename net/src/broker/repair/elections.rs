@@ -1,7 +1,8 @@
-//! What damage means for who leads.
+//! How damaged records affect leadership and elections.
 //!
-//! A damaged leader steps back if another replica can do better. It stays where that would stop writes, or where
-//! all are damaged alike; a damaged follower stays in the ISR, as its other records still count.
+//! A damaged leader gives up leadership if another replica can do better. It stays if leaving would
+//! stop writes, or if all replicas have the same damage. A damaged follower stays in the ISR,
+//! because its other records still count.
 //!
 //! Damage above the high watermark is special: no other replica may have those records, and then no follower
 //! could get past them. After a crash of all replicas such a log would also seem the most complete. So its end is
@@ -19,7 +20,7 @@ use super::replicas::{Replicas, Response};
 use crate::broker::BrokerCore;
 use crate::broker::availability::set_damaged;
 
-/// Takes note of a replica that was just opened.
+/// Withholds a newly opened replica from elections if it may have damage above the high watermark.
 pub(in crate::broker) fn note_opened(
     core: &BrokerCore,
     key: PartitionKey,
@@ -34,7 +35,8 @@ pub(in crate::broker) fn note_opened(
     }
 }
 
-/// `source` has sent records that this replica lacks.
+/// Called when `source` has sent records that this replica lacks. A leader then gives up leadership
+/// if the ISR allows it.
 pub(super) fn found_source(
     core: &Rc<BrokerCore>,
     key: PartitionKey,
@@ -63,13 +65,13 @@ pub(super) async fn after_attempt(
     let state = core.image().topics().partition(key.topic, key.partition).cloned();
     let Some(state) = state else { return set_damaged(core, key, false) };
     let damage = uncommitted_damage(partition);
-    // Only a replica that had every committed record can tell that these were not committed.
+    // Only a replica that had every committed record can prove that these were not committed.
     let witnesses = state.isr.iter().chain(&state.elr).chain(&state.last_known_elr);
     let witnesses: Vec<_> = witnesses.filter(|id| **id != core.node.id).collect();
     let behind = witnesses.iter().filter(|id| replicas.is_behind(***id)).count();
     let is_everywhere = replicas.any_responded(&Response::Damaged);
     let is_only_here = behind > 0 && !is_everywhere;
-    // As a follower it truncates what the next leader lacks.
+    // Give up leadership: as a follower, it truncates the records that the next leader lacks.
     set_damaged(core, key, damage.is_some() && is_only_here && partition.is_leader());
     let Some(until) = core.repairs.withheld.borrow().get(&key).copied() else { return };
     let is_late = core.rt.now() >= until;
@@ -100,5 +102,6 @@ fn uncommitted_damage(partition: &Partition) -> Option<Offset> {
     partition.damaged_ranges().iter().map(|range| range.start).find(|at| *at >= high_watermark)
 }
 
-/// With no other replica in reach, the damaged one is better than none.
+/// How long a damaged replica is withheld from elections. If no other is reachable, it is better
+/// than none.
 const WITHHELD_MAX: Duration = Duration::from_secs(10);

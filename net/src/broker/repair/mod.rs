@@ -62,7 +62,8 @@ async fn run(core: Rc<BrokerCore>) {
     }
 }
 
-/// The replicas to work on now. Forgets those that are gone.
+/// The replicas that are due for repair. Also drops the state of partitions that are no longer
+/// open.
 fn due(core: &BrokerCore) -> Vec<(PartitionKey, Rc<Partition>)> {
     let (repairs, now) = (&core.repairs, core.rt.now());
     let is_open = |key: &PartitionKey| core.partitions.open(*key).is_ok();
@@ -170,7 +171,7 @@ fn log_discarded(partition: &Partition, ranges: &[Range<Offset>]) {
     }
 }
 
-/// Such as `5 to 9, 20 to 20`.
+/// Formats offset ranges, such as `5 to 9, 20 to 20`.
 fn format_ranges(ranges: &[Range<Offset>]) -> String {
     let shown = ranges.iter().take(RANGES_LOGGED_MAX);
     let mut words: Vec<_> = shown.map(|it| format!("{} to {}", it.start, it.end.0 - 1)).collect();

@@ -1,7 +1,7 @@
 //! The other replicas of a partition, as sources for one attempt at a repair.
 //!
-//! It fetches with Kafka's replica id for debugging, which leaders and followers of Apache Kafka and of every
-//! release of Odradek serve up to their high watermark.
+//! Fetches use Kafka's debugging replica id. Leaders and followers serve it up to their high
+//! watermark, in Apache Kafka and in every release of Odradek.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -26,7 +26,7 @@ use crate::broker::BrokerCore;
 use crate::core::replica_throttle::Side;
 use crate::peer::{Channel, ChannelOptions};
 
-/// How a replica responded last.
+/// A replica's last response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Response {
     NotFetched,
@@ -77,7 +77,7 @@ impl<'a> Replicas<'a> {
         self.others.iter().map(|replica| replica.bytes.get()).sum()
     }
 
-    /// The brokers that sent any.
+    /// The brokers that sent records.
     pub(super) fn sources(&self) -> Vec<i32> {
         self.others.iter().filter(|it| it.bytes.get() > 0).map(|it| it.id.0).collect()
     }

@@ -1,4 +1,5 @@
-//! When a core scrubs: after a crash, every `odradek.scrub.interval.ms`, and when an operator requests it.
+//! Schedules a core's scrubs: after a crash, every `odradek.scrub.interval.ms`, and on an
+//! operator's request.
 
 use std::pin::pin;
 use std::rc::Rc;
@@ -28,7 +29,7 @@ async fn by_schedule(core: Rc<BrokerCore>, dir: Rc<LogDir>, throttle: Rc<Throttl
         note_due(&dir).await;
     }
     loop {
-        // The first pause lets the logs open, and clients come first.
+        // The first delay lets the logs open and gives clients priority.
         core.rt.sleep(if is_due { AFTER_START } else { POLL_INTERVAL }).await;
         if core.is_draining() || dir.failure().is_some() {
             return;
@@ -52,7 +53,7 @@ async fn by_schedule(core: Rc<BrokerCore>, dir: Rc<LogDir>, throttle: Rc<Throttl
 
 async fn note_due(dir: &LogDir) {
     if let Err(error) = dir.note_scrub_due().await {
-        tracing::debug!(%error, "a clean restart will not continue this scrub");
+        tracing::debug!(%error, "failed to record that a scrub is due, so it will not resume after a clean restart");
     }
 }
 
@@ -73,7 +74,8 @@ async fn by_request(core: Rc<BrokerCore>, throttles: Vec<Rc<Throttle>>) {
                 repairs.failed_scrubs.borrow_mut().insert(key, error.to_string());
             }
         }
-        // A request that came meanwhile may be about damage in a part that was read before.
+        // Scrub again if another request arrived meanwhile: the damage may be in a part already
+        // read.
         repairs.scrubs.borrow_mut().retain(|other, again| *other != key || *again > 0);
     }
 }
@@ -89,7 +91,7 @@ async fn at_current_rate<T>(core: &Core, throttle: &Throttle, scrub: impl Future
     }
 }
 
-/// This core's share of one directory's rate.
+/// This core's share of the scrub rate of one directory.
 fn rate(core: &Core) -> f64 {
     core.config().odradek_scrub_bytes_per_second as f64 / core.node.cores.max(1) as f64
 }

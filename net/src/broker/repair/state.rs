@@ -1,4 +1,4 @@
-//! What one core knows of its scrubs and repairs. `broker::repair` carries them out.
+//! The state of one core's scrubs and repairs. `broker::repair` carries them out.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -13,16 +13,16 @@ use replication::cores::PartitionKey;
 
 use crate::calls::logs::DamageReport;
 
-/// The scrubs and repairs of one core. No map has more than an entry for each of its replicas.
+/// The scrubs and repairs of one core. Each map has at most one entry per replica.
 pub(crate) struct Repairs {
     pub(crate) unfinished: RefCell<BTreeMap<PartitionKey, Unfinished>>,
     /// Replicas that an operator wants scrubbed, and how often that was requested since the scrub began.
     pub(crate) scrubs: RefCell<BTreeMap<PartitionKey, u32>>,
     /// Why a requested scrub failed.
     pub(crate) failed_scrubs: RefCell<BTreeMap<PartitionKey, String>>,
-    /// Replicas whose log end is withheld from elections, and until when at most.
+    /// Replicas whose log end is withheld from elections, each with a deadline.
     pub(crate) withheld: RefCell<BTreeMap<PartitionKey, Instant>>,
-    /// Each holds one signal at most: there is a new request.
+    /// Signals of a new repair or scrub request. Each holds one signal at most.
     pub(crate) repair_requested: (flume::Sender<()>, flume::Receiver<()>),
     pub(crate) scrub_requested: (flume::Sender<()>, flume::Receiver<()>),
 }
@@ -36,9 +36,10 @@ pub(crate) struct Unfinished {
     /// The ranges that were last logged as beyond repair.
     pub(crate) logged: Vec<Range<Offset>>,
     pub(crate) error: Option<String>,
-    /// An operator has given up what cannot be repaired.
+    /// An operator has asked to discard the records that cannot be repaired.
     pub(crate) discards: bool,
-    /// Once is enough: where all replicas are damaged, leadership would go round for ever.
+    /// Whether this replica has given up leadership for this damage. It does so only once, or
+    /// leadership would rotate forever if all replicas are damaged.
     pub(crate) has_stepped_back: bool,
 }
 
@@ -68,7 +69,7 @@ impl Repairs {
         let _ = self.repair_requested.0.try_send(());
     }
 
-    /// The state of a replica, unless there is nothing to say.
+    /// The scrub and damage report of a replica; `None` if there is nothing to report.
     pub(crate) fn report(&self, key: PartitionKey, partition: &Partition) -> Option<DamageReport> {
         let repair = self.unfinished.borrow().get(&key).cloned();
         let error = repair.as_ref().and_then(|repair| repair.error.clone());
@@ -105,5 +106,6 @@ impl Unfinished {
 
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
-/// After three seconds of attempts. Until then the other brokers may just be starting.
+/// Failures are logged once the backoff reaches this, after three seconds of attempts. Until then
+/// the other brokers may just be starting.
 pub(crate) const LOGGED_FROM: Duration = Duration::from_millis(3_200);

@@ -1,7 +1,7 @@
-//! The in-sync sets of the partitions that one core leads.
+//! The ISRs of the partitions that one core leads.
 //!
-//! Each is a machine, [`Isr`]. It is told here what happens, and what it says is done at once. Partitions
-//! with one replica need none.
+//! Each ISR is a state machine, [`Isr`]. This module feeds it events and carries out its effects at
+//! once. Partitions with one replica need none.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -21,24 +21,24 @@ use crate::calls::fetch::{FetchPart, FetchingReplica};
 use crate::core::Core;
 use crate::core::deadlines::millis;
 
-/// The sets of one core, and the changes of them that the controller is to be asked for.
+/// The ISRs of one core, and the changes waiting to be proposed to the controller.
 pub(crate) struct IsrTable {
     by_partition: RefCell<Map<PartitionKey, Isr>>,
     pub(super) outbox: RefCell<Outbox>,
-    /// Holds one signal at most: something was proposed.
+    /// Signals that an ISR change was proposed. Holds one signal at most.
     proposed: flume::Sender<()>,
     pub(super) to_propose: flume::Receiver<()>,
 }
 
 impl IsrTable {
-    /// None yet.
     pub(crate) fn new(rt: &Rt) -> Self {
         let (proposed, to_propose) = flume::bounded(1);
         let by_partition = RefCell::new(Map::with_hasher(rt.hash_state()));
         Self { by_partition, outbox: RefCell::default(), proposed, to_propose }
     }
 
-    /// Leads a partition as `registered` says, or goes on with that.
+    /// Becomes the partition's leader, or updates an existing leadership, according to
+    /// `registered`.
     pub(crate) fn lead(
         &self,
         core: &BrokerCore,
@@ -62,7 +62,10 @@ impl IsrTable {
         };
         let led = partition.become_leader(LeaderSpec { epoch, acks });
         if let Err(error) = &led {
-            tracing::error!(partition = &*partition.name(), "stays without a leader: {error}");
+            tracing::error!(
+                partition = &*partition.name(),
+                "failed to become the leader of the partition: {error}"
+            );
         }
         match isr.filter(|_| led.is_ok()) {
             Some(isr) => drop(self.by_partition.borrow_mut().insert(key, isr)),
@@ -70,12 +73,12 @@ impl IsrTable {
         }
     }
 
-    /// This broker does not lead the partition any more, or has no replica of it.
+    /// Drops the ISR of a partition that this broker no longer leads or hosts.
     pub(crate) fn forget(&self, key: PartitionKey) {
         self.by_partition.borrow_mut().remove(&key);
     }
 
-    /// Whether a fetch comes from a replica of the partition that has not been started again since.
+    /// Whether a fetch comes from a follower of the partition, and its broker epoch is not stale.
     pub(crate) fn knows(&self, part: &FetchPart, replica: FetchingReplica, image: &Image) -> bool {
         let sets = self.by_partition.borrow();
         let follows = sets.get(&part.key).is_some_and(|isr| isr.has_follower(replica.id));
@@ -83,14 +86,15 @@ impl IsrTable {
         follows && (replica.epoch < 0 || registered.is_none_or(|epoch| replica.epoch >= epoch))
     }
 
-    /// Whether a broker is in the in-sync set of a partition that this core leads.
+    /// Whether a broker is in the ISR of a partition that this core leads.
     pub(crate) fn has_member(&self, key: PartitionKey, id: BrokerId) -> bool {
         self.by_partition.borrow().get(&key).is_some_and(|isr| isr.committed().contains(&id))
     }
 
-    /// Whether this leader has lost both the controller and a member of the ISR. It can neither commit records nor
-    /// shrink the ISR, and has probably been replaced without hearing of it, so clients should look elsewhere.
-    /// A leader that has lost only the controller goes on serving.
+    /// Whether this leader has lost contact with both the controller and a member of the ISR. It
+    /// can neither commit records nor shrink the ISR, and has probably been replaced without
+    /// knowing, so clients should refresh their metadata. A leader that has lost only the
+    /// controller keeps serving.
     #[inline]
     pub(crate) fn is_cut_off(&self, core: &Core, key: PartitionKey) -> bool {
         core.node.has_expired_session() && self.has_silent_member(core, key)
@@ -107,8 +111,8 @@ impl IsrTable {
         self.by_partition.borrow().get(&key).is_some_and(|isr| isr.has_silent_member(since))
     }
 
-    /// A replica in sync that stands in this rack and has what a consumer wants next, if this broker leads
-    /// and stands elsewhere.
+    /// The preferred read replica: an ISR member in the consumer's `rack` that has the fetch
+    /// offset. `None` if this leader is in that rack itself.
     pub(crate) fn preferred_read_replica(
         &self,
         core: &Core,
@@ -127,7 +131,7 @@ impl IsrTable {
         self.by_partition.borrow().get(&part.key)?.member_with(part.want.from, stands_there)
     }
 
-    /// A replica fetches, whose log does not leave this one.
+    /// Handles a fetch from a follower whose log does not diverge from this one.
     pub(crate) fn fetched(
         &self,
         core: &BrokerCore,
@@ -146,7 +150,7 @@ impl IsrTable {
         self.handle_event(core, part.key, partition, image, Event::Fetched(fetch));
     }
 
-    /// Tells every set that time has passed, or that brokers have come or gone.
+    /// Ticks every ISR, after time has passed or brokers have changed.
     pub(crate) fn tick(&self, core: &BrokerCore) {
         let image = core.image();
         let mut keys: Vec<_> = self.by_partition.borrow().keys().copied().collect();
@@ -158,7 +162,7 @@ impl IsrTable {
         }
     }
 
-    /// Tells one set what happened, and does what it says.
+    /// Feeds an event to one ISR, and carries out the effects.
     pub(super) fn handle_event(
         &self,
         core: &BrokerCore,
@@ -204,7 +208,7 @@ impl IsrTable {
         }
     }
 
-    /// Records that followers do not have on disk yet, over all of them.
+    /// The number of records that followers have not synced yet, summed over all followers.
     pub(crate) fn behind(&self, core: &Core) -> u64 {
         let sets = self.by_partition.borrow();
         let lacks = |(key, isr): (&PartitionKey, &Isr)| {
@@ -219,7 +223,7 @@ impl IsrTable {
         sets.iter().map(lacks).sum()
     }
 
-    /// Whether all other replicas that serve have told that they begin at `start`, or behind it.
+    /// Whether all active followers have reported a log start offset of at least `start`.
     pub(crate) fn all_start_at(&self, core: &Core, key: PartitionKey, start: Offset) -> bool {
         let sets = self.by_partition.borrow();
         let Some(isr) = sets.get(&key) else { return true };
@@ -231,14 +235,15 @@ impl IsrTable {
         })
     }
 
-    /// The epoch in which this core leads the partition with other replicas.
+    /// The leader epoch, if this core leads the partition and it has other replicas.
     pub(crate) fn leader_epoch(&self, key: PartitionKey) -> Option<LeaderEpoch> {
         self.by_partition.borrow().get(&key).map(Isr::leader_epoch)
     }
 }
 
-/// Followers are about to leave the ISR. A live follower that has never fetched probably cannot reach the
-/// address that this broker advertises, and only this broker's settings can mend that.
+/// Called when followers are about to leave the ISR. A live follower that has never fetched
+/// probably cannot reach this broker's advertised address, which only this broker's settings can
+/// fix.
 #[cold]
 fn warn_if_unreachable(core: &BrokerCore, isr: &Isr, image: &Image) {
     let is_silent = |(id, follower): &(BrokerId, &Follower)| {

@@ -1,7 +1,7 @@
-//! Partitions with replicas on several brokers, on the core that owns one of them.
+//! Replication of partitions between brokers. Runs on the core that owns the local replica.
 //!
-//! [`in_sync`] is the leader's side: who follows, how far, and what may be acknowledged. [`follow`] is the
-//! follower's: it fetches from leaders and brings the logs here to what they have.
+//! [`in_sync`] is the leader's side: it tracks the followers' progress and decides what may be
+//! acknowledged. [`follow`] is the follower's side: it fetches from leaders into the local logs.
 
 pub(crate) mod follow;
 pub(crate) mod in_sync;

@@ -1,5 +1,5 @@
-//! Asks the controller for the in-sync sets that this core's leaders want: one request at a time, with
-//! everything that waits.
+//! Sends this core's ISR changes to the controller: one AlterPartition request at a time, with all
+//! pending changes.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use crate::broker::BrokerCore;
 use crate::calls::Failure;
 use crate::controller::link::ControllerLink;
 
-/// Looks after the in-sync sets of one core, for ever.
+/// Ticks one core's ISRs and sends their changes, forever.
 pub(crate) async fn run(core: Rc<BrokerCore>) {
     let sets = &core.isr;
     let every = (lag_max(&core) / 2).max(TICK_MIN);
@@ -50,7 +50,7 @@ async fn send(core: &Rc<BrokerCore>, partitions: Vec<AlterIsr>) {
     {
         tracing::warn!(
             suppressed,
-            "in-sync replicas stay as they are, asked again soon: {failure}"
+            "failed to send ISR changes to the controller, will retry: {failure}"
         );
     }
     let outcomes = outcomes.unwrap_or_default();
@@ -65,13 +65,13 @@ async fn send(core: &Rc<BrokerCore>, partitions: Vec<AlterIsr>) {
 
 fn apply_outcome(core: &Rc<BrokerCore>, asked: &AlterIsr, outcome: Option<&AlterIsrOutcome>) {
     let key = PartitionKey { topic: asked.topic, partition: asked.partition };
-    // What an earlier leadership asked for is void.
+    // Ignore the outcome of a change proposed in an earlier leader epoch.
     if core.isr.leader_epoch(key) != Some(asked.leader_epoch) {
         return;
     }
     let Ok(partition) = core.partitions.open(key) else { return };
     let answer = match outcome.map(|outcome| &outcome.result) {
-        // Whatever became of the request: nobody knows whether it was taken.
+        // Without an outcome, it is unknown whether the controller applied the change.
         None => Answer::Lost,
         Some(Err(refusal)) => Answer::Refused(Failure::from(refusal.clone()).code.into()),
         Some(Ok(now)) => Answer::Committed {
@@ -84,5 +84,5 @@ fn apply_outcome(core: &Rc<BrokerCore>, asked: &AlterIsr, outcome: Option<&Alter
     core.isr.handle_event(core, key, &partition, &core.image(), event);
 }
 
-/// Least time between two looks at who lags.
+/// Minimum time between two checks for lagging followers.
 const TICK_MIN: Duration = Duration::from_millis(10);

@@ -1,4 +1,5 @@
-//! Decides how transactions end whose coordinator is in another cluster, as that would.
+//! Decides the outcome of open transactions whose coordinator is in another cluster, as that
+//! coordinator would.
 //!
 //! | `__transaction_state` says | the transaction ends |
 //! |---|---|
@@ -25,7 +26,7 @@ pub(crate) struct Marker {
     pub(crate) commit: bool,
 }
 
-/// How transactions end.
+/// The markers to write, and the transactions that stay open.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Endings {
     pub(crate) markers: Vec<Marker>,
@@ -33,7 +34,8 @@ pub(crate) struct Endings {
     pub(crate) left: Vec<Open>,
 }
 
-/// Decides. `logged` is all that `__transaction_state` says; `key_of` finds partitions by topic name.
+/// Decides the markers. `logged` is the full contents of `__transaction_state`; `key_of` finds
+/// partitions by topic name.
 pub(crate) fn endings(
     logged: Vec<Logged>,
     open: Vec<Open>,
@@ -137,7 +139,7 @@ mod tests {
         endings(logged, open, key_of)
     }
 
-    /// Partition, producer, epoch, coordinator's epoch, whether committed.
+    /// The markers as (partition, producer id, epoch, coordinator epoch, committed).
     fn told(endings: &Endings) -> Vec<(i32, i64, i16, i32, bool)> {
         let told = endings.markers.iter().map(|it| {
             let (id, epoch) = (it.producer_id.0, it.producer_epoch.0);

@@ -1,8 +1,8 @@
-//! Ends the transactions of topics that `odradek log adopt` takes in.
+//! Ends the open transactions in topics that `odradek log adopt` imports.
 //!
-//! Their coordinator stays in the cluster that they come from. Without an end, such a transaction would stop
-//! readers of committed records, and compaction, for good. So what that cluster's `__transaction_state` says
-//! decides ([`decide`]), and the markers are written before anybody is served.
+//! Their coordinator stays in the source cluster. Left open, such a transaction would block
+//! `read_committed` consumers and compaction forever. So that cluster's `__transaction_state`
+//! determines the outcome ([`decide`]), and the markers are written before any client is served.
 
 mod decide;
 
@@ -28,8 +28,8 @@ use crate::coordinator::CoordinatorCore;
 use crate::core::Floor;
 use crate::core::{Core, Serve};
 
-/// Ends the transactions of topics that were taken in from a cluster whose `__transaction_state` says
-/// `logged`.
+/// Ends the open transactions of adopted topics. `logged` is the source cluster's
+/// `__transaction_state`.
 pub(crate) async fn end_adopted(
     core: &Rc<CoordinatorCore>,
     topics: &BTreeSet<String>,
@@ -63,8 +63,8 @@ fn decide(core: &Core, logged: Vec<Logged>, open: Vec<Open>) -> Endings {
         let transactions = endings.left.len();
         tracing::warn!(
             transactions,
-            "transactions in two phases stay open, and readers of committed records stop at them: end them \
-             with kafka-transactions --abort"
+            "two-phase-commit transactions stay open, and read_committed consumers stop at them: \
+             end them with kafka-transactions --abort"
         );
     }
     endings
@@ -95,11 +95,11 @@ fn marker_batch(marker: &Marker, timestamp: i64) -> Vec<u8> {
     EndTxnMarker { commit, coordinator_epoch, timestamp }.to_batch(options)
 }
 
-/// Has batches written by the cores that own their partitions; true when all are durable.
+/// Writes batches on the cores that own their partitions. Returns true when all are durable.
 async fn write(core: &Rc<CoordinatorCore>, batches: Vec<(PartitionKey, Vec<u8>)>) -> bool {
     let mut by_core = BTreeMap::<_, Vec<_>>::new();
     for (key, batch) in batches {
-        // One that is not on this node has no reader here either.
+        // Skip partitions that are not on this node: they have no consumers here.
         if let Some(home) = core.partitions.home(key) {
             by_core.entry(home.core).or_default().push((key, batch));
         }
@@ -120,7 +120,7 @@ impl Serve<CoordinatorCore> for EndTransactions {
     }
 }
 
-/// What this core's partitions know.
+/// The open transactions in the partitions that this core leads.
 fn open_transactions(core: &Rc<CoordinatorCore>) -> Vec<Open> {
     let mut found = Vec::new();
     for (key, partition) in core.partitions.all_open() {
@@ -138,10 +138,11 @@ fn open_transactions(core: &Rc<CoordinatorCore>) -> Vec<Open> {
     found
 }
 
-/// Takes in a batch of `__transaction_state`: by transactional id the newest value, and its version.
+/// Replays a batch of `__transaction_state` into `newest`, which has the latest value and its
+/// version for each transactional id.
 ///
 /// # Errors
-/// When a record is not understood.
+/// If a record cannot be decoded.
 pub fn replay(
     batch: &BatchView<'_>,
     codecs: &mut Codecs,
@@ -190,7 +191,7 @@ async fn append(core: &Rc<CoordinatorCore>, batches: Vec<(PartitionKey, Vec<u8>)
     let acked = touched.values().map(|(partition, end)| partition.acked(*end));
     written &= join_all(acked).await.iter().all(Result::is_ok);
     for (partition, _) in touched.values() {
-        // Offsets that were committed take effect when the groups are read again.
+        // Reload the groups, so that offsets committed by the markers take effect.
         core.groups.reload(core, partition);
     }
     written

@@ -24,7 +24,8 @@ impl Cluster for ClusterView {
         let core = self.0.upgrade()?;
         let id = core.broker.controller.producer_ids.take();
         if id.is_none() {
-            // An abort after a timeout may need one too, and has no request that would fetch them.
+            // Request more ids here: an abort after a timeout may need one, and has no client
+            // request to do so.
             drop(core.broker.controller.request_producer_ids());
         }
         id
@@ -34,7 +35,7 @@ impl Cluster for ClusterView {
         let Some(core) = self.0.upgrade() else { return Leader::Unavailable };
         let image = core.image();
         if image.topics().named(TRANSACTION_STATE).is_none() {
-            // This core has no metadata yet: what it does not know may well exist.
+            // This core has no metadata yet, so an unknown partition may well exist.
             return Leader::Unavailable;
         }
         let topic = image.topics().named(topic);

@@ -1,4 +1,4 @@
-//! Transactional ids from their partition, read from its start to its end.
+//! Loads transactional ids by replaying their partition of `__transaction_state`.
 
 use coordinator::txn::Shard;
 use engine::batch::header::BatchView;
@@ -10,7 +10,7 @@ use crate::coordinator::host::Host;
 use crate::coordinator::records;
 use crate::coordinator::write::committed;
 
-/// Reads all there is.
+/// Replays the whole partition, and waits until all of it is committed.
 pub(super) async fn load(host: &Host<Shard>) -> Result<(), String> {
     let take = |batch: &BatchView<'_>, codecs: &mut Codecs| match host.is_gone() {
         true => Err("no longer the leader".to_owned()),
@@ -19,7 +19,7 @@ pub(super) async fn load(host: &Host<Shard>) -> Result<(), String> {
     let piece_bytes = host.settings.load_bytes;
     let end = host.partition.log_end_in(host.epoch);
     records::each_batch(&host.rt, &host.partition, piece_bytes, take).await?;
-    // A decision that may yet be lost must not send markers.
+    // Do not send markers for a decision that could still be lost.
     committed(&host.partition, end).await?;
     let ids = host.with(|shard, _| shard.len());
     if ids > 0 {
@@ -43,7 +43,7 @@ fn replay(host: &Host<Shard>, batch: &BatchView<'_>, codecs: &mut Codecs) -> Res
                 let replayed = host.with(|shard, _| shard.replay(record));
                 replayed.map_err(|error| error.to_string())?;
             }
-            // Of a newer release; Kafka skips it too.
+            // A record type from a newer release; Kafka skips it too.
             Err(TransactionRecordError::UnknownType(_)) => {}
             Err(error) => return Err(error.to_string()),
         }

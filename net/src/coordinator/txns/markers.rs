@@ -1,7 +1,7 @@
-//! Markers on their way to the leaders of their partitions.
+//! Sends transaction markers to the leaders of their partitions.
 //!
-//! Those that this broker leads are written by its cores, one call for each core. Other brokers get one
-//! request each.
+//! Markers for partitions that this broker leads take one call per core. Each other broker gets one
+//! request.
 
 mod append;
 
@@ -21,10 +21,11 @@ use crate::calls::transactions::{MarkPartitions, MarkerPart};
 use crate::coordinator::CoordinatorCore;
 use crate::core::Floor;
 
-/// Where an outcome belongs: marker and partition.
+/// The position of an outcome: the indices of its marker and its partition.
 type Slot = (usize, usize);
 
-/// What became of each marker in each of its partitions; none if the broker does not answer.
+/// Writes the markers, and returns the outcome of each in each partition. `None` if the broker does
+/// not respond.
 pub(super) async fn send(
     core: &Rc<CoordinatorCore>,
     request: WriteMarkers,

@@ -46,7 +46,6 @@ pub(crate) struct Transactions {
 }
 
 impl Transactions {
-    /// None yet.
     pub(crate) fn new(config: &Config, cores: usize) -> Self {
         let bytes = usize::try_from(config.odradek_transaction_memory_bytes).unwrap_or(usize::MAX);
         let memory = Memory::new(bytes / cores, "odradek.transaction.memory.bytes");
@@ -63,12 +62,12 @@ impl Transactions {
         self.hosts.all()
     }
 
-    /// What the transactional ids take.
+    /// The memory used by transactional ids.
     pub(crate) fn memory(&self) -> &Memory {
         &self.memory
     }
 
-    /// A partition has taken a role, perhaps the same one.
+    /// Starts or ends a host according to a partition's new or unchanged role.
     pub(crate) fn follow(&self, core: &Rc<CoordinatorCore>, partition: &Rc<Partition>) {
         if partition.topic() != TRANSACTION_STATE {
             return;
@@ -94,14 +93,14 @@ impl Transactions {
         });
     }
 
-    /// The topic of coordinators is deleted.
+    /// Ends all hosts if the deleted topic is `__transaction_state`.
     pub(crate) fn topic_deleted(&self, name: &str) {
         if name == TRANSACTION_STATE {
             self.close();
         }
     }
 
-    /// Sends everybody away, before the partitions are closed.
+    /// Ends all hosts, before the partitions are closed.
     pub(crate) fn close(&self) {
         for host in self.all() {
             self.hosts.end(host.id());
@@ -150,8 +149,8 @@ fn planted(rt: &Rt) -> Option<PlantedBug> {
     rt.planted(Plant::UnfencedProducers).then_some(PlantedBug::UnfencedProducers)
 }
 
-/// How long a client may wait for a record, as for those of groups.
+/// How long a client may wait for a record to be committed; the same as for groups.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a request waits for the transaction before it to end. Markers are written within
-/// milliseconds, unless a partition has no leader; then the client tries again.
+/// How long a request waits for the previous transaction to end. Markers are written within
+/// milliseconds unless a partition has no leader; then the client retries.
 const TIMEOUT: Duration = Duration::from_secs(1);

@@ -1,4 +1,4 @@
-//! Transactions that involve other brokers: markers for partitions that they lead, and questions to
+//! Transaction requests to other brokers: markers for partitions that they lead, and requests to
 //! coordinators that run there.
 
 use std::rc::Rc;
@@ -22,8 +22,8 @@ use crate::calls::transactions::AddedToTxn;
 use crate::coordinator::CoordinatorCore;
 use crate::peer::{PeerError, PeerResponse};
 
-/// Has another broker write markers into partitions that it leads. None if it does not answer: the
-/// coordinator then sends them again, to whoever leads the partitions by then.
+/// Sends WriteTxnMarkers to another broker. `None` if it does not respond; the coordinator then
+/// resends the markers to the partitions' current leaders.
 pub(super) async fn write_markers(
     core: &CoordinatorCore,
     request: &WriteMarkers,
@@ -45,7 +45,7 @@ pub(super) async fn write_markers(
     Some(request.markers.iter().map(|marker| outcomes(marker, &told)).collect())
 }
 
-/// What became of a marker in each of its partitions.
+/// The outcome of a marker in each of its partitions.
 fn outcomes(marker: &Marker, told: &WriteTxnMarkersResponse<'_>) -> Vec<MarkerOutcome> {
     let about = told.markers.iter().find(|about| about.producer_id == marker.producer.id);
     let code = |topic: &str, partition: i32| {
@@ -61,8 +61,8 @@ fn outcomes(marker: &Marker, told: &WriteTxnMarkersResponse<'_>) -> Vec<MarkerOu
     marker.partitions.iter().map(outcome).collect()
 }
 
-/// Asks the coordinator on another broker whether a transaction is open and has these partitions, or has
-/// it add them. A code for each, in their order.
+/// Sends AddPartitionsToTxn to the coordinator on another broker, to verify or add these
+/// partitions. Returns a result for each, in order.
 pub(crate) async fn add_partitions(
     core: &CoordinatorCore,
     broker: BrokerId,
@@ -103,7 +103,7 @@ pub(crate) async fn add_partitions(
     Ok(partitions.iter().map(code).collect())
 }
 
-/// Partitions by topic, as requests name them. Those of a topic stand together.
+/// Groups partitions by topic for a request. Partitions of one topic must be adjacent.
 fn topics<'a, N: AsRef<str>, T>(
     partitions: &'a [(N, i32)],
     topic: impl Fn(&'a str, List<'a, i32>) -> T,
@@ -132,12 +132,12 @@ fn read<'a, R: Message<'a>>(answer: &'a PeerResponse) -> Option<R> {
     answer.read::<R>().inspect_err(log_failure).ok()
 }
 
-/// It is tried again, and a broker that is gone is reported by those who lose it.
+/// Logs only at debug level: the request is retried, and other code reports a lost broker.
 fn log_failure(error: &PeerError) {
-    tracing::debug!(%error, "a broker does not answer a transaction coordinator");
+    tracing::debug!(%error, "a transaction request to another broker failed");
 }
 
-/// How long a broker may take for markers. It gives up earlier by itself, and says so.
+/// Timeout for WriteTxnMarkers. The other broker times out sooner, and responds with an error.
 const MARKERS_MAX: Duration = Duration::from_secs(15);
 /// How long a producer's first records wait for its coordinator.
 const ADD_MAX: Duration = Duration::from_secs(5);

@@ -1,7 +1,7 @@
-//! Turns of transactional producers on one core.
+//! Keeps each transactional producer's appends in order on one core.
 //!
-//! The first records of a transaction wait until its coordinator has confirmed it. What the producer sent
-//! behind them waits too, or its sequence numbers would be out of order.
+//! The first records of a transaction wait until its coordinator has verified it. The producer's
+//! later batches must wait too, or their sequence numbers would be out of order.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -9,17 +9,17 @@ use std::rc::Rc;
 
 use futures_channel::oneshot;
 
-/// By producer id, the last one in line and the end of its turn.
+/// For each producer id, the last turn in its queue and a signal for when that turn ends.
 type Last = BTreeMap<i64, (u64, oneshot::Receiver<()>)>;
 
-/// Who is in line.
+/// The queues of all producers.
 #[derive(Default)]
 pub(crate) struct Turns {
     last: Rc<RefCell<Last>>,
     next: Cell<u64>,
 }
 
-/// A place in line. The next one has its turn when this is dropped.
+/// A position in a producer's queue. Dropping it lets the next one proceed.
 pub(crate) struct Turn {
     producer_id: i64,
     id: u64,
@@ -29,7 +29,7 @@ pub(crate) struct Turn {
 }
 
 impl Turns {
-    /// Takes the next place in a producer's line, at once.
+    /// Takes the next position in a producer's queue, without waiting.
     pub(crate) fn take(&self, producer_id: i64) -> Turn {
         let id = self.next.get();
         self.next.set(id + 1);
@@ -41,10 +41,10 @@ impl Turns {
 }
 
 impl Turn {
-    /// Resolves when all before it are done.
+    /// Resolves when all earlier turns have ended.
     pub(crate) async fn come(&mut self) {
         if let Some(before) = &mut self.before {
-            // It ends by being dropped.
+            // The earlier turn signals its end by being dropped.
             let _ = before.await;
             self.before = None;
         }

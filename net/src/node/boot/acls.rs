@@ -1,4 +1,5 @@
-//! When a node's ACLs count as loaded: every core has all that was committed when it reached the quorum.
+//! Decides when a node's ACLs count as loaded: once every core has all that were committed when the
+//! node reached the quorum.
 
 use std::pin::pin;
 use std::rc::Rc;
@@ -8,7 +9,8 @@ use futures_util::future::{Either, select};
 
 use crate::quorum::MetadataReplica;
 
-/// Tells the authorizer, now or later. The node has taken up its roles.
+/// Marks the ACLs as loaded, now or once the node has caught up. Call it after the node's roles
+/// have started.
 pub(super) fn mark_when_loaded(replica: &Rc<MetadataReplica>) {
     let core = &replica.core;
     // A broker has published its own registration, and a lone voter its whole log.
@@ -35,5 +37,5 @@ async fn has_caught_up(replica: &Rc<MetadataReplica>) -> bool {
     matches!(select(pin!(replica.elected()), pin!(replica.deposed(epoch))).await, Either::Left(_))
 }
 
-/// A controller waits for its quorum without a time limit.
+/// Delay between attempts to catch up. A controller waits for its quorum without a time limit.
 const RETRY: Duration = Duration::from_millis(100);

@@ -1,4 +1,4 @@
-//! A broker whose controllers are on other nodes: what it asks before it has anything of its own.
+//! Gets the cluster id from the controllers, for a new node whose controllers are on other nodes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,8 +13,8 @@ use crate::core::certificates::Outgoing;
 use crate::core::deadlines::millis;
 use crate::peer::{Endpoint, Peers};
 
-/// The id of the cluster that the configured controllers are of, for a node without one: any of them
-/// tells it. A voter may be about to begin the cluster with the others, so it does not ask for long.
+/// Requests the cluster id from any of the configured controllers. A voter tries only briefly,
+/// because the cluster may not exist until it starts.
 pub(super) async fn cluster_id(
     rt: &Rt,
     config: &Config,
@@ -37,19 +37,20 @@ pub(super) async fn cluster_id(
         };
         if rt.now() >= deadline && is_voter {
             return Err(BootError::Cluster(format!(
-                "cluster.id is missing, and no other controller has told it ({why}): several controllers begin \
-                 a cluster together by one id; make one up (kafka-storage random-uuid) and set it on each of \
-                 them"
+                "cluster.id is missing, and no other controller has reported it ({why}): several \
+                 controllers begin a cluster together by one id; make one up (kafka-storage \
+                 random-uuid) and set it on each of them"
             )));
         }
         if rt.now() >= deadline {
             return Err(BootError::Cluster(format!(
-                "no controller has told the cluster's id within {timeout} ms: {why}; correct \
-                 controller.quorum.voters or controller.quorum.bootstrap.servers, or set cluster.id"
+                "no controller has reported the cluster id within {timeout} ms: {why}; correct \
+                 controller.quorum.voters or controller.quorum.bootstrap.servers, or set \
+                 cluster.id"
             )));
         }
         if told.as_ref() != Some(&why) {
-            tracing::warn!("waiting for a controller that tells the cluster's id: {why}");
+            tracing::warn!("waiting for a controller to report the cluster id: {why}");
             told = Some(why);
         }
         rt.sleep(AGAIN).await;
@@ -70,12 +71,12 @@ async fn ask(peers: &Peers, server: &Endpoint) -> Result<String, String> {
             "{server} denies the request; add the user that this node logs in as to super.users on every \
              node. The controller's log names that user"
         )),
-        code => Err(format!("{server} answers {}", code.name())),
+        code => Err(format!("{server} responded with {}", code.name())),
     }
 }
 
 const CONTROLLERS: i8 = 2;
-/// How long a voter without an id asks the others.
+/// How long a voter without a cluster id tries to get it from the others.
 const VOTER_MS: i64 = 3000;
 const TIMEOUT: Duration = Duration::from_secs(2);
 const AGAIN: Duration = Duration::from_millis(200);

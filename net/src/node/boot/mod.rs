@@ -1,4 +1,4 @@
-//! From a configuration to a serving node, and back to nothing in good order.
+//! Startup and clean shutdown of a node.
 //!
 //! ```text
 //! core 0   bind ─ dirs: look ─ check ─ lock, format ─ Begin ─▶ all ─ metadata log ─ publish ─ ready ─ accept
@@ -6,9 +6,9 @@
 //! stop     stop listening ─ drain ─ leave the cluster ─ close partitions, metadata log ─ End ─▶ all
 //! ```
 //!
-//! Everything runs on the runtime seam, so a simulated node starts and stops as a real one does;
-//! only the threads differ ([`crate::node::serve`]). Whatever stands in the way is found before anything
-//! on disk is changed, and named with its remedy.
+//! Everything runs on the runtime abstraction, so a simulated node starts and stops as a real one
+//! does; only the threads differ ([`crate::node::serve`]). Anything that prevents the start is
+//! detected before the disk is changed, and reported with its remedy.
 
 mod acls;
 mod cluster_id;
@@ -52,30 +52,30 @@ use crate::node::dispatch;
 use crate::quorum::MetadataReplica;
 use crate::quorum::replay::Checked;
 
-/// A question to a running node from outside.
+/// A command to a running node from outside.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Control {
-    /// Finish requests that have begun, close everything, end.
+    /// Shut down cleanly: finish requests in flight and close all files.
     Stop,
 }
 
-/// A node serves: where, and how long it took to get there.
+/// Reported once a node serves: its addresses, and how long startup took.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ready {
     /// The cluster's id.
     pub cluster_id: String,
     /// Names of the clients' listeners with the addresses that they are bound to.
     pub listeners: Vec<(String, SocketAddr)>,
-    /// Where `/metrics` and `/readyz` are, if anywhere.
+    /// The address of the admin port, if there is one.
     pub admin: Option<SocketAddr>,
     /// Partitions served, and partitions that could not be opened.
     pub partitions: (usize, usize),
-    /// From the start of core 0 until now.
+    /// The time from the start of core 0 until the node was ready.
     pub took: Duration,
 }
 
-/// What one core of a node starts with. Made before the cores, and moved to its own.
+/// What one core starts with. Created before the cores start, and moved to its core.
 pub struct CoreStart {
     port: MeshPort<Msg<Core>>,
     role: Role,
@@ -86,7 +86,7 @@ enum Role {
     First {
         config: Config,
         purpose: Purpose,
-        /// What the admin port asks.
+        /// Requests from the admin port.
         admin_requests: Inbox<ReportRequest>,
     },
     Other,
@@ -94,16 +94,16 @@ enum Role {
 
 /// What a node is started for.
 enum Purpose {
-    /// To serve until it is told to stop.
+    /// To serve until a shutdown is requested.
     Serve {
         control: Inbox<Control>,
         loggers: Option<Arc<dyn Loggers>>,
         ready: Box<dyn FnOnce(Ready) + Send>,
-        /// A test's hand inside.
+        /// A test's hook into the node.
         #[cfg(test)]
         probe: Option<Probe>,
     },
-    /// To take partitions in, listening nowhere.
+    /// To adopt partitions, without any listener.
     Adopt(Adoption),
 }
 
@@ -128,7 +128,7 @@ impl Purpose {
 #[cfg(test)]
 pub(crate) type Probe = Box<dyn FnOnce(Rc<ApiCore>) + Send>;
 
-/// Stops a running node from any thread, and asks it how it is.
+/// A handle for stopping a running node and requesting its health report, from any thread.
 #[derive(Clone, Debug)]
 pub struct Handle {
     control: InboxSender<Control>,
@@ -136,9 +136,9 @@ pub struct Handle {
 }
 
 impl Handle {
-    /// Asks the node to stop in order; it does once, however often it is asked.
+    /// Requests a clean shutdown. Repeated calls have no further effect.
     pub fn stop(&self) {
-        // Full means that it was asked before, closed that it has stopped.
+        // A full channel already has the request, and a closed one means that the node stopped.
         drop(self.control.try_send(Control::Stop));
     }
 }
@@ -153,7 +153,7 @@ pub fn core_starts(
     core_starts_with(config, cores, None, ready)
 }
 
-/// As [`core_starts`], for a process that lends the node the levels of what it logs.
+/// As [`core_starts`], for a process that lets the node change its log levels.
 #[must_use]
 pub fn core_starts_with(
     config: Config,
@@ -172,7 +172,7 @@ pub fn core_starts_with(
     with_handle(config, cores, purpose, sender)
 }
 
-/// As [`core_starts_with`], with a test's hand inside.
+/// As [`core_starts_with`], with a hook for tests.
 #[cfg(test)]
 pub(crate) fn core_starts_probed(
     config: Config,
@@ -199,13 +199,13 @@ fn with_handle(
     )
 }
 
-/// The same for a node that takes partitions in, and ends.
+/// As [`core_starts`], for a node that adopts partitions and then exits.
 pub(crate) fn core_starts_to_adopt(
     config: Config,
     cores: usize,
     adoption: Adoption,
 ) -> Vec<CoreStart> {
-    // Nobody asks: the other end is dropped.
+    // There is no admin port, so the sender is dropped.
     let (_, admin_requests) = inbox(ADMIN_REQUESTS_CAPACITY);
     core_starts_for(config, cores, Purpose::Adopt(adoption), admin_requests)
 }
@@ -222,10 +222,10 @@ fn core_starts_for(
     ports.into_iter().zip(roles).map(|(port, role)| CoreStart { port, role }).collect()
 }
 
-/// The life of one core.
+/// Runs one core from startup to shutdown.
 ///
 /// # Errors
-/// On core 0, why the node did not start or did not stop in order. The others end with it.
+/// On core 0, if the node did not start or did not shut down cleanly. The other cores stop with it.
 pub async fn run(rt: Rt, start: CoreStart) -> Result<(), BootError> {
     let CoreStart { port, role } = start;
     match role {
@@ -236,7 +236,7 @@ pub async fn run(rt: Rt, start: CoreStart) -> Result<(), BootError> {
             let outcome = lead(rt, &port, config, purpose, admin_requests).await;
             for core in others {
                 let core = CoreId(u16::try_from(core).expect("cores are numbered by a u16"));
-                // A core that has ended already needs no telling.
+                // Ignore a core that has already stopped.
                 let _ = port.send(core, Msg::End).await;
             }
             outcome
@@ -244,7 +244,7 @@ pub async fn run(rt: Rt, start: CoreStart) -> Result<(), BootError> {
     }
 }
 
-/// The life of a core other than the first.
+/// Runs a core other than core 0.
 async fn follow(rt: Rt, port: MeshPort<Msg<Core>>) -> Result<(), BootError> {
     let Some((_, Msg::Notice(Notice::Begin(node)))) = port.recv().await else { return Ok(()) };
     let core = ApiCore::new(Core::new(rt, node, Rc::new(port)));
@@ -253,14 +253,14 @@ async fn follow(rt: Rt, port: MeshPort<Msg<Core>>) -> Result<(), BootError> {
     Ok(())
 }
 
-/// What core 0 does for the whole node.
+/// The node-wide roles that core 0 runs.
 pub(crate) struct Roles {
     pub(crate) replica: Rc<MetadataReplica>,
     pub(crate) broker: Rc<Broker>,
 }
 
 impl Roles {
-    /// Takes up the metadata log, leads or follows it, and joins the cluster as a broker: when this
+    /// Opens the metadata log, leads or follows it, and joins the cluster as a broker. When this
     /// returns, every core serves its partitions.
     async fn begin(core: &Rc<ApiCore>, dirs: &Dirs, checked: Checked) -> Result<Self, BootError> {
         let incarnation = random_id(&core.rt);
@@ -279,7 +279,7 @@ impl Roles {
             first = Some(ActiveController::become_active(terms).await?);
         } else {
             replica.follow_others();
-            // Another may lead, and this node's broker needs whoever does.
+            // Run the controller now: this node may be elected, and its broker needs a leader.
             if let Some(terms) = terms.take() {
                 core.rt.spawn("controller", terms.serve(None)).detach();
             }
@@ -310,7 +310,7 @@ impl Roles {
     }
 }
 
-/// The life of core 0.
+/// Runs core 0.
 async fn lead(
     rt: Rt,
     port: &Rc<MeshPort<Msg<Core>>>,
@@ -319,7 +319,7 @@ async fn lead(
     admin_requests: Inbox<ReportRequest>,
 ) -> Result<(), BootError> {
     let started = rt.now();
-    // Ports first: a start that a busy port refuses must not have formatted anything.
+    // Bind first, so that a start that fails on a busy port has formatted nothing.
     let listeners = match &purpose {
         Purpose::Serve { .. } => bind(&rt, &config).await?,
         Purpose::Adopt(_) => Vec::new(),
@@ -330,11 +330,11 @@ async fn lead(
     let core = ApiCore::new(Core::new(rt.clone(), node, Rc::clone(port)));
     start_tasks(&core);
     rt.spawn("mesh", dispatch::run(Rc::clone(&core))).detach();
-    // Questions are also answered while logs are recovered.
+    // Serve the admin port during log recovery too.
     let serving = Rc::new(Cell::new(false));
     rt.spawn("admin", admin::serve_reports(Rc::clone(&core), admin_requests, Rc::clone(&serving)))
         .detach();
-    // Controllers elect one before a broker can join.
+    // Open the controller listeners first: a broker can join only after an election.
     open(&core.node.config, &listeners[core.node.listeners.len().min(listeners.len())..])?;
     accept_controllers(&core, &listeners);
     let (begun, is_to_stop) = begin_unless_stopped(&core, &dirs, checked, &purpose).await;
@@ -365,25 +365,25 @@ async fn lead(
         }
     };
     let stopped = stop::clean_shutdown(&core, &roles, &listeners).await;
-    // The locks go last.
+    // Release the directory locks last.
     drop(dirs);
     done?;
     stopped
 }
 
-/// None if the node was asked to stop before its controllers answered.
+/// `None` if a shutdown was requested before any controller responded.
 fn unless_stopped<T>(outcome: Result<T, BootError>) -> Result<Option<T>, BootError> {
     match outcome {
         Err(BootError::Stopped) => {
-            tracing::info!("stopped before it served: no controller has answered");
+            tracing::info!("stopped before it served: no controller has responded");
             Ok(None)
         }
         outcome => outcome.map(Some),
     }
 }
 
-/// Has the node take up its roles. Whether it was asked to stop meanwhile is told as well: then it waits for
-/// no other node any more.
+/// Starts the node's roles. Also returns whether a shutdown was requested meanwhile, in which case
+/// the node stops waiting for other nodes.
 async fn begin_unless_stopped(
     core: &Rc<ApiCore>,
     dirs: &Dirs,
@@ -400,7 +400,7 @@ async fn begin_unless_stopped(
     }
 }
 
-/// Takes the log directories, and gathers what all cores know from the start.
+/// Locks the log directories, and builds the state that all cores share.
 async fn prepare(
     rt: &Rt,
     config: Config,
@@ -439,7 +439,7 @@ async fn prepare(
     Ok((node, dirs, checked))
 }
 
-/// Looks for everything that would stand in the way of this start, and then takes the log directories.
+/// Runs all checks that could prevent this start, and then locks and formats the log directories.
 async fn take_directories(
     rt: &Rt,
     config: &Config,
@@ -458,11 +458,11 @@ async fn take_directories(
             Either::Right(_) => return Err(BootError::Stopped),
         }
     }
-    // Nothing is refused from here on, and nothing was changed yet.
+    // All checks have passed, and nothing on disk has been changed yet.
     Ok((found.take(rt, config, cores).await?, checked))
 }
 
-/// Has the other cores begin.
+/// Starts the other cores.
 async fn begin_others(port: &MeshPort<Msg<Core>>, node: &Arc<Node>) {
     for core in 1..node.cores {
         let core = CoreId(u16::try_from(core).expect("cores are numbered by a u16"));
@@ -481,7 +481,7 @@ fn readiness(core: &Core, roles: &Roles, listeners: &[Listener], took: Duration)
     let bound = |(listening, listener): (&Listening, &Listener)| {
         (listening.name.clone(), listener.local_addr())
     };
-    // A controller that is no broker has none for clients.
+    // A controller-only node has no client listeners.
     let own = match &core.node.listeners[..] {
         [] => &core.node.controller_listeners,
         own => own,
@@ -489,14 +489,14 @@ fn readiness(core: &Core, roles: &Roles, listeners: &[Listener], took: Duration)
     Ready {
         cluster_id: core.node.cluster_id.clone(),
         listeners: own.iter().zip(listeners).map(bound).collect(),
-        // Not a core's: `serve` knows.
+        // No core owns the admin port; `serve` fills this in.
         admin: None,
         partitions: roles.broker.partitions(),
         took,
     }
 }
 
-/// Accepts connections until asked to stop, or unable to go on.
+/// Accepts connections until a shutdown is requested, or the metadata role fails.
 async fn serve(
     core: &Rc<ApiCore>,
     roles: &Roles,
@@ -514,8 +514,8 @@ async fn serve(
         core.rt.spawn("certificates", renew(Rc::clone(core))).detach();
     }
     let asked = async {
-        // The senders are gone only when the thread that watches for signals is: nothing can ask
-        // any more, so the node goes on.
+        // The senders are dropped only if the signal thread is gone. Nothing can request a shutdown
+        // then, so the node keeps running.
         if control.recv().await.is_none() {
             std::future::pending::<()>().await;
         }
@@ -528,12 +528,12 @@ async fn serve(
         }
     };
     drop(stop);
-    // A panic in it was logged, and leaves nothing half done that sealing does not mend.
+    // A panic in that task was logged, and shutdown rewrites the files that it was writing.
     drop(keeper.await);
     served
 }
 
-/// Looks for new certificates until the node stops.
+/// Reloads changed certificates until the node stops.
 async fn renew(core: Rc<ApiCore>) {
     while !core.is_draining() {
         let (node, config, now) = (Arc::clone(&core.node), core.config(), core.rt.now());
@@ -554,7 +554,7 @@ fn start_tasks(core: &Rc<ApiCore>) {
     crate::broker::repair::start(&core.broker);
 }
 
-/// Reads what this node shows to others.
+/// Loads the credentials that this node presents to other nodes.
 async fn outgoing(
     rt: &Rt,
     settings: &ClientSecurity,
@@ -578,15 +578,15 @@ async fn bind(rt: &Rt, config: &Config) -> Result<Vec<Listener>, BootError> {
         let socket = listen_on(rt, addr, backlog).await;
         bound.push(socket.map_err(|error| failed(error.to_string()))?);
     }
-    // Where others can take over, the port refuses connections until this node serves: so clients go to
-    // them, and the controller sees that the process before has ended.
+    // In a cluster, the port refuses connections until this node serves. Clients then go to other
+    // brokers, and the controller sees that the previous process has exited.
     if config.is_only_controller() {
         open(config, &bound)?;
     }
     Ok(bound)
 }
 
-/// Has bound listeners take connections.
+/// Makes bound listeners accept connections.
 fn open(config: &Config, bound: &[Listener]) -> Result<(), BootError> {
     for listener in bound {
         listener.open().map_err(|error| {
@@ -600,8 +600,8 @@ fn open(config: &Config, bound: &[Listener]) -> Result<(), BootError> {
     Ok(())
 }
 
-/// Binds an address, patiently: the kernel takes io_uring down after the process, so a node that
-/// was just killed may hold its port for some milliseconds more.
+/// Binds an address, with retries: the kernel tears io_uring down after the process exits, so a
+/// node that was just killed may hold its port for a few more milliseconds.
 async fn listen_on(rt: &Rt, addr: SocketAddr, backlog: u32) -> io::Result<Listener> {
     let give_up = rt.now() + BIND_TIMEOUT;
     loop {
@@ -614,7 +614,8 @@ async fn listen_on(rt: &Rt, addr: SocketAddr, backlog: u32) -> io::Result<Listen
     }
 }
 
-/// The listeners with the ports that they are bound to; with the configured ones on an errand.
+/// Loads the listeners' certificates and keys. Ports are the bound ones, or the configured ones if
+/// nothing was bound.
 async fn listening(
     rt: &Rt,
     config: &Config,
@@ -651,7 +652,7 @@ async fn listening(
     Ok(listening.collect())
 }
 
-/// The keys by which a listener checks tokens, where it takes any.
+/// Loads a listener's OAuth signing keys, if it offers OAUTHBEARER.
 async fn keys_of_tokens(
     rt: &Rt,
     config: &Config,
@@ -668,11 +669,11 @@ async fn keys_of_tokens(
 
 const BIND_TIMEOUT: Duration = Duration::from_secs(2);
 const BIND_RETRY: Duration = Duration::from_millis(10);
-/// Asked to stop more often than this before it looks: once is enough.
+/// Capacity of the control channel. Further shutdown requests can be dropped: one is enough.
 const CONTROL_CAPACITY: usize = 4;
-/// The admin port asks one question at a time, but may give one up.
+/// The admin port sends one request at a time, but may abandon one after a timeout.
 const ADMIN_REQUESTS_CAPACITY: usize = 2;
-/// Messages between two looks of a busy core.
+/// Capacity of a mesh lane: enough for the messages between two polls of a busy core.
 const MESH_CAPACITY: usize = 1024;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! A stop in order: accept nothing new, finish requests, leave the cluster, close every file.
+//! Clean shutdown: accept nothing new, finish requests, leave the cluster, close every file.
 
 use std::pin::pin;
 use std::rc::Rc;
@@ -18,13 +18,13 @@ use crate::core::Serve;
 use crate::core::deadlines::millis;
 use crate::mesh::CallError;
 
-/// Takes the node down.
+/// Shuts the node down cleanly.
 pub(super) async fn clean_shutdown(
     core: &Rc<ApiCore>,
     roles: &Roles,
     listeners: &[Listener],
 ) -> Result<(), BootError> {
-    // Where other brokers can take over, clients go there while their last requests are answered.
+    // In a cluster, hand over leadership first, so clients move while their last requests finish.
     let leaves_first = !roles.replica.is_alone();
     if leaves_first {
         roles.broker.leave().await;
@@ -44,7 +44,10 @@ pub(super) async fn clean_shutdown(
     };
     let left: usize = left.into_iter().map(|left| left.unwrap_or(0)).sum();
     if left > 0 {
-        tracing::warn!(connections = left, "stopped before these were done");
+        tracing::warn!(
+            connections = left,
+            "odradek.drain.timeout.ms expired; shutting down with connections still open"
+        );
     }
     if !leaves_first {
         roles.broker.leave().await;
@@ -71,7 +74,7 @@ pub(super) async fn clean_shutdown(
     }
 }
 
-/// Has another controller decide, if this node's does.
+/// Resigns as active controller and quorum leader, if this node is either.
 async fn hand_over(core: &ApiCore, roles: &Roles) {
     if let Some(active) = core.controller.active.get() {
         active.resign();
@@ -109,8 +112,8 @@ impl Serve<ApiCore> for ClosePartitions {
         core.partitions.are_closed.set(true);
         core.coordinator.groups.close();
         core.coordinator.transactions.close();
-        // What it holds of many logs is synced together; each would sync its own. Whoever seals the
-        // directories is told of a failure.
+        // Close the journals first: that syncs many logs together instead of one by one. A failure
+        // is reported later, when the clean shutdown markers are written.
         drop(join_all(core.dirs.iter().map(|dir| dir.close_journal())).await);
         let closing = core.partitions.all_open().into_iter().map(|(_, partition)| {
             let rt = core.rt.clone();
@@ -125,7 +128,7 @@ impl Serve<ApiCore> for ClosePartitions {
     }
 }
 
-/// How long requests may take to end before the node gives up the lead of the metadata.
+/// How long requests may take to finish before the node resigns as the quorum's leader.
 const HANDOVER: Duration = Duration::from_millis(500);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Partitions closed at a time on one core: each may have files open.

@@ -1,4 +1,4 @@
-//! First starts that are cut short, directories of others, and refusals.
+//! Tests of interrupted first starts, directories formatted by others, and rejected starts.
 
 mod rejected_dirs;
 
@@ -25,7 +25,7 @@ fn cluster_id(node: &Whole) -> Option<String> {
     Some(line.expect("a cluster id").to_owned())
 }
 
-/// Starts the node, which must serve, as the cluster that it belonged to if it did.
+/// Starts the node, which must serve, and must keep its cluster id if it had one.
 fn boot_again(node: &mut Whole, when: &str) {
     let before = cluster_id(node);
     assert!(node.try_boot(), "{when}: the node does not start");

@@ -24,7 +24,7 @@ use crate::testing::Client;
 pub(super) const BOTH: &str = "broker,controller";
 pub(super) const BROKER: &str = "broker";
 pub(super) const CONTROLLER: &str = "controller";
-/// The setting by which the nodes are no super users.
+/// The setting with which the nodes are not super users.
 pub(super) const ONLY_ADMIN: &str = "super.users=User:admin";
 const CORES: usize = 2;
 
@@ -32,7 +32,7 @@ pub(super) struct Cluster {
     world: World,
     nodes: Vec<Node>,
     users: Vec<String>,
-    /// For the next start of each node.
+    /// The settings for the next start of each node.
     pub(super) settings: Vec<String>,
 }
 
@@ -118,7 +118,7 @@ impl Cluster {
         self.world.block_on(Duration::from_secs(600), task).expect("the client ends in time")
     }
 
-    /// Has the admin create ACLs at a broker, and waits until all nodes have them.
+    /// Creates ACLs as the admin through a broker, and waits until all nodes have them.
     pub(super) fn create_acls(&self, node: usize, acls: Vec<Acl>) {
         let addr = self.broker(node);
         self.run(async move |rt| {
@@ -190,7 +190,7 @@ impl Cluster {
 pub(super) struct Acl {
     principal: String,
     pub(super) allows: bool,
-    /// None for all.
+    /// The operation; `None` for all.
     operation: Option<Operation>,
     kind: ResourceKind,
     pub(super) name: &'static str,

@@ -14,7 +14,7 @@ use crate::core::authorizer::ResourceKind::{self, Cluster, Group, Topic, Transac
 
 pub(super) type Right = (Operation, ResourceKind);
 
-/// One of these rights, or the response has the code.
+/// A request needs one of these rights, or its response has this error code.
 #[derive(Clone, Debug)]
 pub(super) struct Need {
     pub(super) any_of: Vec<Right>,
@@ -34,7 +34,7 @@ pub(super) enum Route {
 
 pub(super) const NODE: Right = (ClusterAction, Cluster);
 
-/// What an Envelope may hold.
+/// The APIs that an Envelope may contain.
 pub(super) const FORWARDED: &[Api] = &[
     Api::CreateTopics,
     Api::DeleteTopics,
@@ -167,7 +167,7 @@ fn needs(api: Api, version: i16, route: Route) -> Vec<Need> {
 
 fn on_cluster(api: Api) -> Option<Operation> {
     Some(match api {
-        // What a user may not see is left out of their responses.
+        // These APIs omit what a user may not see from their responses.
         Api::ListGroups | Api::ListTransactions | Api::DescribeDelegationToken => return None,
         Api::SaslHandshake | Api::SaslAuthenticate | Api::ApiVersions | Api::DescribeCluster => {
             return None;
@@ -193,7 +193,8 @@ fn on_cluster(api: Api) -> Option<Operation> {
         | Api::RemoveRaftVoter => Alter,
         Api::DescribeClientQuotas | Api::ListConfigResources => DescribeConfigs,
         Api::AlterClientQuotas => AlterConfigs,
-        // All others are between nodes. So a new API fails the test until it is listed or as strict.
+        // All other APIs are between nodes. So a new API fails the test unless it is listed or
+        // equally strict.
         _ => ClusterAction,
     })
 }

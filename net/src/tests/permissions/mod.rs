@@ -1,4 +1,4 @@
-//! Who may send what, in clusters with logins and an authorizer.
+//! Tests of authorization in clusters with SASL and an authorizer.
 
 mod cluster;
 mod kafka;

@@ -1,4 +1,4 @@
-//! Nodes that are no super users.
+//! Tests of nodes that are not super users.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -25,7 +25,7 @@ use super::kafka::NODE;
 use crate::testing::Client;
 
 const NOBODY: [&str; 0] = [];
-/// As many as brokers, so that the coordinator leads only one.
+/// As many partitions as brokers, so that the coordinator's broker leads only one.
 const PARTITIONS: i32 = 3;
 
 #[test]

@@ -19,9 +19,9 @@ pub(super) type Fields = &'static [(&'static str, Value)];
 pub(super) enum Value {
     Number(i64),
     Text(&'static str),
-    /// For an id: zero.
+    /// Null; for an id, zero.
     Null,
-    /// For a tagged field, which is left out otherwise.
+    /// Includes a tagged field, which is otherwise left out.
     Present,
 }
 
@@ -30,16 +30,16 @@ pub(super) struct Request {
     pub(super) key: ApiKey,
     pub(super) version: i16,
     pub(super) fields: Fields,
-    /// The value of ids.
+    /// The value for all id fields.
     pub(super) topic_id: Uuid,
 }
 
-/// What a response says.
+/// A summary of a response.
 #[derive(Debug)]
 pub(super) struct Response {
-    /// All but NONE, wherever they stand.
+    /// All error codes other than NONE, from anywhere in the response.
     pub(super) errors: Vec<ErrorCode>,
-    /// Its debug form.
+    /// The response's debug output.
     pub(super) text: String,
 }
 
@@ -48,7 +48,7 @@ impl Request {
         Self { key, version, fields, topic_id: Uuid::ZERO }
     }
 
-    /// None if the node closes the connection.
+    /// Sends the request; `None` if the node closes the connection.
     pub(super) async fn send(&self, client: &Client) -> Option<Response> {
         let bytes = self.bytes();
         let len = i32::try_from(bytes.len()).expect("short").to_be_bytes();
@@ -56,7 +56,7 @@ impl Request {
         Some(self.read(&client.recv_frame().await?))
     }
 
-    /// Sends it in an Envelope for `user`. The error is the Envelope's.
+    /// Sends the request in an Envelope for `user`. The error is the Envelope's.
     pub(super) async fn forward(
         &self,
         broker: &mut Client,

@@ -97,7 +97,8 @@ fn requests(route: Route) -> Vec<(Request, Vec<Need>)> {
     all
 }
 
-/// What is wrong with a response, if it is not this denial alone, or has one where none is due.
+/// Describes how a response differs from the expected denial, or has a denial where none is
+/// expected.
 fn mismatch(
     request: &Request,
     response: Option<Response>,
@@ -169,7 +170,7 @@ fn every_api_needs_exactly_the_permissions_that_kafka_demands() {
     let routes = [Route::Broker, Route::Controller, Route::Envelope];
     let all = routes.into_iter().flat_map(requests).flat_map(|(_, needs)| users(&needs));
     let all: BTreeMap<_, _> = all.map(|(user, _)| (user.name(), user)).collect();
-    // A broker that decides itself, and one that forwards.
+    // Test a broker that is its own controller, and one that forwards.
     for (roles, routes) in [(&[BOTH][..], &routes[..1]), (&[CONTROLLER, BROKER], &routes)] {
         let mut cluster = Cluster::new(roles, &all.keys().collect::<Vec<_>>());
         cluster.settings.push("offsets.topic.replication.factor=1".to_owned());
@@ -196,7 +197,7 @@ async fn walk_before_loading(rt: &Rt, addr: SocketAddr, stranger: &str) -> Vec<S
         let (to_node, to_stranger) = match request.key {
             key if open.contains(&key) => (None, None),
             _ if is_between_nodes => (None, Some(not_loaded)),
-            // A new node learns the cluster's id by it.
+            // A new node learns the cluster id from this API.
             ApiKey::DescribeCluster => (None, Some(not_loaded)),
             _ => (Some(not_loaded), Some(not_loaded)),
         };

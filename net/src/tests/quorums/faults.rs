@@ -59,19 +59,19 @@ impl Controllers {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Damage {
-    /// In this byte of the last batch.
+    /// A flipped bit in this byte of the last batch.
     FlippedBit(usize),
-    /// In the first batch, which a snapshot has replaced.
+    /// A flipped bit in the first batch, which a snapshot has replaced.
     FlippedOldBit,
     JunkOldSnapshot,
-    /// At a batch's border, so that the log looks whole.
+    /// Truncated at a batch boundary, so that the log looks intact.
     Cut,
     Removed(&'static str),
     Junk(&'static str),
     NoDirectory,
 }
 
-/// The last file of the metadata log whose name ends so.
+/// Reads the last file of the metadata log whose name ends with `suffix`.
 async fn read(rt: &Rt, suffix: &str) -> (PathBuf, Vec<u8>) {
     let listed = rt.list_dir(Path::new(DIR)).await.expect("listable").into_iter();
     let names =
@@ -132,7 +132,7 @@ fn survives(damage: Damage, is_dynamic: bool) {
     let is_kept =
         matches!(damage, Damage::NoDirectory | Damage::Junk(STATE) | Damage::Removed(STATE));
     assert_eq!(controllers.count_files(damaged, "-stray"), usize::from(!is_kept), "{case}");
-    // The mark outlasts a restart.
+    // The no-vote mark survives a restart.
     controllers.kill(damaged);
     [damaged, leader].into_iter().for_each(|node| controllers.boot(node));
     controllers.settled();
@@ -151,7 +151,7 @@ fn survives(damage: Damage, is_dynamic: bool) {
 }
 
 const DAMAGES: [Damage; 12] = [
-    // Offset, length, epoch and records.
+    // These bytes are in the offset, the length, the epoch and the records.
     Damage::FlippedBit(7),
     Damage::FlippedBit(10),
     Damage::FlippedBit(15),
@@ -182,7 +182,8 @@ fn two_voters_survive_damage_that_the_newest_snapshot_replaces() {
         // Without the limit on retention, so that the log keeps its first batch.
         let mut controllers = Controllers::start_with(7, 2, &WITH_SNAPSHOTS[..1]);
         controllers.world.run_for(Duration::from_secs(15));
-        // After a crash, recovery would read the whole of so young a log, and cut it at the damage.
+        // Stop cleanly: after a crash, recovery would read all of this young log and truncate it at
+        // the damage.
         controllers.handles[0].as_ref().expect("it runs").stop();
         let has_stopped = || controllers.outcomes[0].borrow().is_some();
         assert!(controllers.world.run_until(Duration::from_secs(60), has_stopped));
@@ -280,7 +281,7 @@ fn a_voter_whose_connections_are_refused_unseats_nobody() {
 
 const DIR: &str = "/data/__cluster_metadata-0";
 const STATE: &str = "quorum-state";
-/// The log starts behind a snapshot. No journal repairs its end.
+/// Settings with which the log starts after a snapshot, and no journal repairs its end.
 const WITH_SNAPSHOTS: &[&str] = &[
     "metadata.log.max.record.bytes.between.snapshots=700",
     "metadata.max.retention.bytes=1",

@@ -7,7 +7,7 @@
 use crate::schema::wire;
 
 wire! {
-    /// Whose offsets.
+    /// The transaction, and the group whose offsets it will commit.
     request AddOffsetsToTxnRequest<'a> 25, 0..=4, flexible 3 {
         transactional_id: &'a str,
         producer_id: i64,
@@ -15,7 +15,7 @@ wire! {
         group_id: &'a str,
     }
 
-    /// Whether it may.
+    /// Whether the group was added to the transaction.
     response AddOffsetsToTxnResponse 25, 0..=4, flexible 3 {
         throttle_time_ms: i32,
         error_code: i16,

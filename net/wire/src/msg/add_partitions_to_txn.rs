@@ -1,7 +1,7 @@
 //! AddPartitionsToTxn (24), v0–5: a transaction is about to write to partitions.
 //!
-//! v2 PRODUCER_FENCED · v3 flexible · v4 sent by brokers: several transactions, or only a question
-//! (KIP-890) · v5 of producers whose epoch rises with each transaction (KIP-890)
+//! v2 PRODUCER_FENCED · v3 flexible · v4 sent by brokers: several transactions, and verification
+//! without adding (KIP-890) · v5 for producers whose epoch rises with each transaction (KIP-890)
 //!
 //! v1 changes only when throttling happens.
 
@@ -18,12 +18,12 @@ wire! {
         v3_and_below_topics: List<'a, AddPartitionsToTxnTopic<'a>> [..=3],
     }
 
-    /// One transaction's.
+    /// One transaction's part of the request.
     struct AddPartitionsToTxnTransaction<'a> {
         transactional_id: &'a str,
         producer_id: i64,
         producer_epoch: i16,
-        /// Nothing is added: the question is whether the transaction has them.
+        /// Only verify that the transaction includes the partitions; add nothing.
         verify_only: bool,
         topics: List<'a, AddPartitionsToTxnTopic<'a>>,
     }
@@ -34,7 +34,7 @@ wire! {
         partitions: List<'a, i32>,
     }
 
-    /// What became of each.
+    /// The result for each partition.
     response AddPartitionsToTxnResponse<'a> 24, 0..=5, flexible 3 {
         throttle_time_ms: i32,
         error_code: i16 [4.., ignorable],
@@ -54,7 +54,7 @@ wire! {
         results_by_partition: List<'a, AddPartitionsToTxnPartitionResult>,
     }
 
-    /// What became of one partition.
+    /// The result for one partition.
     struct AddPartitionsToTxnPartitionResult {
         partition_index: i32,
         partition_error_code: i16,

@@ -1,34 +1,34 @@
 //! AddRaftVoter (80), v0–1: adds a voter to the metadata quorum (KIP-853).
 //!
-//! v1 an answer before the commit (KIP-1186)
+//! v1 the response may come before the commit (KIP-1186)
 
 use crate::list::List;
 use crate::primitives::Uuid;
 use crate::schema::wire;
 
 wire! {
-    /// The voter.
+    /// The voter to add.
     request AddRaftVoterRequest<'a> 80, 0..=1, flexible 0 {
-        /// Keeps clusters apart; null is not checked.
+        /// Must match the receiver's cluster id; null skips the check.
         cluster_id: Option<&'a str>,
         timeout_ms: i32,
-        /// The receiver; −1 is not checked.
+        /// The node id of the new voter.
         voter_id: i32,
-        /// The receiver's metadata directory.
+        /// The id of the new voter's metadata directory.
         voter_directory_id: Uuid,
         listeners: List<'a, Listener<'a>>,
-        /// Whether the answer waits for the commit, not only for the append.
+        /// Whether the response waits for the commit, not only for the append.
         ack_when_committed: bool [1..] = true,
     }
 
-    /// Where the node listens.
+    /// An endpoint of the new voter.
     struct Listener<'a> {
         name: &'a str,
         host: &'a str,
         port: u16,
     }
 
-    /// What came of it.
+    /// Whether the voter was added.
     response AddRaftVoterResponse<'a> 80, 0..=1, flexible 0 {
         throttle_time_ms: i32,
         error_code: i16,

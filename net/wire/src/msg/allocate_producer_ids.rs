@@ -3,20 +3,20 @@
 use crate::schema::wire;
 
 wire! {
-    /// The broker.
+    /// The broker that needs producer ids.
     request AllocateProducerIdsRequest 67, 0..=0, flexible 0 {
         broker_id: i32,
-        /// From the registration.
+        /// The broker epoch from the broker's registration.
         broker_epoch: i64 = -1,
     }
 
-    /// The block.
+    /// The allocated block of producer ids.
     response AllocateProducerIdsResponse 67, 0..=0, flexible 0 {
         throttle_time_ms: i32,
         error_code: i16,
         /// First id of the block.
         producer_id_start: i64,
-        /// Ids in the block.
+        /// The number of ids in the block.
         producer_id_len: i32,
     }
 }

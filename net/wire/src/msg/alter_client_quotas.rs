@@ -6,7 +6,7 @@ use crate::list::List;
 use crate::schema::wire;
 
 wire! {
-    /// The changes.
+    /// The quota changes, by entity.
     request AlterClientQuotasRequest<'a> 49, 0..=1, flexible 1 {
         entries: List<'a, EntryData<'a>>,
         validate_only: bool,
@@ -18,27 +18,27 @@ wire! {
         ops: List<'a, OpData<'a>>,
     }
 
-    /// One part of its name.
+    /// One component of an entity: a user, a client id or an IP address.
     struct EntityData<'a> {
         entity_type: &'a str,
-        /// Null for the default.
+        /// Null for the default entity.
         entity_name: Option<&'a str>,
     }
 
-    /// One change.
+    /// Sets or removes one quota.
     struct OpData<'a> {
         key: &'a str,
         value: f64,
         remove: bool,
     }
 
-    /// What came of each.
+    /// The result for each entity.
     response AlterClientQuotasResponse<'a> 49, 0..=1, flexible 1 {
         throttle_time_ms: i32,
         entries: List<'a, EntryResult<'a>>,
     }
 
-    /// What came of one entity.
+    /// The result for one entity.
     struct EntryResult<'a> {
         error_code: i16,
         error_message: Option<&'a str>,

@@ -9,39 +9,39 @@ use crate::list::List;
 use crate::schema::wire;
 
 wire! {
-    /// Resources, and what their configs shall be.
+    /// The resources, with their new configs.
     request AlterConfigsRequest<'a> 33, 0..=2, flexible 2 {
         resources: List<'a, AlterConfigsResource<'a>>,
-        /// Check, change nothing.
+        /// Only validate the request; change nothing.
         validate_only: bool,
     }
 
     /// One resource. Keys that are not listed return to their defaults.
     struct AlterConfigsResource<'a> {
-        /// As in DescribeConfigs.
+        /// The resource type, as in DescribeConfigs.
         resource_type: i8,
         resource_name: &'a str,
         configs: List<'a, AlterableConfig<'a>>,
     }
 
-    /// A config.
+    /// One config key and its new value.
     struct AlterableConfig<'a> {
         name: &'a str,
-        /// Null for the default.
+        /// Null for the default value.
         value: Option<&'a str>,
     }
 
-    /// What became of each.
+    /// The result for each resource.
     response AlterConfigsResponse<'a> 33, 0..=2, flexible 2 {
         throttle_time_ms: i32,
         responses: List<'a, AlterConfigsResourceResponse<'a>>,
     }
 
-    /// What became of one resource.
+    /// The result for one resource.
     struct AlterConfigsResourceResponse<'a> {
         error_code: i16,
         error_message: Option<&'a str>,
-        /// As in DescribeConfigs.
+        /// The resource type, as in DescribeConfigs.
         resource_type: i8,
         resource_name: &'a str,
     }

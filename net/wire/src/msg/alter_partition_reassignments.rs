@@ -6,9 +6,9 @@ use crate::list::List;
 use crate::schema::wire;
 
 wire! {
-    /// Where replicas shall be.
+    /// The target replicas of each partition.
     request AlterPartitionReassignmentsRequest<'a> 45, 0..=1, flexible 0 {
-        /// How long to wait until it is accepted, milliseconds.
+        /// How long to wait for the request to be accepted, in milliseconds.
         timeout_ms: i32 = 60000,
         allow_replication_factor_change: bool [1..] = true,
         topics: List<'a, ReassignableTopic<'a>>,
@@ -27,7 +27,7 @@ wire! {
         replicas: Option<List<'a, i32>> = None,
     }
 
-    /// The accepted reassignments.
+    /// The result for each partition.
     response AlterPartitionReassignmentsResponse<'a> 45, 0..=1, flexible 0 {
         throttle_time_ms: i32,
         allow_replication_factor_change: bool [1.., ignorable] = true,

@@ -9,13 +9,14 @@ wire! {
     /// Directories, with the partitions to move there.
     request AlterReplicaLogDirsRequest<'a> 34, 1..=2, flexible 2 {
         dirs: List<'a, AlterReplicaLogDir<'a>>,
-        /// Odradek's own: replicas to scrub. DescribeLogDirs tells when that is done.
+        /// An Odradek extension: replicas to scrub. DescribeLogDirs reports when that is done.
         scrub: List<'a, AlterReplicaLogDirTopic<'a>> [2.., tag 1000],
-        /// Odradek's own: replicas that give up the damaged records which no other replica can supply.
+        /// An Odradek extension: replicas that should discard damaged records which no other
+        /// replica can supply.
         discard_damaged: List<'a, AlterReplicaLogDirTopic<'a>> [2.., tag 1001],
     }
 
-    /// One directory.
+    /// One target directory.
     struct AlterReplicaLogDir<'a> {
         /// Absolute path.
         path: &'a str,
@@ -28,7 +29,7 @@ wire! {
         partitions: List<'a, i32>,
     }
 
-    /// What became of each.
+    /// The result for each partition.
     response AlterReplicaLogDirsResponse<'a> 34, 1..=2, flexible 2 {
         throttle_time_ms: i32,
         results: List<'a, AlterReplicaLogDirTopicResult<'a>>,

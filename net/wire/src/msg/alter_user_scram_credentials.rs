@@ -4,7 +4,7 @@ use crate::list::List;
 use crate::schema::wire;
 
 wire! {
-    /// The changes.
+    /// The credentials to remove and to set.
     request AlterUserScramCredentialsRequest<'a> 51, 0..=0, flexible 0 {
         deletions: List<'a, ScramCredentialDeletion<'a>>,
         upsertions: List<'a, ScramCredentialUpsertion<'a>>,
@@ -24,17 +24,17 @@ wire! {
         mechanism: i8,
         iterations: i32,
         salt: &'a [u8],
-        /// Salted and hashed by the client, so the password itself never travels.
+        /// Salted and hashed by the client, so the password itself is never sent.
         salted_password: &'a [u8],
     }
 
-    /// What came of each user.
+    /// The result for each user.
     response AlterUserScramCredentialsResponse<'a> 51, 0..=0, flexible 0 {
         throttle_time_ms: i32,
         results: List<'a, AlterUserScramCredentialsResult<'a>>,
     }
 
-    /// What came of one user's changes.
+    /// The result of one user's changes.
     struct AlterUserScramCredentialsResult<'a> {
         user: &'a str,
         error_code: i16,

@@ -5,10 +5,10 @@ use crate::primitives::Uuid;
 use crate::schema::wire;
 
 wire! {
-    /// By directory.
+    /// The broker's replicas, by log directory.
     request AssignReplicasToDirsRequest<'a> 73, 0..=0, flexible 0 {
         broker_id: i32,
-        /// From the registration.
+        /// The broker epoch from the broker's registration.
         broker_epoch: i64 = -1,
         directories: List<'a, DirectoryData<'a>>,
     }
@@ -19,18 +19,18 @@ wire! {
         topics: List<'a, TopicData<'a>>,
     }
 
-    /// One topic's part.
+    /// One topic's part of the request.
     struct TopicData<'a> {
         topic_id: Uuid,
         partitions: List<'a, PartitionData>,
     }
 
-    /// One partition's part.
+    /// One partition's part of the request.
     struct PartitionData {
         partition_index: i32,
     }
 
-    /// What came of each replica.
+    /// The result for each replica.
     response AssignReplicasToDirsResponse<'a> 73, 0..=0, flexible 0 {
         throttle_time_ms: i32,
         error_code: i16,

@@ -1,4 +1,5 @@
-//! BeginQuorumEpoch (53), v0–1: a new leader of the metadata quorum tells the voters (KIP-595).
+//! BeginQuorumEpoch (53), v0–1: a new leader of the metadata quorum announces itself to the voters
+//! (KIP-595).
 //!
 //! v1 flexible, directory ids and endpoints (KIP-853)
 
@@ -7,26 +8,26 @@ use crate::primitives::Uuid;
 use crate::schema::wire;
 
 wire! {
-    /// The leader.
+    /// The new leader and its epoch.
     request BeginQuorumEpochRequest<'a> 53, 0..=1, flexible 1 {
-        /// Keeps clusters apart; null is not checked.
+        /// Must match the receiver's cluster id; null skips the check.
         cluster_id: Option<&'a str> = None,
-        /// The receiver; −1 is not checked.
+        /// The receiving voter's id; −1 skips the check.
         voter_id: i32 [1.., ignorable] = -1,
         topics: List<'a, TopicData<'a>>,
         leader_endpoints: List<'a, LeaderEndpoint<'a>> [1.., ignorable],
     }
 
-    /// One topic's part.
+    /// One topic's part of the request.
     struct TopicData<'a> {
         topic_name: &'a str,
         partitions: List<'a, PartitionData>,
     }
 
-    /// One partition's part.
+    /// One partition's part of the request.
     struct PartitionData {
         partition_index: i32,
-        /// The receiver's metadata directory.
+        /// The id of the receiving voter's metadata directory.
         voter_directory_id: Uuid [1.., ignorable],
         /// −1 for unknown.
         leader_id: i32,
@@ -40,7 +41,7 @@ wire! {
         port: u16 [1..],
     }
 
-    /// The epoch that the voter knows.
+    /// The leader and epoch that the voter knows.
     response BeginQuorumEpochResponse<'a> 53, 0..=1, flexible 1 {
         error_code: i16,
         topics: List<'a, TopicResult<'a>>,

@@ -8,25 +8,25 @@ use crate::primitives::Uuid;
 use crate::schema::wire;
 
 wire! {
-    /// The broker.
+    /// The broker that registers.
     request BrokerRegistrationRequest<'a> 62, 0..=4, flexible 0 {
         broker_id: i32,
-        /// Keeps clusters apart; null is not checked.
+        /// Must match the controller's cluster id.
         cluster_id: &'a str,
-        /// Random, new with every start.
+        /// A random id that is new at every start of the process.
         incarnation_id: Uuid,
         listeners: List<'a, Listener<'a>>,
         features: List<'a, Feature<'a>>,
         rack: Option<&'a str>,
-        /// Of clusters that left ZooKeeper; false today.
+        /// Used only during a migration from ZooKeeper; false today.
         is_migrating_zk_broker: bool [1..],
         /// Ids of the directories that are online.
         log_dirs: List<'a, Uuid> [2.., ignorable],
-        /// Registration that was stopped in order last; −1 for none.
+        /// The broker epoch at the last clean shutdown; −1 for none.
         previous_broker_epoch: i64 [3.., ignorable] = -1,
     }
 
-    /// Where the node listens.
+    /// An endpoint of the broker.
     struct Listener<'a> {
         name: &'a str,
         host: &'a str,
@@ -35,14 +35,14 @@ wire! {
         security_protocol: i16,
     }
 
-    /// Levels of a feature that the node can work with.
+    /// The range of a feature's levels that the broker supports.
     struct Feature<'a> {
         name: &'a str,
         min_supported_version: i16,
         max_supported_version: i16,
     }
 
-    /// The epoch of its registration.
+    /// The broker epoch of the new registration.
     response BrokerRegistrationResponse 62, 0..=4, flexible 0 {
         throttle_time_ms: i32,
         error_code: i16,

@@ -1,19 +1,19 @@
 //! ConsumerGroupDescribe (69), v0–1: consumer groups (KIP-848) with their members.
 //!
-//! v1 the kind of protocol that a member speaks (KIP-1099)
+//! v1 the group protocol that each member uses (KIP-1099)
 
 use crate::list::List;
 use crate::primitives::Uuid;
 use crate::schema::wire;
 
 wire! {
-    /// Which groups.
+    /// The groups to describe.
     request ConsumerGroupDescribeRequest<'a> 69, 0..=1, flexible 0 {
         group_ids: List<'a, &'a str>,
         include_authorized_operations: bool,
     }
 
-    /// The groups.
+    /// The description of each group.
     response ConsumerGroupDescribeResponse<'a> 69, 0..=1, flexible 0 {
         throttle_time_ms: i32,
         groups: List<'a, DescribedGroup<'a>>,
@@ -26,11 +26,11 @@ wire! {
         group_id: &'a str,
         group_state: &'a str,
         group_epoch: i32,
-        /// Of what the members are to have.
+        /// The epoch of the target assignment.
         assignment_epoch: i32,
         assignor_name: &'a str,
         members: List<'a, Member<'a>>,
-        /// A bit for each operation; `i32::MIN` where they were not asked for.
+        /// A bit for each ACL operation; `i32::MIN` if they were not requested.
         authorized_operations: i32 = i32::MIN,
     }
 
@@ -44,9 +44,9 @@ wire! {
         client_host: &'a str,
         subscribed_topic_names: List<'a, &'a str>,
         subscribed_topic_regex: Option<&'a str> = None,
-        /// What it has.
+        /// The member's current assignment.
         assignment: Assignment<'a>,
-        /// What it is to have.
+        /// The assignment that the member is converging to.
         target_assignment: Assignment<'a>,
         /// 0 classic, 1 consumer, −1 unknown.
         member_type: i8 [1.., ignorable] = -1,

@@ -1,22 +1,22 @@
-//! ControllerRegistration (70), v0: a controller tells the active one what it is (KIP-919).
+//! ControllerRegistration (70), v0: a controller registers with the active controller (KIP-919).
 
 use crate::list::List;
 use crate::primitives::Uuid;
 use crate::schema::wire;
 
 wire! {
-    /// The controller.
+    /// The controller that registers.
     request ControllerRegistrationRequest<'a> 70, 0..=0, flexible 0 {
         controller_id: i32,
-        /// Random, new with every start.
+        /// A random id that is new at every start of the process.
         incarnation_id: Uuid,
-        /// Of clusters that left ZooKeeper; false today.
+        /// Used only during a migration from ZooKeeper; false today.
         zk_migration_ready: bool,
         listeners: List<'a, Listener<'a>>,
         features: List<'a, Feature<'a>>,
     }
 
-    /// Where the node listens.
+    /// An endpoint of the controller.
     struct Listener<'a> {
         name: &'a str,
         host: &'a str,
@@ -25,14 +25,14 @@ wire! {
         security_protocol: i16,
     }
 
-    /// Levels of a feature that the node can work with.
+    /// The range of a feature's levels that the controller supports.
     struct Feature<'a> {
         name: &'a str,
         min_supported_version: i16,
         max_supported_version: i16,
     }
 
-    /// Whether it is registered.
+    /// Whether the controller was registered.
     response ControllerRegistrationResponse<'a> 70, 0..=0, flexible 0 {
         throttle_time_ms: i32,
         error_code: i16,

@@ -6,7 +6,7 @@ use crate::list::List;
 use crate::schema::wire;
 
 wire! {
-    /// What to add.
+    /// The ACLs to add.
     request CreateAclsRequest<'a> 30, 1..=3, flexible 2 {
         creations: List<'a, AclCreation<'a>>,
     }
@@ -24,13 +24,13 @@ wire! {
         permission_type: i8,
     }
 
-    /// What came of each, in order.
+    /// The result for each ACL, in request order.
     response CreateAclsResponse<'a> 30, 1..=3, flexible 2 {
         throttle_time_ms: i32,
         results: List<'a, AclCreationResult<'a>>,
     }
 
-    /// What came of one.
+    /// The result for one ACL.
     struct AclCreationResult<'a> {
         error_code: i16,
         error_message: Option<&'a str>,

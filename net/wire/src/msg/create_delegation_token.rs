@@ -1,4 +1,4 @@
-//! CreateDelegationToken (38), v1–3: makes a token that stands for a user (KIP-48).
+//! CreateDelegationToken (38), v1–3: creates a token that authenticates as a user (KIP-48).
 //!
 //! v2 flexible · v3 a token for another owner (KIP-373)
 
@@ -6,7 +6,7 @@ use crate::list::List;
 use crate::schema::wire;
 
 wire! {
-    /// The token wanted.
+    /// The token to create.
     request CreateDelegationTokenRequest<'a> 38, 1..=3, flexible 2 {
         owner_principal_type: Option<&'a str> [3..],
         owner_principal_name: Option<&'a str> [3..],
@@ -14,7 +14,7 @@ wire! {
         max_lifetime_ms: i64,
     }
 
-    /// Somebody who may renew the token.
+    /// A principal that may renew the token.
     struct CreatableRenewers<'a> {
         principal_type: &'a str,
         principal_name: &'a str,

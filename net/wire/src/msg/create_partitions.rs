@@ -8,37 +8,37 @@ use crate::list::List;
 use crate::schema::wire;
 
 wire! {
-    /// Topics that shall grow.
+    /// The topics to add partitions to.
     request CreatePartitionsRequest<'a> 37, 0..=3, flexible 2 {
         topics: List<'a, CreatePartitionsTopic<'a>>,
-        /// How long to wait until they are there, milliseconds.
+        /// How long to wait for the partitions to be created, in milliseconds.
         timeout_ms: i32,
-        /// Check, create nothing.
+        /// Only validate the request; create nothing.
         validate_only: bool,
     }
 
     /// One topic.
     struct CreatePartitionsTopic<'a> {
         name: &'a str,
-        /// Partitions the topic shall have, the present ones included.
+        /// The new total number of partitions, including the existing ones.
         count: i32,
         /// One per new partition; null to leave the placement to the controller.
         assignments: Option<List<'a, CreatePartitionsAssignment<'a>>>,
     }
 
-    /// Where one new partition goes.
+    /// The replicas of one new partition.
     struct CreatePartitionsAssignment<'a> {
         /// Preferred leader first.
         broker_ids: List<'a, i32>,
     }
 
-    /// What became of each.
+    /// The result for each topic.
     response CreatePartitionsResponse<'a> 37, 0..=3, flexible 2 {
         throttle_time_ms: i32,
         results: List<'a, CreatePartitionsTopicResult<'a>>,
     }
 
-    /// What became of one topic.
+    /// The result for one topic.
     struct CreatePartitionsTopicResult<'a> {
         name: &'a str,
         error_code: i16,

@@ -6,7 +6,7 @@ use crate::list::List;
 use crate::schema::wire;
 
 wire! {
-    /// The filters.
+    /// The filters that select the ACLs to remove.
     request DeleteAclsRequest<'a> 31, 1..=3, flexible 2 {
         filters: List<'a, DeleteAclsFilter<'a>>,
     }
@@ -24,13 +24,13 @@ wire! {
         permission_type: i8,
     }
 
-    /// What came of each, in order.
+    /// The result for each filter, in request order.
     response DeleteAclsResponse<'a> 31, 1..=3, flexible 2 {
         throttle_time_ms: i32,
         filter_results: List<'a, DeleteAclsFilterResult<'a>>,
     }
 
-    /// What one filter removed.
+    /// The ACLs that one filter removed.
     struct DeleteAclsFilterResult<'a> {
         error_code: i16,
         error_message: Option<&'a str>,

@@ -1,4 +1,4 @@
-//! DeleteGroups (42), v0–2: forget groups that have no members, and their offsets.
+//! DeleteGroups (42), v0–2: deletes groups that have no members, and their offsets.
 //!
 //! v2 flexible
 //!
@@ -8,18 +8,18 @@ use crate::list::List;
 use crate::schema::wire;
 
 wire! {
-    /// Groups to forget.
+    /// The groups to delete.
     request DeleteGroupsRequest<'a> 42, 0..=2, flexible 2 {
         groups_names: List<'a, &'a str>,
     }
 
-    /// What became of each.
+    /// The result for each group.
     response DeleteGroupsResponse<'a> 42, 0..=2, flexible 2 {
         throttle_time_ms: i32,
         results: List<'a, DeletableGroupResult<'a>>,
     }
 
-    /// What became of one.
+    /// The result for one group.
     struct DeletableGroupResult<'a> {
         group_id: &'a str,
         error_code: i16,

@@ -1,4 +1,4 @@
-//! DeleteRecords (21), v0–2: raise a partition's log start.
+//! DeleteRecords (21), v0–2: raises the log start offset of partitions.
 //!
 //! v2 flexible
 //!
@@ -8,7 +8,7 @@ use crate::list::List;
 use crate::schema::wire;
 
 wire! {
-    /// Partitions, and what to delete before.
+    /// The partitions, each with the offset below which to delete.
     request DeleteRecordsRequest<'a> 21, 0..=2, flexible 2 {
         topics: List<'a, DeleteRecordsTopic<'a>>,
         /// How long to wait for the followers, milliseconds.
@@ -24,11 +24,11 @@ wire! {
     /// One partition's part of the request.
     struct DeleteRecordsPartition {
         partition_index: i32,
-        /// Records below it go; −1 for all up to the high watermark.
+        /// Records below this offset are deleted; −1 means the high watermark.
         offset: i64,
     }
 
-    /// What became of each.
+    /// The result for each partition.
     response DeleteRecordsResponse<'a> 21, 0..=2, flexible 2 {
         throttle_time_ms: i32,
         topics: List<'a, DeleteRecordsTopicResult<'a>>,

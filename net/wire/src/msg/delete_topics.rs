@@ -10,11 +10,11 @@ use crate::primitives::Uuid;
 use crate::schema::wire;
 
 wire! {
-    /// Topics to delete, each on its own.
+    /// The topics to delete. Each succeeds or fails independently.
     request DeleteTopicsRequest<'a> 20, 1..=6, flexible 4 {
-        /// From v6 on.
+        /// The topics by name or id, from v6 on.
         topics: List<'a, DeleteTopicState<'a>> [6..],
-        /// Up to v5.
+        /// The topics by name, up to v5.
         topic_names: List<'a, &'a str> [..=5, ignorable],
         /// How long to wait until the topics are gone, milliseconds.
         timeout_ms: i32,
@@ -27,15 +27,15 @@ wire! {
         topic_id: Uuid [6..],
     }
 
-    /// What became of each.
+    /// The result for each topic.
     response DeleteTopicsResponse<'a> 20, 1..=6, flexible 4 {
         throttle_time_ms: i32,
         responses: List<'a, DeletableTopicResult<'a>>,
     }
 
-    /// What became of one topic.
+    /// The result for one topic.
     struct DeletableTopicResult<'a> {
-        /// Null (v6) when the id is unknown, or the name is withheld.
+        /// Null (v6) if the id is unknown, or the client may not see the name.
         name: Option<&'a str> [null 6..],
         topic_id: Uuid [6.., ignorable],
         error_code: i16,

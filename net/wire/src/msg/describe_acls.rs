@@ -6,7 +6,7 @@ use crate::list::List;
 use crate::schema::wire;
 
 wire! {
-    /// The filter.
+    /// The filter that selects the ACLs to list.
     request DescribeAclsRequest<'a> 29, 1..=3, flexible 2 {
         resource_type_filter: i8,
         resource_name_filter: Option<&'a str>,

@@ -6,14 +6,14 @@ use crate::list::List;
 use crate::schema::wire;
 
 wire! {
-    /// The filter.
+    /// The filter that selects the quota entities to list.
     request DescribeClientQuotasRequest<'a> 48, 0..=1, flexible 1 {
         components: List<'a, ComponentData<'a>>,
-        /// Whether entities with further parts are left out.
+        /// Whether to omit entities that have components which the filter does not name.
         strict: bool,
     }
 
-    /// One part of the filter.
+    /// One component of the filter.
     struct ComponentData<'a> {
         entity_type: &'a str,
         /// 0 exact name, 1 the default, 2 any.
@@ -35,10 +35,10 @@ wire! {
         values: List<'a, ValueData<'a>>,
     }
 
-    /// One part of its name.
+    /// One component of an entity: a user, a client id or an IP address.
     struct EntityData<'a> {
         entity_type: &'a str,
-        /// Null for the default.
+        /// Null for the default entity.
         entity_name: Option<&'a str>,
     }
 

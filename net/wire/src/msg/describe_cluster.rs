@@ -6,10 +6,11 @@ use crate::list::List;
 use crate::schema::wire;
 
 wire! {
-    /// What to include.
+    /// What the response should include.
     request DescribeClusterRequest 60, 0..=2, flexible 0 {
         include_cluster_authorized_operations: bool,
-        /// 1 brokers, 2 controllers; another than the listener's is MISMATCHED_ENDPOINT_TYPE.
+        /// 1 brokers, 2 controllers. A type other than the listener's gets
+        /// MISMATCHED_ENDPOINT_TYPE.
         endpoint_type: i8 [1..] = 1,
         include_fenced_brokers: bool [2..],
     }
@@ -19,13 +20,13 @@ wire! {
         throttle_time_ms: i32,
         error_code: i16,
         error_message: Option<&'a str> = None,
-        /// 1 brokers, 2 controllers; another than the listener's is MISMATCHED_ENDPOINT_TYPE.
+        /// The type of the listed endpoints: 1 brokers, 2 controllers.
         endpoint_type: i8 [1..] = 1,
         cluster_id: &'a str,
         /// −1 for none.
         controller_id: i32 = -1,
         brokers: List<'a, DescribeClusterBroker<'a>>,
-        /// Bits by ACL operation code; `i32::MIN` when not asked for.
+        /// A bit for each ACL operation; `i32::MIN` if they were not requested.
         cluster_authorized_operations: i32 = i32::MIN,
     }
 

@@ -8,14 +8,14 @@ use crate::list::List;
 use crate::schema::wire;
 
 wire! {
-    /// Whose configs.
+    /// The resources whose configs to describe.
     request DescribeConfigsRequest<'a> 32, 1..=4, flexible 4 {
         resources: List<'a, DescribeConfigsResource<'a>>,
         include_synonyms: bool,
         include_documentation: bool [3..],
     }
 
-    /// A resource, and which of its configs.
+    /// A resource, and the config keys to describe.
     struct DescribeConfigsResource<'a> {
         /// 2 topic, 4 broker, 8 broker logger, 16 client metrics, 32 group.
         resource_type: i8,
@@ -24,7 +24,7 @@ wire! {
         configuration_keys: Option<List<'a, &'a str>>,
     }
 
-    /// The configs.
+    /// The configs of each resource.
     response DescribeConfigsResponse<'a> 32, 1..=4, flexible 4 {
         throttle_time_ms: i32,
         results: List<'a, DescribeConfigsResult<'a>>,
@@ -40,10 +40,10 @@ wire! {
         configs: List<'a, DescribeConfigsResourceResult<'a>>,
     }
 
-    /// A config in effect.
+    /// One config with its effective value.
     struct DescribeConfigsResourceResult<'a> {
         name: &'a str,
-        /// Null for a sensitive one.
+        /// Null if the config is sensitive.
         value: Option<&'a str>,
         read_only: bool,
         /// 1 dynamic topic, 2 dynamic broker, 3 dynamic default broker, 4 static broker, 5 default,
@@ -57,11 +57,11 @@ wire! {
         documentation: Option<&'a str> [3.., ignorable],
     }
 
-    /// A place the value could come from, in order of precedence.
+    /// A config that the value could come from. Synonyms are listed in order of precedence.
     struct DescribeConfigsSynonym<'a> {
         name: &'a str,
         value: Option<&'a str>,
-        /// As `config_source`.
+        /// The same codes as `config_source`.
         source: i8,
     }
 }

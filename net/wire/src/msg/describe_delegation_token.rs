@@ -1,17 +1,17 @@
 //! DescribeDelegationToken (41), v1–3: lists tokens.
 //!
-//! v2 flexible · v3 who asked for the token (KIP-373)
+//! v2 flexible · v3 the token's requester (KIP-373)
 
 use crate::list::List;
 use crate::schema::wire;
 
 wire! {
-    /// Whose; null for all that the caller may see.
+    /// The owners whose tokens to list; null for all tokens that the caller may see.
     request DescribeDelegationTokenRequest<'a> 41, 1..=3, flexible 2 {
         owners: Option<List<'a, DescribeDelegationTokenOwner<'a>>>,
     }
 
-    /// Somebody whose tokens are asked for.
+    /// A principal whose tokens are requested.
     struct DescribeDelegationTokenOwner<'a> {
         principal_type: &'a str,
         principal_name: &'a str,
@@ -38,7 +38,7 @@ wire! {
         renewers: List<'a, DescribedDelegationTokenRenewer<'a>>,
     }
 
-    /// Somebody who may renew it.
+    /// A principal that may renew the token.
     struct DescribedDelegationTokenRenewer<'a> {
         principal_type: &'a str,
         principal_name: &'a str,

@@ -9,13 +9,13 @@ use crate::list::List;
 use crate::schema::wire;
 
 wire! {
-    /// Which groups.
+    /// The groups to describe.
     request DescribeGroupsRequest<'a> 15, 0..=6, flexible 5 {
         groups: List<'a, &'a str>,
         include_authorized_operations: bool [3..],
     }
 
-    /// The groups.
+    /// The description of each group.
     response DescribeGroupsResponse<'a> 15, 0..=6, flexible 5 {
         throttle_time_ms: i32 [1.., ignorable],
         groups: List<'a, DescribedGroup<'a>>,
@@ -31,7 +31,7 @@ wire! {
         /// Name of the chosen protocol, in a stable group.
         protocol_data: &'a str,
         members: List<'a, DescribedGroupMember<'a>>,
-        /// A bit for each operation; `i32::MIN` where they were not asked for.
+        /// A bit for each ACL operation; `i32::MIN` if they were not requested.
         authorized_operations: i32 [3..] = i32::MIN,
     }
 
@@ -41,9 +41,9 @@ wire! {
         group_instance_id: Option<&'a str> [4.., ignorable] = None,
         client_id: &'a str,
         client_host: &'a str,
-        /// Of the chosen protocol, in a stable group.
+        /// The member's metadata for the chosen protocol; set only in a stable group.
         member_metadata: &'a [u8],
-        /// In a stable group.
+        /// The member's assignment; set only in a stable group.
         member_assignment: &'a [u8],
     }
 }

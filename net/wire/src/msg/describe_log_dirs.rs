@@ -7,11 +7,11 @@ use crate::list::List;
 use crate::schema::wire;
 
 wire! {
-    /// Which partitions.
+    /// The partitions to describe.
     request DescribeLogDirsRequest<'a> 35, 1..=5, flexible 2 {
         /// Null for all.
         topics: Option<List<'a, DescribableLogDirTopic<'a>>>,
-        /// Odradek's own: also describe scrubs and damage.
+        /// An Odradek extension: also describe scrubs and damage.
         with_damage: bool [2.., tag 1000],
     }
 
@@ -26,9 +26,9 @@ wire! {
         throttle_time_ms: i32,
         error_code: i16 [3.., ignorable],
         results: List<'a, DescribeLogDirsResult<'a>>,
-        /// Odradek's own: the broker has understood `with_damage`.
+        /// An Odradek extension: confirms that the broker supports `with_damage`.
         has_damage_reports: bool [2.., tag 1000],
-        /// Odradek's own: the replicas of which there is something to say.
+        /// An Odradek extension: the replicas that have a scrub, a repair or damage to report.
         damage_reports: List<'a, DamageReport<'a>> [2.., tag 1001],
     }
 
@@ -38,7 +38,7 @@ wire! {
         partition_index: i32,
         /// A scrub or a repair has yet to finish its first attempt.
         is_busy: bool,
-        /// Segments and files that were repaired since the broker started.
+        /// The number of segments and files repaired since the broker started.
         repairs: i32,
         /// The first offsets of the damaged ranges, each followed by the offset after the range.
         damaged_offsets: List<'a, i64>,
@@ -52,27 +52,28 @@ wire! {
         /// Absolute path.
         log_dir: &'a str,
         topics: List<'a, DescribeLogDirsTopic<'a>>,
-        /// Of the volume; −1 for unknown.
+        /// The size of the directory's volume; −1 for unknown.
         total_bytes: i64 [4.., ignorable] = -1,
-        /// Of the volume; −1 for unknown.
+        /// The free space on the directory's volume; −1 for unknown.
         usable_bytes: i64 [4.., ignorable] = -1,
         is_cordoned: bool [5.., ignorable],
     }
 
-    /// What it holds of a topic.
+    /// One topic's replicas in the directory.
     struct DescribeLogDirsTopic<'a> {
         name: &'a str,
         partitions: List<'a, DescribeLogDirsPartition>,
     }
 
-    /// A replica in it.
+    /// One replica in the directory.
     struct DescribeLogDirsPartition {
         partition_index: i32,
-        /// Bytes of its log segments.
+        /// The size of the replica's log segments, in bytes.
         partition_size: i64,
-        /// Log end behind the high watermark, or of a future replica behind the current one.
+        /// How far the log end offset is behind the high watermark or, for a future replica, behind
+        /// the current replica.
         offset_lag: i64,
-        /// A replica on its way from another directory.
+        /// Whether this is a future replica, which is being copied from another directory.
         is_future_key: bool,
     }
 }

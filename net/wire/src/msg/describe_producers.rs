@@ -1,10 +1,11 @@
-//! DescribeProducers (61), v0: who produces to partitions, to find hanging transactions (KIP-664).
+//! DescribeProducers (61), v0: the active producers of partitions, for finding hanging transactions
+//! (KIP-664).
 
 use crate::list::List;
 use crate::schema::wire;
 
 wire! {
-    /// Which partitions.
+    /// The partitions to describe.
     request DescribeProducersRequest<'a> 61, 0..=0, flexible 0 {
         topics: List<'a, TopicRequest<'a>>,
     }
@@ -15,7 +16,7 @@ wire! {
         partition_indexes: List<'a, i32>,
     }
 
-    /// Their producers.
+    /// The producers of each partition.
     response DescribeProducersResponse<'a> 61, 0..=0, flexible 0 {
         throttle_time_ms: i32,
         topics: List<'a, TopicResponse<'a>>,
@@ -35,15 +36,15 @@ wire! {
         active_producers: List<'a, ProducerState>,
     }
 
-    /// What a partition remembers of a producer.
+    /// The state that a partition keeps for one producer.
     struct ProducerState {
         producer_id: i64,
         producer_epoch: i32,
         /// −1 for none.
         last_sequence: i32 = -1,
-        /// Of its last batch, Unix milliseconds; −1 for none.
+        /// The timestamp of the producer's last batch, in Unix milliseconds; −1 for none.
         last_timestamp: i64 = -1,
-        /// Of its last transaction marker.
+        /// The coordinator epoch of the producer's last transaction marker.
         coordinator_epoch: i32,
         /// −1 without an open transaction.
         current_txn_start_offset: i64 = -1,

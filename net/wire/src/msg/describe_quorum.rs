@@ -8,7 +8,7 @@ use crate::primitives::Uuid;
 use crate::schema::wire;
 
 wire! {
-    /// Which partitions: there is one, `__cluster_metadata-0`.
+    /// The partitions to describe. The only valid one is `__cluster_metadata-0`.
     request DescribeQuorumRequest<'a> 55, 0..=2, flexible 0 {
         topics: List<'a, TopicRequest<'a>>,
     }
@@ -57,14 +57,14 @@ wire! {
         observers: List<'a, ReplicaState>,
     }
 
-    /// Where it listens.
+    /// An endpoint of a voter or observer.
     struct Listener<'a> {
         name: &'a str [2..],
         host: &'a str [2..],
         port: u16 [2..],
     }
 
-    /// How far a replica is.
+    /// The replication progress of one voter or observer.
     struct ReplicaState {
         replica_id: i32,
         replica_directory_id: Uuid [2..],

@@ -5,13 +5,13 @@ use crate::primitives::Uuid;
 use crate::schema::wire;
 
 wire! {
-    /// Which topics, and where to go on.
+    /// The topics to describe, and where the page starts.
     request DescribeTopicPartitionsRequest<'a> 75, 0..=0, flexible 0 {
         /// Empty for all.
         topics: List<'a, TopicRequest<'a>>,
-        /// At most so many partitions a page; the server has a limit of its own.
+        /// The most partitions per page; the server also has its own limit.
         response_partition_limit: i32 = 2000,
-        /// The last response's `next_cursor`; null at first.
+        /// The last response's `next_cursor`; null for the first page.
         cursor: Option<Cursor<'a>> = None,
     }
 
@@ -34,18 +34,18 @@ wire! {
         next_cursor: Option<Cursor<'a>> = None,
     }
 
-    /// A topic, or what fits the page of it.
+    /// A topic, with those of its partitions that fit on the page.
     struct DescribeTopicPartitionsResponseTopic<'a> {
         error_code: i16,
         name: Option<&'a str>,
         topic_id: Uuid,
         is_internal: bool,
         partitions: List<'a, DescribeTopicPartitionsResponsePartition<'a>>,
-        /// Bits by ACL operation code.
+        /// A bit for each ACL operation.
         topic_authorized_operations: i32 = i32::MIN,
     }
 
-    /// A partition of it.
+    /// One partition of the topic.
     struct DescribeTopicPartitionsResponsePartition<'a> {
         error_code: i16,
         partition_index: i32,
@@ -54,9 +54,9 @@ wire! {
         leader_epoch: i32 = -1,
         replica_nodes: List<'a, i32>,
         isr_nodes: List<'a, i32>,
-        /// Out of the in-sync set, yet safe to lead.
+        /// The ELR: replicas outside the ISR that can still lead without data loss.
         eligible_leader_replicas: Option<List<'a, i32>> = None,
-        /// Led last, not known to be safe.
+        /// The last known ELR, whose members are not known to be safe as leaders.
         last_known_elr: Option<List<'a, i32>> = None,
         offline_replicas: List<'a, i32>,
     }

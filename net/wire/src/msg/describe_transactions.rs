@@ -4,12 +4,12 @@ use crate::list::List;
 use crate::schema::wire;
 
 wire! {
-    /// Which ids.
+    /// The transactional ids to describe.
     request DescribeTransactionsRequest<'a> 65, 0..=0, flexible 0 {
         transactional_ids: List<'a, &'a str>,
     }
 
-    /// Their transactions.
+    /// The transaction state of each id.
     response DescribeTransactionsResponse<'a> 65, 0..=0, flexible 0 {
         throttle_time_ms: i32,
         transaction_states: List<'a, TransactionState<'a>>,
@@ -20,13 +20,13 @@ wire! {
         error_code: i16,
         transactional_id: &'a str,
         transaction_state: &'a str,
-        /// After which the transaction is aborted.
+        /// The time after which an open transaction is aborted.
         transaction_timeout_ms: i32,
         /// Unix ms; −1 without a transaction.
         transaction_start_time_ms: i64,
         producer_id: i64,
         producer_epoch: i16,
-        /// Partitions in which it has not ended.
+        /// The partitions in which the transaction has not ended yet.
         topics: List<'a, TopicData<'a>>,
     }
 

@@ -4,7 +4,7 @@ use crate::list::List;
 use crate::schema::wire;
 
 wire! {
-    /// Whose; null for all.
+    /// The users to describe; null for all.
     request DescribeUserScramCredentialsRequest<'a> 50, 0..=0, flexible 0 {
         users: Option<List<'a, UserName<'a>>>,
     }

@@ -1,4 +1,4 @@
-//! ElectLeaders (43), v0–2: elect the preferred replica, or any (KIP-183, KIP-460).
+//! ElectLeaders (43), v0–2: triggers a preferred or an unclean leader election (KIP-183, KIP-460).
 //!
 //! v1 election type, top-level error code · v2 flexible
 
@@ -12,7 +12,7 @@ wire! {
         election_type: i8 [1..],
         /// Null for all.
         topic_partitions: Option<List<'a, TopicPartitions<'a>>>,
-        /// How long to wait until they lead, milliseconds.
+        /// How long to wait for the elections, in milliseconds.
         timeout_ms: i32 = 60000,
     }
 
@@ -22,7 +22,7 @@ wire! {
         partitions: List<'a, i32>,
     }
 
-    /// What became of each.
+    /// The result for each partition.
     response ElectLeadersResponse<'a> 43, 0..=2, flexible 2 {
         throttle_time_ms: i32,
         error_code: i16 [1..],

@@ -7,21 +7,21 @@ use crate::primitives::Uuid;
 use crate::schema::wire;
 
 wire! {
-    /// Who resigns, and who should follow.
+    /// The leader that resigns, and its preferred successors.
     request EndQuorumEpochRequest<'a> 54, 0..=1, flexible 1 {
-        /// Keeps clusters apart; null is not checked.
+        /// Must match the receiver's cluster id; null skips the check.
         cluster_id: Option<&'a str> = None,
         topics: List<'a, TopicData<'a>>,
         leader_endpoints: List<'a, LeaderEndpoint<'a>> [1.., ignorable],
     }
 
-    /// One topic's part.
+    /// One topic's part of the request.
     struct TopicData<'a> {
         topic_name: &'a str,
         partitions: List<'a, PartitionData<'a>>,
     }
 
-    /// One partition's part.
+    /// One partition's part of the request.
     struct PartitionData<'a> {
         partition_index: i32,
         /// −1 for unknown.
@@ -46,7 +46,7 @@ wire! {
         port: u16 [1..],
     }
 
-    /// The epoch that the voter knows.
+    /// The leader and epoch that the voter knows.
     response EndQuorumEpochResponse<'a> 54, 0..=1, flexible 1 {
         error_code: i16,
         topics: List<'a, TopicResult<'a>>,

@@ -8,20 +8,20 @@
 use crate::schema::wire;
 
 wire! {
-    /// Which transaction, and how it ends.
+    /// The transaction, and whether to commit or abort it.
     request EndTxnRequest<'a> 26, 0..=5, flexible 3 {
         transactional_id: &'a str,
         producer_id: i64,
         producer_epoch: i16,
-        /// Whether it takes effect.
+        /// True to commit, false to abort.
         committed: bool,
     }
 
-    /// Whether it is decided.
+    /// Whether the coordinator accepted the decision.
     response EndTxnResponse 26, 0..=5, flexible 3 {
         throttle_time_ms: i32,
         error_code: i16,
-        /// What to produce with from now on.
+        /// The producer id and epoch for the next transaction.
         producer_id: i64 [5.., ignorable] = -1,
         producer_epoch: i16 [5.., ignorable] = -1,
     }

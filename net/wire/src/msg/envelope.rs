@@ -3,19 +3,19 @@
 use crate::schema::wire;
 
 wire! {
-    /// The request.
+    /// The forwarded request.
     request EnvelopeRequest<'a> 58, 0..=0, flexible 0 {
-        /// The client's request with its header, as it came.
+        /// The client's request with its header, unchanged.
         request_data: &'a [u8],
-        /// Who sent it, serialized.
+        /// The client's principal, serialized.
         request_principal: Option<&'a [u8]>,
-        /// 4 or 16 bytes.
+        /// The client's IP address, in 4 or 16 bytes.
         client_host_address: &'a [u8],
     }
 
-    /// Its answer.
+    /// The response to the forwarded request.
     response EnvelopeResponse<'a> 58, 0..=0, flexible 0 {
-        /// The answer with its header.
+        /// The response with its header.
         response_data: Option<&'a [u8]> = None,
         error_code: i16,
     }

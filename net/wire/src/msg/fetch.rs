@@ -7,7 +7,7 @@
 //! replica state with epoch instead of replica id (KIP-903) · v16 endpoints of leaders (KIP-951) ·
 //! v17 directory id (KIP-853) · v18 high watermark (KIP-1166)
 //!
-//! Two tagged fields are Odradek's own. Apache Kafka passes over them.
+//! The tagged fields from 1000 on are Odradek extensions. Apache Kafka ignores them.
 //!
 //! v6, v8 change only what errors or throttling a client must expect. Partitions are served in
 //! request order, and a batch that holds the fetch offset is returned whole.
@@ -20,9 +20,9 @@ use crate::schema::wire;
 pub const DEBUGGING_REPLICA: i32 = -2;
 
 wire! {
-    /// What to read, or in a session what changed of that.
+    /// The partitions to read or, in a fetch session, the changes to that list.
     request FetchRequest<'a> 1, 4..=18, flexible 12 {
-        /// Of a quorum member, to keep clusters apart.
+        /// Sent by members of the metadata quorum; must match the receiver's cluster id.
         cluster_id: Option<&'a str> [12.., tag 0, ignorable] = None,
         /// −1 for a consumer. From v15 on in `replica_state`.
         replica_id: i32 [..=14] = -1,
@@ -30,23 +30,24 @@ wire! {
         /// How long to wait for `min_bytes`, milliseconds.
         max_wait_ms: i32,
         min_bytes: i32,
-        /// Over all partitions; the first batch may exceed it.
+        /// The limit over all partitions; the first batch may exceed it.
         max_bytes: i32 = i32::MAX,
         /// 0 read_uncommitted, 1 read_committed.
         isolation_level: i8,
         /// 0 to open a session.
         session_id: i32 [7.., ignorable],
-        /// 0 opens a session, −1 closes it or does without; else counts its requests.
+        /// 0 opens a session, −1 closes it or uses none; other values count the session's requests.
         session_epoch: i32 [7.., ignorable] = -1,
         topics: List<'a, FetchTopic<'a>>,
         forgotten_topics_data: List<'a, ForgottenTopic<'a>> [7..],
         /// The consumer's rack.
         rack_id: &'a str [11.., ignorable],
-        /// Odradek's own, for a repair: [`DEBUGGING_REPLICA`] reads beyond the high watermark.
+        /// An Odradek extension for repairs: lets [`DEBUGGING_REPLICA`] read beyond the high
+        /// watermark.
         to_log_end: bool [12.., tag 1000, ignorable],
     }
 
-    /// Which replica asks.
+    /// The replica that sends the fetch.
     struct ReplicaState {
         /// −1 for a consumer.
         replica_id: i32 [15..] = -1,
@@ -74,17 +75,19 @@ wire! {
         /// −1 for unknown.
         current_leader_epoch: i32 [9.., ignorable] = -1,
         fetch_offset: i64,
-        /// Epoch of the last record the fetcher has; −1 for none.
+        /// The leader epoch of the last record that the fetcher has; −1 for none.
         last_fetched_epoch: i32 [12..] = -1,
-        /// Of a follower; −1 for a consumer.
+        /// The follower's log start offset; −1 for a consumer.
         log_start_offset: i64 [5.., ignorable] = -1,
-        /// For this partition; its first batch may exceed it.
+        /// The limit for this partition; its first batch may exceed it.
         partition_max_bytes: i32,
-        /// Of a quorum member.
+        /// The directory id of a member of the metadata quorum.
         replica_directory_id: Uuid [17.., tag 0, ignorable],
-        /// What the follower knows; the leader answers at once when its own differs.
+        /// The high watermark that the follower knows. The leader responds at once if its own
+        /// differs.
         high_watermark: i64 [18.., tag 1, ignorable] = i64::MAX,
-        /// Odradek's own: below it the follower has everything on disk; −1 where that is the fetch offset.
+        /// An Odradek extension: the follower has synced everything below this offset; −1 means the
+        /// fetch offset.
         synced_offset: i64 [15.., tag 1000, ignorable] = -1,
     }
 
@@ -95,9 +98,9 @@ wire! {
         /// 0 when there is no session.
         session_id: i32 [7..],
         responses: List<'a, FetchableTopicResponse<'a>>,
-        /// For the leaders in `current_leader`.
+        /// The endpoints of the leaders named in `current_leader`.
         node_endpoints: List<'a, NodeEndpoint<'a>> [16.., tag 0],
-        /// Odradek's own: the leader takes `synced_offset`.
+        /// An Odradek extension: whether the leader supports `synced_offset`.
         takes_synced: bool [15.., tag 1000, ignorable],
     }
 
@@ -127,15 +130,17 @@ wire! {
         diverging_epoch: EpochEndOffset [12.., tag 0],
         current_leader: LeaderIdAndEpoch [12.., tag 1],
         snapshot_id: SnapshotId [12.., tag 2],
-        /// With read_committed; null otherwise.
+        /// The aborted transactions among the records, for read_committed; null otherwise.
         aborted_transactions: Option<List<'a, AbortedTransaction>>,
-        /// Where the consumer should read instead, without records here; −1 for here.
+        /// The replica that the consumer should read from instead, in which case there are no
+        /// records; −1 for none.
         preferred_read_replica: i32 [11..] = -1,
-        /// Whole batches; the last may be cut off by older brokers.
+        /// Complete batches, although older brokers may truncate the last one.
         records: Option<Records<'a>>,
     }
 
-    /// The largest epoch not above the fetcher's last one, and its end here; −1 for agreement.
+    /// Where the fetcher's log diverges: the largest epoch not above its last one, and that epoch's
+    /// end offset here; −1 if it does not.
     struct EpochEndOffset {
         epoch: i32 [12..] = -1,
         end_offset: i64 [12..] = -1,
@@ -155,9 +160,9 @@ wire! {
 
     /// A transaction whose records a read_committed consumer skips.
     struct AbortedTransaction {
-        /// Of the aborted transaction.
+        /// The producer id of the aborted transaction.
         producer_id: i64,
-        /// Of the aborted transaction.
+        /// The first offset of the aborted transaction.
         first_offset: i64,
     }
 }

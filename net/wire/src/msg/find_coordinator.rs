@@ -10,7 +10,7 @@ use crate::list::List;
 use crate::schema::wire;
 
 wire! {
-    /// What to find coordinators for.
+    /// The groups or transactional ids to find coordinators for.
     request FindCoordinatorRequest<'a> 10, 0..=6, flexible 3 {
         /// Group id or transactional id.
         key: &'a str [..=3],

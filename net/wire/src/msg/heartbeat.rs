@@ -1,4 +1,4 @@
-//! Heartbeat (12), v0–4: a member of a classic group says that it is alive.
+//! Heartbeat (12), v0–4: a member of a classic group reports that it is alive.
 //!
 //! v1 throttle time · v3 static membership (KIP-345) · v4 flexible
 //!
@@ -7,7 +7,7 @@
 use crate::schema::wire;
 
 wire! {
-    /// Who is alive.
+    /// The member that sends the heartbeat.
     request HeartbeatRequest<'a> 12, 0..=4, flexible 4 {
         group_id: &'a str,
         generation_id: i32,
@@ -15,7 +15,7 @@ wire! {
         group_instance_id: Option<&'a str> [3..] = None,
     }
 
-    /// Whether to go on, or to join again.
+    /// Whether the member may continue, or must rejoin.
     response HeartbeatResponse 12, 0..=4, flexible 4 {
         throttle_time_ms: i32 [1.., ignorable],
         error_code: i16,

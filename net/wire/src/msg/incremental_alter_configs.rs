@@ -6,16 +6,16 @@ use crate::list::List;
 use crate::schema::wire;
 
 wire! {
-    /// Resources, and what to change.
+    /// The resources, with the changes to their configs.
     request IncrementalAlterConfigsRequest<'a> 44, 0..=1, flexible 1 {
         resources: List<'a, AlterConfigsResource<'a>>,
-        /// Check, change nothing.
+        /// Only validate the request; change nothing.
         validate_only: bool,
     }
 
-    /// One resource. Keys that are not listed stay.
+    /// One resource. Keys that are not listed keep their values.
     struct AlterConfigsResource<'a> {
-        /// As in DescribeConfigs.
+        /// The resource type, as in DescribeConfigs.
         resource_type: i8,
         resource_name: &'a str,
         configs: List<'a, AlterableConfig<'a>>,
@@ -26,21 +26,21 @@ wire! {
         name: &'a str,
         /// 0 set, 1 delete, 2 append to a list, 3 subtract from a list.
         config_operation: i8,
-        /// Null with delete.
+        /// Null for the delete operation.
         value: Option<&'a str>,
     }
 
-    /// What became of each.
+    /// The result for each resource.
     response IncrementalAlterConfigsResponse<'a> 44, 0..=1, flexible 1 {
         throttle_time_ms: i32,
         responses: List<'a, AlterConfigsResourceResponse<'a>>,
     }
 
-    /// What became of one resource.
+    /// The result for one resource.
     struct AlterConfigsResourceResponse<'a> {
         error_code: i16,
         error_message: Option<&'a str>,
-        /// As in DescribeConfigs.
+        /// The resource type, as in DescribeConfigs.
         resource_type: i8,
         resource_name: &'a str,
     }

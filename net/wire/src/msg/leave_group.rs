@@ -9,29 +9,29 @@ use crate::list::List;
 use crate::schema::wire;
 
 wire! {
-    /// Who leaves.
+    /// The members that leave.
     request LeaveGroupRequest<'a> 13, 0..=5, flexible 4 {
         group_id: &'a str,
         member_id: &'a str [..=2],
         members: List<'a, MemberIdentity<'a>> [3..],
     }
 
-    /// One who leaves.
+    /// One member that leaves.
     struct MemberIdentity<'a> {
-        /// Empty where an administrator removes a static member.
+        /// Empty if an administrator removes a static member.
         member_id: &'a str,
         group_instance_id: Option<&'a str> = None,
         reason: Option<&'a str> [5.., ignorable] = None,
     }
 
-    /// What became of each.
+    /// The result for each member.
     response LeaveGroupResponse<'a> 13, 0..=5, flexible 4 {
         throttle_time_ms: i32 [1.., ignorable],
         error_code: i16,
         members: List<'a, MemberResponse<'a>> [3..],
     }
 
-    /// What became of one.
+    /// The result for one member.
     struct MemberResponse<'a> {
         member_id: &'a str,
         group_instance_id: Option<&'a str>,

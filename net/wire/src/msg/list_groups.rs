@@ -1,7 +1,7 @@
 //! ListGroups (16), v0–5: the groups that a broker coordinates.
 //!
-//! v1 throttle time · v3 flexible · v4 states, and only some of them (KIP-518) · v5 types, and only
-//! some of them (KIP-848)
+//! v1 throttle time · v3 flexible · v4 group states, and a filter on them (KIP-518) · v5 group
+//! types, and a filter on them (KIP-848)
 //!
 //! v2 changes only when throttling happens.
 
@@ -9,11 +9,11 @@ use crate::list::List;
 use crate::schema::wire;
 
 wire! {
-    /// Which groups.
+    /// The filters that select the groups to list.
     request ListGroupsRequest<'a> 16, 0..=5, flexible 3 {
-        /// None for all.
+        /// The group states to list; empty for all.
         states_filter: List<'a, &'a str> [4..],
-        /// None for all.
+        /// The group types to list; empty for all.
         types_filter: List<'a, &'a str> [5..],
     }
 

@@ -1,4 +1,4 @@
-//! ListOffsets (2), v1–11: find an offset by timestamp, or by a special one.
+//! ListOffsets (2), v1–11: finds an offset by timestamp, or a special offset such as the latest.
 //!
 //! v1 one offset and its timestamp · v2 isolation level, throttle time · v4 leader epochs · v5
 //! OFFSET_NOT_AVAILABLE · v6 flexible · v7 max timestamp, −3 (KIP-734) · v8 earliest local, −4
@@ -9,7 +9,7 @@ use crate::list::List;
 use crate::schema::wire;
 
 wire! {
-    /// What to look for.
+    /// The partitions and timestamps to look up.
     request ListOffsetsRequest<'a> 2, 1..=11, flexible 6 {
         /// −1 for a consumer, −2 for a tool that sees past the high watermark.
         replica_id: i32,
@@ -30,8 +30,9 @@ wire! {
     struct ListOffsetsPartition {
         partition_index: i32,
         current_leader_epoch: i32 [4.., ignorable] = -1,
-        /// The first record not older, Unix milliseconds. Special: −1 latest, −2 earliest, −3 max
-        /// timestamp, −4 earliest local, −5 latest tiered, −6 earliest pending upload.
+        /// Finds the first record at or after this time, in Unix milliseconds. Special values: −1
+        /// latest, −2 earliest, −3 max timestamp, −4 earliest local, −5 latest tiered, −6 earliest
+        /// pending upload.
         timestamp: i64,
     }
 
@@ -51,11 +52,11 @@ wire! {
     struct ListOffsetsPartitionResponse {
         partition_index: i32,
         error_code: i16,
-        /// Of the record found; −1 for none.
+        /// The timestamp of the record found; −1 for none.
         timestamp: i64 = -1,
         /// −1 for none.
         offset: i64 = -1,
-        /// Of the record found; −1 for unknown.
+        /// The leader epoch of the record found; −1 for unknown.
         leader_epoch: i32 [4..] = -1,
     }
 }

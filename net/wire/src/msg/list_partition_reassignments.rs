@@ -1,12 +1,12 @@
-//! ListPartitionReassignments (46), v0: replicas on the move (KIP-455).
+//! ListPartitionReassignments (46), v0: lists the reassignments in progress (KIP-455).
 
 use crate::list::List;
 use crate::schema::wire;
 
 wire! {
-    /// Which partitions.
+    /// The partitions to check.
     request ListPartitionReassignmentsRequest<'a> 46, 0..=0, flexible 0 {
-        /// Milliseconds.
+        /// The request timeout, in milliseconds.
         timeout_ms: i32 = 60000,
         /// Null for all.
         topics: Option<List<'a, ListPartitionReassignmentsTopics<'a>>> = None,
@@ -35,7 +35,7 @@ wire! {
     /// One partition's part of the response.
     struct OngoingPartitionReassignment<'a> {
         partition_index: i32,
-        /// Present ones, the two kinds below included.
+        /// The current replicas, including those being added and removed.
         replicas: List<'a, i32>,
         adding_replicas: List<'a, i32>,
         removing_replicas: List<'a, i32>,

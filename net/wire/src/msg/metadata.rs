@@ -1,4 +1,4 @@
-//! Metadata (3), v0–13: brokers, topics, and which broker leads what.
+//! Metadata (3), v0–13: brokers, topics, and the leader of each partition.
 //!
 //! v1 null means all topics (in v0 no topics do), rack, controller, is internal · v2 cluster id ·
 //! v3 throttle time · v4 whether to create missing topics · v5 offline replicas · v7 leader epochs
@@ -7,7 +7,7 @@
 //! top-level error code (REBOOTSTRAP_REQUIRED)
 //!
 //! v6 changes only when throttling happens. v10 and v11 have a topic id in the request that no
-//! server looks at.
+//! server supports.
 
 use crate::list::List;
 use crate::primitives::Uuid;
@@ -26,7 +26,7 @@ wire! {
     /// A topic, by name or (v12) by id.
     struct MetadataRequestTopic<'a> {
         topic_id: Uuid [10.., ignorable],
-        /// Null when asked by id.
+        /// Null if the topic is requested by id.
         name: Option<&'a str> [null 10..],
     }
 
@@ -38,7 +38,7 @@ wire! {
         /// Under KRaft any live broker; −1 for none.
         controller_id: i32 [1.., ignorable] = -1,
         topics: List<'a, MetadataResponseTopic<'a>>,
-        /// Bits by ACL operation code; `i32::MIN` when not asked for.
+        /// A bit for each ACL operation; `i32::MIN` if they were not requested.
         cluster_authorized_operations: i32 [8..=10] = i32::MIN,
         error_code: i16 [13.., ignorable],
     }
@@ -51,19 +51,19 @@ wire! {
         rack: Option<&'a str> [1.., ignorable] = None,
     }
 
-    /// A topic asked for.
+    /// One requested topic.
     struct MetadataResponseTopic<'a> {
         error_code: i16,
-        /// Null (v12) when asked by an id that is unknown.
+        /// Null (v12) if the topic was requested by an unknown id.
         name: Option<&'a str> [null 12..],
         topic_id: Uuid [10.., ignorable],
         is_internal: bool [1.., ignorable],
         partitions: List<'a, MetadataResponsePartition<'a>>,
-        /// Bits by ACL operation code; `i32::MIN` when not asked for.
+        /// A bit for each ACL operation; `i32::MIN` if they were not requested.
         topic_authorized_operations: i32 [8..] = i32::MIN,
     }
 
-    /// A partition of it.
+    /// One partition of the topic.
     struct MetadataResponsePartition<'a> {
         error_code: i16,
         partition_index: i32,
@@ -72,7 +72,7 @@ wire! {
         leader_epoch: i32 [7.., ignorable] = -1,
         replica_nodes: List<'a, i32>,
         isr_nodes: List<'a, i32>,
-        /// On brokers or log dirs that are down.
+        /// The replicas whose broker or log directory is offline.
         offline_replicas: List<'a, i32> [5.., ignorable],
     }
 }

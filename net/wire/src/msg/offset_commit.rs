@@ -1,4 +1,4 @@
-//! OffsetCommit (8), v2–10: note how far a group has come.
+//! OffsetCommit (8), v2–10: stores a group's committed offsets.
 //!
 //! v3 throttle time · v5 no retention any more (KIP-211) · v6 leader epoch (KIP-320) · v7 static
 //! membership (KIP-345) · v8 flexible · v9 also for the new group protocol: member epochs,
@@ -11,7 +11,7 @@ use crate::primitives::Uuid;
 use crate::schema::wire;
 
 wire! {
-    /// Offsets to keep.
+    /// The offsets to commit.
     request OffsetCommitRequest<'a> 8, 2..=10, flexible 8 {
         group_id: &'a str,
         /// −1 for a caller that is not a member.
@@ -33,28 +33,28 @@ wire! {
     /// The offset in one partition.
     struct OffsetCommitRequestPartition<'a> {
         partition_index: i32,
-        /// Of the next record to read.
+        /// The offset of the next record to read.
         committed_offset: i64,
-        /// Of the last record read; −1 for unknown.
+        /// The leader epoch of the last record read; −1 for unknown.
         committed_leader_epoch: i32 [6.., ignorable] = -1,
-        /// The client's own note.
+        /// Arbitrary text that the client stores with the offset.
         committed_metadata: Option<&'a str>,
     }
 
-    /// What became of each.
+    /// The result for each partition.
     response OffsetCommitResponse<'a> 8, 2..=10, flexible 8 {
         throttle_time_ms: i32 [3.., ignorable],
         topics: List<'a, OffsetCommitResponseTopic<'a>>,
     }
 
-    /// What became of one topic's.
+    /// The results for one topic.
     struct OffsetCommitResponseTopic<'a> {
         name: &'a str [..=9, ignorable],
         topic_id: Uuid [10.., ignorable],
         partitions: List<'a, OffsetCommitResponsePartition>,
     }
 
-    /// What became of one.
+    /// The result for one partition.
     struct OffsetCommitResponsePartition {
         partition_index: i32,
         error_code: i16,

@@ -1,10 +1,10 @@
-//! OffsetDelete (47), v0: forget how far a group has come in some partitions (KIP-496).
+//! OffsetDelete (47), v0: deletes a group's committed offsets for some partitions (KIP-496).
 
 use crate::list::List;
 use crate::schema::wire;
 
 wire! {
-    /// Offsets to forget.
+    /// The offsets to delete.
     request OffsetDeleteRequest<'a> 47, 0..=0, flexible never {
         group_id: &'a str,
         topics: List<'a, OffsetDeleteRequestTopic<'a>>,
@@ -21,20 +21,20 @@ wire! {
         partition_index: i32,
     }
 
-    /// What became of each.
+    /// The result for each partition.
     response OffsetDeleteResponse<'a> 47, 0..=0, flexible never {
         error_code: i16,
         throttle_time_ms: i32 [ignorable],
         topics: List<'a, OffsetDeleteResponseTopic<'a>>,
     }
 
-    /// What became of one topic's.
+    /// The results for one topic.
     struct OffsetDeleteResponseTopic<'a> {
         name: &'a str,
         partitions: List<'a, OffsetDeleteResponsePartition>,
     }
 
-    /// What became of one.
+    /// The result for one partition.
     struct OffsetDeleteResponsePartition {
         partition_index: i32,
         error_code: i16,

@@ -1,4 +1,4 @@
-//! OffsetFetch (9), v1–10: how far groups have come.
+//! OffsetFetch (9), v1–10: returns the committed offsets of groups.
 //!
 //! v2 null topics mean all of them; top-level error code · v3 throttle time · v5 leader epoch
 //! (KIP-320) · v6 flexible · v7 stable offsets alone, on demand (KIP-447) · v8 several groups
@@ -11,13 +11,14 @@ use crate::primitives::Uuid;
 use crate::schema::wire;
 
 wire! {
-    /// Offsets asked for.
+    /// The groups and partitions whose offsets are requested.
     request OffsetFetchRequest<'a> 9, 1..=10, flexible 6 {
         group_id: &'a str [..=7],
         /// Null for all.
         topics: Option<List<'a, OffsetFetchRequestTopic<'a>>> [..=7, null 2..],
         groups: List<'a, OffsetFetchRequestGroup<'a>> [8..],
-        /// Say UNSTABLE_OFFSET_COMMIT of a partition for which a transaction is open.
+        /// Whether to return UNSTABLE_OFFSET_COMMIT for a partition with an offset commit in an
+        /// open transaction.
         require_stable: bool [7..],
     }
 
@@ -27,7 +28,7 @@ wire! {
         partition_indexes: List<'a, i32>,
     }
 
-    /// Offsets asked of one group.
+    /// The offsets requested for one group.
     struct OffsetFetchRequestGroup<'a> {
         group_id: &'a str,
         member_id: Option<&'a str> [9.., ignorable] = None,
@@ -36,14 +37,14 @@ wire! {
         topics: Option<List<'a, OffsetFetchRequestTopics<'a>>>,
     }
 
-    /// Partitions of one topic, asked of one group.
+    /// The partitions of one topic, requested for one group.
     struct OffsetFetchRequestTopics<'a> {
         name: &'a str [..=9, ignorable],
         topic_id: Uuid [10.., ignorable],
         partition_indexes: List<'a, i32>,
     }
 
-    /// The offsets.
+    /// The committed offsets.
     response OffsetFetchResponse<'a> 9, 1..=10, flexible 6 {
         throttle_time_ms: i32 [3.., ignorable],
         topics: List<'a, OffsetFetchResponseTopic<'a>> [..=7],

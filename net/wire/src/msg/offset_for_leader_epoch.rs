@@ -1,4 +1,4 @@
-//! OffsetForLeaderEpoch (23), v2–4: where a leader epoch ended (KIP-101, KIP-279, KIP-320).
+//! OffsetForLeaderEpoch (23), v2–4: the end offset of a leader epoch (KIP-101, KIP-279, KIP-320).
 //!
 //! v2 current leader epoch, for fencing · v3 replica id · v4 flexible
 
@@ -8,7 +8,7 @@ use crate::schema::wire;
 wire! {
     /// Epochs to look up.
     request OffsetForLeaderEpochRequest<'a> 23, 2..=4, flexible 4 {
-        /// The follower's; −1 for a consumer, −2 for a tool.
+        /// The follower's broker id; −1 for a consumer, −2 for a tool.
         replica_id: i32 [3.., ignorable] = -2,
         topics: List<'a, OffsetForLeaderTopic<'a>>,
     }
@@ -28,7 +28,7 @@ wire! {
         leader_epoch: i32,
     }
 
-    /// Where they ended.
+    /// The end offset of each requested epoch.
     response OffsetForLeaderEpochResponse<'a> 23, 2..=4, flexible 4 {
         throttle_time_ms: i32,
         topics: List<'a, OffsetForLeaderTopicResult<'a>>,
@@ -46,7 +46,8 @@ wire! {
         partition: i32,
         /// The largest epoch not above the one asked for; −1 for none.
         leader_epoch: i32 = -1,
-        /// Where it ended: the start of the next one, or the log end; −1 for none.
+        /// That epoch's end offset: the start of the next epoch, or the log end offset; −1 for
+        /// none.
         end_offset: i64 = -1,
     }
 }

@@ -38,11 +38,11 @@ wire! {
         records: Option<Records<'a>>,
     }
 
-    /// Where the batches went.
+    /// The offset or error of each batch.
     response ProduceResponse<'a> 0, 3..=13, flexible 9 {
         responses: List<'a, TopicProduceResponse<'a>>,
         throttle_time_ms: i32,
-        /// For the leaders in `current_leader`.
+        /// The endpoints of the leaders named in `current_leader`.
         node_endpoints: List<'a, NodeEndpoint<'a>> [10.., tag 0],
     }
 
@@ -71,14 +71,14 @@ wire! {
         /// The broker's timestamp for the batch under LogAppendTime, else −1.
         log_append_time_ms: i64 = -1,
         log_start_offset: i64 [5.., ignorable] = -1,
-        /// With an error only: the records at fault.
+        /// The records that caused the error, if there is one.
         record_errors: List<'a, BatchIndexAndErrorMessage<'a>> [8.., ignorable],
         error_message: Option<&'a str> [8.., ignorable] = None,
-        /// With NOT_LEADER_OR_FOLLOWER: who is.
+        /// The current leader, if the error is NOT_LEADER_OR_FOLLOWER.
         current_leader: LeaderIdAndEpoch [10.., tag 0],
     }
 
-    /// A record that made its batch be refused.
+    /// A record that caused its batch to be rejected.
     struct BatchIndexAndErrorMessage<'a> {
         /// Position of the record in its batch, from 0.
         batch_index: i32 [8..],

@@ -4,17 +4,17 @@ use crate::primitives::Uuid;
 use crate::schema::wire;
 
 wire! {
-    /// The voter.
+    /// The voter to remove.
     request RemoveRaftVoterRequest<'a> 81, 0..=0, flexible 0 {
-        /// Keeps clusters apart; null is not checked.
+        /// Must match the receiver's cluster id; null skips the check.
         cluster_id: Option<&'a str>,
-        /// The receiver; −1 is not checked.
+        /// The node id of the voter to remove.
         voter_id: i32,
-        /// The receiver's metadata directory.
+        /// The id of that voter's metadata directory.
         voter_directory_id: Uuid,
     }
 
-    /// What came of it.
+    /// Whether the voter was removed.
     response RemoveRaftVoterResponse<'a> 81, 0..=0, flexible 0 {
         throttle_time_ms: i32,
         error_code: i16,

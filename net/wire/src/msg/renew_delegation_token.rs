@@ -1,17 +1,17 @@
-//! RenewDelegationToken (39), v1–2: lets a token live longer.
+//! RenewDelegationToken (39), v1–2: extends a token's expiry time.
 //!
 //! v2 flexible
 
 use crate::schema::wire;
 
 wire! {
-    /// The token.
+    /// The token to renew, identified by its HMAC.
     request RenewDelegationTokenRequest<'a> 39, 1..=2, flexible 2 {
         hmac: &'a [u8],
         renew_period_ms: i64,
     }
 
-    /// Its new expiry.
+    /// The token's new expiry time.
     response RenewDelegationTokenResponse 39, 1..=2, flexible 2 {
         error_code: i16,
         expiry_timestamp_ms: i64,

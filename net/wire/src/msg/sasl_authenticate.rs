@@ -11,13 +11,13 @@ wire! {
         auth_bytes: &'a [u8],
     }
 
-    /// The server's.
+    /// The server's message.
     response SaslAuthenticateResponse<'a> 36, 0..=2, flexible 2 {
         error_code: i16,
         error_message: Option<&'a str>,
         /// The mechanism's own message.
         auth_bytes: &'a [u8],
-        /// After which the client has to log in again; 0 for never.
+        /// The time after which the client must re-authenticate; 0 for never.
         session_lifetime_ms: i64 [1.., ignorable],
     }
 }

@@ -6,16 +6,16 @@ use crate::list::List;
 use crate::schema::wire;
 
 wire! {
-    /// The mechanism.
+    /// The mechanism that the client chooses.
     request SaslHandshakeRequest<'a> 17, 0..=1, flexible never {
-        /// As in `PLAIN` or `SCRAM-SHA-512`.
+        /// For example `PLAIN` or `SCRAM-SHA-512`.
         mechanism: &'a str,
     }
 
-    /// Whether it is offered.
+    /// Whether the listener offers that mechanism.
     response SaslHandshakeResponse<'a> 17, 0..=1, flexible never {
         error_code: i16,
-        /// Those that the listener offers.
+        /// The mechanisms that the listener offers.
         mechanisms: List<'a, &'a str>,
     }
 }

@@ -1,4 +1,5 @@
-//! SyncGroup (14), v0–5: the leader of a classic group hands assignments out, the others get them.
+//! SyncGroup (14), v0–5: the leader of a classic group sends the assignments, and each member
+//! receives its own.
 //!
 //! v1 throttle time · v3 static membership (KIP-345) · v4 flexible · v5 protocol type and name, both
 //! ways (KIP-559)
@@ -9,7 +10,7 @@ use crate::list::List;
 use crate::schema::wire;
 
 wire! {
-    /// Who asks, and of the leader what everybody gets.
+    /// The member and, if it is the group leader, the assignments of all members.
     request SyncGroupRequest<'a> 14, 0..=5, flexible 4 {
         group_id: &'a str,
         generation_id: i32,
@@ -20,13 +21,13 @@ wire! {
         assignments: List<'a, SyncGroupRequestAssignment<'a>>,
     }
 
-    /// What one member gets.
+    /// One member's assignment.
     struct SyncGroupRequestAssignment<'a> {
         member_id: &'a str,
         assignment: &'a [u8],
     }
 
-    /// What the member gets.
+    /// The requesting member's assignment.
     response SyncGroupResponse<'a> 14, 0..=5, flexible 4 {
         throttle_time_ms: i32 [1.., ignorable],
         error_code: i16,

@@ -1,4 +1,4 @@
-//! UpdateFeatures (57), v0–2: feature levels go up or down (KIP-584).
+//! UpdateFeatures (57), v0–2: upgrades or downgrades feature levels (KIP-584).
 //!
 //! v1 upgrade type in place of a flag, validate only · v2 no results by feature
 
@@ -16,14 +16,14 @@ wire! {
     /// One feature's level.
     struct FeatureUpdateKey<'a> {
         feature: &'a str,
-        /// 0 for none.
+        /// The new level; 0 disables the feature.
         max_version_level: i16,
         allow_downgrade: bool [..=0],
         /// 1 upgrade, 2 safe downgrade, 3 unsafe downgrade.
         upgrade_type: i8 [1..] = 1,
     }
 
-    /// Whether they are set, all or none.
+    /// The result. Either all levels are set, or none.
     response UpdateFeaturesResponse<'a> 57, 0..=2, flexible 0 {
         throttle_time_ms: i32,
         error_code: i16,

@@ -5,40 +5,40 @@ use crate::primitives::Uuid;
 use crate::schema::wire;
 
 wire! {
-    /// The voter.
+    /// The voter that updates its own entry.
     request UpdateRaftVoterRequest<'a> 82, 0..=0, flexible 0 {
-        /// Keeps clusters apart; null is not checked.
+        /// Must match the receiver's cluster id; null skips the check.
         cluster_id: Option<&'a str>,
         current_leader_epoch: i32,
-        /// The receiver; −1 is not checked.
+        /// The node id of the sending voter.
         voter_id: i32,
-        /// The receiver's metadata directory.
+        /// The id of that voter's metadata directory.
         voter_directory_id: Uuid,
         listeners: List<'a, Listener<'a>>,
         kraft_version_feature: KRaftVersionFeature,
     }
 
-    /// Where the node listens.
+    /// An endpoint of the voter.
     struct Listener<'a> {
         name: &'a str,
         host: &'a str,
         port: u16,
     }
 
-    /// Levels of `kraft.version` that the voter can work with.
+    /// The range of `kraft.version` that the voter supports.
     struct KRaftVersionFeature {
         min_supported_version: i16,
         max_supported_version: i16,
     }
 
-    /// What came of it.
+    /// Whether the voter was updated.
     response UpdateRaftVoterResponse<'a> 82, 0..=0, flexible 0 {
         throttle_time_ms: i32,
         error_code: i16,
         current_leader: CurrentLeader<'a> [tag 0],
     }
 
-    /// The leader that the answering node knows.
+    /// The leader that the responding node knows.
     struct CurrentLeader<'a> {
         /// −1 for unknown.
         leader_id: i32 = -1,

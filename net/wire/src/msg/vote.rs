@@ -7,40 +7,40 @@ use crate::primitives::Uuid;
 use crate::schema::wire;
 
 wire! {
-    /// The candidate.
+    /// The candidate that asks for a vote.
     request VoteRequest<'a> 52, 0..=2, flexible 0 {
-        /// Keeps clusters apart; null is not checked.
+        /// Must match the receiver's cluster id; null skips the check.
         cluster_id: Option<&'a str> = None,
-        /// The receiver; −1 is not checked.
+        /// The receiving voter's id; −1 skips the check.
         voter_id: i32 [1.., ignorable] = -1,
         topics: List<'a, TopicData<'a>>,
     }
 
-    /// One topic's part.
+    /// One topic's part of the request.
     struct TopicData<'a> {
         topic_name: &'a str,
         partitions: List<'a, PartitionData>,
     }
 
-    /// One partition's part.
+    /// One partition's part of the request.
     struct PartitionData {
         partition_index: i32,
         /// The candidate's epoch.
         replica_epoch: i32,
         replica_id: i32,
-        /// The sender's metadata directory.
+        /// The id of the candidate's metadata directory.
         replica_directory_id: Uuid [1.., ignorable],
-        /// The receiver's metadata directory.
+        /// The id of the receiving voter's metadata directory.
         voter_directory_id: Uuid [1.., ignorable],
         /// Epoch of the candidate's last record.
         last_offset_epoch: i32,
-        /// End of the candidate's log.
+        /// The candidate's log end offset.
         last_offset: i64,
-        /// Whether this only asks how an election would end (KIP-996).
+        /// Whether this is a pre-vote, which only tests whether the candidate could win (KIP-996).
         pre_vote: bool [2..],
     }
 
-    /// The vote.
+    /// Whether the vote is granted.
     response VoteResponse<'a> 52, 0..=2, flexible 0 {
         error_code: i16,
         topics: List<'a, TopicResult<'a>>,

@@ -1,7 +1,7 @@
 //! WriteTxnMarkers (27), v1–2: a transaction coordinator ends transactions in partitions that this broker
 //! leads.
 //!
-//! v1 flexible · v2 the protocol that the transaction follows (KIP-1228)
+//! v1 flexible · v2 the transaction version (KIP-1228)
 
 use crate::list::List;
 use crate::schema::wire;
@@ -12,16 +12,16 @@ wire! {
         markers: List<'a, WritableTxnMarker<'a>>,
     }
 
-    /// The end of one transaction.
+    /// The marker that ends one transaction.
     struct WritableTxnMarker<'a> {
         producer_id: i64,
         producer_epoch: i16,
-        /// Whether it takes effect.
+        /// True for a commit, false for an abort.
         transaction_result: bool,
         topics: List<'a, WritableTxnMarkerTopic<'a>>,
         /// Leader epoch of the coordinator's partition.
         coordinator_epoch: i32,
-        /// 2 if the epoch rose with the transaction.
+        /// 2 if the producer epoch was bumped with the transaction.
         transaction_version: i8 [2.., ignorable],
     }
 
@@ -31,24 +31,24 @@ wire! {
         partition_indexes: List<'a, i32>,
     }
 
-    /// What became of each.
+    /// The result for each marker.
     response WriteTxnMarkersResponse<'a> 27, 1..=2, flexible 1 {
         markers: List<'a, WritableTxnMarkerResult<'a>>,
     }
 
-    /// What became of one producer's.
+    /// The results for one producer's marker.
     struct WritableTxnMarkerResult<'a> {
         producer_id: i64,
         topics: List<'a, WritableTxnMarkerTopicResult<'a>>,
     }
 
-    /// One topic's part of it.
+    /// The marker's results in one topic.
     struct WritableTxnMarkerTopicResult<'a> {
         name: &'a str,
         partitions: List<'a, WritableTxnMarkerPartitionResult>,
     }
 
-    /// What became of it in one partition.
+    /// The marker's result in one partition.
     struct WritableTxnMarkerPartitionResult {
         partition_index: i32,
         error_code: i16,

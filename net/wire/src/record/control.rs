@@ -1,4 +1,4 @@
-//! Records of control batches: what a log says about itself.
+//! The records of control batches: transaction markers and KRaft control records.
 //!
 //! The key is a version (0) and a type, both i16. The value of the KRaft records begins with the
 //! version it is written in; a transaction marker's value does too, and has no tagged fields.
@@ -24,11 +24,12 @@ pub enum ControlRecord {
     SnapshotFooter(SnapshotFooterRecord),
     /// 5: `kraft.version` is finalized.
     KRaftVersion(KRaftVersionRecord),
-    /// 6: the quorum's voters are these, from this record on, committed or not (KIP-853).
+    /// 6: the quorum's new voter set, in effect from this record on, even before it is committed
+    /// (KIP-853).
     KRaftVoters(VotersRecord),
 }
 
-/// A control record cannot be understood.
+/// Why a control record cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ControlRecordError {
@@ -40,7 +41,7 @@ pub enum ControlRecordError {
     Invalid {
         /// Kafka's name of the record, or `key`.
         name: &'static str,
-        /// The fault.
+        /// What is wrong with the bytes.
         error: DecodeError,
     },
 }
@@ -63,7 +64,7 @@ impl ControlRecord {
         }
     }
 
-    /// The record type in a control record's key. Later key versions may add bytes behind it.
+    /// The record type in a control record's key. Later key versions may add bytes after it.
     pub fn decode_type(key: &[u8]) -> Result<i16, ControlRecordError> {
         let invalid = |error| ControlRecordError::Invalid { name: "key", error };
         let mut cur = Cursor::new(key);
@@ -92,9 +93,8 @@ impl ControlRecord {
         [0, 0, high, low]
     }
 
-    /// The record's value in the version that Kafka 4.3 writes: 0 of each, also with
-    /// `kraft.version` 1. A [`LeaderChangeMessage`] that carries directory ids is written in
-    /// version 1, the only one that can say them.
+    /// The record's value in the version that Kafka 4.3 writes: always 0, even with `kraft.version`
+    /// 1. The exception is a [`LeaderChangeMessage`] with directory ids, which needs version 1.
     pub fn value(&self) -> Result<Vec<u8>, EncodeError> {
         let mut w = Writer::new();
         match self {
@@ -110,22 +110,23 @@ impl ControlRecord {
 }
 
 impl LeaderChangeMessage {
-    /// Lowest version that has every field set here.
+    /// The lowest version that can encode all fields that are set.
     fn version(&self) -> i16 {
         let mut voters = self.voters.iter().chain(&self.granting_voters);
         i16::from(voters.any(|voter| !voter.voter_directory_id.is_zero()))
     }
 }
 
-/// A marker of a newer version begins like the newest known one and is read as that, as Kafka
-/// does: a transaction must end whatever else its marker says.
+/// Decodes a transaction marker. As in Kafka, a newer version is read as the newest known one,
+/// whose fields it starts with: the transaction must end whatever else the marker holds.
 fn decode_marker(cur: &mut Cursor<'_>) -> Result<EndTxnMarker, ControlRecordError> {
     let invalid = |error| ControlRecordError::Invalid { name: EndTxnMarker::NAME, error };
     let version = cur.i16().map_err(invalid)?;
     schema::decode(cur, version.min(EndTxnMarker::MAX_VERSION)).map_err(invalid)
 }
 
-/// A quorum record of a newer version is refused: half understood, it would split the quorum.
+/// Decodes a KRaft record. A newer version is rejected, because applying only part of it could
+/// split the quorum.
 fn decode_value<M: for<'a> Message<'a>>(cur: &mut Cursor<'_>) -> Result<M, ControlRecordError> {
     let invalid = |error| ControlRecordError::Invalid { name: M::NAME, error };
     let version = cur.i16().map_err(invalid)?;
@@ -141,7 +142,7 @@ fn encode_value<M: for<'a> Message<'a>>(
     schema::encode(record, w, version)
 }
 
-// The number of each is its control record type; the marker has that of a commit.
+// Each number is the control record type; the marker is declared with that of a commit.
 wire! {
     /// The end of a producer's transaction in one partition.
     record EndTxnMarker 1, 0..=0, flexible never {
@@ -149,7 +150,7 @@ wire! {
         coordinator_epoch: i32,
     }
 
-    /// Who leads the quorum in this epoch, and by whose votes. v1 adds directory ids.
+    /// The quorum's leader in this epoch, and the voters that elected it. v1 adds directory ids.
     record LeaderChangeMessage 2, 0..=1, flexible 0 {
         leader_id: i32,
         voters: Vec<LeaderChangeVoter>,
@@ -168,7 +169,7 @@ wire! {
         last_contained_log_timestamp: i64,
     }
 
-    /// Closes a snapshot: without it, it is not whole.
+    /// Closes a snapshot. A snapshot without it is incomplete.
     record SnapshotFooterRecord 4, 0..=0, flexible 0 {}
 
     /// The finalized `kraft.version`.
@@ -181,7 +182,7 @@ wire! {
         voters: Vec<Voter>,
     }
 
-    /// A voter, known by id and directory.
+    /// A voter, identified by its node id and directory id.
     struct Voter {
         voter_id: i32,
         voter_directory_id: Uuid,

@@ -1,10 +1,9 @@
-//! Records of `__consumer_offsets`: what a group coordinator remembers.
+//! The records of `__consumer_offsets`: the state that a group coordinator persists.
 //!
-//! A record's key begins with its type, an i16, its value with the version it is written in, an i16
-//! too. No value is a tombstone: what the key names is forgotten. A type that is not in the table
-//! belongs to a share or streams group ([`UnservedGroup`]), or to a newer release, whose types are
-//! skipped, as by Kafka; a value's version that is not known fails
-//! the load, since skipping it would forget what was promised to be kept.
+//! A record's key starts with its type (i16), and its value with its version (i16). A null value is
+//! a tombstone, which deletes the key. A type that is not listed here belongs to a share or streams
+//! group ([`UnservedGroup`]), or to a newer release, whose types are skipped as in Kafka. An
+//! unknown value version fails the load, since skipping it would lose acknowledged state.
 
 mod consumer;
 mod unserved;
@@ -24,7 +23,7 @@ use crate::primitives::Uuid;
 use crate::schema::{self, Message, wire};
 use crate::writer::Writer;
 
-/// A record of `__consumer_offsets`; without value a tombstone.
+/// A record of `__consumer_offsets`. One without a value is a tombstone.
 #[derive(Clone, Debug, PartialEq)]
 pub enum GroupRecord {
     /// 0 and 1: a group's offset in a partition.
@@ -33,33 +32,34 @@ pub enum GroupRecord {
     GroupMetadata(GroupMetadataKey, Option<GroupMetadataValue>),
     /// 3: a consumer group's epoch.
     ConsumerGroup(ConsumerGroupKey, Option<ConsumerGroupMetadataValue>),
-    /// 4: what releases before 4.2 kept of a consumer group's topics; only forgotten now.
+    /// 4: a consumer group's topic metadata, as releases before 4.2 kept it. Now it is only
+    /// deleted.
     ConsumerGroupPartitions(ConsumerGroupKey, Option<ConsumerGroupPartitionMetadataValue>),
-    /// 5: what a member of a consumer group says.
+    /// 5: the metadata and subscription of a consumer group member.
     ConsumerMember(ConsumerMemberKey, Option<ConsumerMemberMetadataValue>),
-    /// 6: the epoch of what the members of a consumer group are to have.
+    /// 6: the epoch of a consumer group's target assignment.
     TargetAssignment(ConsumerGroupKey, Option<TargetAssignmentMetadataValue>),
-    /// 7: what a member of a consumer group is to have.
+    /// 7: the target assignment of a consumer group member.
     TargetAssignmentMember(ConsumerMemberKey, Option<TargetAssignmentMemberValue>),
-    /// 8: what a member of a consumer group has.
+    /// 8: the current assignment of a consumer group member.
     CurrentAssignment(ConsumerMemberKey, Option<CurrentMemberAssignmentValue>),
-    /// 16: the topics that a consumer group's regular expression stands for.
+    /// 16: the topics that a consumer group's regular expression matches.
     RegularExpression(RegularExpressionKey, Option<RegularExpressionValue>),
 }
 
-/// A record of `__consumer_offsets` cannot be understood.
+/// Why a record of `__consumer_offsets` cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum GroupRecordError {
     /// A type written by a newer release. Kafka skips these.
     #[error("unknown group record type {0}")]
     UnknownType(i16),
-    /// The bytes are not what their type says.
+    /// The bytes do not match their record type.
     #[error("{name}: {error}")]
     Invalid {
         /// Kafka's name of the key or value, or `key`.
         name: &'static str,
-        /// The fault.
+        /// What is wrong with the bytes.
         error: DecodeError,
     },
 }
@@ -98,8 +98,9 @@ impl GroupRecord {
         }
     }
 
-    /// The record's value, in the version that Kafka 4.3 writes: of an offset 4, or 1 when it says
-    /// itself when it expires, which later ones cannot; of a classic group 3; of all else 0.
+    /// The record's value, in the version that Kafka 4.3 writes. That is 4 for an offset, or 1 if
+    /// it has its own expiry time, which later versions lack; 3 for a classic group; and 0 for all
+    /// others.
     pub fn value(&self) -> Result<Option<Vec<u8>>, EncodeError> {
         self.version().map(|version| self.value_in(version)).transpose()
     }
@@ -120,7 +121,7 @@ impl GroupRecord {
         }
     }
 
-    /// The record's value in a version of choice. Empty for a tombstone.
+    /// The record's value in the given version. Empty for a tombstone.
     pub fn value_in(&self, version: i16) -> Result<Vec<u8>, EncodeError> {
         match self {
             Self::OffsetCommit(_, Some(value)) => encode(value, version, version),
@@ -137,7 +138,7 @@ impl GroupRecord {
     }
 }
 
-/// What follows a key's type; its version is always 0.
+/// Decodes the part of a key after its type. Keys always have version 0.
 fn decode_key<M: for<'a> Message<'a>>(cur: &mut Cursor<'_>) -> Result<M, GroupRecordError> {
     let invalid = |error| GroupRecordError::Invalid { name: M::NAME, error };
     schema::decode(cur, 0).map_err(invalid)
@@ -174,18 +175,19 @@ fn write<M: for<'a> Message<'a>>(
     schema::encode(message, w, version)
 }
 
-/// What a key or a value seldom exceeds.
+/// The initial buffer size. Few keys or values are longer.
 const USUAL_BYTES: usize = 64;
 
 impl OffsetCommitKey {
-    /// Writes what [`GroupRecord::key`] returns, for those who write many offsets.
+    /// Writes what [`GroupRecord::key`] returns into an existing writer, for writing many offsets.
     pub fn write(&self, w: &mut Writer) -> Result<(), EncodeError> {
         write(self, w, Self::KEY, 0)
     }
 }
 
 impl OffsetCommitValue {
-    /// Writes what [`GroupRecord::value`] returns, for those who write many offsets.
+    /// Writes what [`GroupRecord::value`] returns into an existing writer, for writing many
+    /// offsets.
     pub fn write(&self, w: &mut Writer) -> Result<(), EncodeError> {
         write(self, w, self.version(), self.version())
     }
@@ -195,46 +197,46 @@ impl OffsetCommitValue {
     }
 }
 
-// The number of each is its record type.
+// Each number is the record type.
 wire! {
-    /// Whose offset, and where.
+    /// The group and partition of a committed offset.
     record OffsetCommitKey 1, 0..=0, flexible never {
         group: String,
         topic: String,
         partition: i32,
     }
 
-    /// How far a group has come in a partition.
+    /// A group's committed offset in a partition.
     record OffsetCommitValue 1, 0..=4, flexible 4 {
-        /// Of the next record to read.
+        /// The offset of the next record to read.
         offset: i64,
-        /// Of the last record read; −1 for unknown.
+        /// The leader epoch of the last record read; −1 for unknown.
         leader_epoch: i32 [3.., ignorable] = -1,
-        /// The client's own note.
+        /// Arbitrary text that the client stores with the offset.
         metadata: String,
         /// When it was committed, Unix ms.
         commit_timestamp: i64,
-        /// When it is forgotten, Unix ms; −1 for as the broker's settings say.
+        /// When the offset expires, Unix ms; −1 to use the broker's retention setting.
         expire_timestamp: i64 [1..=1, ignorable] = -1,
-        /// Of the topic at that time; zero for unknown.
+        /// The topic's id at the time of the commit; zero for unknown.
         topic_id: Uuid [4.., tag 0, ignorable],
     }
 
-    /// Which group.
+    /// The key of a classic group's metadata.
     record GroupMetadataKey 2, 0..=0, flexible never {
         group: String,
     }
 
-    /// A classic group, between two rebalances.
+    /// The state of a classic group between two rebalances.
     record GroupMetadataValue 2, 0..=4, flexible 4 {
-        /// Empty before the first member.
+        /// Empty until the first member has joined.
         protocol_type: String,
         generation: i32,
         /// The chosen protocol; null without members.
         protocol: Option<String>,
         /// Member id of the leader; null without members.
         leader: Option<String>,
-        /// When the group came into its state, Unix ms.
+        /// When the group entered its current state, Unix ms.
         current_state_timestamp: i64 [2.., ignorable] = -1,
         members: Vec<MemberMetadata>,
     }
@@ -246,9 +248,9 @@ wire! {
         client_id: String,
         /// The peer's address, `/192.0.2.1`.
         client_host: String,
-        /// Milliseconds.
+        /// The rebalance timeout, in milliseconds.
         rebalance_timeout: i32 [1.., ignorable] = -1,
-        /// Milliseconds.
+        /// The session timeout, in milliseconds.
         session_timeout: i32,
         /// Metadata of the chosen protocol.
         subscription: Vec<u8>,
@@ -287,8 +289,8 @@ mod tests {
         assert_eq!((old.expire_timestamp, old.leader_epoch), (9, -1));
     }
 
-    /// As Kafka 4.3.1 wrote it. It says that the member does not speak the classic protocol, where
-    /// silence would say that it does.
+    /// The expected bytes are from Kafka 4.3.1. They contain an explicit null for the classic
+    /// metadata, because a missing field would mean a classic member.
     #[test]
     fn a_member_is_written_as_kafka_does() {
         let key = ConsumerMemberKey { group: "g".into(), member: "m".into() };

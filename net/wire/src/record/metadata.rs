@@ -3,9 +3,10 @@
 //! A record's value is a frame: varint 1 (the frame's own version), varint record type, varint
 //! record version, then the message and nothing more. Key and headers are unused.
 //!
-//! Which *version* to write is the cluster's choice (`metadata.version`), see
-//! [`MetadataRecord::version_at`]; all versions up to Kafka 4.4's are read. A type that is not in
-//! the table must stop the node by name, since skipping it would make a different image.
+//! The cluster's `metadata.version` decides which *version* to write; see
+//! [`MetadataRecord::version_at`]. All versions up to Kafka 4.4's can be read. An unknown type must
+//! stop the node with an error that names it, since skipping it would give a different metadata
+//! image.
 
 use crate::cursor::Cursor;
 use crate::error::{DecodeError, EncodeError};
@@ -13,15 +14,15 @@ use crate::primitives::Uuid;
 use crate::schema::{self, Message, Shape, Value, wire};
 use crate::writer::Writer;
 
-/// The value of a metadata log record cannot be understood. For a node that follows the log this
-/// is fatal: its image would no longer be the cluster's.
+/// Why the value of a metadata log record cannot be decoded. This is fatal for a node that follows
+/// the log, because its image would differ from the cluster's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum MetadataRecordError {
     /// The frame is of a format this build does not know.
     #[error("metadata record frame version {0}, only 1 is known")]
     UnknownFrameVersion(u32),
-    /// Written by a newer release, most likely.
+    /// An unknown record type, most likely written by a newer release.
     #[error("unknown metadata record type {0}")]
     UnknownType(u32),
     /// The record's type is known, its version is not.
@@ -39,7 +40,7 @@ pub enum MetadataRecordError {
     Invalid {
         /// Kafka's name of the record; `frame` when even that is not known.
         name: &'static str,
-        /// The fault.
+        /// What is wrong with the bytes.
         error: DecodeError,
     },
 }
@@ -122,23 +123,23 @@ macro_rules! metadata_records {
 metadata_records! {
     /// 0: a broker started.
     RegisterBroker(RegisterBrokerRecord),
-    /// 1: a broker is gone for good.
+    /// 1: a broker was removed from the cluster.
     UnregisterBroker(UnregisterBrokerRecord),
-    /// 2: a topic exists.
+    /// 2: a topic was created.
     Topic(TopicRecord),
-    /// 3: a partition exists, in this state.
+    /// 3: a partition was created, with this state.
     Partition(PartitionRecord),
     /// 4: a config was set or deleted.
     Config(ConfigRecord),
     /// 5: parts of a partition's state changed.
     PartitionChange(PartitionChangeRecord),
-    /// 7: a broker was fenced. Read only: [`BrokerRegistrationChangeRecord`] took its place.
+    /// 7: a broker was fenced. Never written: [`BrokerRegistrationChangeRecord`] replaced it.
     FenceBroker(FenceBrokerRecord),
-    /// 8: a broker was unfenced. Read only, as above.
+    /// 8: a broker was unfenced. Never written, like type 7.
     UnfenceBroker(UnfenceBrokerRecord),
-    /// 9: a topic is gone, and its partitions and configs with it.
+    /// 9: a topic was deleted, with its partitions and configs.
     RemoveTopic(RemoveTopicRecord),
-    /// 10: a delegation token exists.
+    /// 10: a delegation token was issued or renewed.
     DelegationToken(DelegationTokenRecord),
     /// 11: a SCRAM credential was set.
     UserScramCredential(UserScramCredentialRecord),
@@ -154,25 +155,25 @@ metadata_records! {
     AccessControlEntry(AccessControlEntryRecord),
     /// 19: an ACL was removed.
     RemoveAccessControlEntry(RemoveAccessControlEntryRecord),
-    /// 20: nothing happened; moves the high watermark while idle.
+    /// 20: a no-op, which advances the high watermark while the cluster is idle.
     NoOp(NoOpRecord),
     /// 21: ZooKeeper migration state; ignored since 4.0.
     ZkMigrationState(ZkMigrationStateRecord),
     /// 22: a SCRAM credential was removed.
     RemoveUserScramCredential(RemoveUserScramCredentialRecord),
-    /// 23: the records up to the matching end count together or not at all.
+    /// 23: begins a transaction; the records up to its end apply together or not at all.
     BeginTransaction(BeginTransactionRecord),
-    /// 24: the records since the matching begin count.
+    /// 24: commits the records since the transaction began.
     EndTransaction(EndTransactionRecord),
-    /// 25: the records since the matching begin never were.
+    /// 25: discards the records since the transaction began.
     AbortTransaction(AbortTransactionRecord),
-    /// 26: a delegation token is gone.
+    /// 26: a delegation token was removed.
     RemoveDelegationToken(RemoveDelegationTokenRecord),
     /// 27: a controller started.
     RegisterController(RegisterControllerRecord),
-    /// 28: eligible leader replicas were forgotten.
+    /// 28: the eligible leader replicas (ELR) were cleared.
     ClearElr(ClearElrRecord),
-    /// 29: a controller is gone for good (Kafka 4.4).
+    /// 29: a controller was removed from the cluster (Kafka 4.4).
     UnregisterController(UnregisterControllerRecord),
 }
 
@@ -202,7 +203,7 @@ impl MetadataRecord {
         self.encode_message(w, version)
     }
 
-    /// The value of a metadata log record, as a buffer of its own.
+    /// Encodes the value of a metadata log record into a new buffer.
     pub fn to_bytes(&self, version: i16) -> Result<Vec<u8>, EncodeError> {
         let mut w = Writer::new();
         self.encode(&mut w, version)?;
@@ -210,8 +211,8 @@ impl MetadataRecord {
     }
 
     /// The version to write under a finalized `metadata.version` level (7 = 3.3-IV3 … 30 =
-    /// 4.3-IV0). A broker registration change takes the lowest version that can say it, whatever
-    /// the level, as Kafka's controller does.
+    /// 4.3-IV0). As in Kafka's controller, a broker registration change uses the lowest version
+    /// that can encode it, whatever the level.
     #[must_use]
     pub fn version_at(&self, metadata_version: i16) -> i16 {
         match self {
@@ -233,7 +234,7 @@ impl MetadataRecord {
 }
 
 impl BrokerRegistrationChangeRecord {
-    /// Lowest version that has every field set here.
+    /// The lowest version that can encode all fields that are set.
     #[must_use]
     pub const fn lowest_version(&self) -> i16 {
         if self.cordoned_log_dirs.is_some() {
@@ -264,7 +265,7 @@ fn decode_body<M: for<'a> Message<'a>>(
         .map_err(|error| MetadataRecordError::Invalid { name: M::NAME, error })
 }
 
-/// The only frame format there has been.
+/// The only frame version that Kafka has ever used.
 const FRAME_VERSION: u32 = 1;
 
 wire! {
@@ -273,7 +274,7 @@ wire! {
     record RegisterBrokerRecord 0, 0..=4, flexible 0 {
         broker_id: i32,
         is_migrating_zk_broker: bool [2..],
-        /// Chosen anew at every start of the process.
+        /// A random id that is new at every start of the process.
         incarnation_id: Uuid,
         broker_epoch: i64,
         end_points: Vec<BrokerEndpoint>,
@@ -283,7 +284,7 @@ wire! {
         in_controlled_shutdown: bool [1..],
         /// Directory ids of the log dirs that are online.
         log_dirs: Vec<Uuid> [3.., tag 0],
-        /// Cordoned ones of them; null until the first heartbeat tells (KIP-1066).
+        /// The log dirs that are cordoned; null until the first heartbeat reports them (KIP-1066).
         cordoned_log_dirs: Option<Vec<Uuid>> [4.., tag 1] = None,
     }
 
@@ -334,7 +335,7 @@ wire! {
         partition_epoch: i32 = -1,
         /// Log directory of each replica, in the order of `replicas`.
         directories: Vec<Uuid> [1..],
-        /// KIP-966.
+        /// The eligible leader replicas (ELR) of KIP-966.
         eligible_leader_replicas: Option<Vec<i32>> [2.., tag 1] = None,
         last_known_elr: Option<Vec<i32>> [2.., tag 2] = None,
     }
@@ -349,8 +350,8 @@ wire! {
         value: Option<String>,
     }
 
-    /// What changed of a partition. The partition epoch grows by one; the leader epoch by one iff
-    /// `leader` is not −2, even if the leader stays. Null means unchanged.
+    /// A change to a partition's state. The partition epoch grows by one. The leader epoch grows by
+    /// one exactly if `leader` is not −2, even if the leader stays the same. Null means unchanged.
     record PartitionChangeRecord 5, 0..=2, flexible 0 {
         partition_id: i32 = -1,
         topic_id: Uuid,
@@ -390,7 +391,7 @@ wire! {
         owner: String,
         requester: String,
         renewers: Vec<String>,
-        /// Unix time in milliseconds, as the other two.
+        /// Unix time in milliseconds, like the next two fields.
         issue_timestamp: i64,
         max_timestamp: i64,
         expiration_timestamp: i64,
@@ -418,12 +419,12 @@ wire! {
     record ClientQuotaRecord 14, 0..=0, flexible 0 {
         entity: Vec<EntityData>,
         key: String,
-        /// Of no meaning with `remove`.
+        /// Ignored if `remove` is set.
         value: f64,
         remove: bool,
     }
 
-    /// One part of what a quota applies to.
+    /// One component of the entity that a quota applies to.
     struct EntityData {
         /// `user`, `client-id` or `ip`.
         entity_type: String,
@@ -431,14 +432,14 @@ wire! {
         entity_name: Option<String>,
     }
 
-    /// Producer ids below `next_producer_id` are taken.
+    /// The producer ids below `next_producer_id` are allocated.
     record ProducerIdsRecord 15, 0..=0, flexible 0 {
         broker_id: i32,
         broker_epoch: i64 = -1,
         next_producer_id: i64,
     }
 
-    /// What changed of a broker's registration.
+    /// A change to a broker's registration.
     record BrokerRegistrationChangeRecord 17, 0..=3, flexible 0 {
         broker_id: i32,
         broker_epoch: i64,
@@ -472,7 +473,7 @@ wire! {
         id: Uuid,
     }
 
-    /// Nothing.
+    /// A no-op record.
     record NoOpRecord 20, 0..=0, flexible 0 {}
 
     /// Left over from ZooKeeper; ignored.
@@ -491,10 +492,10 @@ wire! {
         name: Option<String> [tag 0] = None,
     }
 
-    /// The metadata transaction counts.
+    /// The metadata transaction is committed.
     record EndTransactionRecord 24, 0..=0, flexible 0 {}
 
-    /// The metadata transaction is dropped.
+    /// The metadata transaction is aborted.
     record AbortTransactionRecord 25, 0..=0, flexible 0 {
         reason: Option<String> [tag 0] = None,
     }
@@ -530,12 +531,12 @@ wire! {
         max_supported_version: i16,
     }
 
-    /// A controller is gone for good.
+    /// A controller was removed from the cluster.
     record UnregisterControllerRecord 29, 0..=0, flexible 0 {
         controller_id: i32,
     }
 
-    /// Eligible and last known leader replicas were forgotten.
+    /// The ELR and the last known ELR of partitions were cleared.
     record ClearElrRecord 28, 0..=0, flexible 0 {
         /// Empty for all topics.
         topic_name: String,

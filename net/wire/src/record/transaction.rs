@@ -1,7 +1,9 @@
-//! Records of `__transaction_state`: what a transaction coordinator keeps of each transactional id.
+//! The records of `__transaction_state`: the state that a transaction coordinator persists for each
+//! transactional id.
 //!
 //! A key is its type, 0 as i16, and the transactional id. A value is its version as i16 and the
-//! fields below; null means that the id is forgotten. Each record replaces the one before it.
+//! fields below; a null value is a tombstone that deletes the id. Each record replaces the one
+//! before it.
 
 use crate::cursor::Cursor;
 use crate::error::{DecodeError, EncodeError};
@@ -17,19 +19,19 @@ pub struct TransactionRecord {
     pub value: Option<TransactionLogValue>,
 }
 
-/// A record of `__transaction_state` cannot be understood.
+/// Why a record of `__transaction_state` cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum TransactionRecordError {
     /// A type written by a newer release. Kafka skips these.
     #[error("unknown transaction record type {0}")]
     UnknownType(i16),
-    /// The bytes are not what their type says.
+    /// The bytes do not match their record type.
     #[error("{name}: {error}")]
     Invalid {
         /// Kafka's name of the key or value.
         name: &'static str,
-        /// What is wrong.
+        /// What is wrong with the bytes.
         error: DecodeError,
     },
 }
@@ -56,8 +58,8 @@ impl TransactionRecord {
         Ok(w.into_bytes())
     }
 
-    /// The record's value in a version: Kafka writes 0 while the feature `transaction.version` is
-    /// 0, and 1 otherwise.
+    /// The record's value in the given version. Kafka writes 0 while the feature
+    /// `transaction.version` is 0, and 1 otherwise.
     pub fn value(&self, version: i16) -> Result<Option<Vec<u8>>, EncodeError> {
         let Some(value) = &self.value else { return Ok(None) };
         let mut w = Writer::new();
@@ -78,7 +80,7 @@ fn invalid<M: for<'a> Message<'a>>(error: DecodeError) -> TransactionRecordError
 }
 
 wire! {
-    /// Whose state.
+    /// The key of a transactional id's state.
     record TransactionLogKey 0, 0..=0, flexible never {
         transactional_id: String,
     }
@@ -94,11 +96,11 @@ wire! {
         transaction_timeout_ms: i32,
         /// 0 Empty, 1 Ongoing, 2 PrepareCommit, 3 PrepareAbort, 4 CompleteCommit, 5 CompleteAbort.
         transaction_status: i8,
-        /// Partitions whose end of the transaction is not written; null in state Empty.
+        /// The partitions whose transaction marker is not written yet; null in state Empty.
         transaction_partitions: Option<Vec<TransactionPartitions>>,
-        /// Unix ms.
+        /// When the state last changed, Unix ms.
         transaction_last_update_timestamp_ms: i64,
-        /// Unix ms; −1 without a transaction.
+        /// When the transaction started, Unix ms; −1 without a transaction.
         transaction_start_timestamp_ms: i64,
         /// `transaction.version` of the client that made the latest change.
         client_transaction_version: i16 [1.., tag 2, ignorable],
@@ -122,7 +124,7 @@ mod tests {
         digits.map(|pair| u8::from_str_radix(pair, 16).expect("hexadecimal")).collect()
     }
 
-    /// Written by Kafka 4.3.1 for a producer that had used up its epochs.
+    /// Written by Kafka 4.3.1 for a producer that had exhausted its epochs.
     const PREPARED: &str = "000100000000000dbbd67fff0000ea6002020274020000000200000001a2a6467e1e00\
         0001a2a6467e1a03000800000000000dbbd6010800000000000004e402020002";
 

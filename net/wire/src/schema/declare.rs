@@ -26,13 +26,14 @@
 //! | `record Name key, min..=max, flexible n` | something Kafka persists |
 //! | `struct Name` | part of any of these, in their versions |
 //!
-//! `flexible never` is for what has no flexible version. A struct that borrows says `<'a>`. The
-//! numbers of a request or response are compared with the [API table](crate::api_key) at build
-//! time.
+//! `flexible never` is for messages without a flexible version. A struct that borrows is declared
+//! with `<'a>`. The key and versions of a request or response are compared with the [API
+//! table](crate::api_key) at build time.
 //!
-//! **Fields**: `name: Type [attributes] = default`, in wire order; tagged ones by ascending tag
-//! (checked at build time), anywhere among the others. No attributes, no brackets; no default,
-//! [`Value::empty`](super::Value::empty), which for an `Option` is *some* empty value, as in Kafka.
+//! **Fields**: `name: Type [attributes] = default`, in wire order. Tagged fields may stand
+//! anywhere, but in ascending order of their tags (checked at build time). Omit the brackets if
+//! there are no attributes. Without a default, a field gets [`Value::empty`](super::Value::empty),
+//! which for an `Option` is *some* empty value, as in Kafka.
 //!
 //! | attribute | the field |
 //! |---|---|
@@ -41,7 +42,7 @@
 //! | `tag 0` | is a tagged field, left out while it equals its default |
 //! | `ignorable` | may be dropped, whatever its value, in a version that lacks it |
 //!
-//! Of a field that is not ignorable only the default may be dropped; any other value is an
+//! A field that is not ignorable may be dropped only if it has its default; any other value is an
 //! [`EncodeError::NotInVersion`](crate::error::EncodeError::NotInVersion).
 //!
 //! **Types**: `bool i8 i16 u16 i32 u32 i64 f64 Uuid`, structs, and
@@ -53,12 +54,13 @@
 //! | arrays | [`List`](crate::list::List) | `Vec<T>` |
 //! | nullable | `Option` of any of these or of a struct | same |
 //!
-//! A struct that may be null has a byte in front saying so, in every version that has the field.
+//! A nullable struct is preceded by a byte that says whether it is null, in every version that has
+//! the field.
 //!
-//! **Expansion**: per struct the struct itself (`Clone`, `Debug`, `PartialEq`, `Default`) and a
-//! [`Value`](super::Value) whose functions are one line per field; per message also
-//! [`Message`](super::Message) and inherent `decode` and `encode`. Each field's versions are a
-//! constant, so what a version check decides is left to the compiler. The macro recurses once per
+//! **Expansion**: each struct expands to the struct itself (`Clone`, `Debug`, `PartialEq`,
+//! `Default`) and a [`Value`](super::Value) impl with one line per field. A message also gets
+//! [`Message`](super::Message) and inherent `decode` and `encode`. Each field's versions are
+//! constants, so the compiler can simplify the version checks. The macro recurses once per
 //! attribute, never per field or token.
 
 /// Declares messages; see the [module](self).
@@ -83,7 +85,7 @@ macro_rules! wire {
     )+ };
 }
 
-/// The struct, its defaults, and its decoder and encoder.
+/// Generates the struct, its defaults, and its decoder and encoder.
 macro_rules! declare_struct {
     (() $($item:tt)+) => {
         $crate::schema::declare::declare_struct! { @ ['wire] [] $($item)+ }
@@ -105,10 +107,11 @@ macro_rules! declare_struct {
         const _: () = {
             use $crate::schema::declare::scope;
 
-            /// What the declaration says of each field.
+            /// Holds the `Spec` of each field as a constant.
             enum Fields {}
 
-            // Named as the fields, so that one repetition can reach both.
+            // The constants are named like the fields, so that one macro repetition can refer to
+            // both.
             #[allow(non_upper_case_globals)]
             impl Fields {
                 $( const $field: scope::Spec = scope::spec!(
@@ -156,7 +159,7 @@ macro_rules! declare_struct {
                         }
                     } else if at.flexible {
                         scope::read_tagged(cur, |_tag, _value| {
-                            // A constant: of fields without a tag nothing is generated.
+                            // A constant condition, so no code is generated for untagged fields.
                             $( if const { Fields::$field.tag.is_some() }
                                 && Fields::$field.takes(_tag, at)
                             {
@@ -236,7 +239,7 @@ macro_rules! declare_struct {
     };
 }
 
-/// What a message has beyond a struct.
+/// Generates what a message needs in addition to its struct.
 macro_rules! declare_message {
     (($($lt:lifetime)?) struct $name:ident) => {};
     (() $kind:ident $($item:tt)+) => {
@@ -283,7 +286,7 @@ macro_rules! declare_message {
     };
 }
 
-/// A field's attributes as a [`Spec`](super::Spec), one per step.
+/// Converts a field's attributes into a [`Spec`](super::Spec), one attribute per recursion.
 macro_rules! spec {
     ([$spec:expr]) => { $spec };
     ([$spec:expr] $since:literal .. $(, $($rest:tt)*)?) => {
@@ -316,7 +319,7 @@ macro_rules! default_of {
     };
 }
 
-/// `flexible 4` or `flexible never`.
+/// Converts `flexible 4` or `flexible never` into the first flexible version.
 macro_rules! flexible_from {
     (never) => {
         i16::MAX
@@ -326,7 +329,7 @@ macro_rules! flexible_from {
     };
 }
 
-/// Requests and responses agree with the API table; records have none.
+/// Checks a request or response against the API table. Records are not in that table.
 macro_rules! check_table {
     (record, $($row:tt)*) => {};
     ($kind:ident, $key:expr, $min:expr, $max:expr, $flexible:expr) => {
@@ -334,8 +337,8 @@ macro_rules! check_table {
     };
 }
 
-/// Everything the expansion names, under one name of its own: Kafka has structs called `Cursor`,
-/// and may come to have others that would clash.
+/// Everything that the expansion refers to, in a module of its own to avoid name clashes: Kafka has
+/// structs called `Cursor`, and may add others.
 pub(crate) mod scope {
     pub(crate) use crate::api_key::ApiKey;
     pub(crate) use crate::cursor::Cursor;

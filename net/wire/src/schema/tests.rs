@@ -1,11 +1,11 @@
-// `wire!` declares for other crates.
+// `wire!` declares public items, which these tests neither export nor all use.
 #![allow(unreachable_pub, dead_code)]
 
 use super::*;
 use crate::list::List;
 
 wire! {
-    /// Every attribute at once.
+    /// A record that uses every field attribute.
     record Sample<'a> 1, 0..=5, flexible 3 {
         name: &'a str,
         label: Option<&'a str> [1.., null 2..],

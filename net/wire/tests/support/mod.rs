@@ -1,9 +1,10 @@
 //! Random valid messages, written from their declarations alone.
 //!
 //! The bytes come from [`Shape`], not from the crate's encoder, and are canonical: tagged fields
-//! ascend and are never equal to their default. So an encoder must reproduce them byte for byte.
+//! are in ascending order and never equal to their default. So an encoder must reproduce them byte
+//! for byte.
 
-// Each test file uses its part of this, and none exports it.
+// Each test file uses only a part of this module, and none exports it.
 #![allow(dead_code, unreachable_pub)]
 
 use wire::record::group::{
@@ -15,7 +16,7 @@ use wire::record::group::{
 use wire::schema::{At, Shape, Spec, StructShape, Value};
 use wire::writer::Writer;
 
-/// SplitMix64: a failing test prints the seed, which is all there is to reproduce it.
+/// A SplitMix64 generator. A failing test prints the seed, which is enough to reproduce it.
 pub struct Rng(pub u64);
 
 impl Rng {
@@ -53,7 +54,7 @@ pub struct GroupRecordForm {
     pub value: Shape,
     /// Newest version of the value.
     pub versions: i16,
-    /// Its first flexible version.
+    /// The value's first flexible version.
     pub flexible: i16,
 }
 
@@ -77,7 +78,7 @@ fn prefixed(prefix: i16, shape: &Shape, at: At, seed: u64) -> Vec<u8> {
     w.into_bytes()
 }
 
-/// Every record of `__consumer_offsets` there is a schema for.
+/// Every record type of `__consumer_offsets` that has a schema.
 pub fn group_records() -> impl Iterator<Item = GroupRecordForm> {
     let form = |name, record_type, key, value, newest| GroupRecordForm {
         name,
@@ -110,9 +111,9 @@ pub fn group_records() -> impl Iterator<Item = GroupRecordForm> {
 
 #[derive(Clone, Copy, PartialEq)]
 enum Want {
-    /// Anything, extremes included.
+    /// Any value, extremes included.
     Any,
-    /// Anything but what a schema could name as default.
+    /// Any value that no schema could have as its default.
     NotDefault,
 }
 
@@ -176,7 +177,7 @@ impl Generator {
 
     fn fields(&mut self, w: &mut Writer, shape: &StructShape, want: Want) {
         let version = self.at.version;
-        // Kafka's codec knows no field of ours.
+        // Omit Odradek's own tagged fields, which Kafka's codec does not know.
         let is_kafkas = |spec: &Spec| spec.tag.is_none_or(|tag| tag < OWN_TAGS);
         let present = |spec: &Spec| (spec.since..=spec.until).contains(&version) && is_kafkas(spec);
         let (tagged, plain): (Vec<&(Spec, Shape)>, Vec<_>) = shape
@@ -228,7 +229,7 @@ impl Generator {
     }
 
     fn text(&mut self, want: Want) -> String {
-        // Now and then beyond the one-byte varint.
+        // Sometimes long enough to need a varint of more than one byte.
         let len = if self.rng.below(40) == 0 { 200 } else { self.len(want, 12) };
         (0..len).map(|_| ['a', 'z', '-', '.', '0', 'ö', '√'][self.rng.below(7) as usize]).collect()
     }
@@ -242,5 +243,5 @@ impl Generator {
     }
 }
 
-/// Tags of fields that are Odradek's own begin here.
+/// The first tag of Odradek's own tagged fields.
 const OWN_TAGS: u32 = 1000;

@@ -1,4 +1,5 @@
-//! The broker's place: reads requests no further than their correlation ids, and answers.
+//! A minimal server in place of the broker: it parses requests only up to the correlation id, and
+//! responds.
 
 use std::collections::VecDeque;
 use std::io::{ErrorKind, Read, Write};
@@ -18,18 +19,18 @@ use wire::writer::Writer;
 use super::keeping::Keeper;
 use crate::cost::{Stopwatch, ring_workers_s};
 
-/// A connection as the answering side sees it.
+/// The server's end of a connection.
 pub(super) struct Caller {
     stream: TcpStream,
-    /// How a request begins: its length, and the header up to the correlation id.
+    /// The start of the current request: its length, and its header up to the correlation id.
     head: [u8; HEAD_BYTES],
-    /// How much of that is there.
+    /// How many bytes of `head` have arrived.
     known: usize,
-    /// How much of the request is still to come behind it.
+    /// How many bytes of the request after `head` are still to come.
     left: usize,
-    /// Not sent yet.
+    /// Responses that have not been sent yet.
     answers: Vec<u8>,
-    /// Bytes of answers to the requests of each write that is under way, in order.
+    /// For each disk write in flight, in order, the size of the responses that wait for it.
     promised: VecDeque<usize>,
 }
 
@@ -39,7 +40,7 @@ impl Caller {
         Self { stream, head: [0; HEAD_BYTES], known: 0, left: 0, answers, promised }
     }
 
-    /// Takes what came; puts down an answer for every request that is whole.
+    /// Consumes received bytes, and queues a response for every complete request.
     fn take(&mut self, mut bytes: &[u8], answer: &[u8]) {
         let answers = &mut self.answers;
         while !bytes.is_empty() {
@@ -67,32 +68,34 @@ impl Caller {
         }
     }
 
-    /// The requests that came are being written, or need not be.
+    /// Ties the responses queued since the last call to the disk write that was just started, if
+    /// any.
     fn promise(&mut self) -> &mut Self {
         let promised: usize = self.promised.iter().sum();
         self.promised.push_back(self.answers.len() - promised);
         self
     }
 
-    /// Sends the answers to those of the first write, and returns their bytes.
+    /// Sends the responses that waited for the oldest write, and returns their size.
     fn keep_promise(&mut self) -> usize {
         let sent = self.promised.pop_front().unwrap_or_default();
-        // Where that fails, so does the next receive.
+        // If sending fails, the next receive fails too and handles it.
         let _ = self.stream.write_all(&self.answers[..sent]);
         self.answers.drain(..sent);
         sent
     }
 }
 
-/// What became of an answering thread.
+/// The totals of a responding thread.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Answered {
     pub(super) requests: u64,
-    /// Its processor time.
+    /// The thread's CPU time in seconds.
     pub(super) cpu_s: f64,
 }
 
-/// Answers until all connections are closed; with a keeper, each request when it is durable.
+/// Responds to requests until all connections are closed. With a keeper, responds only once a
+/// request is durable.
 pub(super) fn answer_all(
     mut callers: Vec<Caller>,
     answer: &[u8],
@@ -140,7 +143,7 @@ pub(super) fn answer_all(
                     }
                 }
                 Err(e) if e.kind() == ErrorKind::Interrupted => {}
-                // Why it ended is for the load to say.
+                // The load reports why the connection ended.
                 Ok(0) | Err(_) => {
                     epoll::delete(&epoll, &caller.stream)?;
                     open -= 1;
@@ -159,7 +162,7 @@ pub(super) fn answer_all(
     Ok(Answered { requests: (sent / answer.len()) as u64, cpu_s })
 }
 
-/// The answer to every request, except for its correlation id.
+/// The response to every request, with a placeholder for the correlation id.
 pub(super) fn answer(partitions: usize) -> Result<Vec<u8>> {
     let parts: Vec<_> = (0..partitions as i32)
         .map(|index| PartitionProduceResponse { index, ..Default::default() })
@@ -181,15 +184,15 @@ pub(super) fn answer(partitions: usize) -> Result<Vec<u8>> {
     Ok(w.into_bytes())
 }
 
-/// Of the requests.
+/// The API version of the requests.
 pub(super) const VERSION: i16 = ProduceRequest::MAX_VERSION;
 const LENGTH_BYTES: usize = 4;
 const CORRELATION_BYTES: usize = 4;
 /// Length, API key, its version, correlation id.
 const HEAD_BYTES: usize = LENGTH_BYTES + 2 + 2 + CORRELATION_BYTES;
-/// Fits the caches; large requests need several receives anyway.
+/// The receive buffer's size. It fits the CPU caches; large requests need several receives anyway.
 const ROOM_BYTES: usize = 256 << 10;
-/// In place of a connection's number.
+/// The epoll token of the disk, as opposed to a connection's number.
 const DISK: u64 = u64::MAX;
 
 #[cfg(test)]

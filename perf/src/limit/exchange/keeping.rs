@@ -1,10 +1,10 @@
-//! Requests are written before they are answered: those that arrived while the disk was busy are
-//! written together.
+//! Writes requests to disk before they are answered. Requests that arrive while the disk is busy
+//! are written together.
 //!
-//! That is the least that a durable broker does: it takes the checksum of what comes, has it in memory for
-//! those who read soon, and has it in a log, whose file was never written to before.
+//! This is the minimum that a durable broker does: it checksums incoming data, keeps it in memory
+//! for consumers that read soon, and writes it to a never-written part of a log file.
 
-// As for the disk: io_uring takes pointers.
+// Unsafe code is needed because io_uring takes raw pointers.
 #![allow(unsafe_code)]
 
 use std::collections::VecDeque;
@@ -23,40 +23,41 @@ use crate::limit::disk::{ALIGNMENT, Aligned, TestFile};
 /// How requests become durable.
 #[derive(Clone, Debug)]
 pub(super) enum Way {
-    /// In the log, which is synced with each write.
+    /// By a synced write to the log.
     Log,
-    /// In a part of a file that is written over and over, and in the log later.
+    /// By a synced write to a part of a file that is reused in a ring, and to the log later.
     Ring(Arc<TestFile>, Range<usize>),
 }
 
-/// Keeps requests.
+/// Makes received requests durable.
 pub(super) struct Keeper {
-    /// Before the memory: it ends first, and what it does with that.
+    /// Declared before `memory`, so that the ring and its operations on that memory are dropped
+    /// first.
     ring: IoUring,
     way: Way,
     log: TestFile,
-    /// The newest requests, one write after the other.
+    /// A circular buffer of the newest requests, in the order of their writes.
     memory: Aligned,
     /// Range of the requests that arrived since the last write began.
     came: Range<usize>,
-    /// The most that comes before an answer.
+    /// The maximum number of bytes that can arrive before a response is sent.
     most: usize,
     /// Ranges being written, in order, and which of them are done.
     writing: VecDeque<(Range<usize>, bool)>,
-    /// How many such writes there may be at a time.
+    /// The maximum number of concurrent synced writes.
     at_a_time: usize,
-    /// Where the ring's next write goes, from its start.
+    /// The position of the next write, relative to the start of the ring's part of the file.
     next: usize,
     /// Range that is durable, or about to be, and not written to the log yet.
     pending: Range<usize>,
-    /// Ranges on their way to the log.
+    /// Ranges being written to the log.
     logging: Vec<Range<usize>>,
-    /// Where the log ends.
+    /// The end position of the log.
     end: usize,
 }
 
 impl Keeper {
-    /// For at most so many bytes that came and are not durable. The `log` is its own.
+    /// A keeper for at most `most` received bytes that are not durable yet. It owns `log`.
     pub(super) fn new(way: Way, at_a_time: usize, log: TestFile, most: usize) -> Result<Self> {
         let most = most.next_multiple_of(ALIGNMENT);
         if let Way::Ring(_, part) = &way {
@@ -79,21 +80,21 @@ impl Keeper {
         })
     }
 
-    /// Where the next bytes go, at most so many.
+    /// The buffer for the next received bytes, at most `most` long.
     pub(super) fn room(&mut self, most: usize) -> Result<&mut [u8]> {
         let left = self.most - self.came.len();
         ensure!(left > 0, "more requests came than are sent before an answer");
         Ok(&mut self.memory.as_mut_slice()[self.came.end..][..most.min(left)])
     }
 
-    /// So many bytes have come.
+    /// Accepts `bytes` newly received bytes and checksums them.
     pub(super) fn take(&mut self, bytes: usize) {
         let new = self.came.end..self.came.end + bytes;
         black_box(crc_fast::crc32_iscsi(&self.memory.as_mut_slice()[new.clone()]));
         self.came.end = new.end;
     }
 
-    /// Begins to write what came, if there is any and the disk is free for it.
+    /// Starts to write the received bytes, if there are any and another write is allowed.
     pub(super) fn write(&mut self) -> Result<bool> {
         let len = self.came.len().next_multiple_of(ALIGNMENT);
         if self.writing.len() >= self.at_a_time || len == 0 {
@@ -103,7 +104,7 @@ impl Keeper {
         let is_round = written.end + self.most > self.memory.len();
         let start = if is_round { 0 } else { written.end };
         let next = start..start + self.most;
-        // What the disk still needs is not written over.
+        // Do not overwrite memory that a write in flight still needs.
         let overlaps = |range: &Range<usize>| range.start < next.end && next.start < range.end;
         let mut durable = self.writing.iter().map(|(range, _)| range);
         if self.logging.iter().any(overlaps) || durable.any(overlaps) {
@@ -135,11 +136,11 @@ impl Keeper {
         Ok(true)
     }
 
-    /// How many writes have ended, from the first one on, whose requests can be answered now.
+    /// How many of the oldest writes have completed, so that their requests can be answered.
     pub(super) fn written(&mut self) -> Result<usize> {
         while let Some(done) = self.ring.completion().next() {
             let error = std::io::Error::from_raw_os_error(-done.result());
-            ensure!(done.result() >= 0, "the disk refuses a write: {error}");
+            ensure!(done.result() >= 0, "a disk write failed: {error}");
             let (start, is_durable) = (done.user_data() as usize / 2, done.user_data() % 2 == 1);
             let asked = if is_durable {
                 let ended = self.writing.iter_mut().find(|(range, _)| range.start == start);
@@ -159,7 +160,7 @@ impl Keeper {
         Ok(ended)
     }
 
-    /// Position of the log's next bytes. A full log starts again.
+    /// The position of the log's next write. A full log wraps around.
     fn log_place(&mut self, bytes: usize) -> usize {
         if self.end + bytes > LOG_BYTES {
             self.end = 0;
@@ -186,15 +187,15 @@ impl Keeper {
 
 impl AsFd for Keeper {
     fn as_fd(&self) -> BorrowedFd<'_> {
-        // SAFETY: it is the ring's, which lives as long as this.
+        // SAFETY: the descriptor belongs to the ring, which lives as long as `self`.
         unsafe { BorrowedFd::borrow_raw(self.ring.as_raw_fd()) }
     }
 }
 
 const RING_ENTRIES: u32 = 64;
-/// More than the processors' caches hold, as the memory is that readers are served from.
+/// Larger than the CPU caches, like the memory from which a broker serves consumers.
 const MEMORY_BYTES: usize = 64 << 20;
-/// Enough for one good write.
+/// The minimum size of a log write, large enough to be efficient.
 const LOG_WRITE_BYTES: usize = 256 << 10;
 /// Length of a log's file.
 pub(super) const LOG_BYTES: usize = 1 << 30;

@@ -1,4 +1,4 @@
-//! The classic protocol, a member's side; who leads a generation deals the partitions out in turn.
+//! The member's side of the classic group protocol. The leader assigns partitions round-robin.
 
 use std::collections::BTreeSet;
 
@@ -123,7 +123,7 @@ impl Member {
         Ok(Next::Send(Op::Join))
     }
 
-    /// Refused: an id that the coordinator does not know is of no use any more.
+    /// Handles an error code, and drops the member id if the coordinator does not know it.
     fn forgotten(&mut self, code: i16) -> Next {
         if ErrorCode(code) == ErrorCode::UNKNOWN_MEMBER_ID {
             self.id.clear();
@@ -132,7 +132,7 @@ impl Member {
     }
 }
 
-/// A subscription to one topic, as consumers write it.
+/// Encodes a subscription to one topic in the consumer protocol.
 fn subscription(topic: &str) -> Vec<u8> {
     let mut out = vec![0, 0];
     out.extend(1_i32.to_be_bytes());
@@ -141,7 +141,7 @@ fn subscription(topic: &str) -> Vec<u8> {
     out
 }
 
-/// An assignment of partitions of one topic, as consumers write it.
+/// Encodes an assignment of one topic's partitions in the consumer protocol.
 fn assignment(topic: &str, partitions: impl ExactSizeIterator<Item = usize>) -> Vec<u8> {
     let mut out = vec![0, 0];
     out.extend(1_i32.to_be_bytes());
@@ -157,7 +157,7 @@ fn text(out: &mut Vec<u8>, text: &str) {
     out.extend(text.as_bytes());
 }
 
-/// The partitions of an [`assignment`].
+/// Decodes the partitions of an [`assignment`].
 fn assigned(bytes: &[u8]) -> Result<BTreeSet<i32>> {
     let mut cursor = Cursor::new(bytes);
     let mut partitions = BTreeSet::new();
@@ -172,9 +172,9 @@ fn assigned(bytes: &[u8]) -> Result<BTreeSet<i32>> {
     Ok(partitions)
 }
 
-/// What the kind of group is called.
+/// The protocol type of the group.
 const PROTOCOL: &str = "consumer";
-/// How partitions are dealt out.
+/// The name of the assignment strategy.
 const STRATEGY: &str = "roundrobin";
 
 #[cfg(test)]

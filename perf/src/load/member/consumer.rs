@@ -1,4 +1,4 @@
-//! The protocol of KIP-848, a member's side.
+//! The member's side of the consumer group protocol (KIP-848).
 
 use std::collections::BTreeSet;
 
@@ -67,7 +67,7 @@ impl Member {
         owners.release(self.number, &self.partitions.difference(&now).copied().collect());
         owners.take(self.number, &now);
         self.partitions = now;
-        // Others wait for what it has given up, so it says so at once.
+        // Confirm the new assignment at once, because others wait for the revoked partitions.
         self.tells = true;
         Ok(match self.partitions.is_empty() {
             true => Next::Send(Op::Heartbeat),

@@ -1,12 +1,12 @@
-//! Members of consumer groups, as applications have them: one connection each, on which one request
-//! waits for its answer.
+//! Consumer group members that behave like applications: each has one connection with one request
+//! in flight.
 //!
 //! ```text
 //! join ─▶ (rejoin) ─▶ has partitions ─ heartbeat, commit ─▶ … ─▶ leave ─▶ join
 //!   └──────── timed ───────┘
 //! ```
 //!
-//! No two members of a group may have a partition at the same time; where they do, the run fails.
+//! If two members of a group ever own a partition at the same time, the run fails.
 
 mod classic;
 mod consumer;
@@ -44,43 +44,43 @@ pub(crate) struct MemberVersions {
     pub(crate) commit: i16,
 }
 
-/// Shared by all threads of a load.
+/// The settings shared by all threads of a group load.
 #[derive(Debug)]
 pub(crate) struct MemberPlan {
     pub(crate) spec: Group,
     pub(crate) versions: MemberVersions,
     pub(crate) topic: TopicView,
-    /// By group of the load.
+    /// The partition owners of each of the load's groups.
     pub(crate) owners: Arc<[Owners]>,
 }
 
 /// One member.
 #[derive(Debug)]
 pub(crate) struct Member {
-    /// Which group, and which of its members.
+    /// The index of the group, and of this member within it.
     group: u32,
     number: u32,
     name: String,
     id: String,
-    /// Epoch, or generation.
+    /// The member epoch or the generation.
     epoch: i32,
     partitions: BTreeSet<i32>,
-    /// Since when it has been without partitions; none while it has some.
+    /// Since when the member has had no partitions; `None` while it has some.
     since: Option<u64>,
-    /// The next heartbeat tells what it has.
+    /// Whether the next heartbeat reports the owned partitions.
     tells: bool,
-    /// When it leaves.
+    /// When the member is due to leave.
     leaves: Option<u64>,
-    /// Who it is to assign partitions to, if it leads a generation.
+    /// The members to assign partitions to, if this member is the group leader.
     followers: Vec<String>,
-    /// It has left for good.
+    /// Whether the member has left permanently.
     is_gone: bool,
-    /// Commits that are under way, or due.
+    /// The number of commits in flight or scheduled.
     commits: u32,
     committed: i64,
 }
 
-/// A load's part on one thread; members and links have the same numbers.
+/// The part of a group load that runs on one thread. Member n uses link n.
 pub(crate) struct Members {
     plan: Arc<MemberPlan>,
     members: Vec<Member>,
@@ -88,7 +88,7 @@ pub(crate) struct Members {
     timers: BTreeSet<(u64, usize, Op)>,
 }
 
-/// What a member asks for; the tag of its flight.
+/// The type of a member's request, stored as the tag of its `Flight`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Op {
     Join,
@@ -102,15 +102,15 @@ impl Op {
     const ALL: [Self; 5] = [Self::Join, Self::Sync, Self::Heartbeat, Self::Commit, Self::Leave];
 }
 
-/// What follows from an answer.
+/// The member's next step after a response.
 enum Next {
-    /// The member has what it is to have for now.
+    /// The member has received its current assignment.
     Settled,
-    /// It is told the same as before.
+    /// Nothing has changed.
     AsBefore,
-    /// Again, at once.
+    /// Send this request at once.
     Send(Op),
-    /// It has to start again.
+    /// The member must rejoin because of this error code.
     Lost(i16),
 }
 
@@ -134,7 +134,7 @@ impl Member {
     }
 }
 
-/// Groups of a run have names of their own.
+/// A group id that is unique to the run.
 pub(crate) fn group_name(run: u32, group: u32) -> String {
     format!("perf-{run:08x}-{group}")
 }
@@ -159,11 +159,11 @@ impl Members {
         if cx.links[number].buried || member.is_gone || (is_over && op == Op::Commit) {
             return Ok(());
         }
-        // Others may wait for a member that would only fall silent.
+        // Leave explicitly at the end, or the others would wait for a silent member.
         let op = if is_over { Op::Leave } else { op };
         member.is_gone = is_over;
         if op == Op::Leave {
-            // What it has may be others' as soon as the coordinator hears of this, before the answer.
+            // Release now: the coordinator may reassign the partitions before it responds.
             plan.owners[member.group as usize].release(member.number, &member.partitions);
         }
         let link = cx.link(number);
@@ -184,14 +184,14 @@ impl Members {
     fn go_on(&mut self, cx: &mut Cx<'_>, number: usize, op: Op, now: u64) -> Result<()> {
         let spec = &self.plan.spec;
         let member = &self.members[number];
-        // Commits go on beside what else a member does.
+        // Commits continue independently of the member's other requests.
         if op != Op::Commit && member.leaves.is_some_and(|at| at <= now) {
             return self.send(cx, number, Op::Leave, now);
         }
         let interval = match op {
             Op::Commit => spec.commit.unwrap_or_default().ns(),
-            // Who waits for partitions asks for them often, as the coordinator's answer is to come.
-            // While the run waits for its groups, all do: others may wait for what a member has.
+            // Heartbeat often while waiting for partitions. While the groups settle, all members
+            // do, because others may wait for their partitions.
             _ if member.since.is_some() || spec.settles() && now < cx.window.start_ns => {
                 spec.heartbeat.ns().min(WAITING_NS)
             }
@@ -206,7 +206,7 @@ impl Members {
         }
     }
 
-    /// All members leave for good, after the answers to requests under way.
+    /// Makes all members leave permanently, each once its requests in flight have completed.
     fn leave(&mut self, cx: &mut Cx<'_>, now: u64) {
         for number in 0..self.members.len() {
             if cx.links[number].in_flight.is_empty()
@@ -228,7 +228,7 @@ impl Members {
             member.leaves = Some(now + stay.ns());
         }
         if spec.commit.is_some() {
-            // Nothing else is due at the same time: each has a place of its own.
+            // Offset each timer by 1 ns, so that they are distinct keys in the set.
             let due = member.commits..spec.commits_in_flight;
             self.timers.extend(due.map(|nth| (now + u64::from(nth), number, Op::Commit)));
             member.commits = spec.commits_in_flight;
@@ -247,13 +247,13 @@ impl Members {
         }
     }
 
-    /// The member starts again: at once where the group has changed, after a moment where the
-    /// coordinator has a difficulty.
+    /// Makes the member rejoin: at once after a rebalance error, and after a backoff for any other
+    /// error.
     fn lost(&mut self, cx: &mut Cx<'_>, number: usize, code: i16, now: u64) -> Result<()> {
         if is_of_change(code) {
             return self.start(cx, number, now);
         }
-        // A coordinator that is new may not be at it when the members come.
+        // During warm-up, retriable errors are expected: the coordinator may not be ready yet.
         if now >= cx.window.start_ns || !ErrorCode(code).is_retriable() {
             cx.errors.add(code_name(code));
         }
@@ -291,7 +291,8 @@ impl Member {
         Ok(encode_frame(&request, plan.versions.commit, correlation)?.head.to_vec())
     }
 
-    /// Why a commit was refused is for the heartbeat to say, where the group has changed.
+    /// Handles a commit response. Errors caused by a rebalance are left for the heartbeat to
+    /// handle.
     fn take_commit(&self, plan: &MemberPlan, answer: &[u8]) -> Result<Next> {
         let answer = decode::<OffsetCommitRequest<'_>>(answer, plan.versions.commit)?;
         let partitions = answer.topics.iter().flat_map(|topic| topic.partitions.to_vec());
@@ -370,7 +371,7 @@ impl Load for Members {
                 cx.errors.add(code_name(code));
                 self.go_on(cx, link, op, now)
             }
-            // It commits again when it has partitions again.
+            // Commits resume once the member has partitions again.
             Next::AsBefore if op == Op::Commit && member.since.is_some() => {
                 member.commits -= 1;
                 Ok(())
@@ -404,7 +405,7 @@ impl Load for Members {
     }
 }
 
-/// Codes that members meet while their group changes.
+/// Whether an error code is an expected result of a rebalance.
 fn is_of_change(code: i16) -> bool {
     [
         ErrorCode::REBALANCE_IN_PROGRESS,
@@ -422,7 +423,7 @@ fn decode<'a, Q: Request<'a>>(answer: &'a [u8], version: i16) -> Result<Q::Respo
     schema::decode(&mut cursor, version).context(Q::NAME)
 }
 
-/// How often a member asks for partitions, at least, when some are without.
+/// The maximum heartbeat interval while some members have no partitions.
 const WAITING_NS: u64 = 500_000_000;
-/// How long a member waits when the coordinator has a difficulty.
+/// The backoff after a coordinator error.
 const AGAIN_NS: u64 = 100_000_000;

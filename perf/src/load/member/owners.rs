@@ -1,14 +1,14 @@
-//! The owner of each partition of a group, as the members were told.
+//! Tracks the owner of each partition of a group, according to the members' assignments.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-/// The partitions of one group, over all threads.
+/// The partition owners of one group, shared by all threads.
 #[derive(Debug)]
 pub(crate) struct Owners {
-    /// By partition: number of the member that has it, plus one; 0 for none.
+    /// For each partition, its owner's member number plus one; 0 for no owner.
     by_partition: Vec<AtomicU32>,
-    /// A partition that somebody got while somebody else had it, plus one.
+    /// A partition that was assigned while another member still owned it, plus one; 0 for none.
     quarrel: AtomicU32,
 }
 
@@ -18,7 +18,7 @@ impl Owners {
         Self { by_partition, quarrel: AtomicU32::new(0) }
     }
 
-    /// A member was told that it has these.
+    /// Records that a member was assigned these partitions.
     pub(super) fn take(&self, member: u32, partitions: &BTreeSet<i32>) {
         for (number, place) in self.places(partitions) {
             let former = place.swap(member + 1, Ordering::Relaxed);
@@ -28,14 +28,14 @@ impl Owners {
         }
     }
 
-    /// A member gives these up.
+    /// Records that a member released these partitions.
     pub(super) fn release(&self, member: u32, partitions: &BTreeSet<i32>) {
         for (_, place) in self.places(partitions) {
             let _ = place.compare_exchange(member + 1, 0, Ordering::Relaxed, Ordering::Relaxed);
         }
     }
 
-    /// A partition that two members had, told once.
+    /// A partition that had two owners at once. Each conflict is reported only once.
     pub(super) fn quarrel(&self) -> Option<u32> {
         match self.quarrel.load(Ordering::Relaxed) {
             0 => None,
@@ -48,7 +48,7 @@ impl Owners {
         self.by_partition.iter().map(|place| place.load(Ordering::Relaxed))
     }
 
-    /// How many members have any.
+    /// The number of members that own at least one partition.
     pub(super) fn members(&self) -> usize {
         self.by_partition().filter(|owner| *owner != 0).collect::<BTreeSet<_>>().len()
     }

@@ -1,22 +1,22 @@
-//! When the groups of a run have settled, so that what they do from then on can be measured.
+//! Detects when the groups of a run have settled, so that the measurement can start.
 
 use std::sync::Arc;
 
 use super::Owners;
 
-/// The groups of a run that are measured at rest. While they are made, members have no partitions, or
-/// wait for some that others still have.
+/// The groups of a run that are measured in their stable state. While they form, some members have
+/// no partitions or wait for others to revoke them.
 #[derive(Debug, Default)]
 pub(crate) struct Settling {
-    /// By load: members of each group, and the owners of its partitions.
+    /// For each load: the number of members per group, and each group's partition owners.
     loads: Vec<(u32, Arc<[Owners]>)>,
-    /// The owners of all partitions when they were last found changed, and when that was.
+    /// The owners of all partitions at the last observed change, and the time of that change.
     seen: Vec<u32>,
     since_ns: u64,
 }
 
 impl Settling {
-    /// Adds groups with so many members each.
+    /// Adds groups of `members` members each.
     pub(crate) fn add(&mut self, members: u32, groups: Arc<[Owners]>) {
         self.loads.push((members, groups));
     }
@@ -26,7 +26,7 @@ impl Settling {
         self.loads.is_empty()
     }
 
-    /// Looks at them: whether every member has partitions, and all have long kept theirs.
+    /// Whether every member has partitions, and no assignment has changed for a while.
     pub(crate) fn is_over(&mut self, now: u64) -> bool {
         let groups = self.loads.iter().flat_map(|(_, groups)| groups.iter());
         let owners: Vec<u32> = groups.flat_map(Owners::by_partition).collect();
@@ -45,7 +45,8 @@ impl Settling {
     }
 }
 
-/// Members ask twice in this time, and who is to give partitions up hears of it when it asks.
+/// How long assignments must stay unchanged: two heartbeats, by which a member learns of any
+/// revocation.
 const QUIET_NS: u64 = 2 * super::WAITING_NS;
 
 #[cfg(test)]
@@ -61,7 +62,7 @@ mod tests {
         assert!(settling.is_empty());
         settling.add(2, groups.clone());
         assert!(!settling.is_over(QUIET_NS), "nobody has joined");
-        // The first to come has all, until it hears of the others.
+        // The first member gets all partitions until the others join.
         groups[0].take(0, &BTreeSet::from([0, 1, 2]));
         groups[1].take(0, &BTreeSet::from([0, 1]));
         groups[1].take(1, &BTreeSet::from([2]));

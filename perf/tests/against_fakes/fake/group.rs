@@ -1,6 +1,6 @@
-//! A coordinator of one consumer group. The first member gets all partitions for a while, and the
-//! others get theirs when it has given them up. A leaving member's partitions belong to the next
-//! one before the answer is sent.
+//! A fake coordinator for one consumer group. The first member gets all partitions for a while, and
+//! the others get theirs once it has revoked them. A leaving member's partitions go to the next one
+//! before the response is sent.
 
 use std::time::{Duration, Instant};
 
@@ -19,12 +19,12 @@ use super::put;
 
 #[derive(Default)]
 pub(super) struct Group {
-    /// How long the first has all.
+    /// How long the first member keeps all partitions.
     forms_after: Duration,
     since: Option<Instant>,
     members: Vec<String>,
     is_shared: bool,
-    /// Number of the first member that left; it gets nothing any more.
+    /// The index of the first member that left; it gets no more partitions.
     left: Option<usize>,
 }
 
@@ -33,7 +33,7 @@ impl Group {
         Self { forms_after, ..Self::default() }
     }
 
-    /// Returns how long the answer takes.
+    /// Handles a heartbeat, and returns how long to delay the response.
     pub(super) fn heartbeat(
         &mut self,
         request: &ConsumerGroupHeartbeatRequest<'_>,
@@ -82,7 +82,7 @@ impl Group {
     }
 }
 
-/// Until a member hears that it has left.
+/// The delay of the response to a member that leaves.
 const LEAVING: Duration = Duration::from_millis(100);
 
 pub(super) fn find(request: &FindCoordinatorRequest<'_>, port: u16, w: &mut Writer, version: i16) {

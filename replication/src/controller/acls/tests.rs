@@ -72,7 +72,7 @@ fn filters_remove_what_they_match() {
     ] {
         let mut world = World::new(1);
         create(&mut world, all.to_vec());
-        // Both find the same.
+        // Both filters match the same ACL.
         let request = DeleteAcls(vec![filter.clone(), filter]);
         let decision = world.controller.delete_acls(&request);
         let found: Vec<_> = decision.outcome.iter().map(|it| it.as_ref().map(Vec::len)).collect();

@@ -111,7 +111,7 @@ fn the_lone_replica_goes_and_comes_back_as_in_kafka() {
     };
     assert_eq!(back.build(|c| c), Some(elected));
 
-    // It may have lost records: elected all the same, being the last leader, and it must say so.
+    // The last leader may have lost records. It is elected anyway, and marked as recovering.
     back.partition.elr.clear();
     let recovering = PartitionChangeRecord {
         isr: Some(vec![1]),

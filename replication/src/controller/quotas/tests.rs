@@ -63,7 +63,7 @@ fn what_cannot_be_is_refused_alone() {
         "Empty user",
         "not a valid IP",
         "no user",
-        "key producer_byte_rate; there are connection_creation_rate",
+        "key producer_byte_rate; the valid keys are connection_creation_rate",
         "greater than 0",
         "greater than 0",
         "whole number",

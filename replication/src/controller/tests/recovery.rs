@@ -1,4 +1,5 @@
-//! Elections after crashes, and replicas that step back. Topic `t` has one partition on brokers 1 to 3.
+//! Tests of elections after crashes, and of replicas that report themselves offline. Topic `t` has
+//! one partition on brokers 1 to 3.
 
 use super::*;
 use crate::controller::recovery::Integrity::{Crashed, Cut, Lost, OldCopy, Whole};
@@ -33,7 +34,8 @@ impl World {
         self.turn(|c, turn| c.register_broker(turn, &request)).outcome.expect("may register");
     }
 
-    /// A heartbeat with a log of this last epoch and end offset; returns the leader after it.
+    /// Sends a heartbeat that reports a log with this last epoch and end offset. Returns the leader
+    /// afterwards.
     fn report(&mut self, id: i32, (epoch, end): (i32, i64), integrity: Integrity) -> Option<i32> {
         let log = LogEnd {
             key: PartitionKey { topic: self.topic_id("t"), partition: PartitionId(0) },
@@ -158,7 +160,8 @@ fn the_operator_ends_the_wait_and_gets_the_most_complete_replica() {
     assert_eq!(world.leader(), Some(3));
 }
 
-/// Broker 1 led last, has shut down and stays away. Brokers 2 and 3 were out of sync, and run again.
+/// Broker 1 was the last leader, has shut down and stays down. Brokers 2 and 3 were out of sync,
+/// and are running again.
 fn with_stale_replicas(unclean: &str) -> World {
     let mut world = World::new(3);
     let configs = vec![(UNCLEAN.to_owned(), Some(unclean.to_owned()))];

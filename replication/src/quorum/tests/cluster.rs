@@ -1,22 +1,22 @@
-//! A quorum of several nodes in memory: messages that are late, lost or cut off, nodes that crash and
-//! return, voters that come and go. One seed is one history.
+//! A simulated quorum of several nodes in memory: messages are delayed, lost or blocked, nodes
+//! crash and restart, and voters are added and removed. Each seed gives one history.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::*;
 
-/// What a test breaks on purpose, to see that the invariants notice.
+/// A bug that a test plants, to check that the invariants detect it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Plant {
     Nothing,
-    /// A vote leaves before it is on disk.
+    /// A vote is sent before it is on disk.
     VoteNotSynced,
-    /// A replica says that it has what a crash can still take.
+    /// A replica reports records that it has not synced.
     FetchNotSynced,
-    /// Followers hear of new voters when they are committed, not when they are in the log.
+    /// Followers apply a new voter set when it is committed, not when it is in the log.
     VotersTooLate,
-    /// What one follower has counts as if all had it.
+    /// Records that one follower has count as if all had them.
     MinorityCommits,
 }
 
@@ -30,17 +30,17 @@ struct Entry {
 #[derive(Default)]
 struct Node {
     quorum: Option<Quorum>,
-    /// Content of `quorum-state`, and what a crash leaves of it.
+    /// The content of `quorum-state`. The next field is what survives a crash.
     election: Option<ElectionState>,
     election_synced: Option<ElectionState>,
     log: Vec<Entry>,
     log_synced: usize,
-    /// Followed leader and its epoch; none while looking for one.
+    /// The followed leader and its epoch; `None` while looking for one.
     leader: Option<(BrokerId, LeaderEpoch)>,
     leads: bool,
-    /// Messages and timers of an earlier life do not reach this one.
+    /// Counts the node's restarts, so that messages and timers from before one are dropped.
     life: u32,
-    /// How many disks it has lost.
+    /// How many disks the node has lost.
     disk: u8,
 }
 
@@ -72,11 +72,12 @@ enum What {
         records: Vec<Entry>,
         committed: Offset,
     },
-    /// The newest epoch that the leader knows up to the one it was told, and where it ends there.
+    /// The diverging epoch: the leader's newest epoch up to the one in the fetch, and its end
+    /// offset.
     Diverging {
         to: usize,
         life: u32,
-        /// Who says so.
+        /// The leader that responds.
         leader: Known,
         epoch: i32,
         end: usize,
@@ -108,7 +109,8 @@ struct World {
     cut: Vec<(usize, usize)>,
     plant: Plant,
     calm: bool,
-    /// The voters stay as they are: a leader that is removed is missed for a while.
+    /// Keeps the voters unchanged, because removing a leader leaves the quorum without one for a
+    /// while.
     settled: bool,
     leaders: BTreeMap<i32, usize>,
     committed: Vec<Entry>,
@@ -174,7 +176,7 @@ impl World {
         self.queue.insert((self.now + wait, self.sequence), what);
     }
 
-    /// Over the network, unless it is lost.
+    /// Sends a message over the simulated network, which may lose it.
     fn send(&mut self, from: usize, to: usize, what: What) {
         let lost = !self.calm && (self.random(50) == 0 || self.cut.contains(&(from, to)));
         let wait = Duration::from_millis(1 + self.random(if self.calm { 5 } else { 40 }));
@@ -183,7 +185,7 @@ impl World {
         }
     }
 
-    /// The replica that the node is now.
+    /// The node's current replica key.
     fn key(&self, node: usize) -> ReplicaKey {
         ReplicaKey { id: id(node), directory: directory(node, self.nodes[node].disk) }
     }
@@ -199,7 +201,8 @@ impl World {
             last_epoch: found.log.last().map_or(0, |entry| entry.epoch),
             ..Recovered::default()
         };
-        // Formatting tells the first voters; who returns on an empty disk learns them from the log.
+        // Formatting writes the first voters. A node that returns with an empty disk learns them
+        // from the log.
         if found.disk == 0 {
             let level = ControlRecord::KRaftVersion(KRaftVersionRecord { k_raft_version: 1 });
             recovered.observe(format::BEFORE_LOG, &level);
@@ -232,7 +235,8 @@ impl World {
         node.log.truncate(node.log_synced);
     }
 
-    /// A node loses its disk, if the others can do without it and nobody else is without theirs.
+    /// Makes a node lose its disk, if the quorum can do without it and no other node has lost its
+    /// disk.
     fn lose_disk(&mut self, node: usize) {
         let key = self.key(node);
         let is_spare = |leader: &Node| {
@@ -241,7 +245,7 @@ impl World {
                 let (at, set) = quorum.voters.last().expect("a leader knows them");
                 let committed = quorum.high_watermark().is_some_and(|committed| at < committed);
                 let whole = set.ids().all(|id| set.has(self.key(index(id))));
-                // A leader that is cut off may know an old set.
+                // A leader that is cut off may know an old voter set.
                 let newest = self
                     .nodes
                     .iter()
@@ -249,7 +253,7 @@ impl World {
                 committed && whole && newest && set.has(key) && set.voters.len() >= 3
             })
         };
-        // Two may believe that they lead; the newer one is right.
+        // Two nodes may believe that they lead; the one with the newer epoch is right.
         let leading = self.nodes.iter().filter(|node| node.leads);
         let newest = leading.max_by_key(|node| node.quorum.as_ref().map_or(0, |it| it.epoch().0));
         if !newest.is_some_and(is_spare) {
@@ -320,7 +324,7 @@ impl World {
         Ok(())
     }
 
-    /// The leader's log is on its disk.
+    /// Syncs the leader's log.
     fn synced(&mut self, node: usize) -> Result<(), String> {
         let end = self.nodes[node].log.len();
         self.nodes[node].log_synced = end;
@@ -354,7 +358,7 @@ impl World {
         }
     }
 
-    /// A replica asks for records.
+    /// Handles a replica's Fetch request.
     fn serve(&mut self, what: What) -> Result<(), String> {
         let What::Fetch { from, to, epoch, end, last_epoch } = what else { return Ok(()) };
         let life = self.nodes[from].life;
@@ -364,7 +368,7 @@ impl World {
             self.send(to, from, What::Learned { to: from, life, known });
             return Ok(());
         }
-        // The newest epoch that both have, and where it ends here.
+        // The newest epoch that both logs have, and its end offset in the leader's log.
         let log = &self.nodes[to].log;
         let agreed = log.iter().rposition(|entry| entry.epoch <= last_epoch).map_or(0, |at| at + 1);
         let same = agreed == 0 || log[agreed - 1].epoch == last_epoch;
@@ -428,7 +432,7 @@ impl World {
     fn cut_log(&mut self, node: usize, epoch: i32, end: usize) -> Result<(), String> {
         let found = &mut self.nodes[node];
         let Some(quorum) = &found.quorum else { return Ok(()) };
-        // Behind that epoch nothing here is the leader's.
+        // Our records after that epoch diverge from the leader's.
         let own = found.log.iter().rposition(|entry| entry.epoch <= epoch).map_or(0, |at| at + 1);
         let end = end.min(own);
         if end >= found.log.len() {
@@ -468,7 +472,7 @@ impl World {
         Ok(())
     }
 
-    /// What the leader may change about the voters: first of all, who has lost a disk makes room.
+    /// Picks a change of the voters. A voter that has lost its disk is removed first.
     fn change(&self, leader: usize, other: usize) -> Option<VoterChange> {
         let set = self.nodes[leader].quorum.as_ref()?.voters();
         let former =
@@ -538,7 +542,7 @@ impl World {
                 self.handle(to, Event::FetchAnswered { leader, epoch, high_watermark })
             }
             What::Diverging { to, life, leader, epoch, end } if lives(to, life) => {
-                // Another leader's log decides by now, perhaps its own.
+                // The node follows another leader by now, or leads itself.
                 let known = self.nodes[to].quorum.as_ref().map(Quorum::known);
                 if known != Some(leader) {
                     return self.handle(to, Event::Learned(leader));
@@ -554,13 +558,13 @@ impl World {
             }
             fetch @ What::Fetch { .. } => self.serve(fetch),
             What::Propose => self.propose(),
-            // The last one may still be on its way when calm begins.
+            // The last fault may still be queued when the calm phase begins.
             What::Fault if !self.calm => self.fault(),
             _ => Ok(()),
         }
     }
 
-    /// What each node is.
+    /// Describes the state of each node.
     fn told(&self) -> String {
         let told = self.nodes.iter().enumerate().map(|(at, node)| {
             let Some(quorum) = &node.quorum else { return format!("{at}: down") };
@@ -584,7 +588,7 @@ impl World {
     }
 }
 
-/// Faults for a while, then calm: by then somebody leads and commits.
+/// Runs with faults for a while, then without. By the end a leader must commit records.
 fn history(seed: u64, plant: Plant) -> Result<(), String> {
     let mut world = World::new(seed, plant);
     world.run(Duration::from_secs(30))?;
@@ -606,7 +610,7 @@ fn history(seed: u64, plant: Plant) -> Result<(), String> {
     }
 }
 
-/// `ODRADEK_SEEDS` asks for more histories than the gate has time for.
+/// The number of seeds. `ODRADEK_SEEDS` raises it beyond what CI has time for.
 fn seeds() -> u64 {
     std::env::var("ODRADEK_SEEDS").ok().and_then(|count| count.parse().ok()).unwrap_or(200)
 }

@@ -1,4 +1,4 @@
-//! Node 1 of three voters meets one fault at a time.
+//! Tests in which node 1 of three voters meets one fault at a time.
 
 use super::*;
 
@@ -21,14 +21,14 @@ fn recovered(leader: Option<BrokerId>) -> Recovered {
     Recovered { election, log_end: Offset(50), last_epoch: 1, ..Recovered::default() }
 }
 
-/// It knows 40 to be committed.
+/// A follower whose high watermark is 40.
 fn follower() -> Quorum {
     let mut quorum = join(recovered(Some(LEADER)));
     quorum.handle(NOW, fetch_response(40));
     quorum
 }
 
-/// It has won epoch 6, and has committed nothing in it.
+/// A node that has won epoch 6, and has committed nothing in it.
 fn new_leader() -> Quorum {
     let mut quorum = follower();
     quorum.handle(NOW, Event::LeaderGone { leader: LEADER, epoch: EPOCH });
@@ -50,7 +50,7 @@ fn respond(quorum: &mut Quorum, from: i32, vote: Vote) {
     quorum.handle(NOW, Event::Answered { from: BrokerId(from), answer });
 }
 
-/// Lets the election timer run out. Returns the number of pre-votes that node 2 is asked for.
+/// Fires the election timer. Returns the number of pre-vote requests sent to node 2.
 fn ring(quorum: &mut Quorum) -> usize {
     let effects = quorum.handle(quorum.timers[&Timer::Election], Event::Timer(Timer::Election));
     let is_pre_vote = |effect: &&Effect| matches!(effect, Effect::Send { to: BrokerId(2), request: Request::Vote(it) } if it.pre_vote);

@@ -1,9 +1,9 @@
-//! Who of a consumer group is to have which partitions: the broker's own assignors (KIP-848), which the
-//! leader of a classic group can use too.
+//! The server-side assignors (KIP-848), which decide which member of a consumer group gets which
+//! partitions. The leader of a classic group can use them too.
 //!
-//! All are pure: the same members and topics are always dealt alike. What a member was to have before
-//! counts for something in [`uniform`], which moves as little as it can. None looks at racks, as in
-//! Kafka 4.3.
+//! All are pure functions: the same members and topics always give the same assignment. [`uniform`]
+//! considers the previous target assignment and moves as few partitions as it can. No assignor
+//! considers racks, as in Kafka 4.3.
 
 mod range;
 #[cfg(test)]
@@ -15,20 +15,20 @@ use std::rc::Rc;
 
 use wire::primitives::Uuid;
 
-/// Partitions by topic; no topic without any.
+/// Partitions by topic. No topic has an empty set.
 pub type Partitions = BTreeMap<Uuid, BTreeSet<i32>>;
 
-/// A way to assign, by Kafka's name.
+/// A server-side assignor, named as in Kafka.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Assignor {
-    /// As many partitions for each, and as few moves as possible.
+    /// Gives each member the same number of partitions, with as few moves as possible.
     Uniform,
-    /// Of each topic a run of neighbours for each.
+    /// Gives each member a contiguous range of each topic's partitions.
     Range,
 }
 
 impl Assignor {
-    /// As clients and settings call it.
+    /// Looks up an assignor by the name that clients and settings use.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         match name {
@@ -38,7 +38,6 @@ impl Assignor {
         }
     }
 
-    /// Its name.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -47,7 +46,8 @@ impl Assignor {
         }
     }
 
-    /// What each of the members is to have, in their order; `topics` with their numbers of partitions.
+    /// Computes each member's target assignment, in the order of `members`. `topics` maps topic ids
+    /// to partition counts.
     #[must_use]
     pub fn assign(
         self,
@@ -61,15 +61,14 @@ impl Assignor {
     }
 }
 
-/// A member to assign to.
+/// The assignor's view of one member.
 #[derive(Debug)]
 pub struct MemberToAssign<'a> {
-    /// Its member id.
     pub id: &'a str,
-    /// Its name, if it is static.
+    /// The group instance id, for a static member.
     pub instance: Option<&'a str>,
-    /// The topics that it reads; shared by members that read the same.
+    /// The subscribed topics. Members with the same subscription share this set.
     pub topics: Rc<BTreeSet<Uuid>>,
-    /// What it was to have before.
+    /// The member's previous target assignment.
     pub had: Option<&'a Partitions>,
 }

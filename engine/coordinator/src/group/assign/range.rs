@@ -1,6 +1,6 @@
-//! `range`: of each topic, the members that read it get runs of neighbouring partitions, in order of
-//! their names. Members that read the same topics get the same numbers of each, so that topics with
-//! equal keys are read together.
+//! The `range` assignor: each subscriber of a topic gets a contiguous range of its partitions, in
+//! order of instance id or member id. Members with the same subscription get the same partition
+//! numbers of each topic, so that co-partitioned topics are read together.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -40,7 +40,7 @@ pub(super) fn assign(
     dealt
 }
 
-/// Static members by their names, before the others by their ids.
+/// Orders static members first, by instance id, then the other members by member id.
 fn by_name(a: &MemberToAssign<'_>, b: &MemberToAssign<'_>) -> Ordering {
     match (a.instance, b.instance) {
         (Some(a), Some(b)) => a.cmp(b),

@@ -25,7 +25,7 @@ impl Group {
         }
     }
 
-    /// Assigns anew; how many partitions are with another member than before.
+    /// Runs the assignor again. Returns how many partitions changed owner.
     fn assign(&mut self, assignor: Assignor, topics: &BTreeMap<Uuid, i32>) -> usize {
         let claims: Vec<_> = (0..self.ids.len())
             .map(|at| MemberToAssign {

@@ -1,6 +1,6 @@
-//! `uniform`: every member gets as many partitions as the others, give or take one, and keeps what it
-//! had as far as that goes. Where members read different topics, loads are levelled as far as the
-//! subscriptions allow.
+//! The `uniform` assignor: every member gets as many partitions as the others, give or take one,
+//! and keeps its previous partitions where possible. If subscriptions differ, the load is balanced
+//! as far as they allow.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -33,8 +33,8 @@ struct PartialAssignment {
 }
 
 impl PartialAssignment {
-    /// Every member keeps the partitions that still exist and that it still reads. If records of
-    /// two states of the group were mixed, the first claim counts.
+    /// Every member keeps the partitions that still exist and that it still subscribes to. If two
+    /// members claim a partition (records of two group states were mixed), the first claim wins.
     fn keep(members: &[MemberToAssign<'_>], topics: &BTreeMap<Uuid, i32>) -> Self {
         let count = members.len();
         let mut partial = Self {
@@ -56,7 +56,7 @@ impl PartialAssignment {
         partial
     }
 
-    /// Gives a partition, unless somebody has it.
+    /// Assigns a partition to member `to`, unless it is already assigned.
     fn give(&mut self, to: usize, topic: Uuid, partition: i32) {
         if self.taken.insert((topic, partition)) {
             self.assigned[to].entry(topic).or_default().insert(partition);
@@ -135,7 +135,7 @@ impl PartialAssignment {
             readers.keys().map(|topic| (*topic, topics[topic])).collect();
         let share = |(topic, count): &(Uuid, i32)| {
             let among = readers[topic].len();
-            // Partitions a reader, in thousandths.
+            // Partitions per subscriber, in thousandths.
             i64::from(*count) * 1_000 / i64::try_from(among).unwrap_or(i64::MAX)
         };
         order.sort_by_key(|it| (std::cmp::Reverse(share(it)), it.0));
@@ -185,6 +185,6 @@ fn all_of(partitions: &Partitions) -> impl DoubleEndedIterator<Item = (Uuid, i32
     partitions.iter().flat_map(|(topic, ids)| ids.iter().map(move |id| (*topic, *id)))
 }
 
-/// How often all topics are levelled at most: each round makes a sum of squares smaller, the first
-/// few do nearly all of it.
+/// Maximum number of balancing rounds over all topics. Each round lowers the sum of the squared
+/// loads, and the first few do nearly all of the work.
 const ROUNDS_MAX: usize = 16;

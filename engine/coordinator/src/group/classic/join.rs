@@ -1,4 +1,4 @@
-//! JoinGroup: new members, and members that join again.
+//! JoinGroup: new members, and members that rejoin.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -10,71 +10,65 @@ use crate::group::out::Answer;
 use crate::group::{GroupCx, GroupError, MigrationPolicy, Now, Shard, Ticket};
 use crate::memory::Charge;
 
-/// Somebody wants to be a member of the next generation.
+/// A JoinGroup request: a client wants to be a member of the next generation.
 #[derive(Clone, Debug, Default)]
 pub struct JoinRequest {
-    /// The group.
     pub group: String,
-    /// Empty for a new member.
+    /// The member id; empty for a new member.
     pub member: String,
-    /// The id of the member, should it be new.
+    /// A newly generated member id, used if the member is new.
     pub fresh: String,
-    /// A static member's name.
+    /// The group instance id, for a static member.
     pub instance: Option<String>,
-    /// As the client calls itself.
     pub client_id: String,
-    /// Where it is.
     pub client_host: String,
-    /// As asked for.
     pub session_timeout_ms: i32,
-    /// As asked for; negative for the session timeout.
+    /// If negative, the session timeout is used instead.
     pub rebalance_timeout_ms: i32,
-    /// `consumer` or another.
+    /// For example `consumer`.
     pub protocol_type: String,
-    /// Best first, with the member's metadata.
+    /// The supported protocols in order of preference, each with the member's metadata.
     pub protocols: Vec<(String, Vec<u8>)>,
-    /// The client knows that a new member has to come twice (version 4 on).
+    /// The client understands `MEMBER_ID_REQUIRED` and rejoins with the given id (from version 4).
     pub knows_member_id_required: bool,
-    /// The client knows that a leader may have nothing to assign (version 9 on).
+    /// The client understands that a leader may be told to skip the assignment (from version 9).
     pub knows_skip_assignment: bool,
 }
 
-/// A member's generation.
+/// A successful JoinGroup response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Joined {
-    /// Its number.
     pub generation: i32,
-    /// `consumer` or another.
+    /// For example `consumer`.
     pub protocol_type: String,
-    /// The chosen one.
+    /// The protocol selected for this generation.
     pub protocol: String,
-    /// Id of the leader.
+    /// The member id of the group leader.
     pub leader: String,
-    /// The leader has nothing to assign.
+    /// The leader must not compute an assignment.
     pub skip_assignment: bool,
-    /// Id of the member itself.
+    /// The id of the member that joined.
     pub member: String,
-    /// All members, for the leader.
+    /// All members of the group. Sent only to the leader.
     pub members: Vec<JoinedMember>,
 }
 
-/// A member as the leader sees it.
+/// A member as listed in the leader's JoinGroup response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JoinedMember {
-    /// Its id.
     pub member: String,
-    /// A static member's name.
+    /// The group instance id, for a static member.
     pub instance: Option<String>,
-    /// Of the chosen protocol.
+    /// The member's metadata for the selected protocol.
     pub metadata: Vec<u8>,
 }
 
 impl Shard {
-    /// Takes a member in. The answer comes when its generation is complete.
+    /// Handles JoinGroup. The response is sent when the join phase of the rebalance is complete.
     pub fn join(&mut self, now: Now, ticket: Ticket, request: JoinRequest) {
         let member = request.member.clone();
         if let Err(error) = self.try_join(now, ticket, request) {
-            // Who cannot be taken in is not to come back with its id.
+            // If the group is full, clear the member id so that the client does not retry with it.
             let is_full = matches!(error, GroupError::Full { .. });
             let member = if is_full { String::new() } else { member };
             self.out.answer(ticket, Answer::Joined(Err((error, member))));
@@ -94,7 +88,8 @@ impl Shard {
         let found = self.groups.get(&*request.group);
         let known = found.is_some_and(|group| group.classic.is_some());
         if !known {
-            // A consumer group takes it in as a classic member, unless no group may change its protocol.
+            // A consumer group admits the client as a classic member, unless protocol migration is
+            // disabled.
             if found.is_some_and(|group| group.has_members()) {
                 if self.settings.consumer.migration == MigrationPolicy::Disabled {
                     return Err(GroupError::InconsistentProtocol);
@@ -149,7 +144,7 @@ impl Shard {
         Ok(())
     }
 
-    /// Whether there is memory for a member as it describes itself now.
+    /// Checks that there is enough memory for the member with the metadata in this request.
     fn check_room(&self, request: &JoinRequest) -> Result<(), GroupError> {
         let said: usize = request.protocols.iter().map(|(_, metadata)| metadata.len()).sum();
         let classic = self.groups.get(&*request.group).and_then(|group| group.classic.as_ref());
@@ -202,16 +197,16 @@ impl Classic {
         Ok(())
     }
 
-    /// Bytes of what the caller has said about itself before, if it is a member or takes the place of
-    /// one.
+    /// The size of the caller's previous protocol metadata, if it is already a member or replaces a
+    /// static member.
     fn said_before(&self, request: &JoinRequest) -> Option<usize> {
         let former = request.instance.as_deref().and_then(|name| self.instances.get(name));
         let member = self.members.get(former.map_or(&*request.member, |id| &**id))?;
         Some(member.protocols.iter().map(|(_, metadata)| metadata.len()).sum())
     }
 
-    /// Whether one more may come, or this one again. Between two generations those count who have
-    /// come, so that a group that is too large sheds who comes last.
+    /// Whether `group.max.size` allows this member to join or rejoin. During a rebalance only
+    /// members that have rejoined count, so a group that is too large drops those that join last.
     fn has_room(&self, cx: &GroupCx<'_>, member: &str) -> bool {
         let max = cx.settings.members_max;
         match self.state {
@@ -224,7 +219,8 @@ impl Classic {
         }
     }
 
-    /// Gives an id out that the client has to come back with.
+    /// Reserves a member id and responds with `MemberIdRequired`, so that the client rejoins with
+    /// it.
     fn reserve(&mut self, cx: &mut GroupCx<'_>, ticket: Ticket, request: JoinRequest, first: bool) {
         let until = cx.arm(millis(request.session_timeout_ms));
         let id: Rc<str> = Rc::from(&*request.fresh);
@@ -237,7 +233,7 @@ impl Classic {
         }
     }
 
-    /// Somebody comes with an id.
+    /// Handles a JoinGroup request that carries a member id.
     fn join_again(
         &mut self,
         cx: &mut GroupCx<'_>,
@@ -262,11 +258,11 @@ impl Classic {
             State::Empty => return Err(GroupError::UnknownMember),
             State::Preparing { .. } => false,
             State::Completing { .. } => same,
-            // The leader comes when it sees that something has changed.
+            // The leader rejoins when it sees a change, so its join always starts a rebalance.
             State::Stable { .. } => same && !self.is_leader(&id),
         };
         if stands {
-            // The answer may have been lost.
+            // The previous response may have been lost, so send it again.
             let mut joined = self.joined(&id);
             if self.is_stable() {
                 joined.members.clear();
@@ -307,13 +303,14 @@ impl Classic {
             newcomers.came = true;
         }
         self.park(cx, &id, ticket);
-        // It may never learn its id, so that nobody would ever say that it is dead.
+        // The client may never learn its id and so never heartbeat: the member needs its own
+        // deadline.
         let member = self.members.get_mut(&id).expect("added just now");
         member.silent_at = Some(cx.arm(NEW_MEMBER_PATIENCE));
         self.rebalance_or_complete(cx);
     }
 
-    /// A static member has restarted: it takes the place of its former self.
+    /// A static member has restarted: its new member id replaces the old one.
     fn replace(
         &mut self,
         cx: &mut GroupCx<'_>,
@@ -339,14 +336,14 @@ impl Classic {
         if self.is_leader(old) {
             self.leader = Some(Rc::clone(&id));
         }
-        // Its name tells that it is a member.
+        // Its instance id already identifies it as a member.
         member.is_new = false;
         member.client_id.clone_from(&request.client_id);
         member.client_host.clone_from(&request.client_host);
         self.members.insert(Rc::clone(&id), member);
         self.update(&id, &request, protocols);
         if self.is_stable() && self.elected() == self.protocol {
-            // The others need not know.
+            // The selected protocol is unchanged, so no rebalance is needed.
             let mut joined = self.joined(&id);
             if request.knows_skip_assignment {
                 joined.skip_assignment = self.is_leader(&id);
@@ -363,7 +360,7 @@ impl Classic {
         self.rebalance_or_complete(cx);
     }
 
-    /// What a member says about itself now.
+    /// Updates a member's protocols and timeouts from its JoinGroup request.
     fn update(&mut self, id: &str, request: &JoinRequest, protocols: Protocols) {
         let member = self.members.get_mut(id).expect("only members are updated");
         let former = std::mem::replace(&mut member.protocols, protocols);
@@ -374,8 +371,8 @@ impl Classic {
         self.add_support(&protocols);
     }
 
-    /// A member's JoinGroup waits. An earlier one of the same member is answered, because the
-    /// member has given it up.
+    /// Parks a member's JoinGroup request until the join phase ends. An earlier parked request of
+    /// the same member gets an error, because the client has abandoned it.
     pub(super) fn park(&mut self, cx: &mut GroupCx<'_>, id: &Rc<str>, ticket: Ticket) {
         let member = self.members.get_mut(id).expect("only members wait");
         match member.join.replace(Join { ticket }) {
@@ -390,7 +387,7 @@ impl Classic {
         }
     }
 
-    /// What a member is told of the generation.
+    /// Builds the JoinGroup response for a member in the current generation.
     pub(super) fn joined(&self, id: &str) -> Joined {
         let leads = self.is_leader(id);
         Joined {
@@ -404,7 +401,7 @@ impl Classic {
         }
     }
 
-    /// All members with their metadata of the chosen protocol.
+    /// Lists all members with their metadata for the selected protocol.
     fn roll(&self) -> Vec<JoinedMember> {
         let protocol = self.protocol.as_deref().unwrap_or("");
         let members = self.members.iter().map(|(id, member)| JoinedMember {
@@ -429,7 +426,7 @@ fn millis(ms: i32) -> Duration {
     Duration::from_millis(u64::try_from(ms).unwrap_or(0))
 }
 
-/// How long a new member's first join may wait: longer than a client waits for its answer.
+/// How long a new member's first JoinGroup may wait. Longer than a client waits for the response.
 const NEW_MEMBER_PATIENCE: Duration = Duration::from_secs(5 * 60);
-/// What a reserved id takes beside its bytes.
+/// Memory overhead of a reserved member id, in addition to its length.
 const RESERVED_BYTES: usize = 160;

@@ -1,4 +1,4 @@
-//! Leaving: members go, or are sent away by an administrator.
+//! LeaveGroup: members leave, or an administrator removes them.
 
 use std::rc::Rc;
 
@@ -6,17 +6,17 @@ use super::{Caller, Classic};
 use crate::group::out::Answer;
 use crate::group::{GroupCx, GroupError, Now, Shard, Ticket};
 
-/// One who leaves.
+/// A member named in a LeaveGroup request.
 #[derive(Clone, Debug, Default)]
 pub struct LeavingMember {
-    /// Empty where an administrator names a static member.
+    /// The member id; empty if an administrator names a static member by its instance id.
     pub member: String,
-    /// A static member's name.
+    /// The group instance id, for a static member.
     pub instance: Option<String>,
 }
 
 impl Shard {
-    /// Removes members. The answer says of each whether it was one.
+    /// Handles LeaveGroup. The response has one result for each named member.
     pub fn leave(&mut self, now: Now, ticket: Ticket, group: &str, leavers: &[LeavingMember]) {
         if group.is_empty() {
             let refused = Answer::Parts(Err(GroupError::InvalidGroupId));

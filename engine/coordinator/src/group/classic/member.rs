@@ -9,29 +9,29 @@ use crate::memory::Charge;
 /// State of a member.
 #[derive(Debug)]
 pub(super) struct Member {
-    /// A static member's name.
+    /// The group instance id, for a static member.
     pub(super) instance: Option<Rc<str>>,
     pub(super) client_id: String,
     pub(super) client_host: String,
     pub(super) session_timeout: Duration,
     pub(super) rebalance_timeout: Duration,
     pub(super) protocols: Protocols,
-    /// Of the current generation, once that is stable.
+    /// The assignment in the current generation, once the group is stable.
     pub(super) assignment: Vec<u8>,
-    /// It has never been told that it is a member: it cannot send heartbeats.
+    /// The member has not received its first JoinGroup response, so it cannot send heartbeats yet.
     pub(super) is_new: bool,
-    /// Its join waits for the others.
+    /// The member's JoinGroup request, while it waits for the other members.
     pub(super) join: Option<Join>,
-    /// Its sync waits for the leader's.
+    /// The member's SyncGroup request, while it waits for the leader's assignment.
     pub(super) sync: Option<Ticket>,
-    /// It has joined this generation and has not asked for its assignment yet.
+    /// The member has joined this generation but has not sent SyncGroup yet.
     pub(super) owes_sync: bool,
-    /// When it is taken for dead; none while it waits.
+    /// When the session expires. `None` while a request of the member is parked.
     pub(super) silent_at: Option<Duration>,
     charge: Charge,
 }
 
-/// A join that waits.
+/// A parked JoinGroup request.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Join {
     pub(super) ticket: Ticket,
@@ -64,12 +64,12 @@ impl Member {
         member
     }
 
-    /// Whether it waits for an answer.
+    /// Whether a JoinGroup or SyncGroup request of the member is parked.
     pub(super) fn waits(&self) -> bool {
         self.join.is_some() || self.sync.is_some()
     }
 
-    /// Counts its memory again, after a change.
+    /// Recomputes the member's memory charge after a change.
     pub(super) fn weigh(&mut self) {
         let names = self.client_id.len() + self.client_host.len();
         let bytes = MEMBER_BYTES + names + self.protocols.bytes() + self.assignment.len();
@@ -77,12 +77,13 @@ impl Member {
     }
 }
 
-/// The ways to assign that a member supports, best first, with what it says about itself in each.
+/// The protocols (assignors) that a member supports, in order of preference, each with its
+/// metadata.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(in crate::group) struct Protocols(Vec<(Rc<str>, Vec<u8>)>);
 
 impl Protocols {
-    /// As sent. A name given twice counts once.
+    /// Keeps the order of the request. Duplicate names are dropped.
     pub(in crate::group) fn new(sent: impl IntoIterator<Item = (Rc<str>, Vec<u8>)>) -> Self {
         let mut seen = std::collections::BTreeSet::new();
         Self(sent.into_iter().filter(|(name, _)| seen.insert(Rc::clone(name))).collect())
@@ -101,14 +102,14 @@ impl Protocols {
         self.iter().next()
     }
 
-    /// The same, with this one first if it is among them.
+    /// Returns a copy with `protocol` moved to the front, if it is in the list.
     pub(in crate::group) fn with_first(&self, protocol: &str) -> Self {
         let mut protocols = self.0.clone();
         protocols.sort_by_key(|(name, _)| **name != *protocol);
         Self(protocols)
     }
 
-    /// Empty where it is not supported.
+    /// The metadata for `protocol`; empty if the member does not support it.
     pub(super) fn metadata(&self, protocol: &str) -> &[u8] {
         let found = self.iter().find(|(name, _)| ***name == *protocol);
         found.map_or(&[], |(_, metadata)| metadata)
@@ -119,7 +120,7 @@ impl Protocols {
     }
 }
 
-/// What a member takes beside its bytes and names.
+/// Memory overhead of a member, in addition to its strings, metadata and assignment.
 pub(super) const MEMBER_BYTES: usize = 640;
-/// Likewise one of its protocols.
+/// Memory overhead of each protocol of a member.
 const PROTOCOL_BYTES: usize = 96;

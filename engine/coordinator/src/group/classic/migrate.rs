@@ -1,4 +1,4 @@
-//! A classic group becomes a consumer group, or comes from one.
+//! The classic group's side of an upgrade to, or a downgrade from, a consumer group.
 
 use std::rc::Rc;
 
@@ -22,11 +22,11 @@ impl Classic {
         self.generation
     }
 
-    /// The members, with what they have: of the last generation that was assigned, even while they
-    /// join another, since they may not have given it up.
+    /// The members with the assignments of the last completed generation. These apply even during a
+    /// rebalance, because the members may not have revoked them yet.
     ///
     /// # Errors
-    /// An assignment is none, or has more in it than partitions.
+    /// An assignment cannot be parsed, or carries user data besides the partitions.
     pub(in crate::group) fn migrating_members(&self) -> Result<Vec<MigratingMember>, GroupError> {
         let migrating = |(id, member): (&Rc<str>, &Member)| {
             let assigned = match &*member.assignment {
@@ -50,8 +50,8 @@ impl Classic {
         self.members.iter().map(migrating).collect()
     }
 
-    /// A stable group of these members, in this generation; none where they have no protocol in
-    /// common.
+    /// Builds a stable group of these members in `generation`. Returns `None` if they have no
+    /// protocol in common.
     pub(in crate::group) fn of_migrating_members(
         cx: &GroupCx<'_>,
         generation: i32,
@@ -84,7 +84,7 @@ impl Classic {
     /// The record of the group's state after the migration.
     ///
     /// # Errors
-    /// One batch could not hold it.
+    /// The record does not fit into one batch.
     pub(in crate::group) fn record(&self, cx: &GroupCx<'_>) -> Result<Vec<Entry>, GroupError> {
         let key = GroupMetadataKey { group: cx.name.to_string() };
         let value = self.value(cx.now.wall_ms, |_, member| &member.assignment);
@@ -92,8 +92,8 @@ impl Classic {
         entries(&[record], cx.settings.append_bytes_max)
     }
 
-    /// It was a consumer group until now: everybody's session begins anew, and unless nothing is to
-    /// change, they all join again. One of them is at it.
+    /// Completes a downgrade from a consumer group: restarts all sessions and, if `anew`, starts a
+    /// rebalance. `joiner` is a member whose JoinGroup request is already waiting.
     pub(in crate::group) fn take_over(
         &mut self,
         cx: &mut GroupCx<'_>,
@@ -114,7 +114,8 @@ impl Classic {
 }
 
 impl Joined {
-    /// A classic member's generation is the epoch that it has in its consumer group: nobody leads.
+    /// The JoinGroup response for a classic member of a consumer group: the generation is its
+    /// member epoch, and there is no leader.
     pub(in crate::group) fn classic_member(
         member: &str,
         epoch: i32,

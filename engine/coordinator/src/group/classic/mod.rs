@@ -1,4 +1,5 @@
-//! The classic protocol: members join, one of them leads and assigns, all get their assignment.
+//! The classic group protocol: members join, the leader computes the assignment, and each member
+//! gets its part.
 //!
 //! ```text
 //!            join                all have joined, or time is up           the leader's sync is kept
@@ -40,62 +41,62 @@ use super::subscription::{CONSUMER, read_topics};
 use super::{GroupCx, GroupError, Now, Shard};
 use crate::memory::Charge;
 
-/// Members, and where they are between two generations.
+/// A classic group: its members and its rebalance state.
 #[derive(Debug)]
 pub(super) struct Classic {
     state: State,
-    /// Since when it is in its state, Unix ms; −1 for unknown.
+    /// When the group entered its state, in Unix ms; −1 if unknown.
     since_ms: i64,
-    /// None before the first member.
+    /// `None` until the first member joins.
     protocol_type: Option<String>,
     generation: i32,
-    /// None without members.
+    /// The selected protocol; `None` in an empty group.
     protocol: Option<Rc<str>>,
-    /// None without members.
+    /// The leader's member id; `None` in an empty group.
     leader: Option<Rc<str>>,
     members: BTreeMap<Rc<str>, Member>,
-    /// Ids of static members by their names.
+    /// Member ids of static members, by instance id.
     instances: BTreeMap<Rc<str>, Rc<str>>,
-    /// Ids given out to those who have to come again with them, and until when.
+    /// Member ids sent with `MEMBER_ID_REQUIRED` and not yet used, with their expiry times.
     reserved: BTreeMap<Rc<str>, (Duration, Charge)>,
     /// How many members support each protocol.
     support: BTreeMap<Rc<str>, usize>,
-    /// Members whose join waits.
+    /// The number of members with a parked JoinGroup request.
     joining: usize,
 }
 
-/// Where a group is between two generations.
+/// The rebalance state of a classic group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     /// No members.
     Empty,
     /// Members are joining.
     Preparing {
-        /// When to go on without those who have not come.
+        /// When the rebalance continues without the members that have not joined.
         until: Duration,
-        /// Of a group that was empty: how much longer newcomers may make it wait.
+        /// Set if the group was empty: how much longer new members may extend the initial delay.
         newcomers: Option<Newcomers>,
     },
-    /// The leader is assigning.
+    /// The group waits for the leader's assignment.
     Completing {
-        /// When those who have not asked for their assignment are dropped.
+        /// When members that have not sent SyncGroup are removed.
         until: Duration,
     },
-    /// Everybody has an assignment.
+    /// Every member has an assignment.
     Stable {
-        /// As in Completing, while somebody has not asked yet.
+        /// When members that have not sent SyncGroup are removed; `None` once all have sent it.
         until: Option<Duration>,
     },
 }
 
-/// The first rebalance of a group that was empty waits, and longer with each newcomer.
+/// The initial rebalance delay of a group that was empty. It is extended while new members arrive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Newcomers {
     came: bool,
     left: Duration,
 }
 
-/// Who calls.
+/// The member id and instance id in a request.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Caller<'a> {
     pub(super) member: &'a str,
@@ -103,7 +104,8 @@ pub(super) struct Caller<'a> {
 }
 
 impl Caller<'_> {
-    /// The caller's id, if it is one of these members; `instances` are ids by static names.
+    /// Returns the caller's member id if it is in `members`. `instances` maps instance ids to
+    /// member ids.
     pub(super) fn among<M>(
         self,
         members: &BTreeMap<Rc<str>, M>,
@@ -121,10 +123,10 @@ impl Caller<'_> {
     }
 }
 
-/// The topics that a group's members read.
+/// The topics that a group's members subscribe to.
 #[derive(Debug)]
 pub(super) enum TopicsRead {
-    /// They do not say: it may be any.
+    /// The subscriptions are unknown, so any topic may be in use.
     Any,
     These(BTreeSet<String>),
 }
@@ -139,10 +141,11 @@ impl TopicsRead {
 }
 
 impl Shard {
-    /// A member says that it is alive.
+    /// Handles a Heartbeat request.
     ///
     /// # Errors
-    /// `Rebalancing` asks the member to join again; all others say that it is none.
+    /// `Rebalancing` tells the member to rejoin. All other errors mean that it is not a current
+    /// member.
     pub fn heartbeat(
         &mut self,
         now: Now,
@@ -167,7 +170,7 @@ impl Shard {
 }
 
 impl Classic {
-    /// A group without members, which has none since then (Unix ms; −1 for unknown).
+    /// Creates a group that has been empty since `since_ms` (Unix ms; −1 if unknown).
     pub(super) fn new(since_ms: i64) -> Self {
         Self {
             state: State::Empty,
@@ -197,7 +200,7 @@ impl Classic {
         self.protocol_type.as_deref() == Some(CONSUMER)
     }
 
-    /// Whether somebody was given an id and is about to come with it.
+    /// Whether a client has received a member id and has yet to join with it.
     pub(super) fn is_expected(&self) -> bool {
         !self.reserved.is_empty()
     }
@@ -235,7 +238,7 @@ impl Classic {
         (chosen.unwrap_or("").to_owned(), members.collect())
     }
 
-    /// The topics that the members read, as far as they say so.
+    /// The topics that the members subscribe to, as far as their metadata shows.
     pub(super) fn topics_read(&self) -> TopicsRead {
         let mut topics = BTreeSet::new();
         if self.members.is_empty() {
@@ -245,7 +248,7 @@ impl Classic {
             return TopicsRead::Any;
         }
         for member in self.members.values() {
-            // Between two generations any of what they say may become true.
+            // During a rebalance any of the member's protocols may be selected, so read them all.
             let said = member.protocols.iter().map(|(_, metadata)| metadata);
             for metadata in said {
                 if read_topics(metadata, &mut topics).is_none() {
@@ -256,7 +259,7 @@ impl Classic {
         TopicsRead::These(topics)
     }
 
-    /// Whether a commit may be kept. A member's commit counts as a heartbeat.
+    /// Validates an offset commit. A member's commit also counts as a heartbeat.
     pub(super) fn check_commit(
         &mut self,
         cx: &mut GroupCx<'_>,
@@ -293,7 +296,7 @@ impl Classic {
         }
     }
 
-    /// Whether the caller is a member; its id.
+    /// Checks that the caller is a member, and returns its id.
     fn check_caller(&self, caller: Caller<'_>) -> Result<Rc<str>, GroupError> {
         caller.among(&self.members, &self.instances)
     }
@@ -305,8 +308,8 @@ impl Classic {
         }
     }
 
-    /// The member gave a sign of life: its session starts again. A member with a waiting request
-    /// needs no session.
+    /// Restarts the member's session timeout. The timeout does not run while a request of the
+    /// member is parked.
     fn renew(&mut self, cx: &mut GroupCx<'_>, id: &str) {
         let Some(member) = self.members.get_mut(id) else { return };
         member.silent_at = match member.waits() && !member.is_new {
@@ -329,7 +332,7 @@ impl Classic {
         self.members.values().map(|member| member.rebalance_timeout).max().unwrap_or_default()
     }
 
-    /// Earliest time at which something is due.
+    /// The earliest time at which a timeout of this group expires.
     pub(super) fn next_deadline(&self) -> Option<Duration> {
         let sessions = self.members.values().filter_map(|member| member.silent_at);
         let reserved = self.reserved.values().map(|(until, _)| *until);
@@ -341,7 +344,7 @@ impl Classic {
         sessions.chain(reserved).chain(phase).min()
     }
 
-    /// Answers everybody who waits.
+    /// Fails all parked JoinGroup and SyncGroup requests with `error`.
     pub(super) fn dismiss_all(&mut self, out: &mut Out, error: GroupError) {
         for (id, member) in &mut self.members {
             if let Some(join) = member.join.take() {

@@ -1,4 +1,4 @@
-//! From one generation to the next, and what time does.
+//! Rebalances and timeouts of a classic group.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -8,7 +8,8 @@ use crate::group::out::Answer;
 use crate::group::{GroupCx, GroupError};
 
 impl Classic {
-    /// Something has changed: members join again, or if they are at it, perhaps all have now.
+    /// Starts a rebalance after a change. If one is in progress, completes its join phase if all
+    /// members have joined.
     pub(super) fn rebalance_or_complete(&mut self, cx: &mut GroupCx<'_>) {
         match self.state {
             State::Preparing { .. } => self.complete_if_all_joined(cx),
@@ -16,7 +17,7 @@ impl Classic {
         }
     }
 
-    /// Makes all members join again.
+    /// Starts a rebalance: all members must rejoin.
     fn rebalance(&mut self, cx: &mut GroupCx<'_>) {
         cx.out.rebalances += 1;
         self.refuse_syncs(cx, GroupError::Rebalancing);
@@ -35,8 +36,8 @@ impl Classic {
         let until = cx.arm(timeout);
         self.enter(cx, State::Preparing { until, newcomers: None });
         if was_empty {
-            // As in Kafka, a member id that was given out and not used yet holds up no first generation:
-            // its client may be gone.
+            // As in Kafka, a reserved but unused member id does not delay the first generation: its
+            // client may be gone.
             self.complete(cx);
         } else {
             self.complete_if_all_joined(cx);
@@ -50,8 +51,8 @@ impl Classic {
         }
     }
 
-    /// Those who have joined are the next generation. Static members stay although they have not
-    /// come: they are restarting.
+    /// Ends the join phase: the members that joined form the next generation. Static members stay
+    /// even if they have not joined, because they may be restarting.
     fn complete(&mut self, cx: &mut GroupCx<'_>) {
         let late = self.members.iter().filter(|(_, it)| it.join.is_none() && it.instance.is_none());
         let late: Vec<_> = late.map(|(id, _)| Rc::clone(id)).collect();
@@ -60,7 +61,7 @@ impl Classic {
             return self.become_empty(cx);
         }
         if !self.elect_leader() {
-            // Only static members that have not come are left: their sessions will end.
+            // Only static members that have not joined are left. Wait for their sessions to expire.
             let until = cx.arm(self.rebalance_timeout().max(WAIT_MIN));
             return self.enter(cx, State::Preparing { until, newcomers: None });
         }
@@ -86,7 +87,8 @@ impl Classic {
         }
     }
 
-    /// Nobody is left. The next generation is remembered, so that it is never used twice.
+    /// The last member has left. The new generation is written to the log, so that its number is
+    /// never reused.
     fn become_empty(&mut self, cx: &mut GroupCx<'_>) {
         self.generation = next_generation(self.generation);
         self.protocol = None;
@@ -111,7 +113,7 @@ impl Classic {
         }
     }
 
-    /// Removes members, whatever they wait for, and goes on without them.
+    /// Removes members, fails their parked requests, and rebalances without them.
     pub(super) fn drop_members(&mut self, cx: &mut GroupCx<'_>, ids: &[Rc<str>]) {
         if ids.is_empty() {
             return;
@@ -175,20 +177,21 @@ impl Classic {
         }
     }
 
-    /// Members have joined and never asked what they are to do.
+    /// Removes the members that joined but did not send SyncGroup in time.
     fn drop_unsynced(&mut self, cx: &mut GroupCx<'_>) {
         let owing = self.members.iter().filter(|(_, member)| member.owes_sync);
         let owing: Vec<_> = owing.map(|(id, _)| Rc::clone(id)).collect();
         match &mut self.state {
             State::Stable { until } => *until = None,
-            // The leader has asked, and its record takes this long: its log is stuck.
+            // The leader has sent SyncGroup, but the group record is still not written: the log is
+            // stuck.
             State::Completing { until } => *until = cx.arm(WAIT_MIN),
             _ => {}
         }
         self.drop_members(cx, &owing);
     }
 
-    /// Over the log's end: the members' sessions begin anew.
+    /// Restarts all sessions after the group has been loaded from the log.
     pub(in crate::group) fn resume(&mut self, cx: &mut GroupCx<'_>) {
         let ids: Vec<_> = self.members.keys().cloned().collect();
         for id in ids {
@@ -200,11 +203,11 @@ impl Classic {
     }
 }
 
-/// The generation after this one; they begin anew behind the largest.
+/// The next generation id. It wraps round to 1 after `i32::MAX`.
 fn next_generation(generation: i32) -> i32 {
     generation.checked_add(1).unwrap_or(1)
 }
 
-/// A member may have said that a rebalance need not wait for it at all: its next request must find
-/// it all the same.
+/// Lower limit for a rebalance wait. A member may set a rebalance timeout of 0, but must still be
+/// in the group when its next request arrives.
 const WAIT_MIN: Duration = Duration::from_secs(1);

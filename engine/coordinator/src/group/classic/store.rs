@@ -1,4 +1,5 @@
-//! What a classic group remembers, and what follows when it does.
+//! Writes a classic group's metadata record, restores the group from it, and acts on completed
+//! writes.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -12,19 +13,19 @@ use super::{Classic, State};
 use crate::group::out::{AfterAppend, Answer, Out, entries};
 use crate::group::{GroupCx, GroupError, Memory, Ticket};
 
-/// What follows when the group's record is kept.
+/// What to do once the group's metadata record is committed.
 #[derive(Debug)]
 pub(in crate::group) enum AfterStore {
-    /// The assignments of a generation count.
+    /// Apply the assignments of a generation.
     Assigned { generation: i32, assignments: BTreeMap<Rc<str>, Vec<u8>> },
-    /// A static member has taken its former self's place.
+    /// Respond to a static member that replaced its old member id.
     Replaced { ticket: Ticket, joined: Joined },
 }
 
 impl AfterStore {
     pub(in crate::group) fn abandon(self, out: &mut Out, error: GroupError) {
         match self {
-            // Those who wait are members, and answered as such.
+            // The parked requests belong to members, and are failed with all other member requests.
             Self::Assigned { .. } => {}
             Self::Replaced { ticket, joined } => {
                 out.answer(ticket, Answer::Joined(Err((error, joined.member))));
@@ -34,7 +35,7 @@ impl AfterStore {
 }
 
 impl Classic {
-    /// A group as its last record says.
+    /// Restores a group from its latest metadata record.
     pub(in crate::group) fn restored(value: GroupMetadataValue, memory: &Rc<Memory>) -> Self {
         let protocol: Option<Rc<str>> = value.protocol.as_deref().map(Rc::from);
         let mut classic = Self {
@@ -78,7 +79,7 @@ impl Classic {
         self.members.insert(id, member);
     }
 
-    /// Remembers a new group. `answer` waits for that.
+    /// Writes the first record of a new group. `answer` is sent once the write completes.
     pub(super) fn store_first(&self, cx: &mut GroupCx<'_>, answer: Option<(Ticket, Answer)>) {
         let value = GroupMetadataValue {
             current_state_timestamp: cx.now.wall_ms,
@@ -89,7 +90,7 @@ impl Classic {
         append(cx, value, AfterAppend::Answers(answer.into_iter().collect()));
     }
 
-    /// Remembers that nobody is left, in which generation.
+    /// Writes a record with the current generation and no members.
     pub(super) fn store_empty(&self, cx: &mut GroupCx<'_>) {
         let value = self.value(cx.now.wall_ms, |_, member| &member.assignment);
         append(cx, value, AfterAppend::Answers(Vec::new()));
@@ -116,7 +117,7 @@ impl Classic {
         }
     }
 
-    /// The record of `then` is kept, or could not be.
+    /// Called when the write of the group record has succeeded or failed. Performs `then`.
     pub(in crate::group) fn written(
         &mut self,
         cx: &mut GroupCx<'_>,

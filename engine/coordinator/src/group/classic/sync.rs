@@ -1,4 +1,4 @@
-//! Syncing: the leader hands assignments out.
+//! SyncGroup: the leader sends the assignments, and each member receives its own.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -7,39 +7,38 @@ use super::{AfterStore, Caller, Classic, State};
 use crate::group::out::Answer;
 use crate::group::{GroupCx, GroupError, Now, Shard, Ticket};
 
-/// A member asks for its assignment; the leader brings all of them.
+/// A SyncGroup request. The leader's request carries the assignments of all members.
 #[derive(Clone, Debug, Default)]
 pub struct SyncRequest {
-    /// The group.
     pub group: String,
     /// The caller's generation.
     pub generation: i32,
-    /// The caller.
+    /// The caller's member id.
     pub member: String,
-    /// A static member's name.
+    /// The group instance id, for a static member.
     pub instance: Option<String>,
-    /// Has to be the group's, if given.
+    /// Must match the group's protocol type, if given.
     pub protocol_type: Option<String>,
-    /// Has to be the chosen one, if given.
+    /// Must match the selected protocol, if given.
     pub protocol: Option<String>,
     /// From the leader: the assignment of each member. Members that it leaves out get nothing, and
     /// unknown ids are ignored.
     pub assignments: Vec<(String, Vec<u8>)>,
 }
 
-/// A member's assignment.
+/// A successful SyncGroup response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Synced {
-    /// Of the group.
     pub protocol_type: String,
-    /// The chosen one.
+    /// The selected protocol.
     pub protocol: String,
-    /// Opaque.
+    /// The member's assignment, opaque to the coordinator.
     pub assignment: Vec<u8>,
 }
 
 impl Shard {
-    /// Tells a member its assignment, as soon as the leader has brought it and it is kept.
+    /// Handles SyncGroup. The response is sent once the leader's assignment has arrived and is
+    /// committed to the log.
     pub fn sync(&mut self, now: Now, ticket: Ticket, request: SyncRequest) {
         let group = request.group.clone();
         let told = self.with_group(now, &group, |group, cx| match &mut group.classic {
@@ -101,7 +100,7 @@ impl Classic {
         let member = self.members.get_mut(id).expect("the caller was checked");
         member.silent_at = None;
         if let Some(former) = member.sync.replace(ticket) {
-            // It has given that one up.
+            // The client has abandoned its earlier request.
             cx.out.answer(former, Answer::Synced(Err(GroupError::Rebalancing)));
         }
     }
@@ -118,7 +117,7 @@ impl Classic {
         }
     }
 
-    /// The leader has brought the assignments: they count once they are kept.
+    /// Stores the leader's assignments. They take effect once the record is committed.
     fn assign(&mut self, cx: &mut GroupCx<'_>, sent: Vec<(String, Vec<u8>)>) {
         let mut assignments: BTreeMap<Rc<str>, Vec<u8>> =
             self.members.keys().map(|id| (Rc::clone(id), Vec::new())).collect();
@@ -136,7 +135,7 @@ impl Classic {
         self.store(cx, AfterStore::Assigned { generation, assignments });
     }
 
-    /// The assignments are kept, or could not be.
+    /// Called when the write of the assignments has succeeded or failed.
     pub(super) fn assigned(
         &mut self,
         cx: &mut GroupCx<'_>,
@@ -177,8 +176,8 @@ impl Classic {
         self.rebalance_or_complete(cx);
     }
 
-    /// Fails all waiting SyncGroup requests. Earlier assignments stay noted: a member may still use
-    /// its partitions, and the next assignment may give them to another ([`migrate`]).
+    /// Fails all waiting SyncGroup requests. The previous assignments are kept: a member may still
+    /// use its partitions, and the next assignment may give them to another ([`migrate`]).
     ///
     /// [`migrate`]: super::migrate
     pub(super) fn refuse_syncs(&mut self, cx: &mut GroupCx<'_>, error: GroupError) {

@@ -1,4 +1,4 @@
-//! Which protocol a generation uses.
+//! Selects the protocol of a generation by the members' votes.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -15,8 +15,8 @@ impl Classic {
             && protocols.iter().any(|(name, _)| self.is_candidate(name))
     }
 
-    /// Each member votes for the first of its protocols that all support; the most votes win, among
-    /// equals the first name.
+    /// Each member votes for its first protocol that all members support. The most votes win; ties
+    /// go to the name that sorts first.
     pub(super) fn elected(&self) -> Option<Rc<str>> {
         let mut votes: BTreeMap<&Rc<str>, usize> = BTreeMap::new();
         for member in self.members.values() {

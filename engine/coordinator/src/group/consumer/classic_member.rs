@@ -1,9 +1,10 @@
 //! Classic members: members of a consumer group that speak the classic protocol.
 //!
-//! A classic member joins and is answered at once: its generation is its epoch, nobody leads, and its sync
-//! tells what the broker has assigned to it. Its heartbeat says `Rebalancing` when there is a step for
-//! it to take towards what it is to have; it takes that step by joining again, with what it has by
-//! then. One that does not join, or does not sync, for its rebalance timeout is taken for dead.
+//! A classic member's JoinGroup gets an immediate response: the generation is its member epoch,
+//! there is no leader, and SyncGroup returns the broker's assignment. Its heartbeat returns
+//! `Rebalancing` when it has a reconciliation step to take towards its target assignment. It takes
+//! that step by rejoining with the partitions that it then owns. A member that does not rejoin or
+//! sync within its rebalance timeout is fenced.
 
 use std::rc::Rc;
 
@@ -19,7 +20,8 @@ use crate::group::{
 };
 
 impl Consumer {
-    /// Takes a classic member in, or a step of one.
+    /// Handles JoinGroup in a consumer group: admits a classic member, or advances its
+    /// reconciliation.
     pub(in crate::group) fn join_as_classic_member(
         &mut self,
         cx: &mut GroupCx<'_>,
@@ -43,8 +45,8 @@ impl Consumer {
         let metadata = protocols.first().map_or(&[][..], |(_, metadata)| metadata);
         let subscription = Subscription::read(metadata).ok_or(GroupError::MalformedSubscription)?;
         let owned = by_id(cx.topics, &subscription.owned);
-        // A new member that already owns partitions was a member before and does not know that
-        // others have them by now. Kafka accepts it.
+        // A new member that already owns partitions was a member before, and does not know that
+        // they have been reassigned. Kafka accepts such a member; we reject it.
         if matches!(identity, MemberIdentity::New) && !owned.is_empty() {
             return Err(GroupError::UnknownMember);
         }
@@ -64,7 +66,7 @@ impl Consumer {
         Ok(Answer::Joined(answer))
     }
 
-    /// Whether a classic member with these protocols can be among the others: one of them all have.
+    /// Whether one of these protocols is supported by all classic members of the group.
     fn goes_with_classic_members(&self, protocols: &Protocols) -> bool {
         let shared = |name: &str| {
             let mut classic_members =
@@ -96,7 +98,7 @@ impl Consumer {
         }
     }
 
-    /// Tells a classic member what it has.
+    /// Handles SyncGroup in a consumer group: returns the classic member's current assignment.
     pub(in crate::group) fn sync_of_classic_member(
         &mut self,
         cx: &mut GroupCx<'_>,
@@ -126,7 +128,7 @@ impl Consumer {
         Ok(Answer::Synced(Ok(Synced { protocol_type, protocol, assignment })))
     }
 
-    /// A classic member says that it is alive.
+    /// Handles Heartbeat from a classic member of a consumer group.
     pub(in crate::group) fn beat_of_classic_member(
         &mut self,
         cx: &mut GroupCx<'_>,
@@ -138,7 +140,8 @@ impl Consumer {
         let current = &self.members[&id].current;
         let has_step = match current.phase {
             _ if current.epoch < self.target_epoch => true,
-            // Where nobody else does, it has the target computed. Kafka leaves that to others.
+            // Make the member rejoin so that the overdue target assignment is computed. Kafka
+            // leaves that to other members.
             _ if self.is_aim_due(cx) => true,
             Phase::Unrevoked => true,
             Phase::Unreleased => !self.waits_for_others(&id),
@@ -151,7 +154,8 @@ impl Consumer {
         Ok(())
     }
 
-    /// Removes members, as classic members and administrators ask: by whichever protocol they came.
+    /// Handles LeaveGroup from classic members or administrators. It can remove members of either
+    /// protocol.
     pub(in crate::group) fn leave_of(
         &mut self,
         leavers: &[LeavingMember],
@@ -188,7 +192,7 @@ impl Consumer {
         caller.among(&self.members, &self.instances)
     }
 
-    /// It was told to join again: it has this long.
+    /// Starts the rebalance timeout of a member that was told to rejoin.
     fn await_join(&mut self, cx: &mut GroupCx<'_>, id: &str) {
         let Some(member) = self.members.get_mut(id) else { return };
         if member.join_by.is_none() {
@@ -196,7 +200,7 @@ impl Consumer {
         }
     }
 
-    /// Whether others have what the member is to have.
+    /// Whether other members still own partitions of this member's target assignment.
     fn waits_for_others(&self, id: &str) -> bool {
         let current = &self.members[id].current;
         let has = |topic, partition: &i32| {
@@ -235,7 +239,7 @@ fn profile(
     }
 }
 
-/// Topics that there are not have no partitions.
+/// Converts topic names to ids. Unknown topics and partitions are dropped.
 pub(super) fn by_id(topics: &dyn TopicSource, partitions: &ByTopic) -> Partitions {
     let mut all = Partitions::new();
     for (name, ids) in partitions {
@@ -247,7 +251,7 @@ pub(super) fn by_id(topics: &dyn TopicSource, partitions: &ByTopic) -> Partition
     all
 }
 
-/// Topics that are gone have no names.
+/// Converts topic ids to names. Deleted topics are dropped.
 pub(super) fn by_name(
     topics: &dyn TopicSource,
     partitions: impl Iterator<Item = (wire::primitives::Uuid, Vec<i32>)>,

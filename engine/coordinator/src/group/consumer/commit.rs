@@ -1,4 +1,4 @@
-//! Whether a member may commit, or ask for, offsets.
+//! Validates OffsetCommit and OffsetFetch requests for a consumer group.
 
 use wire::primitives::Uuid;
 
@@ -8,8 +8,8 @@ use crate::group::GroupError;
 use crate::group::commit::CommitRequest;
 
 impl Consumer {
-    /// Whether a commit may be kept. A member that has fallen behind may still commit to what it had
-    /// before and has.
+    /// Validates an offset commit. A member with an old epoch may still commit for partitions that
+    /// it has owned since that epoch.
     pub(in crate::group) fn check_commit(
         &self,
         topics: &dyn TopicSource,
@@ -45,7 +45,7 @@ impl Consumer {
         Ok(())
     }
 
-    /// Whether the caller may read offsets; −1 and no id for a caller that is not a member.
+    /// Validates an offset fetch. A caller that is not a member sends epoch −1 and no member id.
     pub(in crate::group) fn check_fetch(
         &self,
         member: Option<&str>,
@@ -66,7 +66,7 @@ impl Consumer {
     }
 }
 
-/// The epoch since which a member has a partition.
+/// The epoch at which the partition was assigned to the member.
 fn since(current: &CurrentAssignment, topic: Uuid, partition: i32) -> Option<i32> {
     let of = |held: &super::member::PartitionEpochs| held.get(&topic)?.get(&partition).copied();
     of(&current.assigned).or_else(|| of(&current.revoking))

@@ -1,5 +1,5 @@
-//! ConsumerGroupHeartbeat: a member joins, reports changes and its present partitions, and is told
-//! its assignment.
+//! ConsumerGroupHeartbeat: a member joins, reports changes and the partitions that it owns, and
+//! receives its assignment.
 
 use std::rc::Rc;
 
@@ -17,64 +17,59 @@ use crate::group::{GroupError, GroupSettings, Now, PlantedBug, Shard, Ticket};
 /// Partitions by topic id.
 pub type OwnedPartitions = Vec<(Uuid, Vec<i32>)>;
 
-/// A member's sign of life with its changes. `None` means "as before".
+/// A ConsumerGroupHeartbeat request. `None` means "unchanged since the last heartbeat".
 #[derive(Clone, Debug, Default)]
 pub struct ConsumerHeartbeat {
-    /// The group.
     pub group: String,
-    /// The member id; a joining member brings one too.
+    /// The member id. A joining member also sends one.
     pub member: String,
-    /// 0 to join, −1 to leave, −2 for a static member to leave for a while.
+    /// The member epoch: 0 to join, −1 to leave, −2 for a static member to leave temporarily.
     pub epoch: i32,
-    /// A static member's name.
+    /// The group instance id, for a static member.
     pub instance: Option<String>,
-    /// Where it is.
     pub rack: Option<String>,
-    /// −1 for as before.
+    /// −1 means unchanged.
     pub rebalance_timeout_ms: i32,
-    /// The topics that it reads.
+    /// The subscribed topic names.
     pub topics: Option<Vec<String>>,
-    /// An expression for more of them; empty for none.
+    /// A regular expression for further subscribed topics; empty for none.
     pub pattern: Option<String>,
-    /// The assignor that it would like.
+    /// The member's preferred server-side assignor.
     pub assignor: Option<String>,
-    /// What it has.
+    /// The partitions that the member owns now.
     pub owned: Option<OwnedPartitions>,
-    /// As the client calls itself.
     pub client_id: String,
-    /// Where it is.
     pub client_host: String,
-    /// The name of its principal.
+    /// The name of the client's principal.
     pub user: String,
 }
 
-/// What a member is told.
+/// A successful ConsumerGroupHeartbeat response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HeartbeatOutcome {
-    /// Its id.
     pub member: String,
-    /// Its epoch now.
+    /// The member's current epoch.
     pub epoch: i32,
-    /// When it is to come again, milliseconds.
+    /// The time until the next heartbeat, in milliseconds.
     pub interval_ms: i32,
-    /// What it is to have; none for as before.
+    /// The member's assignment; `None` if unchanged.
     pub assignment: Option<OwnedPartitions>,
 }
 
-/// Who calls.
+/// How the sender of a request relates to the group's members.
 pub(super) enum MemberIdentity {
-    /// Nobody yet.
+    /// The sender is not a member yet.
     New,
     Known(Rc<str>),
-    /// A static member under another id than before.
+    /// A static member with a new member id. Holds the old id, which it replaces.
     InPlaceOf(Rc<str>),
 }
 
-/// What a member says, in either protocol.
+/// The content of a heartbeat or a JoinGroup request, independent of the protocol.
 pub(super) struct MemberUpdate {
     pub(super) identity: MemberIdentity,
     pub(super) id: Rc<str>,
-    /// What it said before; of nobody's, nothing.
+    /// The member's previous profile; the default profile for a new member.
     pub(super) former: Profile,
     pub(super) profile: Profile,
     pub(super) owned: Option<Partitions>,
@@ -82,14 +77,14 @@ pub(super) struct MemberUpdate {
 
 /// The result of moving a member towards its target.
 pub(super) struct Advanced {
-    /// What the member had before.
+    /// The member's assignment before the update.
     had: PartitionEpochs,
-    /// Whether the target is what it should be.
+    /// An error if a new target assignment was due but could not be stored.
     pub(super) aimed: Result<(), GroupError>,
 }
 
 impl Shard {
-    /// Takes a heartbeat of a member of a consumer group.
+    /// Handles a ConsumerGroupHeartbeat request.
     pub fn consumer_heartbeat(&mut self, now: Now, ticket: Ticket, heartbeat: ConsumerHeartbeat) {
         if let Err(error) = self.try_heartbeat(now, ticket, heartbeat) {
             self.out.answer(ticket, Answer::Heartbeat(Err(error)));
@@ -121,7 +116,8 @@ impl Shard {
         let told = self.with_group(now, &name, |group, cx| {
             let consumer = match &mut group.consumer {
                 Some(consumer) => consumer,
-                // An empty group changes its kind, and one with members if it may.
+                // Convert the group to a consumer group: always if it is empty, otherwise if an
+                // upgrade is allowed.
                 None => {
                     let consumer = group.upgraded(cx)?;
                     group.consumer.insert(Box::new(consumer))
@@ -153,7 +149,7 @@ impl Shard {
     }
 }
 
-/// What can be said of a request without knowing the group.
+/// Validates the request on its own, without the group's state.
 fn check(heartbeat: &ConsumerHeartbeat, settings: &GroupSettings) -> Result<(), GroupError> {
     let invalid = |what| Err(GroupError::InvalidRequest(what));
     let blank = |text: &str| text.trim().is_empty();
@@ -242,8 +238,8 @@ impl Consumer {
         })))
     }
 
-    /// Whether the caller may be in the group: it is a member, takes the place of one that had its
-    /// instance id, or there is room for one more.
+    /// Checks `group.consumer.max.size`. Existing members, and static members that replace one,
+    /// always pass.
     pub(super) fn check_size(
         &self,
         cx: &GroupCx<'_>,
@@ -259,8 +255,8 @@ impl Consumer {
         }
     }
 
-    /// Whether neither the caller nor the group has anything to say, as with most heartbeats: nothing
-    /// would come of looking at more than this.
+    /// Whether neither the member nor the group has changed. That is true of most heartbeats, which
+    /// can skip all further work.
     fn has_nothing_new(&self, cx: &GroupCx<'_>, heartbeat: &ConsumerHeartbeat) -> bool {
         let Some(Member { profile, current, .. }) = self.members.get(&*heartbeat.member) else {
             return false;
@@ -282,7 +278,7 @@ impl Consumer {
         is_silent && is_as_before && is_at_rest && heartbeat.epoch == current.epoch
     }
 
-    /// What the caller has said about itself before.
+    /// The member's profile before this request.
     pub(super) fn former(&self, identity: &MemberIdentity) -> Profile {
         match identity {
             MemberIdentity::New => Profile::default(),
@@ -292,7 +288,7 @@ impl Consumer {
         }
     }
 
-    /// Takes what a member says, and takes a step of it towards what it is to have.
+    /// Applies a member's update, then moves the member one step towards its target assignment.
     pub(super) fn advance(
         &mut self,
         cx: &mut GroupCx<'_>,
@@ -310,7 +306,7 @@ impl Consumer {
             }
             entries(&[self.member_record(cx.name, &id, &profile)], cx.settings.append_bytes_max)?;
         }
-        // From here on nothing is refused.
+        // All checks have passed: the request is not rejected after this point.
         self.admit(cx, &identity, &id, &former, profile, changed);
         if self.epoch == 0 {
             self.epoch = 1;
@@ -346,7 +342,8 @@ impl Consumer {
                 None => return Err(GroupError::UnknownMember),
                 Some(id) if **id == *heartbeat.member => id,
                 Some(_) if !joins => return Err(GroupError::FencedInstance),
-                // A classic member is not asked to leave first: it could not.
+                // A classic member cannot leave temporarily, so it may be replaced without having
+                // left.
                 Some(id)
                     if self.members[id].current.epoch != LEFT_FOR_A_WHILE
                         && self.members[id].profile.classic_member.is_none() =>
@@ -362,7 +359,8 @@ impl Consumer {
         Ok(MemberIdentity::Known(Rc::clone(known)))
     }
 
-    /// A member may be one epoch behind: the answer that told it may have been lost.
+    /// Accepts the member's previous epoch too, because the response with the new epoch may have
+    /// been lost.
     fn check_epoch(
         &self,
         id: &str,
@@ -382,7 +380,8 @@ impl Consumer {
         Err(GroupError::FencedMemberEpoch { said, known: current.epoch })
     }
 
-    /// Puts the caller's profile in its place.
+    /// Adds the member, updates its profile, or replaces its old member id, depending on
+    /// `identity`.
     fn admit(
         &mut self,
         cx: &GroupCx<'_>,
@@ -428,7 +427,7 @@ impl Consumer {
         self.weigh(id);
     }
 
-    /// A step towards the target.
+    /// Runs one reconciliation step for the member towards its target assignment.
     fn step(
         &mut self,
         cx: &mut GroupCx<'_>,
@@ -465,7 +464,7 @@ impl Consumer {
     }
 }
 
-/// What the caller says about itself now.
+/// The member's new profile: the heartbeat's fields, with the unchanged ones taken from `former`.
 fn profile(heartbeat: &ConsumerHeartbeat, former: &Profile) -> Profile {
     let topics = heartbeat.topics.as_ref().map(|topics| {
         let mut topics: Vec<Rc<str>> = topics.iter().map(|topic| Rc::from(&**topic)).collect();
@@ -497,10 +496,10 @@ fn partitions(owned: &OwnedPartitions) -> Partitions {
     all
 }
 
-/// As it is told.
+/// Converts an assignment to the form used in responses.
 pub(super) fn owned(held: &PartitionEpochs) -> OwnedPartitions {
     held.iter().map(|(topic, partitions)| (*topic, partitions.keys().copied().collect())).collect()
 }
 
-/// Epoch of a static member that has left for a while.
+/// The member epoch of a static member that has left temporarily.
 pub(super) const LEFT_FOR_A_WHILE: i32 = -2;

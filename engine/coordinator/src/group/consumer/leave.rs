@@ -1,4 +1,4 @@
-//! Leaving: for good, or for a while.
+//! A member leaves a consumer group, permanently or (a static member) temporarily.
 
 use std::rc::Rc;
 
@@ -19,7 +19,7 @@ impl Consumer {
         };
         let id = Rc::clone(id.ok_or(GroupError::UnknownMember)?);
         if heartbeat.epoch == LEFT_FOR_A_WHILE {
-            // What it had stays its own until its session ends.
+            // The static member keeps its partitions until its session expires.
             let current = &self.members[&id].current;
             let (epoch, revoking) = (LEFT_FOR_A_WHILE, PartitionEpochs::new());
             let current = CurrentAssignment { epoch, revoking, ..current.clone() };

@@ -10,7 +10,7 @@ use crate::group::Memory;
 use crate::group::classic::Protocols;
 use crate::memory::Charge;
 
-/// Partitions of a member, each with the member's epoch in which it got it.
+/// A member's partitions, each with the member epoch at which it was assigned.
 pub(super) type PartitionEpochs = BTreeMap<Uuid, BTreeMap<i32, i32>>;
 
 /// State of a member.
@@ -18,40 +18,40 @@ pub(super) type PartitionEpochs = BTreeMap<Uuid, BTreeMap<i32, i32>>;
 pub(super) struct Member {
     pub(super) profile: Profile,
     pub(super) current: CurrentAssignment,
-    /// When it is taken for dead.
+    /// When the member's session expires.
     pub(super) silent_at: Option<Duration>,
-    /// Until when it has to have given partitions up, while it has to.
+    /// Deadline for revoking partitions, while a revocation is pending.
     pub(super) revoke_by: Option<Duration>,
-    /// Until when a classic member has to have joined again, while it has to.
+    /// Deadline for a classic member to rejoin, after it was told to.
     pub(super) join_by: Option<Duration>,
     /// Deadline for the SyncGroup that follows a JoinGroup.
     pub(super) sync_by: Option<Duration>,
     pub(super) charge: Charge,
 }
 
-/// What a member says about itself.
+/// A member's metadata and subscription, as the member reported them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Profile {
-    /// A static member's name.
+    /// The group instance id, for a static member.
     pub(super) instance: Option<Rc<str>>,
     pub(super) rack: Option<String>,
     pub(super) client_id: String,
     pub(super) client_host: String,
-    /// In order, none twice.
+    /// The subscribed topic names, sorted and without duplicates.
     pub(super) topics: Vec<Rc<str>>,
-    /// Empty for none.
+    /// The subscribed regular expression; empty for none.
     pub(super) pattern: Rc<str>,
     pub(super) rebalance_timeout_ms: i32,
     pub(super) assignor: Option<String>,
-    /// Of a member that speaks the classic protocol.
+    /// Set if the member uses the classic protocol.
     pub(super) classic_member: Option<Rc<ClassicMember>>,
 }
 
-/// What a member says in the classic protocol.
+/// The extra metadata of a member that uses the classic protocol.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ClassicMember {
     pub(super) session_timeout_ms: i32,
-    /// At least one, each with a subscription.
+    /// At least one protocol, each with a subscription as its metadata.
     pub(super) protocols: Protocols,
 }
 
@@ -62,7 +62,7 @@ impl ClassicMember {
 }
 
 impl Profile {
-    /// How long it may be silent, in a group of this pace.
+    /// The member's session timeout: its own for a classic member, otherwise the group's.
     pub(super) fn session_timeout(&self, timings: super::GroupTimings) -> Duration {
         self.classic_member
             .as_ref()
@@ -86,30 +86,30 @@ impl Profile {
     }
 }
 
-/// How far a member has come towards what it is to have.
+/// A member's current assignment and its progress towards the target assignment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct CurrentAssignment {
-    /// −2 of a static member that has left for a while.
+    /// The member epoch; −2 for a static member that has left temporarily.
     pub(super) epoch: i32,
     pub(super) previous_epoch: i32,
     pub(super) phase: Phase,
-    /// What it has and keeps.
+    /// The partitions that the member owns and keeps.
     pub(super) assigned: PartitionEpochs,
-    /// What it has until it says that it has not.
+    /// The partitions that the member must revoke. It owns them until it confirms the revocation.
     pub(super) revoking: PartitionEpochs,
 }
 
-/// Where a member is between two epochs.
+/// A member's reconciliation state (Kafka's `MemberState`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Phase {
-    /// It has what it is to have in its epoch.
+    /// The member owns its whole target assignment for its epoch.
     #[default]
     Stable,
-    /// It has to give partitions up first.
+    /// The member must revoke partitions before it can advance.
     Unrevoked,
-    /// Others have to give up what it is to have.
+    /// The member waits for other members to revoke partitions of its target assignment.
     Unreleased,
-    /// Written by a newer release.
+    /// A state written by a newer release.
     Unknown,
 }
 
@@ -141,18 +141,19 @@ impl Member {
         Self { profile, current, silent_at, revoke_by, join_by, sync_by, charge }
     }
 
-    /// Counts its memory again, after a change; `target` partitions are to be its.
+    /// Recomputes the member's memory charge. `target` is the number of partitions in its target
+    /// assignment.
     pub(super) fn weigh(&mut self, target: usize) {
         let held = count(&self.current.assigned) + count(&self.current.revoking);
         self.charge.set(self.profile.bytes() + (held + target) * PARTITION_BYTES);
     }
 
-    /// Earliest time at which it is taken for dead.
+    /// The earliest deadline at which the member would be fenced.
     pub(super) fn next_deadline(&self) -> Option<Duration> {
         [self.silent_at, self.revoke_by, self.join_by, self.sync_by].into_iter().flatten().min()
     }
 
-    /// Whether it has what it is to have in this epoch.
+    /// Whether the member is fully reconciled at `epoch`.
     pub(super) fn is_settled(&self, epoch: i32) -> bool {
         self.current.phase == Phase::Stable && self.current.epoch == epoch
     }
@@ -168,9 +169,9 @@ pub(super) fn same_partitions(a: &PartitionEpochs, b: &PartitionEpochs) -> bool 
         && a.iter().zip(b).all(|((a, ours), (b, theirs))| a == b && ours.keys().eq(theirs.keys()))
 }
 
-/// What a member takes beside names and partitions.
+/// Memory overhead of a member, in addition to its strings and partitions.
 pub(super) const MEMBER_BYTES: usize = 768;
-/// What a topic's name takes beside its bytes.
+/// Memory overhead of a topic name, in addition to its length.
 pub(super) const NAME_BYTES: usize = 32;
 /// Memory for a partition in a member's assignment, in its target, and in the table of owners.
 const PARTITION_BYTES: usize = 48;

@@ -1,4 +1,4 @@
-//! A consumer group comes from a classic one, or becomes one.
+//! The consumer group's side of an upgrade from, or a downgrade to, a classic group.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -25,16 +25,16 @@ impl Consumer {
             && self.members.values().all(|it| it.profile.classic_member.is_some())
     }
 
-    /// Whether all members have what they are to have.
+    /// Whether the target assignment is current and all members have reconciled to it.
     pub(in crate::group) fn is_settled(&self) -> bool {
         self.epoch == self.target_epoch
             && self.members.values().all(|member| member.is_settled(self.epoch))
     }
 
-    /// Takes the members of a classic group in, with what they had in this generation.
+    /// Imports the members of a classic group with their assignments in `generation`.
     ///
     /// # Errors
-    /// What a member says cannot be read; or one batch could not hold the group.
+    /// A member's subscription cannot be parsed, or the group's records do not fit into one batch.
     pub(in crate::group) fn take_in(
         &mut self,
         cx: &mut GroupCx<'_>,
@@ -83,7 +83,8 @@ impl Consumer {
             );
         }
         for (id, _, owned) in &taken {
-            // Some that it had before it may still have, if nobody was told yet that it is to go.
+            // A member may still own partitions of an earlier generation. It keeps those that no
+            // other member holds.
             let more = self.free_of(owned, generation);
             let mut current = self.members[id].current.clone();
             for (topic, ids) in more {
@@ -96,7 +97,8 @@ impl Consumer {
         entries(&records, cx.settings.append_bytes_max).map(drop)
     }
 
-    /// A leader may have assigned a partition twice: one has it.
+    /// The subset of `partitions` that no member holds. A classic leader may have assigned a
+    /// partition twice, but only one member may own it.
     fn free_of(&self, partitions: &Partitions, epoch: i32) -> PartitionEpochs {
         let mut held = PartitionEpochs::new();
         for (topic, ids) in partitions {
@@ -109,7 +111,8 @@ impl Consumer {
         held
     }
 
-    /// What a member has, and what it is to have that nobody else has. With all settled, its target.
+    /// The partitions that a member owns, plus those of its target assignment that are free. In a
+    /// stable group this equals its target.
     fn claim_of(&self, id: &Rc<str>, member: &Member) -> Partitions {
         let held = member.current.assigned.iter().chain(&member.current.revoking);
         let mut claim = Partitions::new();
@@ -126,10 +129,10 @@ impl Consumer {
         claim
     }
 
-    /// The classic group that this group becomes, with the records for it; none if it cannot. A
-    /// member that still has to revoke partitions is written as their owner: a new member may turn
-    /// the group back into a consumer group at any time, which must then see which partitions are
-    /// free. (Kafka writes the target.)
+    /// Builds the classic group that this group is downgraded to, and the records to write; `None`
+    /// if that is impossible. A member that still has to revoke partitions is written as their
+    /// owner: a new member may upgrade the group again at any time, and the consumer group must
+    /// then see which partitions are free. (Kafka writes the target assignment.)
     pub(in crate::group) fn downgraded(&self, cx: &GroupCx<'_>) -> Option<(Classic, Batch)> {
         let migrating_members = self.members.iter().map(|(id, member)| {
             let classic_member = member.profile.classic_member.as_ref()?;
@@ -154,8 +157,8 @@ impl Consumer {
         (bytes <= cx.settings.append_bytes_max).then_some((classic, (keys, records)))
     }
 
-    /// All that the group remembers, or may have written, in the order in which it is forgotten: the
-    /// group itself comes last.
+    /// The keys of all records that the group may have in the log, in the order of deletion: the
+    /// group's own record comes last.
     pub(in crate::group) fn all_keys(&self) -> Vec<Key> {
         let mut ids: BTreeSet<&Rc<str>> = self.members.keys().chain(self.targets.keys()).collect();
         let mut patterns: BTreeSet<&Rc<str>> = self.resolved.keys().collect();

@@ -1,15 +1,16 @@
-//! The protocol of KIP-848: members say what they read and have, the broker says what they are to
-//! have.
+//! The consumer protocol of KIP-848: members report their subscriptions and owned partitions, and
+//! the broker computes their assignments.
 //!
-//! Three numbers go up one after the other. The *group's epoch*, when its members are to be assigned
-//! anew: somebody reads something else, came or went, or the topics changed. The *target's epoch*,
-//! when that was computed for a group's epoch, at most once in `group.consumer.assignment.interval.ms`.
-//! A *member's epoch*, when the member has got as far as it can towards that target
-//! ([`reconcile`]). The group is stable when all three are one.
+//! Three epochs advance in turn. The *group epoch* rises when a new assignment is needed: a
+//! subscription changed, a member joined or left, or the topics changed. The *target epoch* follows
+//! when the target assignment for that group epoch is computed, at most once per
+//! `group.consumer.assignment.interval.ms`. A *member epoch* follows when the member has reconciled
+//! as far as it can towards that target ([`reconcile`]). The group is stable when all three are
+//! equal.
 //!
-//! Records are rendered from the state: every change [touches](Consumer::touch) what it changed,
-//! and the call ends with the records of everything touched, in that order. If the append fails, it
-//! is touched again.
+//! Records are generated from the state: every change [marks](Consumer::touch) the keys that it
+//! changed, and the call ends by appending the records of all marked keys, in that order. If the
+//! append fails, the keys are marked again.
 
 mod classic_member;
 mod commit;
@@ -56,11 +57,11 @@ pub struct GroupTimings {
 /// Configuration of consumer groups.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumerSettings {
-    /// Of groups that have none of their own.
+    /// Defaults for groups without their own configuration.
     pub timings: GroupTimings,
     /// `group.consumer.max.size`.
     pub members_max: usize,
-    /// `group.consumer.assignors`: the first is the one where members do not ask for another.
+    /// `group.consumer.assignors`. The first is the default if no member requests another.
     pub assignors: Vec<Assignor>,
     /// `group.consumer.regex.refresh.interval.ms`.
     pub pattern_refresh_ms: i64,
@@ -68,36 +69,37 @@ pub struct ConsumerSettings {
     pub migration: MigrationPolicy,
 }
 
-/// The members of a consumer group.
+/// The state of a consumer group.
 #[derive(Debug)]
 pub(super) struct Consumer {
     epoch: i32,
     metadata_hash: i64,
-    /// Version of the metadata that the hash was computed from; none if the hash was loaded.
+    /// The metadata version that the hash was computed from; `None` if the hash was loaded from the
+    /// log.
     seen_version: Option<i64>,
     target_epoch: i32,
-    /// When the target was computed, Unix ms.
+    /// When the target assignment was computed, in Unix ms.
     target_ms: i64,
     targets: BTreeMap<Rc<str>, Partitions>,
     members: BTreeMap<Rc<str>, Member>,
-    /// Ids of static members by their names.
+    /// Member ids of static members, by instance id.
     instances: BTreeMap<Rc<str>, Rc<str>>,
-    /// The owner of each partition, also while it still has to revoke it.
+    /// The owner of each partition, including owners that have yet to revoke it.
     holders: BTreeMap<(Uuid, i32), Rc<str>>,
-    /// How many members read each topic by its name.
+    /// The number of members that subscribe to each topic by name.
     readers: BTreeMap<Rc<str>, usize>,
-    /// How many members have each expression.
+    /// The number of members that subscribe to each regular expression.
     patterns: BTreeMap<Rc<str>, usize>,
-    /// What the expressions stand for, as far as that was found out.
+    /// The topics that match each regular expression, for those resolved so far.
     resolved: BTreeMap<Rc<str>, Resolved>,
-    /// Somebody is finding it out.
+    /// A request to resolve the regular expressions is in progress.
     resolving: bool,
-    /// Somebody has gone: the others are to be assigned anew, at the end of the call.
+    /// A member was removed, so the group epoch is bumped at the end of this call.
     lost: bool,
     changed: ChangedKeys,
-    /// The last append, while it is under way.
+    /// The most recent append, while it is in flight.
     last_append: Option<super::AppendId>,
-    /// When to write again what could not be written.
+    /// When to retry a failed append.
     write_again: Option<Duration>,
 }
 
@@ -142,7 +144,7 @@ impl Consumer {
         }
     }
 
-    /// Whether some member reads the topic.
+    /// Whether any member subscribes to the topic.
     pub(super) fn reads(&self, topic: &str) -> bool {
         self.readers.contains_key(topic)
             || self.resolved.values().any(|resolved| resolved.topics.contains(topic))
@@ -174,14 +176,14 @@ impl Consumer {
         }
     }
 
-    /// Earliest time at which something is due.
+    /// The earliest time at which a member times out or a write is retried.
     pub(super) fn next_deadline(&self) -> Option<Duration> {
         let members = self.members.values().map(Member::next_deadline);
         members.chain([self.write_again]).flatten().min()
     }
 
-    /// Does what time demands: members that are silent, or do not give up what they have to, go.
-    /// Whether there is something to write.
+    /// Fences members whose session or rebalance timeout has expired. Returns whether there are
+    /// records to write.
     pub(super) fn expire(&mut self, cx: &GroupCx<'_>) -> bool {
         let at = cx.now.at;
         let due = |until: Option<Duration>| until.is_some_and(|until| until <= at);
@@ -195,7 +197,7 @@ impl Consumer {
         due(self.write_again) || !gone.is_empty()
     }
 
-    /// Removes members; the others are to be assigned anew.
+    /// Removes members and notes that the group epoch must be bumped.
     fn fence(&mut self, gone: &[Rc<str>]) {
         for id in gone {
             let pattern = self.members.get(id).map(|member| Rc::clone(&member.profile.pattern));
@@ -205,12 +207,12 @@ impl Consumer {
         }
     }
 
-    /// Whether somebody has gone since this was asked.
+    /// Whether a member was removed since the last call of this method.
     pub(super) fn take_lost(&mut self) -> bool {
         std::mem::take(&mut self.lost)
     }
 
-    /// Has the members assigned anew.
+    /// Bumps the group epoch, which triggers a new target assignment.
     pub(super) fn bump(&mut self, cx: &mut GroupCx<'_>) {
         cx.out.rebalances += 1;
         self.metadata_hash = self.hash_of(cx.topics);
@@ -225,7 +227,7 @@ impl Consumer {
         topics::metadata_hash(topics, named.chain(found))
     }
 
-    /// Removes a member, and nothing else changes.
+    /// Removes a member without bumping the group epoch.
     fn remove(&mut self, id: &Rc<str>) {
         let Some(member) = self.members.remove(id) else { return };
         if let Some(instance) = &member.profile.instance
@@ -252,7 +254,7 @@ impl Consumer {
         }
     }
 
-    /// A member has come to stand elsewhere.
+    /// Replaces a member's current assignment and updates the table of partition owners.
     fn set_current(&mut self, id: &Rc<str>, current: member::CurrentAssignment) {
         let member = self.members.get_mut(id).expect("only members have an assignment");
         let former = std::mem::replace(&mut member.current, current);
@@ -274,7 +276,7 @@ impl Consumer {
         }
     }
 
-    /// The assignor that most members ask for; none where nobody does.
+    /// The assignor that most members request; `None` if no member requests one.
     fn assignor(&self) -> Option<Assignor> {
         let mut votes: BTreeMap<Assignor, usize> = BTreeMap::new();
         for member in self.members.values() {
@@ -286,7 +288,7 @@ impl Consumer {
         votes.into_iter().max_by_key(|(_, count)| *count).map(|(assignor, _)| assignor)
     }
 
-    /// The shard was loaded: everybody's time begins anew.
+    /// Restarts all members' timeouts after the shard has been loaded.
     pub(super) fn resume(&mut self, cx: &mut GroupCx<'_>) {
         let timings = cx.timings();
         for member in self.members.values_mut() {

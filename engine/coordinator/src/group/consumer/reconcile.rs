@@ -1,4 +1,5 @@
-//! From what a member has to what it is to have, a step with each of its heartbeats.
+//! Reconciliation: each heartbeat moves a member one step from its current assignment towards its
+//! target assignment.
 //!
 //! ```text
 //!                 it has to give something up             it has, or has let it go by now
@@ -9,8 +10,8 @@
 //!      └─────────────────────────────────────────────────────────────────────────────────┘
 //! ```
 //!
-//! A partition is free for another member when its former one has said that it has not got it any
-//! more, so no two have it at once.
+//! A partition goes to a new member only after its previous owner has confirmed the revocation, so
+//! it never has two owners at once.
 
 use std::collections::BTreeMap;
 
@@ -19,23 +20,23 @@ use wire::primitives::Uuid;
 use super::member::{CurrentAssignment, PartitionEpochs, Phase};
 use crate::group::assign::Partitions;
 
-/// What a step depends on.
+/// The inputs of one reconciliation step.
 pub(super) struct Step<'a> {
-    /// What the member says it has; none where it does not say.
+    /// The partitions that the member reports as owned; `None` if it did not report them.
     pub(super) owned: Option<&'a Partitions>,
-    /// What it is to have, and the epoch that it has then.
+    /// The member's target assignment; `target_epoch` is its epoch.
     pub(super) target: Option<&'a Partitions>,
     pub(super) target_epoch: i32,
-    /// It reads other topics than before.
+    /// The member's subscription has changed.
     pub(super) subscribed_anew: bool,
-    /// Whether it reads a topic.
+    /// Whether the member subscribes to a topic.
     pub(super) reads: &'a dyn Fn(Uuid) -> bool,
-    /// Whether somebody has a partition, or has to give it up.
+    /// Whether any member owns a partition or has yet to revoke it.
     pub(super) is_held: &'a dyn Fn(Uuid, i32) -> bool,
 }
 
 impl Step<'_> {
-    /// What the member becomes; none where nothing changes.
+    /// Computes the member's next assignment; `None` if nothing changes.
     pub(super) fn of(&self, current: &CurrentAssignment) -> Option<CurrentAssignment> {
         match current.phase {
             Phase::Stable if current.epoch != self.target_epoch => {
@@ -114,7 +115,8 @@ impl Step<'_> {
         turned(phase, self.target_epoch, keep, PartitionEpochs::new())
     }
 
-    /// Without what it does not read any more; a new target is yet to come.
+    /// Revokes the topics that the member no longer subscribes to, before the new target assignment
+    /// exists.
     fn narrow(&self, current: &CurrentAssignment) -> Option<CurrentAssignment> {
         let (keep, lost): (PartitionEpochs, PartitionEpochs) =
             current.assigned.clone().into_iter().partition(|(topic, _)| (self.reads)(*topic));

@@ -1,4 +1,4 @@
-//! What a consumer group remembers.
+//! Writes a consumer group's records, and restores the group from them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -22,10 +22,10 @@ use crate::group::out::{AfterAppend, Answer, entries};
 use crate::group::{GroupError, Memory, Ticket};
 use crate::host::Entry;
 
-/// Something that is remembered of a group.
+/// Identifies one record of a consumer group.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::group) enum Key {
-    /// That it was a classic group: only to be forgotten.
+    /// The record of the classic group that this group was. Only used for its tombstone.
     Classic,
     Group,
     Member(Rc<str>),
@@ -33,12 +33,12 @@ pub(in crate::group) enum Key {
     TargetOf(Rc<str>),
     Current(Rc<str>),
     Pattern(Rc<str>),
-    /// What Kafka kept of topics until 4.0: only to be forgotten.
+    /// The topic metadata record that Kafka wrote until 4.0. Only used for its tombstone.
     Partitions,
 }
 
 impl Key {
-    /// The record that says that it is forgotten.
+    /// The tombstone record for this key.
     pub(in crate::group) fn tombstone(&self, group: &str) -> GroupRecord {
         let own = || ConsumerGroupKey { group: group.to_owned() };
         match self {
@@ -84,7 +84,8 @@ impl Consumer {
         }
     }
 
-    /// Appends the changes. The answer waits until they, and all before them, are durable.
+    /// Appends the changed records. The response waits until they and all earlier appends are
+    /// durable.
     pub(in crate::group) fn flush(
         &mut self,
         cx: &mut GroupCx<'_>,
@@ -107,7 +108,8 @@ impl Consumer {
             let record = [self.record(cx.name, &key)];
             let entry = entries(&record, usize::MAX).expect("names were checked").remove(0);
             let more = entry.bytes();
-            // The target's own record comes last, so that a part of it is not taken for all of it.
+            // Split here. The target epoch's record comes last, so a partly written target never
+            // looks complete.
             if bytes + more > max && !batch.is_empty() {
                 self.append(cx, std::mem::take(&mut batch), std::mem::take(&mut of_batch), None);
                 bytes = 0;
@@ -132,8 +134,8 @@ impl Consumer {
         self.last_append = Some(id);
     }
 
-    /// An append was acknowledged, or could not be made: then it is made again soon, with what is
-    /// true by then.
+    /// Called when an append has completed. After a failure its keys are soon written again, from
+    /// the state at that time.
     pub(in crate::group) fn written(
         &mut self,
         cx: &mut GroupCx<'_>,
@@ -146,7 +148,7 @@ impl Consumer {
         }
     }
 
-    /// The records of all that has changed and was not appended.
+    /// The records of all changes that have not been appended yet.
     pub(super) fn changed_records(&self, group: &str) -> impl Iterator<Item = GroupRecord> {
         self.changed.iter().map(move |key| self.record(group, key))
     }
@@ -215,12 +217,12 @@ impl Consumer {
         GroupRecord::ConsumerMember(member_key(group, id), Some(value))
     }
 
-    /// Whether there is nothing of it that was not appended, or has to be again.
+    /// Whether no change is waiting to be appended, or appended again.
     pub(in crate::group) fn is_written(&self) -> bool {
         self.changed.is_empty()
     }
 
-    /// Takes what one record in the log says of the group.
+    /// Applies one record from the log to the group.
     pub(in crate::group) fn replay(&mut self, record: GroupRecord, memory: &Rc<Memory>) {
         match record {
             GroupRecord::ConsumerGroup(_, Some(value)) => {
@@ -257,7 +259,8 @@ impl Consumer {
                     (Some(member), value) => {
                         member.current = value.map(current_assignment).unwrap_or_default()
                     }
-                    // Compaction may leave what it says about itself behind what it has.
+                    // After compaction the member's metadata record may come after its assignment
+                    // record.
                     (None, Some(value)) => {
                         let mut member = Member::new(memory, Profile::default());
                         member.current = current_assignment(value);
@@ -317,8 +320,8 @@ impl Consumer {
         self.weigh(id);
     }
 
-    /// Rebuilds the table of owners from the members. If two members own a partition, as after a
-    /// partly written change, the later one counts.
+    /// Rebuilds the table of partition owners from the members. If two members own a partition, as
+    /// after a partly written change, the later assignment wins.
     pub(super) fn restore_holders(&mut self) {
         self.holders.clear();
         let mut since: BTreeMap<(Uuid, i32), i32> = BTreeMap::new();

@@ -13,14 +13,13 @@ use crate::group::pattern::Pattern;
 use crate::group::{GroupError, Memory, Now, Shard};
 use crate::memory::Charge;
 
-/// The topics that an expression stands for.
+/// The topics that match a regular expression.
 #[derive(Debug)]
 pub(super) struct Resolved {
-    /// Their names.
     pub(super) topics: BTreeSet<String>,
-    /// The metadata that they were found in; see [`TopicSource::version`].
+    /// The metadata version that the expression was resolved against; see [`TopicSource::version`].
     pub(super) version: i64,
-    /// When, Unix ms.
+    /// When the expression was resolved, in Unix ms.
     pub(super) at_ms: i64,
     _charge: Charge,
 }
@@ -38,8 +37,8 @@ impl Resolved {
 }
 
 impl Shard {
-    /// It was found out what a group's expressions stand for, in the metadata of this version; see
-    /// [`Resolve`].
+    /// Applies the result of a [`Resolve`] request: the topics that match the group's regular
+    /// expressions at metadata `version`.
     pub fn resolved(
         &mut self,
         now: Now,
@@ -65,7 +64,7 @@ impl Consumer {
         self.resolving = false;
         let mut changed = false;
         for (pattern, topics) in found {
-            // Nobody may have it any more.
+            // No member subscribes to this expression any more.
             if !self.patterns.contains_key(&pattern) {
                 continue;
             }
@@ -75,13 +74,14 @@ impl Consumer {
                 None => topics,
                 Some(error) => {
                     let group = &**cx.name;
-                    tracing::warn!(group, %pattern, topics = topics.len(), %error, "an expression \
-                        stands for more topics than can be kept; those known before stay");
+                    tracing::warn!(group, %pattern, topics = topics.len(), %error, "a subscribed regular expression matches \
+                                                                                    too many topics to store, keeping its \
+                                                                                    previous matches");
                     former.map(|former| former.topics.clone()).unwrap_or_default()
                 }
             };
             changed |= former.map_or(!topics.is_empty(), |former| former.topics != topics);
-            // That nothing has changed is not worth a record.
+            // Write a record only if the matching topics have changed.
             if former.is_none_or(|former| former.topics != topics) {
                 self.touch(Key::Pattern(Rc::clone(&pattern)));
             }
@@ -94,8 +94,8 @@ impl Consumer {
         self.flush(cx, None);
     }
 
-    /// Asks for the expressions to be looked through again, if that may tell something new. They match only
-    /// topics that the sender of this heartbeat may describe.
+    /// Requests that the regular expressions be resolved again, if the result may have changed.
+    /// They match only topics that the sender of this heartbeat may describe.
     pub(super) fn resolve_if_due(&mut self, cx: &mut GroupCx<'_>, heartbeat: &ConsumerHeartbeat) {
         if self.resolving || self.patterns.is_empty() {
             return;
@@ -122,10 +122,10 @@ impl Consumer {
         }
     }
 
-    /// Whether a member with a new profile makes the members be assigned anew.
+    /// Whether a member's new profile requires a bump of the group epoch.
     ///
     /// # Errors
-    /// The expression is none.
+    /// The regular expression is invalid.
     pub(super) fn judge(&self, former: &Profile, profile: &Profile) -> Result<bool, GroupError> {
         let mut anew = former.topics != profile.topics;
         if former.pattern != profile.pattern {
@@ -138,7 +138,7 @@ impl Consumer {
         Ok(anew)
     }
 
-    /// Counts a member among those who read its topics.
+    /// Adds a member's subscription to the subscriber counts.
     pub(super) fn subscribe(&mut self, profile: &Profile) {
         for topic in &profile.topics {
             *self.readers.entry(Rc::clone(topic)).or_default() += 1;
@@ -148,7 +148,7 @@ impl Consumer {
         }
     }
 
-    /// Counts it out again.
+    /// Removes a member's subscription from the subscriber counts.
     pub(super) fn unsubscribe(&mut self, profile: &Profile) {
         for topic in &profile.topics {
             if let Some(count) = self.readers.get_mut(topic) {
@@ -167,14 +167,14 @@ impl Consumer {
         }
     }
 
-    /// An expression that nobody has is forgotten.
+    /// Deletes a resolved regular expression if no member subscribes to it.
     pub(super) fn forget_if_unused(&mut self, pattern: &Rc<str>) {
         if !self.patterns.contains_key(pattern) && self.resolved.remove(pattern).is_some() {
             self.touch(Key::Pattern(Rc::clone(pattern)));
         }
     }
 
-    /// Whether a member with this profile reads the topic.
+    /// Whether a member with this profile subscribes to the topic.
     pub(super) fn covers(&self, profile: &Profile, topics: &dyn TopicSource, id: Uuid) -> bool {
         let Some(name) = topics.name(id) else { return false };
         let by_name = profile.topics.binary_search_by(|topic| (**topic).cmp(&name)).is_ok();
@@ -182,13 +182,13 @@ impl Consumer {
     }
 }
 
-/// What topics take in memory.
+/// The memory that a set of topic names uses.
 fn bytes_of(topics: &BTreeSet<String>) -> usize {
     topics.iter().map(|name| NAME_BYTES + name.len()).sum()
 }
 
-/// Why what an expression stands for cannot be kept: in memory, of which it takes `before` bytes now,
-/// or in a record.
+/// The error, if the matching topics do not fit into memory or into one record. `before` is the
+/// memory that the expression uses now.
 fn refusal(
     cx: &GroupCx<'_>,
     pattern: &str,
@@ -206,8 +206,9 @@ fn refusal(
     }
 }
 
-/// What a name's length takes in a record, at most.
+/// The maximum size of a name's length prefix in a record.
 const LEN_BYTES: usize = 2;
 
-/// Expressions are not looked through more often than this, however often topics come.
+/// The minimum time between two resolutions of the regular expressions, however often topics are
+/// created.
 const PATTERN_INTERVAL_MS: i64 = 10_000;

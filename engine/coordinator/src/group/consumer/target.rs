@@ -1,4 +1,4 @@
-//! What the members are to have.
+//! Computes the target assignment of a consumer group.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -11,10 +11,11 @@ use crate::group::GroupError;
 use crate::group::assign::{Assignor, MemberToAssign, Partitions};
 
 impl Consumer {
-    /// Computes it for the group's epoch, unless that was done or has been done only a moment ago.
+    /// Computes the target assignment for the group epoch, unless it is current or the assignment
+    /// interval has not passed.
     ///
     /// # Errors
-    /// A member's share is more than a record can hold: the former target stays.
+    /// A member's assignment does not fit into a record. The previous target stays.
     pub(super) fn aim(&mut self, cx: &GroupCx<'_>) -> Result<(), GroupError> {
         let settings = &cx.settings.consumer;
         if !self.is_aim_due(cx) {
@@ -46,7 +47,8 @@ impl Consumer {
         Ok(())
     }
 
-    /// Whether the target is behind the group's epoch, and may be computed again.
+    /// Whether the target assignment is behind the group epoch and the assignment interval has
+    /// passed.
     pub(super) fn is_aim_due(&self, cx: &GroupCx<'_>) -> bool {
         let since_ms = cx.now.wall_ms - self.target_ms;
         let rests = || (0..cx.timings().assignment_interval_ms).contains(&since_ms);
@@ -55,7 +57,7 @@ impl Consumer {
 
     fn deal(&self, assignor: Assignor, topics: &dyn TopicSource) -> Vec<Partitions> {
         let mut counts = BTreeMap::new();
-        // Members with equal subscriptions share what these stand for.
+        // Members with equal subscriptions share one set of topic ids.
         let mut known: BTreeMap<Subscription<'_>, Rc<BTreeSet<Uuid>>> = BTreeMap::new();
         let mut claims = Vec::with_capacity(self.members.len());
         for (id, member) in &self.members {
@@ -91,10 +93,10 @@ impl Consumer {
     }
 }
 
-/// Names of topics, and an expression.
+/// The subscribed topic names and regular expression.
 type Subscription<'a> = (&'a [Rc<str>], &'a str);
 
-/// What a record takes in a batch beside names and partitions.
+/// The overhead of a record in a batch, in addition to its names and partitions.
 pub(super) const RECORD_BYTES: usize = 64;
-/// What a topic takes in it beside its partitions.
+/// The overhead of a topic in a record, in addition to its partitions.
 const TOPIC_BYTES: usize = 24;

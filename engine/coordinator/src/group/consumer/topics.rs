@@ -1,4 +1,4 @@
-//! What groups know of topics, and the one number that tells whether it has changed.
+//! The topic metadata that groups use, and the hash that detects changes to it.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,12 +9,12 @@ use wire::primitives::Uuid;
 
 use super::GroupTimings;
 
-/// The topics there are now, and what groups are told, as the metadata says.
+/// The current topics and group configurations, from the metadata image.
 pub trait TopicSource: fmt::Debug {
-    /// Changes with the metadata.
+    /// A number that changes whenever the metadata changes.
     fn version(&self) -> i64;
 
-    /// Id and number of partitions.
+    /// The topic's id and partition count.
     fn find(&self, name: &str) -> Option<(Uuid, i32)>;
 
     /// The name of the topic with this id.
@@ -23,12 +23,12 @@ pub trait TopicSource: fmt::Debug {
     /// Racks of a partition's replicas, in order.
     fn racks(&self, topic: Uuid, partition: i32) -> Vec<Arc<str>>;
 
-    /// The timeouts configured for this group alone; none if it has no configuration.
+    /// The timeouts configured for this group; `None` if it has no configuration of its own.
     fn timings(&self, group: &str) -> Option<GroupTimings>;
 }
 
-/// Kafka's hash of topics with their partitions and racks: the number changes when members have to be
-/// assigned anew. Kafka would assign once more if it found another number than its own.
+/// Kafka's hash of topics with their partitions and racks. A change triggers a new assignment. It
+/// must equal Kafka's value, or Kafka would reassign once more after reading our records.
 pub(super) fn metadata_hash<'a>(
     topics: &dyn TopicSource,
     names: impl Iterator<Item = &'a str>,
@@ -47,7 +47,7 @@ pub(super) fn metadata_hash<'a>(
 
 fn topic_hash(topics: &dyn TopicSource, name: &str, id: Uuid, partitions: i32) -> u64 {
     let mut bytes = vec![FORMAT];
-    // Java's two halves of the id, each a number.
+    // Hash the id as Java does: as two 64-bit numbers.
     let (high, low) = id.0.split_at(8);
     bytes.extend(high.iter().rev().chain(low.iter().rev()));
     put_text(&mut bytes, name);

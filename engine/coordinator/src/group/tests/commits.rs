@@ -1,5 +1,5 @@
-//! Commits that a model's members send: ever higher of one partition, the same of a topic that comes
-//! and goes, and a note that is too long.
+//! The offset commits of the model tests: a rising offset for one partition, the same for a topic
+//! that is deleted now and then, and one with metadata that is too long.
 
 use super::*;
 
@@ -12,7 +12,7 @@ pub(super) struct Commits {
 }
 
 impl Commits {
-    /// A member commits.
+    /// Sends an offset commit for a member.
     pub(super) fn send(
         &mut self,
         world: &mut World,
@@ -35,7 +35,7 @@ impl Commits {
         world.shard.commit(world.now, ticket, &request);
     }
 
-    /// Takes an answer, if it is one to a commit.
+    /// Handles a response if it belongs to a commit. Returns whether it did.
     pub(super) fn take(&mut self, ticket: Ticket, answer: &Answer) -> bool {
         let Some(offset) = self.under_way.remove(&ticket) else { return false };
         let Answer::Parts(parts) = answer else { panic!("{answer:?}") };
@@ -47,19 +47,19 @@ impl Commits {
         true
     }
 
-    /// Nobody answers any more.
+    /// Drops the commits in flight, which get no response after a crash.
     pub(super) fn forget(&mut self) {
         self.under_way.clear();
     }
 
-    /// Nothing that was acknowledged is lost.
+    /// Checks that no acknowledged offset is lost.
     pub(super) fn check(&self, world: &World) {
         let found = world.shard.offset("g", "t", Uuid::ZERO, 0).map_or(0, |it| it.offset);
         assert!(found >= self.kept, "{found} after {} was acknowledged", self.kept);
         assert_eq!(world.shard.offset("g", "noted", Uuid::ZERO, 0), None);
     }
 
-    /// A topic is deleted, and its offsets with it, whether they are kept yet or not.
+    /// Deletes a topic and with it its offsets, both committed and pending.
     pub(super) fn delete_topic(world: &mut World) {
         world.shard.topic_deleted(FLEETING, Uuid([b'f'; 16]));
     }
@@ -72,5 +72,5 @@ fn of(topic: &str, offset: i64) -> NewOffset {
 
 /// A topic that is deleted now and then.
 pub(super) const FLEETING: &str = "fleeting";
-/// One more than is allowed.
+/// One more than the limit for offset metadata.
 const NOTE_LEN: usize = 4_097;

@@ -1,8 +1,8 @@
-//! Consumer groups, a heartbeat at a time.
+//! Tests of consumer groups, one heartbeat at a time.
 
 use super::*;
 
-/// What a member was told, or why not.
+/// The response to a heartbeat.
 type Told = Result<HeartbeatOutcome, GroupError>;
 
 impl World {
@@ -46,7 +46,7 @@ impl World {
         self.shard.describe_consumer("g").expect("there is the group").state
     }
 
-    /// Types of the records written since.
+    /// The types of the records written since log position `at`.
     fn types_since(&self, at: usize) -> Vec<u8> {
         self.log[at..].iter().map(|entry| entry.key()[1]).collect()
     }
@@ -95,7 +95,7 @@ fn the_first_member_gets_everything_in_epoch_2() {
     assert_eq!(told.assignment, assigned(&[0, 1, 2]));
     assert_eq!(world.types_since(0), [5, 3, 7, 6, 8]);
     assert_eq!(world.state(), "Stable");
-    // Nothing is new, so nothing is told or written.
+    // Nothing has changed, so no assignment is sent and no record is written.
     let told = world.told(next("a", 2)).expect("a member");
     assert_eq!((told.epoch, told.assignment), (2, None));
     assert_eq!(world.types_since(0).len(), 5);
@@ -108,7 +108,7 @@ fn a_partition_moves_when_it_was_given_up() {
     let told = world.told(first("b")).expect("it may join");
     assert_eq!((told.epoch, told.assignment), (3, assigned(&[])));
     assert_eq!(world.state(), "Reconciling");
-    // The former owner is told to give one up, and stays in its epoch until it has.
+    // The previous owner must revoke a partition, and stays at its epoch until it has.
     let told = world.told(next("a", 2)).expect("a member");
     assert_eq!((told.epoch, told.assignment), (2, assigned(&[0])));
     assert_eq!(world.told(next("b", 3)).expect("a member").assignment, None);
@@ -159,10 +159,10 @@ fn epochs_are_checked() {
     assert_eq!(world.told(next("a", 1)), Err(GroupError::FencedMemberEpoch { said: 1, known: 2 }));
     world.topics.set("t", 3);
     assert_eq!(world.told(next("a", 2)).expect("a member").epoch, 3);
-    // The answer may have been lost: what it says it has tells.
+    // The response may have been lost: the previous epoch is accepted if the owned partitions fit.
     assert_eq!(world.told(owning("a", 2, &[0, 1])).expect("one behind").epoch, 3);
     assert!(world.told(owning("a", 2, &[5])).is_err());
-    // It may always begin anew, and keeps its epoch.
+    // A member may always rejoin with epoch 0, and keeps its epoch.
     let told = world.told(first("a")).expect("it may join");
     assert_eq!((told.epoch, told.assignment), (3, assigned(&[0, 1, 2])));
 }
@@ -181,7 +181,7 @@ fn a_static_member_comes_back_to_what_it_had() {
     assert_eq!(world.told(pause), Err(GroupError::FencedInstance));
     let other = ConsumerHeartbeat { instance: Some("j".into()), ..next("b", 2) };
     assert_eq!(world.told(other), Err(GroupError::UnknownMember));
-    // In any order, as compaction may leave them.
+    // The records must load in any order, as compaction may leave them.
     for _ in 0..2 {
         world.crash();
         let told = world.told(ConsumerHeartbeat { instance: Some("i".into()), ..next("b", 2) });
@@ -247,7 +247,7 @@ fn what_an_expression_stands_for_is_bounded() {
     world.resolve();
     assert!(world.memory.used() > before, "names take memory");
     assert_eq!(world.told(next("a", 1)).expect("a member").epoch, 2);
-    // More names than a record holds: those known before stay, and nothing is tried for ever.
+    // The matches exceed one record: the previous matches stay, and there is no endless retry.
     (1..1_000).for_each(|n| world.topics.set(&format!("t{n}"), 1));
     world.pass(Duration::from_secs(11));
     world.told(next("a", 2)).expect("a member");
@@ -465,14 +465,14 @@ fn a_group_goes_at_its_own_pace() {
     world.topics.timings.borrow_mut().insert("g".to_owned(), own);
     let told = world.told(first("a")).expect("it may join");
     assert_eq!((told.epoch, told.interval_ms), (2, 7_000));
-    // A target was computed just now, so that the second member waits for its share.
+    // A target was just computed, so the second member waits for the assignment interval.
     assert_eq!(world.told(first("b")).expect("it may join").epoch, 2);
     assert_eq!(world.state(), "Assigning");
     world.pass(Duration::from_secs(59));
     assert_eq!(world.state(), "Assigning");
     world.pass(Duration::from_secs(2));
     assert_eq!(world.state(), "Empty");
-    // A changed configuration holds from the next heartbeat on.
+    // A changed configuration applies from the next heartbeat.
     let told = world.told(first("a")).expect("it may join");
     assert_eq!(told.interval_ms, 7_000);
     world.topics.timings.borrow_mut().clear();

@@ -1,12 +1,12 @@
-//! Members of a consumer group that do anything, topics that come, grow and go, a log that may fail, a
-//! broker that may be killed. What must hold:
+//! A model test of a consumer group: members act at random, topics are created, grow and are
+//! deleted, the log may fail, and the broker may be killed. Invariants:
 //!
 //! - no two members have a partition at the same time;
-//! - every request is answered once;
-//! - members that behave, left alone, share all partitions that they read;
+//! - every request gets exactly one response;
+//! - once the faults stop, the members share all partitions that they subscribe to;
 //! - nothing is left of a group that is deleted.
 //!
-//! A failure prints the seed that tells it again.
+//! A failure prints the seed that reproduces it.
 
 use std::collections::BTreeSet;
 
@@ -24,9 +24,9 @@ struct Client {
     joined: bool,
     epoch: i32,
     has: BTreeSet<(Uuid, i32)>,
-    /// It has to say what it has.
+    /// The next heartbeat must report the owned partitions.
     tells: bool,
-    /// It has to say everything.
+    /// The next heartbeat must carry all fields.
     tells_all: bool,
     waits: Option<Ticket>,
 }
@@ -156,7 +156,7 @@ impl Run {
         client.waits = Some(ticket);
     }
 
-    /// It is killed, and comes back as somebody else, or its static self.
+    /// Kills a client. It restarts with a new member id, and keeps its instance id if it is static.
     fn vanish(&mut self, which: usize) {
         let id = self.fresh_id();
         let client = &mut self.clients[which];
@@ -187,7 +187,7 @@ impl Run {
         self.world.pump();
         for (ticket, answer) in std::mem::take(&mut self.world.answers) {
             let Answer::Heartbeat(told) = answer else { panic!("{answer:?}") };
-            // The client that waited for the answer may have vanished.
+            // The client that waited for the response may have been killed.
             if let Some(client) = self.clients.iter_mut().find(|it| it.waits == Some(ticket)) {
                 client.waits = None;
                 client.take(told);
@@ -275,7 +275,7 @@ impl Client {
                     let all = assignment.into_iter();
                     let all = all.flat_map(|(id, ids)| ids.into_iter().map(move |n| (id, n)));
                     let now: BTreeSet<_> = all.collect();
-                    // It says so when it has given something up or got it.
+                    // The client reports its partitions whenever they have changed.
                     self.tells |= now != self.has;
                     self.has = now;
                 }

@@ -5,14 +5,14 @@ use super::*;
 
 const GROUPS: usize = 10_000;
 
-/// What a member's request says of its group.
+/// The id of group number `at`.
 fn id(at: usize) -> String {
     format!("group-{at:05}")
 }
 
 impl World {
-    /// Makes a group: classic with a member, a consumer group with a member, or one of offsets alone.
-    /// Each commits an offset.
+    /// Creates a group: a classic or a consumer group with one member, or a group with offsets
+    /// only. Each commits an offset.
     fn found(&mut self, at: usize) -> Result<(), GroupError> {
         let group = id(at);
         let (generation, member) = match at % 3 {
@@ -54,7 +54,7 @@ impl World {
         self.parts(ticket)?.into_iter().collect()
     }
 
-    /// Whether every member of the first groups is still one.
+    /// Checks that the members of the first `groups` groups are still members.
     fn check_members(&mut self, groups: usize) {
         for at in 0..groups {
             let group = id(at);
@@ -92,7 +92,7 @@ fn ten_thousand_groups_survive_a_restart_and_end() {
         assert_eq!(offset, i64::try_from(at).expect("small"));
     }
     world.check_members(GROUPS);
-    // Then all members are silent at once.
+    // Then all sessions expire at once.
     world.pass(Duration::from_secs(60));
     assert!(world.shard.list().all(|it| it.state == "Empty"));
     assert_eq!(world.shard.next_deadline(), None, "nothing is left to be looked at");
@@ -112,7 +112,7 @@ fn what_is_there_is_renewed_however_full_the_memory_is() {
     let mut world = World::new();
     world.topics.set("t", 2);
     (0..3).for_each(|at| world.found(at).expect("there is room"));
-    // As where a core loads more than its share.
+    // Simulate a core that loads more than its memory limit.
     world.memory = Memory::new(1, "groups");
     world.crash();
     assert_eq!(world.found(5), Err(GroupError::OutOfMemory));
@@ -145,13 +145,13 @@ fn groups_beyond_the_memory_are_refused_and_the_others_go_on() {
     let (founded, error) = refused.expect("a megabyte does not hold them all");
     assert_eq!(error, GroupError::OutOfMemory);
     assert!(founded > 300, "{founded} groups");
-    // Smaller ones may still find room.
+    // Smaller groups may still fit.
     let late = (founded..GROUPS).filter(|at| world.found(*at).is_ok()).count();
     assert!(late < 10, "{late} more");
-    // What a request takes is estimated before it is served: the last one may take a little more.
+    // A request's memory is estimated in advance, so the last one may exceed the limit a little.
     assert!(world.memory.used() <= (1 << 20) + 2_048, "{} bytes", world.memory.used());
     world.check_members(founded);
-    // What goes makes room.
+    // Deleting groups frees memory.
     for at in (2..300).step_by(3) {
         let ticket = world.ticket();
         world.shard.delete_group(ticket, &id(at));

@@ -1,4 +1,4 @@
-//! Joining and syncing.
+//! Tests of JoinGroup and SyncGroup.
 
 use super::*;
 

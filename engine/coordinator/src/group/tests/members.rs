@@ -1,4 +1,4 @@
-//! Members that stay, go, restart and fall silent.
+//! Tests of members that stay, leave, restart or time out.
 
 use super::*;
 
@@ -24,7 +24,7 @@ fn those_who_do_not_come_again_are_left_behind() {
     let mut world = World::new();
     let first = world.alone();
     let second = world.send_join(join("b"));
-    // It lives, but does not join.
+    // The member sends heartbeats, but does not rejoin.
     for _ in 0..60 {
         world.pass(Duration::from_secs(1));
         if world.heartbeat(&first) != Err(GroupError::Rebalancing) {
@@ -129,7 +129,8 @@ fn a_static_leader_that_comes_back_has_nothing_to_assign() {
     let ticket = world.send_join(join_static("c", "one"));
     let again = world.joined(ticket).expect("its own place");
     assert_eq!((&*again.leader, again.skip_assignment, again.members.len()), ("c", true, 2));
-    // A client that does not know of this is told that the former one leads.
+    // A client that does not support `skip_assignment` is told that its old member id is the
+    // leader.
     let unknowing = JoinRequest { knows_skip_assignment: false, ..join_static("d", "one") };
     let ticket = world.send_join(unknowing);
     let again = world.joined(ticket).expect("its own place");
@@ -156,7 +157,7 @@ fn static_members_are_waited_for_until_their_session_ends() {
     two_static(&mut world);
     let third = world.send_join(JoinRequest { rebalance_timeout_ms: 5_000, ..join("c") });
     world.pass(Duration::from_secs(10));
-    // Both fell silent before the rebalance was over: theirs is a minute.
+    // Both sessions expired before the rebalance timeout of one minute.
     let joined = world.joined(third).expect("nobody else is left");
     assert_eq!((joined.generation, joined.members.len()), (3, 1));
 }

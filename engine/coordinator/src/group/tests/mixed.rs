@@ -1,4 +1,4 @@
-//! Groups whose members come by both protocols, and change from one to the other.
+//! Tests of groups with members of both protocols, and of upgrades and downgrades.
 
 use super::consumers::{first, next};
 use super::*;
@@ -16,7 +16,7 @@ fn all_of_t(partitions: &[i32]) -> Vec<u8> {
     write_assignment(&[], &vec![("t".to_owned(), partitions.to_vec())])
 }
 
-/// A member that comes twice, as clients do.
+/// A join that gets `MemberIdRequired` first, as with current clients.
 fn come(fresh: &str) -> JoinRequest {
     JoinRequest { knows_member_id_required: true, ..join(fresh) }
 }
@@ -28,7 +28,7 @@ impl World {
         world
     }
 
-    /// A classic group of one, that has all of `t`.
+    /// Creates a classic group with one member, which owns these partitions of `t`.
     fn classic(&mut self, partitions: &[i32]) -> Joined {
         let ticket = self.send_join(join("a"));
         let joined = self.joined(ticket).expect("it is alone");
@@ -52,7 +52,7 @@ impl World {
         self.synced(ticket).map(|it| ids(&it))
     }
 
-    /// Keys' types and whether they are tombstones, since.
+    /// The type of each record written since log position `at`, and whether it is a tombstone.
     fn written_since(&self, at: usize) -> Vec<(u8, bool)> {
         self.log[at..].iter().map(|entry| (entry.key()[1], entry.value().is_none())).collect()
     }
@@ -62,7 +62,7 @@ impl World {
         (listing.kind, listing.state)
     }
 
-    /// A group of a classic member `a` and a member `b`, each with what it is to have.
+    /// Creates a group with a classic member `a` and a consumer member `b`, both fully reconciled.
     fn mixed(&mut self) -> Joined {
         let joined = self.classic(&[0, 1]);
         self.says(first("b")).expect("an upgrade");
@@ -81,7 +81,7 @@ fn a_classic_group_is_upgraded_by_the_first_member_that_comes_by_the_other_proto
     let joined = world.classic(&[0, 1, 2]);
     let at = world.log.len();
     let told = world.says(first("b")).expect("an upgrade");
-    // The classic generation is the epoch that its members stand at.
+    // The classic generation becomes the epoch of the existing members.
     assert_eq!((told.epoch, told.assignment), (2, Some(vec![])));
     assert_eq!(
         world.written_since(at),
@@ -105,7 +105,7 @@ fn a_classic_group_is_upgraded_by_the_first_member_that_comes_by_the_other_proto
         (1, true, false)
     );
     assert_eq!(classic_member.assignment, [(TOPIC, vec![0, 1, 2])]);
-    // The classic member is told to join again, and gives up what it has when it does.
+    // The classic member is told to rejoin, and gives up its partitions when it does.
     assert_eq!(world.heartbeat(&joined), Err(GroupError::Rebalancing));
     assert_eq!(world.syncs(&joined), Err(GroupError::Rebalancing));
     let joined = world.joins(rejoin("a")).expect("a classic_member");
@@ -130,7 +130,7 @@ fn a_rebalance_under_way_is_told_to_begin_anew() {
     assert!(world.waits(waiting));
     world.says(first("b")).expect("an upgrade");
     assert_eq!(world.joined(waiting), Err((GroupError::Rebalancing, "c".into())));
-    // What its members had before that they may still have.
+    // The members may still own the partitions of their previous assignment.
     let group = world.shard.describe_consumer("g").expect("a consumer group");
     assert_eq!(group.members[0].assignment, [(TOPIC, vec![0, 1, 2])]);
     assert_eq!(world.heartbeat(&joined), Err(GroupError::Rebalancing));
@@ -187,7 +187,7 @@ fn classic_members_are_told_what_is_wrong() {
     assert_eq!(refused(&mut world, come("c")), GroupError::MemberIdRequired);
     let nobody = JoinRequest { member: "x".into(), ..join_static("c", "i") };
     assert_eq!(refused(&mut world, nobody), GroupError::UnknownMember);
-    // It was a member, and does not know that it is none any more.
+    // A former member that does not know that it was removed.
     let metadata = [&b"\0\x01"[..], &subscription(&["t"])[2..], &all_of_t(&[0])[2..17]].concat();
     let protocols = vec![("range".to_owned(), metadata)];
     let gone = JoinRequest { protocols, ..rejoin("gone") };
@@ -195,7 +195,7 @@ fn classic_members_are_told_what_is_wrong() {
     let old = Joined { generation: 1, ..joined.clone() };
     assert_eq!(world.heartbeat(&old), Err(GroupError::IllegalGeneration { asked: 1 }));
     assert_eq!(world.syncs(&old), Err(GroupError::IllegalGeneration { asked: 1 }));
-    // Who has come by the other protocol is no classic member.
+    // A member of the consumer protocol cannot send classic requests.
     let member = Joined { generation: 2, member: "b".into(), ..joined };
     assert_eq!(world.heartbeat(&member), Err(GroupError::UnknownMember));
     assert_eq!(world.syncs(&member), Err(GroupError::UnknownMember));
@@ -211,7 +211,7 @@ fn classic_members_are_told_what_is_wrong() {
     world.shard.sync(world.now, ticket, request);
     world.pump();
     assert_eq!(world.synced(ticket), Err(GroupError::InconsistentProtocol));
-    // Classic members commit in any version of the request, and are told in their own words.
+    // Classic members may commit with any request version, and get the classic error codes.
     let mut commit = |member: &str, generation| {
         let request = CommitRequest {
             group: "g".into(),
@@ -226,7 +226,7 @@ fn classic_members_are_told_what_is_wrong() {
         world.parts(ticket).map(|parts| parts[0])
     };
     assert_eq!(commit("a", 2), Ok(Ok(())));
-    // Kept where it has had the partition since then.
+    // An old epoch is accepted if the member has owned the partition since then.
     assert_eq!(commit("a", 1), Ok(Ok(())));
     assert_eq!(commit("a", 3), Err(GroupError::IllegalGeneration { asked: 3 }));
     assert_eq!(commit("a", 0), Err(GroupError::IllegalGeneration { asked: 0 }));
@@ -240,7 +240,7 @@ fn classic_members_are_told_what_is_wrong() {
 fn classic_members_that_do_not_come_again_or_do_not_sync_are_dropped() {
     let mut world = World::with_t(2);
     let joined = world.mixed();
-    // It is alive, and does not join.
+    // The classic member sends heartbeats, but does not rejoin.
     world.topics.set("t", 4);
     let mut epoch = world.says(next("b", 2)).expect("a member").epoch;
     let mut has = None;
@@ -258,11 +258,11 @@ fn classic_members_that_do_not_come_again_or_do_not_sync_are_dropped() {
     assert_eq!(world.heartbeat(&joined), Err(GroupError::Rebalancing));
     seconds(&mut world, 2, &joined);
     assert_eq!(world.heartbeat(&joined), Err(GroupError::UnknownMember));
-    // It joins, and does not sync.
+    // A classic member joins, but does not sync.
     let joined = world.joins(join("c")).expect("a classic_member");
     seconds(&mut world, 61, &joined);
     assert_eq!(world.heartbeat(&joined), Err(GroupError::UnknownMember));
-    // A silent one goes when the session that it asked for is over.
+    // A silent classic member is removed after the session timeout that it requested.
     let joined = world.joins(join("d")).expect("a classic_member");
     world.pass(Duration::from_secs(11));
     assert_eq!(world.heartbeat(&joined), Err(GroupError::UnknownMember));
@@ -295,7 +295,7 @@ fn a_group_goes_back_when_only_classic_members_are_left() {
         );
         assert_eq!(world.kind(), ("classic", "PreparingRebalance"));
         assert_eq!(world.heartbeat(&joined), Err(GroupError::Rebalancing));
-        // Its generation was the group's epoch.
+        // The group epoch has become the classic generation.
         let joined = world.joins(rejoin("a")).expect("a member");
         assert_eq!((joined.generation, &*joined.leader), (3, "a"));
         let ticket = world.send_sync(&joined, &[("a", &all_of_t(&[0, 1]))]);
@@ -313,7 +313,7 @@ fn what_a_classic_member_has_not_given_up_is_its_own_over_both_changes() {
     world.says(first("b")).expect("an upgrade");
     let group = world.shard.describe_consumer("g").expect("a consumer group");
     assert_eq!(group.members[0].target[0].1.len(), 2, "half is to be another's");
-    // The classic member has not heard of it when the group goes back, and changes again.
+    // The group is downgraded and upgraded again before the classic member notices.
     world.says(next("b", -1)).expect("it leaves");
     assert_eq!(world.kind(), ("classic", "PreparingRebalance"));
     let told = world.says(first("c")).expect("an upgrade");
@@ -369,13 +369,13 @@ fn static_members_take_their_places_over_in_both_directions() {
     let joined = world.joined(ticket).expect("it is alone");
     let ticket = world.send_sync(&joined, &[("a1", &all_of_t(&[0, 1]))]);
     world.synced(ticket).expect("its assignment");
-    // By the other protocol: at once, with all it had.
+    // The static member returns with the consumer protocol, and gets all its partitions at once.
     let told = world.says(ConsumerHeartbeat { instance: Some("a".into()), ..first("a2") });
     let told = told.expect("its place");
     assert_eq!(told.assignment, Some(vec![(TOPIC, vec![0, 1])]));
     let fenced = world.shard.heartbeat(world.now, "g", 1, "a1", Some("a"));
     assert_eq!(fenced, Err(GroupError::FencedInstance));
-    // And back, while its former self still lives; nobody has to join again.
+    // It returns as a classic member while its old session is alive, without a rebalance.
     let at = world.log.len();
     let back = world.joins(join_static("a3", "a")).expect("its place");
     assert_eq!(back.generation, told.epoch);
@@ -402,7 +402,7 @@ fn what_could_not_be_written_of_a_change_is_written_later() {
     let before = world.shard.describe_consumer("g");
     world.crash();
     assert_eq!(world.shard.describe_consumer("g"), before);
-    // And the way back.
+    // The same for a downgrade.
     world.joins(rejoin("a")).expect("a classic_member");
     world.writes = false;
     let ticket = world.send_heartbeat(next("b", -1));

@@ -1,15 +1,14 @@
-//! Members of both protocols that do anything, and roll from one to the other; a log that may fail, a
-//! broker that may be killed. What must hold:
+//! A model test of a mixed group: members act at random and switch protocols, the log may fail, and
+//! the broker may be killed. Invariants:
 //!
 //! - no two members that the group knows have a partition at the same time;
 //! - an offset that was acknowledged never goes back;
-//! - every request is answered once;
-//! - members that behave, left alone, share all partitions, in a group of the protocol that they
-//!   need;
-//! - a broker that is killed then finds the same group;
+//! - every request gets exactly one response;
+//! - once the faults stop, the members share all partitions, in a group of the right protocol;
+//! - a broker that is then killed loads the same group;
 //! - nothing is left of a group that is deleted.
 //!
-//! A failure prints the seed that tells it again.
+//! A failure prints the seed that reproduces it.
 
 use std::collections::BTreeSet;
 
@@ -26,7 +25,7 @@ enum Phase {
     Joined(Joined),
     Syncing(Ticket, Joined),
     Member,
-    /// A heartbeat of KIP-848 is under way.
+    /// A ConsumerGroupHeartbeat is in flight.
     Beating(Ticket),
 }
 
@@ -34,13 +33,13 @@ enum Phase {
 struct Client {
     classic: bool,
     instance: Option<String>,
-    /// Empty while it has none.
+    /// The member id; empty until the client has one.
     id: String,
     phase: Phase,
     /// Generation or epoch.
     epoch: i32,
     has: BTreeSet<i32>,
-    /// It has to say everything.
+    /// The next heartbeat must carry all fields.
     tells_all: bool,
     tells: bool,
 }
@@ -49,7 +48,7 @@ struct Run {
     world: World,
     rng: Choices,
     clients: Vec<Client>,
-    /// Whether classic members keep what they have while they join.
+    /// Whether classic members keep their partitions while they rejoin.
     cooperative: bool,
     fresh: u64,
     commits: Commits,
@@ -154,7 +153,8 @@ impl Run {
         self.clients[which].phase = Phase::Joining(ticket);
     }
 
-    /// What a leader assigns: where members keep what they have, nothing that another has.
+    /// The leader's assignment. In cooperative mode no member gets a partition that another still
+    /// owns.
     fn deal(&self, joined: &Joined) -> Vec<(String, Vec<u8>)> {
         let all = &joined.members;
         let owned = all.iter().map(|member| {
@@ -169,7 +169,7 @@ impl Run {
             let own = vec![("t".to_owned(), own.collect())];
             (member.member.clone(), write_assignment(&member.metadata, &own))
         });
-        // What it says of who is no member is nobody's.
+        // An assignment for an unknown member id must be ignored.
         let all = vec![("t".to_owned(), (0..PARTITIONS).collect())];
         dealt.chain([("stranger".to_owned(), write_assignment(&[], &all))]).collect()
     }
@@ -211,7 +211,7 @@ impl Run {
         self.clients[which].vanish();
     }
 
-    /// It is restarted with the other protocol.
+    /// Restarts a client with the other protocol.
     fn roll(&mut self, which: usize) {
         let is_static = self.clients[which].instance.is_some();
         match self.rng.below(4) {
@@ -234,7 +234,7 @@ impl Run {
     fn crash(&mut self) {
         self.world.crash();
         for client in &mut self.clients {
-            // Nobody answers any more; who knew its place asks again.
+            // Requests in flight are lost. A client that had joined sends SyncGroup again.
             client.phase = match client.phase.clone() {
                 Phase::Syncing(_, joined) => Phase::Joined(joined),
                 Phase::Joining(_) => Phase::Out,
@@ -249,7 +249,7 @@ impl Run {
         self.commits.forget();
     }
 
-    /// Takes the answers, and checks what must hold.
+    /// Delivers the responses and checks the invariants.
     fn settle(&mut self) {
         self.world.pump();
         for (ticket, answer) in std::mem::take(&mut self.world.answers) {
@@ -262,7 +262,7 @@ impl Run {
                 }
                 _ => false,
             });
-            // The client that waited for the answer may have vanished.
+            // The client that waited for the response may have been killed.
             let Some(client) = client else { continue };
             match answer {
                 Answer::Joined(joined) => client.take_join(joined),
@@ -275,7 +275,7 @@ impl Run {
         self.check();
     }
 
-    /// Members that the group would listen to.
+    /// Checks that no two current members of the group own the same partition.
     fn check(&self) {
         let members = self.members();
         let mut all = BTreeMap::new();
@@ -291,7 +291,7 @@ impl Run {
         }
     }
 
-    /// Ids and epochs.
+    /// The epoch of each member, by member id.
     fn members(&self) -> BTreeMap<String, i32> {
         if let Ok(group) = self.world.shard.describe_consumer("g") {
             return group.members.into_iter().map(|it| (it.member, it.epoch)).collect();
@@ -338,7 +338,7 @@ impl Run {
             && has == (0..PARTITIONS).collect()
     }
 
-    /// Nothing is left of the offsets of a topic that is deleted while somebody commits some.
+    /// Checks that no offsets remain of a topic that is deleted while commits are in flight.
     fn lose_topic(&mut self) {
         self.world.writes = false;
         self.commit(0);
@@ -348,7 +348,7 @@ impl Run {
         assert_eq!(self.world.shard.offset("g", FLEETING, Uuid::ZERO, 0), None);
     }
 
-    /// The same group is found by a broker that starts.
+    /// Checks that a restarted broker loads the same group.
     fn reload(&mut self) {
         let before = (self.world.shard.describe_consumer("g"), self.world.shard.describe("g"));
         self.world.crash();
@@ -380,7 +380,8 @@ impl Run {
 }
 
 impl Client {
-    /// It is killed, and comes back as somebody else, or its static self.
+    /// Kills the client. It restarts with a new member id, and keeps its instance id if it is
+    /// static.
     fn vanish(&mut self) {
         self.id.clear();
         self.reset();
@@ -424,7 +425,7 @@ impl Client {
                 let now: BTreeSet<i32> = owned.into_iter().flat_map(|(_, ids)| ids).collect();
                 let revokes = !self.has.is_subset(&now);
                 self.has = now;
-                // Others are to have what it has given up: it joins again.
+                // After a revocation the client rejoins, so that others get the partitions.
                 self.phase = if revokes { Phase::Out } else { Phase::Member };
             }
             Err(error) => self.refused(error),
@@ -440,7 +441,7 @@ impl Client {
                 self.epoch = told.epoch;
                 if let Some(assignment) = told.assignment {
                     let now = assignment.into_iter().flat_map(|(_, ids)| ids).collect();
-                    // It says so when it has given something up or got it.
+                    // The client reports its partitions whenever they have changed.
                     self.tells |= now != self.has;
                     self.has = now;
                 }
@@ -450,7 +451,7 @@ impl Client {
                 GroupError::UnknownMember
                 | GroupError::FencedMemberEpoch { .. }
                 | GroupError::NotFound
-                // A group whose records are too many for one batch stays what it is.
+                // A group whose records exceed one batch is not converted.
                 | GroupError::TooLarge { .. }
                 | GroupError::NotConsumer
                 | GroupError::NotUpgraded(_)
@@ -462,12 +463,12 @@ impl Client {
     }
 }
 
-/// What a consumer of `t` says that has these of it.
+/// The subscription of a consumer of `t` that owns these partitions.
 fn owning_subscription(has: &BTreeSet<i32>) -> Vec<u8> {
     let mut bytes = subscription(&["t"]);
     bytes[1] = 1;
     let owned = write_assignment(&[], &vec![("t".to_owned(), has.iter().copied().collect())]);
-    // Without its version, and the assignor's bytes.
+    // Strip the version and the user data from the encoded assignment.
     bytes.extend(&owned[2..owned.len() - 4]);
     bytes
 }

@@ -1,4 +1,4 @@
-//! A shard with a log that the test writes, or does not.
+//! The test harness: a group shard whose appends the test completes or fails.
 
 mod commits;
 mod consumers;
@@ -24,22 +24,22 @@ use wire::record::group::GroupRecord;
 use super::*;
 use crate::host::{Append, Entry};
 
-/// A shard, its log, and the answers that have come.
+/// A shard, its log, and the responses that it has sent.
 struct World {
     shard: Shard,
     memory: Rc<Memory>,
     settings: Rc<GroupSettings>,
     topics: Rc<Topics>,
-    /// Expressions that the shard asked about.
+    /// The regular expressions that the shard wants resolved.
     to_resolve: VecDeque<(Rc<str>, Vec<Rc<str>>)>,
     now: Now,
-    /// What is durable.
+    /// The durable records.
     log: Vec<Entry>,
-    /// What is not.
+    /// The appends in flight.
     under_way: VecDeque<Append>,
     answers: BTreeMap<Ticket, Answer>,
     next: u64,
-    /// Whether what is appended is durable at once.
+    /// Whether appends become durable at once.
     writes: bool,
 }
 
@@ -67,17 +67,17 @@ fn settings() -> GroupSettings {
     }
 }
 
-/// Topics that a test makes.
+/// The topics that a test creates.
 #[derive(Debug, Default)]
 struct Topics {
     partitions: RefCell<BTreeMap<Arc<str>, (Uuid, i32)>>,
     version: Cell<i64>,
-    /// Of groups that have one of their own.
+    /// Timeouts of groups that have their own configuration.
     timings: RefCell<BTreeMap<String, GroupTimings>>,
 }
 
 impl Topics {
-    /// Makes a topic, or changes it.
+    /// Creates a topic, or changes its partition count.
     fn set(&self, name: &str, partitions: i32) {
         let id = Uuid([name.as_bytes()[0]; 16]);
         self.partitions.borrow_mut().insert(name.into(), (id, partitions));
@@ -141,7 +141,7 @@ impl World {
         Ticket(self.next)
     }
 
-    /// The group, whose members have left, is deleted: nothing of it stays, in memory or in the log.
+    /// Deletes the empty group, and checks that nothing of it stays in memory or in the log.
     fn delete(&mut self) {
         let ticket = self.ticket();
         self.shard.delete_group(ticket, "g");
@@ -152,7 +152,7 @@ impl World {
         assert!(self.shard.is_empty());
     }
 
-    /// Takes what has come out; writes it, if that is how things are.
+    /// Polls all effects, and completes the appends if `writes` is set.
     fn pump(&mut self) {
         loop {
             match self.shard.poll_effect() {
@@ -169,7 +169,7 @@ impl World {
         }
     }
 
-    /// The oldest append becomes durable, or does not.
+    /// Completes the oldest append with `outcome`.
     fn write(&mut self, outcome: Result<(), AppendFailure>) {
         let Some(append) = self.under_way.pop_front() else { return };
         if outcome.is_ok() {
@@ -194,7 +194,7 @@ impl World {
         self.now.at = at;
     }
 
-    /// The broker is killed: unwritten records and all answers are lost.
+    /// Kills the broker: unwritten records and all responses are lost.
     fn crash(&mut self) {
         self.under_way.clear();
         self.to_resolve.clear();
@@ -283,7 +283,8 @@ impl World {
     }
 }
 
-/// A new dynamic member of group `g`, of a client too old to come twice.
+/// The JoinGroup request of a new dynamic member of group `g`, from a client too old for
+/// `MemberIdRequired`.
 fn join(fresh: &str) -> JoinRequest {
     JoinRequest {
         group: "g".into(),
@@ -298,12 +299,12 @@ fn join(fresh: &str) -> JoinRequest {
     }
 }
 
-/// The same member again.
+/// The JoinGroup request of an existing member.
 fn rejoin(id: &str) -> JoinRequest {
     JoinRequest { member: id.into(), ..join("unused") }
 }
 
-/// A static member.
+/// The JoinGroup request of a static member.
 fn join_static(fresh: &str, instance: &str) -> JoinRequest {
     JoinRequest {
         instance: Some(instance.into()),
@@ -313,7 +314,7 @@ fn join_static(fresh: &str, instance: &str) -> JoinRequest {
     }
 }
 
-/// What a consumer of these topics says.
+/// Encodes a subscription to these topics.
 fn subscription(topics: &[&str]) -> Vec<u8> {
     let mut bytes = vec![0, 0];
     bytes.extend(i32::try_from(topics.len()).expect("few").to_be_bytes());

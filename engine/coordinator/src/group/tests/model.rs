@@ -1,11 +1,12 @@
-//! Members that do anything, a log that may fail, a broker that may be killed. What must hold:
+//! A model test of a classic group: members act at random, the log may fail, and the broker may be
+//! killed. Invariants:
 //!
-//! - a partition is with one member alone in a generation;
+//! - a partition has only one owner in a generation;
 //! - an offset that was acknowledged never goes back;
-//! - every request is answered once;
-//! - members that behave, left alone, come to an agreement.
+//! - every request gets exactly one response;
+//! - once the faults stop, the group becomes stable.
 //!
-//! A failure prints the seed that tells it again.
+//! A failure prints the seed that reproduces it.
 
 use std::collections::btree_map::Entry as MapEntry;
 
@@ -23,7 +24,7 @@ enum Phase {
 }
 
 struct Client {
-    /// Empty while it has none.
+    /// The member id; empty until the client has one.
     id: String,
     instance: Option<String>,
     phase: Phase,
@@ -63,7 +64,7 @@ impl Run {
             0..=19 => self.act(which),
             20..=22 => self.commit(which),
             23 => self.leave(which),
-            // It vanishes, and comes back as somebody new or as its static self.
+            // The client is killed, and later joins as a new member or with its instance id.
             24 => self.clients[which].phase = Phase::Out,
             25..=33 => self.world.write(Ok(())),
             34 => self.world.write(Err(AppendFailure::Unwritten)),
@@ -91,7 +92,7 @@ impl Run {
                     })
                     .collect();
                 let dealt: Vec<_> = dealt.iter().map(|(id, own)| (*id, own.as_slice())).collect();
-                // What it says of who is no member is nobody's.
+                // An assignment for an unknown member id must be ignored.
                 let stranger = ("stranger", &[0, 1, 2][..]);
                 let dealt: Vec<_> = dealt.into_iter().chain([stranger]).collect();
                 let dealt = if joined.skip_assignment { &[][..] } else { &dealt };
@@ -149,7 +150,7 @@ impl Run {
     fn crash(&mut self) {
         self.world.crash();
         for client in &mut self.clients {
-            // Nobody answers any more; who knew its place asks again.
+            // Requests in flight are lost. A client that had joined sends SyncGroup again.
             client.phase = match client.phase.clone() {
                 Phase::Syncing(_, joined) => Phase::Joined(joined),
                 Phase::Joining(_) => Phase::Out,
@@ -159,7 +160,7 @@ impl Run {
         self.commits.forget();
     }
 
-    /// Takes the answers, and checks what must hold.
+    /// Delivers the responses and checks the invariants.
     fn settle(&mut self) {
         self.world.pump();
         for (ticket, answer) in std::mem::take(&mut self.world.answers) {
@@ -170,7 +171,7 @@ impl Run {
                 Phase::Joining(own) | Phase::Syncing(own, _) => *own == ticket,
                 _ => false,
             });
-            // The client that waited for the answer has vanished.
+            // The client that waited for the response has been killed.
             let Some(which) = which else { continue };
             match answer {
                 Answer::Joined(joined) => self.take_join(which, joined),
@@ -218,7 +219,7 @@ impl Run {
         }
     }
 
-    /// Nobody does anything odd any more.
+    /// Runs the clients without faults.
     fn calm(&mut self) {
         self.world.writes = true;
         self.settle();
@@ -238,7 +239,7 @@ impl Run {
         panic!("stuck: {state:?}\n{phases:?}");
     }
 
-    /// Everybody is a member of the same generation, and all partitions are with somebody.
+    /// Whether all clients are members of the same generation, and all partitions are assigned.
     fn agrees(&self) -> bool {
         let generations: Vec<_> = self
             .clients

@@ -63,7 +63,7 @@ fn only_members_commit_to_a_group_that_has_some() {
         let ticket = commit(&mut world, generation, member, &[("t", 1)]);
         assert_eq!(world.parts(ticket), expected, "{generation} {member}");
     }
-    // While the others come it may still say how far it has come.
+    // A member may still commit while the group prepares a rebalance.
     let second = world.send_join(join("b"));
     let ticket = commit(&mut world, 1, "a", &[("t", 2)]);
     assert_eq!(world.parts(ticket), Ok(vec![Ok(())]));
@@ -132,7 +132,7 @@ fn a_group_in_use_keeps_what_it_reads() {
     world.shard.expire_offsets(world.now);
     world.pump();
     assert_eq!((fetched(&world, "t"), fetched(&world, "other")), (Some(1), None));
-    // From now on it counts from when the group became empty.
+    // From now on retention counts from when the group became empty.
     world.leave("a", None).expect("it was one");
     world.shard.expire_offsets(world.now);
     world.pump();

@@ -1,4 +1,4 @@
-//! Ids that share groups and streams groups have.
+//! Tests of group ids that belong to share groups and streams groups.
 
 use wire::record::group::UnservedGroup;
 

@@ -1,4 +1,4 @@
-//! Requests that meet each other, and what a new coordinator makes of them.
+//! Tests of concurrent and retried requests, and of coordinator failover.
 
 use super::*;
 
@@ -17,7 +17,7 @@ fn a_delayed_commit_does_not_end_the_next_transaction() {
     let ticket = world.send_end(delayed);
     assert_eq!(world.answer(ticket), Err(TxnError::ProducerFenced));
     assert_eq!(world.state("a"), TxnState::Ongoing);
-    // Nor does it once that one has ended.
+    // The delayed commit is also fenced after the next transaction has ended.
     world.end("a", second, false).expect("it ends");
     let ticket = world.send_end(delayed);
     assert_eq!(world.answer(ticket), Err(TxnError::ProducerFenced));
@@ -32,7 +32,7 @@ fn a_repeated_request_gets_its_answer_again() {
     assert_eq!(second, Producer { epoch: first.epoch + 1, ..first });
     assert_eq!(world.end("a", first, true), Ok(second));
     assert_eq!(world.end("a", first, false), Err(TxnError::InvalidTxnState));
-    // Also from the coordinator that takes over.
+    // A new coordinator gives the same response.
     world.move_on();
     assert_eq!(world.end("a", first, true), Ok(second));
 }
@@ -46,7 +46,7 @@ fn nobody_is_answered_before_the_record_is_durable() {
     assert!(!world.answers.contains_key(&add));
     let verified = world.shard.verify_partitions("a", producer, &of_t(&[0]));
     assert_eq!(verified, Ok(vec![Err(TxnError::TransactionAbortable)]));
-    // Meanwhile others try again.
+    // Meanwhile other requests are told to retry.
     let end = world.send_end(EndTxn { id: "a", producer, commit: true, protocol: V2 });
     let init = world.send_init("a", 60_000, Producer::NONE);
     for ticket in [end, init] {
@@ -113,7 +113,7 @@ fn a_request_waits_for_the_transaction_before_it() {
     world.pump();
     assert_eq!(world.answer(next), Ok(Producer::NONE));
     assert_eq!(world.state("a"), TxnState::Ongoing);
-    // So does a new producer, which then need not come again.
+    // A new producer waits too, so it need not retry.
     let third = world.init("a");
     assert_eq!(third.epoch, second.epoch + 2);
     world.add("a", third, &[1]).expect("it is open");
@@ -134,7 +134,8 @@ fn an_open_transaction_is_aborted_when_its_time_is_over() {
     world.add("a", producer, &[0]).expect("it is open");
     world.pass(Duration::from_secs(40));
     world.add("a", producer, &[1]).expect("it is still open");
-    // It has the rest of its time with the next coordinator, whatever was added meanwhile.
+    // The timeout keeps running under the next coordinator, even if partitions were added
+    // meanwhile.
     world.move_on();
     world.pass(Duration::from_secs(19));
     assert_eq!(world.state("a"), TxnState::Ongoing);
@@ -171,7 +172,7 @@ fn epochs_that_are_used_up_bring_a_new_producer_id() {
         assert!(producer.epoch < i16::MAX, "the last epoch is nobody's");
         let has = producer;
         producer = world.end("a", has, false).expect("there is always a next one");
-        // Its answer is lost.
+        // The response is lost, so the client retries.
         assert_eq!(world.end("a", has, false), Ok(producer));
     }
     assert_eq!((producer.id, producer.epoch), (first.id + 1, 0));
@@ -215,13 +216,13 @@ fn transactions_are_listed_by_what_is_asked() {
     let ongoing = Filter { states: vec![TxnState::Ongoing], ..Filter::default() };
     assert_eq!(listed(ongoing), ["open-1"]);
     assert_eq!(listed(Filter { producer_ids: vec![open.id], ..Filter::default() }), ["open-1"]);
-    // What is idle has no beginning, and counts as old, as in Kafka.
+    // An idle id has no start time and counts as old, as in Kafka.
     assert_eq!(listed(Filter { open_for_ms: Some(6_000), ..Filter::default() }), ["idle-1"]);
     let pattern = crate::group::Pattern::new("open.*").ok();
     assert_eq!(listed(Filter { pattern, ..Filter::default() }), ["open-1"]);
 }
 
-/// A transaction of the last epoch is committed, and its markers are not written yet. Returns the producer
+/// Commits a transaction in the last epoch, without writing its markers. Returns the producer
 /// before and after.
 fn commit_in_last_epoch(world: &mut World) -> (Producer, Producer) {
     let first = world.init("a");

@@ -1,10 +1,10 @@
-//! A shard whose state is broken notices it at the next event.
+//! Tests that a shard with corrupt state reports a violation at the next event.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use super::*;
 
-/// The violation that `harm` to an open transaction leads to.
+/// Applies `harm` to an open transaction and returns the violation that is reported.
 fn violation(harm: impl FnOnce(&mut World, Producer)) -> String {
     let mut world = World::new();
     let producer = world.init("a");

@@ -1,8 +1,8 @@
-//! What Apache Kafka 4.3.1 answered, and the state that it was in afterwards.
+//! Compares our responses and states with a transcript of Apache Kafka 4.3.1.
 //!
-//! `kafka-4.3.1.txt` has thousands of requests in random order, sent one after the other; each waited until
-//! the transaction before had ended. `id NAME [PRODUCER_ID EPOCH]` begins a new transactional id, which
-//! may have an old record of its own. After it, a line is
+//! `kafka-4.3.1.txt` has thousands of requests in random order, sent one at a time, each after the
+//! previous transaction had ended. `id NAME [PRODUCER_ID EPOCH]` begins a new transactional id,
+//! which may have an existing record. Each following line is
 //!
 //! ```text
 //! init TIMEOUT PRODUCER_ID EPOCH              = CODE PRODUCER_ID EPOCH
@@ -11,8 +11,9 @@
 //! expire
 //! ```
 //!
-//! and behind a bar state, producer id, epoch, timeout and partitions. 1 and 2 are the protocols;
-//! `expire` is 1.8 s without a request. Producer ids differ from ours, but are the same ones again.
+//! followed by `|` and the state, producer id, epoch, timeout and partitions. 1 and 2 are the
+//! protocol versions; `expire` means 1.8 s without a request. Kafka's producer ids differ from
+//! ours, but map to them one to one.
 
 use wire::record::transaction::TransactionLogValue;
 
@@ -20,7 +21,7 @@ use super::*;
 
 const TRANSCRIPT: &str = include_str!("kafka-4.3.1.txt");
 
-/// A transactional id here, and what Kafka called its producers.
+/// The replay of one transactional id, with the mapping from Kafka's producer ids to ours.
 struct Replay<'a> {
     id: &'a str,
     world: World,
@@ -56,7 +57,7 @@ impl<'a> Replay<'a> {
         Producer { id: self.ours.get(&id).copied().unwrap_or(id), epoch: number(epoch) as i16 }
     }
 
-    /// Does what a line says, and returns what Kafka would have written.
+    /// Runs the request of one line, and returns the result in the transcript's format.
     fn run(&mut self, request: &[&str]) -> String {
         let told = |answer: Answer| match answer {
             Ok(producer) => (0, producer),
@@ -110,7 +111,8 @@ impl<'a> Replay<'a> {
         format!("{} {id} {epoch} {} {partitions}", known.state.name(), known.timeout_ms)
     }
 
-    /// Kafka's line with our producer ids; those that it names first are those that we have just made.
+    /// Kafka's line with our producer ids. An id that appears for the first time maps to the one
+    /// that we have just allocated.
     fn translated(&mut self, theirs: &str, ours: &str, at: usize) -> String {
         let id_of = |line: &str| line.split(' ').nth(at).and_then(|word| word.parse::<i64>().ok());
         let (Some(their_id), Some(our_id)) = (id_of(theirs), id_of(ours)) else {
@@ -131,7 +133,7 @@ fn listed(partitions: &str) -> Partitions {
     of_t(&partitions.split(',').map(|word| number(word) as i32).collect::<Vec<_>>())
 }
 
-/// Kafka's code, as the error's documentation names it.
+/// Kafka's error code for `error`, as listed in the docs of its variants.
 fn code(error: TxnError) -> i16 {
     match error {
         TxnError::InvalidRequest(_) => 42,
@@ -161,7 +163,7 @@ fn answers_and_states_are_those_of_kafka() {
         let (exchange, state) = line.split_once(" | ").expect("a state");
         let (request, answer) = exchange.split_once(" = ").unwrap_or((exchange, ""));
         if answer == "-1 -1 -1" {
-            // Kafka fails there, and we do not.
+            // Kafka fails on this request and we do not, so skip the rest of this transactional id.
             replay = None;
             continue;
         }

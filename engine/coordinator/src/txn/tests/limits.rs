@@ -1,4 +1,4 @@
-//! What is too much is refused, and nothing is stuck because of it.
+//! Tests that requests over a limit are rejected, and that nothing gets stuck as a result.
 
 use super::*;
 
@@ -57,7 +57,7 @@ fn ids_that_nobody_uses_are_forgotten() {
     world.shard.expire_ids(world.now);
     world.pump();
     assert!(world.under_way.len() > 1);
-    // One of the tombstones is not written, and its ids stay.
+    // One batch of tombstones fails, so its ids stay.
     world.write(Err(AppendFailure::Unwritten));
     world.writes = true;
     world.pump();

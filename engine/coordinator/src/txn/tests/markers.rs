@@ -1,8 +1,8 @@
-//! Markers that arrive, or do not.
+//! Tests of the delivery and retry of markers.
 
 use super::*;
 
-/// A transaction that is being committed, with its markers under way.
+/// Creates a transaction that is being committed, with its markers in flight.
 fn committing(partitions: &[i32], leaders: &[(i32, Leader)]) -> (World, Producer) {
     let mut world = World::new();
     for (partition, leader) in leaders {
@@ -64,7 +64,8 @@ fn a_new_coordinator_ends_what_was_decided() {
     world.mark(|_, _| MarkerOutcome::Written);
     world.writes = false;
     world.pump();
-    // The last record was not durable: all partitions get a marker again, of the new epoch.
+    // The completion record was not durable: the new coordinator resends all markers with its
+    // epoch.
     world.writes = true;
     world.move_on();
     let asked = &world.requests[0].markers[0];

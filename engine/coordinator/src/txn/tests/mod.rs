@@ -1,4 +1,4 @@
-//! A shard with a log and partitions that the test answers for, or does not.
+//! The test harness: a transaction shard whose appends and markers the test completes or fails.
 
 mod cases;
 mod invariants;
@@ -15,7 +15,7 @@ use wire::record::transaction::TransactionRecord;
 use super::*;
 use crate::host::Append;
 
-/// A shard, its log, and the answers that have come.
+/// A shard, its log, and the responses that it has sent.
 struct World {
     shard: Shard,
     memory: Rc<Memory>,
@@ -41,7 +41,7 @@ struct TestCluster {
     next_producer_id: Cell<i64>,
     has_producer_ids: Cell<bool>,
     version: Cell<i16>,
-    /// Of partitions that do not lead on broker 1.
+    /// The leaders of partitions that broker 1 does not lead.
     leaders: RefCell<BTreeMap<(String, i32), Leader>>,
 }
 
@@ -126,7 +126,7 @@ impl World {
         }
     }
 
-    /// The oldest append becomes durable, or does not.
+    /// Completes the oldest append with `outcome`.
     fn write(&mut self, outcome: Result<(), AppendFailure>) {
         let Some(append) = self.under_way.pop_front() else { return };
         if outcome.is_ok() {
@@ -135,7 +135,7 @@ impl World {
         self.shard.appended(self.now, append.id, outcome);
     }
 
-    /// The broker that was asked first answers.
+    /// Responds to the oldest WriteTxnMarkers request.
     fn mark(&mut self, outcome: impl Fn(&str, i32) -> MarkerOutcome) {
         let Some(request) = self.requests.pop_front() else { return };
         let of = |marker: &Marker| {
@@ -161,7 +161,8 @@ impl World {
         self.now.at = at;
     }
 
-    /// Another broker takes over. What was not durable is lost, and everybody's answer.
+    /// Moves the coordinator to another broker. Records that were not durable and all pending
+    /// responses are lost.
     fn move_on(&mut self) {
         self.under_way.clear();
         self.requests.clear();
@@ -187,7 +188,7 @@ impl World {
         ticket
     }
 
-    /// A new producer of the id.
+    /// Initializes a new producer for the transactional id.
     fn init(&mut self, id: &str) -> Producer {
         let ticket = self.send_init(id, 60_000, Producer::NONE);
         self.answer(ticket).expect("it may have the id")
@@ -207,7 +208,7 @@ impl World {
         ticket
     }
 
-    /// The producer writes to partitions of topic `t`.
+    /// Adds partitions of topic `t` to the producer's transaction.
     fn add(&mut self, id: &str, producer: Producer, partitions: &[i32]) -> Answer {
         let ticket = self.send_add(id, producer, &of_t(partitions), Protocol::V2);
         self.answer(ticket)

@@ -1,12 +1,12 @@
-//! Producers that write to several partitions, while answers are lost, records are not written, and
-//! coordinators change. What must hold:
+//! A model test: producers write to several partitions while responses are lost, writes fail, and
+//! the coordinator moves. Invariants:
 //!
-//! - of each transaction all records take effect or none;
-//! - they do if the client was told so, and do not if it was told that they are aborted;
+//! - either all records of a transaction are committed, or none;
+//! - that outcome matches the response that the client received;
 //! - in the end every transaction has ended.
 //!
-//! Former coordinators go on for a while without knowing it, and their markers may arrive late. A failure
-//! prints the seed that tells it again.
+//! Former coordinators keep running for a while, and their markers may arrive late. A failure
+//! prints the seed that reproduces it.
 
 use super::*;
 use crate::testing::{Choices, for_seeds};
@@ -14,21 +14,22 @@ use crate::testing::{Choices, for_seeds};
 /// Number of a transaction; a client never uses one twice.
 type Txn = u64;
 
-/// What a partition knows of a producer id.
+/// A partition's state for one producer id.
 #[derive(Default)]
 struct Written {
     epoch: i16,
     coordinator_epoch: i32,
     open: Vec<Txn>,
-    /// Rises with each marker: a batch that was verified before one is refused after it.
+    /// The number of markers so far. A batch that was verified before a marker is rejected after
+    /// it.
     markers: u64,
 }
 
-/// A partition as Kafka's leaders keep it.
+/// A model of a partition leader's producer state.
 #[derive(Default)]
 struct Partition {
     producers: BTreeMap<i64, Written>,
-    /// Whether each record has taken effect.
+    /// The transaction of each decided record, and whether it was committed.
     ended: Vec<(Txn, bool)>,
 }
 
@@ -70,15 +71,15 @@ impl Partition {
 
 #[derive(Clone, Copy, PartialEq)]
 enum Phase {
-    /// It needs a producer id.
+    /// The client needs a producer id.
     New,
-    /// It writes.
+    /// The client writes records.
     Open,
-    /// It has asked for the end, and asks again until it knows.
+    /// The client has sent EndTxn, and retries until it learns the outcome.
     Ending { commit: bool },
 }
 
-/// A producer, alone with its transactional id or not.
+/// A producer, which may share its transactional id with others.
 struct Client {
     id: String,
     protocol: Protocol,
@@ -96,11 +97,11 @@ struct Run {
     partitions: Vec<Partition>,
     clients: Vec<Client>,
     next_txn: Txn,
-    /// What clients were told: whether the transaction has taken effect.
+    /// The outcomes reported to clients: whether each transaction was committed.
     told: BTreeMap<Txn, bool>,
     /// Requests of former coordinators that are still on their way.
     late: Vec<WriteMarkers>,
-    /// Ends of transactions that arrive a second time. Protocol 1 cannot bear that.
+    /// EndTxn requests that will arrive a second time. Protocol 1 cannot handle those.
     delayed: Vec<(String, Producer, bool)>,
 }
 
@@ -151,7 +152,7 @@ impl Run {
         self.settle();
     }
 
-    /// A client does what is next, unless it waits.
+    /// A client takes its next step, unless it waits for a response.
     fn act(&mut self, which: usize) {
         let client = &self.clients[which];
         if client.waits_for.is_some() {
@@ -181,7 +182,7 @@ impl Run {
         self.clients[which].waits_for = Some(ticket);
     }
 
-    /// A broker writes the markers that it was asked for; its answer may be lost.
+    /// A broker writes the requested markers; its response may be lost.
     fn mark(&mut self) {
         let Some(request) = self.world.requests.pop_front() else { return };
         match self.rng.below(8) {
@@ -205,7 +206,8 @@ impl Run {
         request.markers.iter().map(end).collect()
     }
 
-    /// Another broker coordinates. Of what was not durable, it may have a part: that counts now.
+    /// Moves the coordinator to another broker, which may have some of the records that were not
+    /// durable yet.
     fn move_on(&mut self) {
         let kept = self.rng.below(self.world.under_way.len() as u64 + 1) as usize;
         let kept: Vec<_> = self.world.under_way.drain(..kept).collect();
@@ -227,12 +229,12 @@ impl Run {
         }
     }
 
-    /// Gives clients their answers.
+    /// Delivers responses to the clients.
     fn settle(&mut self) {
         self.world.pump();
         for (ticket, answer) in std::mem::take(&mut self.world.answers) {
             let waits = self.clients.iter().position(|client| client.waits_for == Some(ticket));
-            // Nobody waits for one that was lost.
+            // The client has stopped waiting for this response.
             let Some(which) = waits else { continue };
             self.clients[which].waits_for = None;
             match answer {
@@ -270,12 +272,12 @@ impl Run {
         let client = &mut self.clients[which];
         match (error, client.phase) {
             (TxnError::ConcurrentTransactions | TxnError::Unwritten, _) => {}
-            // As Java's producer: whatever it had is over.
+            // As in the Java producer, any other error makes the client start again.
             _ => client.phase = Phase::New,
         }
     }
 
-    /// Everything works again, and all transactions end.
+    /// Runs without faults until all transactions have ended.
     fn calm(&mut self) {
         let ids: BTreeSet<_> = self.clients.iter().map(|client| client.id.clone()).collect();
         for _ in 0..300 {
@@ -298,7 +300,7 @@ impl Run {
         }
     }
 
-    /// Whether each transaction is whole, or what is wrong.
+    /// Checks that each transaction is atomic.
     fn check(&self) -> Result<(), String> {
         let mut effects = self.told.clone();
         for (at, partition) in self.partitions.iter().enumerate() {

@@ -1,5 +1,5 @@
-//! One node's file systems: names, files, room, faults and locks. Everything here happens at one
-//! instant; `disk::mod` gives it duration.
+//! One node's file systems: names, files, space, faults and locks. Every operation here is
+//! instantaneous; `disk::mod` adds the durations.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -22,10 +22,10 @@ pub(super) struct Fs {
     mounts: Vec<Mount>,
     next_ino: Ino,
     locks: BTreeSet<PathBuf>,
-    /// Writes that the device has begun: a crash decides what became of them.
+    /// Writes in flight. A crash decides which of them take effect.
     in_flight: BTreeMap<u64, (Ino, u64, Vec<u8>)>,
     next_write: u64,
-    /// Operations that came to their end, by kind.
+    /// The number of completed operations of each kind.
     ended: BTreeMap<DiskOp, u64>,
 }
 
@@ -38,7 +38,7 @@ struct FileNode {
     open: usize,
     /// A write that a planted bug holds back.
     late: Option<(u64, Vec<u8>)>,
-    /// A name of this file was removed, so it may be garbage.
+    /// Whether a name of this file was removed, so that it may be garbage.
     unlinked: bool,
     /// When it last changed, in Unix milliseconds.
     modified_ms: i64,
@@ -127,7 +127,7 @@ impl Fs {
         Ok(())
     }
 
-    /// Counts an operation that ends now, well or not.
+    /// Counts an operation that ends now, successfully or not.
     pub(super) fn count(&mut self, op: DiskOp) {
         *self.ended.entry(op).or_default() += 1;
     }
@@ -210,7 +210,7 @@ impl Fs {
         Ok(ino)
     }
 
-    /// One more user of an open file, whatever its name is by now.
+    /// Opens an already open file again, regardless of its current name.
     pub(super) fn open_again(&mut self, ino: Ino) -> io::Result<()> {
         self.file_mut(ino)?.open += 1;
         Ok(())
@@ -229,12 +229,12 @@ impl Fs {
         Ok(self.file(ino)?.contents.read(pos, buf))
     }
 
-    /// A planted bug's read.
+    /// Reads stale data, for the planted bug `StaleReads`.
     pub(super) fn read_stale(&self, ino: Ino, pos: u64, buf: &mut [u8]) -> io::Result<usize> {
         Ok(self.file(ino)?.contents.read_stale(pos, buf))
     }
 
-    /// The device takes on a write. Room is claimed now.
+    /// Starts a write and reserves its space.
     pub(super) fn begin_write(&mut self, ino: Ino, pos: u64, bytes: Vec<u8>) -> io::Result<u64> {
         self.claim(ino, pos + bytes.len() as u64)?;
         let id = self.next_write;
@@ -243,7 +243,8 @@ impl Fs {
         Ok(id)
     }
 
-    /// With `reorder`, a planted bug, some writes are done only after the file's next one.
+    /// Completes a write. With the planted bug `reorder`, some writes take effect only after the
+    /// file's next one.
     pub(super) fn end_write(&mut self, id: u64, failed: bool, reorder: bool, rng: &mut Rng) {
         let Some((ino, pos, bytes)) = self.in_flight.remove(&id) else { return };
         let Ok(file) = self.file_mut(ino) else { return };
@@ -315,7 +316,7 @@ impl Fs {
         }
     }
 
-    /// Operations on all files that a power cut could undo now.
+    /// The number of operations on all files that a power loss could undo now.
     pub(super) fn unsynced(&self) -> usize {
         self.files.values().map(|f| f.contents.unsynced()).sum()
     }
@@ -418,7 +419,7 @@ impl Fs {
 
     pub(super) fn dir_synced(&mut self, dir: Ino, mark: u64) {
         self.names.synced(dir, mark);
-        // To look at every name takes long, and seldom is there anything to free.
+        // Scanning all names is slow, so do it only if some file may be garbage.
         let unused = self.files.iter().filter(|(_, file)| file.is_unused());
         let mut garbage: BTreeSet<Ino> = unused.map(|(ino, _)| *ino).collect();
         if !garbage.is_empty() {
@@ -447,14 +448,14 @@ impl Fs {
         self.locks.remove(&normal(path));
     }
 
-    // Inside.
+    // Internal helpers.
 
     fn claim(&mut self, ino: Ino, end: u64) -> io::Result<()> {
         let file =
             self.files.get_mut(&ino).ok_or_else(|| io::Error::from_raw_os_error(libc::EBADF))?;
         let more = blocks(end).saturating_sub(file.charged_bytes);
         let mount = &mut self.mounts[file.mount];
-        // What needs no more room works on a full disk, too.
+        // An operation that needs no more space succeeds even on a full disk.
         if more > 0 && mount.used_bytes + more > mount.options.total_bytes {
             return Err(io::Error::from_raw_os_error(libc::ENOSPC));
         }
@@ -528,7 +529,8 @@ impl FileNode {
         Self { contents, mount, charged_bytes, open, late, unlinked: false, modified_ms: 0 }
     }
 
-    /// Whether only a name that a loss of power would bring back leads to it.
+    /// Whether the file is closed and unlinked, so that only a name restored by a power loss could
+    /// reach it.
     fn is_unused(&self) -> bool {
         self.open == 0 && self.unlinked
     }

@@ -1,5 +1,5 @@
-//! A file's bytes: as the running system sees them, the part that is certain to survive, and
-//! everything in between.
+//! A file's bytes: the live image that the running system sees, the durable image that survives a
+//! power loss, and the unsynced changes between them.
 //!
 //! The unit of storage is a block of 4096 bytes, shared between the two images until it differs;
 //! the unit that a power cut tears is a sector of 512.
@@ -32,7 +32,7 @@ pub(super) struct Contents {
     durable: Image,
     unsynced: VecDeque<Unsynced>,
     next_seq: u64,
-    /// What blocks held before their last write, for the bug that reads it.
+    /// The content of blocks before their last write, for the planted bug `StaleReads`.
     before: BTreeMap<u64, Rc<Block>>,
 }
 
@@ -40,7 +40,7 @@ pub(super) struct Contents {
 struct Unsynced {
     seq: u64,
     change: Change,
-    /// A failed sync left it behind: no later sync will write it, as the kernel forgets it too.
+    /// Whether a failed sync dropped this change. As in the kernel, no later sync will write it.
     forgotten: bool,
 }
 
@@ -75,7 +75,7 @@ impl Contents {
         self.live.read(pos, buf)
     }
 
-    /// The read of a planted bug: every third block has its previous contents.
+    /// Reads with the planted bug `StaleReads`: every third block has its previous contents.
     pub(super) fn read_stale(&self, pos: u64, buf: &mut [u8]) -> usize {
         let len = self.live.read(pos, buf);
         let first = pos / BLOCK as u64;
@@ -121,12 +121,12 @@ impl Contents {
         self.push(Change::SetLen(len));
     }
 
-    /// Marks where a sync begins: it covers what completed before.
+    /// The mark for a sync that begins now. It covers the changes completed so far.
     pub(super) fn sync_mark(&self) -> u64 {
         self.next_seq
     }
 
-    /// A sync that began at `mark` succeeded.
+    /// Applies a successful sync that began at `mark`.
     pub(super) fn synced(&mut self, mark: u64) {
         let mut rest = VecDeque::new();
         for entry in self.unsynced.drain(..) {
@@ -139,10 +139,10 @@ impl Contents {
         self.unsynced = rest;
     }
 
-    /// A synchronous write ended, whose sync began at `mark`: its blocks are durable and so are the
-    /// changes of the file's length, but nothing that was written elsewhere. False if a sync through
-    /// another handle failed meanwhile and lost some of these blocks: the kernel reports that error once
-    /// through each open handle.
+    /// Completes an `O_DSYNC` write whose sync began at `mark`. Its blocks and the file's length
+    /// become durable, but no other writes. Returns false if a failed sync through another handle
+    /// has lost some of these blocks, because the kernel reports that error once on each open
+    /// handle.
     pub(super) fn synced_write(&mut self, mark: u64, pos: u64, len: usize) -> bool {
         let own = pos / BLOCK as u64..(pos + len as u64).div_ceil(BLOCK as u64);
         let is_lost = |at: u64| {
@@ -196,7 +196,7 @@ impl Contents {
             () if odds.keep <= 0.0 => 0,
             () => rng.index(lens + 1),
         };
-        // Writes behind a truncation that did not survive went to blocks that no file has.
+        // Writes after a truncation that did not survive went to blocks that belong to no file.
         let mut unknown_from = u64::MAX;
         let mut len_then = self.durable.len;
         for entry in std::mem::take(&mut self.unsynced) {
@@ -262,7 +262,7 @@ impl Change {
         matches!(self, Self::Write(blocks) if blocks.iter().any(|(of, _)| *of == at))
     }
 
-    /// Takes away what was written behind `len`: the file was cut there, and its blocks are free.
+    /// Drops the written bytes after `len`, because the file was truncated there.
     fn cut(&mut self, len: u64) {
         let Self::Write(blocks) = self else { return };
         blocks.retain(|(at, _)| at * (BLOCK as u64) < len);
@@ -303,7 +303,7 @@ impl Image {
             let index = at / BLOCK as u64;
             let part = &bytes[done..done + n];
             let block = match blocks.last() {
-                // A new journal is megabytes of zeros.
+                // Share identical consecutive blocks, because a new journal is megabytes of zeros.
                 Some((_, before)) if before[..] == *part => Rc::clone(before),
                 _ if n == BLOCK => Rc::<[u8]>::from(part).try_into().expect("a whole block"),
                 _ => {
@@ -328,7 +328,7 @@ impl Image {
         self.blocks.insert(at, block);
     }
 
-    /// Takes each sector of `new` or keeps the old one.
+    /// Simulates a torn write: each sector randomly takes its new content or keeps the old.
     fn tear(&mut self, at: u64, new: &Block, rng: &mut Rng) {
         let block = Rc::make_mut(self.blocks.entry(at).or_insert_with(zeros));
         for (old, new) in block.chunks_mut(SECTOR).zip(new.chunks(SECTOR)) {

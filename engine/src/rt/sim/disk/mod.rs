@@ -27,9 +27,11 @@ mod names;
 /// How a node stops.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Crash {
-    /// The process dies. What the kernel accepted stays; peers see their connections reset.
+    /// The process dies. Writes that the kernel accepted survive, and peers see their connections
+    /// reset.
     Kill,
-    /// The machine dies. What was not synced is lost, kept or torn by seed; peers see silence.
+    /// The machine dies. Unsynced data is lost, kept or torn depending on the seed, and peers get
+    /// no response.
     PowerLoss,
 }
 
@@ -57,7 +59,7 @@ pub struct DiskOptions {
     pub latency_max: Duration,
     /// Transfer rate.
     pub bytes_per_sec: u64,
-    /// One operation in so many takes fifty times as long; 0 for none.
+    /// One operation in this many takes fifty times as long. 0 disables that.
     pub hiccup_one_in: u64,
 }
 
@@ -96,7 +98,7 @@ impl Disks {
         Self(Rc::new(RefCell::new(fs::Fs::new(options))))
     }
 
-    /// Other disks with the same contents.
+    /// An independent copy of the disks.
     pub(super) fn copy(&self) -> Self {
         Self(Rc::new(RefCell::new(self.0.borrow().clone())))
     }
@@ -160,7 +162,7 @@ impl Disks {
     }
 }
 
-/// What [`crate::rt::Rt`] offers on paths.
+/// The path-based operations of [`crate::rt::Rt`].
 impl Core {
     pub(in crate::rt) fn copied(&self, bytes: &[u8]) -> DmaBuf {
         let mut copy = self.alloc(bytes.len().next_multiple_of(DMA_ALIGN));
@@ -372,14 +374,14 @@ impl OpenFile {
         self.sync_part(None).await
     }
 
-    /// The same file, where each write is durable when it completes.
+    /// Reopens the file so that each write is durable when it completes.
     pub(in crate::rt) async fn write_through(&self) -> io::Result<Self> {
         let (ino, mode) = (self.ino, OpenMode::WriteThrough);
         self.op(DiskOp::Meta, 0, move |fs, _| fs.open_again(ino)).await?;
         Ok(Self { core: Rc::clone(&self.core), ino, path: self.path.clone(), mode })
     }
 
-    /// Syncs all of the file, or what a synchronous write wrote: its position and length.
+    /// Syncs the whole file, or only the position and length in `part` for an `O_DSYNC` write.
     async fn sync_part(&self, part: Option<(u64, usize)>) -> io::Result<()> {
         let ino = self.ino;
         let (later, deliver) = Later::new();

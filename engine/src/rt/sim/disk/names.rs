@@ -1,4 +1,5 @@
-//! Names: directories as the running system sees them and as they are certain to survive.
+//! Directory trees: the live one that the running system sees, and the durable one that survives a
+//! power loss.
 //!
 //! A change of names is durable once a directory it touches was synced. What was not synced may
 //! survive a power cut or not, but in an order that a journaling file system could leave: a change
@@ -23,7 +24,7 @@ pub(super) const ROOT: Ino = 0;
 pub(super) struct Names {
     live: Tree,
     durable: Tree,
-    /// Oldest first, numbered.
+    /// The unsynced changes with their sequence numbers, oldest first.
     unsynced: Vec<(u64, Change)>,
     next_seq: u64,
 }
@@ -95,17 +96,17 @@ impl Names {
         self.change(Change::Rename { from, to, ino });
     }
 
-    /// Where a sync of a directory begins: it covers the changes made before.
+    /// The mark for a directory sync that begins now. It covers the changes made so far.
     pub(super) fn sync_mark(&self) -> u64 {
         self.next_seq
     }
 
-    /// Makes durable the changes before `mark` that touch `dir`, and those they rest on.
+    /// Makes durable the changes before `mark` that touch `dir`, and those that they depend on.
     pub(super) fn synced(&mut self, dir: Ino, mark: u64) {
         let mut wanted = BTreeSet::new();
         let mut dirs = BTreeSet::from([dir]);
-        // From the youngest back: a rename that is wanted makes the older changes in its other
-        // directory wanted too.
+        // Go from newest to oldest: a durable rename also needs the older changes in its other
+        // directory.
         for (seq, change) in self.unsynced.iter().rev().filter(|(seq, _)| *seq < mark) {
             if change.dirs().any(|d| dirs.contains(&d)) {
                 wanted.insert(*seq);
@@ -128,8 +129,8 @@ impl Names {
         }
     }
 
-    /// The power went: each change that was not synced survives with probability `keep`, unless
-    /// one that it rests on did not.
+    /// Simulates a power loss: each unsynced change survives with probability `keep`, unless one
+    /// that it depends on was lost.
     pub(super) fn lose_power(&mut self, keep: f64, rng: &mut Rng) {
         let mut broken = BTreeSet::new();
         for (_, change) in std::mem::take(&mut self.unsynced) {
@@ -143,7 +144,8 @@ impl Names {
         self.live = self.durable.clone();
     }
 
-    /// Every file or directory that some outcome could still name, some of them more than once.
+    /// Every file or directory that has a name now or could have one after a crash. There may be
+    /// duplicates.
     pub(super) fn reachable(&self) -> impl Iterator<Item = Ino> {
         let trees = [&self.live, &self.durable].into_iter();
         let named = trees.flat_map(|tree| tree.0.values().flat_map(BTreeMap::values).copied());

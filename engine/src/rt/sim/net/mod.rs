@@ -1,9 +1,9 @@
 //! The simulated network: connections as two directed pipes over links that delay, split, cut and
 //! reset. `socket` holds what programs see of it.
 //!
-//! A direction delivers pieces in order. A cut link holds them until it heals, as retransmission
-//! would; a machine without power swallows them, and answers with a reset once it is back: until
-//! then its peers' connections are half open. A killed process's kernel closes its connections.
+//! Each direction delivers pieces in order. A cut link holds them until it heals, as retransmission
+//! would. A machine without power drops them, and responds with a reset once it is back; until then
+//! its peers' connections are half open. A killed process's kernel closes its connections.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -32,9 +32,9 @@ pub struct LinkOptions {
     pub delay_max: Duration,
     /// Longest piece that arrives at once, in bytes.
     pub piece_bytes_max: usize,
-    /// One piece in so many is only 1 to 16 bytes long; 0 for none.
+    /// One piece in this many is only 1 to 16 bytes long. 0 disables that.
     pub tiny_one_in: u64,
-    /// One piece in so many resets the connection instead of arriving; 0 for none.
+    /// One piece in this many resets the connection instead of arriving. 0 disables that.
     pub reset_one_in: u64,
     /// How long a connect attempt goes unanswered before it fails.
     pub connect_timeout: Duration,
@@ -65,17 +65,18 @@ pub(super) struct Net {
     next_conn: u64,
     next_port: BTreeMap<NodeId, u16>,
     orphans: Orphans,
-    /// Calls of `send`.
+    /// The number of `send` calls.
     pub(super) sends: u64,
 }
 
-/// Ends whose handoff was dropped, maybe inside a task's drop.
+/// Connection ends whose handoff was dropped. They are closed later, because that may happen inside
+/// a task's drop.
 type Orphans = Arc<Mutex<Vec<EndId>>>;
 
 struct Listening {
     id: u64,
     addr: SocketAddr,
-    /// Until then who connects is refused.
+    /// Whether the socket listens yet. Until then connections are refused.
     is_open: bool,
     backlog: usize,
     queue: VecDeque<(EndId, SocketAddr)>,
@@ -97,17 +98,17 @@ pub(super) struct EndId {
 struct End {
     node: NodeId,
     addr: SocketAddr,
-    /// Arrived and not yet read.
+    /// Bytes that have arrived and are not yet read.
     inbox: VecDeque<u8>,
-    /// Sent towards this end and not yet arrived.
+    /// The number of bytes in flight towards this end.
     coming: usize,
-    /// No piece arrives before an earlier one.
+    /// The arrival time of the latest piece, so that no piece overtakes it.
     last_arrival: Instant,
-    /// Arrived at a cut.
+    /// Pieces that are held up by a cut link.
     held: VecDeque<Piece>,
     fin: bool,
     reset: bool,
-    /// The program closed it, or is gone.
+    /// Whether the program closed this end or has exited.
     closed: bool,
     reader: Option<Waker>,
     writer: Option<Waker>,
@@ -223,7 +224,8 @@ impl Shared {
         let mut refused = false;
         match piece {
             Piece::Data(bytes) => {
-                // What was on its way when the machine came back is not counted any more.
+                // Saturate, because the count was reset if the machine restarted while this piece
+                // was in flight.
                 end.coming = end.coming.saturating_sub(bytes.len());
                 refused = end.closed;
                 if !end.closed && !end.reset {
@@ -256,7 +258,7 @@ impl Shared {
             return;
         }
         end.closed = true;
-        // Unread bytes make the kernel tell the peer that they were lost.
+        // As in TCP, closing with unread bytes sends a reset.
         let last = if end.inbox.is_empty() { Piece::Fin } else { Piece::Reset };
         end.inbox = VecDeque::new();
         let was_reset = end.reset;
@@ -297,8 +299,7 @@ impl Shared {
         }
     }
 
-    /// A machine that was off answers again: who still sends to its old connections learns that
-    /// they are gone.
+    /// Handles a machine that is back on: peers that sent to its old connections get a reset.
     pub(super) fn node_back(self: &Rc<Self>, node: NodeId) {
         let waiting: Vec<EndId> = {
             let mut net = self.net.borrow_mut();
@@ -459,7 +460,7 @@ fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
 }
 
-/// What a connection holds between two programs, like both kernels' buffers together.
+/// The bytes that a connection can buffer, like both kernels' socket buffers together.
 const WINDOW_BYTES: usize = 256 << 10;
 
 const FIRST_EPHEMERAL_PORT: u16 = 49_152;

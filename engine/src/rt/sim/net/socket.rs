@@ -18,11 +18,11 @@ pub(in crate::rt) struct Stream {
     id: EndId,
     local: SocketAddr,
     peer: SocketAddr,
-    /// Set when a handoff took the connection along.
+    /// Whether the connection was moved into a handoff.
     moved: bool,
 }
 
-/// A simulated connection between two cores.
+/// A simulated connection that is being handed from one core to another.
 pub(in crate::rt) struct Handoff {
     id: EndId,
     local: SocketAddr,
@@ -65,7 +65,7 @@ impl Core {
         let timeout = self.shared.net.borrow().link(self.node(), to).connect_timeout;
         let deadline = self.now() + timeout;
         loop {
-            // There and back again.
+            // The handshake takes one round trip.
             let delay = self.random(|rng| {
                 let net = self.shared.net.borrow();
                 net.delay(self.node(), to, rng) + net.delay(to, self.node(), rng)
@@ -86,7 +86,7 @@ impl Core {
         }
     }
 
-    /// `WouldBlock` when nobody answers.
+    /// Attempts to connect. Returns `WouldBlock` if there is no response.
     fn try_connect(self: &Rc<Self>, to: super::NodeId, addr: SocketAddr) -> io::Result<Stream> {
         let from = self.node();
         let mut net = self.shared.net.borrow_mut();

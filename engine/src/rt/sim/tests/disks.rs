@@ -11,8 +11,8 @@ async fn write(rt: &Rt, file: &File, len: usize, pos: u64, byte: u8) -> io::Resu
     file.write_at(Rc::new(buf), len, pos).await
 }
 
-/// A file of ones, durable; then overwritten with twos, unsynced; then a crash. What each sector
-/// holds afterwards.
+/// Writes a durable file of ones, overwrites it with unsynced twos, and crashes. Returns what each
+/// sector then holds.
 fn overwritten(seed: u64, kind: Crash) -> Vec<u8> {
     let world = world(seed);
     let node = world.add_node(1);
@@ -183,7 +183,8 @@ fn a_lost_cut_does_not_expose_what_came_after_it() {
             (read.len(), if whole { read[read.len() - 1] } else { 99 })
         }));
     }
-    // Cut lost; cut kept; both kept; length kept and data lost or torn.
+    // Expect every outcome: truncation lost, truncation kept, both kept, and length kept with data
+    // lost or torn.
     assert!(seen.contains(&(8192, 1)) && seen.contains(&(4096, 1)), "{seen:?}");
     assert!(seen.contains(&(8192, 2)) && seen.contains(&(8192, 0)), "{seen:?}");
 }

@@ -117,7 +117,7 @@ fn a_cut_holds_and_healing_delivers() {
     assert_eq!(refused.map(drop).unwrap_err().kind(), io::ErrorKind::TimedOut);
     pair.world.heal_all();
     pair.ask(&stream, SECOND).unwrap();
-    // One way: the question arrives, the answer does not.
+    // Cut one direction: the request arrives, but the response does not.
     pair.world.cut_one_way(pair.server, pair.client);
     assert_eq!(kind(pair.ask(&stream, SECOND)), Some(io::ErrorKind::TimedOut));
     pair.world.heal(pair.client, pair.server);

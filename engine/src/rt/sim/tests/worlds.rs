@@ -1,6 +1,6 @@
 use super::*;
 
-/// A bit of everything on two nodes of two cores.
+/// Runs a mixed workload on two nodes with two cores each.
 fn history(seed: u64) -> (u64, u64) {
     let world = world(seed);
     let nodes = [world.add_node(2), world.add_node(2)];

@@ -1,5 +1,5 @@
-//! The classic protocol, eager: who joins again has given up everything before. The same in a group
-//! of KIP-848, as a guest.
+//! A member that uses the classic protocol with eager rebalancing: it gives up all partitions
+//! before it rejoins. It behaves the same when it joins a KIP-848 consumer group.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -14,16 +14,16 @@ use wire::primitives::Uuid;
 use super::{Member, SHARED, text};
 use crate::history::Event;
 
-/// A generation, as JoinGroup tells it.
+/// The generation that a JoinGroup response describes.
 struct Joined {
     generation: i32,
     leader: String,
-    /// For the leader.
+    /// The member ids. Only the group leader receives them.
     members: Vec<String>,
 }
 
 impl Member {
-    /// Joins, and asks for what it is to have.
+    /// Sends JoinGroup, then SyncGroup to get the assignment.
     pub(super) async fn join(&mut self, topic: Uuid, partitions: i32) {
         self.give_up_all();
         self.client.scene.note(Event::Joins { member: self.number });
@@ -60,16 +60,16 @@ impl Member {
                 self.sync(topic, partitions, &joined).await;
             }
             Some((ErrorCode::MEMBER_ID_REQUIRED, id, _)) => self.id = id,
-            // Its answer went to another attempt.
+            // The coordinator sent the result to another attempt of this member.
             Some((ErrorCode::REBALANCE_IN_PROGRESS, ..)) => self.client.back_off().await,
             Some((ErrorCode::UNKNOWN_MEMBER_ID, ..)) => self.forget(),
             other => self.wait_for_coordinator(other.map(|(code, ..)| code)).await,
         }
     }
 
-    /// Whatever it is not told, it joins again.
+    /// Sends SyncGroup. Unless that returns an assignment, the member joins again.
     async fn sync(&mut self, topic: Uuid, partitions: i32, joined: &Joined) {
-        // Where nobody leads, the node assigns.
+        // No group leader means a KIP-848 group, in which the broker assigns.
         let is_guest = joined.leader.is_empty();
         let shares = match joined.leader == self.id {
             true => self.deal(&joined.members, partitions),
@@ -102,7 +102,7 @@ impl Member {
         }
     }
 
-    /// What the leader gives to whom: every partition to one.
+    /// The group leader's assignment: deals the partitions round-robin, each to one member.
     fn deal(&mut self, members: &[String], partitions: i32) -> Vec<(String, Vec<u8>)> {
         let shift = self.client.rng.below(members.len() as u64);
         let shift = usize::try_from(shift).expect("an index");
@@ -117,7 +117,7 @@ impl Member {
         shares.collect()
     }
 
-    /// Says that it is alive. Asked to join again, it notes how far it has come first, or not.
+    /// Sends a heartbeat. If it must rejoin, the member sometimes commits first.
     pub(super) async fn beat_classic(&mut self, topic: Uuid) {
         let crew = Rc::clone(&self.crew);
         let id = self.id.clone();
@@ -133,7 +133,7 @@ impl Member {
             Ok(ErrorCode(HeartbeatResponse::decode(cur, version)?.error_code))
         });
         let code = answer.await;
-        // While the groups are loaded, all is well with any heartbeat.
+        // Success proves nothing: a coordinator that is loading accepts any heartbeat.
         if code != Some(ErrorCode::NONE) {
             self.take_for_proof(asked, code);
         }
@@ -151,7 +151,7 @@ impl Member {
         }
     }
 
-    /// Whether the answer comes or not, it is gone.
+    /// Sends LeaveGroup. The member counts as gone whether or not a response arrives.
     pub(super) async fn leave_classic(&mut self) {
         let member = MemberIdentity { member_id: &self.id, ..MemberIdentity::default() };
         let request = LeaveGroupRequest {
@@ -167,7 +167,7 @@ impl Member {
     }
 }
 
-/// The type of groups of consumers.
+/// The protocol type of consumer groups.
 const TYPE: &str = "consumer";
-/// What its leaders do: see [`Member::deal`].
+/// The name of the assignor; see [`Member::deal`].
 const PROTOCOL: &str = "dealt";

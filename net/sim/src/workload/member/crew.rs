@@ -1,5 +1,5 @@
-//! Who is in groups: drawn from the seed, apart from all else, so that a run without members is what
-//! it was before there were any.
+//! The consumer groups of a run. They are drawn with a separate random generator, so that they do
+//! not change the history of a run without groups.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -13,30 +13,30 @@ use crate::workload::Scene;
 pub(crate) struct Crews {
     rng: Rng,
     pace: Pace,
-    /// Each with the number of its members.
+    /// Each group, with its number of members.
     crews: Vec<(Crew, u64)>,
 }
 
-/// What the members of a group have in common.
+/// The settings that the members of one group share.
 #[derive(Clone, Debug)]
 pub(super) struct Crew {
     pub(super) group: String,
     pub(super) pace: Pace,
-    /// Of the topic that all read.
+    /// The partition count of the topic that all members consume.
     pub(super) partitions: i32,
     mix: Mix,
 }
 
-/// How fast the groups go: far faster than in life, as a run takes a second.
+/// The groups' timeouts. They are far shorter than real ones, as a run takes about a second.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Pace {
-    /// How long a member may be silent.
+    /// The session timeout.
     pub(super) session: Duration,
-    /// Between two heartbeats.
+    /// The heartbeat interval.
     pub(super) beat: Duration,
-    /// How long the group waits for a member in a rebalance.
+    /// The rebalance timeout.
     pub(super) rebalance: Duration,
-    /// How long a group of KIP-848 goes on with an assignment at least.
+    /// The minimum time between two assignments of a KIP-848 group.
     pub(super) assignment: Duration,
 }
 
@@ -46,7 +46,7 @@ enum Mix {
     Both,
 }
 
-/// How a member speaks to its group.
+/// The group protocol that a member uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Protocol {
     /// JoinGroup, SyncGroup.
@@ -56,7 +56,7 @@ pub(super) enum Protocol {
 }
 
 impl Crews {
-    /// Those of the run with this seed; in many runs there are none.
+    /// Draws the groups for this seed. Many runs have none.
     pub(crate) fn draw(seed: u64) -> Self {
         let mut rng = Rng::new(seed ^ APART);
         let session_ms = *rng.pick(&[30, 60, 150]);
@@ -79,7 +79,7 @@ impl Crews {
         Self { rng, pace, crews }
     }
 
-    /// The node's settings, `KEY=VALUE`.
+    /// The node settings that these groups need, as `KEY=VALUE`.
     pub(crate) fn settings(&mut self) -> Vec<String> {
         if self.crews.is_empty() {
             return Vec::new();
@@ -116,7 +116,7 @@ impl Crews {
 }
 
 impl Crew {
-    /// The protocol that a member comes with.
+    /// The protocol for a new member.
     pub(super) fn protocol(&self, rng: &mut Rng) -> Protocol {
         match self.mix {
             Mix::One(protocol) => protocol,
@@ -124,7 +124,7 @@ impl Crew {
         }
     }
 
-    /// Whether all speak the same protocol.
+    /// Whether all members use the same protocol.
     pub(super) fn is_alike(&self) -> bool {
         matches!(self.mix, Mix::One(_))
     }
@@ -136,8 +136,9 @@ impl Pace {
     }
 }
 
-/// Enough to find what there is to find in groups; the others have the time for themselves.
+/// One run in this many has groups. That finds their bugs, and leaves the other runs to the other
+/// clients.
 const RUNS_WITH_MEMBERS_ONE_IN: u64 = 2;
-/// Where there are members, the others leave them time for some generations.
+/// In runs with groups, clients think this many times longer, to leave time for a few generations.
 const LEISURE: u64 = 6;
 const APART: u64 = 0x6d65_6d62_6572_7321;

@@ -1,5 +1,5 @@
-//! Members of groups: they join, take what they are told that they have, note how far they have come
-//! in it, leave, die, sleep for too long, and come back, by the classic protocol or by KIP-848's.
+//! Simulated group members, on the classic protocol or that of KIP-848. They join, receive
+//! assignments, commit offsets, leave, die, miss their session timeout, and come back.
 //!
 //! ```text
 //!            joined, and told what it has         a heartbeat when it is due; commits in between
@@ -8,8 +8,9 @@
 //!    └────── left, died, sent away ───────┘
 //! ```
 //!
-//! A member behaves correctly and takes its partitions for its own until it is told otherwise. A
-//! member that slept through its session does not know, and commits: that must be refused by then.
+//! A member behaves correctly, and assumes that it owns its partitions until it learns otherwise. A
+//! member that slept through its session does not know that and still commits; the coordinator must
+//! reject that commit.
 
 mod classic;
 mod crew;
@@ -32,37 +33,38 @@ use super::Client;
 use super::admin::SHARED;
 use crate::history::{Event, Place, Told};
 
-/// One who is in a group, or is about to be.
+/// A group member, or a consumer that is about to join.
 pub(crate) struct Member {
     client: Client,
     crew: Rc<Crew>,
-    /// It makes the topic that all read.
+    /// Whether this member creates the topic that all members consume.
     founds: bool,
-    /// Not gone wild any more: the run is at its end.
+    /// Set at the end of the run: the member no longer leaves, dies or oversleeps.
     calm: bool,
     protocol: Protocol,
-    /// Empty while it has none.
+    /// The member id; empty until it has one.
     id: String,
-    /// Of this id, in the history.
+    /// The number that stands for this member id in the history.
     number: u64,
-    /// Generation, or epoch.
+    /// The generation or, in a consumer group, the member epoch.
     epoch: i32,
-    /// It was told what it has, and nothing since to make it join again.
+    /// Whether it has an assignment and has not been asked to rejoin since.
     is_in: bool,
     has: BTreeMap<i32, Holding>,
-    /// What its id was told last, even if it has given it up since; see [`Member::told`].
+    /// The last assignment of this member id, with reigns, even if given up since; see
+    /// [`Member::told`].
     former: BTreeMap<i32, u64>,
     /// When its next heartbeat is due.
     beat_at: Duration,
-    /// Of KIP-848's protocol.
+    /// The state for the KIP-848 protocol.
     modern: modern::State,
 }
 
-/// A partition that a member has.
+/// A partition that a member owns.
 struct Holding {
-    /// Of its time with this member, in the history.
+    /// The number that identifies this period of ownership in the history.
     reign: u64,
-    /// Unknown until the group was asked.
+    /// The member's position; `None` until it has fetched the committed offset.
     position: Option<i64>,
 }
 
@@ -96,7 +98,7 @@ impl Member {
         member
     }
 
-    /// Does one thing.
+    /// Performs the member's next action.
     async fn live(&mut self) {
         let Some((topic, partitions)) = self.topic() else {
             return match self.founds {
@@ -132,7 +134,7 @@ impl Member {
         }
     }
 
-    /// Until there is something to do.
+    /// Sleeps for a random time, at most until the next heartbeat.
     async fn rest(&mut self) {
         let left = self.beat_at.saturating_sub(self.client.scene.now()).as_micros();
         let micros = self.client.rng.below(u64::try_from(left).unwrap_or(u64::MAX).max(1));
@@ -157,7 +159,7 @@ impl Member {
         self.return_later().await;
     }
 
-    /// Comes back as somebody else, perhaps with the other protocol.
+    /// Waits a while, then returns as a new member, perhaps with the other protocol.
     async fn return_later(&mut self) {
         self.forget();
         self.protocol = self.crew.protocol(&mut self.client.rng);
@@ -165,7 +167,7 @@ impl Member {
         self.client.scene.rt.sleep(Duration::from_micros(micros)).await;
     }
 
-    /// Stands still for longer than it may, and goes on where it was.
+    /// Sleeps, often past the session timeout, and then commits as if nothing had happened.
     async fn oversleep(&mut self, topic: Uuid) {
         let session = self.crew.pace.session_micros();
         let micros = self.client.rng.between(session / 2, session * 3);
@@ -174,7 +176,7 @@ impl Member {
         self.commit_some(topic).await;
     }
 
-    /// Nobody knows it any more, or it does not know that somebody does.
+    /// Drops the member id and all partitions, so that the member joins as a new one.
     fn forget(&mut self) {
         self.give_up_all();
         self.id.clear();
@@ -185,8 +187,8 @@ impl Member {
         self.modern = modern::State::default();
     }
 
-    /// It was told what it has from now on, in answer to what it asked then. `goes_on`: of what it had
-    /// by its last answer, a commit that is still on its way may count.
+    /// Records a new assignment, from the response to a request sent at `asked`. With `goes_on`,
+    /// partitions that it already had keep their reign, so a commit still in flight may count.
     fn told(&mut self, topic: Uuid, asked: Duration, partitions: &BTreeSet<i32>, goes_on: bool) {
         let former = std::mem::take(&mut self.former);
         for partition in partitions {
@@ -211,7 +213,7 @@ impl Member {
         self.beat_at = self.client.scene.now() + self.crew.pace.beat;
     }
 
-    /// Whether the group answered the request as it would answer the only member.
+    /// Records that the member was still in the group, if only a known member gets this code.
     fn take_for_proof(&self, asked: Duration, code: Option<ErrorCode>) {
         use ErrorCode as E;
         if let Some(E::NONE | E::ILLEGAL_GENERATION | E::REBALANCE_IN_PROGRESS) = code {
@@ -233,7 +235,8 @@ impl Member {
         }
     }
 
-    /// Nobody serves the group now; or there was no answer, and who asks has waited already.
+    /// Handles a coordinator that is unavailable or has moved. `None` means no response, and the
+    /// client has already backed off.
     async fn wait_for_coordinator(&mut self, code: Option<ErrorCode>) {
         match code {
             None => {}
@@ -255,7 +258,7 @@ impl Member {
         }
     }
 
-    /// What all members read: its id, and how many partitions it has.
+    /// The id and partition count of the topic that all members consume.
     fn topic(&self) -> Option<(Uuid, i32)> {
         let topics = self.client.scene.topics.borrow();
         topics.iter().find(|topic| topic.name == SHARED).map(|it| (it.id, it.partitions))

@@ -1,5 +1,5 @@
-//! KIP-848's protocol: the node assigns, and a member says what it has given up before anybody else
-//! gets it.
+//! A member that uses the KIP-848 protocol: the broker assigns, and a member must confirm that it
+//! revoked a partition before another member gets it.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,24 +12,24 @@ use wire::primitives::Uuid;
 
 use super::{Member, SHARED};
 
-/// What it has yet to do and say.
+/// What the member still has to revoke and to report.
 #[derive(Debug, Default)]
 pub(super) struct State {
-    /// What it is to have: of the rest it has to give up all.
+    /// The target assignment. The member must revoke all other partitions.
     target: BTreeSet<i32>,
-    /// When it has given that up.
+    /// When the member will revoke those partitions.
     gives_up_at: Option<Duration>,
-    /// What it has is to be told.
+    /// Whether the next heartbeat must list the owned partitions.
     tells_owned: bool,
-    /// An answer was lost: everything is to be told.
+    /// Whether the next heartbeat must send all fields, because a response was lost.
     tells_all: bool,
 }
 
-/// An answer.
+/// A heartbeat response.
 struct Beaten {
     code: ErrorCode,
     epoch: i32,
-    /// None for as before.
+    /// The new assignment; `None` if it is unchanged.
     assignment: Option<BTreeSet<i32>>,
 }
 
@@ -99,10 +99,10 @@ impl Member {
         answer.await
     }
 
-    /// It is to have these. What else it has it does not give up at once.
+    /// Accepts a new assignment. Partitions that are not in it are revoked a little later.
     fn take(&mut self, topic: Uuid, asked: Duration, assignment: BTreeSet<i32>) {
         self.told(topic, asked, &assignment, true);
-        // It says so when it has got something.
+        // Acknowledge a changed assignment in the next heartbeat.
         self.modern.tells_owned = self.modern.target != assignment;
         self.modern.target = assignment;
         let keeps_all = self.has.keys().all(|partition| self.modern.target.contains(partition));
@@ -110,7 +110,7 @@ impl Member {
             (true, _) => None,
             (false, Some(at)) => Some(at),
             (false, None) => {
-                // It has work to finish, and goes on with its heartbeats meanwhile.
+                // Simulate work that must finish first; heartbeats continue meanwhile.
                 let micros = self.crew.pace.session_micros() / 2;
                 let after = Duration::from_micros(self.client.rng.below(micros));
                 Some(self.client.scene.now() + after)
@@ -121,7 +121,8 @@ impl Member {
         }
     }
 
-    /// Gives up what it is not to have any more, and will say so.
+    /// When it is time, revokes the partitions outside the target, and reports that in the next
+    /// heartbeat.
     async fn give_up_if_due(&mut self, topic: Uuid) {
         let now = self.client.scene.now();
         if self.modern.gives_up_at.is_none_or(|at| at > now) {
@@ -130,7 +131,7 @@ impl Member {
         if self.client.rng.one_in(2) {
             self.commit_some(topic).await;
         }
-        // Sent away meanwhile, it has nothing left.
+        // If the commit got the member fenced, it has no partitions left.
         let all: BTreeSet<i32> = self.has.keys().copied().collect();
         self.give_up(&all.difference(&self.modern.target).copied().collect());
         self.modern.gives_up_at = None;
@@ -141,7 +142,7 @@ impl Member {
         self.modern.gives_up_at.is_some()
     }
 
-    /// Whether the answer comes or not, it is gone.
+    /// Sends a leave heartbeat. The member counts as gone whether or not a response arrives.
     pub(super) async fn leave_modern(&mut self) {
         let request = ConsumerGroupHeartbeatRequest {
             group_id: &self.crew.group,
@@ -157,5 +158,5 @@ impl Member {
     }
 }
 
-/// Epoch of who goes for good.
+/// The member epoch that means leaving the group.
 const LEAVES: i32 = -1;

@@ -1,5 +1,4 @@
-//! How far members have come: asked of the group when they get a partition, and noted there while
-//! they have it.
+//! Members' offsets: fetched when a member gets a partition, and committed while it owns it.
 
 use wire::error_code::ErrorCode;
 use wire::primitives::Uuid;
@@ -9,7 +8,7 @@ use crate::history::Place;
 use crate::workload::committer::{Commit, Committer};
 
 impl Member {
-    /// Goes on in one of its partitions, and notes how far.
+    /// Advances the position in one of the member's partitions, and commits it.
     pub(super) async fn commit_some(&mut self, topic: Uuid) {
         let held: Vec<i32> = self.has.keys().copied().collect();
         if held.is_empty() {
@@ -38,9 +37,9 @@ impl Member {
         self.take_refusal(code).await;
     }
 
-    /// Where to begin in a partition that is new to it.
+    /// Fetches the committed offset of a newly assigned partition.
     async fn ask_position(&mut self, place: Place) -> Option<i64> {
-        // Members of the classic protocol do not say who they are.
+        // Classic members send no member id in OffsetFetch.
         let who = match self.protocol {
             Protocol::Classic => None,
             Protocol::Modern => Some((&*self.id, self.epoch)),
@@ -51,7 +50,7 @@ impl Member {
         (code == Some(ErrorCode::NONE)).then_some(offset.max(0))
     }
 
-    /// Asks where the group is in any partition, as somebody who is no member.
+    /// Fetches the group's offset for a random partition, as a non-member.
     pub(super) async fn look(&mut self, topic: Uuid, partitions: i32) {
         let partition = self.client.rng.below(u64::try_from(partitions).expect("some"));
         let place = Place { topic, partition: i32::try_from(partition).expect("few") };
@@ -61,7 +60,7 @@ impl Member {
 
     async fn take_refusal(&mut self, code: Option<ErrorCode>) {
         match code {
-            // It will be told with its next heartbeat.
+            // Send the next heartbeat now; its response brings the member up to date.
             Some(ErrorCode::STALE_MEMBER_EPOCH | ErrorCode::REBALANCE_IN_PROGRESS) => {
                 self.beat_at = self.client.scene.now();
             }

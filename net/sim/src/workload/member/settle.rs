@@ -1,4 +1,5 @@
-//! When the faults are over: the members of every group, left alone, share all partitions.
+//! Checks that, once the faults are over, the members of every group converge on an assignment of
+//! all partitions.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -11,7 +12,7 @@ use super::{Member, Protocol};
 use crate::workload::Scene;
 use crate::workload::audit::PATIENCE;
 
-/// How a member stands, for all to see.
+/// A member's current state, shared with the other members' tasks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Standing {
     group: String,
@@ -21,13 +22,13 @@ struct Standing {
     gives_up: bool,
 }
 
-/// Lets all members of the run go on, without leaving, dying or sleeping, until each group is at rest:
-/// its members in one generation, every partition with one of them, and so for some heartbeats. What
-/// does not come to pass in time is a violation.
+/// Runs all members, without leaving, dying or oversleeping, until each group is stable. Stable
+/// means that for a few heartbeats its members are in one generation and each partition has one
+/// owner. A timeout is a violation.
 pub(crate) async fn settle(scene: Rc<Scene>) {
     let members = std::mem::take(&mut *scene.members.borrow_mut());
     let board = RefCell::new(vec![None; members.len()]);
-    // All end at once: who waits for others must not be missed by them.
+    // All members stop together: one that stopped early would drop out of its group.
     let is_over = Cell::new(false);
     let deadline = scene.now() + PATIENCE;
     let all = members.into_iter().enumerate().map(|(n, mut member)| {
@@ -54,7 +55,7 @@ pub(crate) async fn settle(scene: Rc<Scene>) {
     *scene.members.borrow_mut() = members;
 }
 
-/// Since when all stand as they do.
+/// The members' last states, and since when they are unchanged.
 #[derive(Default)]
 struct Rest {
     board: Vec<Option<Standing>>,
@@ -67,7 +68,7 @@ impl Rest {
             self.board = board.to_vec();
             self.since = scene.now();
         }
-        // A new assignment may be due.
+        // Wait long enough for any pending new assignment.
         let pace = member.crew.pace;
         scene.now() - self.since > pace.assignment + pace.beat * HEARTBEATS
     }
@@ -104,5 +105,5 @@ impl Member {
     }
 }
 
-/// Of everybody, while nothing changes.
+/// How many heartbeat intervals must pass without a change.
 const HEARTBEATS: u32 = 3;

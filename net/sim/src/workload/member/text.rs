@@ -1,12 +1,11 @@
-//! What members of a classic group and their leader write to each other: subscriptions and
-//! assignments, as Kafka's consumers do.
+//! Encodes the subscriptions and assignments of a classic group in the format of Kafka's consumers.
 
 use std::collections::BTreeSet;
 
 use wire::cursor::Cursor;
 use wire::error::DecodeError;
 
-/// What a member says that reads a topic, and has nothing of it.
+/// A subscription to one topic, with no owned partitions.
 pub(super) fn subscription(topic: &str) -> Vec<u8> {
     let mut out = VERSION.to_be_bytes().to_vec();
     out.extend(1_i32.to_be_bytes());
@@ -16,7 +15,7 @@ pub(super) fn subscription(topic: &str) -> Vec<u8> {
     out
 }
 
-/// Partitions of a topic for a member.
+/// An assignment of some partitions of one topic.
 pub(super) fn assignment(topic: &str, partitions: &[i32]) -> Vec<u8> {
     let mut out = VERSION.to_be_bytes().to_vec();
     out.extend(1_i32.to_be_bytes());
@@ -27,7 +26,7 @@ pub(super) fn assignment(topic: &str, partitions: &[i32]) -> Vec<u8> {
     out
 }
 
-/// The partitions of an assignment, whatever their topic; no bytes are none.
+/// Decodes the partitions of an assignment, ignoring their topic. Empty bytes mean no partitions.
 pub(super) fn partitions(assignment: &[u8]) -> Result<BTreeSet<i32>, DecodeError> {
     let mut all = BTreeSet::new();
     if assignment.is_empty() {
@@ -50,9 +49,9 @@ fn put_name(out: &mut Vec<u8>, name: &str) {
     out.extend(name.as_bytes());
 }
 
-/// The first in which members say what they have.
+/// The first version in which subscriptions list the owned partitions.
 const VERSION: i16 = 1;
-/// Length of bytes that are none.
+/// The length that encodes null bytes.
 const NONE: i32 = -1;
 
 #[cfg(test)]

@@ -1,11 +1,11 @@
-//! What was written in transactions, and what became of them.
+//! A record of what each transaction wrote, and of its outcome.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 
 use wire::primitives::Uuid;
 
-/// All transactions of a run; their records name them by number.
+/// All transactions of a run. Each record's value is the number of its transaction.
 #[derive(Debug, Default)]
 pub(crate) struct Ledger {
     pub(super) topic: Cell<Option<Uuid>>,
@@ -15,22 +15,22 @@ pub(crate) struct Ledger {
 #[derive(Clone, Debug)]
 struct Entry {
     fate: Fate,
-    /// Records by partition, whether they arrived or not.
+    /// The number of records sent to each partition, whether they arrived or not.
     records: BTreeMap<i32, usize>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fate {
-    /// Nobody asked to commit it.
+    /// No commit was requested.
     Undone,
-    /// Its producer asked to commit it, and was not told what became of that.
+    /// The producer requested a commit, but did not learn the outcome.
     Open,
-    /// Its producer was told that it is committed, or somebody has read it.
+    /// The commit was acknowledged, or a consumer has read the transaction.
     Committed,
 }
 
 impl Ledger {
-    /// A new transaction's number.
+    /// Adds a transaction and returns its number.
     pub(super) fn begin(&self) -> u64 {
         let mut entries = self.entries.borrow_mut();
         entries.push(Entry { fate: Fate::Undone, records: BTreeMap::new() });
@@ -43,7 +43,7 @@ impl Ledger {
         });
     }
 
-    /// From here on it may be committed.
+    /// Records that a commit was requested, so the transaction may be committed from now on.
     pub(super) fn decide(&self, number: u64) {
         self.change(number, |entry| entry.fate = Fate::Open);
     }
@@ -57,7 +57,7 @@ impl Ledger {
         change(&mut self.entries.borrow_mut()[index]);
     }
 
-    /// What is wrong with a transaction's record that a reader of committed ones has seen.
+    /// Checks a record that a `read_committed` consumer has seen. Returns the violation, if any.
     pub(super) fn seen(&self, partition: i32, number: u64) -> Option<String> {
         let entries = self.entries.borrow();
         let entry = usize::try_from(number).ok().and_then(|index| entries.get(index));
@@ -70,8 +70,8 @@ impl Ledger {
         }
     }
 
-    /// Compares all that readers of committed records see, by partition, when no transaction is open any
-    /// more. What is seen now has to stay.
+    /// Checks everything that `read_committed` consumers see, by partition, once no transaction is
+    /// open. Unknown outcomes are fixed to what is seen now.
     pub(super) fn settle(&self, seen: &BTreeMap<i32, Vec<u64>>) -> Vec<String> {
         let mut wrong = Vec::new();
         for (number, entry) in (0..).zip(&mut *self.entries.borrow_mut()) {

@@ -1,4 +1,4 @@
-//! Transactional producers, and readers of committed records.
+//! Transactional producers, and `read_committed` consumers.
 //!
 //! ```text
 //! take the id over ─▶ write to some partitions, in one step or more ─▶ commit or abort ─▶ the next one
@@ -6,7 +6,7 @@
 //!        └──────────────────────────────┴────────────────────────────────────────┘
 //! ```
 //!
-//! They have a topic to themselves. Some producers share a transactional id, and fence each other.
+//! They use a topic of their own. Some producers share a transactional id, and fence each other.
 
 mod ledger;
 mod read;
@@ -36,8 +36,8 @@ use crate::rng::Rng;
 /// A producer id and its epoch.
 type Identity = (i64, i16);
 
-/// Starts transactional producers, in half of the runs. Their numbers are drawn apart from the others', whose
-/// histories stay as they were without them.
+/// Starts transactional producers in half of the runs. They have a separate random generator, so
+/// that they do not change the other clients' random choices.
 pub(crate) fn start(scene: &Rc<Scene>, seed: u64) {
     let mut rng = Rng::new(seed ^ APART);
     if rng.one_in(2) {
@@ -67,7 +67,8 @@ async fn run(mut client: Client) {
 }
 
 impl Client {
-    /// Takes a transactional id over, which ends what its last producer has left open.
+    /// Sends InitProducerId for a transactional id, which ends any transaction that its last
+    /// producer left open.
     async fn take_over(&mut self, id: &str) -> Option<Identity> {
         if self.find_transactions(id).await != Some(ErrorCode::NONE) {
             self.back_off().await;
@@ -91,7 +92,8 @@ impl Client {
         Some(identity)
     }
 
-    /// Finds the coordinator of a transactional id, and asks it from now on. `None` without an answer.
+    /// Finds the coordinator of a transactional id, and sends the next requests there. Returns
+    /// `None` if there is no response.
     async fn find_transactions(&mut self, id: &str) -> Option<ErrorCode> {
         let ids = [id];
         let request = FindCoordinatorRequest {
@@ -113,7 +115,7 @@ impl Client {
         Some(code)
     }
 
-    /// One transaction; what to produce with after it, if that is known.
+    /// Runs one transaction. Returns the producer id and epoch for the next one, if they are known.
     async fn transact(&mut self, topic: Uuid, id: &str, identity: Identity) -> Option<Identity> {
         let number = self.scene.ledger.begin();
         let mut written = BTreeMap::new();
@@ -125,7 +127,7 @@ impl Client {
                 self.write(topic, id, identity, number, some, &mut written).await?;
             }
             if self.rng.one_in(12) {
-                // Perhaps until it has timed out.
+                // Sleep, perhaps until the transaction times out.
                 let millis = self.rng.below(2 * u64::from(TIMEOUT_MS.unsigned_abs()));
                 self.scene.rt.sleep(Duration::from_millis(millis)).await;
             }
@@ -134,7 +136,7 @@ impl Client {
         self.end(id, identity, number, committed).await
     }
 
-    /// Writes a record to each of some partitions; none when it gives up.
+    /// Writes one record to each of `partitions`. Returns `None` if it gives up.
     async fn write(
         &mut self,
         topic: Uuid,
@@ -183,7 +185,8 @@ impl Client {
         None
     }
 
-    /// Commits or aborts; what to produce with from now on, if that is known.
+    /// Commits or aborts. Returns the producer id and epoch for the next transaction, if they are
+    /// known.
     async fn end(
         &mut self,
         id: &str,
@@ -220,7 +223,7 @@ impl Client {
         None
     }
 
-    /// The topic's id; it is made when there is none.
+    /// The id of the transactions' topic, which is created if it does not exist.
     async fn ledger_topic(&mut self) -> Option<Uuid> {
         if let Some(known) = self.scene.ledger.topic.get() {
             return Some(known);
@@ -267,12 +270,12 @@ fn may_pass(code: ErrorCode) -> bool {
     code.is_retriable() || code == ErrorCode::CONCURRENT_TRANSACTIONS
 }
 
-/// The topic of transactions. The other clients do not see it.
+/// The topic that transactions write to. The other clients ignore it.
 pub(crate) const LEDGER: &str = "ledger";
 const PARTITIONS: i32 = 3;
 const IDS: [&str; 2] = ["teller", "clerk"];
 const TIMEOUT_MS: i32 = 1_000;
-/// Attempts before a producer gives its transaction up.
+/// The attempts before a producer gives up its transaction.
 const TRIES: usize = 4;
-/// Makes the random numbers others than the run's own.
+/// Mixed into the seed, so that these random numbers differ from the run's own.
 const APART: u64 = 0x7472_616e_7361_6374;

@@ -1,4 +1,4 @@
-//! Reading committed records, as Kafka's consumers do it: what is aborted is left out by the reader.
+//! Reads committed records as Kafka's consumers do: the client filters out aborted transactions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -12,19 +12,20 @@ use wire::primitives::{Records, Uuid};
 use super::{Client, IDS, PARTITIONS};
 use crate::history::Place;
 
-/// What one answer has of a partition.
+/// One partition's committed records in a Fetch response.
 struct Part {
     /// Numbers of the transactions that the records belong to.
     seen: Vec<u64>,
     next: i64,
-    /// Nothing is behind it.
+    /// Whether the read reached the high watermark.
     is_end: bool,
     /// First offset and producer id of the transactions that the broker reports as aborted.
     aborted: BTreeSet<(i64, i64)>,
 }
 
 impl Client {
-    /// Reads a partition while others write: nothing is to be seen that nobody committed.
+    /// Reads a partition while producers write to it, and checks that no uncommitted record is
+    /// visible.
     pub(super) async fn look_at_ledger(&mut self, topic: Uuid) {
         let partition = *self.rng.pick(&[0, 1, 2]);
         let mut from = 0;
@@ -43,7 +44,7 @@ impl Client {
         }
     }
 
-    /// Ends what is open, and compares all that was committed.
+    /// Ends all open transactions, then checks all committed records against the ledger.
     pub(crate) async fn audit_ledger(&mut self) {
         let Some(topic) = self.scene.ledger.topic.get() else { return };
         let deadline = self.scene.now() + PATIENCE;
@@ -134,7 +135,7 @@ fn committed(part: &PartitionData<'_>, from: i64) -> Result<Part, String> {
     let aborted = to_come.clone();
     let (mut open, mut seen, mut next) = (BTreeSet::new(), Vec::new(), from);
     for batch in &mut Batches::new(bytes) {
-        // The last one may be cut short.
+        // The last batch may be truncated.
         let Ok(batch) = batch else { break };
         while let Some(&(first, producer)) = to_come.first()
             && first <= batch.last_offset().0
@@ -160,5 +161,5 @@ fn committed(part: &PartitionData<'_>, from: i64) -> Result<Part, String> {
     Ok(Part { seen, next, is_end: next == part.high_watermark, aborted })
 }
 
-/// As for the other audits: more than any start and any transaction takes.
+/// The audit's timeout, as for the other audits: longer than any start or transaction takes.
 const PATIENCE: Duration = Duration::from_secs(60);

@@ -1,10 +1,10 @@
-//! The sessions of one core.
+//! The fetch session cache of one core.
 //!
 //! Every core has its share of `max.incremental.fetch.session.cache.slots`. If all are taken, a new
-//! session replaces one that was idle for [`EVICTION`], or else a smaller one that has lived for so
-//! long. Replicas may replace younger sessions of consumers, never the other way round. The number
-//! of partitions is bounded over all sessions of the core as well. A client without a session names
-//! every partition each time.
+//! session evicts one that has been idle for [`EVICTION`], or else a smaller one that is at least
+//! that old. A follower's session may also evict a younger consumer session, but never the reverse.
+//! The total number of partitions in a core's sessions is limited as well. A client without a
+//! session lists every partition in each request.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,7 +16,7 @@ use crate::calls::sessions::{
     Opening, PartitionStatus, RequestedPartition, Resumed, Resuming, SessionError, TopicRef,
 };
 
-/// The sessions of one core.
+/// The fetch sessions of one core.
 #[derive(Debug)]
 pub(crate) struct Sessions {
     core: CoreId,
@@ -25,15 +25,16 @@ pub(crate) struct Sessions {
     by_id: BTreeMap<i32, Session>,
     /// Least recently used first.
     by_use: BTreeSet<(Instant, i32)>,
-    /// Least valuable first: what a consumer's new session may push out.
+    /// Sessions that a consumer's new session may evict, least valuable first.
     for_consumers: BTreeSet<Value>,
-    /// What a replica's new session may push out.
+    /// Sessions that a follower's new session may evict.
     for_replicas: BTreeSet<Value>,
-    /// Over all sessions.
+    /// The total number of partitions in all sessions.
     partitions: usize,
 }
 
-/// How hard a session is to replace: replicas before consumers, then by partitions.
+/// A session's rank against eviction: followers above consumers, then by number of partitions. The
+/// last field is the session id.
 type Value = (bool, usize, i32);
 
 #[derive(Debug)]
@@ -42,27 +43,28 @@ struct Session {
     by_id: bool,
     created: Instant,
     used: Instant,
-    /// Of the next request.
+    /// The session epoch that the next request must have.
     epoch: i32,
     /// Partitions in the order in which they are served. A partition that returned records goes to
     /// the end.
     order: BTreeMap<u64, Cached>,
     places: BTreeMap<(TopicRef, i32), u64>,
     next_place: u64,
-    /// Partitions when it was last touched: its key in the sets above.
+    /// The number of partitions when the session was last used; part of its key in the eviction
+    /// sets.
     weight: usize,
 }
 
 #[derive(Clone, Debug)]
 struct Cached {
     asked: RequestedPartition,
-    /// As said last; −1 so that the next answer says it.
+    /// The value last sent to the client. −1 forces the partition into the next response.
     high_watermark: i64,
     log_start: i64,
 }
 
 impl Sessions {
-    /// No sessions, and this core's share of the slots.
+    /// An empty cache with this core's share of the node's slots.
     pub(crate) fn new(core: CoreId, cores: usize, slots_of_node: usize) -> Self {
         let more = usize::from(core.index() < slots_of_node % cores);
         Self {
@@ -77,13 +79,14 @@ impl Sessions {
         }
     }
 
-    /// Sessions held.
+    /// The number of sessions.
     #[cfg(test)]
     pub(crate) fn len(&self) -> usize {
         self.by_id.len()
     }
 
-    /// Opens a session for a fetch that was answered; none if there is no room.
+    /// Opens a session for a full fetch that has been served. Returns its id, or `None` if there is
+    /// no room.
     pub(crate) fn open(
         &mut self,
         now: Instant,
@@ -122,7 +125,8 @@ impl Sessions {
         Some(id)
     }
 
-    /// Takes in what a request changes, and says what it is about.
+    /// Applies an incremental request's changes to its session, and returns the partitions to
+    /// fetch.
     pub(crate) fn resume(
         &mut self,
         now: Instant,
@@ -156,8 +160,8 @@ impl Sessions {
         Ok(Resumed::Goes(parts))
     }
 
-    /// Notes what the answer to a request at `epoch` says, partition by partition as they were
-    /// resumed; returns which of it is news.
+    /// Records the results of the request at `epoch`, given in the partition order that `resume`
+    /// returned. Returns for each partition whether the response must include it.
     pub(crate) fn settle(
         &mut self,
         id: i32,
@@ -174,7 +178,7 @@ impl Sessions {
         Ok(news.collect())
     }
 
-    /// Ends a session, if it is here.
+    /// Closes a session, if it exists.
     pub(crate) fn close(&mut self, id: i32) {
         let Some(session) = self.by_id.remove(&id) else { return };
         self.by_use.remove(&(session.used, id));
@@ -189,7 +193,7 @@ impl Sessions {
         i32::try_from(id).expect("below i32::MAX by construction")
     }
 
-    /// Makes room for a session of this value.
+    /// Tries to evict a session to make room for `newcomer`. Returns whether it did.
     fn evict(&mut self, now: Instant, newcomer: Value) -> bool {
         let Some(&(used, oldest)) = self.by_use.first() else { return false };
         if now.since(used) > EVICTION {
@@ -206,9 +210,9 @@ impl Sessions {
         }
     }
 
-    /// The session was used now, and may have another size.
+    /// Marks the session as used now, and updates its size in the eviction sets.
     fn note(&mut self, id: i32, now: Instant) {
-        let session = self.by_id.get_mut(&id).expect("the caller has it");
+        let session = self.by_id.get_mut(&id).expect("the caller checked that the session exists");
         self.by_use.remove(&(session.used, id));
         let before = session.value(id);
         self.partitions -= session.weight;
@@ -242,7 +246,7 @@ impl Session {
     fn put(&mut self, asked: RequestedPartition, said: Option<PartitionStatus>) {
         let key = (asked.topic.clone(), asked.partition);
         if let Some(place) = self.places.get(&key) {
-            let cached = self.order.get_mut(place).expect("a place is taken");
+            let cached = self.order.get_mut(place).expect("every entry of `places` is in `order`");
             cached.asked.want = asked.want;
             return;
         }
@@ -265,7 +269,8 @@ impl Session {
         }
     }
 
-    /// Whether `said` is news of the partition at `place`.
+    /// Records the result `said` for the partition at `place`. Returns whether the response must
+    /// include the partition.
     fn update_status(&mut self, place: u64, said: PartitionStatus) -> bool {
         let cached = self.order.get_mut(&place).expect("the caller listed the places");
         let news = said.records
@@ -273,7 +278,7 @@ impl Session {
             || said.failed
             || cached.high_watermark != said.high_watermark
             || cached.log_start != said.log_start;
-        // Once an error is over, the partition is said again.
+        // After an error, −1 makes the next response include the partition again.
         cached.high_watermark = if said.failed { -1 } else { said.high_watermark };
         cached.log_start = said.log_start;
         if said.records {
@@ -290,9 +295,10 @@ fn next_epoch(epoch: i32) -> i32 {
     epoch.checked_add(1).unwrap_or(1)
 }
 
-/// Idle for so long, a session gives way to any other; as old, to a larger one. As in Kafka.
+/// As in Kafka, a session that has been idle this long can be evicted by any new one, and a session
+/// this old by a larger one.
 const EVICTION: Duration = Duration::from_secs(120);
-/// Partitions over all sessions of a core: some 32 MiB.
+/// Limit on the partitions in all sessions of a core: about 32 MiB.
 const PARTITIONS_MAX: usize = 200_000;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! What a leader's answer means for the logs here.
+//! Applies a leader's Fetch response to the local logs.
 
 use std::rc::Rc;
 
@@ -29,7 +29,7 @@ use crate::peer::{Channel, PeerResponse};
 type Applied = Result<FetchOutcome, String>;
 
 impl FetcherTask {
-    /// Takes in an answer: all partitions at the same time.
+    /// Applies a Fetch response to all its partitions concurrently.
     pub(super) async fn apply(
         &self,
         core: &Rc<BrokerCore>,
@@ -96,11 +96,17 @@ impl FetcherTask {
             && let Some(suppressed) = core.log_limits.replicas.pass(now)
         {
             let (partition, leader) = (&*partition.name(), self.leader.0);
-            tracing::warn!(partition, leader, suppressed, "does not follow: {reason}");
+            tracing::warn!(
+                partition,
+                leader,
+                suppressed,
+                "failed to replicate the partition from its leader, will retry: {reason}"
+            );
         }
     }
 
-    /// Has logs go on where the leader has something: those whose end lies outside of the leader's.
+    /// Handles `OFFSET_OUT_OF_RANGE`: moves the end of each such log into the leader's range of
+    /// offsets.
     pub(super) async fn reset_out_of_range(
         &self,
         core: &Core,
@@ -112,18 +118,20 @@ impl FetcherTask {
             let start = list_offset(core, channel, key, &partition, epoch, EARLIEST).await?;
             let end = list_offset(core, channel, key, &partition, epoch, LATEST).await?;
             let applied = match (start, end) {
-                // The partition has gone to the leader's other fetcher meanwhile, and that has mended the log.
+                // The partition moved to this leader's other fetcher meanwhile, which fixed the
+                // log.
                 _ if partition.offsets().log_end != from => Ok(FetchOutcome::Done),
                 (Ok(start), Ok(end)) => match partition.fit_range(epoch, start..end).await {
                     // Without a backoff the next fetch would get the same error at once, again and again.
-                    Ok(to) if to == from => {
-                        Err(format!("the leader has {start} to {end}, and rejects offset {from}"))
-                    }
+                    Ok(to) if to == from => Err(format!(
+                        "the leader has offsets {start} to {end}, but rejects offset {from}"
+                    )),
                     Ok(to) => {
                         let partition = &*partition.name();
                         tracing::info!(
                             partition,
-                            "goes on at {to}, not at {from}: the leader has {start} to {end}"
+                            "reset the fetch offset to {to} because {from} is out of range: the \
+                             leader has offsets {start} to {end}"
                         );
                         Ok(FetchOutcome::Done)
                     }
@@ -138,7 +146,7 @@ impl FetcherTask {
     }
 }
 
-/// Asks the leader where its log starts or ends.
+/// Sends ListOffsets to get the leader's log start offset or log end offset.
 async fn list_offset(
     core: &Core,
     channel: &Channel,
@@ -182,7 +190,7 @@ async fn apply_partition(
     match ErrorCode(data.error_code) {
         ErrorCode::NONE => {}
         ErrorCode::OFFSET_OUT_OF_RANGE => return Ok(FetchOutcome::OutOfRange),
-        code => return Err(format!("the leader answers {}", code.name())),
+        code => return Err(format!("the leader responded with {}", code.name())),
     }
     let end = &data.diverging_epoch;
     if end.end_offset >= 0 {
@@ -191,7 +199,8 @@ async fn apply_partition(
             EpochEnd { epoch: LeaderEpoch(end.epoch), end: Offset(end.end_offset) },
         );
         if (from, partition.last_epoch()) != (sent.from, sent.last_epoch) {
-            // The answer is about an earlier state of this log, which another answer has mended.
+            // The response is about an earlier state of this log, which another response has
+            // changed.
             return Ok(FetchOutcome::Done);
         }
         if let Err(reason) = truncations.check(partition.common_end(end)) {
@@ -202,7 +211,7 @@ async fn apply_partition(
                 let partition = &*partition.name();
                 tracing::info!(
                     partition,
-                    "truncated from {from} to {to}, as its leader has other records there"
+                    "truncated from {from} to {to}, where the log diverges from the leader's"
                 );
                 Ok(FetchOutcome::Truncated(to))
             }
@@ -214,7 +223,7 @@ async fn apply_partition(
         high_watermark: Offset(data.high_watermark.max(0)),
         log_start: Offset(data.log_start_offset.max(0)),
     };
-    // Another answer may have brought the same.
+    // Another response may have delivered the same records.
     let from = partition.offsets().log_end;
     let records = if from == sent.from { records } else { Slice::empty() };
     let high_watermark = leader.high_watermark;
@@ -227,13 +236,13 @@ async fn apply_partition(
 
 fn failed(error: &FollowError) -> Applied {
     match error {
-        // The partition has another leader, from which it is fetched.
+        // The partition has a new leader, and is fetched from there.
         FollowError::OtherRole { .. } => Ok(FetchOutcome::Done),
         error => Err(error.to_string()),
     }
 }
 
-/// ListOffsets: the first offset.
+/// The ListOffsets timestamp for the log start offset.
 const EARLIEST: i64 = -2;
-/// ListOffsets: the log's end, for a replica.
+/// The ListOffsets timestamp that gives a replica the log end offset.
 const LATEST: i64 = -1;

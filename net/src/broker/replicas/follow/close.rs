@@ -17,7 +17,7 @@ use crate::peer::Channel;
 pub(super) fn close_in_background(core: &Rc<Core>, channel: Channel, closing: Closing) {
     let own = Rc::clone(core);
     let closing = async move {
-        // After a failure the leader evicts the session in time.
+        // If closing fails, the leader evicts the session eventually.
         select(pin!(close_session(&own, channel, closing)), own.rt.sleep(RESPONSE_TIMEOUT)).await;
     };
     core.rt.spawn("close a fetch session", closing).detach();

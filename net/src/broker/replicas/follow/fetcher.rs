@@ -28,7 +28,7 @@ use crate::peer::{Channel, ChannelOptions, PeerResponse};
 /// The I/O that belongs to one connection to the leader.
 struct LeaderConnection {
     channel: Channel,
-    /// Resolve when something is synced, or a role is in force.
+    /// Futures that resolve when a partition's log is synced, or its new role is in effect.
     syncs: FuturesUnordered<LocalBoxFuture<'static, SyncId>>,
 }
 
@@ -43,13 +43,13 @@ enum Action {
 /// What has ended a wait.
 enum Wakeup {
     Response(PeerResponse),
-    /// Something is synced, or the partitions are others.
+    /// A log was synced, or the set of partitions has changed.
     Change,
     Timer,
 }
 
 impl FetcherTask {
-    /// Fetches for as long as the core lives; waits while there is nothing to follow.
+    /// Fetches for as long as the core runs; waits while there is no partition to follow.
     pub(super) async fn run(&self, core: Rc<BrokerCore>) {
         loop {
             if self.state.borrow().is_idle() {
@@ -59,7 +59,7 @@ impl FetcherTask {
                 continue;
             }
             if core.image().brokers().get(self.leader).is_none() {
-                // The metadata that names it is shown when all new partitions are open.
+                // The image that has the leader is published once all new partitions are open.
                 core.rt.sleep(METADATA_POLL).await;
                 continue;
             }
@@ -70,7 +70,11 @@ impl FetcherTask {
                 if effects.warn
                     && let Some(suppressed) = core.log_limits.replicas.pass(core.rt.now())
                 {
-                    tracing::warn!(leader, suppressed, "cannot fetch, tried again: {trouble}");
+                    tracing::warn!(
+                        leader,
+                        suppressed,
+                        "failed to fetch from the leader, will retry: {trouble}"
+                    );
                 }
                 if let Some(pause) = effects.reconnect_after {
                     let changed = pin!(self.wakeups.recv_async());
@@ -152,7 +156,7 @@ impl FetcherTask {
         })
     }
 
-    /// Waits for whatever comes first.
+    /// Waits for a response, a sync, a change of partitions or the deadline, whichever comes first.
     async fn wait(
         &self,
         core: &Core,
@@ -176,7 +180,7 @@ impl FetcherTask {
                 }
             };
             select(pin!(synced), pin!(self.wakeups.recv_async())).await;
-            // What was synced at the same moment is said together.
+            // Report syncs that finished together in one request.
             while let Some(id) = syncs.next().now_or_never().flatten() {
                 self.handle(core.rt.now(), Event::Synced(id));
             }
@@ -192,7 +196,6 @@ impl FetcherTask {
 
 /// How often the task checks whether the metadata has its leader.
 const METADATA_POLL: Duration = Duration::from_millis(5);
-/// Time to connect.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Buffers kept for the next answers.
+/// Bytes of buffers kept for reuse by later responses.
 const FRAMES_KEPT: usize = 16 << 20;

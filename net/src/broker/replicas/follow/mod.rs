@@ -1,6 +1,7 @@
-//! The partitions of one core that another broker leads, and the tasks that fetch them. Each has one
-//! connection and one fetch session. Each leader gets two tasks, for partitions in the ISR and for partitions
-//! that catch up: `acks=all` must not wait while the leader reads a backlog from its disk.
+//! The follower side of replication: the tasks that fetch one core's partitions from their leaders.
+//! Each task has one connection and one fetch session. Each leader gets two tasks, one for
+//! partitions in the ISR and one for partitions that catch up: `acks=all` must not wait while the
+//! leader reads a backlog from its disk.
 //!
 //! ```text
 //!  roles ──▶ Followed ──▶ Fetcher: what is wanted ──▶ request ──▶ leader
@@ -8,11 +9,12 @@
 //!                            └── synced ◀── log ◀── records, or: go back
 //! ```
 //!
-//! A leader takes the offset that is asked for as synced, so a follower asks on when it has synced what it
-//! has. A leader of our kind says in its answers that it knows a field for what is synced (`synced_offset`):
-//! then a follower reads on meanwhile. When a sync ends while the leader holds a request back for want of
-//! records, the follower sends the next one at once, and so `acks=all` waits for no long poll. That takes a fetch
-//! session; without one the follower fetches only after its sync, as from Kafka.
+//! A leader treats the fetch offset as synced, so a follower normally fetches again only after its
+//! sync. An Odradek leader announces in its responses that it accepts a separate `synced_offset`,
+//! and then the follower keeps fetching while it syncs. If a sync ends during a long poll, the
+//! follower sends the next request at once, so `acks=all` never waits for a long poll. This needs a
+//! fetch session; without one the follower fetches only after its sync, as it does from a Kafka
+//! leader.
 
 mod apply;
 mod close;
@@ -38,14 +40,14 @@ use crate::core::Core;
 use crate::core::deadlines::millis;
 use crate::peer::PeerError;
 
-/// Why there is nothing to be had from a leader now.
+/// Why fetching from a leader failed.
 #[derive(Debug, thiserror::Error)]
 enum FetchError {
-    #[error("the metadata has no address of it for listener {0}")]
+    #[error("the metadata has no address of the leader for listener {0}")]
     NoAddress(String),
-    #[error("it does not answer")]
+    #[error("the leader does not respond")]
     TimedOut,
-    #[error("it answers {0}")]
+    #[error("the leader responded with {0}")]
     Rejected(&'static str),
     #[error(transparent)]
     Protocol(#[from] ClientError),
@@ -53,7 +55,7 @@ enum FetchError {
     Peer(#[from] PeerError),
 }
 
-/// What one core follows, by leader and by whether this broker is in the ISR.
+/// One core's replica fetchers, by leader and by whether this broker is in the ISR.
 #[derive(Default)]
 pub(crate) struct Followed {
     fetchers: RefCell<BTreeMap<(BrokerId, bool), Rc<FetcherTask>>>,
@@ -66,7 +68,7 @@ struct FetcherTask {
     /// Whether this fetcher's partitions have this broker in their ISR.
     is_in_sync: bool,
     state: RefCell<Fetcher<Log>>,
-    /// Holds one signal at most: the partitions are others.
+    /// Signals that the set of partitions has changed. Holds one signal at most.
     wake: flume::Sender<()>,
     wakeups: flume::Receiver<()>,
 }
@@ -96,7 +98,7 @@ impl Followed {
         fetcher.handle(core.rt.now(), Event::Follow { key, epoch, log: Log(Rc::clone(partition)) });
     }
 
-    /// Nobody is followed any more in this partition.
+    /// Stops fetching a partition.
     pub(crate) fn forget(&self, core: &Core, key: PartitionKey) {
         for fetcher in self.fetchers.borrow().values() {
             fetcher.handle(core.rt.now(), Event::Unfollow(key));

@@ -33,7 +33,7 @@ pub(super) fn size(bytes: u64) -> i32 {
     i32::try_from(bytes).unwrap_or(i32::MAX)
 }
 
-/// Who asks, as versions have it.
+/// A Fetch request with this broker's id and, from version 15 on, its broker epoch.
 pub(super) fn replica_request(
     core: &Core,
     channel: &Channel,
@@ -47,7 +47,7 @@ pub(super) fn replica_request(
     Ok(FetchRequest { replica_state, ..FetchRequest::default() })
 }
 
-/// Partitions of one topic, as a request has them.
+/// Groups the positions by topic for a Fetch request.
 fn topics(positions: &Positions, with_synced_offsets: bool) -> Vec<FetchTopic<'static>> {
     let mut topics: Vec<(wire::primitives::Uuid, Vec<FetchPartition>)> = Vec::new();
     for (key, position) in positions {
@@ -74,7 +74,7 @@ fn topics(positions: &Positions, with_synced_offsets: bool) -> Vec<FetchTopic<'s
     topics.into_iter().map(topic).collect()
 }
 
-/// Partitions that the leader is to forget, as a request has them.
+/// The partitions to remove from the session, as a Fetch request lists them.
 fn forgotten_topics(keys: &[PartitionKey]) -> Vec<ForgottenTopic<'static>> {
     let topic = |key: &PartitionKey| ForgottenTopic {
         topic_id: key.topic.0,
@@ -86,5 +86,5 @@ fn forgotten_topics(keys: &[PartitionKey]) -> Vec<ForgottenTopic<'static>> {
 
 /// The epoch of a request that closes its session.
 pub(super) const CLOSES: i32 = -1;
-/// Version from which on a replica names itself with its epoch.
+/// The first Fetch version in which a replica sends its broker epoch.
 const REPLICA_STATE: i16 = 15;

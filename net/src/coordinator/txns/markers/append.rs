@@ -41,7 +41,7 @@ async fn mark(
     };
     match select(pin!(marked), late).await {
         Either::Left((marked, _)) => marked,
-        // To write it again does no harm.
+        // The sender may retry: writing a marker twice does no harm.
         Either::Right(_) => Err(ErrorCode::REQUEST_TIMED_OUT),
     }
 }
@@ -66,15 +66,16 @@ async fn mark_offsets(
     partition: &Partition,
     end: TxnEnd,
 ) -> Result<(), ErrorCode> {
-    // Coordinators of transactions know leaders, not coordinators of groups.
+    // A transaction coordinator expects partition leader errors, not group coordinator errors.
     let elsewhere = |_| ErrorCode::NOT_LEADER_OR_FOLLOWER;
     let host = core.groups.host(partition.partition().0).map_err(elsewhere)?;
     let told = host.ask(|shard, _, ticket| shard.end_txn(ticket, end)).await;
     match told.map_err(elsewhere)? {
         Answer::Parts(told) => told.map(drop).map_err(|error| error.code()),
-        _ => unreachable!("an end is answered with parts"),
+        _ => unreachable!("ending a transaction gets a Parts response"),
     }
 }
 
-/// How long a marker may take. The coordinator then asks again, perhaps another broker.
+/// Timeout for writing a marker. The transaction coordinator then retries, perhaps at another
+/// broker.
 const WAIT_MAX: std::time::Duration = std::time::Duration::from_secs(10);

@@ -1,4 +1,4 @@
-//! Every directory that a node does not start on: it says why, and changes nothing.
+//! Tests of directories on which a node must not start: it gives the reason, and changes nothing.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -37,10 +37,10 @@ fn tree(node: &Whole) -> BTreeMap<PathBuf, Option<Vec<u8>>> {
     })
 }
 
-/// What somebody did to the node's disk.
+/// A change made to the node's disk before the start.
 type Mischief = fn(Rt) -> LocalBoxFuture<'static, Held>;
 
-/// What they hold until the node was refused: nothing, mostly.
+/// A lock that the test holds until the start has failed; usually none.
 struct Held {
     _lock: Option<FileLock>,
 }
@@ -58,12 +58,12 @@ impl From<FileLock> for Held {
 }
 
 struct Case {
-    /// Settings beside the usual.
+    /// Settings in addition to the usual ones.
     settings: &'static [&'static str],
-    /// Whether the node served before, and stopped in order.
+    /// Whether the node has run before and shut down cleanly.
     used: bool,
     mischief: Mischief,
-    /// Words of the refusal.
+    /// Words that the error message must contain.
     words: &'static [&'static str],
 }
 

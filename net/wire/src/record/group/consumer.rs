@@ -3,20 +3,20 @@
 use crate::primitives::Uuid;
 use crate::schema::wire;
 
-// Keys serve several record types; the number of each is the first of them.
+// A key may serve several record types; it is declared with the first of them.
 wire! {
-    /// Which consumer group.
+    /// The key of a record about a consumer group.
     record ConsumerGroupKey 3, 0..=0, flexible never {
         group: String,
     }
 
-    /// Which member of a consumer group.
+    /// The key of a record about a consumer group member.
     record ConsumerMemberKey 5, 0..=0, flexible never {
         group: String,
         member: String,
     }
 
-    /// Which regular expression of a consumer group.
+    /// The key of a record about a consumer group's regular expression.
     record RegularExpressionKey 16, 0..=0, flexible never {
         group: String,
         pattern: String,
@@ -24,9 +24,9 @@ wire! {
 
     /// A consumer group.
     record ConsumerGroupMetadataValue 3, 0..=0, flexible 0 {
-        /// Goes up whenever the members are to be assigned anew.
+        /// The group epoch, which is bumped whenever a new assignment is needed.
         epoch: i32,
-        /// Of the topics that the group reads, with their partitions; 0 for unknown.
+        /// A hash of the subscribed topics and their partitions; 0 for unknown.
         metadata_hash: i64 [tag 0, ignorable],
     }
 
@@ -43,7 +43,7 @@ wire! {
         partition_metadata: Vec<PartitionRacks>,
     }
 
-    /// Where the replicas of a partition are.
+    /// The racks of a partition's replicas.
     struct PartitionRacks {
         partition: i32,
         racks: Vec<String>,
@@ -58,36 +58,36 @@ wire! {
         client_host: String,
         subscribed_topic_names: Vec<String>,
         subscribed_topic_regex: Option<String> = None,
-        /// How long it may take to give partitions up, milliseconds.
+        /// How long the member may take to revoke partitions, in milliseconds.
         rebalance_timeout_ms: i32 = -1,
         server_assignor: Option<String> = None,
-        /// Of a member that speaks the classic protocol. Kafka takes the field's absence for one
-        /// that does, so null has to be said.
+        /// Set for a member that uses the classic protocol. Kafka reads a missing field as a
+        /// classic member, so null must be written explicitly.
         classic_member_metadata: Option<ClassicMemberMetadata> [tag 0]
             = Some(ClassicMemberMetadata::default()),
     }
 
-    /// What a member says in the classic protocol.
+    /// The metadata of a member that uses the classic protocol.
     struct ClassicMemberMetadata {
         session_timeout_ms: i32,
         supported_protocols: Vec<ClassicProtocol>,
     }
 
-    /// A way to assign that such a member supports.
+    /// An assignment protocol that a classic member supports.
     struct ClassicProtocol {
         name: String,
         metadata: Vec<u8>,
     }
 
-    /// What the members of a consumer group are to have.
+    /// The metadata of a consumer group's target assignment.
     record TargetAssignmentMetadataValue 6, 0..=0, flexible 0 {
-        /// The group's epoch that it was computed for.
+        /// The group epoch that the assignment was computed for.
         assignment_epoch: i32,
         /// When it was computed, Unix ms; 0 for unknown.
         assignment_timestamp: i64 [tag 0, ignorable],
     }
 
-    /// What a member is to have.
+    /// A member's target assignment.
     record TargetAssignmentMemberValue 7, 0..=0, flexible 0 {
         topic_partitions: Vec<AssignedPartitions>,
     }
@@ -98,31 +98,31 @@ wire! {
         partitions: Vec<i32>,
     }
 
-    /// What a member has.
+    /// A member's current assignment.
     record CurrentMemberAssignmentValue 8, 0..=0, flexible 0 {
         member_epoch: i32,
         previous_member_epoch: i32,
-        /// 0 stable, 1 gives partitions up, 2 waits for others to.
+        /// 0 stable, 1 is revoking partitions, 2 waits for other members to revoke theirs.
         state: i8,
         assigned_partitions: Vec<HeldPartitions>,
-        /// It has them until it says that it has not.
+        /// The member still owns these partitions until it acknowledges their revocation.
         partitions_pending_revocation: Vec<HeldPartitions>,
     }
 
-    /// Partitions of a topic that a member has.
+    /// The partitions of one topic that a member owns.
     struct HeldPartitions {
         topic_id: Uuid,
         partitions: Vec<i32>,
-        /// Since which epoch of the member it has each; null for unknown.
+        /// For each partition, the member epoch in which it was assigned; null for unknown.
         assignment_epochs: Option<Vec<i32>> [tag 0, ignorable] = None,
     }
 
-    /// The topics that a regular expression stands for.
+    /// The topics that a regular expression matches.
     record RegularExpressionValue 16, 0..=0, flexible 0 {
         topics: Vec<String>,
-        /// Of the metadata that they were found in: an offset.
+        /// The metadata offset at which the expression was resolved.
         version: i64,
-        /// When, Unix ms.
+        /// When the expression was resolved, Unix ms.
         timestamp: i64,
     }
 }

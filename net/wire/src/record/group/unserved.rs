@@ -1,25 +1,27 @@
-//! Share groups (KIP-932) and streams groups (KIP-1071): of their records only the group's id is read.
+//! Share groups (KIP-932) and streams groups (KIP-1071) are not served. Only the group id is read
+//! from their records.
 
 use crate::cursor::Cursor;
 
-/// What a record of a share or streams group says of the group's id.
+/// What a record of a share or streams group implies about its group id.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum UnservedGroup {
-    /// A share group has the id.
+    /// A share group uses the id.
     Share(String),
-    /// A streams group has the id.
+    /// A streams group uses the id.
     Streams(String),
     /// The group was deleted, and its id is free.
     Deleted(String),
 }
 
 impl UnservedGroup {
-    /// Reads the record. None for other types, and for tombstones of what a group consists of.
+    /// Reads the group id from a record. Returns `None` for other record types, and for tombstones
+    /// that delete only a part of a group.
     #[must_use]
     pub fn of_record(key: &[u8], value: Option<&[u8]>) -> Option<Self> {
         let mut cur = Cursor::new(key);
         let record_type = cur.i16().ok()?;
-        // The first field of every such key.
+        // The group id is the first field of all these keys.
         let mut group = || {
             let len = usize::try_from(cur.i16().ok()?).ok()?;
             String::from_utf8(cur.take(len).ok()?.to_vec()).ok()

@@ -70,7 +70,7 @@ fn only_news_is_said_again() {
         sessions.settle(id, 1, &[records, status_of(0), status_of(5)]),
         Ok(vec![true, false, true])
     );
-    // What got records is served last.
+    // A partition that returned records is served last.
     let goes = sessions.resume(at(2), request(id, 2));
     assert_eq!(goes, Ok(Resumed::Goes(vec![asked("t", 1), asked("t", 2), asked("t", 0)])));
     assert_eq!(
@@ -102,7 +102,7 @@ fn requests_change_what_is_read() {
     let changed = vec![moved.clone(), asked("u", 5)];
     let resumed = sessions.resume(at(1), Resuming { changed, forgotten, ..request(id, 1) });
     assert_eq!(resumed, Ok(Resumed::Goes(vec![moved, asked("u", 5)])));
-    // The new one is said whatever there is to say.
+    // A newly added partition is always included in the response.
     assert_eq!(sessions.settle(id, 1, &[status_of(0), status_of(0)]), Ok(vec![false, true]));
     let forgotten = vec![(asked("t", 0).topic, 1), (asked("u", 0).topic, 5)];
     let resumed = sessions.resume(at(2), Resuming { forgotten, ..request(id, 2) });
