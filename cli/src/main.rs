@@ -29,7 +29,7 @@ fn main() -> ExitCode {
     if let Command::Serve(args) = &command {
         return serve::run(args);
     }
-    die_with_the_pipe();
+    restore_default_sigpipe();
     let outcome = match command {
         Command::Serve(_) => unreachable!("returned above"),
         Command::Topic(command) => cmd::topic::run(command),
@@ -71,7 +71,7 @@ fn main() -> ExitCode {
 
 /// Restores the default action of SIGPIPE. Rust ignores it, so printing to a closed pipe would
 /// panic. A command such as `odradek topic list | head -1` should exit silently instead.
-fn die_with_the_pipe() {
+fn restore_default_sigpipe() {
     // SAFETY: sets a signal's disposition to the default one; no handler, no memory involved.
     unsafe {
         libc::signal(libc::SIGPIPE, libc::SIG_DFL);

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use crate::keys::Settings;
-use crate::logins::OfListeners;
+use crate::logins::PerListenerSettings;
 
 /// The limits set under `listener.name.<listener>.`. The broker-wide limits apply as well.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -15,7 +15,7 @@ pub struct ListenerLimits {
 }
 
 impl ListenerLimits {
-    pub(crate) fn read(set: &OfListeners, listener: &str) -> Self {
+    pub(crate) fn read(set: &PerListenerSettings, listener: &str) -> Self {
         let number = |key| set.find(listener, "", key)?.0.reveal().trim().parse().ok();
         Self {
             connections: number("max.connections"),

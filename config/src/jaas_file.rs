@@ -8,7 +8,7 @@ use std::fs;
 use crate::client::module_of;
 use crate::error::{LoadError, Origin};
 use crate::listener::Listener;
-use crate::logins::{JAAS, MechanismKind, OfListeners};
+use crate::logins::{JAAS, MechanismKind, PerListenerSettings};
 use crate::{jaas, text};
 
 /// The environment variable with the JVM's options.
@@ -31,7 +31,7 @@ pub(crate) fn path_in(options: &str) -> Option<String> {
 pub(crate) fn apply<'a>(
     path: Option<&str>,
     listeners: impl Iterator<Item = &'a Listener>,
-    of_listeners: &mut OfListeners,
+    of_listeners: &mut PerListenerSettings,
 ) -> Result<Option<String>, LoadError> {
     let Some(path) = path else { return Ok(None) };
     let origin = Origin::Environment(VARIABLE.to_owned());

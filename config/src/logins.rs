@@ -97,7 +97,7 @@ impl fmt::Debug for Secret {
 
 /// The per-listener settings (`listener.name.…`).
 #[derive(Debug, Default)]
-pub(crate) struct OfListeners(BTreeMap<Place, (Secret, Origin)>);
+pub(crate) struct PerListenerSettings(BTreeMap<Place, (Secret, Origin)>);
 
 /// Identifies a per-listener setting by listener, mechanism and key.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -109,7 +109,7 @@ struct Place {
     key: &'static str,
 }
 
-impl OfListeners {
+impl PerListenerSettings {
     /// Adds a per-listener key, given without the `listener.name.` prefix. The error does not show
     /// the value.
     pub(crate) fn put(&mut self, name: &str, text: &str, origin: Origin) -> Result<(), String> {

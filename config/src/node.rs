@@ -13,7 +13,7 @@ use crate::keys::{self, Settings};
 use crate::layer::{Layers, Static};
 use crate::listener::{self, Advertised, Fault, HostName, HostPort, Listener, Listeners};
 use crate::load::ConfigBuilder;
-use crate::logins::{Logins, OfListeners, Secret};
+use crate::logins::{Logins, PerListenerSettings, Secret};
 use crate::memory::CoreMemory;
 use crate::quorum::{self, Members, Roles, Voter};
 use crate::stores::{self, Stores};
@@ -73,7 +73,7 @@ struct AtStart {
 #[derive(Debug, Default)]
 pub(crate) struct Start {
     pub(crate) fixed: BTreeMap<&'static str, Static>,
-    pub(crate) of_listeners: OfListeners,
+    pub(crate) of_listeners: PerListenerSettings,
     /// The path that `KAFKA_OPTS` names.
     pub(crate) jaas_file: Option<String>,
     /// See [`AtStart::idle`].

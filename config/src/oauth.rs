@@ -8,7 +8,7 @@ use std::time::Duration;
 use crate::error::{LoadError, Origin};
 use crate::jaas;
 use crate::keys::Settings;
-use crate::logins::{JAAS, OfListeners, Secret};
+use crate::logins::{JAAS, PerListenerSettings, Secret};
 use crate::tls::StoreAt;
 use crate::value::{self, Value};
 
@@ -56,7 +56,7 @@ pub(crate) fn path_of(url: &str) -> Option<PathBuf> {
 /// Reads the token validation settings of this listener.
 pub(crate) fn read(
     settings: &Settings,
-    of_listeners: &OfListeners,
+    of_listeners: &PerListenerSettings,
     listener: &str,
 ) -> Result<OAuth, LoadError> {
     let own = |key| {
@@ -98,7 +98,7 @@ pub(crate) fn read(
 }
 
 /// The trust store for the JWKS URL. As in Kafka, it is set by an option of the login module.
-fn trusted(of_listeners: &OfListeners, listener: &str) -> Option<StoreAt> {
+fn trusted(of_listeners: &PerListenerSettings, listener: &str) -> Option<StoreAt> {
     let (line, _) = of_listeners.find(listener, "oauthbearer", JAAS)?;
     let mut options = jaas::parse(line.reveal()).ok()?.options;
     let path = options.remove("ssl.truststore.location")?.into();

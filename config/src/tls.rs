@@ -9,7 +9,7 @@ use crate::error::{LoadError, Origin};
 use crate::keys;
 use crate::layer::Layers;
 use crate::listener::{Listener, ListenerSecurity};
-use crate::logins::{OfListeners, Secret};
+use crate::logins::{PerListenerSettings, Secret};
 use crate::value::{self, Value};
 
 /// TLS on one listener.
@@ -48,14 +48,14 @@ pub enum StoreAt {
 /// Looks up the TLS keys for one listener.
 struct Reader<'a> {
     listener: &'a Listener,
-    of_listeners: &'a OfListeners,
+    of_listeners: &'a PerListenerSettings,
     layers: &'a Layers,
 }
 
 /// Reads the TLS settings of all listeners that use TLS, by listener name.
 pub(crate) fn read_all(
     listeners: &[Listener],
-    of_listeners: &OfListeners,
+    of_listeners: &PerListenerSettings,
     layers: &Layers,
 ) -> Result<BTreeMap<String, Tls>, LoadError> {
     let mut secured = BTreeMap::new();
@@ -69,7 +69,7 @@ pub(crate) fn read_all(
 /// Reads a listener's TLS settings, or `None` if it has no TLS.
 fn read(
     listener: &Listener,
-    of_listeners: &OfListeners,
+    of_listeners: &PerListenerSettings,
     layers: &Layers,
 ) -> Result<Option<Tls>, LoadError> {
     if !listener.security.is_tls() {
@@ -122,7 +122,7 @@ pub(crate) fn admin_listener() -> Listener {
 pub(crate) fn outgoing(
     listener: &Listener,
     mechanism: &str,
-    of_listeners: &OfListeners,
+    of_listeners: &PerListenerSettings,
     layers: &Layers,
 ) -> Result<ClientSecurity, LoadError> {
     let reader = Reader { listener, of_listeners, layers };
@@ -195,7 +195,7 @@ impl Reader<'_> {
 /// with the reason.
 pub(crate) fn overridden(
     listener: &Listener,
-    of_listeners: &OfListeners,
+    of_listeners: &PerListenerSettings,
     layers: &Layers,
 ) -> Vec<(String, &'static str)> {
     let reader = Reader { listener, of_listeners, layers };

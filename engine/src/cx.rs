@@ -7,7 +7,7 @@ use crate::batch::Scratch;
 use crate::buf::{ChunkPool, PoolUsage};
 use crate::cache::{Cold, SegmentUid, TailBudget};
 use crate::log::open_files::OpenFiles;
-use crate::log::shelf::Shelf;
+use crate::log::segment_lru::Shelf;
 use crate::log::{Alarm, ShelfLimits};
 use crate::metrics;
 use crate::producer::ProducerLimits;

@@ -9,9 +9,9 @@ use rustix::process::Signal;
 
 use crate::compare::CompareOptions;
 use crate::control::Control;
+use crate::disk_idle;
 use crate::figure::main_load;
 use crate::report::table;
-use crate::rest;
 use crate::run::{RunOptions, run};
 use crate::start::{Broker, StartSpec};
 use crate::units::{Bytes, Span, nanos};
@@ -49,7 +49,7 @@ fn one(
     fill.topic.prefill = backlog;
     p99(&fill, &loading)?;
     rustix::fs::sync();
-    rest::wait(&options.places.home)?;
+    disk_idle::wait(&options.places.home)?;
     let clients = Workload { duration: span, ..Workload::parse("clients", CLIENTS)? };
     let before = p99(&clients, &loading)?;
     let (took, during, stall) = thread::scope(|scope| {
@@ -58,7 +58,7 @@ fn one(
             come_back(&mut cluster)
         });
         let during = scope.spawn(|| p99(&clients, &loading));
-        let stall = rest::longest_write(&options.places.home, || during.is_finished());
+        let stall = disk_idle::longest_write(&options.places.home, || during.is_finished());
         let joined = "it does not panic";
         (returning.join().expect(joined), during.join().expect(joined), stall)
     });

@@ -13,7 +13,6 @@ use crate::compare::{CompareOptions, Compared, Comparison, Contestant, compare};
 use crate::connect;
 use crate::figure::main_load;
 use crate::goals::{self, LIFE};
-use crate::life;
 use crate::limit;
 use crate::machine::Machine;
 use crate::measure::hlog;
@@ -24,6 +23,7 @@ use crate::report::{html, markdown, table};
 use crate::run::{RunOptions, run};
 use crate::saturate::{Bound, search};
 use crate::start::{Places, Program, StartSpec, Tls, own_program};
+use crate::startup;
 use crate::units::{Bytes, Span, digits, nanos};
 use crate::workload::{BUILTIN, Workload};
 
@@ -419,7 +419,7 @@ fn print_table(args: &TableArgs) -> Result<()> {
     })?;
     if names.contains(&LIFE) {
         let log = if args.quick { QUICK_LOG } else { FULL_LOG };
-        let life = life::measure(&options, log);
+        let life = startup::measure(&options, log);
         println!("{}", table::compared(&shown, &life));
         comparison.workloads.push(life);
     }

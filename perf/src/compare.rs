@@ -7,9 +7,9 @@ use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 
 use crate::access::Access;
+use crate::disk_idle;
 use crate::limit::{self, Ceiling, Limit, Limits};
 use crate::machine::Machine;
-use crate::rest;
 use crate::result::RunResult;
 use crate::run::{RunOptions, run};
 use crate::start::{Broker, Places, StartSpec};
@@ -197,7 +197,7 @@ fn rounds(workload: &Workload, options: &CompareOptions, compared: &mut Compared
             // one.
             rustix::fs::sync();
             let disk_rested = match live {
-                Live::Started(..) => Some(rest::wait(&options.places.home)?),
+                Live::Started(..) => Some(disk_idle::wait(&options.places.home)?),
                 Live::Running(..) => None,
             };
             results.push(RunResult { disk_rested, ..one(workload, live, round, options)? });

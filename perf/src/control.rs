@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use config::client::ClientLogin;
 use security::client::{ClientStream, Exchange};
-use wire::client::{Client, Versions, answer_length};
+use wire::client::{Client, Versions, response_length};
 use wire::error_code::ErrorCode;
 use wire::header::RequestHeader;
 use wire::msg::Request;
@@ -148,7 +148,7 @@ impl Control {
         self.stream.flush()?;
         let mut prefix = [0; 4];
         self.stream.read_exact(&mut prefix)?;
-        self.answer.resize(answer_length(prefix, ANSWER_MAX)?, 0);
+        self.answer.resize(response_length(prefix, ANSWER_MAX)?, 0);
         self.stream.read_exact(&mut self.answer)?;
         Ok(())
     }

@@ -156,7 +156,7 @@ fn fetch(control: &mut Control, topic: &TopicView, open: &mut [Reader]) -> Resul
                 "the broker rejected an offset within the log"
             );
             (reader.next, reader.from) = (part.log_start_offset, part.log_start_offset);
-            reader.checker.forgive_the_past();
+            reader.checker.reset_lanes();
             moved = true;
             continue;
         }

@@ -22,7 +22,7 @@ use crate::load::fetch::{Fetch, FetchPlan, Group, Place, Slot};
 use crate::load::link::Link;
 use crate::load::member::Settling;
 use crate::load::produce::{RawPlan, RawProduce, Sender};
-use crate::load::template::{FetchTemplate, Mold, ProduceTemplate};
+use crate::load::template::{BatchTemplate, FetchTemplate, ProduceTemplate};
 use crate::load::worker::Part;
 use crate::load::{Load, share};
 use crate::workload::{From, Kind, Produce, Workload};
@@ -98,7 +98,7 @@ impl Setup<'_> {
         threads: &mut [Vec<Part>],
     ) -> Result<()> {
         let version = self.control.versions().of::<ProduceRequest<'_>>()?;
-        let mold = Mold::new(spec, (self.clock.now() / 1_000_000) as i64)?;
+        let mold = BatchTemplate::new(spec, (self.clock.now() / 1_000_000) as i64)?;
         let brokers = brokers(self.topic);
         let mut templates = Vec::new();
         let mut of_broker = Vec::new();

@@ -152,7 +152,7 @@ impl Checker {
     }
 
     /// Resets all lanes, because retention deleted the next records.
-    pub(crate) fn forgive_the_past(&mut self) {
+    pub(crate) fn reset_lanes(&mut self) {
         self.starts_anywhere = true;
         self.lanes.clear();
     }
@@ -161,7 +161,7 @@ impl Checker {
     /// can.
     pub(crate) fn skip(&mut self, sent: &[(u32, u64)], failed: &HashSet<(u32, u64)>) {
         self.count_gaps(sent, failed);
-        self.forgive_the_past();
+        self.reset_lanes();
         self.skipped = true;
     }
 

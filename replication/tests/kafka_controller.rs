@@ -11,8 +11,8 @@ use replication::controller::activate::RegisterController;
 use replication::controller::brokers::RegisterBroker;
 use replication::controller::configs::{AlterConfigs, AlterResource, ConfigsChange};
 use replication::controller::create::{CreateTopics, NewTopic};
+use replication::controller::create_partitions::{CreatePartitions, GrowTopic};
 use replication::controller::delete::TopicRef;
-use replication::controller::grow::{CreatePartitions, GrowTopic};
 use replication::controller::heartbeat::Heartbeat;
 use replication::controller::{
     Controller, ControllerOptions, Decision, Random, SESSION_TIMEOUT, Turn,

@@ -19,7 +19,7 @@ pub(crate) use group::{GroupCommand, ResetArgs};
 pub(crate) use quorum::QuorumCommand;
 pub(crate) use reset::ResetTo;
 pub(crate) use scrub::ScrubArgs;
-pub(crate) use security::{AclCommand, Deed, QuotaCommand, Rule, SecureCommand, UserCommand};
+pub(crate) use security::{AclAction, AclCommand, QuotaCommand, Rule, SecureCommand, UserCommand};
 pub(crate) use txn::TxnCommand;
 
 use crate::client::member::Protocol;

@@ -100,16 +100,16 @@ pub(crate) struct Rule {
 
 /// A comma-separated list of actions.
 #[derive(Debug, Clone)]
-pub(crate) struct Actions(pub(crate) Vec<Deed>);
+pub(crate) struct Actions(pub(crate) Vec<AclAction>);
 
 impl FromStr for Actions {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let one = |name| <Deed as ValueEnum>::from_str(name, true);
+        let one = |name| <AclAction as ValueEnum>::from_str(name, true);
         let all: Result<_, _> = text.split(',').map(one).collect();
         all.map(Self).map_err(|_| {
-            let known = Deed::value_variants().iter().filter_map(ValueEnum::to_possible_value);
+            let known = AclAction::value_variants().iter().filter_map(ValueEnum::to_possible_value);
             let known: Vec<_> = known.map(|value| value.get_name().to_owned()).collect();
             format!("the actions are: {}", known.join(", "))
         })
@@ -118,7 +118,7 @@ impl FromStr for Actions {
 
 /// An action that an ACL allows or denies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Deed {
+pub(crate) enum AclAction {
     /// The operations needed to write to a topic, and to create it.
     Produce,
     /// The operations needed to read a topic as a member of a group.

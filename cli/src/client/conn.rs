@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Error, Result, bail};
 use config::client::ClientLogin;
 use security::client::{ClientStream, Exchange, Security};
-use wire::client::{Client, answer_length};
+use wire::client::{Client, response_length};
 use wire::error_code::ErrorCode;
 use wire::msg::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 use wire::msg::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
@@ -176,7 +176,7 @@ impl Conn {
     fn receive(&mut self) -> Result<()> {
         let mut prefix = [0; 4];
         self.stream.read_exact(&mut prefix).context("the broker closed the connection")?;
-        let len = answer_length(prefix, RESPONSE_BYTES_MAX)?;
+        let len = response_length(prefix, RESPONSE_BYTES_MAX)?;
         self.response.clear();
         let got =
             Read::by_ref(&mut self.stream).take(len as u64).read_to_end(&mut self.response)?;

@@ -52,13 +52,13 @@ pub(crate) enum Note {
     /// The requested offset is below the log start offset, which is used instead.
     BelowStart(TopicPartition, i64),
     /// No record is at or after the requested time, so the log end offset is used.
-    NothingSoLate(TopicPartition),
+    NoRecordAtTime(TopicPartition),
 }
 
 /// A shift needs a committed offset to start from.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("Cannot shift offset for partition {0} since there is no current committed offset")]
-pub(crate) struct NowhereYet(TopicPartition);
+pub(crate) struct NoCommittedOffset(TopicPartition);
 
 /// Whether a group in this state has no members, so that its offsets may be reset.
 pub(crate) fn is_inactive(state: &str) -> bool {
@@ -96,7 +96,7 @@ pub(crate) fn plan(
             let now = groups.offsets(group)?;
             let shifted = partitions.into_iter().map(|at| match now.get(&at) {
                 Some(committed) => Ok((at, committed.offset.saturating_add(*by))),
-                None => Err(NowhereYet(at)),
+                None => Err(NoCommittedOffset(at)),
             });
             let shifted = shifted.collect::<Result<_, _>>()?;
             within(groups, shifted)
@@ -176,7 +176,7 @@ fn at_time(groups: &mut Groups, partitions: &BTreeSet<TopicPartition>, ms: i64) 
         let offset = match found {
             Ok(found) if found.offset >= 0 => found.offset,
             Ok(_) => {
-                plan.notes.push(Note::NothingSoLate(at.clone()));
+                plan.notes.push(Note::NoRecordAtTime(at.clone()));
                 ends[&at]
             }
             Err(refusal) => return Err(refusal).with_context(|| at.to_string()),

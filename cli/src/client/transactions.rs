@@ -12,7 +12,7 @@ use wire::msg::list_transactions::{ListTransactionsRequest, ListTransactionsResp
 
 use super::cluster::{Cluster, host_port};
 use super::conn::{Conn, check, check_with, code_of, refused};
-use super::groups::is_coordinators;
+use super::groups::is_coordinator_error;
 use super::partitions::TopicPartition;
 
 /// A transactional id in a ListTransactions response.
@@ -118,7 +118,8 @@ fn ask<T>(
     loop {
         let (broker, at) = coordinator(cluster, id)?;
         let outcome = cluster.broker_at(broker, &at).and_then(&mut request);
-        let may_pass = |code| is_coordinators(code) || code == ErrorCode::CONCURRENT_TRANSACTIONS;
+        let may_pass =
+            |code| is_coordinator_error(code) || code == ErrorCode::CONCURRENT_TRANSACTIONS;
         match outcome {
             Err(failure) if may_pass(code_of(&failure)) && Instant::now() < deadline => {
                 thread::sleep(RETRY_PAUSE);

@@ -7,7 +7,7 @@ use replication::image::matches_no_topic;
 use security::tls::principal_mistake;
 
 use super::{principal, table};
-use crate::args::{AclCommand, Deed, Rule};
+use crate::args::{AclAction, AclCommand, Rule};
 use crate::client::acls::{self, Acl};
 
 /// Runs one of the acl commands.
@@ -138,23 +138,23 @@ fn entries(rule: &Rule, principal: &str, permission: i8) -> Result<Vec<Acl>> {
 }
 
 /// Kafka's operation codes for an action. Read and Write imply Describe.
-fn operations(action: Deed, resource_type: i8) -> &'static [i8] {
+fn operations(action: AclAction, resource_type: i8) -> &'static [i8] {
     match (action, resource_type) {
-        (Deed::Produce, TOPIC) => &[4, 5],
-        (Deed::Produce, TRANSACTIONAL_ID) => &[4],
-        (Deed::Consume, TOPIC | GROUP) => &[3],
-        (Deed::Produce | Deed::Consume, _) => &[],
-        (Deed::All, _) => &[2],
-        (Deed::Read, _) => &[3],
-        (Deed::Write, _) => &[4],
-        (Deed::Create, _) => &[5],
-        (Deed::Delete, _) => &[6],
-        (Deed::Alter, _) => &[7],
-        (Deed::Describe, _) => &[8],
-        (Deed::ClusterAction, _) => &[9],
-        (Deed::DescribeConfigs, _) => &[10],
-        (Deed::AlterConfigs, _) => &[11],
-        (Deed::IdempotentWrite, _) => &[12],
+        (AclAction::Produce, TOPIC) => &[4, 5],
+        (AclAction::Produce, TRANSACTIONAL_ID) => &[4],
+        (AclAction::Consume, TOPIC | GROUP) => &[3],
+        (AclAction::Produce | AclAction::Consume, _) => &[],
+        (AclAction::All, _) => &[2],
+        (AclAction::Read, _) => &[3],
+        (AclAction::Write, _) => &[4],
+        (AclAction::Create, _) => &[5],
+        (AclAction::Delete, _) => &[6],
+        (AclAction::Alter, _) => &[7],
+        (AclAction::Describe, _) => &[8],
+        (AclAction::ClusterAction, _) => &[9],
+        (AclAction::DescribeConfigs, _) => &[10],
+        (AclAction::AlterConfigs, _) => &[11],
+        (AclAction::IdempotentWrite, _) => &[12],
     }
 }
 

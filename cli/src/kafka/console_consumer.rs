@@ -191,7 +191,7 @@ fn plan(options: &Options) -> Result<Plan, Failed> {
         start: start(options)?,
         creates,
     };
-    properties.pass_over_rest()?;
+    properties.warn_or_reject_rest()?;
     Ok(plan)
 }
 

@@ -160,7 +160,7 @@ fn producer(
         )
         .unwrap_or(default.request_timeout),
     };
-    properties.pass_over_rest()?;
+    properties.warn_or_reject_rest()?;
     Ok((how, millis(options.timeout.or(linger)).unwrap_or(LINGER), access))
 }
 

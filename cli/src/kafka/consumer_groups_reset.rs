@@ -11,7 +11,9 @@ use super::consumer_groups::{Options as Command, names_of};
 use crate::args::ResetTo;
 use crate::client::conn::{code_of, refusal};
 use crate::client::groups::Groups;
-use crate::client::reset::{Note, NowhereYet, Offsets, Plan, Scope, Target, is_inactive, plan};
+use crate::client::reset::{
+    NoCommittedOffset, Note, Offsets, Plan, Scope, Target, is_inactive, plan,
+};
 use crate::client::{plan_file, times};
 use crate::cmd::group::reset::commit;
 
@@ -44,7 +46,7 @@ pub(super) fn run(groups: &mut Groups, command: &Command) -> Result<Result<()>, 
     check(command)?;
     match reset(groups, command) {
         // Kafka treats a shift without a committed offset as a usage error.
-        Err(error) if error.is::<NowhereYet>() => Err(error.to_string().into()),
+        Err(error) if error.is::<NoCommittedOffset>() => Err(error.to_string().into()),
         done => Ok(done),
     }
 }
@@ -170,7 +172,7 @@ fn target(to: &ResetTo) -> Result<Target> {
 
 fn tell(note: &Note, offsets: &Offsets) {
     match note {
-        Note::NothingSoLate(at) => println!(
+        Note::NoRecordAtTime(at) => println!(
             "\nWarn: Partition {} from topic {} is empty. Falling back to latest known offset.",
             at.partition, at.topic
         ),

@@ -160,7 +160,7 @@ impl Server {
         }
         let servers = self.bootstrap_server.as_deref().unwrap_or_default();
         let access = properties.access(servers, ADMIN_CLIENT_ID)?;
-        properties.pass_over_rest()?;
+        properties.warn_or_reject_rest()?;
         Ok(Cluster::connect(access).map_err(short)?)
     }
 }

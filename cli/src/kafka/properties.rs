@@ -112,7 +112,7 @@ impl Properties {
 
     /// Warns about remaining properties that have no effect here, as Kafka's clients do for unknown
     /// ones, and rejects the others.
-    pub(super) fn pass_over_rest(mut self) -> Result<(), Failed> {
+    pub(super) fn warn_or_reject_rest(mut self) -> Result<(), Failed> {
         let unused: Vec<_> = self
             .left
             .extract_if(.., |key, _| is_indifferent(key))
@@ -249,7 +249,7 @@ mod tests {
         let of = |given: &str| {
             let mut properties = Properties::new("--command-property");
             properties.add(&["linger.ms=5".into(), given.into()]).expect("properties");
-            properties.pass_over_rest().map_err(|refused| refused.0)
+            properties.warn_or_reject_rest().map_err(|refused| refused.0)
         };
         assert_eq!(of("ssl.truststore.location=x"), Ok(()));
         for given in ["max.pol.records=1", "interceptor.classes=x", "transactional.id=x"] {
@@ -271,7 +271,7 @@ mod tests {
         ] {
             std::fs::write(&file, text).expect("writable");
             let properties = Properties::of("--command-config", Some(file.path()), &[]);
-            let error = properties.expect("a file").pass_over_rest().expect_err(text).0;
+            let error = properties.expect("a file").warn_or_reject_rest().expect_err(text).0;
             assert!(error.contains(why) && !error.contains("zebra7"), "{error}");
         }
         let error = Properties::new("").add(&["ssl.key.password zebra7".into()]).expect_err("no =");

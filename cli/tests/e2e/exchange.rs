@@ -10,7 +10,7 @@ use rdkafka::message::Message;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer as _};
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 
-use crate::kafkas_own;
+use crate::kafka_only_data;
 use crate::support::broker::{self, Broker, data_of};
 use crate::support::client::{self, Record, consume, consumer, create_topic, produce};
 use crate::support::java::Java;
@@ -105,24 +105,24 @@ fn kafka_boots_on_our_directory_and_we_on_it_again() {
 fn we_boot_on_kafkas_directory() {
     let Some(java) = Java::get() else { return };
     let home = broker::home();
-    let settings = kafkas_own::tiers(java, home.path());
+    let settings = kafka_only_data::tiers(java, home.path());
     let settings: Vec<&str> = settings.iter().map(String::as_str).collect();
     let kafka = Kafka::boot(java, home.path(), &data_of(&home), &settings);
     fill(kafka.address());
     assert_groups_go_on(kafka.address(), 0);
-    let open = kafkas_own::fill(java, kafka.address(), &data_of(&home));
+    let open = kafka_only_data::fill(java, kafka.address(), &data_of(&home));
     kafka.stop();
     drop(open);
-    kafkas_own::age(&data_of(&home));
-    kafkas_own::assert_adopted(java, &data_of(&home));
+    kafka_only_data::age(&data_of(&home));
+    kafka_only_data::assert_adopted(java, &data_of(&home));
     let broker = Broker::on(home, &[]);
-    kafkas_own::assert_here(java, &broker);
+    kafka_only_data::assert_here(java, &broker);
     assert_groups_go_on(broker.address(), 10);
     assert_filled(broker.address());
     let home = broker.stop_for_home();
     // Kafka starts again on the directory that Odradek has changed.
     let kafka = Kafka::boot(java, home.path(), &data_of(&home), &settings);
-    kafkas_own::assert_back(java, kafka.address());
+    kafka_only_data::assert_back(java, kafka.address());
     assert_groups_go_on(kafka.address(), 20);
     let messages = consume(kafka.address(), "new", 0, Offset::Beginning, 1);
     assert_eq!(client::payloads(&messages), [b"more"]);

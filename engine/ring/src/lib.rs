@@ -17,7 +17,7 @@
 //!   across sleeps.
 //! - **Barriers.** See `barrier`.
 //!
-//! [`asked`] holds the decisions and the knowledge of glommio's behaviour. This file holds the
+//! [`filter`] holds the decisions and the knowledge of glommio's behaviour. This file holds the
 //! wrapped calls.
 //!
 //! To rule this crate out when a core hangs, build without it:
@@ -26,9 +26,9 @@
 #![cfg(not(plain_glommio))]
 #![allow(unsafe_code)]
 
-mod asked;
 #[cfg(target_arch = "x86_64")]
 mod barrier;
+mod filter;
 mod layout;
 
 use std::cell::{RefCell, UnsafeCell};
@@ -38,7 +38,7 @@ use std::{io, mem, slice};
 // Links glommio, whose C library defines the calls that are wrapped here.
 use glommio as _;
 
-use self::asked::{Rings, WATCH};
+use self::filter::{Rings, WATCH};
 use self::layout::{Cqe, GetEvents, Params, Sqe, Timespec, Uring};
 
 thread_local! {

@@ -19,12 +19,12 @@ use std::hash::Hasher as _;
 
 use twox_hash::XxHash32;
 
+use super::compact::put_record;
 use super::header::{
     Attributes, BatchError, BatchHeader, HEADER_BYTES, LENGTH_PREFIX_BYTES, NO_SEQUENCE,
     NO_TIMESTAMP, TimestampType, seal,
 };
 use super::records::{Headers, Record};
-use super::sift::put_record;
 use crate::checksum::crc32c_append;
 use crate::compress::{Codec, Codecs, Compression, DecompressError};
 use crate::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};

@@ -6,13 +6,13 @@
 //! compaction, and [`legacy`] reads the older formats. Nothing here does I/O or reads a clock.
 
 pub mod builder;
+pub(crate) mod compact;
 pub mod control;
 pub mod header;
 pub mod legacy;
 pub mod records;
 mod scratch;
 pub mod search;
-pub(crate) mod sift;
 pub mod validate;
 mod varint;
 

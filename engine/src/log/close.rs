@@ -50,7 +50,7 @@ impl Log {
             }
             active.finish_time_index();
             active.close_sidecar();
-            leaving.files = self.files_beside(&active).await;
+            leaving.files = self.side_files_to_save(&active).await;
         }
         leaving.files.extend(self.epochs_to_save().map(|(path, text, _)| (path, text)));
         self.site.dir().leave_behind(leaving).await?;
@@ -96,7 +96,7 @@ impl Log {
 
     /// The side files to write for the active segment when the log closes. A sidecar whose file
     /// only needs extending is written here instead.
-    async fn files_beside(&self, segment: &Rc<Segment>) -> Vec<(PathBuf, Vec<u8>)> {
+    async fn side_files_to_save(&self, segment: &Rc<Segment>) -> Vec<(PathBuf, Vec<u8>)> {
         let (offsets, times) = segment
             .with_indexes(|indexes| (indexes.offsets.encode(0), indexes.times.encode(0)))
             .unwrap_or_default();

@@ -123,7 +123,7 @@ impl Log {
         }
         self.is_long.set(false);
         match appender.cut().await {
-            Ok(_) => self.active().spare_file(),
+            Ok(_) => self.active().close_file_unless_pinned(),
             Err(error) => {
                 self.fail(&format!("cannot truncate a segment to the end of its records: {error}"));
             }

@@ -52,7 +52,7 @@ pub(crate) struct LogSpec {
     /// All names and files in the log directory were durable when this run began.
     pub(crate) settled: bool,
     /// Whether the last process to use the directory shut down cleanly.
-    pub(crate) closed_in_order: bool,
+    pub(crate) had_clean_shutdown: bool,
 }
 
 /// Removes leftovers from a log's directory: files that awaited removal when the last process
@@ -163,7 +163,7 @@ impl Log {
         if is_saved {
             log.saved.set(Some(log.extent()));
         }
-        log.active().spare_file();
+        log.active().close_file_unless_pinned();
         spec.dir.register(&log);
         log.continue_repairs();
         // Checkpoint the log start offset first: until then only the leftovers explain it.
@@ -441,7 +441,7 @@ impl Listing {
     fn is_complete(&self, log: &Recovered, spec: &LogSpec) -> bool {
         let Some((&base, segment)) = log.segments.last_key_value() else { return false };
         let has = |kind| self.beside.contains(&(kind, base));
-        let is_unread = spec.closed_in_order && log.report.rescanned_bytes == 0;
+        let is_unread = spec.had_clean_shutdown && log.report.rescanned_bytes == 0;
         (segment.size() == 0 || is_unread)
             && has(FileKind::Index)
             && has(FileKind::TimeIndex)

@@ -52,7 +52,7 @@ impl OpenFiles {
             };
             let Some(first) = first else { return };
             if let Some(segment) = first.upgrade() {
-                segment.spare_file();
+                segment.close_file_unless_pinned();
             }
         }
     }

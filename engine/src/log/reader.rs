@@ -66,7 +66,7 @@ pub(crate) struct Bytes {
 impl Log {
     /// Reads batches from one segment, going to the disk if necessary.
     pub(crate) async fn read(self: &Rc<Self>, range: ReadRange) -> Result<Bytes, LogError> {
-        self.look_until(|log, windows| log.look_for(range, windows)).await
+        self.retry_lookup(|log, windows| log.look_for(range, windows)).await
     }
 
     /// Like `read`, but returns `None` unless everything is in memory.
@@ -113,7 +113,7 @@ impl Log {
     }
 
     /// Repeats the lookup `look`, loading whatever it reports as missing, until it succeeds.
-    pub(crate) async fn look_until<T>(
+    pub(crate) async fn retry_lookup<T>(
         self: &Rc<Self>,
         look: impl Fn(&Self, &Windows) -> Result<T, Missing>,
     ) -> Result<T, LogError> {

@@ -20,7 +20,7 @@ impl Log {
         self.truncate_to(offset).await?;
         self.clear_leftover().await?;
         self.appender().drain().await?;
-        self.appender().rest_and_settle().await;
+        self.appender().stop_and_await_growth().await;
         match self.begin_anew(offset).await {
             Ok(()) => Ok(()),
             Err(full @ LogError::DiskFull { .. }) => Err(full),

@@ -89,7 +89,7 @@ pub(crate) struct Segment {
     /// Whether the segment is closed but its side files are still being written, which also pins
     /// it.
     unsaved: Cell<bool>,
-    /// The segment's key in the core's [`Shelf`](super::shelf::Shelf).
+    /// The segment's key in the core's [`Shelf`](super::segment_lru::Shelf).
     pub(super) shelved: Cell<u64>,
     me: Weak<Self>,
 }
@@ -290,7 +290,7 @@ impl Segment {
     }
 
     /// Closes the file unless the segment is fully pinned. The next use reopens it.
-    pub(super) fn spare_file(&self) {
+    pub(super) fn close_file_unless_pinned(&self) {
         if self.hold.get() != Hold::All {
             self.close_file();
         }

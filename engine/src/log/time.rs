@@ -35,7 +35,7 @@ impl Log {
             });
             let mut position = from.unwrap_or(0);
             while position < segment.size() {
-                let found = self.look_until(|log, windows| {
+                let found = self.retry_lookup(|log, windows| {
                     log.look_newer(&segment, position, at_ms, log_start..below, windows)
                 });
                 let Some(place) = found.await? else { break };
@@ -70,7 +70,7 @@ impl Log {
             .with_indexes(|indexes| u64::from(indexes.offsets.floor(indexes.times.floor(at_ms))));
         let position = from.unwrap_or(0);
         let place = self
-            .look_until(|log, windows| {
+            .retry_lookup(|log, windows| {
                 log.look_newer(&segment, position, at_ms, log_start..below, windows)
             })
             .await?;
@@ -98,7 +98,7 @@ impl Log {
         if segment.newest().offset < below {
             return Ok(newest);
         }
-        self.look_until(|log, windows| log.look_newest(segment, below, windows)).await
+        self.retry_lookup(|log, windows| log.look_newest(segment, below, windows)).await
     }
 
     /// The largest timestamp of a segment's records.
@@ -119,7 +119,7 @@ impl Log {
         if newest.timestamp_ms < 0 || segment.health.confirmed_ms.get() == newest.timestamp_ms {
             return !segment.health.has_holes();
         }
-        let newer = self.look_until(|log, windows| {
+        let newer = self.retry_lookup(|log, windows| {
             let relative = segment.relative(newest.offset).unwrap_or(0);
             let from = segment.with_indexes(|indexes| u64::from(indexes.offsets.floor(relative)));
             let from = from.ok_or_else(|| Missing::Index(Rc::clone(segment)))?;
@@ -197,7 +197,7 @@ impl Log {
     ) -> Result<Vec<u8>, LogError> {
         let end = place.position + place.header.size() as u64;
         let slices = self
-            .look_until(|log, windows| log.collect(&place.segment, place.position, end, windows))
+            .retry_lookup(|log, windows| log.collect(&place.segment, place.position, end, windows))
             .await?;
         self.check_batches(&place.segment, place.position..end, &slices)?;
         let batch: Vec<u8> = slices.iter().flat_map(|slice| slice.iter().copied()).collect();

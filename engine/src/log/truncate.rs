@@ -65,7 +65,7 @@ impl Log {
         let in_hole = floor.health.truncation_in_hole(end);
         let place = match in_hole {
             Some(_) => None,
-            None => self.look_until(|log, windows: &Windows| log.look_up(end, windows)).await?,
+            None => self.retry_lookup(|log, windows: &Windows| log.look_up(end, windows)).await?,
         };
         let (position, new_end) = match &place {
             Some(place) if Rc::ptr_eq(&place.segment, &floor) => {
@@ -142,7 +142,7 @@ impl Log {
         self.appender().leave_journal().await?;
         let files = self.side_files_lock.lock().await;
         segment.pin(&self.site.cx);
-        self.appender().rest_and_settle().await;
+        self.appender().stop_and_await_growth().await;
         for gone in later.iter().rev() {
             self.forget(gone);
             let keeps = fate == Later::SetAside && gone.size() > 0;

@@ -43,7 +43,7 @@ impl Log {
         }
         let room = self.make_room(load).await;
         if let Err(error) = &room {
-            self.appender().refuse_for_a_while(error);
+            self.appender().reject_appends_briefly(error);
             self.append_error.set(Some(Box::new(error.clone())));
             self.site.cx.note_rejected_append();
         }

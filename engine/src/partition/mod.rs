@@ -24,6 +24,7 @@
 mod append;
 mod follow;
 mod health;
+mod maintenance;
 mod moving;
 mod query;
 mod read;
@@ -34,7 +35,6 @@ mod state;
 mod traffic;
 mod txn_check;
 mod unfinished;
-mod upkeep;
 mod wait;
 
 #[cfg(test)]
@@ -207,7 +207,7 @@ impl Partition {
             cleaned_through: dir.contents().cleaned_through.get(&key).copied(),
             recovery_point: noted(&dir.contents().recovery_points),
             settled: dir.contents().settled,
-            closed_in_order: dir.contents().clean.is_some(),
+            had_clean_shutdown: dir.contents().clean.is_some(),
         };
         let (log, recovery) = Log::open(cx, &log_spec).await?;
         let is_new = log_spec.entries.is_empty() && note_first(&log);

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use engine::rt::{Rt, Stream};
 use futures_util::future::{Either, select};
-use wire::client::{Client, Sent, answer_length};
+use wire::client::{Client, Sent, response_length};
 use wire::cursor::Cursor;
 use wire::error::DecodeError;
 use wire::schema::Message;
@@ -89,7 +89,7 @@ async fn in_time<T>(rt: &Rt, patience: Duration, f: impl Future<Output = T>) -> 
 async fn frame_from(stream: &Stream) -> io::Result<Vec<u8>> {
     let mut prefix = [0; 4];
     recv_exact(stream, &mut prefix).await?;
-    let len = answer_length(prefix, FRAME_MAX).map_err(io::Error::other)?;
+    let len = response_length(prefix, FRAME_MAX).map_err(io::Error::other)?;
     let mut frame = vec![0; len];
     recv_exact(stream, &mut frame).await?;
     Ok(frame)

@@ -222,7 +222,7 @@ pub(crate) enum Event {
         places: Vec<Place>,
     },
     /// The coordinator accepted a request from a member, so it was still in the group.
-    Vouched {
+    MembershipConfirmed {
         /// The member's number.
         member: u64,
         /// When the request was sent.
@@ -231,7 +231,7 @@ pub(crate) enum Event {
     /// The disk is full from now on.
     DiskFull,
     /// A DeleteRecords request was sent.
-    TrimSent {
+    DeleteRecordsSent {
         /// The partition.
         place: Place,
         /// The offset below which records are to be deleted; −1 for all.

@@ -20,7 +20,7 @@ use crate::history::{Event, History, Place, Violation};
 use crate::invariants;
 use crate::node::{CORES_MAX, Node};
 use crate::rng::Rng;
-use crate::workload::member::{Crews, settle};
+use crate::workload::member::{SimGroups, settle};
 use crate::workload::transactions;
 use crate::workload::{Client, Scene};
 
@@ -87,7 +87,7 @@ struct Run {
     world: Rc<World>,
     node: Node,
     scene: Rc<Scene>,
-    crews: Crews,
+    crews: SimGroups,
     clients: NodeId,
     /// The kind of crash applied to a node that exits by itself, before it is restarted.
     end: Crash,
@@ -107,7 +107,7 @@ impl Run {
         // The clients run on the world's first machine.
         let rt = world.client_rt();
         let clients = NodeId(0);
-        let mut crews = Crews::draw(seed);
+        let mut crews = SimGroups::draw(seed);
         let mut settings = node_settings(&mut rng);
         settings.extend(crews.settings());
         let node = Node::new(Rc::clone(&world), settings);

@@ -1,7 +1,7 @@
 //! CreatePartitions (37), v0–3: adds partitions to topics. The controller decides.
 
 use engine::ids::BrokerId;
-use replication::controller::grow::{CreatePartitions, GrowTopic};
+use replication::controller::create_partitions::{CreatePartitions, GrowTopic};
 use wire::error_code::ErrorCode;
 use wire::msg::create_partitions::{
     CreatePartitionsRequest, CreatePartitionsResponse, CreatePartitionsTopic,

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use replication::controller::levels::{Direction, FeatureUpdate, UpdateFeatures};
+use replication::controller::update_features::{Direction, FeatureUpdate, UpdateFeatures};
 use replication::features::KRAFT_VERSION;
 use replication::quorum::VoterChange;
 use wire::error_code::ErrorCode;

@@ -26,15 +26,15 @@ use replication::controller::activate::RegisterController;
 use replication::controller::brokers::RegisterBroker;
 use replication::controller::configs::AlterConfigs;
 use replication::controller::create::CreateTopics;
+use replication::controller::create_partitions::CreatePartitions;
 use replication::controller::credentials::AlterCredentials;
 use replication::controller::directories::AssignDirectories;
-use replication::controller::grow::CreatePartitions;
 use replication::controller::heartbeat::Heartbeat;
 use replication::controller::isr::AlterPartition;
-use replication::controller::levels::UpdateFeatures;
 use replication::controller::quotas::AlterQuotas;
 use replication::controller::reassign::AlterReassignments;
 use replication::controller::tokens::{ChangeToken, CreateToken};
+use replication::controller::update_features::UpdateFeatures;
 use smallvec::SmallVec;
 
 use self::acls::GetAclState;

@@ -13,7 +13,7 @@ use engine::buf::{FrameBuf, FramePool, Slice};
 use engine::rt::Rt;
 use futures_util::future::{Either, select};
 use futures_util::lock::Mutex;
-use wire::client::{Client, ClientError, Sent, Versions, answer_length};
+use wire::client::{Client, ClientError, Sent, Versions, response_length};
 use wire::msg::api_versions::ApiVersionsResponse;
 use wire::schema::Message;
 
@@ -335,7 +335,7 @@ impl Channel {
             let room = &mut inbound.prefix[inbound.filled..];
             inbound.filled += self.arrived(self.stream.recv(room).await)?;
             if inbound.filled == inbound.prefix.len() {
-                let length = answer_length(inbound.prefix, self.options.response_bytes_max);
+                let length = response_length(inbound.prefix, self.options.response_bytes_max);
                 inbound.length = length.map_err(|error| self.protocol(error))?;
                 inbound.frame = Some(self.options.pool.take(inbound.length));
                 inbound.filled = 0;

@@ -62,7 +62,7 @@ pub enum ClientError {
     Refused(ErrorCode),
     /// The response belongs to another request.
     #[error("the response has correlation id {answered}, but {asked} was expected")]
-    OtherAnswer {
+    CorrelationMismatch {
         /// The correlation id of the response.
         answered: i32,
         /// Correlation id of the request.
@@ -179,14 +179,14 @@ impl Sent {
         let header = ResponseHeader::decode(&mut cur, self.api, self.version)?;
         if header.correlation_id != self.correlation_id {
             let (answered, asked) = (header.correlation_id, self.correlation_id);
-            return Err(ClientError::OtherAnswer { answered, asked });
+            return Err(ClientError::CorrelationMismatch { answered, asked });
         }
         Ok(cur)
     }
 }
 
 /// The response length that this prefix gives, if it is at most `max`.
-pub fn answer_length(prefix: [u8; 4], max: usize) -> Result<usize, ClientError> {
+pub fn response_length(prefix: [u8; 4], max: usize) -> Result<usize, ClientError> {
     let announced = i32::from_be_bytes(prefix);
     let length = usize::try_from(announced).ok().filter(|length| *length <= max);
     length.ok_or(ClientError::Length { announced, max })
@@ -229,7 +229,7 @@ mod tests {
         };
         assert_eq!(response.error_code, 27);
         let other = sent.read::<HeartbeatResponse>(&answer(2, 3));
-        assert_eq!(other, Err(ClientError::OtherAnswer { answered: 2, asked: 1 }));
+        assert_eq!(other, Err(ClientError::CorrelationMismatch { answered: 2, asked: 1 }));
     }
 
     #[test]
@@ -242,9 +242,9 @@ mod tests {
 
     #[test]
     fn lengths_are_bounded() {
-        assert_eq!(answer_length([0, 0, 1, 0], 256), Ok(256));
+        assert_eq!(response_length([0, 0, 1, 0], 256), Ok(256));
         for prefix in [[0, 0, 1, 1], [0xff; 4]] {
-            assert!(answer_length(prefix, 256).is_err(), "{prefix:?}");
+            assert!(response_length(prefix, 256).is_err(), "{prefix:?}");
         }
     }
 }

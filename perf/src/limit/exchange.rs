@@ -31,7 +31,7 @@ use crate::clock::Clock;
 use crate::control::TopicView;
 use crate::load::link::Link;
 use crate::load::produce::{RawPlan, RawProduce, Sender};
-use crate::load::template::{Mold, ProduceTemplate};
+use crate::load::template::{BatchTemplate, ProduceTemplate};
 use crate::load::threads::Threads;
 use crate::load::worker::Part;
 use crate::load::{Errors, Shared, share};
@@ -69,7 +69,7 @@ fn better(one: Limit, other: Limit) -> Limit {
 impl Exchange {
     /// The exchange for a closed-loop produce load.
     pub(super) fn of(load: &Produce) -> Result<Self> {
-        let bytes = Mold::new(load, 0)?.bytes * load.partitions_per_request as usize;
+        let bytes = BatchTemplate::new(load, 0)?.bytes * load.partitions_per_request as usize;
         Ok(Self { load: load.clone(), bytes })
     }
 
@@ -245,7 +245,7 @@ impl Exchange {
     }
 
     fn plan(&self, address: SocketAddr) -> Result<RawPlan> {
-        let (spec, mold) = (self.load.clone(), Mold::new(&self.load, 0)?);
+        let (spec, mold) = (self.load.clone(), BatchTemplate::new(&self.load, 0)?);
         let partitions = spec.partitions_per_request;
         let leaders = vec![address; partitions as usize];
         let topic = TopicView { name: "exchange".to_owned(), id: Uuid::ZERO, leaders };

@@ -123,7 +123,7 @@ impl Fetch {
             // Retention was faster than this reader: continue with the remaining records.
             place.next = part.log_start_offset.max(0);
             if let Some(checker) = &mut place.checker {
-                checker.forgive_the_past();
+                checker.reset_lanes();
             }
             return Ok((0, 0));
         }

@@ -13,7 +13,7 @@ use wire::schema;
 
 use super::arrivals::Arrivals;
 use super::link::Flight;
-use super::template::{Mold, ProduceTemplate, Sending};
+use super::template::{BatchTemplate, ProduceTemplate, Sending};
 use super::{Books, Cx, Load};
 use crate::batch::Identity;
 use crate::control::code_name;
@@ -27,7 +27,7 @@ pub(crate) struct RawPlan {
     pub(crate) version: i16,
     /// The id of this run of the harness.
     pub(crate) run: u32,
-    pub(crate) mold: Mold,
+    pub(crate) mold: BatchTemplate,
     pub(crate) templates: Vec<ProduceTemplate>,
     /// The topic's partition count, which is also the distance between the lanes of two links.
     pub(crate) partitions: u32,

@@ -28,7 +28,7 @@ use crate::workload::{Codec, Consume, Produce};
 
 /// The prebuilt batch that a raw load sends repeatedly.
 #[derive(Debug)]
-pub(crate) struct Mold {
+pub(crate) struct BatchTemplate {
     /// The batch up to the end of the stamp, which is zero here.
     prefix: Vec<u8>,
     stamp_at: usize,
@@ -76,7 +76,7 @@ pub(crate) struct FetchTemplate {
     offsets_at: Vec<usize>,
 }
 
-impl Mold {
+impl BatchTemplate {
     /// Builds a load's batch from records with random values. The first record has room for the
     /// stamp.
     pub(crate) fn new(load: &Produce, timestamp_ms: i64) -> Result<Self> {
@@ -137,7 +137,7 @@ impl ProduceTemplate {
     /// Builds the Produce request of `load` for `partitions` of `topic`.
     pub(crate) fn new(
         load: &Produce,
-        mold: &Mold,
+        mold: &BatchTemplate,
         topic: &TopicView,
         partitions: Vec<u32>,
         version: i16,
@@ -176,7 +176,7 @@ impl ProduceTemplate {
     }
 
     /// Appends the request to `output`, patched with the values of `sending`.
-    pub(crate) fn send(&self, mold: &Mold, sending: &Sending, output: &mut Output) {
+    pub(crate) fn send(&self, mold: &BatchTemplate, sending: &Sending, output: &mut Output) {
         let mut done = 0;
         for (number, (part, &partition)) in self.parts.iter().zip(&self.partitions).enumerate() {
             let at = output.push(&self.own[done..part.body_at]);

@@ -56,7 +56,7 @@ impl Controller {
         features::check(image.features())?;
         let sessions = Sessions::activate(now, image.brokers(), options.node);
         let config = options.config.clone();
-        let unborn = image.is_unborn();
+        let unborn = image.needs_bootstrap();
         let mut controller =
             Self { options, config, image, next, sessions, reports: Reports::default() };
         controller.reconfigure();

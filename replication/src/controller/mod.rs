@@ -24,14 +24,13 @@ pub mod brokers;
 pub mod change;
 pub mod configs;
 pub mod create;
+pub mod create_partitions;
 pub mod credentials;
 pub mod delete;
 pub mod directories;
 pub mod elect;
-pub mod grow;
 pub mod heartbeat;
 pub mod isr;
-pub mod levels;
 pub mod names;
 pub mod place;
 pub mod producer_ids;
@@ -42,6 +41,7 @@ pub mod recovery;
 mod refusal;
 mod sessions;
 pub mod tokens;
+pub mod update_features;
 
 use std::time::Duration;
 

@@ -228,7 +228,7 @@ impl Image {
 
     /// Whether nothing was ever recorded, so that the cluster must be bootstrapped.
     #[must_use]
-    pub fn is_unborn(&self) -> bool {
+    pub fn needs_bootstrap(&self) -> bool {
         self.features.metadata_version().is_none()
     }
 

@@ -262,11 +262,11 @@ pub(crate) fn list(cluster: &mut Cluster, states: &[&str], kinds: &[&str]) -> Re
 
 /// Whether the coordinator was unreachable or not ready, so that a retry may succeed.
 pub(in crate::client) fn may_pass(failure: &anyhow::Error) -> bool {
-    is_broken(failure) || is_coordinators(code_of(failure))
+    is_broken(failure) || is_coordinator_error(code_of(failure))
 }
 
 /// Whether the error code means that the coordinator has moved or is not ready yet.
-pub(in crate::client) fn is_coordinators(code: ErrorCode) -> bool {
+pub(in crate::client) fn is_coordinator_error(code: ErrorCode) -> bool {
     matches!(
         code,
         ErrorCode::COORDINATOR_NOT_AVAILABLE

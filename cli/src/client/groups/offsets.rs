@@ -14,7 +14,7 @@ use wire::msg::offset_delete::{
 };
 use wire::msg::offset_fetch::{OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchResponse};
 
-use super::{Committed, Committer, Outcomes, is_coordinators};
+use super::{Committed, Committer, Outcomes, is_coordinator_error};
 use crate::client::conn::{Conn, refused};
 use crate::client::partitions::{TopicPartition, by_topic};
 
@@ -88,7 +88,7 @@ pub(super) fn commit(
     let mut outcomes = Outcomes::new();
     for topic in &answer.topics {
         for it in &topic.partitions {
-            if is_coordinators(ErrorCode(it.error_code)) {
+            if is_coordinator_error(ErrorCode(it.error_code)) {
                 refused(it.error_code, None)?;
             }
             let at = TopicPartition::new(topic.name, it.partition_index);

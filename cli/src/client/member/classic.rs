@@ -18,7 +18,7 @@ use super::assign::{Candidate, Strategy};
 use super::{Event, Line, MemberOptions, Order, Over, RETRY_PAUSE, Wanted};
 use crate::client::cluster::Topic;
 use crate::client::conn::{check, code_of};
-use crate::client::groups::{Groups, is_coordinators, may_pass};
+use crate::client::groups::{Groups, is_coordinator_error, may_pass};
 use crate::client::partitions::TopicPartition;
 use crate::client::subscription::{
     Subscription, decode_assignment, decode_subscription, encode_assignment, encode_subscription,
@@ -255,7 +255,7 @@ impl Member<'_> {
         self.groups.ask(&self.options.group, |conn, _| {
             let answer: HeartbeatResponse = conn.call(&request)?;
             let code = ErrorCode(answer.error_code);
-            if is_coordinators(code) {
+            if is_coordinator_error(code) {
                 check(answer.error_code, "the coordinator")?;
             }
             Ok(code)

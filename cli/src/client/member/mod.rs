@@ -13,7 +13,7 @@
 
 mod assign;
 mod classic;
-mod modern;
+mod consumer_protocol;
 
 use std::hash::{BuildHasher, RandomState};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender, TryRecvError};
@@ -146,7 +146,7 @@ impl Member {
         thread::spawn(move || {
             let outcome = match options.protocol {
                 Protocol::Classic => classic::run(&options, &line),
-                Protocol::Consumer => modern::run(&options, &line),
+                Protocol::Consumer => consumer_protocol::run(&options, &line),
             };
             if let Err(error) = outcome {
                 // Sending fails if the reader is already gone.

@@ -125,6 +125,6 @@ fn told(note: &Note) -> String {
         Note::BelowStart(at, offset) => {
             format!("{at}: {offset} is before the first record, using the earliest offset")
         }
-        Note::NothingSoLate(at) => format!("{at}: no record that recent, using the end offset"),
+        Note::NoRecordAtTime(at) => format!("{at}: no record that recent, using the end offset"),
     }
 }

@@ -14,7 +14,7 @@ use engine::rt::FileLock;
 use net::adopt::{AdoptedPartition, AdoptedTopic, Adoption};
 use wire::primitives::Uuid;
 
-use super::beside::{Root, Roots, read};
+use super::log_dir_state::{Root, Roots, read};
 use super::verify::{first_offset, partition_dirs, verify_partition};
 use crate::args::AdoptArgs;
 use crate::loggers::Levels;

@@ -1,9 +1,9 @@
 //! `odradek log …`: works on files, no broker needed.
 
 mod adopt;
-mod beside;
 pub(crate) mod dump;
 mod json;
+mod log_dir_state;
 pub(crate) mod records;
 pub(crate) mod segment;
 pub(crate) mod verify;

@@ -28,7 +28,7 @@ impl Shard {
         if let Err(error) = self.try_add(now, &[ticket], request) {
             let AddPartitions { id, producer, partitions, protocol } = request;
             let waits = Request::Add { producer, partitions: partitions.clone(), protocol };
-            self.refuse(now, vec![ticket], error, self.patient_until(now), (id, waits));
+            self.refuse(now, vec![ticket], error, self.wait_deadline(now), (id, waits));
         }
         self.check_invariants(request.id);
     }

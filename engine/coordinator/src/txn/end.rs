@@ -34,7 +34,7 @@ impl Shard {
         if let Err(error) = self.try_end(now, &[ticket], request) {
             let EndTxn { id, producer, commit, protocol } = request;
             let waits = Request::End { producer, commit, protocol };
-            self.refuse(now, vec![ticket], error, self.patient_until(now), (id, waits));
+            self.refuse(now, vec![ticket], error, self.wait_deadline(now), (id, waits));
         }
         self.check_invariants(request.id);
     }
@@ -74,7 +74,7 @@ impl Shard {
 
     /// Aborts a transaction without a request from its producer, and fences that producer: the
     /// epoch is bumped with the decision, so the markers carry the new one.
-    pub(super) fn abort_unasked(&mut self, now: Now, id: &Rc<str>) -> Result<(), TxnError> {
+    pub(super) fn abort_and_fence(&mut self, now: Now, id: &Rc<str>) -> Result<(), TxnError> {
         let Some(known) = self.ids.get(id) else { return Err(TxnError::InvalidProducerIdMapping) };
         let protocol = Protocol::of_level(self.cluster.transaction_version());
         let mut next = known.metadata.ending(now, false, protocol);

@@ -24,7 +24,7 @@ impl Shard {
     pub fn init_producer_id(&mut self, now: Now, ticket: Ticket, request: InitProducerId<'_>) {
         if let Err(error) = self.try_init(now, &[ticket], request) {
             let InitProducerId { id, timeout_ms, current } = request;
-            let until = self.patient_until(now);
+            let until = self.wait_deadline(now);
             self.refuse(
                 now,
                 vec![ticket],
@@ -62,7 +62,7 @@ impl Shard {
             }
             // The producer gets its epoch when the transaction has ended.
             TxnState::Ongoing => {
-                self.abort_unasked(now, &id)?;
+                self.abort_and_fence(now, &id)?;
                 Err(TxnError::ConcurrentTransactions)
             }
             TxnState::Empty | TxnState::CompleteCommit | TxnState::CompleteAbort => {

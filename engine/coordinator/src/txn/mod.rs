@@ -317,14 +317,14 @@ impl Shard {
         let Some(state) = known.map(|known| known.metadata.state) else { return };
         if state.is_ending() {
             self.resend(now, id);
-        } else if state == TxnState::Ongoing && self.abort_unasked(now, id).is_err() {
+        } else if state == TxnState::Ongoing && self.abort_and_fence(now, id).is_err() {
             self.watch(now, id);
         }
     }
 
     /// Removes a transactional id. A request that waits for it is told to retry.
     fn forget(&mut self, id: &Rc<str>) {
-        self.send_back(id, TxnError::ConcurrentTransactions);
+        self.reject_waiting(id, TxnError::ConcurrentTransactions);
         self.set_due(id, None);
         self.ids.remove(id);
     }
@@ -373,7 +373,7 @@ impl Coordinator for Shard {
             };
             let is_due = known.due.is_some_and(|at| at <= now.at);
             if known.waiting.as_ref().is_some_and(|waiting| waiting.until <= now.at) {
-                self.send_back(&id, TxnError::ConcurrentTransactions);
+                self.reject_waiting(&id, TxnError::ConcurrentTransactions);
             }
             if is_due {
                 self.act(now, &id);
@@ -423,7 +423,7 @@ impl Coordinator for Shard {
             }
         }
         let ids: Vec<_> = self.ids.keys().cloned().collect();
-        ids.iter().for_each(|id| self.send_back(id, TxnError::NotCoordinator));
+        ids.iter().for_each(|id| self.reject_waiting(id, TxnError::NotCoordinator));
         self.ids.clear();
         self.wakes.clear();
         self.sender = Sender::default();

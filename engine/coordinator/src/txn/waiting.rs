@@ -55,7 +55,7 @@ impl Request {
 
 impl Shard {
     /// The deadline for a request that starts to wait now.
-    pub(super) fn patient_until(&self, now: Now) -> Duration {
+    pub(super) fn wait_deadline(&self, now: Now) -> Duration {
         now.at + self.settings.patience
     }
 
@@ -82,7 +82,7 @@ impl Shard {
             }
         }
         // Keep the newest request: the client has abandoned the other, or is being fenced.
-        self.send_back(&id, TxnError::ConcurrentTransactions);
+        self.reject_waiting(&id, TxnError::ConcurrentTransactions);
         self.wait(&id, Waiting { tickets, until, request });
     }
 
@@ -99,7 +99,7 @@ impl Shard {
     }
 
     /// Rejects the waiting request, if there is one.
-    pub(super) fn send_back(&mut self, id: &Rc<str>, error: TxnError) {
+    pub(super) fn reject_waiting(&mut self, id: &Rc<str>, error: TxnError) {
         let waiting = self.ids.get_mut(id).and_then(|known| known.waiting.take());
         if let Some(waiting) = waiting {
             self.answer_all(&waiting.tickets, Err(error));

@@ -31,7 +31,7 @@ pub(super) fn admit(
         && (target.is_some()
             || options.compacted
             || options.open_compressed
-            || claims_the_impossible(batch)
+            || max_timestamp_is_invalid(batch)
             || claims_too_many(batch, codec, options.opened_bytes_max));
     let trail = check_checksum(batch, options.position + start as u64)?;
     if options.origin == Origin::Client {
@@ -136,7 +136,7 @@ fn recompression(
 /// Whether the header's maximum timestamp is below its first one. Some clients leave the field
 /// unset in compressed batches and rely on the broker to compute it. The time index needs the true
 /// value, so such a batch is decompressed.
-fn claims_the_impossible(batch: &BatchView<'_>) -> bool {
+fn max_timestamp_is_invalid(batch: &BatchView<'_>) -> bool {
     batch.attributes.timestamp_type() == TimestampType::CreateTime
         && batch.max_timestamp < batch.base_timestamp
 }

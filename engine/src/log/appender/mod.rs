@@ -194,7 +194,7 @@ impl Appender {
         self.cx.dirty.room().await;
         // The appender may have failed during that wait.
         self.failure().map_or(Ok(()), Err)?;
-        self.choose_way(bytes);
+        self.choose_journal_or_file(bytes);
         Ok(())
     }
 
@@ -205,7 +205,7 @@ impl Appender {
             state.failed.is_none() && state.grow_error.is_none() && state.has_room(bytes)
         };
         if has_room && self.cx.dirty.has_room() {
-            self.choose_way(bytes);
+            self.choose_journal_or_file(bytes);
             return true;
         }
         false
@@ -372,7 +372,7 @@ impl Appender {
 
     /// Like `rest`, and also waits until no file growth is in flight, which could extend the file
     /// again after it is truncated.
-    pub(crate) async fn rest_and_settle(&self) {
+    pub(crate) async fn stop_and_await_growth(&self) {
         {
             let mut state = self.state.borrow_mut();
             // Drop the growth request of a cancelled append.
@@ -401,7 +401,7 @@ impl Appender {
     /// appends. Returns whether the new length still needs a sync. Until then a crash may restore
     /// the trailing zeros, so no segment may follow this one.
     pub(crate) async fn cut(&self) -> io::Result<bool> {
-        self.rest_and_settle().await;
+        self.stop_and_await_growth().await;
         let (end, allocated) = {
             let state = self.state.borrow();
             if let Some(error) = &state.failed {
@@ -426,7 +426,7 @@ impl Appender {
     }
 
     /// Rejects appends with `error` for a short time, after an append found no room.
-    pub(crate) fn refuse_for_a_while(&self, error: &LogError) {
+    pub(crate) fn reject_appends_briefly(&self, error: &LogError) {
         let until = self.cx.rt.now() + REFUSE_AFTER_FAILURE;
         self.state.borrow_mut().refusal = Some(Box::new((until, error.clone())));
     }

@@ -10,7 +10,7 @@ impl Appender {
     /// Decides whether the next `bytes` also go to the journal. The journal makes an append durable
     /// only if everything before it is synced or in the journal. So bytes that were written
     /// straight to the file, and are not synced yet, go to the journal as well.
-    pub(super) fn choose_way(&self, bytes: u64) {
+    pub(super) fn choose_journal_or_file(&self, bytes: u64) {
         let Some(slot) = &self.slot else { return };
         let mut state = self.state.borrow_mut();
         let from = state.journaling.max(state.synced);

@@ -9,7 +9,7 @@
 //! A pass finds the latest offset of each key in the dirty closed segments. It then rewrites all
 //! segments up to there without superseded records, group by group, and swaps each group in
 //! ([`swap`]). Offsets do not change, and readers of an old segment finish on its open file.
-//! [`sift`](crate::batch::sift) decides which records of a batch are kept, and [`txns`] when a
+//! [`compact`](crate::batch::sift) decides which records of a batch are kept, and [`txns`] when a
 //! transaction marker may be removed. The rules are those of Kafka 4.3 (`LogCleaner`, `Cleaner`),
 //! with two exceptions. The last batch of every cleaned segment is kept, empty if necessary, so
 //! that the segment's offsets show which segments it replaces. And only the broker's clock decides
@@ -33,9 +33,9 @@ use throttle::{SHARE_MAX, SHARE_MIN};
 use super::Log;
 use super::reader::Windows;
 use super::segment::Segment;
+use crate::batch::compact::{SiftRules, Sifted};
 use crate::batch::header::BatchView;
 use crate::batch::records::Records;
-use crate::batch::sift::{SiftRules, Sifted};
 use crate::error::LogError;
 use crate::producer::txn_index::AbortedTxn;
 use map::OffsetMap;
@@ -482,7 +482,7 @@ impl Log {
     async fn first_timestamp(self: &Rc<Self>, segment: &Rc<Segment>) -> Result<i64, LogError> {
         if segment.first_timestamp_ms().is_none() && segment.size() > 0 {
             let look = |log: &Self, windows: &Windows| log.header_at(segment, 0, windows);
-            let header = self.look_until(look).await?;
+            let header = self.retry_lookup(look).await?;
             segment.set_first_timestamp_ms(Some(header.max_timestamp));
         }
         Ok(segment.first_timestamp_ms().unwrap_or(-1))

@@ -3,7 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
-use crate::batch::sift::Sieve;
+use crate::batch::compact::Sieve;
 use crate::rt::{Instant, Rt};
 
 /// The resource limits of one core's compaction.

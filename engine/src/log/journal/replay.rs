@@ -38,7 +38,7 @@ type Stretches = BTreeMap<i64, Vec<(u64, Vec<u8>)>>;
 type Wanted = BTreeMap<(String, Uuid, i32), Stretches>;
 
 /// Checks that every core's journal in the log directory `root` can be replayed, and changes
-/// nothing. `closed_in_order` says that the last program to use the directory shut down cleanly.
+/// nothing. `had_clean_shutdown` says that the last program to use the directory shut down cleanly.
 ///
 /// # Errors
 /// Fails if a journal is damaged, is from a newer release or another directory, if another program
@@ -47,12 +47,12 @@ pub(crate) async fn check(
     rt: &Rt,
     root: &Path,
     directory: Option<Uuid>,
-    closed_in_order: bool,
+    had_clean_shutdown: bool,
     on_damage: OnDamage,
 ) -> Result<(), DirError> {
     for path in journals(rt, root).await? {
         let Some(mut found) = Found::read(rt, path, on_damage).await? else { continue };
-        found.check(directory, closed_in_order)?;
+        found.check(directory, had_clean_shutdown)?;
         found.put(rt, root, Act::Compare).await?;
     }
     Ok(())
@@ -209,7 +209,7 @@ impl Found {
         Ok(Some(Self { path, heads, wanted, damage }))
     }
 
-    fn check(&self, directory: Option<Uuid>, closed_in_order: bool) -> Result<(), DirError> {
+    fn check(&self, directory: Option<Uuid>, had_clean_shutdown: bool) -> Result<(), DirError> {
         let away = "move the file away to continue with the records that the logs have";
         let owner = self.heads.iter().find(|(_, head)| Some(head.directory) != directory);
         if let Some((_, head)) = owner {
@@ -219,7 +219,7 @@ impl Found {
             );
             return Err(DirError::unreadable(&self.path, reason));
         }
-        if closed_in_order && !self.wanted.is_empty() {
+        if had_clean_shutdown && !self.wanted.is_empty() {
             let reason = format!(
                 "holds records that were acknowledged before a crash, but another program used the \
                  directory since then; {away}"

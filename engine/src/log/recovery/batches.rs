@@ -63,7 +63,9 @@ impl Recovery<'_> {
                 },
                 Err(End::OfFile) => return Ok((seen, String::new())),
                 // Preallocated zeros are the usual end of the log after a crash.
-                Err(end @ End::Zeros) if self.successor.is_none() && !self.spec.closed_in_order => {
+                Err(end @ End::Zeros)
+                    if self.successor.is_none() && !self.spec.had_clean_shutdown =>
+                {
                     return Ok((seen, end.to_string()));
                 }
                 Err(end) => end.to_string(),
@@ -92,8 +94,8 @@ impl Recovery<'_> {
         if self.is_lost_at(segment, segment.size()) {
             return Ok(false);
         }
-        let successor = self.successor.filter(|_| self.spec.ours || self.spec.closed_in_order);
-        let is_synced = self.spec.closed_in_order || successor.is_some();
+        let successor = self.successor.filter(|_| self.spec.ours || self.spec.had_clean_shutdown);
+        let is_synced = self.spec.had_clean_shutdown || successor.is_some();
         let stop = Stop { len, next: self.next, successor, is_synced, why };
         let Some(next) = skip_hole(self.site, segment, stop).await? else { return Ok(false) };
         self.next = next;

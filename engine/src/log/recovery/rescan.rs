@@ -145,7 +145,7 @@ impl Recovery<'_> {
     ) -> Result<(), LogError> {
         let path = segment.path(FileKind::Log);
         let hardened: io::Result<()> = async {
-            if !self.spec.closed_in_order {
+            if !self.spec.had_clean_shutdown {
                 self.rewrite(file, start, end).await?;
                 if self.leftover.is_none() {
                     file.truncate(end).await?;

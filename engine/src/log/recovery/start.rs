@@ -35,7 +35,7 @@ impl Recovery<'_> {
         // An empty last segment may be misplaced, which only reading the one before it reveals.
         let filled = segments.iter().rev().find(|(_, segment)| segment.size() > 0);
         let last = filled.map_or(first, |(base, _)| *base);
-        let whole_below = match self.spec.closed_in_order {
+        let whole_below = match self.spec.had_clean_shutdown {
             _ if self.bad_epochs.is_some() => first,
             true if !self.has_txns(&segments[&last], 0).await? => last,
             true => i64::MAX,
@@ -43,7 +43,7 @@ impl Recovery<'_> {
             false => base_of(self.spec.recovery_point.unwrap_or(first)),
         };
         self.old_epochs =
-            (self.spec.ours && !self.spec.closed_in_order).then(|| self.epochs.clone());
+            (self.spec.ours && !self.spec.had_clean_shutdown).then(|| self.epochs.clone());
         let known = snapshots_at_most(&listing.snapshots, whole_below);
         let dir = &self.spec.path;
         let limits = self.site.cx.producer_limits();
@@ -51,7 +51,7 @@ impl Recovery<'_> {
         self.producers = load_snapshot(rt, dir, known.iter().copied(), limits, first).await?;
         self.producers_from = self.producers.end().0;
         let base = base_of(self.producers_from.min(whole_below)).min(last);
-        if !(self.spec.closed_in_order && base == last) {
+        if !(self.spec.had_clean_shutdown && base == last) {
             return Ok(Start { base, position: 0, offset: base });
         }
         let segment = &segments[&last];

@@ -24,7 +24,7 @@ pub(super) fn is_for(certificate: &CertificateDer<'_>, host: &ServerName<'_>) ->
 
 /// Whether a CA has name constraints. They are checked only against subjectAltName, so a CN proves
 /// nothing under such a CA.
-pub(super) fn limits_names(ca: &CertificateDer<'_>) -> bool {
+pub(super) fn has_name_constraints(ca: &CertificateDer<'_>) -> bool {
     !parse_x509_certificate(ca).is_ok_and(|(_, ca)| matches!(ca.name_constraints(), Ok(None)))
 }
 

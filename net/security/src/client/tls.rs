@@ -53,7 +53,7 @@ impl ClientOptions {
                 let wrong = |error| ClientTlsError(format!("{place}: {error}"));
                 read_trusted(&bytes, password.as_deref()).map_err(wrong)?
             }
-            None => of_the_system()?,
+            None => system_trust_store()?,
         };
         let identity = match &settings.identity {
             Some(store) => {
@@ -126,7 +126,7 @@ pub fn content(store: &StoreAt) -> Result<(Vec<u8>, Option<String>, String), Str
 }
 
 /// The system's trusted certificates, from the paths that Linux distributions use.
-fn of_the_system() -> Result<Vec<CertificateDer<'static>>, ClientTlsError> {
+fn system_trust_store() -> Result<Vec<CertificateDer<'static>>, ClientTlsError> {
     let bytes = SYSTEM_STORES.iter().find_map(|path| fs::read(path).ok());
     let missing = || {
         ClientTlsError(
@@ -215,8 +215,8 @@ impl Verifier {
         name: &ServerName<'_>,
     ) -> bool {
         common_name::is_for(certificate, name)
-            && !intermediates.iter().any(common_name::limits_names)
-            && !self.trusted.iter().any(common_name::limits_names)
+            && !intermediates.iter().any(common_name::has_name_constraints)
+            && !self.trusted.iter().any(common_name::has_name_constraints)
     }
 
     fn trusts(&self, certificate: &CertificateDer<'_>, now: UnixTime) -> bool {

@@ -6,7 +6,7 @@
 
 use regex::Regex;
 
-use super::spelling::respell;
+use super::principal_check::respell;
 
 /// The rules in order.
 #[derive(Clone, Debug)]

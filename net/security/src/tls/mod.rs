@@ -4,7 +4,7 @@
 mod jks;
 mod mapping;
 mod pem;
-mod spelling;
+mod principal_check;
 mod store;
 mod subject;
 
@@ -19,7 +19,7 @@ use rustls::{RootCertStore, SupportedProtocolVersion, version};
 pub use rustls;
 
 pub use self::mapping::{PrincipalRules, WrongRule};
-pub use self::spelling::principal_mistake;
+pub use self::principal_check::principal_mistake;
 pub use self::store::{StoreError, read_identity, read_trusted};
 pub use self::subject::{Certificate, describe};
 

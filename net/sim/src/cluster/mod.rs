@@ -7,7 +7,7 @@
 //! ```
 
 mod damage;
-mod harm;
+mod inject;
 mod leaders;
 mod members;
 mod permanent;
@@ -31,7 +31,7 @@ use crate::invariants;
 use crate::node::{CORES_MAX, Node};
 use crate::rng::Rng;
 use crate::run::{Options, Outcome};
-use crate::workload::member::{Crews, settle};
+use crate::workload::member::{SimGroups, settle};
 use crate::workload::{Client, Scene, transactions};
 
 /// Runs one seed.
@@ -46,7 +46,7 @@ struct Run {
     world: Rc<World>,
     nodes: Vec<Node>,
     scene: Rc<Scene>,
-    crews: Crews,
+    crews: SimGroups,
     clients: NodeId,
     faults: BTreeMap<Fault, u32>,
     layout: Layout,
@@ -73,7 +73,7 @@ impl Run {
         let world = Rc::new(World::new(seed, of_world));
         // The clients run on the world's first machine.
         let rt = world.client_rt();
-        let mut crews = Crews::draw(seed);
+        let mut crews = SimGroups::draw(seed);
         let mut common = settings::common(&mut rng, options);
         common.extend(crews.settings());
         let layout = Layout::draw(&mut rng, options);
@@ -214,7 +214,7 @@ impl Run {
         let voters = self.layout.controllers.len();
         self.ask(|mut client| async move {
             client.wait_for_voters(voters).await;
-            client.wait_for_calm().await;
+            client.wait_until_converged().await;
         });
         // Clients do not notice a controller that is still starting.
         self.world.run_until(START_MAX, || self.nodes.iter().all(Node::is_ready));

@@ -9,7 +9,7 @@ use crate::history::{Event, History, Place};
 pub(super) fn check(history: &History, report: &mut Report) {
     let mut highest: BTreeMap<Place, i64> = BTreeMap::new();
     for (_, event) in &history.events {
-        if let Event::TrimSent { place, before } = event {
+        if let Event::DeleteRecordsSent { place, before } = event {
             let before = if *before == -1 { i64::MAX } else { *before };
             let known = highest.entry(*place).or_insert(0);
             *known = before.max(*known);

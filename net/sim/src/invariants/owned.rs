@@ -49,7 +49,7 @@ pub(super) fn check(history: &History, report: &mut Report) {
                 known.robbed.remove(member);
                 known.epochs.remove(member);
             }
-            Event::Vouched { member, asked } => known.vouched(*member, *asked, report),
+            Event::MembershipConfirmed { member, asked } => known.vouched(*member, *asked, report),
             _ => {}
         }
     }
@@ -137,7 +137,7 @@ mod tests {
     }
 
     fn vouched(member: u64, asked_ms: u64) -> Event {
-        Event::Vouched { member, asked: Duration::from_millis(asked_ms) }
+        Event::MembershipConfirmed { member, asked: Duration::from_millis(asked_ms) }
     }
 
     /// Counts the violations in a history that has one event every 10 ms.

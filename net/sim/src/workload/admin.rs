@@ -148,7 +148,7 @@ impl Client {
     /// Deletes the records below an offset. Returns `None` if there is no response.
     pub(super) async fn delete_records(&mut self, place: Place, before: i64) -> Option<ErrorCode> {
         let name = self.scene.name_of(place.topic)?;
-        self.scene.note(Event::TrimSent { place, before });
+        self.scene.note(Event::DeleteRecordsSent { place, before });
         let part = DeleteRecordsPartition { partition_index: place.partition, offset: before };
         let topic = DeleteRecordsTopic { name: &name, partitions: vec![part].into() };
         let request = DeleteRecordsRequest { topics: vec![topic].into(), timeout_ms: 5_000 };

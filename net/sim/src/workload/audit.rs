@@ -8,7 +8,7 @@ use wire::error_code::ErrorCode;
 use super::Client;
 use super::consumer::EARLIEST;
 use super::produce::{PRODUCE_VERSION, Size, answers, note_sent, note_told, prepare, request};
-use super::reading::Wish;
+use super::reading::FetchSpec;
 use crate::history::{AppendWait, Audit, Place};
 
 impl Client {
@@ -166,8 +166,8 @@ impl Client {
 }
 
 /// A fetch of as much as one response may hold.
-fn whole(place: Place, from: i64) -> Wish {
-    Wish {
+fn whole(place: Place, from: i64) -> FetchSpec {
+    FetchSpec {
         places: vec![(place, from)],
         max_wait_ms: 0,
         min_bytes: 0,

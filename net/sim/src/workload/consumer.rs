@@ -9,7 +9,7 @@ use wire::msg::list_offsets::{
 };
 
 use super::Client;
-use super::reading::Wish;
+use super::reading::FetchSpec;
 use crate::history::{Event, Place};
 
 pub(super) async fn run(mut client: Client) {
@@ -63,7 +63,7 @@ fn wish(
     client: &mut Client,
     positions: &BTreeMap<Place, i64>,
     ends: &BTreeMap<Place, i64>,
-) -> Wish {
+) -> FetchSpec {
     let mut places: Vec<(Place, i64)> = Vec::new();
     for _ in 0..client.rng.between(1, 4) {
         let Some(place) = client.scene.some_place(&mut client.rng) else { break };
@@ -77,7 +77,7 @@ fn wish(
         };
         places.push((place, from));
     }
-    Wish {
+    FetchSpec {
         places,
         max_wait_ms: *client.rng.pick(&[0, 0, 2, 20, 200]),
         min_bytes: *client.rng.pick(&[0, 1, 1, 500, 20_000]),

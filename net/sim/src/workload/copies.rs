@@ -19,7 +19,7 @@ use crate::history::{Audit, Copy, Lead, Place};
 impl Client {
     /// Waits until every node's Metadata response matches the newest metadata, and every replica is
     /// in the ISR.
-    pub(crate) async fn wait_for_calm(&mut self) {
+    pub(crate) async fn wait_until_converged(&mut self) {
         let began = self.scene.now();
         let deadline = began + PATIENCE * 2;
         loop {

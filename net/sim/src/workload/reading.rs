@@ -15,7 +15,7 @@ use crate::record::RecordId;
 
 /// The parameters of a fetch.
 #[derive(Clone, Debug)]
-pub(super) struct Wish {
+pub(super) struct FetchSpec {
     pub(super) places: Vec<(Place, i64)>,
     pub(super) max_wait_ms: i32,
     pub(super) min_bytes: i32,
@@ -47,7 +47,7 @@ pub(super) struct RawPart {
 
 impl Client {
     /// Fetches records and adds them to the history; `None` if the connection was lost.
-    pub(super) async fn fetch(&mut self, version: i16, wish: &Wish) -> Option<Vec<Part>> {
+    pub(super) async fn fetch(&mut self, version: i16, wish: &FetchSpec) -> Option<Vec<Part>> {
         if let Some((first, _)) = wish.places.first() {
             self.turn_to_leader(*first).await;
         }
@@ -90,7 +90,7 @@ impl Client {
     }
 
     /// The leader epoch to send for a partition; −1 if it is unknown or not wanted.
-    fn known_epoch(&self, wish: &Wish, place: Place) -> i32 {
+    fn known_epoch(&self, wish: &FetchSpec, place: Place) -> i32 {
         let known = self.epochs.get(&place).filter(|_| wish.names_epoch);
         known.copied().unwrap_or(-1)
     }

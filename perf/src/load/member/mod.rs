@@ -250,7 +250,7 @@ impl Members {
     /// Makes the member rejoin: at once after a rebalance error, and after a backoff for any other
     /// error.
     fn lost(&mut self, cx: &mut Cx<'_>, number: usize, code: i16, now: u64) -> Result<()> {
-        if is_of_change(code) {
+        if is_rebalance_error(code) {
             return self.start(cx, number, now);
         }
         // During warm-up, retriable errors are expected: the coordinator may not be ready yet.
@@ -297,7 +297,7 @@ impl Member {
         let answer = decode::<OffsetCommitRequest<'_>>(answer, plan.versions.commit)?;
         let partitions = answer.topics.iter().flat_map(|topic| topic.partitions.to_vec());
         let mut failed = partitions.map(|part| part.error_code).filter(|code| *code != 0);
-        Ok(match failed.find(|code| !is_of_change(*code)) {
+        Ok(match failed.find(|code| !is_rebalance_error(*code)) {
             Some(code) => Next::Lost(code),
             None => Next::AsBefore,
         })
@@ -406,7 +406,7 @@ impl Load for Members {
 }
 
 /// Whether an error code is an expected result of a rebalance.
-fn is_of_change(code: i16) -> bool {
+fn is_rebalance_error(code: i16) -> bool {
     [
         ErrorCode::REBALANCE_IN_PROGRESS,
         ErrorCode::ILLEGAL_GENERATION,

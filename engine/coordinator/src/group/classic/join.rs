@@ -306,7 +306,7 @@ impl Classic {
         // The client may never learn its id and so never heartbeat: the member needs its own
         // deadline.
         let member = self.members.get_mut(&id).expect("added just now");
-        member.silent_at = Some(cx.arm(NEW_MEMBER_PATIENCE));
+        member.silent_at = Some(cx.arm(NEW_MEMBER_JOIN_TIMEOUT));
         self.rebalance_or_complete(cx);
     }
 
@@ -427,6 +427,6 @@ fn millis(ms: i32) -> Duration {
 }
 
 /// How long a new member's first JoinGroup may wait. Longer than a client waits for the response.
-const NEW_MEMBER_PATIENCE: Duration = Duration::from_secs(5 * 60);
+const NEW_MEMBER_JOIN_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 /// Memory overhead of a reserved member id, in addition to its length.
 const RESERVED_BYTES: usize = 160;

@@ -124,7 +124,7 @@ impl Consumer {
         let assignment = write_assignment(metadata, &by_name(cx.topics, assigned));
         let (protocol_type, protocol) = (CONSUMER.to_owned(), name.to_owned());
         self.members.get_mut(&id).expect("it was checked").sync_by = None;
-        self.heard_of(cx, &id);
+        self.renew_session(cx, &id);
         Ok(Answer::Synced(Ok(Synced { protocol_type, protocol, assignment })))
     }
 
@@ -136,13 +136,13 @@ impl Consumer {
         generation: i32,
     ) -> Result<(), GroupError> {
         let (id, _) = self.check_classic_member(caller, generation)?;
-        self.heard_of(cx, &id);
+        self.renew_session(cx, &id);
         let current = &self.members[&id].current;
         let has_step = match current.phase {
             _ if current.epoch < self.target_epoch => true,
             // Make the member rejoin so that the overdue target assignment is computed. Kafka
             // leaves that to other members.
-            _ if self.is_aim_due(cx) => true,
+            _ if self.is_target_assignment_due(cx) => true,
             Phase::Unrevoked => true,
             Phase::Unreleased => !self.waits_for_others(&id),
             Phase::Stable | Phase::Unknown => false,

@@ -204,7 +204,7 @@ impl Consumer {
     ) -> Result<Answer, GroupError> {
         if self.has_nothing_new(cx, &heartbeat) {
             self.resolve_if_due(cx, &heartbeat);
-            self.heard_of(cx, &heartbeat.member);
+            self.renew_session(cx, &heartbeat.member);
             return Ok(Answer::Heartbeat(Ok(HeartbeatOutcome {
                 member: heartbeat.member,
                 epoch: heartbeat.epoch,
@@ -321,7 +321,7 @@ impl Consumer {
         let aimed = self.aim(cx);
         let had = self.members[&id].current.assigned.clone();
         self.step(cx, &id, owned.as_ref(), anew);
-        self.heard_of(cx, &id);
+        self.renew_session(cx, &id);
         Ok(Advanced { had, aimed })
     }
 
@@ -456,7 +456,7 @@ impl Consumer {
         self.weigh(id);
     }
 
-    pub(super) fn heard_of(&mut self, cx: &mut GroupCx<'_>, id: &str) {
+    pub(super) fn renew_session(&mut self, cx: &mut GroupCx<'_>, id: &str) {
         let timings = cx.timings();
         if let Some(member) = self.members.get_mut(id) {
             member.silent_at = Some(cx.arm(member.profile.session_timeout(timings)));

@@ -18,7 +18,7 @@ impl Consumer {
     /// A member's assignment does not fit into a record. The previous target stays.
     pub(super) fn aim(&mut self, cx: &GroupCx<'_>) -> Result<(), GroupError> {
         let settings = &cx.settings.consumer;
-        if !self.is_aim_due(cx) {
+        if !self.is_target_assignment_due(cx) {
             return Ok(());
         }
         let assignor = self.assignor().or(settings.assignors.first().copied());
@@ -49,7 +49,7 @@ impl Consumer {
 
     /// Whether the target assignment is behind the group epoch and the assignment interval has
     /// passed.
-    pub(super) fn is_aim_due(&self, cx: &GroupCx<'_>) -> bool {
+    pub(super) fn is_target_assignment_due(&self, cx: &GroupCx<'_>) -> bool {
         let since_ms = cx.now.wall_ms - self.target_ms;
         let rests = || (0..cx.timings().assignment_interval_ms).contains(&since_ms);
         self.epoch > self.target_epoch && !rests()

@@ -11,7 +11,7 @@ use wire::msg::leave_group::{LeaveGroupRequest, LeaveGroupResponse, MemberIdenti
 use wire::msg::sync_group::{SyncGroupRequest, SyncGroupRequestAssignment, SyncGroupResponse};
 use wire::primitives::Uuid;
 
-use super::{Member, SHARED, text};
+use super::{Member, SHARED, consumer_protocol};
 use crate::history::Event;
 
 /// The generation that a JoinGroup response describes.
@@ -29,7 +29,7 @@ impl Member {
         self.client.scene.note(Event::Joins { member: self.number });
         let millis = |time: Duration| i32::try_from(time.as_millis()).expect("short");
         let (session, rebalance) = (self.crew.pace.session, self.crew.pace.rebalance);
-        let metadata = text::subscription(SHARED);
+        let metadata = consumer_protocol::subscription(SHARED);
         let protocol = JoinGroupRequestProtocol { name: PROTOCOL, metadata: &metadata };
         let crew = Rc::clone(&self.crew);
         let id = self.id.clone();
@@ -92,7 +92,10 @@ impl Member {
         let asked = self.client.scene.now();
         let answer = self.client.ask(5, &request, |cur, version| {
             let response = SyncGroupResponse::decode(cur, version)?;
-            Ok((ErrorCode(response.error_code), text::partitions(response.assignment)?))
+            Ok((
+                ErrorCode(response.error_code),
+                consumer_protocol::partitions(response.assignment)?,
+            ))
         });
         match answer.await {
             Some((ErrorCode::NONE, has)) => self.told(topic, asked, &has, is_guest),
@@ -112,7 +115,7 @@ impl Member {
                 turn % members.len() == n
             };
             let share: Vec<i32> = (0..partitions).filter(is_its).collect();
-            (member.clone(), text::assignment(SHARED, &share))
+            (member.clone(), consumer_protocol::assignment(SHARED, &share))
         });
         shares.collect()
     }
@@ -135,7 +138,7 @@ impl Member {
         let code = answer.await;
         // Success proves nothing: a coordinator that is loading accepts any heartbeat.
         if code != Some(ErrorCode::NONE) {
-            self.take_for_proof(asked, code);
+            self.note_if_still_member(asked, code);
         }
         match code {
             Some(ErrorCode::NONE) => self.beat_at = self.client.scene.now() + crew.pace.beat,

@@ -10,7 +10,7 @@ use crate::workload::Scene;
 
 /// The groups of a run.
 #[derive(Debug)]
-pub(crate) struct Crews {
+pub(crate) struct SimGroups {
     rng: Rng,
     pace: Pace,
     /// Each group, with its number of members.
@@ -55,7 +55,7 @@ pub(super) enum Protocol {
     Modern,
 }
 
-impl Crews {
+impl SimGroups {
     /// Draws the groups for this seed. Many runs have none.
     pub(crate) fn draw(seed: u64) -> Self {
         let mut rng = Rng::new(seed ^ APART);

@@ -13,11 +13,11 @@
 //! reject that commit.
 
 mod classic;
+mod consumer_protocol;
 mod crew;
 mod modern;
 mod offsets;
 mod settle;
-mod text;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -26,7 +26,7 @@ use std::time::Duration;
 use wire::error_code::ErrorCode;
 use wire::primitives::Uuid;
 
-pub(crate) use self::crew::Crews;
+pub(crate) use self::crew::SimGroups;
 use self::crew::{Crew, Protocol};
 pub(crate) use self::settle::settle;
 use super::Client;
@@ -214,10 +214,10 @@ impl Member {
     }
 
     /// Records that the member was still in the group, if only a known member gets this code.
-    fn take_for_proof(&self, asked: Duration, code: Option<ErrorCode>) {
+    fn note_if_still_member(&self, asked: Duration, code: Option<ErrorCode>) {
         use ErrorCode as E;
         if let Some(E::NONE | E::ILLEGAL_GENERATION | E::REBALANCE_IN_PROGRESS) = code {
-            self.client.scene.note(Event::Vouched { member: self.number, asked });
+            self.client.scene.note(Event::MembershipConfirmed { member: self.number, asked });
         }
     }
 

@@ -26,7 +26,7 @@ pub(super) struct State {
 }
 
 /// A heartbeat response.
-struct Beaten {
+struct HeartbeatResult {
     code: ErrorCode,
     epoch: i32,
     /// The new assignment; `None` if it is unchanged.
@@ -51,7 +51,7 @@ impl Member {
                 (self.modern.tells_owned, self.modern.tells_all) = (false, false);
                 self.epoch = told.epoch;
                 self.beat_at = self.client.scene.now() + self.crew.pace.beat;
-                self.take_for_proof(asked, Some(told.code));
+                self.note_if_still_member(asked, Some(told.code));
                 if let Some(assignment) = told.assignment {
                     self.take(topic, asked, assignment);
                 }
@@ -70,7 +70,7 @@ impl Member {
         }
     }
 
-    async fn say(&mut self, topic: Uuid) -> Option<Beaten> {
+    async fn say(&mut self, topic: Uuid) -> Option<HeartbeatResult> {
         let joins = self.epoch == 0;
         let all = joins || self.modern.tells_all;
         let has: Vec<i32> = self.has.keys().copied().collect();
@@ -94,7 +94,7 @@ impl Member {
                 topics.flat_map(|topic| topic.partitions.iter().collect::<Vec<_>>()).collect()
             });
             let (code, epoch) = (ErrorCode(response.error_code), response.member_epoch);
-            Ok(Beaten { code, epoch, assignment })
+            Ok(HeartbeatResult { code, epoch, assignment })
         });
         answer.await
     }

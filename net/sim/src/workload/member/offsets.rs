@@ -33,7 +33,7 @@ impl Member {
         let committer = Committer { generation: self.epoch, member: &self.id, reign };
         let commit = Commit { group: &self.crew.group, committer, place, offset: next };
         let code = self.client.commit(&commit).await;
-        self.take_for_proof(asked, code);
+        self.note_if_still_member(asked, code);
         self.take_refusal(code).await;
     }
 
