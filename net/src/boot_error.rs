@@ -85,7 +85,7 @@ pub enum BootError {
 }
 
 impl BootError {
-    /// The code for the process to end with.
+    /// The exit code for this error.
     #[must_use]
     pub fn exit_code(&self) -> ExitCode {
         match self {

@@ -1,5 +1,5 @@
-//! A running cluster of three Apache Kafka nodes moves over to ours, node by node and under load, and back:
-//! the way that `cli/manual/migrate.md` describes.
+//! A running cluster of three Apache Kafka nodes migrates to Odradek and back, node by node and
+//! under load, as `cli/manual/migrate.md` describes.
 //!
 //! A normal run migrates there and back once. A long run repeats that, with more producers, topic
 //! creation and deletion, and load on every CPU:

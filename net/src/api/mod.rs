@@ -20,7 +20,8 @@
 //!    dispatcher checks a permission on the cluster before the handler runs, and builds the error
 //!    response in [`reject`]: add a line there. `tests/permissions/kafka.rs` lists the permissions
 //!    that Kafka demands, and a test compares every row with it.
-//! 4. Errors of the engine and of the controller become Kafka's codes in [`crate::error_codes`], only there.
+//! 4. Errors of the engine and the controller are mapped to Kafka's codes in
+//!    [`crate::error_codes`], and only there.
 //!
 //! **Order.** An `ordered` handler runs alone on its connection, after all earlier requests have
 //! their responses. `pipelined` handlers (Produce) run concurrently, but are first polled in

@@ -26,7 +26,7 @@ pub(crate) struct ConnCore {
     /// Cache memory that responses to followers pin. Separate, so that slow consumers cannot push
     /// followers out of the ISR.
     pub(crate) pinned_by_replicas: Pinned,
-    /// Buffers for answers.
+    /// Buffers for responses.
     pub(crate) writers: Writers,
     /// The connections of this core, for its sweep.
     pub(crate) watches: RefCell<Slab<Rc<Watch>>>,

@@ -1,9 +1,9 @@
 //! This node's only path to the active controller, for the broker's own requests and for those of
 //! clients.
 //!
-//! Requests and answers are plain data, and what fails is one of Kafka's error codes, so that nobody
-//! sees where the controller is: every request is a call to core 0, which decides it while this node
-//! leads the quorum, and else [asks](super::remote) the node that does.
+//! Requests and responses are plain data, and failures are Kafka error codes, so callers do not see
+//! where the controller runs. Every request is a call to core 0, which handles it if this node
+//! leads the quorum, and otherwise [sends](super::remote) it to the leader.
 
 use std::rc::Rc;
 

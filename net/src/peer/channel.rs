@@ -138,7 +138,7 @@ impl Channel {
     /// Connects, requests the API versions that the other node serves, and authenticates.
     ///
     /// # Errors
-    /// When that takes longer than `timeout`, or fails.
+    /// If that fails or times out.
     pub(crate) async fn open(
         rt: &Rt,
         endpoint: &Endpoint,

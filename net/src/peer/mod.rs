@@ -61,8 +61,8 @@ impl Peers {
         Self { rt: rt.clone(), options, known: RefCell::default() }
     }
 
-    /// Sends a request in the newest version that both sides know, and waits for its answer: for
-    /// `timeout` at most, connecting included.
+    /// Sends a request in the newest version that both sides support, and waits for its response.
+    /// The timeout includes connecting.
     ///
     /// # Errors
     /// If no response arrives. The request may still have been carried out.

@@ -94,7 +94,7 @@ impl MetadataReplica {
         self.removed.borrow_mut().take().unwrap_or_default()
     }
 
-    /// Waits until the committed metadata is `so`; false if that takes longer than `timeout`.
+    /// Waits until the committed metadata satisfies the predicate. Returns false on timeout.
     pub(crate) async fn until(&self, so: impl Fn(&Image) -> bool, timeout: Duration) -> bool {
         let deadline = self.core.rt.now() + timeout;
         while !self.committed(|loader| so(loader.image())) {

@@ -7,11 +7,11 @@ use engine::rt::Instant;
 
 use super::session::{Positions, Session, SessionRequest};
 
-/// One stretch of fetching by one connection.
+/// The state of one connection to the leader.
 #[derive(Debug)]
 pub(super) struct Connection {
     pub(super) session: Session,
-    /// Requests without an answer: two at most.
+    /// Fetch requests in flight: two at most.
     pub(super) in_flight: VecDeque<InFlightFetch>,
     /// How many waits for a sync have not ended.
     pub(super) sync_waits: usize,
@@ -20,16 +20,16 @@ pub(super) struct Connection {
     /// No fetch has had a response yet. The first one does not wait for records, so that the session's id is
     /// known at once.
     pub(super) is_new: bool,
-    /// There is more to ask or to say than the last request did.
+    /// The fetch positions may have changed since the last request.
     pub(super) has_news: bool,
 }
 
-/// A request that was sent.
+/// A Fetch request in flight.
 #[derive(Debug)]
 pub struct InFlightFetch {
     pub sent_at: Instant,
     pub session: SessionRequest,
-    /// Everything that it is about.
+    /// The positions of all partitions that the request covers, including unchanged ones.
     pub positions: Positions,
 }
 
@@ -86,19 +86,20 @@ impl Connection {
         self.in_flight.front().map(|request| request.sent_at + RESPONSE_TIMEOUT)
     }
 
-    /// Whether this broker reads on while it syncs. It then reports the sync by a second request, which ends the
-    /// first one's long poll. Without a session both would ask for one.
+    /// Whether this follower keeps fetching while it syncs. It then reports the sync in a second
+    /// request, which ends the first one's long poll. This needs an open session, or both requests
+    /// would open one.
     pub(super) fn reads_ahead(&self) -> bool {
         self.leader_supports_synced_offset && self.session.is_open()
     }
 
-    /// From when on another request makes sense; none while only an answer can bring that about.
+    /// The earliest time to send another request; `None` if a response or a sync must come first.
     pub(super) fn may_send_at(&self, now: Instant) -> Option<Instant> {
         match (self.in_flight.front(), self.reads_ahead()) {
             (None, true) => Some(now),
             (None, false) => (self.sync_waits == 0).then_some(now),
-            // The leader holds the first one back for want of records, and answers it when the second
-            // comes. Were it about to send some, they would come twice.
+            // The leader holds the first request for lack of records, and responds when the second
+            // arrives. If it were about to send records, they would come twice.
             (Some(first), true) if self.in_flight.len() == 1 && self.has_news => {
                 Some(first.sent_at + HELD_AFTER)
             }
@@ -107,7 +108,7 @@ impl Connection {
     }
 }
 
-/// A leader that says nothing for so long is asked by another connection.
+/// If the leader does not respond within this time, the fetcher reconnects.
 pub const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
-/// A request that is not answered within this time waits for records.
+/// A request without a response after this time is assumed to be in a long poll.
 const HELD_AFTER: Duration = Duration::from_micros(300);

@@ -77,18 +77,18 @@ pub enum Event<L> {
     TimerFired,
 }
 
-/// What became of one partition's part of an answer.
+/// The outcome of a Fetch response for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FetchOutcome {
-    /// There is nothing to wait for but its sync.
+    /// The partition can be fetched again once it is synced.
     Done,
-    /// The same, but the log went from `from` to `to`, and still ends below the leader's high watermark.
+    /// The log grew from `from` to `to`, and still ends below the leader's high watermark.
     Behind { from: Offset, to: Offset, high_watermark: Offset },
     /// The log diverged from the leader's, and was truncated to this offset.
     Truncated(Offset),
-    /// The leader has nothing at this log's end.
+    /// This log's end offset is out of the leader's range.
     OutOfRange,
-    /// It is tried again after a while.
+    /// The fetch failed, and is retried after a backoff.
     Failed,
 }
 
@@ -116,7 +116,8 @@ pub struct Fetcher<L> {
     partitions: BTreeMap<PartitionKey, Followed<L>>,
     /// How many partitions were ever added.
     added: u64,
-    /// When the first partition that waits after an error, for a throttle or for its turn may be asked for.
+    /// The earliest time at which a partition delayed by an error, a throttle or pacing may be
+    /// fetched again.
     resumes_at: Option<Instant>,
     /// A partition was added since the last request.
     has_gained: bool,
@@ -126,24 +127,25 @@ pub struct Fetcher<L> {
     backoff: Backoff,
 }
 
-/// One partition that is followed.
+/// The fetch state of one partition.
 #[derive(Debug)]
 struct Followed<L> {
     log: L,
     epoch: LeaderEpoch,
     /// Distinguishes this entry from earlier ones of the partition, whose syncs may still end.
     generation: u64,
-    /// After errors it is left in peace until then.
+    /// After an error, the partition is not fetched until this time.
     resume_at: Instant,
     backoff: Backoff,
-    /// The leader has nothing at the log's end.
+    /// The leader responded with `OFFSET_OUT_OF_RANGE` for this log's end offset.
     is_out_of_range: bool,
-    /// The log ends below the leader's high watermark. It does not read ahead of its sync then: a backlog would
-    /// fill the disk's queue and the core's write buffers, and hold up the partitions that are in sync.
+    /// The log ends below the leader's high watermark. The follower then does not fetch ahead of
+    /// its sync: a backlog would fill the disk's queue and the core's write buffers, and delay the
+    /// partitions that are in sync.
     is_behind: bool,
     backlog: Backlog,
     truncations: Truncations,
-    /// Somebody waits for its sync.
+    /// The fetcher is already waiting for this log's sync.
     is_awaited: bool,
 }
 
@@ -181,13 +183,13 @@ impl<L: Clone + PartialEq> Fetcher<L> {
             Event::Follow { key, epoch, log } => effects.wake = self.follow(key, epoch, log),
             Event::Unfollow(key) => effects.wake = self.partitions.remove(&key).is_some(),
             Event::Connected => {
-                // The waits of the previous connection ended with it.
+                // The previous connection's waits for syncs were dropped with it.
                 self.partitions.values_mut().for_each(|followed| followed.is_awaited = false);
             }
             Event::Disconnected => effects.close = Some(self.connection.close()),
             Event::ConnectionFailed { began } => {
                 self.connection.abandon();
-                // A broker that has ended is replaced within a moment.
+                // Do not log the first failures: a stopped leader is replaced quickly.
                 effects.warn = self.backoff.pause() >= LOGGED_FROM;
                 if now.since(began) > STABLE_AFTER {
                     self.backoff.reset();
@@ -239,7 +241,7 @@ impl<L: Clone + PartialEq> Fetcher<L> {
         true
     }
 
-    /// Notes when a partition is to be asked for again.
+    /// Records a partition's outcome, and when to fetch it again.
     ///
     /// Returns whether a failure should be logged.
     fn applied(
@@ -276,15 +278,15 @@ impl<L: Clone + PartialEq> Fetcher<L> {
     }
 }
 
-/// Has the fetcher look at its partitions at this time, or sooner.
+/// Makes the fetcher check its partitions at `at` or sooner.
 fn resume_by(resumes_at: &mut Option<Instant>, at: Instant) {
     *resumes_at = Some(resumes_at.map_or(at, |first| first.min(at)));
 }
 
-/// First pause after an error: a new leader may not know yet that it is one. Each further one is twice as
-/// long, up to `replica.fetch.backoff.ms`.
+/// The first backoff after an error; short, because a new leader may not know its role yet. It
+/// doubles up to `replica.fetch.backoff.ms`.
 const PAUSE_MIN: Duration = Duration::from_millis(5);
-/// Pauses from which on somebody should know.
+/// Errors are logged once the backoff has grown to this.
 const LOGGED_FROM: Duration = Duration::from_millis(300);
-/// A connection that lasted so long was none of a row of failures.
+/// A connection that lasted this long resets the backoff.
 const STABLE_AFTER: Duration = Duration::from_secs(5);

@@ -13,7 +13,7 @@ use engine::rt::Instant;
 /// The turns of one core.
 #[derive(Debug)]
 pub struct Pace {
-    /// Clients count as present until then.
+    /// Producers count as active until this time.
     clients_until: Cell<Instant>,
     /// End of the last turn that was given out.
     free_at: Cell<Instant>,
@@ -26,16 +26,16 @@ impl Default for Pace {
 }
 
 impl Pace {
-    /// This core has written records whose acknowledgement may wait for its disk.
+    /// Notes that this core has written records whose acknowledgement may wait for its disk.
     pub fn note_clients(&self, now: Instant) {
         if now >= self.clients_until.replace(now + CLIENTS_FOR) {
-            // Without clients nobody has waited for the turns that were given out.
+            // Turns given out while there were no clients were not enforced, so start afresh.
             self.free_at.set(now);
         }
     }
 
-    /// When a partition whose last piece is synced may ask for the next, and for how many bytes. `None` if it
-    /// does not take turns. Asking again gives the same turn.
+    /// When a partition whose last piece is synced may fetch the next, and how many bytes. `None`
+    /// if it is not paced. Calling again returns the same turn.
     pub(super) fn turn(&self, now: Instant, backlog: &mut Backlog) -> Option<(Instant, i32)> {
         if !backlog.can_wait || now >= self.clients_until.get() {
             return None;
@@ -52,13 +52,13 @@ impl Pace {
 /// Progress of a partition that catches up outside the ISR.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Backlog {
-    /// The leader's high watermark in the last answer that had records.
+    /// The leader's high watermark in the last response that had records.
     high_watermark: Option<Offset>,
     /// Records to copy at full speed, until twice as many are copied as producers have written.
     debt: i64,
     /// Whether the partition takes turns.
     can_wait: bool,
-    /// When the last piece was asked for, until the next one has a turn.
+    /// When the last piece was requested; cleared once the next piece has a turn.
     asked_at: Option<Instant>,
     turn_at: Instant,
 }
@@ -72,7 +72,7 @@ impl Backlog {
         turn_at: Instant::ZERO,
     };
 
-    /// The records `from..to` have come.
+    /// Records that the offsets `from..to` were copied.
     ///
     /// The partition goes on at full speed unless it copies twice as fast as producers write, or it might
     /// never catch up. It also does so near the end, because it joins the ISR only at the high watermark.
@@ -93,7 +93,7 @@ impl Backlog {
 const PIECE_BYTES: i32 = 512 << 10;
 /// Longest turn. A slower piece has waited for a distant leader or a stalled disk, which is no reason to idle.
 const TURN_MAX: Duration = Duration::from_millis(20);
-/// So many pieces before the high watermark are copied without waiting.
+/// The last pieces before the high watermark, which are copied without waiting.
 const LAST_PIECES: i64 = 4;
 const CLIENTS_FOR: Duration = Duration::from_secs(1);
 
@@ -105,7 +105,7 @@ mod tests {
         Instant::ZERO + Duration::from_millis(ms)
     }
 
-    /// A partition that asked at 10 ms, and got 100 of `high` records.
+    /// A partition that fetched at 10 ms, and got 100 of `high` records.
     fn behind(high: i64) -> Backlog {
         let mut backlog = Backlog::NEW;
         backlog.copied(at(10), Offset(0), Offset(100), Offset(high));

@@ -81,7 +81,8 @@ impl<L: Clone + PartialEq> Fetcher<L> {
                 return Step::ResetOutOfRange(logs);
             }
         } else if self.has_gained && !self.connection.reads_ahead() && !self.connection.is_new {
-            // Only a new connection ends this leader's long poll, for which `acks=all` would wait.
+            // Reconnect: nothing else ends this leader's long poll, and `acks=all` would wait for
+            // it.
             return Step::Disconnect;
         }
         if self.resumes_at.is_some_and(|at| at <= now) {
@@ -123,7 +124,7 @@ impl<L: Clone + PartialEq> Fetcher<L> {
         let bytes_max = self.settings.partition_bytes_max;
         let mut positions = Positions::new();
         for (&key, followed) in &mut self.partitions {
-            // A log that has failed stays so until the next start.
+            // A failed log stays failed until the next start.
             if followed.resume_at > now || logs.has_failed(&followed.log) {
                 continue;
             }
@@ -160,7 +161,8 @@ impl<L: Clone + PartialEq> Fetcher<L> {
     fn send(&mut self, now: Instant, positions: Positions) -> Step<'_, L> {
         let (connection, wait) = (&mut self.connection, self.settings.wait_ms_max);
         let session = connection.session.next_request(&positions);
-        // A leader that takes one request at a time is not to hold up who was left out of this one.
+        // A leader that serves one request at a time must not delay the partitions left out of this
+        // one.
         let resumes = self.resumes_at.map(|at| at.since(now).as_millis());
         let resumes = resumes.and_then(|ms| i32::try_from(ms).ok()).unwrap_or(wait);
         let wait = if connection.reads_ahead() { wait } else { wait.min(resumes) };

@@ -1,5 +1,5 @@
-//! The follower's side of a fetch session (KIP-227), without I/O: which of the partitions that it follows a
-//! request has to name.
+//! The follower's side of a fetch session (KIP-227), without I/O: decides which partitions an
+//! incremental request must list.
 
 use std::collections::BTreeMap;
 
@@ -7,37 +7,38 @@ use engine::ids::{LeaderEpoch, Offset};
 
 use crate::cores::PartitionKey;
 
-/// What a follower says of one partition.
+/// What a follower sends in a Fetch request for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Position {
-    /// Epoch of the leader that it follows.
+    /// The current leader epoch.
     pub epoch: LeaderEpoch,
-    /// Where it reads on.
+    /// The fetch offset.
     pub from: Offset,
-    /// Everything below is on its disk. Only leaders of our kind understand that.
+    /// All records below this offset are synced. Only Odradek leaders understand it.
     pub synced: Offset,
-    /// Epoch of its last record.
+    /// The leader epoch of the follower's last record.
     pub last_epoch: Option<LeaderEpoch>,
-    /// Its first offset.
+    /// The follower's log start offset.
     pub log_start: Offset,
-    /// How much it wants at a time.
+    /// Maximum number of bytes to fetch from the partition at a time.
     pub max_bytes: i32,
 }
 
-/// All that is to be fetched from one leader.
+/// The positions of all partitions to fetch from one leader.
 pub type Positions = BTreeMap<PartitionKey, Position>;
 
-/// What the leader remembers.
+/// The follower's copy of the session state that the leader holds.
 #[derive(Debug, Default)]
 pub struct Session {
-    /// 0 without one. While the epoch is 0, an earlier session that the next request closes.
+    /// The session id; 0 if there is none. While the epoch is 0, an earlier session that the next
+    /// request closes.
     id: i32,
-    /// Of the next request; 0 asks for a new session.
+    /// The session epoch of the next request; 0 requests a new session.
     epoch: i32,
     known: Positions,
 }
 
-/// The session's part of a request.
+/// The session fields of a Fetch request.
 #[derive(Debug, PartialEq, Eq)]
 pub struct SessionRequest {
     /// The session id to send.
@@ -51,7 +52,8 @@ pub struct SessionRequest {
 }
 
 impl Session {
-    /// Whether the leader remembers anything: only then may a request follow before another is answered.
+    /// Whether the leader holds a session. Only then may a second request be sent before the first
+    /// has a response.
     pub fn is_open(&self) -> bool {
         self.epoch != 0
     }
@@ -66,7 +68,8 @@ impl Session {
         Self { id, ..Self::default() }
     }
 
-    /// What the next request names so that the leader knows `wanted`.
+    /// Builds the session fields of the next request, which update the leader's session to
+    /// `wanted`.
     pub(super) fn next_request(&mut self, wanted: &Positions) -> SessionRequest {
         let changed = wanted.iter().filter(|(key, now)| self.known.get(key) != Some(now));
         let changed = changed.map(|(key, now)| (*key, *now)).collect();
@@ -80,7 +83,7 @@ impl Session {
         request
     }
 
-    /// The leader has answered the request that opened the session with `named`.
+    /// Handles the response to the request with `named`, which may have opened session `id`.
     pub fn opened(&mut self, id: i32, named: &SessionRequest) {
         match (named.epoch, id) {
             // The leader has no free slot.

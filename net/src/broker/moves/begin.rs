@@ -12,7 +12,7 @@ use crate::core::Serve;
 use crate::core::partitions::Unserved;
 use crate::error_codes::Coded;
 
-/// The owner's side.
+/// Runs on the core that owns the partitions.
 impl Serve<BrokerCore> for MovePartitions {
     async fn serve(core: Rc<BrokerCore>, Self(parts): Self) -> MovesBegun {
         join_all(parts.into_iter().map(|(key, dir)| alter(&core, key, dir))).await
