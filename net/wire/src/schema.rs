@@ -370,7 +370,7 @@ pub(crate) fn read_tagged<'a>(
 
 /// Skips the tagged fields of a struct that declares none. Most structs are like that, and with this
 /// one closure they share one copy of `read_tags`.
-#[inline]
+#[inline(always)]
 pub(crate) fn skip_tagged(cur: &mut Cursor<'_>) -> Result<(), DecodeError> {
     read_tagged(cur, |_, _| Ok(false))
 }
