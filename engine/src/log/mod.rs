@@ -22,7 +22,7 @@
 //! | damage is found and repaired | `scrub`, `repair` |
 //!
 //! There are four locks, taken in this order: `rewrite_lock` while compaction or a repair rewrites
-//! segments, `segments_lock` while closed segments are removed or replaced, `append_lock` while the
+//! segments, `segments.lock` while closed segments are removed or replaced, `append_lock` while the
 //! log's end changes, and `side_files_lock` while side files (indexes, checksums, snapshots) are
 //! written.
 

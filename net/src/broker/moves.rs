@@ -38,7 +38,7 @@ async fn run(core: Rc<BrokerCore>) {
         let partition = Rc::clone(it.partition());
         let name = partition.name();
         let from = partition.log_dir();
-        tracing::info!(partition = &*name, from = %from.path().display(), "moves");
+        tracing::info!(partition = &*name, from = %from.path().display(), "moving the partition to another log directory");
         // A throttle may change while a large partition moves.
         let watch = async {
             loop {

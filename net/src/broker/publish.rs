@@ -1,6 +1,6 @@
 //! Applies a new metadata image on one core.
 //!
-//! Core 0 sends every core the same [`Change`] and waits for all of them, so the steps of two
+//! Core 0 sends every core the same `Change` and waits for all of them, so the steps of two
 //! changes never interleave. First, new partitions are opened ([`OpenPartitions`]). Once they are
 //! open on all cores, each core gives changed partitions their roles and swaps the image. So a
 //! client that sees a topic in the new image can use it at once, on any core. Last, once all cores

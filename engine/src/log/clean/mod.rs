@@ -15,7 +15,7 @@
 //! that the segment's offsets show which segments it replaces. And only the broker's clock decides
 //! when a tombstone's delete horizon has passed.
 //!
-//! Removing or replacing closed segments takes the log's `segments_lock`, which does not block
+//! Removing or replacing closed segments takes the log's `segments.lock`, which does not block
 //! appends.
 
 mod map;

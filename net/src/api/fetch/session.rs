@@ -3,7 +3,7 @@
 //!
 //! A session lives on the core that opened it, and its id modulo the number of cores identifies
 //! that core. This is needed because a client continues its session after a reconnect, which may
-//! land on any core. The state is in [`Sessions`], without I/O; this file lets other cores reach
+//! land on any core. The state is in `Sessions`, without I/O; this file lets other cores reach
 //! it.
 
 pub(crate) mod cache;

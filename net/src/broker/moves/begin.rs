@@ -42,7 +42,7 @@ async fn alter(core: &Rc<BrokerCore>, key: PartitionKey, dir: usize) -> Result<(
                 target: "net::api::alter_replica_log_dirs",
                 partition = &*name,
                 to = %path,
-                "cannot be moved: {error}"
+                "failed to start moving the partition to another log directory: {error}"
             );
             Err(ErrorCode::KAFKA_STORAGE_ERROR)
         }

@@ -28,6 +28,7 @@ use config::client::ClientSecurity;
 use config::listener::Advertised;
 use engine::ids::{BrokerId, CoreId};
 use engine::rt::{Inbox, InboxSender, Listener, MeshPort, Rt, inbox, mesh};
+use futures_util::future::LocalBoxFuture;
 use futures_util::future::{Either, select};
 
 use crate::admin::{self, NodeChannel, ReportRequest};
@@ -226,7 +227,12 @@ fn core_starts_for(
 ///
 /// # Errors
 /// On core 0, if the node did not start or did not shut down cleanly. The other cores stop with it.
-pub async fn run(rt: Rt, start: CoreStart) -> Result<(), BootError> {
+pub fn run(rt: Rt, start: CoreStart) -> LocalBoxFuture<'static, Result<(), BootError>> {
+    // Boxed, or every crate that awaits it would compile the whole node's async code again.
+    Box::pin(run_core(rt, start))
+}
+
+async fn run_core(rt: Rt, start: CoreStart) -> Result<(), BootError> {
     let CoreStart { port, role } = start;
     match role {
         Role::Other => follow(rt, port).await,
