@@ -128,7 +128,10 @@ impl Recovery<'_> {
                     let start = self.spec.entries.iter().map(|entry| entry.log_start).max();
                     let is_compacted = self.spec.config.cleanup_policy.compact
                         || self.spec.cleaned_through.is_some();
-                    self.spec.ours && !is_compacted && base > self.next.max(start.unwrap_or(0))
+                    // A follower may have copied a gap that compaction left. If one flipped bit
+                    // explains the gap too, it is safer to fetch the batch again.
+                    let is_suspect = !is_compacted || (base ^ self.next).count_ones() == 1;
+                    self.spec.ours && is_suspect && base > self.next.max(start.unwrap_or(0))
                 }
             }),
         }

@@ -320,6 +320,19 @@ fn a_last_batch_with_an_epoch_of_the_future_is_set_aside() {
 }
 
 #[test]
+fn a_flipped_offset_in_the_last_batch_is_not_taken_for_a_compacted_gap() {
+    let (world, node, _) = filled(config, false);
+    flip(&world, node, BATCHES - 1, 6);
+    on(&world, node, async |rt| {
+        let mut config = config();
+        config.cleanup_policy.compact = true;
+        let partition = Kit::start(&rt).await.open(config).await.expect("opens");
+        assert_eq!(partition.offsets().log_end.0, BATCHES - 1);
+        assert!(partition.was_cut());
+    });
+}
+
+#[test]
 fn a_truncation_into_a_hole_keeps_the_offsets_below_it() {
     let (world, node, log) = filled(config, true);
     [20, 21, 22].into_iter().for_each(|offset| flip(&world, node, offset, 900));
