@@ -44,7 +44,10 @@ async fn run(core: Rc<BrokerCore>) {
         drop(core.partitions.change_lock.lock().await);
         let due = due(&core);
         for (key, partition) in &due {
-            attempt(&core, *key, partition, &throttle).await;
+            match Replicas::of(&core, *key, partition) {
+                Some(replicas) => attempt(&core, *key, partition, replicas, &throttle).await,
+                None => postpone(&core, *key),
+            }
         }
         let open = core.partitions.all_open();
         let damaged = open.iter().filter(|(_, it)| !it.damaged_ranges().is_empty()).count();
@@ -84,14 +87,20 @@ fn due(core: &BrokerCore) -> Vec<(PartitionKey, Rc<Partition>)> {
     open
 }
 
+fn postpone(core: &BrokerCore, key: PartitionKey) {
+    if let Some(repair) = core.repairs.unfinished.borrow_mut().get_mut(&key) {
+        repair.retry_at = core.rt.now() + repair.backoff.pause();
+    }
+}
+
 async fn attempt(
     core: &Rc<BrokerCore>,
     key: PartitionKey,
     partition: &Rc<Partition>,
+    replicas: Replicas<'_>,
     throttle: &Throttle,
 ) {
     let discards = core.repairs.unfinished.borrow().get(&key).is_some_and(|it| it.discards);
-    let replicas = Replicas::of(core, key, partition);
     let mut found = Vec::new();
     let result = async {
         partition.examine(throttle).await?;

@@ -54,22 +54,23 @@ pub(super) struct Replicas<'a> {
 }
 
 impl<'a> Replicas<'a> {
+    /// `None` while this core's metadata lacks the partition: logs are opened before the metadata that
+    /// names them is published. Without its replicas, lost records would seem never to have existed.
     pub(super) fn of(
         core: &'a Rc<BrokerCore>,
         key: PartitionKey,
         partition: &'a Partition,
-    ) -> Self {
+    ) -> Option<Self> {
         let image = core.image();
-        let mut ids = Vec::new();
-        if let Some(state) = image.topics().partition(key.topic, key.partition) {
-            ids.extend(state.replicas.iter().filter(|id| **id != core.node.id));
-            ids.sort_by_key(|id| (!state.isr.contains(id), state.leader == Some(*id)));
-        }
+        let state = image.topics().partition(key.topic, key.partition)?;
+        let mut ids: Vec<_> =
+            state.replicas.iter().copied().filter(|id| *id != core.node.id).collect();
+        ids.sort_by_key(|id| (!state.isr.contains(id), state.leader == Some(*id)));
         let replica = |id| {
             let last = RefCell::new(Response::NotFetched);
             Replica { id, channel: RefCell::default(), last, bytes: Cell::new(0) }
         };
-        Self { core, key, partition, others: ids.into_iter().map(replica).collect() }
+        Some(Self { core, key, partition, others: ids.into_iter().map(replica).collect() })
     }
 
     /// Bytes that were fetched.
