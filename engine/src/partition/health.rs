@@ -8,10 +8,8 @@ use crate::ids::Offset;
 impl Partition {
     /// The offset that the log is known to have reached before this process started: its end at a clean shutdown,
     /// or what a checkpoint saw both synced and committed. A log that is opened with less has lost records.
-    ///
-    /// `None` if no checkpoint names the log: it is new, or the checkpoints are lost too.
     #[must_use]
-    pub fn expected_end(&self) -> Option<Offset> {
+    pub fn expected_end(&self) -> Offset {
         let (dir, spec) = (self.log_dir(), &self.spec);
         let (contents, index) = (dir.contents(), spec.partition.0);
         let entries = dir.entries(spec.topic_id, index);
@@ -25,7 +23,17 @@ impl Partition {
             && !is_namesake
             && !contents.has_forgotten(spec.topic_id, index);
         let closed_at = contents.recovery_points.get(&(spec.topic.clone(), index)).copied();
-        committed.max(closed_at.filter(|end| counts || *end == 0)).map(Offset)
+        Offset(committed.max(closed_at.filter(|_| counts)).unwrap_or(0))
+    }
+
+    /// Whether a checkpoint of the previous process has exactly the log's end offset. If not, the log is
+    /// new, the shutdown was not clean, or the checkpoints are lost, maybe together with records.
+    #[must_use]
+    pub fn is_end_confirmed(&self) -> bool {
+        let (dir, spec) = (self.log_dir(), &self.spec);
+        let closed_at = dir.contents().recovery_points.get(&(spec.topic.clone(), spec.partition.0));
+        let noted = dir.entries(spec.topic_id, spec.partition.0).first().map(|entry| entry.offset);
+        closed_at.copied().or(noted) == Some(self.log.log_end())
     }
 
     /// Takes the error of the last append that the disk rejected while the log stayed open and

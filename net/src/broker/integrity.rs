@@ -101,7 +101,7 @@ pub(super) fn judge(
         return false;
     }
     let (end, expected) = (log.offsets().log_end, log.expected_end());
-    let integrity = if let Some(expected) = expected.filter(|expected| end < *expected) {
+    let integrity = if end < expected {
         let remedy = match registered.replicas.len() {
             1 => {
                 "there is no other replica, so it serves what it has; restore a backup to get them back"
@@ -118,7 +118,7 @@ pub(super) fn judge(
     } else if is_eligible(registered, me) {
         // The controller took the shutdown for clean. That proves the log's end only together with a
         // checkpoint, and one bad disk can destroy both the records and the checkpoint.
-        match expected.is_some() || registered.replicas.len() == 1 {
+        match log.is_end_confirmed() || registered.replicas.len() == 1 {
             true => Integrity::Whole,
             false => Integrity::Cut,
         }
