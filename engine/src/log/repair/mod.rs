@@ -25,6 +25,7 @@ mod derived;
 mod examine;
 mod fetch;
 pub(super) mod health;
+pub(super) mod lost;
 pub(super) mod marks;
 pub(super) mod raw;
 mod reads;

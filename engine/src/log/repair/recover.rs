@@ -1,24 +1,20 @@
-//! Handles damage found when a log is opened: holes followed by intact batches, and missing segment
-//! files.
+//! Handles damage found when a log is opened: holes followed by intact batches.
 //!
 //! A crash tears only what was not synced, and a torn write leaves zeros from a batch's start to the end of a
 //! sector. Recovery truncates there. Other faults are damage, and the log keeps the batches after them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::rc::Rc;
 
 use super::super::epochs::EpochCache;
-use super::super::open::LogSpec;
 use super::super::segment::Segment;
 use super::super::sidecar::Sidecar;
 use super::super::site::Site;
-use super::super::{FileKind, names};
 use super::raw::RawReader;
 use super::walk::{Step, Walk};
 use crate::batch::header::BatchHeader;
 use crate::error::LogError;
-use crate::rt::{DirEntry, DirFiles, OpenMode};
 
 /// Where recovery has stopped in a segment.
 pub(in crate::log) struct Stop<'a> {
@@ -143,63 +139,6 @@ pub(in crate::log) async fn relearn_epochs(
     }
     *epochs = old;
     Ok(())
-}
-
-/// Creates an empty file for each closed segment that is known to be missing. Returns their base
-/// offsets, along with those of segments that lost their content. Otherwise a lost first segment
-/// would look like retention, and followers would delete their copies.
-pub(in crate::log) async fn create_lost_segments(
-    site: &Site,
-    spec: &LogSpec,
-    files: &mut DirFiles,
-) -> Result<Vec<i64>, LogError> {
-    let names: Vec<_> = files.entries.iter().map(|it| it.name.to_string_lossy()).collect();
-    let of_kind = |wanted: FileKind, suffix: &'static str| {
-        let parsed = names.iter().filter_map(move |it| FileKind::parse(it.strip_suffix(suffix)?));
-        parsed.filter(move |(kind, _)| *kind == wanted).map(|(_, base)| base)
-    };
-    let logs: BTreeSet<i64> = of_kind(FileKind::Log, "").collect();
-    let (Some(&first), Some(&last)) = (logs.first(), logs.last()) else { return Ok(Vec::new()) };
-    if !spec.ours || site.is_metadata() {
-        return Ok(Vec::new());
-    }
-    let orphans = || of_kind(FileKind::Index, "").filter(|base| !logs.contains(base));
-    // If the checkpoint is lost too, the indexes are the only trace of a lost segment.
-    let noted_start = spec.entries.iter().map(|entry| entry.log_start).max();
-    let start = noted_start.or_else(|| orphans().min()).unwrap_or(first);
-    // Retention may have advanced beyond the checkpoint, because earlier releases wrote no
-    // checkpoint after it.
-    let starts = &spec.dir.contents().log_starts;
-    let start =
-        starts.get(&(spec.topic.clone(), spec.partition)).map_or(start, |it| start.max(*it));
-    // Compaction leaves `.deleted` files too, but beside the index of the segment that replaced them.
-    let was_replaced =
-        |base| spec.config.cleanup_policy.compact && orphans().any(|index| index <= base);
-    let was_deleted = of_kind(FileKind::Log, names::DELETED_SUFFIX)
-        .any(|base| base < first && !was_replaced(base));
-    let from = match start < first && !was_deleted {
-        true => orphans().filter(|base| *base <= start).max().unwrap_or(start),
-        false => first,
-    };
-    let mut lost: Vec<i64> = orphans().filter(|base| (from + 1..last).contains(base)).collect();
-    lost.extend((from < first).then_some(from));
-    // An empty segment with block checksums once had records.
-    let summed: BTreeSet<i64> = of_kind(FileKind::Sidecar, "").filter(|it| *it < last).collect();
-    let empty = names.iter().zip(&files.entries).filter(|(_, entry)| entry.len == 0);
-    let empty = empty.filter_map(|(name, _)| FileKind::parse(name));
-    let emptied = empty.filter(|(kind, base)| *kind == FileKind::Log && summed.contains(base));
-    let emptied: Vec<i64> = emptied.map(|(_, base)| base).collect();
-    for &base in &lost {
-        let path = FileKind::Log.path(&spec.path, base);
-        let created = site.cx.rt.open(&path, OpenMode::Create).await;
-        created.map_err(|error| LogError::io("create", &path, &error))?;
-        files.entries.push(DirEntry {
-            name: FileKind::Log.name(base).into(),
-            is_dir: false,
-            len: 0,
-        });
-    }
-    Ok([lost, emptied].concat())
 }
 
 /// The unit that a disk writes atomically.

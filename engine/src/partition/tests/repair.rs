@@ -231,7 +231,11 @@ fn a_lost_first_segment_is_not_taken_for_retention() {
             let checkpoint = std::path::Path::new(ROOT).join("odradek-core-0.checkpoint");
             match has_checkpoint {
                 // What a compaction leaves of the segment that it replaced.
-                true => rt.write_file(&file(0, "log.deleted"), b"old").await.expect("written"),
+                true => {
+                    for suffix in ["log.deleted", "index.deleted"] {
+                        rt.write_file(&file(0, suffix), b"old").await.expect("written");
+                    }
+                }
                 false => rt.remove_file(&checkpoint).await.expect("there"),
             }
             let mut config = config();
