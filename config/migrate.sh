@@ -20,7 +20,7 @@ servers=$1
 IFS=', ' read -ra left <<<"$2"
 shift 2
 
-ask() {
+query() {
     "${ODRADEK:-odradek}" "$@" --bootstrap-server "$servers" \
         ${ODRADEK_COMMAND_CONFIG:+--command-config "$ODRADEK_COMMAND_CONFIG"} </dev/null
 }
@@ -31,11 +31,21 @@ fail() {
     exit 1
 }
 
+# Retries a query, which an election or the deletion of a topic can make fail.
+retry() {
+    local output deadline=$((SECONDS + 30))
+    until output=$(query "$@"); do
+        [ "$SECONDS" -lt "$deadline" ] || fail "'odradek $*' still fails after 30 s:"$'\n'"$output"
+        sleep 0.5
+    done
+    echo "$output"
+}
+
 # Prints why no node may be stopped now. Every voter and every node in $1 must have fetched the metadata
 # within the last two seconds, and every replica must be in sync.
-trouble() {
+obstacles() {
     local quorum
-    quorum=$(ask quorum describe) || { echo "the cluster does not answer"; return; }
+    quorum=$(query quorum describe) || { echo "the cluster does not answer"; return; }
     awk -v wanted="$1" '
         BEGIN { split(wanted, ids, " "); for (i in ids) late[ids[i]] = 1 }
         NR > 1 {
@@ -44,26 +54,26 @@ trouble() {
             else if ($2 != "observer") print "voter " $1 " is behind"
         }
         END { for (id in late) print "node " id " does not follow the metadata" }' <<<"$quorum"
-    ask kafka-topics --describe --under-replicated-partitions || echo "the topics cannot be described"
+    query kafka-topics --describe --under-replicated-partitions || echo "the topics cannot be described"
 }
 
 # wait_for NODES SECONDS
 wait_for() {
     local found deadline=$((SECONDS + $2))
-    while found=$(trouble "$1" 2>&1) && [ -n "$found" ]; do
+    while found=$(obstacles "$1" 2>&1) && [ -n "$found" ]; do
         [ "$SECONDS" -lt "$deadline" ] || fail "the cluster is not whole after $2 s:"$'\n'"$found"
         sleep 0.5
     done
 }
 
 wait_for "${left[*]}" 30
-tight=$(ask kafka-topics --describe --at-min-isr-partitions)
+tight=$(retry kafka-topics --describe --at-min-isr-partitions)
 [ -z "$tight" ] ||
     fail "these partitions cannot spare a replica; add one, or lower min.insync.replicas:"$'\n'"$tight"
 
 while [ ${#left[@]} -gt 0 ]; do
     # The active controller goes last, so that there is one election and not one for each node.
-    active=$(ask quorum describe | awk '$2 == "leader" { print $1 }')
+    active=$(retry quorum describe | awk '$2 == "leader" { print $1 }')
     [ "${left[0]}" != "$active" ] || left=("${left[@]:1}" "$active")
     node=${left[0]}
     echo "Replacing node $node." >&2
