@@ -181,6 +181,11 @@ impl Log {
         drop(files);
         self.note_change();
         self.save_epochs().await;
+        // A hole may have no bytes. With records appended behind it, the next start would take it
+        // for a gap that the leader has too. At the end of a closed segment it is found again.
+        if segment.health.has_holes() && end > segment.base {
+            self.roll().await?;
+        }
         Ok(())
     }
 

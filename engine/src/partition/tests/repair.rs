@@ -353,6 +353,32 @@ fn a_truncation_into_a_hole_keeps_the_offsets_below_it() {
 }
 
 #[test]
+fn a_lost_segment_stays_known_after_a_truncation_into_it_and_a_crash() {
+    let (world, node, log) = filled(config, true);
+    let original = log.clone();
+    on(&world, node, async move |rt| {
+        rt.remove_file(&file(0, "log")).await.expect("there");
+        let partition = Kit::start(&rt).await.open(config()).await.expect("opens");
+        let epoch = LeaderEpoch(1);
+        partition.become_follower(FollowerSpec { epoch });
+        partition.examine(&unthrottled(&rt)).await.expect("examined");
+        assert_eq!(partition.truncate_to(epoch, Offset(10)).await.expect("cut"), Offset(10));
+        let next = original[(10 * size()) as usize..(12 * size()) as usize].to_vec();
+        let leader = LeaderLog { epoch, high_watermark: Offset(12), log_start: Offset(0) };
+        let records = crate::buf::Slice::from_vec(next);
+        partition.append_as_follower(records, leader).await.expect("appended");
+        partition.durable_past(Offset(11)).await;
+    });
+    world.crash(node, Crash::Kill);
+    world.restart(node);
+    on(&world, node, async move |rt| {
+        let partition = Kit::start(&rt).await.lead(config(), 2).await;
+        repair(&rt, &partition, &Copies::sound(&log)).await;
+        assert!(whole_log(&partition).await == log[..(12 * size()) as usize]);
+    });
+}
+
+#[test]
 fn a_compacted_log_is_fetched_whole_from_one_replica() {
     fn compacted() -> TopicConfig {
         let mut config = config();
