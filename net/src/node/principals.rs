@@ -20,7 +20,10 @@ pub(super) fn warn_of_mistakes(config: &Config, image: &Image) {
     }
     if mistakes.len() > WARNINGS_MAX {
         let more = mistakes.len() - WARNINGS_MAX;
-        tracing::warn!(more, "more ACLs have such names; `odradek acl list` shows all ACLs");
+        tracing::warn!(
+            more,
+            "more ACLs name principals whose meaning has changed than are logged here; `odradek acl list` shows all ACLs"
+        );
     }
 }
 

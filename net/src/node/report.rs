@@ -31,9 +31,10 @@ pub(crate) fn starting(config: &Config, cores: usize, cpus: &[usize], available:
         tracing::warn!(
             limit = files,
             wanted = FILES_WANTED,
-            "few open files are allowed: each connection takes one, and partitions in use share a \
-             quarter of them, which is slow if they are many; raise the hard limit with `ulimit -Hn`, \
-             LimitNOFILE= in the systemd unit, or --ulimit nofile="
+            "few open files are allowed: every connection needs a file descriptor, and \
+             partitions may use only a quarter of the limit, so many partitions will be slow; \
+             raise the hard limit with `ulimit -Hn`, LimitNOFILE= in the systemd unit, or \
+             --ulimit nofile="
         );
     }
     let is_public = |listener: &&Listener| {

@@ -37,8 +37,8 @@ pub(super) async fn cluster_id(
         };
         if rt.now() >= deadline && is_voter {
             return Err(BootError::Cluster(format!(
-                "cluster.id is missing, and no other controller has reported it ({why}): several \
-                 controllers begin a cluster together by one id; make one up (kafka-storage \
+                "cluster.id is missing, and no other controller has reported it ({why}): all \
+                 controllers of a new cluster need the same id; generate one (kafka-storage \
                  random-uuid) and set it on each of them"
             )));
         }
