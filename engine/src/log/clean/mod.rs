@@ -9,7 +9,7 @@
 //! A pass finds the latest offset of each key in the dirty closed segments. It then rewrites all
 //! segments up to there without superseded records, group by group, and swaps each group in
 //! ([`swap`]). Offsets do not change, and readers of an old segment finish on its open file.
-//! [`compact`](crate::batch::sift) decides which records of a batch are kept, and [`txns`] when a
+//! [`compact`](crate::batch::compact) decides which records of a batch are kept, and [`txns`] when a
 //! transaction marker may be removed. The rules are those of Kafka 4.3 (`LogCleaner`, `Cleaner`),
 //! with two exceptions. The last batch of every cleaned segment is kept, empty if necessary, so
 //! that the segment's offsets show which segments it replaces. And only the broker's clock decides
