@@ -2,7 +2,7 @@
 //!
 //! A typo can move a password to an unexpected place: into the key if the `=` is missing, into the
 //! previous value after a stray backslash, or into the next key after a missing backslash. So
-//! messages format settings only through these functions, and [`setting`] shows only the values of
+//! messages format settings only through these functions, and `setting` shows only the values of
 //! known, non-secret keys. Errors about JAAS lines and providers have types that cannot hold input
 //! at all.
 

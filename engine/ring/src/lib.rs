@@ -17,7 +17,7 @@
 //!   across sleeps.
 //! - **Barriers.** See `barrier`.
 //!
-//! [`filter`] holds the decisions and the knowledge of glommio's behaviour. This file holds the
+//! `filter` holds the decisions and the knowledge of glommio's behaviour. This file holds the
 //! wrapped calls.
 //!
 //! To rule this crate out when a core hangs, build without it:

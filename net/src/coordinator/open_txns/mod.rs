@@ -2,7 +2,7 @@
 //!
 //! Their coordinator stays in the source cluster. Left open, such a transaction would block
 //! `read_committed` consumers and compaction forever. So that cluster's `__transaction_state`
-//! determines the outcome ([`decide()`]), and the markers are written before any client is served.
+//! determines the outcome (`decide`), and the markers are written before any client is served.
 
 mod decide;
 
