@@ -65,7 +65,12 @@ impl Partition {
         let appended = self.append_replicated(&records, leader.epoch).await;
         drop(appends);
         self.readers[ReadBound::LogEnd as usize].wake_below(self.log.log_end());
-        appended?;
+        if appended?.is_some_and(|gapped_end| gapped_end >= leader.high_watermark) {
+            // Recovery doubts a log's last batch if it follows a gap, because no checksum covers its
+            // offset. This batch may stay the last committed one, so a checkpoint must confirm it
+            // before the leader learns that we have it.
+            self.log_dir().checkpoint().await?;
+        }
         self.learn(leader)?;
         if self.log.log_end() < leader.high_watermark.0 {
             // Nobody reads the backlog of a lagging follower, and it would evict other partitions
@@ -87,27 +92,28 @@ impl Partition {
         (first.base_offset < log_end && log_end <= first.last_offset()).then_some(first.base_offset)
     }
 
+    /// Returns the end offset of the last batch that follows a gap, such as compaction leaves.
     async fn append_replicated(
         self: &Rc<Self>,
         records: &Slice,
         epoch: LeaderEpoch,
-    ) -> Result<(), FollowError> {
+    ) -> Result<Option<Offset>, FollowError> {
         self.check_following(epoch)?;
         if records.is_empty() {
-            return Ok(());
+            return Ok(None);
         }
         let batches = self.validate(records, epoch, Origin::Replica)?.batches;
         let segment_bytes = self.log.config().segment_bytes;
-        let mut rest = &batches[..];
+        let (mut rest, mut gapped_end) = (&batches[..], None);
         while !rest.is_empty() {
             let (together, behind) = rest.split_at(fit_together(rest, segment_bytes));
             self.log.prepare(self.check_continues(together)?).await?;
             // The role may have changed while we waited.
             self.check_following(epoch)?;
-            self.write_replicated(records, together);
+            gapped_end = self.write_replicated(records, together).or(gapped_end);
             rest = behind;
         }
-        Ok(())
+        Ok(gapped_end)
     }
 
     /// Checks that `batches`, which are in order, continue the log. Returns what they add to it.
@@ -133,20 +139,25 @@ impl Partition {
         Ok(load)
     }
 
-    /// Appends batches for which the log is prepared, as one append.
-    fn write_replicated(&self, records: &Slice, batches: &[AppendBatch]) {
+    /// Appends batches for which the log is prepared, as one append. Returns as `append_replicated`.
+    fn write_replicated(&self, records: &Slice, batches: &[AppendBatch]) -> Option<Offset> {
         let unfinished = Unfinished::begin(&self.log, "an append");
-        let mut count = 0;
+        let (mut count, mut gapped_end) = (0, None);
         for batch in batches {
             let (head, payload) = batch.pieces(records, Placement::AsIs);
+            let expected = Offset(self.log.log_end());
             self.log.append(&head, payload, batch.trail());
             let range = batch.source_range().expect("a replica's batches are stored as they came");
             let view = BatchView::decode(&records[range]).expect("validated");
             self.log.replayed(&view);
+            if view.base_offset > expected {
+                gapped_end = Some(view.next_offset());
+            }
             count += u64::try_from(view.records_count).unwrap_or(0);
         }
         self.log.commit(count);
         unfinished.done();
+        gapped_end
     }
 
     /// Adopts the high watermark and log start offset of a leader whose log matches this one.

@@ -128,8 +128,8 @@ impl Recovery<'_> {
                     let start = self.spec.entries.iter().map(|entry| entry.log_start).max();
                     let is_compacted = self.spec.config.cleanup_policy.compact
                         || self.spec.cleaned_through.is_some();
-                    // A follower may have copied a gap that compaction left. If one flipped bit
-                    // explains the gap too, it is safer to fetch the batch again.
+                    // A follower checkpoints a gap that it has copied before it counts as in sync,
+                    // but earlier releases did not. So doubt only what one flipped bit explains.
                     let is_suspect = !is_compacted || (base ^ self.next).count_ones() == 1;
                     self.spec.ours && is_suspect && base > self.next.max(start.unwrap_or(0))
                 }

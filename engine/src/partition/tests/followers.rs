@@ -327,6 +327,35 @@ fn a_follower_starts_where_its_leader_does_also_after_a_crash() {
 }
 
 #[test]
+fn a_last_batch_after_a_compacted_gap_survives_a_crash_of_the_follower() {
+    let compacted = || {
+        let mut config = TopicConfig::default();
+        config.cleanup_policy.compact = true;
+        config
+    };
+    let (world, node) = world(9);
+    on(&world, node, async move |rt| {
+        let kit = Kit::start(&rt).await;
+        let leader = kit.lead(TopicConfig::default(), 0).await;
+        for tag in 0..4 {
+            produce(&leader, batch(tag, 1, 100)).await;
+        }
+        let ((all, says), (last, _)) = (fetch(&leader, 0).await, fetch(&leader, 3).await);
+        let without_2 = Slice::from_vec([&all[..2 * last.len()], &last[..]].concat());
+        let follower = follower(&kit, 1, 0, compacted()).await;
+        follower.append_as_follower(without_2, says).await.expect("behind a gap");
+        while follower.durable_end() < Offset(4) {
+            follower.durable_past(follower.durable_end()).await;
+        }
+    });
+    crash(&world, node, Crash::Kill);
+    on(&world, node, async move |rt| {
+        let follower = follower(&Kit::start(&rt).await, 1, 1, compacted()).await;
+        assert_eq!(follower.offsets().log_end, Offset(4));
+    });
+}
+
+#[test]
 fn a_follower_begins_inside_a_batch_where_its_leader_does() {
     sim::run(13, async |rt| {
         let kit = Kit::start(&rt).await;
