@@ -122,10 +122,7 @@ impl Log {
         let site = Site::new(cx, site);
         let (mut files, fresh) = look_or_make(cx, spec).await?;
         let marks = Marks::decode(files.file(marks::FILE));
-        create_lost_segments(&site, spec, &mut files)
-            .await?
-            .into_iter()
-            .for_each(|base| marks.insert(base));
+        create_lost_segments(&site, spec, &mut files, &marks).await?;
         let listing = Listing::of(files);
         if listing.segments.is_empty() {
             refuse_if_known(spec)?;

@@ -68,7 +68,7 @@ impl Wanted {
         replicas: &dyn OtherReplicas,
         replica: usize,
     ) -> Option<Piece> {
-        match self.fetch(replicas, replica).await {
+        match self.fetch(replicas, replica, self.offsets.start).await {
             Fetched::Batches(bytes) => self.piece(bytes, true),
             Fetched::Deleted | Fetched::Unavailable => None,
         }
@@ -86,7 +86,11 @@ impl Wanted {
         let empty = || Piece { bytes: Vec::new(), batches: Vec::new(), first: end, next: end };
         let (mut best, mut all_responded) = (may_be_empty.then(empty), true);
         for replica in 0..replicas.count() {
-            let piece = match self.fetch(replicas, replica).await {
+            let mut fetched = self.fetch(replicas, replica, self.offsets.start).await;
+            if may_be_empty && fetched == Fetched::Deleted {
+                fetched = self.fetch_from_log_start(replicas, replica).await;
+            }
+            let piece = match fetched {
                 Fetched::Batches(bytes) => self.piece(bytes, false),
                 Fetched::Deleted if may_be_empty => continue,
                 Fetched::Deleted | Fetched::Unavailable => None,
@@ -103,10 +107,26 @@ impl Wanted {
         best.filter(|_| all_responded)
     }
 
-    async fn fetch(&self, replicas: &dyn OtherReplicas, replica: usize) -> Fetched {
+    /// Fetches from a replica that has deleted the start of the range. It may still have the rest,
+    /// because replicas roll their segments at different offsets. Its log start offset is found by
+    /// bisection: Kafka does not send it with OFFSET_OUT_OF_RANGE.
+    async fn fetch_from_log_start(&self, replicas: &dyn OtherReplicas, replica: usize) -> Fetched {
+        let (mut deleted, mut kept) = (self.offsets.start, self.offsets.end - 1);
+        let mut earliest = self.fetch(replicas, replica, kept).await;
+        while matches!(earliest, Fetched::Batches(_)) && deleted + 1 < kept {
+            let middle = deleted.midpoint(kept);
+            match self.fetch(replicas, replica, middle).await {
+                Fetched::Deleted => deleted = middle,
+                fetched => (earliest, kept) = (fetched, middle),
+            }
+        }
+        earliest
+    }
+
+    async fn fetch(&self, replicas: &dyn OtherReplicas, replica: usize, from: i64) -> Fetched {
         // Offset and leader epoch identify a record on every replica, committed or not.
         let is_epoch_known = self.epochs.start() == self.epochs.end();
-        replicas.fetch(replica, Offset(self.offsets.start), is_epoch_known).await
+        replicas.fetch(replica, Offset(from), is_epoch_known).await
     }
 
     pub(super) fn advance(&mut self, piece: &Piece) {

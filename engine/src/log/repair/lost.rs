@@ -4,23 +4,28 @@
 //! Two traces show a loss, and one bad disk may destroy either: a log start offset below the first
 //! segment, and an index without its segment.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
+use super::super::index::OffsetIndex;
 use super::super::open::LogSpec;
+use super::super::segment::read_index_file;
 use super::super::site::Site;
 use super::super::{FileKind, names};
+use super::marks::Marks;
+use crate::batch::legacy::stored_header;
+use crate::buf::BLOCK;
 use crate::error::LogError;
 use crate::rt::{DirEntry, DirFiles, OpenMode};
 
-/// Creates an empty file for each lost segment. Returns their base offsets, and those of emptied
-/// segments.
+/// Creates an empty file for each lost segment, and adds those and the emptied segments to `marks`.
 pub(in crate::log) async fn create_lost_segments(
     site: &Site,
     spec: &LogSpec,
     files: &mut DirFiles,
-) -> Result<Vec<i64>, LogError> {
+    marks: &Marks,
+) -> Result<(), LogError> {
     if site.is_metadata() {
-        return Ok(Vec::new());
+        return Ok(());
     }
     let mut found = Bases::of(&files.entries);
     let is_ours = spec.dir.is_ours();
@@ -33,8 +38,20 @@ pub(in crate::log) async fn create_lost_segments(
     let start = spec.entries.iter().map(|entry| entry.log_start).max();
     // After a crash, Kafka's file may lag behind retention.
     let start = start.or(in_kafka_file.filter(|_| contents.clean.is_some())).filter(|_| is_ours);
-    // Retention may have gone further than the checkpoint knows: earlier releases wrote none after it.
-    let mut lost = found.lost(start, in_kafka_file.unwrap_or(0));
+    // In a compacted log, a segment may end before the next one begins.
+    let has_no_gaps = !spec.config.cleanup_policy.compact && spec.cleaned_through.is_none();
+    let deleted_end = match found.last_deleted() {
+        Some((base, len)) if has_no_gaps && start.is_some_and(|it| it < found.lowest_base()) => {
+            end_of_deleted(site, spec, base, len).await
+        }
+        _ => None,
+    };
+    let lost = found.lost(start, in_kafka_file.unwrap_or(0), deleted_end);
+    let emptied = found.emptied().filter(|_| is_ours);
+    lost.iter().copied().chain(emptied).for_each(|base| marks.insert(base));
+    // Save the marks first: without one, the next start would take an empty file for a segment that
+    // Kafka's compaction has emptied.
+    marks.save(&site.cx.rt, &spec.path).await?;
     for &base in &lost {
         let path = FileKind::Log.path(&spec.path, base);
         let created = site.cx.rt.open(&path, OpenMode::Create).await;
@@ -42,9 +59,36 @@ pub(in crate::log) async fn create_lost_segments(
         let name = FileKind::Log.name(base).into();
         files.entries.push(DirEntry { name, is_dir: false, len: 0 });
     }
-    lost.extend(found.emptied().filter(|_| is_ours));
-    Ok(lost)
+    Ok(())
 }
+
+/// The offset after the last batch of a segment that waits for deletion, if it can be read.
+async fn end_of_deleted(site: &Site, spec: &LogSpec, base: i64, len: u64) -> Option<i64> {
+    let path = |kind: FileKind| names::deleted(&kind.path(&spec.path, base));
+    let index = read_index_file(&site.cx, &path(FileKind::Index)).await.ok().flatten();
+    let index = index.and_then(|bytes| OffsetIndex::decode(&bytes, len).ok());
+    let mut position = index.map_or(0, |index| u64::from(index.last_position()));
+    let file = site.cx.rt.open(&path(FileKind::Log), OpenMode::Read).await.ok()?;
+    let mut end = None;
+    for _ in 0..TAIL_BATCHES_MAX {
+        let skip = position % BLOCK as u64;
+        let blocks = file.read_at(position - skip, 2 * BLOCK).await.ok()?;
+        let bytes = blocks.get(skip as usize..).unwrap_or_default();
+        // The file may end in the zeros of its preallocation.
+        if bytes.iter().all(|byte| *byte == 0) {
+            return end;
+        }
+        let header = stored_header(bytes).ok()?;
+        (end, position) = (Some(header.next_offset().0), position + header.size() as u64);
+        if position >= len {
+            return end;
+        }
+    }
+    None
+}
+
+/// Bounds the search for a segment's last batch where its index is missing.
+const TAIL_BATCHES_MAX: usize = 10_000;
 
 /// The base offsets of the files in a log's directory.
 #[derive(Default)]
@@ -53,7 +97,8 @@ struct Bases {
     empty_logs: BTreeSet<i64>,
     indexes: BTreeSet<i64>,
     sidecars: BTreeSet<i64>,
-    deleted_logs: BTreeSet<i64>,
+    /// With the length of each file.
+    deleted_logs: BTreeMap<i64, u64>,
     deleted_indexes: BTreeSet<i64>,
 }
 
@@ -69,7 +114,10 @@ impl Bases {
                     all.empty_logs.extend((entry.len == 0).then_some(base));
                     &mut all.logs
                 }
-                (FileKind::Log, true) => &mut all.deleted_logs,
+                (FileKind::Log, true) => {
+                    all.deleted_logs.insert(base, entry.len);
+                    continue;
+                }
                 (FileKind::Index, false) => &mut all.indexes,
                 (FileKind::Index, true) => &mut all.deleted_indexes,
                 (FileKind::Sidecar, false) => &mut all.sidecars,
@@ -80,31 +128,50 @@ impl Bases {
         all
     }
 
+    /// The indexes whose segments are missing.
+    fn orphans(&self) -> BTreeSet<i64> {
+        // Retention renames a segment first and its index last. Compaction leaves both renamed, beside
+        // the index of the new segment.
+        let is_half_deleted = |base: &i64| {
+            self.deleted_logs.contains_key(base) && !self.deleted_indexes.contains(base)
+        };
+        self.indexes.difference(&self.logs).copied().filter(|it| !is_half_deleted(it)).collect()
+    }
+
+    /// The base offset of the first segment, even if only its index is left.
+    fn lowest_base(&self) -> i64 {
+        self.logs.first().into_iter().chain(self.orphans().first()).copied().min().unwrap_or(0)
+    }
+
+    /// The base offset and length of the last segment that retention has deleted, if its file is
+    /// still there.
+    fn last_deleted(&self) -> Option<(i64, u64)> {
+        self.deleted_logs.range(..self.lowest_base()).next_back().map(|(base, len)| (*base, *len))
+    }
+
     /// The lost segments of a log whose start offset was `start`, and is at least `start_min`.
-    fn lost(&self, start: Option<i64>, start_min: i64) -> Vec<i64> {
+    /// `deleted_end` is where [`Self::last_deleted`] ends, if that is known.
+    fn lost(&self, start: Option<i64>, start_min: i64, deleted_end: Option<i64>) -> Vec<i64> {
         let (Some(&first), Some(&last)) = (self.logs.first(), self.logs.last()) else {
             return Vec::new();
         };
-        // Retention renames a segment first and its index last. Compaction leaves both renamed, beside
-        // the index of the new segment.
-        let is_half_deleted =
-            |base: &i64| self.deleted_logs.contains(base) && !self.deleted_indexes.contains(base);
-        let orphans: BTreeSet<i64> = self
-            .indexes
-            .difference(&self.logs)
-            .copied()
-            .filter(|it| !is_half_deleted(it))
-            .collect();
-        let lowest_base = orphans.first().map_or(first, |orphan| first.min(*orphan));
-        // A crash may have come between retention and its checkpoint.
-        let has_retention = self.deleted_logs.range(..lowest_base).next().is_some();
+        let (orphans, lowest_base) = (self.orphans(), self.lowest_base());
         let start = match start {
-            Some(start) if has_retention => start.max(lowest_base),
+            // Retention may have gone further than the checkpoint says: a crash may come between the
+            // two, and earlier releases wrote no checkpoint after it.
+            Some(start) if self.last_deleted().is_some() => {
+                start.max(deleted_end.map_or(lowest_base, |end| end.min(lowest_base)))
+            }
             start => start.unwrap_or(lowest_base),
         };
         let start = start.max(start_min);
+        // Without its index, the segment's base offset is unknown. The log start offset may lie inside
+        // a batch, so take the lowest base offset that the segment can have had.
+        let lowest_possible = (first - i64::from(i32::MAX)).max(deleted_end.unwrap_or(0));
         let from = match start < first {
-            true => orphans.range(..=start).next_back().copied().unwrap_or(start),
+            true => {
+                (orphans.range(..=start).next_back().copied()).unwrap_or(lowest_possible.min(start))
+            }
             false => first,
         };
         let later = orphans.iter().copied().filter(|base| (from + 1..last).contains(base));
@@ -130,12 +197,12 @@ mod tests {
             is_dir: false,
             len: 1,
         };
-        Bases::of(&names.map(entry).collect::<Vec<_>>()).lost(start, 0)
+        Bases::of(&names.map(entry).collect::<Vec<_>>()).lost(start, 0, None)
     }
 
     #[test]
     fn either_trace_shows_a_lost_first_segment() {
-        assert_eq!(lost(Some(10), &[]), [10]);
+        assert_eq!(lost(Some(10), &[]), [0]);
         assert_eq!(lost(None, &[(10, "index")]), [10]);
         assert_eq!(lost(Some(15), &[(10, "index")]), [10]);
     }

@@ -8,10 +8,12 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use super::super::Log;
 use super::super::truncate::remove_if_there;
 use crate::error::LogError;
+use crate::rt::Rt;
 
 /// The file's name.
 pub(in crate::log) const FILE: &str = "damaged.odradek";
@@ -40,6 +42,24 @@ impl Marks {
         let mut lines: Vec<String> = self.segments.borrow().iter().map(i64::to_string).collect();
         lines.extend(self.must_refetch.get().then(|| REFETCH.to_owned()));
         (!lines.is_empty()).then(|| (lines.join("\n") + "\n").into_bytes())
+    }
+
+    /// Writes the file in the partition's directory `dir`, or removes it, unless it is current.
+    pub(super) async fn save(&self, rt: &Rt, dir: &Path) -> Result<(), LogError> {
+        let bytes = self.encode();
+        if bytes == *self.saved.borrow() {
+            return Ok(());
+        }
+        let path = dir.join(FILE);
+        match &bytes {
+            Some(bytes) => {
+                let written = rt.replace_file(&path, bytes).await;
+                written.map_err(|error| LogError::io("write", &path, &error))?;
+            }
+            None => remove_if_there(rt, &path).await?,
+        }
+        *self.saved.borrow_mut() = bytes;
+        Ok(())
     }
 
     pub(in crate::log) fn insert(&self, base: i64) {
@@ -72,26 +92,13 @@ impl Marks {
 }
 
 impl Log {
-    /// Writes the file, or removes it, unless it is current. The caller holds the rewrite lock.
+    /// Saves the marks of the segments that still exist. The caller holds the rewrite lock.
     pub(super) async fn save_marks(&self) -> Result<(), LogError> {
         let _files = self.side_files_lock.lock().await;
         self.check_open()?;
         let is_there = |base: &i64| self.segments.get(*base).is_some();
         self.marks.segments.borrow_mut().retain(is_there);
-        let bytes = self.marks.encode();
-        if bytes == *self.marks.saved.borrow() {
-            return Ok(());
-        }
-        let (rt, path) = (&self.site.cx.rt, self.site.path().join(FILE));
-        match &bytes {
-            Some(bytes) => {
-                let written = rt.replace_file(&path, bytes).await;
-                written.map_err(|error| LogError::io("write", &path, &error))?;
-            }
-            None => remove_if_there(rt, &path).await?,
-        }
-        *self.marks.saved.borrow_mut() = bytes;
-        Ok(())
+        self.marks.save(&self.site.cx.rt, &self.site.path()).await
     }
 }
 

@@ -23,12 +23,14 @@ use crate::rt::{OpenMode, Rt};
 pub(super) struct Copies {
     log: Vec<u8>,
     damaged: Vec<Range<i64>>,
+    log_start: i64,
     fetched_bytes: Cell<usize>,
 }
 
 impl Copies {
     pub(super) fn of(log: &[u8], damaged: &[Range<i64>]) -> Self {
-        Self { log: log.to_vec(), damaged: damaged.to_vec(), fetched_bytes: Cell::new(0) }
+        let (log, damaged) = (log.to_vec(), damaged.to_vec());
+        Self { log, damaged, log_start: 0, fetched_bytes: Cell::new(0) }
     }
 
     pub(super) fn sound(log: &[u8]) -> Self {
@@ -42,6 +44,9 @@ impl OtherReplicas for Copies {
     }
 
     fn fetch(&self, replica: usize, from: Offset, _: bool) -> LocalBoxFuture<'_, Fetched> {
+        if from.0 < self.log_start {
+            return std::future::ready(Fetched::Deleted).boxed_local();
+        }
         let batches = Batches::new(&self.log).map(|batch| batch.expect("whole"));
         let batches = batches.skip_while(|batch| batch.last_offset() < from).take(3);
         let sound = batches.take_while(|it| !self.damaged[replica].contains(&it.base_offset.0));
@@ -243,6 +248,96 @@ fn a_lost_first_segment_is_not_taken_for_retention() {
             let partition = Kit::start(&rt).await.lead(config, 1).await;
             assert_eq!(partition.offsets().log_start.0, 0, "{has_checkpoint}");
             assert!(partition.read(from(0, 1_000)).await.is_err(), "{has_checkpoint}");
+        });
+    }
+}
+
+#[test]
+fn a_segment_that_waits_for_deletion_does_not_hide_the_loss_of_the_next() {
+    for is_lost in [true, false] {
+        let (world, node, log) = filled(config, true);
+        on(&world, node, async move |rt| {
+            // Retention, and a crash before the checkpoint.
+            for suffix in ["log", "index"] {
+                let deleted = file(0, &format!("{suffix}.deleted"));
+                rt.rename(&file(0, suffix), &deleted).await.expect("there");
+                if is_lost {
+                    rt.remove_file(&file(19, suffix)).await.expect("there");
+                }
+            }
+            let partition = Kit::start(&rt).await.lead(config(), 1).await;
+            assert_eq!(partition.offsets().log_start.0, 19, "{is_lost}");
+            assert_eq!(partition.read(from(19, 1_000)).await.is_err(), is_lost);
+            repair(&rt, &partition, &Copies::sound(&log)).await;
+            assert!(whole_log(&partition).await == log[19 * size() as usize..], "{is_lost}");
+        });
+    }
+}
+
+#[test]
+fn a_lost_first_segment_stays_known_after_a_crash_during_the_start() {
+    let (world, node, _) = filled(config, true);
+    on(&world, node, async |rt| {
+        remove_segment(&rt, 0).await;
+        Kit::start(&rt).await.open(config()).await.expect("opens");
+    });
+    world.crash(node, Crash::Kill);
+    world.restart(node);
+    on(&world, node, async |rt| {
+        let partition = Kit::start(&rt).await.lead(config(), 1).await;
+        assert!(partition.read(from(0, 1_000)).await.is_err());
+    });
+}
+
+#[test]
+fn a_lost_first_segment_is_repaired_if_the_log_starts_inside_a_batch() {
+    let (world, node) = world(31);
+    let log = on(&world, node, async |rt| {
+        let kit = Kit::start(&rt).await;
+        let partition = kit.lead(config(), 0).await;
+        for tag in 0..30 {
+            produce(&partition, batch(tag, 10, 500)).await;
+        }
+        partition.delete_records(Offset(15)).await.expect("deleted");
+        let log = whole_log(&partition).await;
+        partition.close().await.expect("closes");
+        kit.stop(1).await;
+        log
+    });
+    world.crash(node, Crash::Kill);
+    world.restart(node);
+    on(&world, node, async move |rt| {
+        remove_segment(&rt, 0).await;
+        let partition = Kit::start(&rt).await.lead(config(), 1).await;
+        assert!(partition.read(from(15, 1_000)).await.is_err());
+        for _ in 0..2 {
+            repair(&rt, &partition, &Copies::sound(&log)).await;
+            assert_eq!(partition.offsets().log_start.0, 15);
+            assert!(whole_log(&partition).await == log && !partition.needs_repair());
+        }
+    });
+}
+
+/// Removes a segment with all its side files.
+async fn remove_segment(rt: &Rt, base: i64) {
+    for entry in rt.list_dir(&partition_dir()).await.expect("listed") {
+        if entry.name.to_string_lossy().starts_with(&format!("{base:020}.")) {
+            rt.remove_file(&partition_dir().join(entry.name)).await.expect("there");
+        }
+    }
+}
+
+#[test]
+fn a_lost_segment_is_fetched_from_a_replica_that_has_deleted_its_start() {
+    for log_start in [1, 7, 18, 19] {
+        let (world, node, log) = filled(config, true);
+        on(&world, node, async move |rt| {
+            remove_segment(&rt, 0).await;
+            let partition = Kit::start(&rt).await.lead(config(), 1).await;
+            repair(&rt, &partition, &Copies { log_start, ..Copies::sound(&log) }).await;
+            let kept = &log[(log_start as u64 * size()) as usize..];
+            assert!(whole_log(&partition).await.ends_with(kept), "{log_start}");
+            assert!(!partition.needs_repair(), "{log_start}");
         });
     }
 }
