@@ -1,5 +1,5 @@
-//! Benchmarks partition reads on a real core from three sources: the log's in-memory tail, a cached
-//! window of an earlier read, and the disk of the build directory.
+//! Benchmarks partition reads on a real core from three sources: the log's in-memory tail, the read cache,
+//! and the disk of the build directory.
 //!
 //! Nothing is copied: cached records are handed out as slices. So the throughput is what a core
 //! could serve if it did nothing else with the bytes.
@@ -62,8 +62,8 @@ async fn filled(rt: &Rt, root: &Path) -> Rc<Partition> {
 
 const BATCHES: i64 = 8192;
 
-/// The offset range for each source: the last 4 MiB, 4 MiB that fit into cached windows, and a
-/// range so large that a window is evicted before it is read again.
+/// The offset range to read for each source: the last 4 MiB (in memory), 4 MiB that fit into the read cache,
+/// and a range so large that cached data is evicted before it is read again.
 const PLACES: [(&str, i64, i64); 3] =
     [("tail", BATCHES - 256, BATCHES - 128), ("window", 0, 192), ("disk", 0, 6144)];
 

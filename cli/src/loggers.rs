@@ -45,12 +45,13 @@ impl Levels {
         let builder = tracing_subscriber::fmt()
             .with_env_filter(filter)
             .with_writer(io::stderr)
-            // A line that cannot be written (closed terminal, full disk) is lost; the subscriber
-            // would report it by `eprintln!`, whose own failure ends the process.
+            // Drop a log line that cannot be written (closed terminal, full disk). Otherwise the subscriber
+            // would report that with `eprintln!`, which would fail too and end the process.
             .log_internal_errors(false);
         let apply: Apply = match format {
             LogFormat::Json => {
-                // Reloading comes last, because the handle's type includes the format.
+                // Enable filter reloading after choosing the format, because the type of the reload handle
+                // depends on the format.
                 let builder = builder.json().with_filter_reloading();
                 let handle = builder.reload_handle();
                 builder.init();

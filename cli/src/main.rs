@@ -15,8 +15,8 @@ use clap::{CommandFactory, Parser};
 
 use args::{Cli, Command};
 
-/// Requests that store state, such as offset commits, allocate on the cores' threads. With the C
-/// library's allocator that took a fifth of their time.
+/// mimalloc replaces the C library's allocator, which took a fifth of the time of requests that store state,
+/// such as offset commits.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -4,7 +4,7 @@
 /// CPU.
 #[must_use]
 pub fn parse(list: &str) -> Option<Vec<usize>> {
-    /// More than any machine has; keeps a typing error from filling memory.
+    /// The highest accepted CPU number. No machine has more, and a mistyped range cannot fill the memory.
     const CPU_MAX: usize = 4_095;
 
     let list = list.trim();

@@ -62,14 +62,14 @@ pub enum ConfigError {
         /// What is wrong with the value.
         problem: Problem,
     },
-    /// The value is valid in Kafka and not built here yet.
+    /// The value is valid in Kafka, but needs a feature that Odradek does not implement yet.
     #[error("Invalid value {value} for configuration {key}: {why}")]
     NotBuilt {
         /// The key.
         key: &'static str,
         /// The value as sent.
         value: String,
-        /// Which feature is missing, and what can be set until it is built.
+        /// Which feature is missing, and what can be set until it is implemented.
         why: &'static str,
     },
     /// The keys are read-only and cannot be updated dynamically.
@@ -101,7 +101,7 @@ pub enum ConfigError {
         /// The key.
         key: &'static str,
     },
-    /// A key is set to null. INVALID_REQUEST also on a topic.
+    /// A key is set to null. This is INVALID_REQUEST even for a topic.
     #[error("Null value not supported for : {key}")]
     Null {
         /// The key as sent.
@@ -113,7 +113,7 @@ pub enum ConfigError {
         /// The key as sent.
         key: String,
     },
-    /// A request names a key more than once. INVALID_REQUEST also on a topic.
+    /// A request names a key more than once. This is INVALID_REQUEST even for a topic.
     #[error("Error due to duplicate config keys")]
     DuplicateKeys,
     /// Values that are each valid contradict each other.

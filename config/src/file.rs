@@ -23,7 +23,8 @@ pub(crate) struct Entry {
 }
 
 impl Entry {
-    /// An entry from a source in which one setting cannot run over into the next.
+    /// Creates an entry from a source in which a value cannot spill into the next line, so the entry cannot
+    /// be the rest of a secret.
     pub(crate) fn new(key: String, value: String, origin: Origin) -> Self {
         Self { key, value, origin, may_continue_secret: false }
     }
@@ -37,7 +38,8 @@ pub(crate) fn read(path: &Path, bytes: &[u8]) -> Result<Vec<Entry>, Vec<LoadErro
     let entries = if is_properties(path) {
         let found =
             properties::parse(bytes).map_err(|error| fail(error.line, error.to_string()))?;
-        // JAAS lines are exempt, because their values are quoted and must not appear in a message.
+        // JAAS lines are exempt from this check, because their values are quoted and must not appear in an
+        // error message.
         let is_jaas = |it: &properties::Property| it.key.ends_with(".jaas.config");
         if let Some(it) = found.iter().find(|it| it.like_comment && !is_jaas(it)) {
             let why = "a comment needs a line of its own; write \\# if it belongs to the value";

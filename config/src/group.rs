@@ -124,8 +124,8 @@ fn is_match(pattern: &str) -> bool {
 /// The broker's limits for a group key, from `group.*.min.*` and `group.*.max.*`.
 struct Limit {
     key: &'static str,
-    /// The minimum and maximum to use if Odradek lacks the broker key for the limit: Kafka's
-    /// defaults. `None` if Kafka has no such limit.
+    /// Kafka's default minimum and maximum, which are used if Odradek has no broker key for the limit. `None`
+    /// if Kafka has no such limit.
     least: Option<i64>,
     most: Option<i64>,
 }

@@ -20,7 +20,7 @@ pub(crate) const UNREAD: &str = "the JAAS file that it names cannot be read";
 pub(crate) fn path_in(options: &str) -> Option<String> {
     let mut options = options.split_whitespace().rev();
     let path = options.find_map(|it| it.strip_prefix("-Djava.security.auth.login.config="))?;
-    // A second = tells Java to read no other file.
+    // Accept `==FILE` too: in Java, a second `=` means that no other JAAS file is read.
     let path = path.trim_start_matches('=');
     Some(path.strip_prefix("file:").unwrap_or(path).to_owned())
 }

@@ -235,7 +235,7 @@ pub(crate) fn hint(name: &str, keys: impl Iterator<Item = &'static Key>) -> Opti
         .map(|(_, near)| format!("did you mean {near}?"))
 }
 
-/// Longer than any key.
+/// The longest name for which a similar key is suggested. It is longer than any key.
 const HINTED_LEN_MAX: usize = 128;
 
 /// Levenshtein distance.

@@ -81,7 +81,8 @@ pub(crate) struct Static {
     pub(crate) origin: Origin,
 }
 
-/// The values set on a broker, layer by layer. Each has passed the check of its row.
+/// The values set on a broker, by source (static, cluster-wide default, per broker). Each has already been
+/// validated against its key's definition.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Layers {
     pub(crate) fixed: Arc<BTreeMap<&'static str, Static>>,

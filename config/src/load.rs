@@ -17,7 +17,8 @@ use crate::{environment, file, jaas_file, keys, secret};
 /// ones.
 #[derive(Default)]
 pub struct ConfigBuilder {
-    /// Checked at the end, because a value may refer to a provider that is declared later.
+    /// The entries are validated only in `build`, because a value may refer to a config provider that is
+    /// declared later.
     entries: Vec<Result<file::Entry, LoadError>>,
     variables: Variables,
     start: Start,
@@ -172,8 +173,8 @@ fn take(start: &mut Start, entry: &file::Entry, text: &str) -> Result<(), String
     Ok(())
 }
 
-/// The reason why a per-listener TLS or SASL key has no effect, if the same key without the
-/// listener prefix has none.
+/// If this is a per-listener TLS or SASL key whose unprefixed form has no effect in Odradek, returns the
+/// reason.
 fn idle_of_listener(name: &str) -> Option<&'static str> {
     let key = &name[name.find(".ssl.").or_else(|| name.find(".sasl."))? + 1..];
     let rule = foreign::rule(key).filter(|_| keys::broker_key(key).is_none())?;

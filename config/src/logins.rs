@@ -71,12 +71,12 @@ impl MechanismKind {
     }
 }
 
-/// A text that is never shown.
+/// A secret text, such as a password, which is never printed.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Secret(String);
 
 impl Secret {
-    /// The text itself. Compare it in constant time, and log it nowhere.
+    /// The secret in clear text. Compare it in constant time, and never log it.
     #[must_use]
     pub fn reveal(&self) -> &str {
         &self.0
@@ -293,7 +293,8 @@ const KEYS: &[&str] =
 const CALLBACK: &str = "sasl.server.callback.handler.class";
 /// The class name of Kafka's token validator, without the package, which differs between releases.
 const VALIDATOR: &str = "OAuthBearerValidatorCallbackHandler";
-/// Includes unsupported mechanisms, because many configurations have lines for them.
+/// The mechanisms that a per-listener key may name. This includes unsupported ones, because many
+/// configurations have lines for them.
 const MECHANISMS: [&str; 5] = ["plain", "scram-sha-256", "scram-sha-512", "oauthbearer", "gssapi"];
 const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
 

@@ -52,8 +52,8 @@ fn power_of_two_within(bytes: u64) -> u64 {
 /// less.
 const SHARE_MIN: u64 = 2 << 20;
 
-/// Kept small because idle buffers count towards the 64 MiB that an idle node may use, until they
-/// are released.
+/// The limit on idle I/O buffers over all cores. It is small because, until they are released, these buffers
+/// count towards the 64 MiB that an idle node may use.
 const IO_TOTAL: u64 = 32 << 20;
 const IO_MIN: u64 = 1 << 20;
 const IO_MAX: u64 = 16 << 20;

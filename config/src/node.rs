@@ -40,7 +40,7 @@ struct Inner {
 }
 
 impl fmt::Debug for Inner {
-    /// Omits the layers, because they hold passwords.
+    /// Omits the raw config values, because they include passwords.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { settings, start, .. } = self;
         f.debug_struct("Config").field("settings", settings).field("start", start).finish()
@@ -543,7 +543,7 @@ pub(crate) fn parse(key: &'static Key, text: &str) -> Result<Value, ConfigError>
     })
 }
 
-/// Rejects valid values whose feature is not built.
+/// Rejects valid values whose feature is not implemented.
 pub(crate) fn supported(key: &'static Key, text: &str, value: &Value) -> Result<(), ConfigError> {
     key.supports(value).map_err(|why| ConfigError::NotBuilt {
         key: key.name,

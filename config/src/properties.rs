@@ -24,8 +24,9 @@ pub struct Property {
     /// Whether the value contains a blank followed by `#`, which looks like a trailing comment.
     /// Java treats it as part of the value. A user who intends that writes `\#`.
     pub like_comment: bool,
-    /// Whether this line could be the continuation of a secret whose backslash is missing, because
-    /// no known key lies between the two. Messages must not show even its key.
+    /// Whether this line could be the rest of a secret on an earlier line that lacks its continuation
+    /// backslash. That is so if no known key lies between the two. Messages must then not show even this
+    /// line's key.
     pub may_continue_secret: bool,
 }
 

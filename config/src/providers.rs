@@ -29,8 +29,8 @@ enum Provider {
     Environment,
 }
 
-/// Why a reference cannot be resolved. It is `Copy`, so it cannot quote the reference, which could
-/// include later passwords if its closing brace is missing.
+/// Why a `${…}` reference cannot be resolved. The error holds no text from the reference, which could include
+/// later passwords if its closing brace is missing.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 #[error("reference {number} to a config provider: {why}")]
 pub(crate) struct Unresolved {
@@ -65,10 +65,11 @@ pub(crate) fn is_class(key: &str) -> bool {
     key.starts_with("config.providers.") && key.ends_with(".class")
 }
 
-/// Why the class of a provider has no effect.
+/// The reason logged for ignoring a `config.providers.NAME.class` key.
 pub(crate) const UNNAMED: &str = "their providers are not listed in config.providers";
 
-/// Removes the class keys of the providers in use from the list of keys without effect.
+/// Removes the `class` keys of the providers that are in use from `idle`, the list of keys that have no
+/// effect.
 pub(crate) fn note_used(settings: &Settings, idle: &mut BTreeMap<String, &'static str>) {
     for name in &settings.config_providers {
         idle.remove(&format!("{KEY}.{name}.class"));

@@ -12,7 +12,7 @@ use crate::table::Kind;
 /// The placeholder for redacted text in a message.
 pub const HIDDEN: &str = "[hidden]";
 
-/// Replaces the key of a line that may be the continuation of a secret.
+/// The text that messages show instead of the key of a line that may be the rest of a secret.
 pub const AFTER_SECRET: &str =
     "this line (not shown, because it may continue the secret above it without a backslash)";
 
@@ -43,8 +43,8 @@ pub(crate) fn is_known(key: &str) -> bool {
     kind(key).is_some()
 }
 
-/// Whether the value of a non-secret key has absorbed the following line with a secret. Such a
-/// value would be logged and sent to clients.
+/// Whether the value of a non-secret key contains a secret's line, as after a stray continuation backslash.
+/// Such a value would be logged and sent to clients.
 pub(crate) fn is_swallowed(key: &str, value: &str) -> bool {
     !is_named_in(without_listener(key)) && outside_references(value).any(sets_secret)
 }
@@ -66,8 +66,8 @@ pub(crate) fn without_listener(key: &str) -> &str {
 fn sets_secret(text: &str) -> bool {
     NAMES.iter().flat_map(|name| text.match_indices(*name)).any(|(at, name)| {
         let rest = &text[at + name.len()..];
-        // A blank also separates key and value, but not after a plain word as in `CN=password
-        // reset`.
+        // In a properties file a space also separates key and value. But it does not count after a plain
+        // word, as in `CN=password reset`.
         let is_key = name.contains('.') || text[..at].ends_with('.');
         rest.trim_start().starts_with(['=', ':']) || is_key && rest.starts_with(char::is_whitespace)
     })

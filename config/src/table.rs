@@ -89,9 +89,9 @@ pub enum DefaultValue {
 pub enum Scope {
     /// In the file or on the command line, read once at start.
     Fixed,
-    /// Also dynamically, per broker.
+    /// Set at start, or dynamically for one broker.
     PerBroker,
-    /// Also dynamically, cluster-wide or per broker.
+    /// Set at start, or dynamically for the whole cluster or one broker.
     ClusterWide,
     /// On a topic.
     Topic,
@@ -291,9 +291,9 @@ impl Key {
 
     /// Parses text as this key's type and checks its range. Errors have Kafka's wording.
     ///
-    /// Values whose feature is not built yet are accepted here, because a cluster's metadata may
-    /// hold them and reading them as something else could lose data. [`Key::supports`] rejects them
-    /// when a user sets one.
+    /// Values whose feature is not implemented yet are accepted here, because a cluster's metadata may hold
+    /// them and reading them as something else could lose data. [`Key::supports`] rejects them when a user
+    /// sets one.
     pub fn parse(&self, text: &str) -> Result<Value, Problem> {
         let value = value::parse(self.kind, text)?;
         self.check.test(&value)?;
@@ -342,7 +342,7 @@ impl Check {
             (Self::Any, _) | (_, Value::Null) => Ok(()),
             (Self::Range { min, max }, Value::Int(n)) => within(*n, *min, *max),
             (Self::Range { min, max }, Value::Double(n)) => {
-                // Only a ratio has a range, so its bounds are small whole numbers.
+                // The casts are exact: only ratios have a range, and their bounds are small whole numbers.
                 if *n < *min as f64 {
                     Err(Problem::AtLeast(*min))
                 } else if *n > *max as f64 {

@@ -89,7 +89,8 @@ fn read(
     // listener.
     let client_auth = match listener.security {
         ListenerSecurity::SaslSsl => reader.own("ssl.client.auth"),
-        // Scrapers and probes are not Kafka clients, and seldom have certificates.
+        // Metrics scrapers and health probes seldom have certificates, so the admin port ignores the
+        // broker-wide `ssl.client.auth`.
         _ if name == ADMIN_LISTENER => reader.own("ssl.client.auth"),
         _ => reader.text("ssl.client.auth"),
     };

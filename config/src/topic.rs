@@ -11,9 +11,9 @@ use crate::value::Value;
 impl TopicConfig {
     /// The effective configuration of a topic with these overrides.
     ///
-    /// An override that cannot be parsed counts as not set, and [`TopicConfig::unreadable`] lists
-    /// it. A valid override whose feature is not built yet is kept, so that a topic migrated from
-    /// Kafka is not mistaken for a different kind of topic.
+    /// An override that cannot be parsed counts as not set, and [`TopicConfig::unreadable`] lists it. A valid
+    /// override whose feature is not implemented yet is kept, so that a topic migrated from Kafka is not
+    /// mistaken for a different kind of topic.
     #[must_use]
     pub fn effective(config: &Config, overrides: &BTreeMap<String, String>) -> Self {
         let mut defaults = config.topic_defaults().iter();

@@ -236,7 +236,7 @@ impl CrcPatch {
         result
     }
 
-    /// What to xor to the checksum when the bytes change by `difference` (old xor new).
+    /// The value to xor into the checksum when the bytes change by `difference` (old xor new).
     pub(crate) fn change(&self, difference: &[u8]) -> u32 {
         self.apply(state_after(0, difference))
     }

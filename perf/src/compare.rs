@@ -56,7 +56,7 @@ pub struct Compared {
 #[derive(Clone, Debug)]
 pub(crate) struct CompareOptions {
     pub(crate) brokers: Vec<Contestant>,
-    /// The number of brokers to start for each contestant, overriding the workload.
+    /// The number of brokers to start for each compared program, overriding the workload.
     pub(crate) nodes: Option<u32>,
     pub(crate) rounds: usize,
     pub(crate) threads: usize,
@@ -78,7 +78,7 @@ pub(crate) enum Contestant {
     Running(String, String),
 }
 
-/// A contestant while a workload runs.
+/// A compared broker while a workload runs on it.
 enum Live {
     Started(Box<Broker>, StartSpec),
     Running(String, String),

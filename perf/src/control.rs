@@ -369,7 +369,7 @@ pub(crate) fn code_name(code: i16) -> &'static str {
 const CLIENT: &str = "odradek-perf";
 /// FindCoordinator's key type of transactional ids.
 const TRANSACTION: i8 = 1;
-/// Creating ten thousand partitions takes some brokers a while.
+/// The response timeout. It is long, because some brokers are slow to create ten thousand partitions.
 const ANSWER_LIMIT: Duration = Duration::from_secs(120);
 const LEADERS_LIMIT: Duration = Duration::from_secs(120);
 const ANSWER_MAX: usize = 512 << 20;

@@ -74,7 +74,8 @@ impl Sample {
             fs::read_to_string(&path).with_context(|| path)
         };
         let stat = read("stat")?;
-        // The command's name may hold blanks and brackets; the fields after it do not.
+        // Split after the command name, which is in parentheses and may itself contain spaces and
+        // parentheses.
         let (_, fields) = stat.rsplit_once(") ").context("/proc/PID/stat")?;
         let mut ticks = fields.split(' ').skip(11).map(|t| t.parse::<u64>().unwrap_or(0));
         let (user, kernel) = (ticks.next().unwrap_or(0), ticks.next().unwrap_or(0));

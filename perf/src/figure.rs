@@ -40,7 +40,7 @@ impl Figure {
         Self::DiskPerByte,
     ];
 
-    /// Figures shown about a broker's start.
+    /// The figures shown for a broker's startup and restart.
     pub(crate) const OF_LIFE: &[Self] = &[Self::StartS, Self::IdleRss, Self::CrashRestartS];
 
     /// The figure's name, with its unit unless the formatted value includes one.
@@ -77,8 +77,8 @@ impl Figure {
         }
     }
 
-    /// This figure's value in a run, if it has one. Rates are those of the main load's direction:
-    /// writes if there are any and nothing is measured end to end, otherwise reads.
+    /// This figure's value in a run, if it has one. Rates count writes if the run has any and measures
+    /// nothing end to end; otherwise they count reads.
     pub(crate) fn of(self, run: &RunResult) -> Option<f64> {
         let cpu = |pick: fn(&crate::result::Efficiency) -> f64| {
             run.cpu().map(|cpu| pick(&cpu)).filter(|value| *value > 0.0)

@@ -91,16 +91,16 @@ pub(crate) const GOALS: &[Goal] = &[
 /// The pseudo-workload that measures start and restart.
 pub(crate) const LIFE: &str = "start-and-restart";
 
-/// A pseudo-workload for each broker's highest figure over the table's workloads, except those that
-/// give it more than the default memory.
+/// A pseudo-workload that stands for a broker's highest figure over all workloads of the table. Workloads
+/// that give the broker more than the default memory are left out.
 const ANY_LOAD: &str = "any load";
 
 const fn goal(workload: &'static str, figure: Figure, ratio: f64) -> Goal {
     Goal { workload, figure, bound: Bound::Ratio(ratio) }
 }
 
-/// A goal for a replicated load. Three brokers share one disk and Odradek syncs, so nearing the
-/// disk's limit also meets it.
+/// A goal for a replicated load. It is also met by coming close to the disk's limit, because three brokers
+/// share one disk and Odradek syncs every write.
 const fn replicated(workload: &'static str, figure: Figure) -> Goal {
     Goal { workload, figure, bound: Bound::RatioOrShare(1.0, 0.9) }
 }

@@ -63,8 +63,8 @@ pub fn measure(folder: &Path, span: Duration) -> Limits {
     measure_for(&small, 1, folder, span)
 }
 
-/// Like [`measure`], but with the request patterns of these workloads instead of the default small
-/// requests. `threads` threads generate the load.
+/// Like [`measure`], but with the request patterns of these workloads instead of the default small requests.
+/// The load runs on `threads` threads.
 pub(crate) fn measure_for(
     workloads: &[Workload],
     threads: usize,

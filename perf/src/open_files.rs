@@ -3,8 +3,8 @@
 use anyhow::{Result, ensure};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// Raises the soft limit to the hard one. The soft one is for programs that use `select`, which fails
-/// beyond 1024 files.
+/// Raises the soft limit on open files to the hard limit. The soft limit only protects programs that use
+/// `select`, which fails beyond 1024 files.
 pub(crate) fn raise() {
     let limit = getrlimit(Resource::Nofile);
     // If this fails, `check` reports the limit when it matters.

@@ -78,7 +78,8 @@ fn one(spec: &StartSpec, options: &CompareOptions, count: u32) -> Result<Vec<Str
     quorum.ask(|control| has_caught_up(control, killed))?;
     steps.push(quorum.step(began.elapsed(), killed)?);
 
-    // The restarted controller may still apply what it has fetched.
+    // Wait as long again, because the restarted controller may still be applying the metadata that it has
+    // fetched.
     thread::sleep(began.elapsed());
     let began = Instant::now();
     quorum.ask(|control| heartbeat(control, BROKERS, epoch, true))?;

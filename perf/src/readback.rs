@@ -48,7 +48,8 @@ impl Reader {
         Self { partition, next: start, end, checker, left: bytes, for_end, got: 0, from: start }
     }
 
-    /// Counts fetched records, and jumps to the end when enough of the beginning was read.
+    /// Counts fetched records, and skips to the partition's last records once the budget for its beginning is
+    /// used up.
     fn go_on(&mut self, sent: Sent<'_>) {
         self.left = self.left.saturating_sub(self.got);
         let offsets = self.next - self.from;

@@ -1,4 +1,4 @@
-//! The result of a run, as it is printed, saved as JSON and drawn.
+//! The result of a benchmark run, for the text report, the JSON file and the charts.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ pub struct RunResult {
     pub about: String,
     /// The broker's label: `odradek`, `kafka`, or its address.
     pub broker: String,
-    /// Unix milliseconds of the window's start.
+    /// When the measurement window started, in Unix ms.
     pub started_ms: u64,
     /// The length of the measurement window in seconds.
     pub seconds: f64,
@@ -28,14 +28,15 @@ pub struct RunResult {
     pub broker_cost: Option<Cost>,
     /// The load generator's resource usage during the window.
     pub load_cost: Cost,
-    /// The share of all CPU time in the window that the hypervisor stole; `None` if the kernel does
-    /// not report it.
+    /// CPU steal time as a share of all CPU time during the measurement; `None` if the kernel does not report
+    /// it.
     pub stolen: Option<f64>,
     /// Whether the disk was idle before this run began; `None` if that was not checked.
     pub disk_rested: Option<bool>,
-    /// The result of reading the topic back; `None` if nothing was read back.
+    /// The result of reading the topic back after the run and checking it for lost, duplicated, reordered or
+    /// corrupted records; `None` if nothing was read back.
     pub truth: Option<Tally>,
-    /// How long the prefill took, seconds.
+    /// How long it took to fill the topic before the loads started, in seconds.
     pub prefill_s: f64,
     /// The broker's startup figures, if they were measured.
     pub life: Option<Life>,
@@ -55,7 +56,7 @@ pub struct Life {
     pub crash_restart_s: f64,
 }
 
-/// What one load of a run did.
+/// The result of one load (a set of producers, consumers or group members) in a run.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct LoadResult {
@@ -66,24 +67,24 @@ pub struct LoadResult {
     /// Whether latency is measured from a record's scheduled send time to its arrival at a
     /// consumer.
     pub end_to_end: bool,
-    /// Requests completed in the window.
+    /// Requests completed in the measurement window.
     pub requests: u64,
     /// Records in these requests.
     pub records: u64,
-    /// Bytes in these requests, as stored.
+    /// The bytes of these requests' record batches, in the form in which the broker stores them.
     pub bytes: u64,
-    /// Error counts by name, during and after the window.
+    /// Error counts by error name, during and after the measurement window.
     pub errors: BTreeMap<String, u64>,
     /// Requests that never got a response.
     pub unanswered: u64,
-    /// Latency of the requests that were due in the window.
+    /// Latency of the requests that were scheduled to be sent in the measurement window.
     pub latency: Percentiles,
-    /// The same latency as a percentile curve.
+    /// The same latencies at many more percentiles, for charts.
     pub curve: Curve,
-    /// The figures of each second.
+    /// The throughput and latency of each second.
     pub series: Vec<Second>,
-    /// What a consumer verified on arrival: all records in an end-to-end load, otherwise a sample
-    /// of responses.
+    /// The result of a consumer's checks on the records that it received. An end-to-end load checks all of
+    /// them; other loads check a sample of the responses.
     pub seen: Option<Tally>,
 }
 
@@ -96,7 +97,7 @@ pub enum Direction {
     Produce,
     /// The load reads records.
     Consume,
-    /// The load is of group members, which send heartbeats and commit offsets.
+    /// The load consists of group members, which send heartbeats and commit offsets.
     Coordinate,
 }
 
@@ -122,7 +123,8 @@ impl RunResult {
         faults
     }
 
-    /// The share of records that was verified, by reading back or else by consumers.
+    /// The share of records that was verified: by reading the topic back if that was done, otherwise by the
+    /// consumers.
     #[must_use]
     pub fn checked(&self) -> Option<f64> {
         let seen =
@@ -131,7 +133,7 @@ impl RunResult {
         Some(tally.records_checked as f64 / tally.records as f64)
     }
 
-    /// Sums over loads of one direction: requests, records, bytes.
+    /// The total requests, records and bytes of all loads with this direction.
     #[must_use]
     pub fn sums(&self, direction: Direction) -> (u64, u64, u64) {
         let of = self.loads.iter().filter(|load| load.direction == direction);
@@ -156,7 +158,8 @@ impl RunResult {
         Some(Efficiency {
             s_per_gb: ratio(wrote.2 + read.2, 1e9),
             us_per_request: ratio(requests, 1e6),
-            // A record that is both written and read counts once.
+            // Divide by the records written, or by those read if none were written, so that no record counts
+            // twice.
             us_per_record: ratio(if wrote.1 > 0 { wrote.1 } else { read.1 }, 1e6),
             switches_per_request: match requests {
                 0 => 0.0,

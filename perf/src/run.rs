@@ -48,9 +48,9 @@ pub struct RunOptions {
     pub progress: bool,
 }
 
-/// Runs a workload against a broker. If the prefilled records have to be cold, `restart` is called
-/// before the page cache is dropped: it restarts the brokers if possible, and returns their new
-/// processes.
+/// Runs a workload against a broker. If the prefilled records must be read from disk and not from a cache,
+/// `restart` is called before the page cache is dropped: it restarts the brokers if possible, and returns
+/// their new processes.
 pub fn run(
     workload: &Workload,
     options: &RunOptions,
@@ -161,7 +161,8 @@ impl Session<'_> {
         }
     }
 
-    /// Writes the prefill, and returns the number of lanes that it used.
+    /// Fills the topic before the loads start. Returns the number of lanes (streams from one connection to
+    /// one partition) that this used.
     fn prefill(&mut self, control: &mut Control) -> Result<u32> {
         let mut setup = self.setup(control, 0);
         let parts = setup.prefill()?;
@@ -289,8 +290,8 @@ impl Session<'_> {
     }
 }
 
-/// The process ids of the brokers, if all of them are on this machine. Otherwise none, because the
-/// cost of some would be mistaken for that of all.
+/// The process ids of the brokers, if all of them are on this machine. Otherwise it returns none, so that the
+/// resource usage of some brokers is not reported as that of the whole cluster.
 fn local_listeners(control: &Control, topic: &TopicView) -> Vec<u32> {
     let leaders = brokers(topic).into_iter().map(|(address, _)| address);
     let mut addresses: Vec<_> = leaders.chain([control.address()]).collect();

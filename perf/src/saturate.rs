@@ -1,4 +1,4 @@
-//! The highest rate whose latency stays under a bound.
+//! Searches for the highest rate at which a workload's latency stays under a bound.
 
 use std::str::FromStr;
 
@@ -10,7 +10,7 @@ use crate::run::{RunOptions, run};
 use crate::units::Span;
 use crate::workload::Workload;
 
-/// A bound on a percentile: `p99<10ms`.
+/// An upper bound on a latency percentile, such as `p99<10ms`.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Bound {
     percentile: Percentile,
@@ -46,8 +46,8 @@ impl FromStr for Bound {
 }
 
 impl Bound {
-    /// Whether a run passed: its latency is within the bound, it reached its rate, and nothing
-    /// failed.
+    /// Whether a run passed: its latency is within the bound, it achieved the requested `rate`, and it had no
+    /// errors.
     fn is_kept(&self, result: &RunResult, rate: f64) -> bool {
         let Some(load) = main_load(result) else { return false };
         let latency = &load.latency;
@@ -66,8 +66,8 @@ impl Bound {
     }
 }
 
-/// Doubles the rate, starting at the workload's own, until the bound is broken, and then bisects.
-/// Reports every step to `seen`. Returns the fastest run that kept the bound, if any.
+/// Doubles the rate, starting at the workload's own, until a run fails the latency bound, and then bisects.
+/// Calls `seen` after every run. Returns the fastest run that passed, if any.
 ///
 /// # Errors
 /// When the workload has no rate to begin with, or a run fails.
@@ -103,7 +103,7 @@ pub fn search(
             Some(bad) if bad - low < bad * CLOSE => break,
             Some(bad) => f64::midpoint(low, bad),
         };
-        // A window in which nothing is sent would prove nothing.
+        // Stop at a rate so low that nothing would be sent during the measurement: such a run proves nothing.
         if rate * workload.duration.0.as_secs_f64() < 1.0 {
             break;
         }
@@ -111,9 +111,9 @@ pub fn search(
     Ok(good)
 }
 
-/// A rate counts as reached if this share of it completes within the window.
+/// A run counts as having achieved its rate if it completes at least this fraction of the requested rate.
 const REACHED: f64 = 0.98;
-/// The search ends when the gap between the passing and the failing rate is below this share.
+/// The search ends when the highest passing and the lowest failing rate differ by less than this fraction.
 const CLOSE: f64 = 0.05;
 const STEPS_MAX: usize = 24;
 

@@ -35,9 +35,9 @@ pub(crate) struct Setup<'a> {
     pub(crate) clock: Clock,
     pub(crate) run: u32,
     pub(crate) threads: usize,
-    /// The number of lanes already allocated.
+    /// How many lanes (streams from one connection to one partition) are allocated so far.
     pub(crate) lanes_used: u32,
-    /// Groups that have to settle before anything is measured.
+    /// The consumer groups that must become stable before anything is measured.
     pub(crate) settling: Settling,
 }
 
@@ -49,7 +49,7 @@ pub(crate) struct Bounds {
 }
 
 impl Setup<'_> {
-    /// The parts that write the prefill, by thread.
+    /// For each thread, the producers that fill the topic before the measured loads start.
     pub(crate) fn prefill(&mut self) -> Result<Vec<Vec<Part>>> {
         let spec = Produce {
             name: "prefill".to_owned(),
@@ -63,7 +63,7 @@ impl Setup<'_> {
         Ok(threads)
     }
 
-    /// The parts of all loads, by thread.
+    /// For each thread, its parts of all loads.
     pub(crate) fn loads(&mut self, bounds: &Bounds) -> Result<Vec<Vec<Part>>> {
         let mut threads = self.threads_of_parts();
         let first_lane = self.lanes_used;
@@ -128,15 +128,15 @@ impl Setup<'_> {
                 links.push(self.open(brokers[link % brokers.len()].0)?);
                 let templates = of_broker[link % brokers.len()].clone();
                 let identity = self.identity(spec)?;
-                // Proportional to the link's partitions, so that every partition gets the same
-                // amount.
+                // A connection's share is proportional to its partitions, so that every partition gets the
+                // same amount.
                 let left = limit.map(|limit| {
                     (limit * templates.len() as u64).div_ceil(plan.templates.len() as u64)
                 });
                 senders.push(Sender {
                     left,
                     link: link as u32,
-                    // Links begin at different partitions.
+                    // Each connection starts at a different partition.
                     next: link * templates.len() / connections,
                     sequences: vec![0; templates.len()],
                     templates,
@@ -204,7 +204,7 @@ impl Setup<'_> {
             let mut links = Vec::new();
             for connection in share(connections, thread, parts) {
                 let (address, partitions) = &brokers[connection % brokers.len()];
-                // The connections and slots of this broker divide its partitions among them.
+                // This broker's partitions are divided among its connections and their concurrent fetches.
                 let nth = connection / brokers.len();
                 let peers = (connections - connection % brokers.len()).div_ceil(brokers.len());
                 let depth = spec.depth as usize;
@@ -215,7 +215,7 @@ impl Setup<'_> {
                     };
                     let own = portion(partitions, part, of);
                     let groups = self.groups(number, &own, bounds, version)?;
-                    // Readers of the same partitions begin at different ones.
+                    // Readers that share the same partitions each start at a different one.
                     let turn = part * groups.len() / of.max(1);
                     slots.push(Slot { link: links.len(), groups, turn });
                 }
@@ -257,7 +257,7 @@ impl Setup<'_> {
         self.control.access().link(address)
     }
 
-    /// Allocates one lane per link and partition, and returns the first.
+    /// Allocates one lane (a stream id for verification) per connection and partition, and returns the first.
     pub(crate) fn take_lanes(&mut self, links: usize) -> Result<u32> {
         let first = self.lanes_used;
         let lanes = links as u64 * self.topic.leaders.len() as u64;
@@ -334,8 +334,8 @@ pub(crate) fn brokers(topic: &TopicView) -> Vec<(SocketAddr, Vec<u32>)> {
     brokers
 }
 
-/// The partitions of share `part` out of `of`: every `of`-th one. If there are fewer partitions
-/// than shares, several shares get the same one.
+/// Splits `partitions` round-robin into `of` shares, and returns share number `part`. If there are fewer
+/// partitions than shares, several shares get the same partition.
 fn portion(partitions: &[u32], part: usize, of: usize) -> Vec<u32> {
     match partitions.len() < of {
         true => vec![partitions[part % partitions.len()]],

@@ -17,7 +17,8 @@ pub(crate) struct Lanes {
     pub(crate) failed: HashSet<(u32, u64)>,
 }
 
-/// The result of a verification. It counts stamps: batches in a raw load, records in a client load.
+/// The result of a verification. It counts stamps, the sequence-numbered markers that producers embed: one
+/// per batch in a raw load, one per record in a client load.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Tally {
@@ -151,7 +152,7 @@ impl Checker {
         sound();
     }
 
-    /// Resets all lanes, because retention deleted the next records.
+    /// Forgets the expected sequence numbers of all lanes, because retention deleted the next records.
     pub(crate) fn reset_lanes(&mut self) {
         self.starts_anywhere = true;
         self.lanes.clear();
@@ -188,8 +189,8 @@ impl Checker {
         self.tally
     }
 
-    /// The result for a sample of consecutive batches. Gaps count as lost only below `first_lane`,
-    /// because in later lanes a batch may have been rejected.
+    /// The result for a sample of consecutive batches. Gaps count as lost only in the prefill's lanes, which
+    /// are those below `first_lane`. In the other lanes a missing batch may have been rejected.
     pub(crate) fn close_sample(mut self, first_lane: u32) -> Tally {
         let whole = self.lanes.iter().filter(|(lane, _)| **lane < first_lane);
         let gaps = whole.flat_map(|(_, check)| &check.gaps);
@@ -312,7 +313,8 @@ mod tests {
         checker.skip(&sent, &failed);
         [10, 11, 13, 14].iter().for_each(|&number| checker.stamp(&of(number), 9, || {}));
         let tally = checker.close(&sent, &failed, true);
-        // Lost are 1, 12 and 15 to 19; lane 6 may have written in the skipped part.
+        // Sequence numbers 1, 12 and 15 to 19 are lost. Lane 6 does not count: its records may be in the
+        // skipped part.
         assert_eq!((tally.checked, tally.lost, tally.complete), (6, 7, false));
     }
 

@@ -256,8 +256,8 @@ pub struct Consume {
 }
 
 impl Workload {
-    /// Whether the warm-up may be extended. Not if records must be read cold, which works only
-    /// once, or if the workload measures from the start, such as the first join.
+    /// Whether the warm-up may be extended. It may not if records must be read from a cold cache, which works
+    /// only once, or if the workload measures something at its start, such as the first join.
     pub(crate) fn may_warm_up(&self) -> bool {
         !self.topic.cold && self.warmup.ns() > 0
     }

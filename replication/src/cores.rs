@@ -40,8 +40,8 @@ pub struct CoreMap {
     cores: Vec<Total>,
 }
 
-/// Why a stored map cannot be used. The node logs this and starts with an empty map: placement
-/// affects only speed, never correctness, since journals name their partitions themselves.
+/// Why a stored map cannot be used. The node logs this and starts with an empty map: the map affects only
+/// speed, never correctness, because each journal records which partitions it holds.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CoreMapError {

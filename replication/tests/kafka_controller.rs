@@ -126,8 +126,8 @@ impl Kafka {
     }
 }
 
-/// Kafka lists a node's features, and the partitions that one event changes, in the order of its
-/// hash maps.
+/// Sorts the records for comparison: Kafka lists a node's features, and the partitions that one event
+/// changes, in the order of its hash maps.
 fn normal(records: &[MetadataRecord]) -> Vec<MetadataRecord> {
     let mut records = records.to_vec();
     for record in &mut records {

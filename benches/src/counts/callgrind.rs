@@ -104,8 +104,8 @@ pub fn cpu() -> String {
 fn valgrind(tool: &str) -> Command {
     let mut command = Command::new("valgrind");
     command.env_clear().env("PATH", env::var_os("PATH").unwrap_or_default());
-    // Otherwise the C library chooses between vector copies and `rep movsb` by the cache sizes that
-    // it detects.
+    // Disable `rep movsb`. Otherwise the C library chooses between that and vector copies by the CPU's cache
+    // sizes, and the counts would depend on the machine.
     command.env("GLIBC_TUNABLES", "glibc.cpu.hwcaps=-ERMS,-FSRM");
     command.arg(format!("--tool={tool}")).arg("--quiet");
     command

@@ -68,8 +68,8 @@ impl Comparison {
 }
 
 impl Verdict {
-    /// Whether this verdict fails the check. A higher count does not if it was made with other
-    /// tools.
+    /// Whether this verdict fails the check. A higher count does not fail it if the tool versions differ from
+    /// the committed ones.
     #[must_use]
     pub fn fails(self, same_tools: bool) -> bool {
         match self {

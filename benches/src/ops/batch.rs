@@ -35,7 +35,7 @@ fn compressed(codec: Codec, count: usize, value_bytes: usize) -> Vec<u8> {
 }
 
 fn validating(bytes: Vec<u8>, options: ValidateOptions) -> Op {
-    // The default limit is a few bytes short of what one mebibyte of records takes.
+    // Raise the size limit: the default is a few bytes too small for a batch with one mebibyte of records.
     let options = ValidateOptions { message_bytes_max: 2 << 20, ..options };
     let mut scratch = Scratch::default();
     let len = bytes.len();

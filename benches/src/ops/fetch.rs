@@ -14,9 +14,9 @@ use super::log::{Scattered, Simulated, spec};
 use super::{Op, codec};
 use crate::input::FETCH_VERSION;
 
-/// Reads about 10 KiB from each of `partitions` partitions, encodes the response around the slices,
-/// and lists its pieces for a vectored write. These are the handler's steps, without the fetch
-/// session, the memory budget and the calls over the mesh.
+/// Reads about 10 KiB from each of `partitions` partitions, encodes the response around the slices, and lists
+/// its pieces for a vectored write. These are the handler's steps, without the fetch session, the memory
+/// budget and the calls between cores.
 #[must_use]
 pub fn assemble(partitions: usize) -> Op {
     let logs: Vec<_> = (0..partitions).map(|_| Simulated::with_batches(BATCHES, 1, 1024)).collect();

@@ -113,5 +113,6 @@ const APPENDED: i64 = 75;
 /// The number of batches for the read benchmarks. The index has about as many entries.
 const BATCHES: i64 = 2000;
 
-/// Just above `index.interval.bytes`, so that each batch makes an entry.
+/// The size of a batch's records. With its header the batch is just above `index.interval.bytes`, so each
+/// batch gets an index entry.
 const BATCH_BYTES: usize = 4096;

@@ -1,4 +1,4 @@
-//! Passes messages through the mesh of two cores, without running their threads.
+//! Passes messages through the channels between two cores, without running their threads.
 
 use std::hint::black_box;
 

@@ -253,8 +253,9 @@ const LOGIN_INTERVAL_MIN: Duration = Duration::from_millis(1100);
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Longer than any wait time that our requests specify.
+/// The response timeout. It is longer than any wait time that our requests specify.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Well above the size of our largest Fetch response. A larger length prefix is not from a broker.
+/// The limit on a response, well above our largest Fetch response. A larger length prefix means that the peer
+/// is not a broker.
 const RESPONSE_BYTES_MAX: usize = 256 << 20;

@@ -220,7 +220,7 @@ impl Fetcher {
         visit: &mut impl FnMut(&RecordView<'_>) -> Result<ControlFlow<()>>,
     ) -> Result<ControlFlow<()>> {
         let conn = self.cluster.broker(leader)?;
-        // Version 13 names topics by id alone, older ones by name alone.
+        // Version 13 identifies topics only by id, and older versions only by name.
         let by_id = conn.version::<FetchRequest<'_>>()? >= 13;
         let partition = |(partition, fetch_offset)| FetchPartition {
             partition,

@@ -114,7 +114,8 @@ struct Columns {
     topic: usize,
     partition: usize,
     offset: usize,
-    /// Columns without a header. They must be empty: a value there belongs to another column.
+    /// The columns without a header. They must be empty: a value there means that the row's fields have
+    /// shifted.
     untitled: Vec<usize>,
     count: usize,
 }
@@ -151,7 +152,8 @@ fn add(plans: &mut Plans, row: &StringRecord, columns: &Columns) -> Result<()> {
     }
     let group = columns.group.map(|at| field(at).to_owned());
     let [topic, partition, offset] = [columns.topic, columns.partition, columns.offset].map(field);
-    // CSV treats quotes after a space as part of the field, but no topic or number contains quotes.
+    // Strip leftover quotes: CSV keeps quotes that follow a space as part of the field, but no topic name or
+    // number contains any.
     let [topic, partition, offset] =
         [topic, partition, offset].map(|field| field.trim_matches('"').trim());
     let partition = partition
@@ -165,7 +167,8 @@ fn add(plans: &mut Plans, row: &StringRecord, columns: &Columns) -> Result<()> {
     if topic.is_empty() || group.as_deref() == Some("") {
         bail!("the topic or the group is missing; {FORMS}");
     }
-    // An unquoted thousands separator, as in `orders,0,1,500`, looks like a row with a group.
+    // Reject a mix of rows with and without a group. An unquoted thousands separator, as in `orders,0,1,500`,
+    // would otherwise be misread as a row with a group.
     if plans.0.keys().next().is_some_and(|known| known.is_some() != group.is_some()) {
         let fields: Vec<_> = row.iter().collect();
         bail!("some rows begin with a group and others do not: {:?}", fields.join(","));

@@ -235,7 +235,7 @@ impl Producer {
         };
         let conn = self.cluster.broker(leader)?;
         let mut topics = topics.clone();
-        // Version 13 names topics by id alone, older ones by name alone.
+        // Version 13 identifies topics only by id, and older versions only by name.
         if conn.version::<ProduceRequest<'_>>()? >= 13 {
             topics[0].name = "";
         } else {

@@ -60,8 +60,8 @@ impl GroupReader {
         })
     }
 
-    /// Whether this member has its assignment. An empty one counts only after a wait, because other
-    /// members may still have to revoke partitions.
+    /// Whether this member has its assignment. An empty assignment counts only after a wait, because
+    /// partitions may still arrive once other members have revoked them.
     pub(crate) fn has_settled(&self) -> bool {
         let waited = self.joined.is_some_and(|joined| joined.elapsed() > SETTLE_LIMIT);
         waited || !self.positions().is_empty()
@@ -196,7 +196,7 @@ impl GroupReader {
     }
 
     fn member_offsets(&mut self) -> Result<BTreeMap<TopicPartition, i64>> {
-        // The member epoch may be bumped while the request is in flight.
+        // Retry, because the member epoch may be bumped while the request is in flight.
         for _ in 0..ATTEMPTS {
             let identity = self.member.identity();
             match self.groups.offsets_for(&self.group, &identity.committer()) {
@@ -227,8 +227,8 @@ impl GroupReader {
                 // This consumer is not a member any more, so another one will read these records
                 // again.
                 code if is_membership(code) => return Ok(()),
-                // Retried with the next commit, even if the topic was deleted and it cannot
-                // succeed.
+                // The next commit retries these offsets. If the topic was deleted, that fails again, which
+                // does no harm.
                 code if code.is_retriable() => return Ok(()),
                 code => {
                     check(code.0, &format!("offsets of group {}", self.group))?;

@@ -68,7 +68,7 @@ fn to_add(rule: &Rule, permission: i8) -> Result<Vec<Acl>> {
     }
 }
 
-/// Every ACL that `acl list` shows as this rule, or that an earlier release stored for it.
+/// Every ACL that `acl list` shows as this rule, and the forms in which earlier releases stored the rule.
 fn to_remove(rule: &Rule) -> Result<Vec<Acl>> {
     let mut acls = Vec::new();
     for principal in principal::stored_forms(&rule.name) {
@@ -83,7 +83,7 @@ fn to_remove(rule: &Rule) -> Result<Vec<Acl>> {
     Ok(literal.chain(acls.iter().cloned()).collect())
 }
 
-/// If an ACL does not match what it appears to match, explains why.
+/// If an ACL does not apply to the user or resource that it seems to name, returns an explanation.
 fn mistake(acl: &Acl) -> Option<String> {
     if let Some(why) = principal_mistake(&acl.principal) {
         return Some(format!("{} may match nobody: {why}", acl.principal));

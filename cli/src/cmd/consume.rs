@@ -220,7 +220,7 @@ fn join(args: &ConsumeArgs, group: &str, reset: Reset) -> Result<GroupReader> {
         bail!("{flag} cannot be used with --group: the group decides the partitions and offsets");
     }
     let access = args.bootstrap.access()?;
-    // Fail early: a member would wait silently for a misspelt topic.
+    // Check that the topic exists: a group member would wait silently for a misspelt topic.
     Cluster::connect(access.clone())?.topic(&args.topic, false)?;
     let session = Duration::from_millis(args.session_timeout_ms.into());
     let member = MemberOptions {
@@ -278,8 +278,8 @@ fn seek(args: &ConsumeArgs, fetcher: &mut Fetcher) -> Result<BTreeMap<TopicParti
     Ok(ends)
 }
 
-/// A broken pipe means that the reader has seen enough. Other errors become plain text, or they
-/// would be mistaken for a broken connection and retried.
+/// A broken pipe means that the process reading our output has seen enough. Other errors are converted to
+/// plain text, or they would be mistaken for a broken broker connection and retried.
 fn output_error(error: io::Error) -> anyhow::Error {
     match error.kind() {
         io::ErrorKind::BrokenPipe => OutputGone.into(),

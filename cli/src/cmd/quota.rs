@@ -83,7 +83,8 @@ fn holder(text: &str) -> Result<Holder> {
     for part in text.split(',') {
         let head = part.split(':').next().unwrap_or_default();
         match parts.last_mut() {
-            // A certificate subject contains commas itself.
+            // This part continues the previous one: a user name that is a certificate subject contains commas
+            // itself.
             Some(last) if head.contains('=') => *last = format!("{last},{part}"),
             _ => parts.push(part.to_owned()),
         }

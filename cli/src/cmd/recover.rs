@@ -49,8 +49,8 @@ pub(crate) fn run(root: &Path) -> Result<Recovered> {
     let metadata = Metadata::read(&dir)?;
     let end = metadata.end;
     ensure!(end > Offset::ZERO, "{} holds no metadata{strays}", dir.display());
-    // With no endpoints, the node writes the voter set to the log when it starts, where other nodes
-    // can read it.
+    // Leave the endpoints empty. The node then finds its entry outdated when it starts, and writes the voter
+    // set to the log, where other nodes can read it.
     let kraft_version = LevelRange { min: 0, max: 1 };
     let voter = Voter { directory, endpoints: Vec::new(), kraft_version };
     let voters = (1, VoterSet::of_one(BrokerId(meta.node_id), voter));
@@ -146,7 +146,7 @@ impl Metadata {
         };
         let mut metadata = Self { loader, end: id.end, epoch: id.epoch, unread: Vec::new() };
         names.retain(|name| name.ends_with(".log"));
-        // The snapshot replaces earlier segments, damaged or not.
+        // Skip the segments that the snapshot covers, whether or not they are damaged.
         let last_replaced = format!("{:020}.log", id.end.0);
         let needed = names.partition_point(|name| *name <= last_replaced).saturating_sub(1);
         for name in names.into_iter().skip(needed) {

@@ -178,8 +178,8 @@ fn describe(
 }
 
 impl Scrub {
-    /// Runs `step` on each broker. A broker that fails is skipped from then on, because scrubbing
-    /// the others matters all the more.
+    /// Runs `step` on each broker. A broker that fails is skipped from then on. The command continues,
+    /// because with one replica unavailable it is even more important to check the others.
     fn for_each_broker(
         &mut self,
         mut step: impl FnMut(&mut Cluster, i32, &Replicas) -> Result<()>,

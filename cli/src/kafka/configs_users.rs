@@ -166,7 +166,8 @@ impl Parts {
 
     fn limits(&self, changes: &Changes) -> Result<Vec<(String, Option<f64>)>, Failed> {
         let set = changes.add.iter().map(|(key, value)| {
-            // Redact: a misspelt SCRAM mechanism ends up here, with its password.
+            // Hide secrets in the error message: a misspelt SCRAM mechanism ends up here, together with its
+            // password.
             let wrong =
                 || redact(&format!("Cannot parse quota configuration value for {key}: {value}"));
             Ok((key.clone(), Some(value.parse::<f64>().map_err(|_| wrong())?)))

@@ -20,7 +20,7 @@ use crate::support::eventually;
 use crate::support::process::run;
 use crate::support::raw::{self, Bytes, answers_unread};
 
-/// Longer than any timeout of the admin port.
+/// How long tests wait: longer than any timeout of the admin port.
 const LIMIT: Duration = Duration::from_secs(60);
 
 /// An HTTP response: status, headers and body.

@@ -49,7 +49,8 @@ fn kafkas_tool_compares_the_replicas() {
     tool.args(["--time", "-2", "--report-interval-ms", "100", "--max-wait-ms", "100"]);
     tool.stdout(File::create(&report).expect("a writable home"));
     let _running = Running::start(tool);
-    // The tool starts at offset 0, and advances only over batches that all replicas returned.
+    // Kafka's verification tool starts at offset 0, and advances only over batches that all replicas
+    // returned.
     let told = eventually("the tool has compared all records", LIMIT, || {
         let told = fs::read_to_string(&report).expect("it was created");
         told.contains("max lag is 0 for partition").then_some(told)

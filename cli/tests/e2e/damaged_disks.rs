@@ -27,8 +27,8 @@ fn nothing_acknowledged_is_lost_when_all_nodes_are_killed_and_one_is_damaged() {
     let settings = ["odradek.journal.bytes=8388608", "odradek.scrub.bytes.per.second=1000000000"];
     let brokers = Voters::new().start_with(0..3, &settings);
     let mut cluster = Cluster { brokers, controllers: Vec::new() };
-    // Each round waits for a scrub of all segments, and meanwhile more are rolled. With three seconds
-    // for each, the rounds of a long run would take exponentially longer.
+    // Roll segments less often in a long run. Each round waits for a scrub of all segments, while more are
+    // rolled; with one every three seconds, the rounds would take exponentially longer.
     let segment_ms = (300 * rounds.max(10)).to_string();
     let partitions = i32::try_from(PARTITIONS).expect("few");
     cluster.create_topic(TOPIC, partitions, &[("segment.ms", &segment_ms)]);

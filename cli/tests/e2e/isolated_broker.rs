@@ -27,8 +27,8 @@ use crate::support::raw::{self, Bytes, Met};
 
 const SHORT_SESSION: [&str; 2] =
     ["broker.session.timeout.ms=3000", "broker.heartbeat.interval.ms=500"];
-/// Below librdkafka's `request.timeout.ms` of 30 s, after which a producer would look for another
-/// leader anyway.
+/// The longest allowed gap in acknowledgements. It is below librdkafka's `request.timeout.ms` of 30 s, after
+/// which a producer would look for another leader anyway.
 const PAUSE_MAX: Duration = Duration::from_secs(20);
 
 /// Starts brokers 1 to 3 and controller 4, each in its own network namespace.

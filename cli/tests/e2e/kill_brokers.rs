@@ -154,8 +154,9 @@ fn take_acks(producer: &Producer, parts: &Mutex<Parts>) {
         let place = end.unwrap_or_else(|error| panic!("record {number} of {partition}: {error}"));
         let expected =
             (i32::try_from(partition).expect("few"), i64::try_from(number).expect("few"));
-        // librdkafka may send a batch to the new leader while it still requeues the one before. If the log has that
-        // one, librdkafka reports it as written, without an offset. `verify` checks where its records are.
+        // librdkafka may send a batch to the new leader while it is still requeuing the previous batch. If
+        // the log already has the previous one, librdkafka reports it as written, but without an offset.
+        // `verify` checks where its records are.
         if place == (expected.0, NO_OFFSET) {
             println!("record {number} of {partition} was acknowledged without an offset");
         } else {
@@ -222,8 +223,8 @@ fn nothing_acknowledged_is_lost_when_brokers_are_killed() {
         load.killed();
         thread::sleep(away);
         cluster.brokers[victim].restart();
-        // One kill in four is followed by the next before all replicas are in sync. Then two
-        // replicas may be out, and the others wait for them.
+        // One kill in four is followed by the next before all replicas are in sync. Two replicas may then be
+        // out of the ISR, and the partition waits for them.
         let is_whole = random.below(4) != 0;
         if is_whole {
             cluster.in_sync(TOPIC);
@@ -278,8 +279,9 @@ pub(crate) fn stop_and_compare(cluster: &mut Cluster) {
     }
 }
 
-/// librdkafka answers OUT_OF_ORDER_SEQUENCE_NUMBER with a new epoch, under which it may write a batch
-/// again. A duplicate needs bad luck as well, so this check is the more sensitive one.
+/// Asserts that the whole log has one producer epoch. librdkafka bumps its epoch after
+/// OUT_OF_ORDER_SEQUENCE_NUMBER, and may then write a batch twice. That happens only sometimes, so this check
+/// finds more than a check for duplicates does.
 fn assert_one_producer_epoch(mut log: &[u8], partition: usize) {
     while !log.is_empty() {
         let batch = BatchHeader::decode(log).expect("a whole batch");

@@ -31,7 +31,7 @@ fn list_offset(broker: &Broker, partition: i32) -> i16 {
     let topic = Bytes::new().string(TOPIC).i32(1).i32(partition).i64(-1);
     let body = Bytes::new().i32(-1).i32(1).raw(&topic.0);
     let answer = answer(broker, &body.request(2, 1, false));
-    // Correlation id, count, name, count, index.
+    // Skip the correlation id, topic count, topic name, partition count and partition index.
     let at = 4 + 4 + 2 + TOPIC.len() + 4 + 4;
     i16::from_be_bytes(answer[at..at + 2].try_into().expect("2 bytes"))
 }

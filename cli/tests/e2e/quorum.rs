@@ -200,7 +200,8 @@ fn the_last_of_three_controllers_is_made_the_only_voter() {
     odradek(&["quorum", "recover", "--data", &data, "--others-are-lost"]);
     last.restart();
     assert_eq!(voters(last.address()), [1]);
-    // Its restart took the survivor out of the ISRs, while the lost brokers still had their sessions.
+    // Wait until the lost brokers are fenced. The surviving node left the ISRs when it restarted, because
+    // their sessions had not expired yet.
     eventually("the lost brokers are fenced", LIMIT, || {
         (last.log().matches("fenced: ").count() >= 2).then_some(())
     });

@@ -16,7 +16,7 @@ use crate::support::kafka::Kafka;
 use crate::support::{eventually, skip};
 
 const PARTITIONS: i32 = 6;
-/// Long enough for a broker session to expire.
+/// The timeout for a failover: long enough for a broker session to expire.
 const FAILOVER: Duration = Duration::from_secs(40);
 
 /// Starts a broker-only node in the cluster of the controller at `controller`.

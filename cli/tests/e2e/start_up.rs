@@ -173,7 +173,7 @@ fn a_second_signal_stops_at_once() {
         broker.log().contains("a second signal stops at once").then_some(())
     });
     assert!(broker.is_running(), "{}", broker.log());
-    // An earlier second signal would count as the same shutdown request.
+    // Wait before the second signal: one that came sooner would count as the same shutdown request.
     thread::sleep(Duration::from_millis(600));
     broker.signal(libc::SIGINT);
     assert_eq!(broker.ended().code(), Some(128 + libc::SIGINT));
@@ -194,7 +194,7 @@ fn a_restart_keeps_topics_and_records() {
 fn a_locked_directory_is_refused() {
     let broker = Broker::own(&[]);
     create_topic(broker.address(), "kept", 1, &[]);
-    // The running broker writes on its own; only what a second one would touch is compared.
+    // Do not compare the directory's files here: the running broker keeps writing to them.
     let mut command = serve(&broker.data(), "127.0.0.1:0");
     command.args(["--set", "node.id=1"]);
     let said = run(command, b"", Duration::from_secs(30)).expect_failure();

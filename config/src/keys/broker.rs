@@ -610,7 +610,7 @@ fn authorizer(value: &Value) -> Result<(), Problem> {
 fn super_users(value: &Value) -> Result<(), Problem> {
     let Value::Text(users) = value else { return Ok(()) };
     let mut users = users.split(';').map(str::trim).filter(|user| !user.is_empty());
-    // Two users separated by a comma would be read as one user with a strange name.
+    // Reject a comma between two users: they would be read as one user with a strange name.
     let is_wrong = |user: &&str| !user.starts_with("User:") || user.contains(",User:");
     match users.find(is_wrong) {
         Some(user) => Err(Problem::Text(format!("{user} is not a user; write {SUPER_USERS}"))),

@@ -1,7 +1,7 @@
 //! Kafka keys that Odradek does not have, and how a configuration that sets one is handled.
 //!
-//! A name that ends in a dot matches every key with that prefix. When a key's feature is built, the
-//! key gets a row in the table and is removed from its rule.
+//! A name that ends in a dot matches every key with that prefix. When a key's feature is implemented, the key
+//! gets a row in the table and is removed from its rule.
 
 use crate::table::Kind;
 use crate::value;
@@ -17,7 +17,7 @@ pub(crate) enum Effect {
     Refused,
 }
 
-/// Keys that share a reason.
+/// A set of unsupported keys that are handled alike and for the same reason.
 #[derive(Debug)]
 pub(crate) struct Rule {
     pub(crate) effect: Effect,
@@ -25,7 +25,7 @@ pub(crate) struct Rule {
     pub(crate) names: &'static [&'static str],
 }
 
-/// Why `name` cannot be set, if it is a key of Kafka's.
+/// Why `name` cannot be set, if it is a Kafka key that Odradek does not have.
 #[must_use]
 pub fn why(name: &str) -> Option<&'static str> {
     rule(name).map(|rule| rule.why)

@@ -130,9 +130,9 @@ impl Credential {
         }
     }
 
-    /// A decoy credential for an unknown user, which matches no password. It looks like the real
-    /// credential `model` and, like a real one, is the same on every call. Keep `secret` private:
-    /// it allows decoys to be told from real credentials.
+    /// A decoy credential for an unknown user, which matches no password. It looks like the real credential
+    /// `model` and, like a real one, is the same on every call. Keep `secret` private: anyone who has it can
+    /// tell decoys from real credentials.
     #[must_use]
     pub fn decoy(hash: Hash, secret: &[u8], user: &str, model: Option<&Self>) -> Self {
         let (salt_len, iterations) =
@@ -210,13 +210,13 @@ impl Challenge {
         let malformed = ScramError::Malformed;
         let (unproved, proof) = text.rsplit_once(",p=").ok_or(malformed("the proof is missing"))?;
         let mut parts = unproved.split(',');
-        // Kafka's clients always send `biws` here. The value is not checked, but is signed like the
-        // rest.
+        // Kafka's clients always send `biws` (no channel binding) here. The value is not checked, but it is
+        // covered by the client's proof.
         let binding = parts.next().and_then(|part| part.strip_prefix("c="));
         binding.ok_or(malformed("c= is missing"))?;
         let nonce = parts.next().and_then(|part| part.strip_prefix("r="));
-        // Check only the end, as Kafka does: librdkafka before 2.10 repeats its own part. The whole
-        // nonce is signed.
+        // Check only that the nonce ends with the server's part, as Kafka does: librdkafka before 2.10
+        // repeats the client's part. The proof still covers the whole nonce.
         if !nonce.is_some_and(|nonce| nonce.ends_with(&self.nonce)) {
             return Err(malformed("the nonce does not match"));
         }

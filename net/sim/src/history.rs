@@ -78,7 +78,7 @@ pub(crate) struct Read {
     pub batches: Vec<ReadBatch>,
 }
 
-/// A partition read from start to end while no other client was active.
+/// An audit: a partition read from start to end while no other client was active.
 #[derive(Clone, Debug)]
 pub(crate) struct Audit {
     /// The partition read.
@@ -178,7 +178,7 @@ pub(crate) enum Event {
         group: String,
         /// The partition.
         place: Place,
-        /// The offset, which grows with each commit of a reign.
+        /// The committed offset. It grows with each commit while the same member owns the partition.
         offset: i64,
         /// Identifies the period in which one member owns the partition; 0 for a commit by a
         /// non-member.
@@ -208,13 +208,13 @@ pub(crate) enum Event {
     },
     /// A member received its assignment.
     Told(Told),
-    /// A classic member is about to join. As in Kafka, a consumer group (KIP-848) accepts a member
-    /// that it has already removed; the old member's guarantees then need not hold for the new one.
+    /// A classic member is about to join. As in Kafka, a KIP-848 group may accept the id of a member that it
+    /// has already removed. The invariants then treat it as a new member.
     Joins {
         /// The member's number.
         member: u64,
     },
-    /// A member gave up partitions, by its own account.
+    /// A member gave up partitions, according to the member itself.
     GaveUp {
         /// The member's number.
         member: u64,
@@ -261,8 +261,8 @@ pub(crate) struct Told {
     pub generation: i32,
     /// Whether all members of the group use the same protocol.
     pub alike: bool,
-    /// The member's partitions from now on; it must give up all others. Each comes with its reign,
-    /// a number that is new whenever a partition is assigned to a member.
+    /// The member's partitions from now on; it must give up all others. Each comes with a `reign`: a unique
+    /// number for this period of ownership.
     pub has: Vec<(Place, u64)>,
 }
 
@@ -306,7 +306,8 @@ pub(crate) struct History {
     pub append_waits: Vec<AppendWait>,
     /// The brokers that were reported as leader, by partition and leader epoch.
     pub leaders: BTreeMap<(Place, i32), BTreeSet<i32>>,
-    /// The facts that nodes reported and the acknowledgements that producers got, in order of time.
+    /// The replication events that nodes reported and the acknowledgements that producers got, in order of
+    /// time.
     pub steps: Vec<Step>,
     /// The contents of each replica, read while no other client was active.
     pub copies: Vec<Copy>,

@@ -22,7 +22,7 @@ pub(crate) struct Node {
     starts: u32,
 }
 
-/// One process of a node, from its start until it is crashed.
+/// One process of a node, from its start until the simulation crashes it.
 struct Life {
     handle: Handle,
     ready: Arc<AtomicBool>,

@@ -264,8 +264,8 @@ impl Run {
                 self.world.set_disk(node, dir, |disk| disk.total_bytes = 0);
                 self.wait_a_little(200_000);
                 self.world.set_disk(node, dir, |disk| disk.total_bytes = 1 << 40);
-                // Restart, because files that could not be created meanwhile are only created at a
-                // start.
+                // Restart the node, because it retries creating the files that failed during the fault only
+                // when it starts.
                 self.bounce_somehow();
             }
             Fault::NoRoom => self.fill_disk(),
@@ -330,8 +330,8 @@ impl Run {
     /// Makes some disk operations of one kind fail, and later crashes the node. By then, a
     /// partition that hit the error has stopped, and its clients are waiting.
     ///
-    /// After failed syncs, a power loss follows the restart. Until then the unsynced data can still
-    /// be read, although a later sync alone would never write it.
+    /// After failed syncs, the restart is followed by a power loss. Until then the page cache still serves
+    /// the data whose sync failed, although no later sync would write it to disk.
     fn fail_disk(&mut self, fault: Fault) {
         let op = fault.disk_op().expect("a fault of the disk");
         for _ in 0..self.rng.between(1, 3) {
@@ -470,8 +470,8 @@ impl Run {
         self.come_up();
     }
 
-    /// Lets the groups become stable. A disk fault may have stopped their coordinator's partition,
-    /// which is sure to have a leader again only now.
+    /// Waits until the groups are stable. This comes last, because a disk fault may have stopped their
+    /// coordinator's partition, which only now is certain to have a leader again.
     fn settle(&self) {
         let done = self.world.block_on(AUDIT_MAX, settle(Rc::clone(&self.scene)));
         if done.is_none() {
@@ -551,14 +551,15 @@ const RUN_MAX: Duration = Duration::from_secs(900);
 const AUDIT_MAX: Duration = Duration::from_secs(300);
 /// The delay before the simulated service manager restarts a node.
 const SERVICE_DELAY: Duration = Duration::from_millis(20);
-/// The window in which the first start is interrupted. That start takes most of this time.
+/// The first start is interrupted at a random time within this many microseconds, a little more than it
+/// takes.
 const FIRST_START_MICROS: u64 = 15_000;
 /// The size of a disk that is not full.
 const ROOM: u64 = 1 << 40;
 const EIO: i32 = 5;
 /// A pause just longer than the broker session timeout of 9 s.
 const SILENCE_MS: u64 = 9_100;
-/// More tries than a leader change has ever needed.
+/// How often to try to cause a leader change; more than has ever been needed.
 const ROLE_TRIES: u32 = 6;
 /// The budget of task polls per operation. A run normally needs a few hundred, and about 100 000
 /// for starts, recovery and audits.

@@ -15,7 +15,7 @@ fn a_thousand_seeds_hold() {
     assert_eq!(summary.seeds, SEEDS);
     assert!(summary.operations >= SEEDS * u64::from(OPTIONS.operations));
     assert!(summary.faults.values().sum::<u64>() >= SEEDS);
-    // Not all runs: a node that other faults keep from serving at that time changes no leader.
+    // Allow a few runs without a leader change: another fault may keep the node from serving at that time.
     assert!(summary.role_changes >= SEEDS * 19 / 20, "roles changed in {}", summary.role_changes);
 }
 

@@ -42,7 +42,7 @@ impl std::fmt::Display for DecodeError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum DecodeFault {
-    /// A value reaches past the end of its window.
+    /// A value reaches past the end of the message or of the tagged field that contains it.
     #[error("needs {needed} bytes, {left} are left")]
     Truncated {
         /// The bytes that the value needs.
@@ -55,7 +55,7 @@ pub enum DecodeFault {
     Count {
         /// The element count that the array declares.
         count: usize,
-        /// Bytes left in the window.
+        /// The bytes that are left to read.
         left: usize,
     },
     /// More array elements than the reader accepts in one message.

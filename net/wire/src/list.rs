@@ -5,11 +5,11 @@
 //! response allocates nothing, however many topics and partitions a peer declares or sends, and
 //! nothing has to be freed.
 //!
-//! The price is that an element nested `d` arrays deep is read `d + 1` times. A partition of a
-//! Produce or Fetch request (two deep, records skipped) costs some 30 ns of CPU for all its reads
-//! together. Walk a list once; [`List::to_vec`] where it must be walked often. A `SmallVec` was
-//! the alternative: one read, but an allocation for every array that outgrows it and a large move
-//! for every one that does not, in the usual case of one topic with a few partitions.
+//! The price is that an element nested `d` arrays deep is read `d + 1` times. A partition of a Produce or
+//! Fetch request (two deep, records skipped) costs some 30 ns of CPU for all its reads together. Iterate over
+//! a list once, or use [`List::to_vec`] if it is needed often. A `SmallVec` would read each element only
+//! once. But it would allocate for every array that outgrows it, and need a large move for every one that
+//! does not, which is the usual case of one topic with a few partitions.
 
 use std::fmt;
 
@@ -29,7 +29,7 @@ pub struct List<'a, T> {
 
 #[derive(Clone)]
 enum Repr<'a, T> {
-    /// `len` elements, found valid when the message was decoded.
+    /// The received bytes of `len` elements, which were validated when the message was decoded.
     Wire {
         bytes: &'a [u8],
         len: usize,

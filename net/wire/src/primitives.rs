@@ -55,8 +55,8 @@ impl fmt::Display for Uuid {
 
 /// Record batches inside a request or response.
 ///
-/// Decoding gives [`Records::Inline`], borrowed from the frame. Encoding also takes
-/// [`Records::Spliced`]: bytes that the caller sends itself, between two pieces of the head.
+/// Decoding gives [`Records::Inline`], borrowed from the frame. Encoding also takes [`Records::Spliced`]:
+/// bytes that the caller sends itself, between two pieces of the encoded message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Records<'a> {
     /// The batches' bytes.

@@ -357,7 +357,8 @@ const fn same(name: &str, other: &str) -> bool {
 
 /// Reads the tagged fields at the end of a flexible struct. `field` reads the ones it knows and
 /// returns whether it did; the others are skipped.
-// Most structs have no tagged field, and a call would cost more than reading their zero.
+// Always inlined: most structs have no tagged fields, and a call would cost more than reading their count of
+// zero.
 #[inline(always)]
 pub(crate) fn read_tagged<'a>(
     cur: &mut Cursor<'a>,
@@ -382,7 +383,7 @@ fn read_tags<'a>(
     count: u32,
     mut field: impl FnMut(u32, &mut Cursor<'a>) -> Result<bool, DecodeError>,
 ) -> Result<(), DecodeError> {
-    // A false count cannot loop for long: each iteration consumes at least two bytes.
+    // A wrong count cannot keep this loop running for long: each iteration consumes at least two bytes.
     for _ in 0..count {
         let tag = cur.uvarint()?;
         let size = cur.uvarint()?;

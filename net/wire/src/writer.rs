@@ -253,7 +253,7 @@ impl Writer {
     /// Unsigned varint: lengths and tags.
     #[inline]
     pub fn uvarint(&mut self, value: u32) {
-        // Nearly all fit into a byte.
+        // Fast path: nearly all varints fit into one byte.
         match u8::try_from(value) {
             Ok(byte @ ..0x80) => self.head.push(byte),
             _ => self.base128(u64::from(value)),

@@ -3,7 +3,7 @@
 //! Files named `seed-*` are valid messages, one per API or record type, and must be accepted. Any
 //! other file is an input that once failed.
 
-// A panic is how a test fails, in its helpers too.
+// Tests fail by panicking, so their helper functions may unwrap too.
 #![allow(clippy::unwrap_used)]
 
 #[path = "../fuzz/properties.rs"]

@@ -1,7 +1,7 @@
 //! No input makes a decoder panic or allocate too much. Requests and responses allocate nothing,
 //! and records only in proportion to their length.
 
-// A panic is how a test fails, in its helpers too.
+// Tests fail by panicking, so their helper functions may unwrap too.
 #![allow(clippy::unwrap_used)]
 
 mod support;
@@ -35,12 +35,12 @@ thread_local! {
     static ALLOCATED_BYTES: Cell<usize> = const { Cell::new(0) };
 }
 
-// SAFETY: all of it is the system allocator's; counting touches only a constant-initialized
+// SAFETY: every call is forwarded to the system allocator; counting touches only a constant-initialized
 // thread local without a destructor, which allocates nothing.
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         ALLOCATED_BYTES.set(ALLOCATED_BYTES.get() + layout.size());
-        // SAFETY: the caller's promises are passed on.
+        // SAFETY: the caller guarantees what the system allocator requires.
         unsafe { System.alloc(layout) }
     }
 
@@ -245,8 +245,8 @@ fn truncation_at_every_byte() {
 
 #[test]
 fn counts_and_lengths_that_lie() {
-    // The highest and lowest counts as 32-bit, 16-bit and varint, which also serve as tag counts
-    // and sizes.
+    // Extreme element counts, encoded as 32-bit, 16-bit and varint. They also serve as wrong tag counts and
+    // sizes.
     let lies: [&[u8]; 8] = [
         b"\x7f\xff\xff\xff",
         b"\x80\0\0\0",

@@ -11,7 +11,7 @@
 //!     sed -n 's/^candidate //p' | java -cp '<kafka>/libs/*' KafkaCodec.java > kafka-4.3.1.txt
 //! ```
 
-// A panic is how a test fails, in its helpers too.
+// Tests fail by panicking, so their helper functions may unwrap too.
 #![allow(clippy::unwrap_used)]
 
 mod support;

@@ -5,7 +5,7 @@
 //! That crate implements Kafka 4.1, so [`AHEAD`] lists the versions that it cannot check.
 //! `kafka_bytes.rs` checks those, and the metadata records, against Kafka's own codec.
 
-// A panic is how a test fails, in its helpers too.
+// Tests fail by panicking, so their helper functions may unwrap too.
 #![allow(clippy::unwrap_used)]
 
 mod support;
@@ -18,7 +18,7 @@ use wire::msg::{AnyRequest, AnyResponse};
 use wire::schema::At;
 use wire::writer::Writer;
 
-/// Versions of Kafka 4.2 to 4.4, which the oracle lacks.
+/// Versions of Kafka 4.2 to 4.4, which the reference crate (`kafka-protocol`) lacks.
 const AHEAD: &[(ApiKey, i16)] = &[
     (ApiKey::ListOffsets, 11),
     (ApiKey::OffsetCommit, 10),
@@ -31,13 +31,12 @@ const AHEAD: &[(ApiKey, i16)] = &[
     (ApiKey::UnregisterController, 0),
 ];
 
-/// The versions of [`AHEAD`] that the oracle claims to have, although they were unstable in Kafka
+/// The versions of [`AHEAD`] that the reference crate claims to have, although they were unstable in Kafka
 /// 4.1.
 const CLAIMED: &[(ApiKey, i16)] = &[(ApiKey::OffsetCommit, 10), (ApiKey::OffsetFetch, 10)];
 
-/// Fields that only one side has; they are at their defaults in all shared versions. We lack
-/// InitProducerId 6, which is unstable in Kafka 4.3, and the oracle lacks the versions of
-/// [`AHEAD`].
+/// Fields that only one side has; they are at their defaults in all shared versions. We lack InitProducerId
+/// 6, which is unstable in Kafka 4.3, and the reference crate lacks the versions of [`AHEAD`].
 const ONE_SIDED: &[&str] = &[
     ",enable_2_pc:false,keep_prepared_txn:false",
     ",ongoing_txn_producer_id:-1,ongoing_txn_producer_epoch:-1",
@@ -57,7 +56,7 @@ const ONE_SIDED: &[&str] = &[
 
 const SEEDS: u64 = 60;
 
-/// All API versions to check, each with whether the oracle has it.
+/// All API versions to check, each with whether the reference crate has it.
 fn cases() -> Vec<(ApiKey, At, bool)> {
     let mut cases = Vec::new();
     for api in AnyRequest::APIS {
@@ -81,7 +80,7 @@ fn the_oracle_judges_all_but_the_newest_versions() {
     assert_eq!(ahead, AHEAD);
 }
 
-/// A macro, because our messages and the oracle's have the same shape but no common trait.
+/// A macro, because our messages and the reference crate's have the same shape but no common trait.
 macro_rules! agree {
     ($what:literal, $ours:ident, $theirs:ident) => {
         for (api, at, judged) in cases() {
@@ -126,7 +125,7 @@ fn responses_agree() {
 fn fields(message: &impl std::fmt::Debug) -> String {
     let text = format!("{message:?}").replace(", unknown_tagged_fields: {}", "");
     let text = text.replace("unknown_tagged_fields: {}", "");
-    // Names that differ: `match` is a Rust keyword, and the oracle splits `kraft` into two words.
+    // Names that differ: `match` is a Rust keyword, and the reference crate splits `kraft` into two words.
     let text = text.replace(" match_: ", " _match: ");
     let text = text.replace(" kraft_version_feature: ", " k_raft_version_feature: ");
     let mut out = String::new();
@@ -171,7 +170,7 @@ fn fields(message: &impl std::fmt::Debug) -> String {
     ONE_SIDED.iter().fold(out, |out, field| out.replace(field, ""))
 }
 
-/// Converts a UUID as the oracle prints it into a list of its bytes.
+/// Converts a UUID as the reference crate prints it into a list of its bytes.
 fn uuid(text: &str) -> Option<String> {
     let text = text.get(..36)?;
     let dashes = [8, 13, 18, 23];

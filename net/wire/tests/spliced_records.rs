@@ -1,6 +1,6 @@
 //! A Fetch response with spliced records is, byte for byte, the same as one with inline records.
 
-// A panic is how a test fails, in its helpers too.
+// Tests fail by panicking, so their helper functions may unwrap too.
 #![allow(clippy::unwrap_used)]
 
 use wire::api_key::ApiKey;

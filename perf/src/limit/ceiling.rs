@@ -37,7 +37,7 @@ pub(crate) struct Commit {
     pub(crate) bytes: usize,
 }
 
-/// What limits a workload, besides the bandwidth of the loopback interface.
+/// The hardware resource that limits a workload, besides the bandwidth of the loopback interface.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Demand {
     /// The rate of request round trips, and of disk syncs if requests must be durable.
@@ -57,14 +57,14 @@ impl fmt::Display for Commit {
 }
 
 impl Commit {
-    /// The name of the limit for a file that grows.
+    /// The name of the disk measurement that appends these requests to a growing file.
     pub(super) fn as_append(self) -> String {
         self.to_string().replace("commit", "append")
     }
 
-    /// How fast a log can make such requests durable. It either grows with each write, or syncs
-    /// them in a preallocated ring and also writes them to the log, which halves the disk's
-    /// bandwidth.
+    /// The best rate at which the disk can make such requests durable, over two methods: appending to a
+    /// growing log, or syncing to a preallocated circular file and also writing to the log. The second writes
+    /// everything twice, so it gets at most half of the disk's bandwidth.
     fn kept(self, limits: &[Limit]) -> Option<Limit> {
         let (ring, write) = (best(limits, &self.to_string())?, best(limits, "disk write, ")?);
         let twice = match ring.mb_s * 2.0 <= write.mb_s {
@@ -87,7 +87,7 @@ pub(super) fn best<'a>(limits: &'a [Limit], kind: &str) -> Option<&'a Limit> {
 }
 
 impl Demand {
-    /// The demand of the workload's main load; see `figure::main_load`.
+    /// The hardware resource that limits the workload's main load; see `figure::main_load`.
     pub(super) fn of(workload: &Workload) -> Option<Self> {
         if workload.consume.iter().any(|load| load.end_to_end) {
             let durable = workload.produce.iter().all(|load| load.acks == Acks::All);
@@ -125,8 +125,8 @@ fn alike(load: &Group) -> Produce {
     }
 }
 
-/// The extra measurements that these workloads need, without duplicates: disk commits, and
-/// exchanges with a flag for whether their requests are made durable.
+/// The extra measurements that these workloads need, without duplicates: patterns of disk syncs, and patterns
+/// of requests. Each of the latter has a flag for whether its requests must be durable.
 pub(super) fn demanded(workloads: &[Workload]) -> (Vec<Commit>, Vec<(Exchange, bool)>) {
     let (mut commits, mut exchanges) = (Vec::new(), Vec::<(Exchange, bool)>::new());
     for workload in workloads {
@@ -204,7 +204,7 @@ impl Ceiling {
 }
 
 impl fmt::Display for Ceiling {
-    /// Prints the limit behind the ceiling, and the one behind the CPU floor.
+    /// Prints which hardware measurements determine the best rate and the minimum CPU time.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "limit: {}", self.what)?;
         self.cpu.iter().try_for_each(|cpu| writeln!(f, "least CPU: {}", cpu.what))
@@ -251,7 +251,8 @@ mod tests {
         assert_eq!(of(&limits, "end-to-end").p50_ns, Some(200));
         // No ceiling: this workload's request size and depth were not measured.
         assert_eq!(ceiling(&limits, &load("produce-1m")), None);
-        // Each byte is written twice, unless the log can grow as fast.
+        // The limit is half the disk's bandwidth (each byte is written twice), unless appending to a growing
+        // log is faster.
         limits[8].mb_s = 1000.0;
         assert_eq!(of(&limits, "produce-64k").what, "half of disk write, 1MiB × 8 deep");
         assert_eq!(of(&limits, "produce-64k").mb_s, Some(500.0));

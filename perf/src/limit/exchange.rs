@@ -41,7 +41,7 @@ use crate::workload::Produce;
 use answering::{Answered, Caller, VERSION, answer, answer_all};
 use keeping::{Keeper, LOG_BYTES, Way};
 
-/// Requests in a closed loop.
+/// A pattern of requests to measure, sent in a closed loop: each response triggers the next request.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Exchange {
     load: Produce,
@@ -49,8 +49,8 @@ pub(crate) struct Exchange {
     pub(super) bytes: usize,
 }
 
-/// How requests are made durable: in a preallocated ring and later in the log, or directly in the
-/// log.
+/// How the minimal server makes requests durable: in a preallocated circular file and later in the log, or
+/// directly in the log.
 #[derive(Clone, Copy, Debug)]
 struct Kept<'a> {
     ring: &'a Arc<TestFile>,
@@ -67,7 +67,7 @@ fn better(one: Limit, other: Limit) -> Limit {
 }
 
 impl Exchange {
-    /// The exchange for a closed-loop produce load.
+    /// The request pattern of a closed-loop produce load.
     pub(super) fn of(load: &Produce) -> Result<Self> {
         let bytes = BatchTemplate::new(load, 0)?.bytes * load.partitions_per_request as usize;
         Ok(Self { load: load.clone(), bytes })
@@ -172,7 +172,7 @@ impl Exchange {
         let mut series = Series::default();
         receiver.iter().try_for_each(|interval| series.add(interval))?;
         let outcomes = threads.join();
-        // Check these first: if one failed, the load saw only a closed connection.
+        // Check the responding threads' results first: if one failed, the load saw only a closed connection.
         let mut all = Answered::default();
         for thread in answering {
             let one = thread.join().map_err(|_| anyhow!("an answering thread panicked"))??;
@@ -196,7 +196,7 @@ impl Exchange {
         })
     }
 
-    /// A keeper with its own log for each responding thread; empty if requests are not durable.
+    /// A disk writer with its own log for each responding thread; empty if requests are not made durable.
     fn keepers(&self, answering: usize, kept: Option<Kept<'_>>) -> Result<Vec<Keeper>> {
         let Some(Kept { ring, is_direct, at_a_time }) = kept else { return Ok(Vec::new()) };
         let request = self.bytes + self.load.partitions_per_request as usize * HEAD_BYTES_MAX;

@@ -21,7 +21,8 @@ pub struct CpuFloor {
 }
 
 impl CpuFloor {
-    /// The floor for a load with this demand; `None` if the needed limits were not measured.
+    /// The minimum CPU time for a load that is limited by `demand`; `None` if the needed limits were not
+    /// measured.
     pub(super) fn of(limits: &[Limit], demand: &Demand) -> Option<Self> {
         let best = |kind: &str| best(limits, kind);
         match demand {
@@ -45,7 +46,7 @@ impl CpuFloor {
         }
     }
 
-    /// The floor for bytes that each pass through all of `ways`.
+    /// The minimum CPU time for bytes that pass through every one of the measured paths in `ways`.
     fn of_bytes(ways: &[&Limit]) -> Option<Self> {
         let s_per_gb = |way: &&Limit| Some(way.cpu_us? * way.per_s / way.mb_s / 1e3);
         let names: Vec<_> = ways.iter().map(|way| way.what.as_str()).collect();
@@ -88,7 +89,7 @@ mod tests {
         assert_eq!(floor(&limits, "fetch-hot", Figure::CpuPerGb), found("0.1"));
         assert_eq!(floor(&limits, "fetch-cold", Figure::CpuPerGb), found("0.12"));
         assert_eq!(floor(&limits, "end-to-end", Figure::CpuPerRecord), found("40"));
-        // An exchange without disk writes is not a valid baseline for durable requests.
+        // A measurement without disk writes is not a valid baseline for durable requests.
         let Some(Demand::Requests(exchange, Some(commit))) = Demand::of(&load("produce-64k"))
         else {
             panic!("it waits for the disk");

@@ -14,8 +14,8 @@ pub(crate) struct Arrivals {
 }
 
 impl Arrivals {
-    /// The schedule of share `part` of `parts` equal, staggered shares of a load with `rate` per
-    /// second.
+    /// The schedule of one thread. The load's `rate` per second is split into `parts` equal, staggered
+    /// shares, and this is share number `part`.
     pub(crate) fn new(rate: f64, arrival: Arrival, (part, parts): (usize, usize)) -> Self {
         let mean_gap_ns = 1e9 / rate * parts as f64;
         let first = mean_gap_ns * part as f64 / parts as f64;

@@ -6,7 +6,7 @@
 //! intended time ───────────────────────────── latency of each record ──────────────────────┘
 //! ```
 //!
-//! One request carries one batch. With `depth`, a batch waits while that many are in flight.
+//! One request carries one batch. If `depth` is set, a batch waits while that many requests are in flight.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -55,7 +55,7 @@ pub(crate) struct Client {
 #[derive(Debug)]
 pub(crate) struct Producer {
     link: u32,
-    /// Partitions that the link's broker leads.
+    /// The partitions that this connection's broker leads.
     partitions: Arc<[u32]>,
     identity: Option<Identity>,
     round_robin: usize,
@@ -133,8 +133,8 @@ impl Client {
         let producer = &mut self.producers[number];
         let partition = match &key {
             Some(key) => {
-                // With several brokers, a link hashes the key only over the partitions that its
-                // broker leads, not over the whole topic.
+                // With several brokers, a connection hashes the key only over the partitions that its broker
+                // leads, not over the whole topic.
                 let count = producer.partitions.len();
                 producer.partitions[(murmur2(key) & 0x7fff_ffff) as usize % count]
             }
@@ -218,7 +218,7 @@ impl Client {
         Ok(())
     }
 
-    /// In a closed loop, fills batches until the link has its maximum number in flight.
+    /// In a closed loop, fills batches until the connection has its maximum number of requests in flight.
     fn fill(&mut self, cx: &mut Cx<'_>, number: usize, now: u64) -> Result<()> {
         if self.arrivals.is_some() || now >= cx.window.end_ns {
             return Ok(());

@@ -29,13 +29,14 @@ pub(crate) struct FetchPlan {
     pub(crate) run: u32,
     /// This load's index among the consuming loads.
     pub(crate) number: usize,
-    /// Lanes below this one belong to the prefill.
+    /// The first lane (one connection's stream to one partition) of the measured producers. Lower lanes hold
+    /// the records written before the run.
     pub(crate) first_lane: u32,
     /// Whether the data is finite, so that the measurement must end when it runs out.
     pub(crate) is_finite: bool,
 }
 
-/// A link's read position in one partition.
+/// A connection's read position in one partition.
 #[derive(Debug)]
 pub(crate) struct Place {
     pub(crate) partition: u32,
@@ -53,7 +54,7 @@ pub(crate) struct Group {
     pub(crate) places: Vec<Place>,
 }
 
-/// One of a link's concurrent fetches, which cycles through its groups of partitions.
+/// One of a connection's concurrent fetches, which cycles through its groups of partitions.
 #[derive(Debug)]
 pub(crate) struct Slot {
     pub(crate) link: usize,
@@ -65,7 +66,7 @@ pub(crate) struct Slot {
 pub(crate) struct Fetch {
     plan: Arc<FetchPlan>,
     slots: Vec<Slot>,
-    /// For throttled readers: the slots that wait, ordered by when they fetch again.
+    /// For throttled readers: the fetches that are paused, ordered by when they resume.
     resting: VecDeque<(u64, usize)>,
     /// The number of responses so far, and the results of those that were checked.
     answers: u64,

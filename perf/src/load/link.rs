@@ -205,7 +205,7 @@ impl Output {
             slices[count] = IoSlice::new(&body.bytes[body.sent..]);
             count += 1;
         }
-        // Add the bytes after the last included body, up to the next body.
+        // Add the small copied bytes that lie between the last included body and the next one.
         let next = self.bodies.get(PIECES_MAX / 2 - 1).map_or(self.own.len(), |body| body.at);
         if next > at {
             slices[count] = IoSlice::new(&self.own[at..next]);
@@ -293,12 +293,12 @@ impl Input {
 }
 
 const CONNECT_LIMIT: Duration = Duration::from_secs(10);
-/// Bodies up to this size are copied, which costs about as much as a piece of a vectored write.
+/// Bodies up to this size are copied, which costs about as much as one more buffer in a vectored write.
 const BODY_COPY_MAX: usize = 8 << 10;
 const PIECES_MAX: usize = 64;
 const COMPACT_BYTES: usize = 1 << 20;
 const FIRST_BYTES: usize = 64 << 10;
-/// Larger than any response to this program's requests.
+/// The limit on a response frame, larger than any response to this program's requests.
 const FRAME_MAX: usize = 1 << 30;
 
 #[cfg(test)]

@@ -40,7 +40,7 @@ pub(crate) trait Load: Send {
     /// iteration.
     fn tick(&mut self, cx: &mut Cx<'_>, now: u64);
 
-    /// Handles a response on one of the load's links.
+    /// Handles a response on one of the load's connections.
     fn answered(
         &mut self,
         cx: &mut Cx<'_>,
@@ -65,18 +65,18 @@ pub(crate) trait Load: Send {
 
 /// The context that the worker passes to each call of a load.
 pub(crate) struct Cx<'a> {
-    /// The load's links, numbered from 0.
+    /// The load's connections, numbered from 0.
     pub(crate) links: &'a mut [Link],
     pub(crate) recorder: &'a mut Recorder,
     pub(crate) window: Window,
     pub(crate) errors: &'a mut Errors,
     pub(crate) shared: &'a Shared,
-    /// Links to be flushed when the load returns.
+    /// The connections to flush when the load returns.
     dirty: &'a mut Vec<usize>,
 }
 
 impl Cx<'_> {
-    /// A link to queue a request on. It is flushed when the load returns.
+    /// A connection to queue a request on. It is flushed when the load returns.
     pub(crate) fn link(&mut self, number: usize) -> &mut Link {
         let link = &mut self.links[number];
         if !std::mem::replace(&mut link.dirty, true) {
@@ -89,7 +89,7 @@ impl Cx<'_> {
 /// What a load wrote and read, for the verification after the run.
 #[derive(Debug, Default)]
 pub(crate) struct Books {
-    /// Batches written, by lane.
+    /// The batches written, by lane (one connection's stream to one partition).
     pub(crate) lanes: Lanes,
     /// Records read and checked.
     pub(crate) tally: Tally,
@@ -157,7 +157,7 @@ impl Shared {
     }
 }
 
-/// The links that `thread` gets when `count` links are spread round-robin over `threads` threads.
+/// The connections that `thread` gets when `count` of them are spread round-robin over `threads` threads.
 pub(crate) fn share(count: usize, thread: usize, threads: usize) -> impl Iterator<Item = usize> {
     (thread..count).step_by(threads)
 }

@@ -1,4 +1,5 @@
-//! The raw produce load: one prebuilt batch, sent repeatedly with new stamps.
+//! The raw produce load: one prebuilt batch, sent repeatedly. Only its stamp (the sequence number and send
+//! time used for verification) and producer fields change.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -29,9 +30,10 @@ pub(crate) struct RawPlan {
     pub(crate) run: u32,
     pub(crate) mold: BatchTemplate,
     pub(crate) templates: Vec<ProduceTemplate>,
-    /// The topic's partition count, which is also the distance between the lanes of two links.
+    /// The topic's partition count. Each connection uses this many consecutive lane numbers, one per
+    /// partition.
     pub(crate) partitions: u32,
-    /// Lane of partition 0 on link 0.
+    /// The lane (the id of one connection's stream to one partition) of connection 0 and partition 0.
     pub(crate) first_lane: u32,
 }
 
@@ -41,9 +43,9 @@ pub(crate) struct RawProduce {
     senders: Vec<Sender>,
     arrivals: Option<Arrivals>,
     start_ns: u64,
-    /// The link that gets the next scheduled request.
+    /// The connection that gets the next scheduled request.
     turn: usize,
-    /// Whether scheduled requests wait because every link has `depth` requests in flight.
+    /// Whether scheduled requests wait because every connection has `depth` requests in flight.
     waiting: bool,
     stopped: bool,
     lanes: Lanes,
@@ -52,9 +54,9 @@ pub(crate) struct RawProduce {
 /// The send state of one connection.
 #[derive(Debug)]
 pub(crate) struct Sender {
-    /// Number of the link in the whole load.
+    /// The connection's index among all connections of the load.
     pub(crate) link: u32,
-    /// Templates whose partitions the link's broker leads.
+    /// The prebuilt requests for the partitions that this connection's broker leads.
     pub(crate) templates: Arc<[u32]>,
     pub(crate) identity: Option<Identity>,
     /// Which of `templates` is next.
@@ -82,7 +84,7 @@ impl RawProduce {
         }
     }
 
-    /// Sends the link's next request.
+    /// Sends the connection's next request.
     fn send(&mut self, cx: &mut Cx<'_>, number: usize, intended_ns: u64) {
         let plan = &self.plan;
         let sender = &mut self.senders[number];
@@ -103,7 +105,7 @@ impl RawProduce {
         template.send(&plan.mold, &sending, &mut link.output);
     }
 
-    /// Counts one request against the link's remaining number. Breaks if none is left.
+    /// Counts one request against the connection's limit, if it has one. Breaks if the limit is used up.
     fn take_one(&mut self, number: usize) -> ControlFlow<()> {
         match &mut self.senders[number].left {
             None => ControlFlow::Continue(()),

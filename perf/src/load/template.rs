@@ -29,7 +29,7 @@ use crate::workload::{Codec, Consume, Produce};
 /// The prebuilt batch that a raw load sends repeatedly.
 #[derive(Debug)]
 pub(crate) struct BatchTemplate {
-    /// The batch up to the end of the stamp, which is zero here.
+    /// The batch up to the end of its verification stamp, which is all zeros in the template.
     prefix: Vec<u8>,
     stamp_at: usize,
     body: Arc<[u8]>,
@@ -62,7 +62,7 @@ struct Part {
 pub(crate) struct Sending {
     pub(crate) correlation: i32,
     pub(crate) run: u32,
-    /// The lane of partition 0. Partition n uses this lane plus n.
+    /// The lane (the stream id in the verification stamp) of partition 0. Partition n uses this lane plus n.
     pub(crate) first_lane: u32,
     pub(crate) sequence: u64,
     pub(crate) sent_ns: u64,
@@ -126,7 +126,8 @@ impl BatchTemplate {
             producer[8..10].copy_from_slice(&epoch.to_be_bytes());
             producer[10..].copy_from_slice(&(base as i32).to_be_bytes());
             output.patch(at + PRODUCER_AT, &producer);
-            // The mold has −1 in all three fields, so the difference is the complement.
+            // The template has −1 (all bits set) in all three producer fields, so old xor new is the
+            // complement of the new bytes.
             crc ^= self.producer_patch.change(&producer.map(|byte| !byte));
         }
         output.patch(at + CRC_AT, &crc.to_be_bytes());
@@ -284,5 +285,5 @@ const PRODUCER_BYTES: usize = 14;
 const _: () = assert!(BASE_SEQUENCE_AT + 4 == PRODUCER_AT + PRODUCER_BYTES);
 /// A placeholder offset whose eight bytes occur in no other field of a request.
 const OFFSET_MARK: i64 = 0x7a5b_3c1d_0000_0000;
-/// Kafka's consumer asks for 50 MiB over all partitions.
+/// The limit on a whole Fetch response: 50 MiB, as in Kafka's consumer.
 const FETCH_ALL_MAX: u64 = 50 << 20;

@@ -11,7 +11,7 @@ use super::worker::{Outcome, Part, Start, run};
 use crate::clock::Clock;
 use crate::measure::{Interval, Window};
 
-/// The worker threads, one for each non-empty list of parts.
+/// The worker threads of a run. A thread is started only if it has a part of some load to run.
 #[derive(Debug)]
 pub(crate) struct Threads {
     start: Arc<Start>,

@@ -56,7 +56,7 @@ struct Running {
     part: Part,
     recorder: Recorder,
     errors: Errors,
-    /// Links with something to send.
+    /// The connections that have something to send.
     dirty: Vec<usize>,
     unanswered: u64,
     done: bool,
@@ -75,10 +75,10 @@ impl Running {
         (&mut *self.part.load, cx)
     }
 
-    /// Abandons the requests in flight on a link.
+    /// Abandons the requests in flight on a connection.
     fn give_up(&mut self, number: usize, now: u64) {
         for flight in std::mem::take(&mut self.part.links[number].in_flight) {
-            // Record the time so far: omitting it would make the broker look faster.
+            // Record how long the request has waited so far: omitting it would make the broker look faster.
             self.recorder.latency(flight.intended_ns, now, 1);
             self.unanswered += 1;
             self.part.load.unanswered(number, flight);
@@ -86,7 +86,7 @@ impl Running {
     }
 }
 
-/// Runs the parts to their end.
+/// Runs this thread's parts of the loads until all have finished.
 pub(crate) fn run(
     parts: Vec<Part>,
     start: &Arc<Start>,
@@ -175,7 +175,8 @@ impl Worker<'_> {
         }
     }
 
-    /// Whether a part has finished. Notifies its load the first time.
+    /// Whether the load at index `at` has finished on this thread. The first time it has, the load is
+    /// notified.
     fn settle(&mut self, at: usize, now: u64) -> bool {
         let running = &mut self.running[at];
         if running.done {
@@ -210,7 +211,7 @@ impl Worker<'_> {
         self.bury(at, number)
     }
 
-    /// Reads from a link and passes the responses to the load. Returns whether more data is already
+    /// Reads from a connection and passes the responses to the load. Returns whether more data is already
     /// buffered.
     fn take_in(&mut self, at: usize, number: usize) -> Result<bool> {
         let mut input = self.running[at].part.links[number].receive();
@@ -233,7 +234,7 @@ impl Worker<'_> {
         Ok(self.running[at].part.links[number].put_back(input))
     }
 
-    /// Flushes the links on which a load has queued requests.
+    /// Flushes the connections on which a load has queued requests.
     fn flush(&mut self, at: usize) -> Result<()> {
         while let Some(number) = self.running[at].dirty.pop() {
             let link = &mut self.running[at].part.links[number];
@@ -253,7 +254,7 @@ impl Worker<'_> {
         Ok(())
     }
 
-    /// Handles a broken link: its requests in flight are lost, and the run continues.
+    /// Handles a broken connection: its requests in flight are lost, and the run continues.
     fn bury(&mut self, at: usize, number: usize) -> Result<()> {
         let running = &mut self.running[at];
         let link = &mut running.part.links[number];

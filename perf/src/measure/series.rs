@@ -126,7 +126,7 @@ pub(crate) fn curve(histogram: &Histogram<u64>) -> Curve {
     }
     let mut points = Curve::new();
     for step in 0..=60 {
-        // Ten points per additional nine: 0, 90 %, 99 %, 99.9 % and so on.
+        // Ten points for each step from 0 to 90 %, from 90 % to 99 %, from 99 % to 99.9 %, and so on.
         let quantile = 1.0 - 10_f64.powf(-f64::from(step) / 10.0);
         points.push((quantile * 100.0, histogram.value_at_quantile(quantile)));
         if (1.0 - quantile) * (histogram.len() as f64) < 1.0 {

@@ -30,7 +30,7 @@ pub(super) struct Seen {
     pub(super) window: Window,
     pub(super) series: Vec<Series>,
     pub(super) samples: Samples,
-    /// Why nothing could be measured, if so.
+    /// The reason why nothing could be measured, if the groups never became stable.
     pub(super) unsettled: Option<String>,
 }
 
@@ -44,8 +44,8 @@ pub(super) struct Samples {
 
 /// Decides when the window starts: after the warm-up, and once all groups have settled.
 ///
-/// Until then, the threads use a window that starts at the settle timeout. It only ever moves
-/// earlier, and with enough notice for all of them.
+/// Until then, the threads use a provisional window that starts when the wait for the groups would time out.
+/// The start only ever moves earlier, and far enough ahead for all threads to learn of it.
 pub(super) struct Opening {
     settling: Settling,
     warmup_ns: u64,
@@ -158,5 +158,5 @@ impl Watch<'_> {
 }
 
 const TURN_NS: u64 = 200_000_000;
-/// The notice that all threads need to adopt a new window before it starts.
+/// How far ahead a new window must start, so that all threads learn of it in time.
 const NOTICE_NS: u64 = 3 * LOAD_TURN_NS;

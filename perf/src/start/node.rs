@@ -196,7 +196,7 @@ pub(crate) const CLUSTER: &str = "b2RyYWRlay1wZXJmLXJ1bg";
 const CONTROLLER: &str = "CONTROLLER";
 /// The first controller's node id, far above the brokers' ids.
 pub(crate) const CONTROLLER_ID: usize = 1000;
-/// A JVM needs seconds to start, and many on a busy machine.
+/// The startup timeout. A JVM needs seconds to start, and much longer on a busy machine.
 const START_LIMIT: Duration = Duration::from_secs(120);
 const STOP_LIMIT: Duration = Duration::from_secs(60);
 

@@ -136,8 +136,8 @@ fn a_measurement_ends_where_there_is_nothing_more_to_read() {
     let consume = &result.loads[0];
     assert_eq!((result.faults(), consume.errors.len()), (Vec::new(), 0));
     assert!(0.0 < result.seconds && result.seconds < 3600.0, "{} s", result.seconds);
-    // By then one reader has finished its partition, whose share of the 800 KiB depends on the
-    // prefill.
+    // The run ends when the first reader finishes its partition. How much of the 800 KiB was read by then
+    // depends on how the prefill was distributed.
     assert!((100 << 10..=900 << 10).contains(&consume.bytes), "{consume:?}");
 
     let workload = text.replace("warmup = \"0s\"", "warmup = \"1h\"");

@@ -41,7 +41,7 @@ fn no_rate_is_found_where_none_keeps_the_bound() {
 
 #[test]
 fn a_broker_that_lies_keeps_no_bound() {
-    // Every tenth batch is duplicated, and the second step is the first that sends ten.
+    // Every tenth batch is duplicated, and the second rate tried is the first at which ten batches are sent.
     let (tried, _) = found("max<10s", Lie::Repeat);
     assert_eq!(tried[..2], [(10.0, true), (20.0, false)]);
 }

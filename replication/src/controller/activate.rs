@@ -34,10 +34,9 @@ pub struct RegisterController {
 }
 
 impl Controller {
-    /// Becomes the active controller on top of all committed metadata, once the quorum has elected
-    /// this node. `next` is the offset of its first record. A transaction that a former leader left
-    /// open is aborted. If the log is empty, `bootstrap` (from `bootstrap.checkpoint`) initializes
-    /// the cluster.
+    /// Creates the active controller from all committed metadata, once the quorum has elected this node.
+    /// `next` is the offset of its first record. A transaction that a former leader left open is aborted. If
+    /// the log is empty, `bootstrap` (from `bootstrap.checkpoint`) initializes the cluster.
     ///
     /// # Errors
     /// If the cluster or the bootstrap records have a feature level that this program does not
@@ -124,8 +123,8 @@ impl Controller {
         self.decide(vec![UnregisterControllerRecord { controller_id: id.0 }.into()], Ok(()))
     }
 
-    /// Writes a NoOpRecord to advance the log. Kafka's brokers use it to judge whether they are up
-    /// to date.
+    /// Writes a NoOpRecord to advance the log. Kafka's brokers use these records to judge whether their
+    /// metadata is up to date.
     pub fn no_op(&mut self) -> Decision<()> {
         self.decide(vec![NoOpRecord {}.into()], ())
     }

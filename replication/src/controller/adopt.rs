@@ -1,5 +1,5 @@
-//! Adopts topics whose partitions another cluster wrote. Kafka has no API for this; its operators
-//! do it with `kafka-storage`, a copy and a hand-written metadata batch.
+//! Adopts topics: adds topics to the metadata whose partition files another cluster wrote. Kafka has no API
+//! for this; its operators need `kafka-storage`, a copy of the files and a hand-written metadata batch.
 //!
 //! Topics keep their ids, so that clients that know them keep working. Leader epochs and producer
 //! ids continue above those in the files, because neither may ever be reused.

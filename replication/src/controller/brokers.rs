@@ -86,8 +86,8 @@ impl Controller {
         self.decide(records, Ok(epoch)).divisible()
     }
 
-    /// Removes a broker's registration permanently. The active controller's own node is rejected:
-    /// Kafka removes it, and then that broker serves nothing until it is restarted.
+    /// Removes a broker's registration permanently. A request for the active controller's own node is
+    /// rejected. Kafka accepts it, and then that broker serves nothing until it is restarted.
     pub fn unregister_broker(&mut self, id: BrokerId) -> Decision<Result<(), Refusal>> {
         if id == self.options.node {
             let text =
@@ -121,8 +121,8 @@ impl Controller {
         }
         let timeout = self.options.session_timeout;
         let known = self.image.brokers().get(request.id);
-        // A broker with the same log directories holds their locks, so the previous process has
-        // ended.
+        // A broker that registers with the same log directories holds their file locks, so its previous
+        // process must have ended.
         let is_other = |known: &Broker| {
             !known.fenced
                 && known.incarnation != request.incarnation

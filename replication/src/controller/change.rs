@@ -34,8 +34,8 @@ pub enum Election {
 pub(super) struct Setting<'a> {
     /// Whether a broker may lead this partition.
     pub(super) acceptable: &'a dyn Fn(BrokerId) -> bool,
-    /// Broker sessions. A broker that may be dead keeps its roles, but is not elected from outside
-    /// the ISR.
+    /// Broker sessions. A broker that is suspected dead stays leader or ISR member, but is not elected from
+    /// outside the ISR.
     pub(super) sessions: &'a Sessions,
     /// Returns the log directory for a replica that has none assigned.
     pub(super) default_directory: &'a dyn Fn(BrokerId) -> Uuid,
@@ -184,8 +184,9 @@ impl<'a> Change<'a> {
         if removes && (isr.is_empty() || replicas.is_empty()) {
             return;
         }
-        // A replica that stays and is down holds up only a move that would weaken the partition: one that lowers
-        // the replication factor, or that drops copies and leaves fewer than `min.insync.replicas` in sync.
+        // Normally only the added replicas must be in the ISR. All target replicas must be if the
+        // reassignment weakens the partition: if it lowers the replication factor, or removes replicas and
+        // leaves fewer than `min.insync.replicas` in the ISR.
         let weakens =
             self.adding.len() < self.removing.len() || removes && isr.len() < self.setting.min_isr;
         let awaited = if weakens { &replicas } else { &self.adding };
@@ -224,8 +225,8 @@ impl<'a> Change<'a> {
             |id: &BrokerId| self.elr.contains(id) || !unclean && self.isr.is_empty();
         if let Some(leader) = leader.filter(is_from_outside) {
             self.isr = vec![leader];
-            // With `min.insync.replicas` 1 the leader commits alone, so the others lose eligibility
-            // at once.
+            // With `min.insync.replicas=1` the new leader commits records alone, so the other ELR members
+            // lose their eligibility at once.
             self.elr.retain(|broker| *broker != leader && self.setting.min_isr > 1);
         }
         record.leader = code(leader);
@@ -312,11 +313,12 @@ impl<'a> Change<'a> {
         }
     }
 
-    /// While nothing can be committed, `LastKnownElr` holds the last leader and then the replicas that left the ISR
-    /// or the ELR by a crash: with the ELR, the candidates of a [recovery](super::recovery).
+    /// Updates `LastKnownElr`. While the partition cannot commit records, this list holds the last leader,
+    /// then the replicas that a crash removed from the ISR or the ELR. These and the ELR are the candidates
+    /// for [unclean recovery](super::recovery).
     ///
-    /// Apache Kafka takes a list of one for the last leader and elects it, and leaves a longer list alone. That is
-    /// why the leader comes first even while it still leads.
+    /// Apache Kafka treats a list with one entry as the last leader and elects it, and ignores a longer list.
+    /// That is why the leader is the first entry even while it still leads.
     fn say_last_known_elr(
         &self,
         leader: Option<BrokerId>,
@@ -331,7 +333,8 @@ impl<'a> Change<'a> {
         let is_outside = |id: &BrokerId| {
             Some(*id) != last_leader && !self.isr.contains(id) && !self.elr.contains(id)
         };
-        // Apache Kafka's controller does not clear the list when the ISR grows.
+        // Ignore the old list if the ISR was large enough: Apache Kafka's controller does not clear the list
+        // when the ISR grows, so it may be stale.
         let earlier = before.last_known_elr.iter().copied().filter(|_| before.isr.len() < min_isr);
         let crashed: BTreeSet<_> = earlier
             .chain(self.unclean_shutdown)

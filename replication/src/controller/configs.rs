@@ -314,7 +314,7 @@ fn records(
     let changed = |key: &String| before.get(key) != after.get(key) || again.contains(key.as_str());
     let keys: BTreeSet<&String> =
         before.keys().chain(after.keys()).filter(|key| changed(key)).collect();
-    // Deleting a key that is not set is written too, if a client asked for it.
+    // If a client asks to delete a key that is not set, a record is written for that too.
     let absent =
         again.iter().filter(|key| !before.contains_key(**key) && !after.contains_key(**key));
     let record = |name: &str| ConfigRecord {

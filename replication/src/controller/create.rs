@@ -33,7 +33,8 @@ pub struct NewTopic {
     pub assignments: Vec<(PartitionId, Vec<BrokerId>)>,
     /// The topic's config overrides. A null value is rejected.
     pub configs: Vec<(String, Option<String>)>,
-    /// The broker creates the topic for itself, so it may use overrides that users cannot set yet.
+    /// Whether this is an internal topic that the broker creates. It may have configs that users cannot set
+    /// yet.
     pub internal: bool,
 }
 
@@ -342,9 +343,9 @@ impl Controller {
         })
     }
 
-    /// Puts a new partition's inactive replicas into the ELR if its ISR is too small: it commits
-    /// nothing, so they lack nothing. Kafka leaves them out, and then one lost disk leaves the
-    /// partition without a leader.
+    /// Puts a new partition's inactive replicas into the ELR if its ISR is too small. Such a partition
+    /// commits no records, so those replicas miss none. Kafka leaves them out, and then one lost disk leaves
+    /// the partition without a leader.
     pub(super) fn make_absent_replicas_eligible(&self, new: &mut Partition, min_isr: u32) {
         if self.elr_enabled() && new.isr.len() < min_isr as usize {
             new.elr = new.replicas.iter().copied().filter(|id| !new.isr.contains(id)).collect();

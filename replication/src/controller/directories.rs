@@ -50,7 +50,7 @@ impl Controller {
         let mut seen = BTreeSet::new();
         let mut outcomes = Vec::new();
         for &(topic, partition, directory) in &request.assignments {
-            // Each change is built on the image before this request.
+            // Reject a partition that is listed twice: its second change would not see the first one.
             let result = match seen.insert((topic, partition)) {
                 true => self.assign(request.broker, topic, partition, directory),
                 false => Err(Refusal::plain(ErrorKind::InvalidRequest)),

@@ -171,8 +171,8 @@ impl Controller {
         self.decide(records, Some(id)).divisible()
     }
 
-    /// Starts a session for the broker in this controller's own process. At the start of a process
-    /// that broker has none, since its previous incarnation cannot be alive.
+    /// Starts a session for the broker in this controller's own process. Activation gives that broker no
+    /// session, because after a restart its previous incarnation cannot be alive.
     pub fn keep_own_broker(&mut self, now: Duration) {
         let id = self.options.node;
         if self.image.brokers().get(id).is_some_and(|own| !own.fenced) {
@@ -180,9 +180,9 @@ impl Controller {
         }
     }
 
-    /// Counts a broker's session from when its node was last heard from, not from this controller's
-    /// activation: the node led the quorum, and probably hangs. At least a third of the session
-    /// remains, so that it can find the new controller.
+    /// Backdates a broker's session to when its node was last heard from, instead of this controller's
+    /// activation. This is for the previous quorum leader's node, which probably hangs. At least a third of
+    /// the session remains, so that the broker can find the new controller.
     pub fn shorten_session(&mut self, now: Duration, id: BrokerId, heard: Duration) {
         let timeout = self.options.session_timeout;
         self.sessions.shorten(id, heard.max((now + timeout / 3).saturating_sub(timeout)));
@@ -214,10 +214,10 @@ impl Controller {
 
     /// Removes a broker from every ISR that it is in, and after an unclean shutdown from every ELR.
     ///
-    /// If the broker crashed and the rest of an ISR may have crashed with it, they all leave
-    /// together. Otherwise the rest could commit records without it, so it would be no candidate,
-    /// and the partition would wait for just those brokers that happened to leave last. A broker
-    /// that is alive after all is elected at its next heartbeat.
+    /// If the broker crashed and the other ISR members may have crashed too, all of them leave the ISR
+    /// together. Otherwise the others would count as able to commit records without it, so it could not be
+    /// elected, and the partition would wait for whichever brokers happened to leave last. A broker that
+    /// turns out to be alive is elected at its next heartbeat.
     pub(super) fn depart(&self, departure: Departure, records: &mut Vec<MetadataRecord>) {
         let (Departure::Clean(id) | Departure::Expired(id) | Departure::Unclean(id)) = departure;
         let may_take_others = self.elr_enabled() && !matches!(departure, Departure::Clean(_));

@@ -106,7 +106,8 @@ pub struct Decision<T> {
     /// The result for the caller.
     pub outcome: T,
     values: Vec<Vec<u8>>,
-    /// Each record is valid on its own, so a crash may leave only a prefix of them in the log.
+    /// Whether the records may be split over several batches. Each must then be valid without the later ones,
+    /// because a crash may leave only the first batches in the log.
     divisible: bool,
 }
 
@@ -256,8 +257,8 @@ impl Controller {
     }
 
     fn reconfigure(&mut self) {
-        // Ignore invalid values: they were reported when they were set, or are by the node that
-        // reads them.
+        // Ignore invalid values: they were reported when they were set, or the node that applies them reports
+        // them.
         (self.config, _) = self.image.configs().of_node(&self.options.config, self.options.node);
     }
 

@@ -1,10 +1,10 @@
 //! Placement of replicas on brokers: Kafka's striped, rack-aware algorithm.
 //!
-//! Racks in sorted order from a random start, brokers within a rack likewise; every partition
-//! shifts both by one. The first replica (the leader) comes from the next rack with an unfenced
-//! broker, the others go round the racks, unfenced brokers before fenced ones. After as many
-//! partitions as there are unfenced brokers everything is shuffled, so that long topics do not
-//! repeat the same sets.
+//! Racks are taken in sorted order from a random start, and so are the brokers within a rack. Both starts
+//! advance by one for each partition. The first replica (the leader) comes from the next rack with an
+//! unfenced broker. The other replicas go round-robin over the racks, unfenced brokers first. After as many
+//! partitions as there are unfenced brokers, the order is shuffled, so that topics with many partitions do
+//! not repeat the same replica sets.
 
 use std::collections::BTreeMap;
 
@@ -155,7 +155,8 @@ impl Rack {
     }
 }
 
-/// Hands out each broker once per epoch, starting one position further with every epoch.
+/// A list of brokers that returns each broker once per placed partition (`epoch`), starting one position
+/// further for each partition.
 #[derive(Default)]
 struct Ring {
     brokers: Vec<BrokerId>,

@@ -23,7 +23,7 @@ impl<'a> Random<'a> {
             bytes[8..].copy_from_slice(&(self.next)().to_be_bytes());
             bytes[6] = bytes[6] & 0x0f | 0x40;
             bytes[8] = bytes[8] & 0x3f | 0x80;
-            // 62 is `-` in base64url: the first six bits.
+            // Skip ids whose text starts with `-`: the first six bits are then 62, which is `-` in base64url.
             if bytes[0] >> 2 != 62 {
                 return Uuid(bytes);
             }
@@ -35,7 +35,7 @@ impl<'a> Random<'a> {
         TopicId(self.uuid())
     }
 
-    /// A number below `end`; the bias of the remainder is below 2⁻³² for any list we shuffle.
+    /// A random number below `end`. The modulo bias is below 2⁻³² for any list that we shuffle.
     ///
     /// # Panics
     /// If `end` is 0.

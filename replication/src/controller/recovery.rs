@@ -44,8 +44,8 @@ pub enum Integrity {
     Whole = 0,
     /// The broker crashed, and recovery found nothing wrong.
     Crashed = 1,
-    /// Recovery cut bytes off the end: an unfinished write, or damage. Or no checkpoint confirms
-    /// the end after a clean shutdown.
+    /// Recovery truncated the log's end, because of an unfinished write or damage. Also used if the shutdown
+    /// was clean but no checkpoint confirms the log end.
     Cut = 2,
     /// The log directories seem to be a copy from before the broker's last start.
     OldCopy = 3,
@@ -214,8 +214,8 @@ impl Controller {
         let candidates = candidates(partition);
         let needed = match usable.as_slice() {
             [(_, only)] if only.integrity == Integrity::OldCopy && logs.len() == 1 => 2,
-            // `min.insync.replicas=1` promises nothing about bad disks, but if all logs are
-            // suspect, wait for a second report.
+            // If every reported log may have lost records, wait for at least two reports, even with
+            // `min.insync.replicas=1`.
             _ if usable.iter().all(is_suspect) => self.min_isr(key).max(2).min(candidates.len()),
             _ => self.min_isr(key).min(candidates.len()),
         };
@@ -225,8 +225,8 @@ impl Controller {
         let silent: Vec<_> =
             candidates.iter().filter(|id| self.cannot_report(**id, partition)).collect();
         match silent.first() {
-            // Prefer a reporting broker: its log was synced before it was acknowledged, and Apache
-            // Kafka's was not.
+            // Prefer a broker that reported its log: it synced records before it acknowledged them, which
+            // Apache Kafka does not do.
             Some(first) if logs.len() + silent.len() == candidates.len() => {
                 Verdict::Uncompared(best.filter(|log| !is_suspect(log)).map_or(**first, |it| it.0))
             }

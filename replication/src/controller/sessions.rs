@@ -17,8 +17,8 @@ pub(super) struct Sessions {
 /// The controller's in-memory state for one broker.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Session {
-    /// The monotonic time of the last heartbeat. `None` if the broker has no session: it is fenced,
-    /// or it runs in this process, so its previous incarnation cannot be alive.
+    /// The monotonic time of the last heartbeat. `None` if the broker has no session: either it is fenced, or
+    /// it belongs to this node, whose previous process cannot be alive.
     pub(super) seen: Option<Duration>,
     /// The last metadata offset that the broker had applied at that heartbeat.
     pub(super) metadata_offset: i64,

@@ -1242,8 +1242,8 @@ fn feature_levels_go_down_and_up() {
     assert_eq!(level(&world, "transaction.version"), 1);
     assert_eq!(level(&world, ELR_VERSION), 0);
 
-    // Without ELR a broker may set its own minimum and the cluster none. With ELR neither is
-    // allowed.
+    // Without ELR, `min.insync.replicas` may be set for a single broker, and may be unset for the cluster.
+    // With ELR neither is allowed.
     let own = alter(ConfigResource::broker(BrokerId(1)), &[("min.insync.replicas", 0, Some("2"))]);
     assert_eq!(world.controller.alter_configs(&own).outcome[0].result, Ok(()));
     let none = alter(ConfigResource::cluster_default(), &[("min.insync.replicas", 1, None)]);

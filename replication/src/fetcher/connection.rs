@@ -17,8 +17,8 @@ pub(super) struct Connection {
     pub(super) sync_waits: usize,
     /// The leader accepts a separate synced offset on this connection: see [`Self::reads_ahead`].
     pub(super) leader_supports_synced_offset: bool,
-    /// No fetch has had a response yet. The first one does not wait for records, so that the session's id is
-    /// known at once.
+    /// Whether no fetch has had a response yet. The first fetch does not wait for records, so that the
+    /// session id is known at once.
     pub(super) is_new: bool,
     /// The fetch positions may have changed since the last request.
     pub(super) has_news: bool,
@@ -37,7 +37,8 @@ pub struct InFlightFetch {
 #[derive(Debug)]
 pub struct Closing {
     pub session: Session,
-    /// Their responses come first, and one of them may open the session.
+    /// The fetches still in flight. Their responses must be read before closing, and one of them may open the
+    /// session.
     pub in_flight: VecDeque<InFlightFetch>,
 }
 
@@ -53,19 +54,21 @@ impl Connection {
         }
     }
 
-    /// Starts over, and leaves it to the caller to close the session.
+    /// Resets the connection state, and returns the fetch session for the caller to close.
     pub(super) fn close(&mut self) -> Closing {
         let Self { session, in_flight, .. } =
             std::mem::replace(self, Self::new(Session::default()));
         Closing { session, in_flight }
     }
 
-    /// Starts over after a failure. The first request on the next connection closes the session.
+    /// Resets the connection state after a failure. The first request on the next connection closes the old
+    /// fetch session.
     pub(super) fn abandon(&mut self) {
         *self = Self::new(Session::replacing(self.session.id()));
     }
 
-    /// Returns the request that was answered, unless the leader rejects the session.
+    /// Handles a response and returns the request that it belongs to; `None` if the leader rejected the fetch
+    /// session.
     pub(super) fn responded(
         &mut self,
         session: Option<i32>,
@@ -86,9 +89,9 @@ impl Connection {
         self.in_flight.front().map(|request| request.sent_at + RESPONSE_TIMEOUT)
     }
 
-    /// Whether this follower keeps fetching while it syncs. It then reports the sync in a second
-    /// request, which ends the first one's long poll. This needs an open session, or both requests
-    /// would open one.
+    /// Whether this follower keeps fetching while it syncs to disk. It then reports the finished sync in a
+    /// second Fetch, which ends the long poll of the first. This needs an open fetch session, or both
+    /// requests would open one.
     pub(super) fn reads_ahead(&self) -> bool {
         self.leader_supports_synced_offset && self.session.is_open()
     }
@@ -98,8 +101,8 @@ impl Connection {
         match (self.in_flight.front(), self.reads_ahead()) {
             (None, true) => Some(now),
             (None, false) => (self.sync_waits == 0).then_some(now),
-            // The leader holds the first request for lack of records, and responds when the second
-            // arrives. If it were about to send records, they would come twice.
+            // Send a second Fetch only once the first is probably in a long poll, which the second then ends.
+            // If the leader were about to return records, both responses would contain them.
             (Some(first), true) if self.in_flight.len() == 1 && self.has_news => {
                 Some(first.sent_at + HELD_AFTER)
             }

@@ -1,13 +1,14 @@
 //! The replica fetcher: which partitions a follower fetches from one leader, from where, and when.
 //!
-//! A state machine without I/O. The shell reports what has happened, and asks what to do next:
+//! A state machine without I/O. The shell (the code in `net` that does the I/O) reports what has happened,
+//! and asks what to do next:
 //!
 //! ```text
 //!  roles, connection, responses, syncs, timer ──▶ Fetcher::handle ────▶ Effects: apply, close, retry, warn
 //!  the logs' offsets, throttle and pace ────────▶ Fetcher::next_step ─▶ Step: send, wait, reset, disconnect
 //! ```
 //!
-//! `L` is the shell's handle of a log. The machine stores it, compares it and hands it back.
+//! `L` is the caller's handle of a log. The fetcher only stores it, compares it and returns it.
 
 mod connection;
 mod pace;
@@ -33,7 +34,7 @@ pub use self::truncations::{Repeated, Truncations};
 use crate::backoff::Backoff;
 use crate::cores::PartitionKey;
 
-/// What holds for the life of a fetcher.
+/// The settings that are fixed for the life of a fetcher.
 #[derive(Clone, Copy, Debug)]
 pub struct FetcherSettings {
     /// Whether this fetcher's partitions have this broker in their ISR.
@@ -52,7 +53,7 @@ impl FetcherSettings {
     }
 }
 
-/// What happened.
+/// An input of the fetcher state machine.
 #[derive(Debug)]
 pub enum Event<L> {
     /// The metadata makes this broker a follower of the leader, perhaps in the same epoch as before.
@@ -61,17 +62,17 @@ pub enum Event<L> {
     Unfollow(PartitionKey),
     /// A connection to the leader is open.
     Connected,
-    /// The shell has stopped using the connection, after [`Step::Disconnect`].
+    /// The caller has stopped using the connection, after [`Step::Disconnect`].
     Disconnected,
-    /// The connection has failed, or could not be opened. The attempt `began` before connecting.
+    /// The connection has failed, or could not be opened. `began` is when the attempt to connect started.
     ConnectionFailed { began: Instant },
     /// The oldest request in flight has its response. `session` is none if the leader rejects the session.
     Responded { session: Option<i32>, supports_synced_offset: bool },
-    /// The shell has applied one partition's part of the response to a request that was sent at `sent_at`.
+    /// The caller has applied one partition's part of the response to a request that was sent at `sent_at`.
     Applied { key: PartitionKey, outcome: FetchOutcome, sent_at: Instant },
     /// A [`SyncWait`] has ended.
     Synced(SyncId),
-    /// The shell woke for a sync, or for [`Effects::wake`].
+    /// The fetcher's task was woken by a finished sync, or by [`Effects::wake`].
     Woken,
     /// The time of [`Step::Wait`] has come.
     TimerFired,
@@ -92,12 +93,12 @@ pub enum FetchOutcome {
     Failed,
 }
 
-/// What the shell must do at once.
+/// The actions that the caller must perform at once.
 #[derive(Debug, Default)]
 pub struct Effects {
     /// The set of partitions has changed: wake the fetcher's task.
     pub wake: bool,
-    /// Apply the response to the logs. It answers this request.
+    /// The request whose response the caller must now apply to the logs.
     pub apply: Option<InFlightFetch>,
     /// Close this fetch session at the leader.
     pub close: Option<Closing>,
@@ -121,7 +122,7 @@ pub struct Fetcher<L> {
     resumes_at: Option<Instant>,
     /// A partition was added since the last request.
     has_gained: bool,
-    /// Without a connection it is in its initial state.
+    /// The state of the connection to the leader; the default value while there is none.
     connection: Connection,
     /// The pause after the next failed connection.
     backoff: Backoff,
@@ -139,9 +140,9 @@ struct Followed<L> {
     backoff: Backoff,
     /// The leader responded with `OFFSET_OUT_OF_RANGE` for this log's end offset.
     is_out_of_range: bool,
-    /// The log ends below the leader's high watermark. The follower then does not fetch ahead of
-    /// its sync: a backlog would fill the disk's queue and the core's write buffers, and delay the
-    /// partitions that are in sync.
+    /// The log ends below the leader's high watermark. The follower then syncs each response before it
+    /// fetches more: otherwise the backlog would fill the disk's queue and the core's write buffers, and
+    /// delay the partitions that are in sync.
     is_behind: bool,
     backlog: Backlog,
     truncations: Truncations,
@@ -176,14 +177,14 @@ impl<L: Clone + PartialEq> Fetcher<L> {
         self.partitions.get(&key).map(|followed| (&followed.log, followed.truncations))
     }
 
-    /// Takes an event.
+    /// Handles an event and returns its effects.
     pub fn handle(&mut self, now: Instant, event: Event<L>) -> Effects {
         let mut effects = Effects::default();
         match event {
             Event::Follow { key, epoch, log } => effects.wake = self.follow(key, epoch, log),
             Event::Unfollow(key) => effects.wake = self.partitions.remove(&key).is_some(),
             Event::Connected => {
-                // The previous connection's waits for syncs were dropped with it.
+                // The tasks that waited for syncs were dropped with the previous connection.
                 self.partitions.values_mut().for_each(|followed| followed.is_awaited = false);
             }
             Event::Disconnected => effects.close = Some(self.connection.close()),

@@ -1,8 +1,9 @@
-//! Partitions that catch up take turns while clients wait for the same disk. This module does no I/O.
+//! Paces the partitions that are catching up, so that they do not delay producers on the same disk. This
+//! module does no I/O.
 //!
-//! A sync waits for all writes that the disk has queued. So while a core serves `acks=all`, it copies
-//! backlogs in small pieces, about one at a time. The time that a piece took, from the request to the
-//! sync, is the length of a turn: no rate has to be configured for the disk or the network.
+//! A sync waits for all writes that the disk has queued. So while a core serves `acks=all`, lagging
+//! partitions fetch in small pieces and take turns, about one piece at a time. A turn lasts as long as the
+//! previous piece took from request to sync, so no rate has to be configured for the disk or the network.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -10,12 +11,12 @@ use std::time::Duration;
 use engine::ids::Offset;
 use engine::rt::Instant;
 
-/// The turns of one core.
+/// The schedule by which one core's lagging partitions take turns to fetch.
 #[derive(Debug)]
 pub struct Pace {
     /// Producers count as active until this time.
     clients_until: Cell<Instant>,
-    /// End of the last turn that was given out.
+    /// When the last scheduled turn to fetch ends.
     free_at: Cell<Instant>,
 }
 
@@ -29,13 +30,13 @@ impl Pace {
     /// Notes that this core has written records whose acknowledgement may wait for its disk.
     pub fn note_clients(&self, now: Instant) {
         if now >= self.clients_until.replace(now + CLIENTS_FOR) {
-            // Turns given out while there were no clients were not enforced, so start afresh.
+            // Reset the schedule: turns that were assigned while no producer was active were not enforced.
             self.free_at.set(now);
         }
     }
 
-    /// When a partition whose last piece is synced may fetch the next, and how many bytes. `None`
-    /// if it is not paced. Calling again returns the same turn.
+    /// When a partition may fetch again after its last fetch is synced, and how many bytes. `None` if it is
+    /// not paced. Calling this again returns the same time.
     pub(super) fn turn(&self, now: Instant, backlog: &mut Backlog) -> Option<(Instant, i32)> {
         if !backlog.can_wait || now >= self.clients_until.get() {
             return None;
@@ -44,7 +45,7 @@ impl Pace {
             backlog.turn_at = now.max(self.free_at.get());
             self.free_at.set(backlog.turn_at + now.since(asked_at).min(TURN_MAX));
         }
-        // The wait ends early if the clients leave.
+        // The wait ends early if producers become inactive.
         Some((backlog.turn_at.min(self.clients_until.get()), PIECE_BYTES))
     }
 }
@@ -54,11 +55,12 @@ impl Pace {
 pub(super) struct Backlog {
     /// The leader's high watermark in the last response that had records.
     high_watermark: Option<Offset>,
-    /// Records to copy at full speed, until twice as many are copied as producers have written.
+    /// How many more records to copy without pacing. Each newly produced record adds two, and each copied
+    /// record subtracts one.
     debt: i64,
-    /// Whether the partition takes turns.
+    /// Whether the partition is paced, which means that it waits for its turn to fetch.
     can_wait: bool,
-    /// When the last piece was requested; cleared once the next piece has a turn.
+    /// When the last fetch was sent; cleared once the next fetch is scheduled.
     asked_at: Option<Instant>,
     turn_at: Instant,
 }
@@ -74,8 +76,9 @@ impl Backlog {
 
     /// Records that the offsets `from..to` were copied.
     ///
-    /// The partition goes on at full speed unless it copies twice as fast as producers write, or it might
-    /// never catch up. It also does so near the end, because it joins the ISR only at the high watermark.
+    /// The partition is paced only while it copies at least twice as fast as producers write; otherwise it
+    /// might never catch up. It is not paced near the high watermark either, which it must reach to join the
+    /// ISR.
     pub(super) fn copied(&mut self, asked_at: Instant, from: Offset, to: Offset, high: Offset) {
         let copied = to.0.saturating_sub(from.0);
         if copied <= 0 {
@@ -89,11 +92,12 @@ impl Backlog {
     }
 }
 
-/// An SSD writes this in about a millisecond.
+/// The size of one paced fetch. An SSD writes this much in about a millisecond.
 const PIECE_BYTES: i32 = 512 << 10;
-/// Longest turn. A slower piece has waited for a distant leader or a stalled disk, which is no reason to idle.
+/// The longest pause that one paced fetch can cause. A slower fetch was delayed by a distant leader or a
+/// stalled disk, which is no reason to leave the disk idle.
 const TURN_MAX: Duration = Duration::from_millis(20);
-/// The last pieces before the high watermark, which are copied without waiting.
+/// Pacing stops when the partition is within this many fetches of the high watermark.
 const LAST_PIECES: i64 = 4;
 const CLIENTS_FOR: Duration = Duration::from_secs(1);
 
@@ -140,7 +144,7 @@ mod tests {
         let pace = with_clients();
         assert_eq!(pace.turn(at(13), &mut behind(500)), None);
         let mut backlog = behind(9_000);
-        // Producers wrote 500 records while it waited.
+        // Producers wrote 500 records while the partition waited for its turn.
         for piece in 1..=10 {
             let (from, to) = (Offset(piece * 100), Offset(piece * 100 + 100));
             backlog.copied(at(13), from, to, Offset(9_500));

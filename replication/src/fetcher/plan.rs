@@ -11,7 +11,7 @@ use super::session::{Position, Positions, SessionRequest};
 use super::{Fetcher, resume_by};
 use crate::cores::PartitionKey;
 
-/// The shell's view of the logs at one moment.
+/// The caller's view of the logs at one moment.
 pub trait Logs<L> {
     /// Whether the log cannot be written any more.
     fn has_failed(&self, log: &L) -> bool;
@@ -25,7 +25,7 @@ pub trait Logs<L> {
 pub struct LogState {
     pub log_start: Offset,
     pub log_end: Offset,
-    /// Everything below is on disk.
+    /// All records below this offset are on disk.
     pub synced: Offset,
     /// The leader epoch of the last record.
     pub last_epoch: Option<LeaderEpoch>,
@@ -33,8 +33,9 @@ pub struct LogState {
     pub is_settled: bool,
 }
 
-/// Asks the shell to wait until the log's role is settled, and until it is synced beyond `synced` if it has
-/// unsynced records then. The shell reports the end by [`Event::Synced`](super::Event::Synced).
+/// Asks the caller to wait until the log's follower role has taken effect. If the log then has unsynced
+/// records, the caller also waits until it is synced beyond `synced`. It reports the end of the wait with
+/// [`Event::Synced`](super::Event::Synced).
 #[derive(Debug)]
 pub struct SyncWait<L> {
     pub id: SyncId,
@@ -42,14 +43,14 @@ pub struct SyncWait<L> {
     pub synced: Offset,
 }
 
-/// Names a [`SyncWait`].
+/// Identifies a [`SyncWait`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SyncId {
     pub(super) key: PartitionKey,
     pub(super) generation: u64,
 }
 
-/// What the shell does next.
+/// The caller's next action.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Step<'a, L> {
     /// Stop using the connection: there is nothing to follow, or a new connection is needed.
@@ -64,7 +65,7 @@ pub enum Step<'a, L> {
 
 impl<L: Clone + PartialEq> Fetcher<L> {
     /// Decides what to do on the open connection. It calls `logs` only when a request may be sent, and
-    /// `await_sync` for each log that the shell must begin to wait for.
+    /// `await_sync` for each log that the caller must begin to wait for.
     pub fn next_step<V: Logs<L>>(
         &mut self,
         now: Instant,
@@ -81,8 +82,8 @@ impl<L: Clone + PartialEq> Fetcher<L> {
                 return Step::ResetOutOfRange(logs);
             }
         } else if self.has_gained && !self.connection.reads_ahead() && !self.connection.is_new {
-            // Reconnect: nothing else ends this leader's long poll, and `acks=all` would wait for
-            // it.
+            // Reconnect: this leader cannot end the long poll in flight in any other way, and `acks=all`
+            // producers would wait for it.
             return Step::Disconnect;
         }
         if self.resumes_at.is_some_and(|at| at <= now) {
@@ -161,8 +162,8 @@ impl<L: Clone + PartialEq> Fetcher<L> {
     fn send(&mut self, now: Instant, positions: Positions) -> Step<'_, L> {
         let (connection, wait) = (&mut self.connection, self.settings.wait_ms_max);
         let session = connection.session.next_request(&positions);
-        // A leader that serves one request at a time must not delay the partitions left out of this
-        // one.
+        // If the leader serves one request at a time, end the long poll when the next delayed partition is
+        // due, so that this partition does not have to wait longer.
         let resumes = self.resumes_at.map(|at| at.since(now).as_millis());
         let resumes = resumes.and_then(|ms| i32::try_from(ms).ok()).unwrap_or(wait);
         let wait = if connection.reads_ahead() { wait } else { wait.min(resumes) };

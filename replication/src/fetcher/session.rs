@@ -30,7 +30,7 @@ pub type Positions = BTreeMap<PartitionKey, Position>;
 /// The follower's copy of the session state that the leader holds.
 #[derive(Debug, Default)]
 pub struct Session {
-    /// The session id; 0 if there is none. While the epoch is 0, an earlier session that the next
+    /// The session id; 0 if there is none. While `epoch` is 0, this is the id of an old session that the next
     /// request closes.
     id: i32,
     /// The session epoch of the next request; 0 requests a new session.
@@ -83,10 +83,11 @@ impl Session {
         request
     }
 
-    /// Handles the response to the request with `named`, which may have opened session `id`.
+    /// Handles the response to the request with the session fields `named`. `id` is the session id in the
+    /// response.
     pub fn opened(&mut self, id: i32, named: &SessionRequest) {
         match (named.epoch, id) {
-            // The leader has no free slot.
+            // The leader opened no session, because its session cache is full.
             (0, 0) => *self = Self::default(),
             (0, id) => *self = Self { id, epoch: 1, known: named.changed.clone() },
             _ => {}

@@ -10,7 +10,7 @@ use engine::ids::Offset;
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Truncations {
     lowest: Option<Offset>,
-    /// How many of them did not go below all earlier ones.
+    /// How many truncations did not go below the lowest earlier one.
     repeats: u8,
 }
 
@@ -44,7 +44,8 @@ impl Truncations {
     }
 }
 
-/// Above zero, because a truncation may remove only a leader epoch that has no records.
+/// How many repeated truncations are allowed. Some are legitimate, because a truncation may remove only a
+/// leader epoch that has no records.
 const REPEATS_MAX: u8 = 3;
 
 #[cfg(test)]

@@ -239,8 +239,8 @@ fn entries<'a>(users: &'a Users, user: &'a str) -> impl Iterator<Item = &'a Entr
     of(user).chain(of(ANY))
 }
 
-/// The user name of a principal. ACLs for other principal types are kept under the empty name. They
-/// match no host, because a certificate without a subject also has that name.
+/// The user name of a principal. ACLs for other principal types are kept under the empty name. They are made
+/// to match no host, because a client certificate without a subject also has the empty name.
 fn user_of(principal: &str) -> &str {
     principal.strip_prefix(USER).unwrap_or("")
 }
@@ -431,7 +431,7 @@ mod tests {
         assert!(all.index.patterns.values().all(|patterns| patterns.lengths.is_empty()));
     }
 
-    /// A release build takes a fifth of the time.
+    /// The time limit allows for a debug build; a release build is five times as fast.
     #[test]
     fn ten_thousand_entries_are_as_fast_as_a_few() {
         let names: Vec<String> = (0..5000).map(|n| format!("topic-{n}")).collect();

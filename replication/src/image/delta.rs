@@ -66,9 +66,9 @@ impl Delta {
 }
 
 impl Image {
-    /// This image with the brokers of `newer`, and with its leaders and ISRs where they are newer
-    /// and the replicas are the same. A broker can apply the result without opening or deleting a
-    /// log.
+    /// Returns this image with the brokers of `newer`. A partition also gets its leader and ISR from `newer`,
+    /// if they are newer and its replicas are the same. A broker can apply the result without opening or
+    /// deleting a log.
     #[must_use]
     pub fn with_leaders_of(&self, newer: &Self) -> Self {
         let mut image = Self { brokers: Arc::clone(&newer.brokers), ..self.clone() };

@@ -102,7 +102,8 @@ impl<K: ShardKey, V> Shards<K, V> {
 impl<K: ShardKey, V: PartialEq> PartialEq for Shards<K, V> {
     fn eq(&self, other: &Self) -> bool {
         let mut pairs = self.shards.iter().zip(&other.shards);
-        // With equal lengths, the other map has no entries left for a shard that is empty here.
+        // Shards that are empty here need no comparison: if the lengths and all other shards are equal, they
+        // are empty in the other map too.
         self.len == other.len
             && (self.len == 0 || pairs.all(|(own, other)| own.is_empty() || own == other))
     }

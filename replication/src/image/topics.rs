@@ -41,8 +41,8 @@ pub struct Partition {
     pub adding: Vec<BrokerId>,
     /// The ELR: replicas outside the ISR that may lead without losing records (KIP-966).
     pub elr: Vec<BrokerId>,
-    /// While nothing can be committed: the last leader, followed by the replicas that crashed out
-    /// of the ISR or the ELR.
+    /// While the partition cannot commit records: the last leader, followed by the replicas that a crash
+    /// removed from the ISR or the ELR.
     pub last_known_elr: Vec<BrokerId>,
     /// The leader, if one could be elected.
     pub leader: Option<BrokerId>,
@@ -185,8 +185,8 @@ impl Partition {
     #[must_use]
     pub fn can_refill(&self, broker: BrokerId) -> bool {
         let mut eligible = self.isr.iter().chain(&self.elr).peekable();
-        // A candidate for unclean recovery must keep the evidence of its loss until another replica
-        // leads.
+        // A candidate for unclean recovery must not start an empty log until another replica leads: that
+        // would hide that it has lost records.
         let is_candidate = self.leader.is_none() && self.last_known_elr.contains(&broker);
         !is_candidate && eligible.peek().is_some() && eligible.all(|id| *id != broker)
     }
@@ -213,8 +213,8 @@ impl Partition {
 
 impl ShardKey for TopicId {
     fn shard(&self) -> u8 {
-        // Ids are random except for a few reserved ones. Shards are in order of id, so iteration is
-        // too.
+        // Topic ids are random except for a few reserved ones, so the first byte spreads them well. It also
+        // keeps the shards, and thus iteration, in order of id.
         self.0.0[0]
     }
 }

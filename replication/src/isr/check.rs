@@ -64,7 +64,7 @@ impl Isr {
             "a proposal names other epochs than the committed ones",
         )?;
         require(pending.contains(&me) || !self.isr.contains(&me), "a proposal drops the leader")?;
-        // A retry repeats a proposal that was checked when it was new.
+        // Check only new proposals: a retry was already checked when it was first proposed.
         let needed = at.log.high_watermark.max(at.epoch_start);
         let mut added = pending.iter().filter(|id| !self.isr.contains(id));
         require(
@@ -73,8 +73,8 @@ impl Isr {
         )
     }
 
-    /// The effects after a violation: only the report, because nothing else that the event led to
-    /// may be done.
+    /// The effects after a violated invariant. They only report the violation; the event's other effects must
+    /// not be performed.
     #[cold]
     pub(super) fn violated(&self, violation: &'static str) -> Effects {
         if cfg!(debug_assertions) {

@@ -36,13 +36,13 @@ pub struct Follower {
     pub(super) heard: Duration,
     /// When the follower was last caught up with the leader; `None` if it never was.
     pub caught_up: Option<Duration>,
-    /// The time of an earlier fetch and the leader's log end offset then. Once the follower has
-    /// synced that offset, it counts as caught up at that time. Under load it never reaches the
-    /// current log end.
+    /// A target for the follower: the time of an earlier fetch and the leader's log end offset then. Once the
+    /// follower has synced that offset, it counts as caught up at that time. This is needed because under
+    /// load it never reaches the current log end.
     mark: (Duration, Offset),
-    /// How long the follower took to reach the previous mark.
+    /// How long the follower took to sync up to the previous `mark`.
     lap: Option<Duration>,
-    /// The follower is as close to the end of a growing log as it will get.
+    /// Whether the follower is as close to the end of a growing log as it can get.
     pub(super) is_near: bool,
 }
 
@@ -74,7 +74,8 @@ impl Follower {
             (self.caught_up, self.is_near) = (Some(now), true);
         } else if synced >= end_then {
             self.caught_up = self.caught_up.max(Some(then));
-            // A follower that is still catching up reaches each mark faster than the one before.
+            // While a follower is catching up, it reaches each `mark` faster than the one before. Once that
+            // time is short or stops shrinking, the follower is as near to the log end as it can get.
             let lap = now - then;
             self.is_near |= lap <= NEAR || self.lap.is_some_and(|before| lap >= before * 7 / 8);
             self.lap = Some(lap);
@@ -91,8 +92,8 @@ impl Follower {
     }
 }
 
-/// A follower that reaches its mark within this time is near the log end: clients hardly notice
-/// such a wait once.
+/// A follower that syncs up to its `mark` within this time counts as near the log end. Producers hardly
+/// notice if the high watermark waits this long for it once.
 const NEAR: Duration = Duration::from_millis(20);
 
 #[cfg(test)]

@@ -11,7 +11,7 @@
 //!  a tick now and then ─┘
 //! ```
 //!
-//! Two questions are kept apart:
+//! The high watermark and `min.insync.replicas` count different sets of replicas:
 //! - **How far have all members replicated?** For the high watermark a replica counts from the
 //!   moment the leader proposes to add it, since the controller may commit that long before the
 //!   leader learns of it. A replica to be removed counts until the removal is committed. So the
@@ -73,12 +73,12 @@ pub struct Moment<'a> {
 pub enum Event<'a> {
     /// A follower fetched.
     Fetched(FollowerFetch),
-    /// A metadata image has this state of the partition (possibly an old one), or
-    /// `min.insync.replicas` has changed.
+    /// New metadata was published with this state of the partition, which may be older than the known one.
+    /// Also sent when `min.insync.replicas` changes.
     Published {
         /// The partition's state in the metadata.
         partition: &'a Partition,
-        /// `min.insync.replicas` as configured.
+        /// The configured `min.insync.replicas`.
         min_insync: u32,
     },
     /// The controller responded to a proposal, or the request failed.
@@ -113,7 +113,7 @@ pub enum Answer<'a> {
 /// The actions that the caller must perform at once.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Effects {
-    /// The new limit for acknowledgements, if it changed.
+    /// The new offset up to which the leader may acknowledge records, if it changed.
     pub acks: Option<AckLimit>,
     /// A change to send to the controller.
     pub propose: Option<Proposal>,
@@ -121,13 +121,14 @@ pub struct Effects {
     pub violation: Option<&'static str>,
 }
 
-/// An ISR change that the leader proposes. There is no other until this one has a response.
+/// An ISR change that the leader proposes. The partition proposes no other change until this one has a
+/// response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Proposal {
     /// The change for the AlterPartition request, best sent together with those of other
     /// partitions.
     pub change: AlterIsr,
-    /// Not to be sent before this monotonic time.
+    /// The earliest monotonic time at which to send the change.
     pub not_before: Duration,
 }
 
@@ -143,8 +144,8 @@ pub struct Isr {
     min_insync: u32,
     followers: BTreeMap<BrokerId, Follower>,
     pending: Option<Pending>,
-    /// The ISR of a proposal whose response was lost and whose retry was rejected, and until when
-    /// the controller may still commit the first attempt.
+    /// A proposed ISR that the controller may still commit, and until when. This is set if a request got no
+    /// response and its retry was rejected: the first request may still be on its way.
     doubtful: Option<(Vec<BrokerId>, Duration)>,
     acks: AckLimit,
 }
@@ -207,8 +208,8 @@ impl Isr {
         self.followers.contains_key(&id)
     }
 
-    /// The most advanced ISR follower that `is_wanted` accepts and that has the record at `from`,
-    /// or will get it next.
+    /// The ISR follower with the longest log among those that `is_wanted` accepts. It must have the record at
+    /// `from`, or be about to fetch it.
     #[must_use]
     pub fn member_with(
         &self,
@@ -271,10 +272,12 @@ impl Isr {
     fn fetched(&mut self, at: &Moment<'_>, fetch: &FollowerFetch) -> Option<Proposal> {
         let follower = self.followers.get_mut(&fetch.replica)?;
         let registered = (at.active)(fetch.replica);
-        // The follower's fetch may carry a new broker epoch before our metadata does.
+        // Use the newer of two broker epochs: an earlier fetch may have brought one that our metadata does
+        // not have yet.
         let newest = registered.unwrap_or(-1).max(follower.broker_epoch);
         if fetch.broker_epoch >= 0 && fetch.broker_epoch < newest {
-            // Ignore a fetch from before a restart: the follower may have lost those records.
+            // Ignore a fetch that the follower sent before it restarted: it may have lost those records
+            // since.
             return None;
         }
         follower.fetched(at.now, fetch, at.log.log_end);
@@ -283,7 +286,8 @@ impl Isr {
             synced >= at.log.high_watermark && synced >= at.epoch_start
                 || self.settings.plant == Some(Plant::EarlyIsr)
         });
-        // If its log start lags, records deleted while it was away would return once it leads.
+        // A follower may not join while its log start offset is below the leader's. If it were elected,
+        // records that were already deleted would reappear.
         let deletes_late = follower.log_start < at.log.log_start;
         if self.pending.is_some()
             || self.isr.contains(&fetch.replica)
@@ -330,14 +334,16 @@ impl Isr {
             leader_epoch: self.leader_epoch,
             partition_epoch: self.partition_epoch,
             isr: isr.iter().map(|id| (*id, epoch(id))).collect(),
-            // A leader that serves requests has finished its recovery.
+            // Always report RECOVERED: a leader that serves requests has finished any recovery from an
+            // unclean election.
             recovery: LeaderRecovery::Recovered,
         }
     }
 
     fn answered(&mut self, at: &Moment<'_>, asked: i32, answer: Answer<'_>) -> Option<Proposal> {
         if asked != self.partition_epoch {
-            // The metadata has already brought a newer partition epoch.
+            // Ignore the response: new metadata has already replaced the partition epoch that this proposal
+            // was based on.
             return None;
         }
         let mut pending = self.pending.take()?;
@@ -347,9 +353,10 @@ impl Isr {
                     true if partition_epoch > self.partition_epoch => {
                         self.commit(at.now, partition_epoch, isr);
                     }
-                    // The controller had nothing to change.
+                    // The partition epoch is the same, so the controller did not change the ISR.
                     true => {}
-                    // Another leader was elected; the metadata will report it.
+                    // The leader epoch has changed. Keep the proposal pending until the metadata reports the
+                    // new leader.
                     false => self.pending = Some(pending),
                 }
                 None
@@ -361,7 +368,8 @@ impl Isr {
                 None
             }
             Answer::Refused(code) if OUTDATED.contains(&code) => {
-                // Until new metadata arrives, every proposed member counts for the high watermark.
+                // Our metadata is stale, so the proposal may have been committed. Keep it pending until new
+                // metadata arrives, so that every proposed member counts for the high watermark.
                 self.pending = Some(pending);
                 None
             }
@@ -392,7 +400,8 @@ impl Isr {
     fn commit(&mut self, now: Duration, partition_epoch: i32, isr: &[BrokerId]) {
         self.partition_epoch = partition_epoch;
         for id in self.isr.iter().filter(|id| !isr.contains(id)) {
-            // Reset a removed follower: its past progress says nothing about its future.
+            // Reset the state of a follower that left the ISR, so that it must catch up again before it
+            // rejoins.
             self.followers.insert(*id, Follower::unheard(now, false));
         }
         self.isr = isr.to_vec();
@@ -408,8 +417,8 @@ impl Isr {
         }
     }
 
-    /// Whether a follower outside the ISR is about to join it. The high watermark then waits for
-    /// it, or under load it would always stay ahead. A follower that is still catching up is not
+    /// Whether a follower outside the ISR is about to join it. The high watermark then waits for this
+    /// follower, which under load could otherwise never reach it. A follower that is still catching up is not
     /// waited for, because that would delay clients.
     fn is_joining(&self, at: &Moment<'_>, id: BrokerId, follower: &Follower) -> bool {
         follower.is_near
@@ -436,8 +445,8 @@ impl Isr {
         of_members.chain(joining).min().unwrap_or(AckLimit::ALONE.high_watermark)
     }
 
-    /// The ISRs that the controller may have committed without this leader's knowledge: the pending
-    /// proposal, and one whose response was lost.
+    /// The ISRs that the controller may have committed without this leader's knowledge: that of the pending
+    /// proposal, and that of an earlier proposal whose response was lost.
     fn possible_members(&self) -> (&[BrokerId], &[BrokerId]) {
         let proposed = self.pending.as_ref().map_or(&[][..], |pending| &pending.isr);
         (proposed, self.doubtful.as_ref().map_or(&[][..], |(ids, _)| ids))
@@ -453,7 +462,8 @@ impl Isr {
     }
 }
 
-/// What the leader `me` of `partition` may acknowledge before any follower has fetched.
+/// The offset up to which the leader `me` may acknowledge records of `partition` before any follower has
+/// fetched.
 #[must_use]
 pub fn first_acks(me: BrokerId, partition: &Partition, min_insync: u32) -> AckLimit {
     let is_alone = partition.isr.iter().all(|id| *id == me);

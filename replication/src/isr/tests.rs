@@ -152,8 +152,8 @@ fn a_member_counts_from_the_moment_it_is_proposed() {
     let effects = leader.fetch(TWO, 100, 100);
     assert_eq!(effects.acks.expect("it counts").high_watermark, Offset(100));
     assert_eq!(members(effects.propose), Some(vec![(1, 11), (2, 12)]));
-    // The response is lost, and the retry finds our metadata outdated: the follower may be in the
-    // ISR.
+    // The response is lost, and the retry is rejected because our metadata is stale. So the follower may be
+    // in the ISR.
     leader.log_end = 500;
     let again = leader.answer(Answer::Lost).propose.expect("asked again");
     assert_eq!((again.not_before, again.change.partition_epoch), (RETRY_AFTER, 7));

@@ -1,8 +1,8 @@
 //! A *blank* voter may have lost votes that it cast, or records that it acknowledged. It regains
 //! its vote in two steps:
 //!
-//! 1. It asks other voters for their epochs. Until enough have responded its fetches must not
-//!    count: it could give a majority to a leader that it helped to replace.
+//! 1. It asks other voters for their epochs. Until enough have responded, its fetches must not count towards
+//!    a commit: they could give a majority to an old leader that its lost vote helped to replace.
 //! 2. It fetches everything that the leader has committed. Only then does it vote.
 //!
 //! | why it is blank | what differs |
@@ -30,14 +30,14 @@ pub enum Loss {
     Log,
 }
 
-/// What a blank voter has learned since its start.
+/// What a blank voter (one that may have lost votes or records) has learned since its start.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Blank {
     /// What was lost; `None` if the log was merely empty.
     loss: Option<Loss>,
     /// Voters whose logs are empty too.
     empty: BTreeSet<BrokerId>,
-    /// Voters whose epochs this node has reached.
+    /// The voters that this node has heard from, and whose epoch is not newer than its own.
     heard: BTreeSet<BrokerId>,
     /// When to ask the other voters for their epochs again.
     asks_at: Duration,
@@ -50,8 +50,9 @@ impl Blank {
 }
 
 impl Quorum {
-    /// Whether this voter may not vote yet. The caller persists that before it appends, and passes
-    /// it to the next start as [`Recovered::was_blank`](super::Recovered::was_blank).
+    /// Whether this voter is still barred from voting, because it may have lost votes or records. The caller
+    /// persists this flag before it appends, and passes it to the next start as
+    /// [`Recovered::was_blank`](super::Recovered::was_blank).
     #[must_use]
     pub fn is_blank(&self) -> bool {
         self.loss().is_some() || self.blank.is_some() && self.is_voter()
@@ -64,7 +65,8 @@ impl Quorum {
         self.blank.as_ref()?.loss
     }
 
-    /// Whether a leader may count what this node has fetched. If not, the node fetches without its id.
+    /// Whether the leader may count this node's fetch offset towards a commit. If not, the node fetches
+    /// without its replica id.
     #[must_use]
     pub fn may_be_counted(&self) -> bool {
         self.loss().is_none() && !self.needs_epochs()
@@ -83,8 +85,8 @@ impl Quorum {
 
     /// Notes the log end offset from a voter's Vote request.
     pub(super) fn note_log_of(&mut self, voter: BrokerId, log_end: Offset, out: &mut Vec<Effect>) {
-        // Lower the voter's progress: it may have lost its disk, and then its fetches do not show
-        // that.
+        // Cap the voter's progress at its log end: it may have lost its disk, and then it fetches without its
+        // id, so its fetches would not correct the old value.
         if let State::Leader(leadership) = &mut self.state {
             let of_voter = leadership.replicas.iter_mut().filter(|(key, _)| key.id == voter);
             of_voter.for_each(|(_, progress)| progress.end = progress.end.min(log_end));
@@ -102,8 +104,8 @@ impl Quorum {
         self.note_heard(voter, out);
     }
 
-    /// Notes a message from a voter whose epoch this node has reached, and ends the blank state if
-    /// possible.
+    /// Notes a message from a voter whose epoch is not newer than this node's. Restores this node's right to
+    /// vote if it now knows enough.
     pub(super) fn note_heard(&mut self, voter: BrokerId, out: &mut Vec<Effect>) {
         let Some(blank) = &mut self.blank else { return };
         blank.heard.insert(voter);
@@ -118,8 +120,8 @@ impl Quorum {
             return out.push(self.persist());
         }
         let State::Follower(following) = &self.state else { return };
-        // A new leader's high watermark may lag, so also require a record of its epoch, which
-        // follows all earlier commits.
+        // A new leader's high watermark may lag behind what earlier leaders committed. So also require a
+        // record of the current epoch, which comes after all of that.
         let has_all = following.committed > Offset::ZERO
             && self.log_end >= following.committed
             && self.last_epoch == self.epoch;
@@ -128,7 +130,7 @@ impl Quorum {
         }
     }
 
-    /// Asks the other voters for their epochs with a pre-vote, which changes nothing there.
+    /// Asks the other voters for their epochs. It uses pre-vote requests, which do not change their state.
     pub(super) fn ask_for_epochs(&mut self, out: &mut Vec<Effect>) {
         if self.needs_epochs()
             && let Some(blank) = self.blank.as_mut().filter(|blank| blank.asks_at <= self.now)

@@ -42,9 +42,9 @@ impl Quorum {
         self.set_timer(Timer::Fetch, self.options.fetch_timeout, out);
     }
 
-    /// Handles a fetch timeout. A voter stands for election; an observer looks for another leader.
-    /// The observer may have become a voter without knowing it, so it stops rejecting votes in
-    /// favour of this leader.
+    /// Handles a fetch timeout. A voter stands for election; an observer looks for another leader. An
+    /// observer also stops rejecting Vote requests for this leader's sake, because it may have become a voter
+    /// without knowing it.
     pub(super) fn leader_silent(&mut self, out: &mut Vec<Effect>) {
         if self.is_voter() {
             return self.stand(out);

@@ -132,7 +132,8 @@ impl Quorum {
         }
         let before = leadership.replicas.get(&replica).and_then(|progress| progress.caught_up);
         let caught_up = if end >= log_end { Some(now) } else { before };
-        // A replica whose disk was rolled back has less than before, and must count with less.
+        // Overwrite the progress even if it is lower: a replica whose disk was rolled back has fewer records
+        // than before.
         leadership.replicas.insert(replica, Progress { end, fetched: now, caught_up });
         if leadership.replicas.len() > REPLICAS_MAX {
             leadership.replicas.retain(|_, progress| progress.fetched + OBSERVER_EXPIRY > now);
@@ -203,7 +204,7 @@ impl Quorum {
         let mut times: Vec<Duration> = others.map(fetched).collect();
         times.sort_unstable_by(|a, b| b.cmp(a));
         let needed = set.voters.len() / 2 + 1 - usize::from(self.is_voter());
-        // The time since which enough voters for a majority have fetched.
+        // The latest time since which a majority of the voters has fetched.
         let last = match needed {
             0 => self.now,
             needed => times.get(needed - 1).copied().unwrap_or_default(),

@@ -196,7 +196,7 @@ impl Quorum {
         }
     }
 
-    /// What a follower should do about its entry in the voter set.
+    /// Compares this follower with its entry in the voter set, to find out whether the entry must be updated.
     #[must_use]
     pub fn place(&self) -> Place {
         let State::Follower(following) = &self.state else { return Place::Fine };

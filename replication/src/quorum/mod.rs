@@ -482,7 +482,7 @@ impl Quorum {
         let is_news = match &self.state {
             State::Unattached | State::Candidate(_) => true,
             State::Prospective(ballot) => ballot.leader.is_none(),
-            // An observer follows a leader that it thought gone again, if others still follow it.
+            // If an observer considered this leader gone, but another node still names it, follow it again.
             State::Follower(following) => {
                 following.leader == leader && following.ended && !self.is_voter()
             }
@@ -548,7 +548,7 @@ impl Quorum {
 
     /// A random duration below `span`.
     fn part_of(&mut self, span: Duration) -> Duration {
-        // SplitMix64: waits need to differ, not to be unpredictable.
+        // SplitMix64 is enough: the waits must differ between nodes, but need not be unpredictable.
         self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut bits = self.random;
         bits = (bits ^ (bits >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

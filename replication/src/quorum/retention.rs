@@ -64,7 +64,8 @@ pub fn retain(
     plan
 }
 
-/// Snapshots below the log's start, which a crash between the two steps of a plan can leave.
+/// The snapshots that end below the log start offset. A crash can leave them, after the offset has moved and
+/// before they are deleted.
 pub fn orphans(
     snapshots: &[StoredSnapshot],
     log_start: Offset,

@@ -6,8 +6,9 @@
 //! control batch   SnapshotFooter
 //! ```
 //!
-//! Offsets count from 0 inside the file; every batch has the epoch of the last record contained.
-//! Written to `<name>.part`, synced, renamed: a file without its footer is no snapshot.
+//! Offsets count from 0 inside the file, and every batch has the epoch of the last record that the snapshot
+//! covers. The file is written as `<name>.part`, synced and then renamed. A file without its footer is not a
+//! valid snapshot.
 
 use std::fmt;
 use std::time::Duration;

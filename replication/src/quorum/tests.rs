@@ -101,7 +101,8 @@ fn a_voter_that_may_have_lost_its_disk_has_no_vote_until_it_has_what_is_committe
         let options = QuorumOptions::default();
         Quorum::join(Duration::ZERO, config.clone(), options, recovered).expect("known").0
     };
-    // The candidate has a log, so this blank voter must not help it win over voters with more.
+    // The candidate has records, so the cluster is not new. A voter with an empty log must not vote, because
+    // it could elect a candidate that lacks committed records.
     let mut lost = start();
     assert!(!grants(&lost.handle(Duration::ZERO, asked_by(2, 100, false))));
     // The blank voter follows, and may vote once it has reached the leader's high watermark.
@@ -114,8 +115,8 @@ fn a_voter_that_may_have_lost_its_disk_has_no_vote_until_it_has_what_is_committe
     lost.handle(Duration::ZERO, Event::Replicated { end, last_epoch: epoch });
     lost.handle(Duration::ZERO, heard(Offset(120)));
     assert!(lost.blank.is_none());
-    // The leader's word alone is not enough: the third voter may have replaced it with this node's
-    // old vote.
+    // Hearing from the leader is not enough: the third voter may have won a newer epoch with a vote that this
+    // node has forgotten.
     for third_epoch in [epoch, LeaderEpoch(7)] {
         let mut lost = start();
         lost.handle(Duration::ZERO, Event::Learned(Known { epoch, leader: Some(leader) }));

@@ -45,8 +45,8 @@ impl Quorum {
         }
     }
 
-    /// Starts the election timer, also on a node that has resigned: by then a later epoch has
-    /// begun, or it begins one. A removed voter needs that too, because as long as it stays in the
+    /// Starts the election timer, even on a node that has resigned: if no later epoch has begun when it
+    /// fires, this node begins one. A removed voter needs the timer too, because as long as it stays in the
     /// old epoch, its followers keep fetching from it.
     pub(super) fn rest(&mut self, out: &mut Vec<Effect>) {
         let timeout = self.options.election_timeout;
@@ -98,8 +98,8 @@ impl Quorum {
         self.state = State::Prospective(Ballot { granted, rejected, leader, gone_since });
         self.ask_for_votes(true, out);
         match gone_since {
-            // If the leader is dead, the others notice within moments and grant the next pre-vote.
-            // If only this node cannot reach it, they never do, so the backoff grows.
+            // If the leader is dead, the other voters notice that soon and grant the next pre-vote. If only
+            // this node cannot reach the leader, they never grant it, so the backoff grows.
             Some(since) => {
                 self.set_timer(Timer::Election, PRE_VOTE_AGAIN + (self.now - since) / 4, out);
             }
@@ -250,8 +250,8 @@ impl Quorum {
             self.blank.is_none() && (last_epoch.0, log_end) >= (self.last_epoch, self.log_end);
         if pre_vote {
             let granted = up_to_date && self.would_change_leader();
-            // The candidate has lost the leader too, and our log is longer: asked again, it grants
-            // the pre-vote that it may have just rejected.
+            // If this node has lost the leader too and has the longer log, it stands for election now. The
+            // other candidate may have just rejected our pre-vote, but will grant it this time.
             let has_lost_leader = match &self.state {
                 State::Follower(following) => following.ended,
                 state => matches!(state, State::Prospective(_)),
@@ -259,8 +259,8 @@ impl Quorum {
             if !up_to_date && self.blank.is_none() && has_lost_leader {
                 self.stand(out);
             }
-            // The candidate has not read this node's removal, so it needs a vote that it cannot get. This node
-            // leads once more to commit the removal.
+            // The candidate has not fetched the record that removes this voter, so it still needs our vote,
+            // but its log is too short to get it. This node stands once more, to commit the removal.
             if !up_to_date
                 && self.blank.is_none()
                 && self.would_change_leader()
@@ -277,7 +277,8 @@ impl Quorum {
             _ => false,
         };
         if free && !up_to_date && self.blank.is_none() && self.is_voter() {
-            // The candidate cannot win against this log, so this node stands next, and soon.
+            // The candidate cannot win, because our log is longer. So this node stands for election itself
+            // soon.
             let wait = self.part_of(STANDS_NEXT);
             self.set_timer(Timer::Election, wait, out);
         }
@@ -359,8 +360,8 @@ impl Quorum {
         let State::Follower(following) = &mut self.state else { return Ok(()) };
         if following.leader == leader && is_voter {
             following.ended = true;
-            // Each place nearer the front of the successor list halves the wait; the first does not
-            // wait.
+            // The first preferred successor stands for election at once. The others wait twice as long for
+            // each place further back in the list.
             let wait = match successors.iter().position(|successor| successor.id == node) {
                 Some(0) => Duration::ZERO,
                 Some(place) => {
@@ -379,6 +380,6 @@ impl Quorum {
 const PRE_VOTE_AGAIN: Duration = Duration::from_millis(5);
 /// The maximum backoff after the first lost election. It doubles with each further one.
 const ELECTION_BACKOFF_MIN: Duration = Duration::from_millis(100);
-/// The longest wait before standing after a candidate with a shorter log: long enough for it to
-/// learn that it has lost.
+/// The longest wait before this node stands for election after rejecting a candidate with a shorter log. It
+/// is long enough for that candidate to learn that it has lost.
 const STANDS_NEXT: Duration = Duration::from_millis(50);

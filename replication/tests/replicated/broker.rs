@@ -63,7 +63,7 @@ pub(crate) async fn live(cluster: Rc<Cluster>, rt: Rt, id: BrokerId) {
         }
     };
     let partition = open(&rt, dir, topic, cluster.settings.segment_bytes).await;
-    // This image is newer than the registration, so it has no leadership of an earlier incarnation.
+    // Take the image after registering, so that it shows no leadership of this broker's previous incarnation.
     let image = RefCell::new(cluster.desk.borrow().image());
     let broker = Rc::new(Broker {
         id,

@@ -39,7 +39,8 @@ impl Strategy {
         members: &[Candidate],
         topics: &BTreeMap<String, i32>,
     ) -> BTreeMap<String, Vec<TopicPartition>> {
-        // The broker's assignors identify topics by id, so each topic's index serves as its id.
+        // This reuses the broker's assignors, which identify topics by id, so each topic's index serves as
+        // its id.
         let names: Vec<&String> = topics.keys().collect();
         let id = |at: usize| Uuid((at as u128).to_be_bytes());
         let ids: BTreeMap<&str, Uuid> =

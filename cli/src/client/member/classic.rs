@@ -84,7 +84,8 @@ impl Member<'_> {
         };
         let given = self.sync(&plan)?;
         self.generation = self.line.identity().epoch;
-        // Other members wait for these partitions, and get them once this member has rejoined.
+        // Revoke the partitions that were not assigned again. Other members get them once this member has
+        // rejoined.
         let mut gone = std::mem::replace(&mut self.has, given.clone());
         gone.retain(|at| !given.contains(at));
         let gives_up = !gone.is_empty();
@@ -117,7 +118,8 @@ impl Member<'_> {
 
     /// Sends JoinGroup. Returns the subscriptions of all members if this member is the leader.
     fn join(&mut self, topics: Vec<String>) -> Result<Option<Vec<Candidate>>> {
-        // An eager member owns nothing here. Unchanged metadata does not start a rebalance.
+        // With eager rebalancing, report no owned partitions. The subscription then stays the same, so
+        // rejoining does not trigger another rebalance.
         let (owned, generation) = match self.keeps() {
             true => (self.has.clone(), self.generation),
             false => (Vec::new(), -1),

@@ -128,7 +128,7 @@ struct Line {
     identity: Arc<Mutex<Identity>>,
 }
 
-/// The reader is gone or wants to leave.
+/// The consumer that this member thread serves has ended, or wants to leave the group.
 struct Over;
 
 impl Member {
@@ -210,7 +210,7 @@ impl Line {
         }
     }
 
-    /// Drops confirmations of outdated revocations.
+    /// Discards the reader's confirmations of earlier revocations, which no longer apply.
     fn drain(&self) -> Result<(), Over> {
         loop {
             match self.orders.try_recv() {

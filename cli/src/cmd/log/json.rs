@@ -118,7 +118,8 @@ impl Printer {
         }
         let mut names: Vec<&str> = of.fields.iter().map(|(spec, _)| spec.name).collect();
         if of.name == "PartitionChangeRecord" {
-            // Kafka declares the ELR fields after a field with a higher tag.
+            // Move the ELR fields to the end, as Kafka prints them: its schema declares them after a field
+            // with a higher tag.
             names.sort_by_key(|name| ELR.contains(name));
         }
         let parts = names.iter().filter_map(|name| {

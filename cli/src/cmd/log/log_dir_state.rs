@@ -27,8 +27,8 @@ pub(super) struct Root {
     pub(super) log_starts: BTreeMap<TopicPartition, i64>,
     /// The topics with remote storage enabled, if this directory has the metadata log.
     pub(super) tiered: BTreeSet<String>,
-    /// Whether this directory lacks the metadata log. Then only a partition's log start offset
-    /// shows whether it is tiered.
+    /// Whether this directory lacks the metadata log. Without it, only a partition's log start offset can
+    /// show whether the partition is tiered.
     pub(super) knows_no_metadata: bool,
     /// The state of each transactional id, from the `__transaction_state` partitions in this
     /// directory.

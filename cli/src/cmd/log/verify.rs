@@ -85,8 +85,8 @@ pub(super) struct Report {
     pub(super) last_epoch: i32,
     pub(super) producer_id_max: Option<i64>,
     pub(super) faults: Vec<String>,
-    /// Describes a torn end of the last segment, if it has one. A crash can leave that, and
-    /// recovery repairs it.
+    /// Describes an incomplete write at the end of the last segment, if there is one. A crash can leave that,
+    /// and recovery repairs it.
     pub(super) torn: Option<String>,
 }
 
@@ -103,7 +103,8 @@ pub(super) fn verify_partition(dir: &Path) -> Result<Report> {
             verify_batch(&mut report, &mut codecs, (&path, position), batch);
             Ok(())
         })?;
-        // A torn end of the previous segment is a fault, because this segment follows it.
+        // An incomplete write at the end of the previous segment is a fault, because a crash can leave one
+        // only in the last segment.
         report.faults.extend(report.torn.take());
         if let Tail::Broken(at, what) = tail {
             report.torn = Some(format!("{}: no batch at {at}: {what}", name(&path)));

@@ -43,7 +43,7 @@ fn init(dir: &Path, mut nodes: Vec<String>, port: u16) -> Result<()> {
     let dir = whole(dir)?;
     let key = new_key()?;
     let authority = authority()?.self_signed(&key)?;
-    // Write the key first, so that an existing authority is never overwritten.
+    // Write the CA key first. That fails if the file exists, so an existing CA is never overwritten.
     match write(&dir.join(CA_KEY), &key.serialize_pem(), true) {
         Err(error) if is_there(&error) => bail!(
             "{} has a certificate authority; `odradek secure node` makes certificates for more nodes",
@@ -120,7 +120,8 @@ fn add(dir: &Path, node: &str, port: u16, password: &str, member: Option<&Member
     Ok(())
 }
 
-/// P-256 is as strong as the key exchange. With rcgen's default, P-384, a handshake costs several times as much.
+/// Generates a P-256 key, which is as strong as the TLS key exchange. With rcgen's default, P-384, a
+/// handshake costs several times as much.
 fn new_key() -> Result<KeyPair> {
     Ok(KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?)
 }

@@ -90,7 +90,8 @@ fn transactions_span_our_broker_and_apache_kafkas() {
     let _kafka = Kafka::join(java, home.path(), 2, &voters, &first.cluster_id(), 2);
     let address = first.address();
     create(address, "mixed", 2);
-    // Our broker has to get the first FindCoordinator: Kafka's would wait for a third broker.
+    // Send the first FindCoordinator, which creates the transaction state topic, to our broker: Kafka's would
+    // wait for a third broker.
     let find = Bytes::new().string("a").raw(&[1]).request(10, 1, false);
     raw::meet(first.socket_address(), &find, raw::LIMIT);
     in_sync(address, "__transaction_state", 2);

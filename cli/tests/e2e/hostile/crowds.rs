@@ -54,7 +54,7 @@ fn half_open_connections_wait_without_cost() {
 fn half_open_handshakes() {
     let count = CROWD.min(open_files_max() - SPARE_FILES);
     let identity = format!("ssl.keystore.location={}", store("server.pem"));
-    // A client waits a second whenever it finds the backlog full.
+    // Use a large listen backlog: a client that finds it full waits a second before it retries.
     let mut broker = secured("SSL", &[&identity, "socket.listen.backlog.size=4096"]);
     // The first bytes of a 512-byte ClientHello.
     let mut waiting = crowd(&broker, count, &[22, 3, 1, 2, 0, 1, 0, 1, 252, 3, 3]);
@@ -103,7 +103,7 @@ fn large_frames_begun_and_left_are_bounded() {
     open_files_max();
     let mut broker = super::broker();
     let witness = Witness::start(&broker);
-    // Past its first 64 KiB a frame needs a memory ticket, and tickets are few.
+    // Beyond its first 64 KiB, a request must reserve memory from a small budget before the broker reads on.
     let begun = Bytes::new().i32(100 << 20).i16(0).i16(7).i32(7).string("raw").raw(&[0; 100_000]).0;
     let starters: Vec<TcpStream> = (0..400)
         .map(|_| {
@@ -183,7 +183,8 @@ fn requests_for_very_many_partitions_are_bounded() {
     let mut broker = super::broker();
     create_topic(broker.address(), "hungry", 1, &[]);
     let witness = Witness::start(&broker);
-    // 0.8 MB each: just below the size that is rejected at once, and far more once planned.
+    // Each request is 0.8 MB: just below the size that is rejected at once. The broker needs far more memory
+    // to process it.
     let fetch = hungry_fetch("hungry", 49_000);
     let fetchers = crowd_in_background(&broker, 60, &fetch);
     // Far more partitions than can exist, so the request is rejected.

@@ -56,7 +56,8 @@ fn what_is_no_frame_closes_the_connection() {
         assert_eq!(met, Met::Closed, "{name}");
     }
     for seed in 0..50 {
-        // Noise may announce a frame that it does not fill; then the connection just waits.
+        // Random bytes may start with a length prefix that they do not fill; then the broker just waits for
+        // more.
         let bytes = noise(20_000, seed);
         let met = raw::meet(broker.socket_address(), &bytes, Duration::from_millis(50));
         assert!(matches!(met, Met::Closed | Met::Silent), "seed {seed}: {met:?}");

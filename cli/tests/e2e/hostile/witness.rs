@@ -12,8 +12,8 @@ use crate::support::broker::Broker;
 use crate::support::client::{self, Producer, Record, create_topic};
 use crate::support::{eventually, unique};
 
-/// The time limit for one round of the witness, even during an attack. librdkafka itself would wait
-/// longer.
+/// The time limit for one write and read of the well-behaved client, even during an attack. librdkafka itself
+/// would wait longer.
 const TURN_MAX: Duration = Duration::from_secs(5);
 
 /// Writes a record and reads it back, again and again, until told to stop.
@@ -45,7 +45,7 @@ impl Witness {
         });
     }
 
-    /// Stops the witness, and fails if it saw an error or a slow round.
+    /// Stops the well-behaved client, and fails if it saw an error or a slow round.
     pub(super) fn finish(self) {
         self.stop.store(true, Ordering::Relaxed);
         let longest = self.thread.join().expect("the witness was served");

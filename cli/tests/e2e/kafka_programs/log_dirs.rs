@@ -17,7 +17,7 @@ use crate::support::eventually;
 
 const REASSIGN: &str = "org.apache.kafka.tools.reassign.ReassignPartitionsCommand";
 const TOPIC: &str = "on-the-move";
-/// Allows for starting a JVM or two, and for a copy on a busy disk.
+/// The timeout for a move. It allows for starting a JVM or two, and for a copy on a busy disk.
 const MOVE_LIMIT: Duration = Duration::from_secs(120);
 /// A throttle low enough that the move is still running when the broker is killed, on any machine.
 const SLOW: &str = "1000000";

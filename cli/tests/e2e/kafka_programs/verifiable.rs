@@ -18,7 +18,8 @@ use crate::support::{eventually, process, unique};
 const CONSUMER: &str = "org.apache.kafka.tools.VerifiableConsumer";
 const PRODUCER: &str = "org.apache.kafka.tools.VerifiableProducer";
 
-/// Allows for JVMs next to a build on two cores, and for 45 s sessions to expire.
+/// The timeout for each wait. It allows for JVMs that share two cores with a build, and for 45 s sessions to
+/// expire.
 const LIMIT: Duration = Duration::from_secs(180);
 
 /// A running VerifiableConsumer and its output file.

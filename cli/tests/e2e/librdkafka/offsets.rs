@@ -23,7 +23,8 @@ fn filled(broker: &Broker, count: i64) -> String {
         Record { timestamp_ms, ..Record::of(n.to_string()) }.to(0)
     };
     let records: Vec<Record> = (0..count).map(record).collect();
-    // A long linger makes large batches, compressed so that the broker must not need to open them.
+    // Use large compressed batches (through a long linger), so that most offsets lie inside a compressed
+    // batch.
     let settings = [("linger.ms", "200"), ("compression.type", "gzip")];
     produce(broker.address(), &settings, &topic, &records);
     topic
@@ -111,7 +112,8 @@ fn a_waiting_consumer_is_woken_by_data() {
     assign(&consumer, &topic, 0, Offset::Offset(1));
     assert_drained(&consumer);
     produce(broker.address(), &[], &topic, &[Record::of("wake").to(0)]);
-    // Far less than the fetch would wait without a wake-up.
+    // The poll timeout is far below the fetch's wait time, so this passes only if the new record ends the
+    // long poll.
     let message = consumer.poll(Duration::from_secs(10)).expect("woken").expect("a message");
     assert_eq!(message.payload(), Some(&b"wake"[..]));
 }

@@ -132,7 +132,8 @@ fn a_transaction_that_is_never_ended_is_aborted_by_its_timeout() {
     other.begin_transaction().expect("a transaction");
     send(&other, &topic, 0, "committed");
     other.commit_transaction(timeout()).expect("committed");
-    // The committed record is behind the open transaction, so it appears only after the abort.
+    // The committed record comes after the open transaction in the log, so it becomes visible only after the
+    // abort.
     let reader = committed_reader(broker.address(), &topic, 0);
     assert_eq!(payloads(&take(&reader, 1)), [b"committed"]);
     assert!(abandoned.commit_transaction(timeout()).is_err(), "it was aborted");

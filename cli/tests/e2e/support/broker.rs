@@ -16,7 +16,7 @@ use tempfile::TempDir;
 
 use super::{network, process};
 
-/// Long enough for a loaded machine that builds beside the tests; a start takes milliseconds.
+/// The startup timeout. A start takes milliseconds, but a build may be running next to the tests.
 const START_LIMIT: Duration = Duration::from_secs(60);
 const STOP_LIMIT: Duration = Duration::from_secs(30);
 const READY: &str = "odradek ready on ";
@@ -205,7 +205,7 @@ impl Broker {
     /// Processor time used so far, by all its threads.
     pub(crate) fn processor_time(&self) -> Duration {
         let stat = fs::read_to_string(self.proc("stat")).expect("it runs");
-        // The command's name may hold blanks; the fields after it do not.
+        // Split after the command name, which is in parentheses and may contain spaces.
         let (_, fields) = stat.rsplit_once(") ").expect("proc(5)");
         let ticks: u64 =
             fields.split(' ').skip(11).take(2).map(|t| t.parse::<u64>().expect("proc(5)")).sum();

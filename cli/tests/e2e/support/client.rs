@@ -17,7 +17,7 @@ use rdkafka::producer::{BaseProducer, BaseRecord, Producer as _, ProducerContext
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 use rdkafka::{ClientContext, util::Timeout};
 
-/// No single request of a test takes this long, even while a build runs on the machine.
+/// The timeout for a request. None takes this long, even while a build runs on the machine.
 pub(crate) const LIMIT: Duration = Duration::from_secs(120);
 
 /// Producer settings that survive every broker restart by retrying forever.

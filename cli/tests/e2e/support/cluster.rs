@@ -71,5 +71,5 @@ impl Cluster {
     }
 }
 
-/// Long enough for broker sessions to expire.
+/// The timeout of the waits here: long enough for broker sessions to expire.
 const PATIENCE: Duration = Duration::from_secs(60);

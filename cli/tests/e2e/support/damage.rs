@@ -46,7 +46,8 @@ pub(crate) fn damage(data: &Path, old: Option<&Path>, random: &mut Random) -> St
     }
 }
 
-/// Copies the partitions' directories, without the metadata log: no quorum survives a voter that forgets votes.
+/// Copies the partitions' directories. The metadata log is left out, because restoring an old copy would make
+/// a voter forget its votes, which Raft cannot survive.
 pub(crate) fn copy_partitions(from: &Path, to: &Path) {
     for dir in partition_dirs(from) {
         let copy = to.join(dir.file_name().expect("a name"));

@@ -94,7 +94,7 @@ impl Drop for Disks {
     }
 }
 
-/// Mounts without periodic commits, which would sync what a node forgot to.
+/// Mounts without periodic journal commits, which would hide a missing sync in the broker.
 fn mount(image: &Path, place: &Path) -> bool {
     succeeds(
         Command::new("mount").args(["-o", "loop,commit=600,noinit_itable"]).arg(image).arg(place),

@@ -14,7 +14,7 @@ use super::{runner, skip};
 const VERSION: &str = "4.3.1";
 /// The newest Kafka release, whose nodes and clients must interoperate with ours.
 const NEWEST: &str = "4.4.0";
-/// Allows for a JVM that shares two cores with a build.
+/// The timeout for one of Kafka's tools. It allows for a JVM that shares two cores with a build.
 const TOOL_LIMIT: Duration = Duration::from_secs(90);
 const FETCH_LIMIT: Duration = Duration::from_secs(600);
 
@@ -146,7 +146,7 @@ impl Java {
 /// Programs that need their own JVM: they exit it, or report only when it shuts down.
 const ALONE: [&str; 2] = ["kafka.Kafka", "org.apache.kafka.tools.VerifiableProducer"];
 
-/// The quick compiler and the small collector start fastest.
+/// JVM options for the fastest start: only the first-tier JIT compiler, and the serial garbage collector.
 const SHORT_LIFE: [&str; 2] = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"];
 
 fn log_level(level: &str) -> String {

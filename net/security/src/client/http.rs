@@ -22,9 +22,10 @@ fn fetch_within(timeout: Duration, url: &str, security: &Security) -> Result<Vec
     let config = Agent::config_builder()
         .timeout_global(Some(timeout))
         .max_redirects(REDIRECTS_MAX)
-        // A reused connection would bypass the check against redirects from https to http.
+        // Do not reuse connections: that would bypass the check against redirects from https to http.
         .max_idle_connections(0)
-        // As in Kafka, variables such as HTTP_PROXY do not decide where keys come from.
+        // Use no proxy: as in Kafka, variables such as HTTP_PROXY must not decide where the keys are fetched
+        // from.
         .proxy(None)
         .user_agent("odradek")
         .accept("application/json")
@@ -51,7 +52,7 @@ const BODY_BYTES_MAX: u64 = 1 << 20;
 /// Timeout for the whole fetch, from the DNS lookup to the last byte. A node's start waits this
 /// long at most.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// Identity providers use one or two redirects.
+/// The redirect limit. Identity providers need one or two.
 const REDIRECTS_MAX: u32 = 5;
 
 #[cfg(test)]

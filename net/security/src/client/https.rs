@@ -76,8 +76,8 @@ impl Transport for Secured {
     fn await_input(&mut self, timeout: NextTimeout) -> Result<bool, Error> {
         self.stream.below_mut().set_timeout(timeout);
         let len = match self.stream.read(self.buffers.input_append_buf()) {
-            // Many servers close without close_notify. That is safe: a truncated document is not
-            // valid JSON.
+            // Many servers close without a TLS close_notify, so treat that as the end of the data. This is
+            // safe: a truncated document is not valid JSON.
             Err(error) if error.kind() == ErrorKind::UnexpectedEof => 0,
             read => read?,
         };

@@ -82,9 +82,9 @@ impl PrincipalRules {
         })
     }
 
-    /// Whether `name` looks like what these rules produced before Odradek formatted subjects as
-    /// Java does. The signs are an unescaped `=` or `#` that no replacement explains, a string in
-    /// hexadecimal, or a backslash that was meant for the rule.
+    /// Whether `name` looks like what these rules produced before Odradek formatted subjects as Java does.
+    /// The signs are an unescaped `=` or `#` that does not come from a rule's replacement, a string in
+    /// hexadecimal, or a backslash that was meant as an escape in the rule.
     #[must_use]
     pub fn may_be_outdated(&self, name: &str) -> bool {
         let replacements = self.0.iter().filter_map(|rule| match rule {

@@ -28,8 +28,7 @@ impl Run {
         let kind = faults::crash(&mut self.rng);
         down.iter().for_each(|place| self.crash(*place, kind));
         self.damage_files(damaged, |rt, rng| Box::pin(damage(rt, rng)));
-        // Start the damaged broker first more often than the others, because then it could be
-        // elected.
+        // Favour starting the damaged broker first, because then it could be elected leader.
         down.sort_by_cached_key(|place| (*place != damaged || self.rng.one_in(2), self.rng.next()));
         for place in down {
             self.start(place);

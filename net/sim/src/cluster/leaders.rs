@@ -10,9 +10,9 @@ use super::Run;
 use crate::history::{History, Place, Step};
 
 impl Run {
-    /// One Produce request writes to several partitions led by `first`, which is cut off from its
-    /// followers. All but one of them move to `second`, lose the records, and move back. Only then
-    /// can the partition that stayed commit.
+    /// One Produce request writes to several partitions led by `first`, which is cut off from its followers.
+    /// All but one of them move to `second`, lose the records, and move back. Only after that can the one
+    /// partition that stayed on `first` commit its records.
     pub(super) fn move_leader_and_back(&mut self) {
         let mut brokers: Vec<usize> = self.layout.brokers.clone().collect();
         let places = self.some_partitions();
@@ -73,8 +73,8 @@ impl Run {
     }
 }
 
-/// The partitions that `broker` believes it leads, and that always had a follower in the ISR.
-/// Without such a follower it can only tell that it is cut off from the controllers.
+/// The partitions that `broker` believes it leads, and that always had a follower in the ISR. Without such a
+/// follower, the broker cannot notice that it was replaced, only that it is cut off from the controllers.
 fn led_with_followers(history: &History, broker: BrokerId) -> Vec<Place> {
     let published = history.steps.iter().rev().find_map(|step| match step {
         Step::Reported(node, Fact::Published(image)) if *node == broker => Some(image),

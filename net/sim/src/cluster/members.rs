@@ -39,12 +39,13 @@ impl Run {
         let votes = self.layout.controllers.contains(&place);
         let has_spare_voter = self.layout.controllers.len() >= 3;
         match fault {
-            // `min.insync.replicas=2` covers one disk. Two voters cannot spare one.
+            // With `min.insync.replicas=2` the cluster survives the loss of one disk. A quorum of two voters
+            // cannot lose a voter's disk.
             Fault::EmptyDisk => !self.loss.disk && (!votes || has_spare_voter && !self.loss.voter),
             // Raft cannot survive a voter that forgets its votes but keeps its identity.
             Fault::OldDisk => !self.loss.disk && !votes,
             Fault::VoterChange => has_spare_voter && !self.loss.disk && !self.loss.address,
-            // Until such a voter is back, the quorum needs all the others.
+            // While a moved or damaged voter is out, the quorum needs all other voters.
             Fault::MovedVoter | Fault::DamagedVoter => {
                 has_spare_voter && !self.loss.disk && !self.loss.voter
             }
@@ -99,7 +100,8 @@ impl Run {
         self.start(active);
     }
 
-    /// Lets time pass until a node reports a wanted fact. Returns that node's index.
+    /// Advances the simulation until a node reports an event (`Fact`) that the caller waits for. Returns that
+    /// node's index.
     pub(super) fn await_fact(
         &mut self,
         longest: Duration,
@@ -134,8 +136,8 @@ impl Run {
             client.upgrade_quorum().await;
             client.remove_voter().await;
         });
-        // Sometimes isolate a voter: a removal that cannot commit leaves the voters with different
-        // voter sets.
+        // Sometimes isolate a voter, so that the removal cannot commit and the voters disagree about the
+        // voter set.
         if self.rng.one_in(3) {
             self.wait_between(0, 6);
             let voters: Vec<usize> = self.layout.controllers.clone().collect();

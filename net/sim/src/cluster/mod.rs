@@ -216,7 +216,7 @@ impl Run {
             client.wait_for_voters(voters).await;
             client.wait_until_converged().await;
         });
-        // Clients do not notice a controller that is still starting.
+        // Wait for the nodes directly, because clients cannot tell that a controller is still starting.
         self.world.run_until(START_MAX, || self.nodes.iter().all(Node::is_ready));
         for (id, node) in (1..).zip(&self.nodes).filter(|(_, node)| !node.is_ready()) {
             let why = node.why_ended().unwrap_or_else(|| "it takes too long".to_owned());
@@ -250,7 +250,8 @@ impl Run {
                 return over;
             }
             if !nodes.iter().any(ended) {
-                // All nodes are down and no client waits, so no event moves the clock.
+                // Advance the clock explicitly: all nodes are down and no client waits, so no event would
+                // advance it.
                 self.world.run_for(limit - self.scene.now());
             }
             for place in 0..self.nodes.len() {

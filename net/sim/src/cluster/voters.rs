@@ -15,8 +15,8 @@ use crate::faults;
 use crate::rng::Rng;
 
 impl Run {
-    /// Restarts the active controller at a new address, then kills its successor. The other voters
-    /// know its old address, but need it at the new one for the election.
+    /// Restarts the active controller at a new address, then kills its successor. The other voters are
+    /// configured with the old address, but must reach the new one to elect a leader.
     pub(super) fn move_voter(&mut self) {
         self.loss.note_moved_voter();
         self.ask(|mut client| async move { client.upgrade_quorum().await });
@@ -45,7 +45,7 @@ impl Run {
         self.start(successor);
     }
 
-    /// Waits a few seconds until the metadata log has a wanted port for this voter.
+    /// Waits a few seconds for the metadata log to list this voter with a port that `is_wanted` accepts.
     fn has_port(&mut self, place: usize, is_wanted: fn(u16) -> bool) -> bool {
         let id = i32::from(self.machine(place).0);
         let found = Rc::new(Cell::new(false));

@@ -17,7 +17,8 @@ struct Known {
     acknowledged: Vec<Acknowledged>,
     /// The highest offset sent in a commit.
     sent: i64,
-    /// The commits that got no response, as offset and reign.
+    /// The commits that got no response, each as its offset and the period of ownership (`reign`) that it was
+    /// sent in.
     unanswered: BTreeSet<(i64, u64)>,
 }
 
@@ -66,8 +67,8 @@ pub(super) fn check(history: &History, report: &mut Report) {
 }
 
 impl Known {
-    /// If `offset`, requested at `asked` and returned at `told`, went back illegally, returns the
-    /// acknowledged offset that it fell from.
+    /// Checks an offset that was requested at `asked` and returned at `told`. If it is illegally below an
+    /// acknowledged commit, returns the offset of that commit.
     fn went_back(&mut self, asked: Duration, told: Duration, offset: i64) -> Option<i64> {
         let is_before = |it: &&Acknowledged| it.at <= asked && it.offset > offset;
         let before = || self.acknowledged.iter().filter(is_before);

@@ -64,9 +64,10 @@ fn leads_again(history: &History, place: Place, stale: i32, floor: i32) -> bool 
     history.several && keeps_records(&leads.collect(), stale, floor, next_written)
 }
 
-/// The stale leader must lead again no later than in `next_written`, the next epoch that has records in the
-/// log. If another broker had written first, it would have followed and truncated. An epoch without records
-/// counts too: in it the followers copy the stale records.
+/// Whether a replaced leader may have kept the records that it appended late. It must lead again no later
+/// than in `next_written`, the next epoch that has records in the log. If another broker had written first,
+/// the old leader would have become its follower and truncated. Leading an epoch without records counts too,
+/// because the followers copy the late records then.
 fn keeps_records(
     leaders: &BTreeMap<i32, BrokerId>,
     stale: i32,

@@ -12,7 +12,8 @@ pub(super) fn check(history: &History, report: &mut Report) {
         // A stale coordinator that does not know of its successor may still serve the old members.
         return;
     }
-    // By reign, when its member last received the assignment; by partition, all its assignments.
+    // For each period of ownership (`reign`): when its member last received the assignment. For each
+    // partition: all its assignments.
     let mut reigns: BTreeMap<u64, (Duration, u64)> = BTreeMap::new();
     let mut owners: BTreeMap<(&str, Place), Vec<(Duration, &Told)>> = BTreeMap::new();
     let mut sent: BTreeMap<(u64, i64), Duration> = BTreeMap::new();
@@ -31,8 +32,9 @@ pub(super) fn check(history: &History, report: &mut Report) {
                 let Some((had, member)) = reigns.get(reign) else { continue };
                 let Some(asked) = sent.get(&(*reign, *offset)) else { continue };
                 let owners = owners.get(&(group.as_str(), *place)).into_iter().flatten();
-                // Look for a new owner that sent its request after the committer got its
-                // assignment, and got its own before the commit was sent.
+                // Look for a member that certainly took the partition over before the commit was sent: it
+                // sent its request after the committing member was assigned the partition, and got its
+                // response before the commit.
                 let mut later = owners.filter(|(told, owner)| {
                     owner.member != *member && owner.asked > *had && told < asked
                 });

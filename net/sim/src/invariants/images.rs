@@ -21,8 +21,8 @@ pub(super) fn check(history: &History, report: &mut Report) {
             ));
         }
     }
-    // Two leaders may end their batches at different offsets, so also check that epochs never
-    // decrease.
+    // Images of two leaders may never share an offset, because their batches end at different ones. So also
+    // check that epochs never decrease as offsets grow.
     let applied = || images.values().map(|(node, image)| (node, image.provenance()));
     for ((one, before), (other, after)) in applied().zip(applied().skip(1)) {
         if after.epoch < before.epoch {

@@ -51,8 +51,8 @@ impl<'a> Replicas<'a> {
         if self.image.is_some_and(|known| known.provenance().end >= image.provenance().end) {
             return;
         }
-        // A leader reports no synced offsets, so drop its last report as a follower: it is stale
-        // when the leader steps down.
+        // Drop a leader's last synced offset from when it was a follower. Leaders report none, so the value
+        // would be stale when it becomes a follower again.
         if let Some(before) = self.image.replace(image) {
             self.synced.retain(|(key, node), _| {
                 let partition = before.topics().partition(key.topic, key.partition);

@@ -11,8 +11,8 @@ use crate::history::{History, Step};
 
 pub(super) fn check(history: &History, report: &mut Report) {
     let (mut leaders, mut votes) = (BTreeMap::new(), BTreeMap::new());
-    // The highest offset that each node ever synced: its Fetch may reach the leader after it has
-    // lost its disk.
+    // Use the highest offset that each node ever synced, because its Fetch may reach the leader after the
+    // node has lost its disk.
     let mut synced = BTreeMap::new();
     let (mut epochs, mut committed) = (BTreeMap::new(), BTreeMap::new());
     for step in &history.steps {

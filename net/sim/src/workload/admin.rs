@@ -88,8 +88,8 @@ async fn delete(client: &mut Client) {
             Some(ErrorCode::UNKNOWN_TOPIC_ID | ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
                 if client.scene.history.borrow().outdated =>
             {
-                // Inconclusive: an earlier attempt deleted the topic, or a stale controller never
-                // knew it.
+                // The result proves nothing: an earlier attempt may have deleted the topic, or a stale
+                // controller never knew it.
                 return;
             }
             Some(

@@ -131,8 +131,8 @@ impl Client {
             let parts = self.ask(16, &request, raw_parts).await.unwrap_or_default();
             let code = parts.first().map(|part| part.code);
             if code == Some(ErrorCode::OFFSET_OUT_OF_RANGE) {
-                // This replica has deleted records that the leader still has: no client saw that
-                // deletion succeed.
+                // Skip ahead: this replica has deleted records that the leader still has, after a
+                // DeleteRecords request whose success no client saw.
                 from += 1;
                 copy.log_start = from;
                 continue;

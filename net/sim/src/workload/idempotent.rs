@@ -160,5 +160,5 @@ fn keep_others(left: &mut Vec<Prepared>, done: &[usize]) {
     left.retain(|batch| !done.contains(&batch.number));
 }
 
-/// As many batches as a broker remembers per producer.
+/// The most batches in flight: as many as a broker remembers per producer.
 const IN_FLIGHT_MAX: u64 = 5;

@@ -51,7 +51,7 @@ pub(crate) struct Scene {
     pub(crate) operations: Cell<u32>,
     pub(crate) operations_max: u32,
     attempts: Cell<u32>,
-    /// A factor on the clients' think time.
+    /// A multiplier for the clients' pauses between requests.
     pub(crate) leisure: Cell<u64>,
     /// The number of clients that are still running.
     pub(crate) busy: Cell<usize>,
@@ -167,7 +167,7 @@ impl Scene {
         if self.is_alone() { 30 } else { 1_000 }
     }
 
-    /// Drops the members of groups. They hold the scene, which would otherwise never be freed.
+    /// Drops the group members, to break their reference cycle with this `Scene`.
     pub(crate) fn close(&self) {
         drop(self.members.take());
     }

@@ -110,8 +110,8 @@ impl Burst {
             };
             note_told(&client.scene, &batch, *told);
             if told.code.is_ok() {
-                // Keep a batch that follows a rejected one in the queue: a broker remembers only
-                // the last five.
+                // After a rejection, keep the later batches queued for a resend even if they were
+                // acknowledged: a broker remembers only a producer's last five batches.
                 if refused.is_none() {
                     self.left.retain(|other| other.number != batch.number);
                     sent -= 1;
@@ -143,7 +143,7 @@ impl Burst {
     }
 }
 
-/// As many batches as a broker remembers per producer.
+/// The most batches in flight: as many as a broker remembers per producer.
 const UNDER_WAY_MAX: u64 = 5;
 const BURST_MAX: u64 = 12;
 /// The batches per run: enough to fill segments.

@@ -16,7 +16,8 @@ use crate::list::List;
 use crate::primitives::{Records, Uuid};
 use crate::schema::wire;
 
-/// The replica id of tools and repairs, which followers serve too.
+/// The replica id that tools and replica repairs fetch with. Followers serve such fetches too, not only the
+/// leader.
 pub const DEBUGGING_REPLICA: i32 = -2;
 
 wire! {
@@ -124,7 +125,7 @@ wire! {
         partition_index: i32,
         error_code: i16,
         high_watermark: i64,
-        /// A read_committed consumer sees records below it; −1 for none.
+        /// A read_committed consumer sees only records below this offset; −1 for none.
         last_stable_offset: i64 = -1,
         log_start_offset: i64 [5.., ignorable] = -1,
         diverging_epoch: EpochEndOffset [12.., tag 0],
@@ -139,8 +140,8 @@ wire! {
         records: Option<Records<'a>>,
     }
 
-    /// Where the fetcher's log diverges: the largest epoch not above its last one, and that epoch's
-    /// end offset here; −1 if it does not.
+    /// Where the fetcher's log diverges from the leader's: the leader's largest epoch that is not above the
+    /// fetcher's last one, and its end offset. Both are −1 if the logs do not diverge.
     struct EpochEndOffset {
         epoch: i32 [12..] = -1,
         end_offset: i64 [12..] = -1,

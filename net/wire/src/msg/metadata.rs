@@ -35,7 +35,7 @@ wire! {
         throttle_time_ms: i32 [3.., ignorable],
         brokers: List<'a, MetadataResponseBroker<'a>>,
         cluster_id: Option<&'a str> [2.., ignorable] = None,
-        /// Under KRaft any live broker; −1 for none.
+        /// Under KRaft, the id of any live broker instead of the real controller; −1 for none.
         controller_id: i32 [1.., ignorable] = -1,
         topics: List<'a, MetadataResponseTopic<'a>>,
         /// A bit for each ACL operation; `i32::MIN` if they were not requested.

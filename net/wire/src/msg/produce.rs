@@ -16,7 +16,7 @@ wire! {
     request ProduceRequest<'a> 0, 3..=13, flexible 9 {
         /// Null outside transactions.
         transactional_id: Option<&'a str> = None,
-        /// 0 no response, 1 the leader has appended, −1 the in-sync replicas have.
+        /// 0: no response; 1: respond once the leader has appended; −1: respond once the whole ISR has.
         acks: i16,
         /// How long to wait for `acks`, milliseconds.
         timeout_ms: i32,
@@ -34,7 +34,7 @@ wire! {
     struct PartitionProduceData<'a> {
         /// Partition index.
         index: i32,
-        /// One batch of format 2. Null, as Kafka allows on the wire, is an invalid record set.
+        /// One batch of format 2. The schema allows null, but the broker rejects that as invalid records.
         records: Option<Records<'a>>,
     }
 

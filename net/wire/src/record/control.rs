@@ -93,8 +93,8 @@ impl ControlRecord {
         [0, 0, high, low]
     }
 
-    /// The record's value in the version that Kafka 4.3 writes: always 0, even with `kraft.version`
-    /// 1. The exception is a [`LeaderChangeMessage`] with directory ids, which needs version 1.
+    /// The record's value in the version that Kafka 4.3 writes. That is always 0, also with
+    /// `kraft.version=1`, except that a [`LeaderChangeMessage`] with directory ids needs version 1.
     pub fn value(&self) -> Result<Vec<u8>, EncodeError> {
         let mut w = Writer::new();
         match self {
@@ -117,8 +117,8 @@ impl LeaderChangeMessage {
     }
 }
 
-/// Decodes a transaction marker. As in Kafka, a newer version is read as the newest known one,
-/// whose fields it starts with: the transaction must end whatever else the marker holds.
+/// Decodes a transaction marker. As in Kafka, a marker of an unknown newer version is read as the newest
+/// known version, since it starts with the same fields. Rejecting it would leave the transaction open.
 fn decode_marker(cur: &mut Cursor<'_>) -> Result<EndTxnMarker, ControlRecordError> {
     let invalid = |error| ControlRecordError::Invalid { name: EndTxnMarker::NAME, error };
     let version = cur.i16().map_err(invalid)?;
@@ -142,7 +142,8 @@ fn encode_value<M: for<'a> Message<'a>>(
     schema::encode(record, w, version)
 }
 
-// Each number is the control record type; the marker is declared with that of a commit.
+// The number after each record name is its control record type. `EndTxnMarker` serves both abort (0) and
+// commit (1), and is declared with 1.
 wire! {
     /// The end of a producer's transaction in one partition.
     record EndTxnMarker 1, 0..=0, flexible never {

@@ -197,7 +197,7 @@ impl OffsetCommitValue {
     }
 }
 
-// Each number is the record type.
+// The number after each record name is its record type.
 wire! {
     /// The group and partition of a committed offset.
     record OffsetCommitKey 1, 0..=0, flexible never {

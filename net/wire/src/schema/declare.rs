@@ -142,7 +142,7 @@ macro_rules! declare_struct {
                     Self::default()
                 }
 
-                // A struct may have no fields.
+                // The arguments are unused if the struct has no fields.
                 #[allow(unused_mut)]
                 fn read(
                     cur: &mut scope::Cursor<$lt>,

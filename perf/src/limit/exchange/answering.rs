@@ -94,8 +94,8 @@ pub(super) struct Answered {
     pub(super) cpu_s: f64,
 }
 
-/// Responds to requests until all connections are closed. With a keeper, responds only once a
-/// request is durable.
+/// Responds to requests until all connections are closed. With a `Keeper`, which writes requests to disk,
+/// responds only once a request is durable.
 pub(super) fn answer_all(
     mut callers: Vec<Caller>,
     answer: &[u8],
@@ -143,7 +143,7 @@ pub(super) fn answer_all(
                     }
                 }
                 Err(e) if e.kind() == ErrorKind::Interrupted => {}
-                // The load reports why the connection ended.
+                // No error is needed here: the load generator reports why the connection ended.
                 Ok(0) | Err(_) => {
                     epoll::delete(&epoll, &caller.stream)?;
                     open -= 1;

@@ -25,7 +25,8 @@ use crate::limit::disk::{ALIGNMENT, Aligned, TestFile};
 pub(super) enum Way {
     /// By a synced write to the log.
     Log,
-    /// By a synced write to a part of a file that is reused in a ring, and to the log later.
+    /// By a synced write to a preallocated part of a file that is reused circularly. The log is written
+    /// later.
     Ring(Arc<TestFile>, Range<usize>),
 }
 
@@ -46,7 +47,7 @@ pub(super) struct Keeper {
     writing: VecDeque<(Range<usize>, bool)>,
     /// The maximum number of concurrent synced writes.
     at_a_time: usize,
-    /// The position of the next write, relative to the start of the ring's part of the file.
+    /// The position of the next synced write, relative to the start of the circular part of the file.
     next: usize,
     /// Range that is durable, or about to be, and not written to the log yet.
     pending: Range<usize>,
@@ -57,7 +58,8 @@ pub(super) struct Keeper {
 }
 
 impl Keeper {
-    /// A keeper for at most `most` received bytes that are not durable yet. It owns `log`.
+    /// Creates a writer that appends to `log`. At most `most` received bytes may be waiting to become
+    /// durable.
     pub(super) fn new(way: Way, at_a_time: usize, log: TestFile, most: usize) -> Result<Self> {
         let most = most.next_multiple_of(ALIGNMENT);
         if let Way::Ring(_, part) = &way {
@@ -193,7 +195,8 @@ impl AsFd for Keeper {
 }
 
 const RING_ENTRIES: u32 = 64;
-/// Larger than the CPU caches, like the memory from which a broker serves consumers.
+/// The size of the request buffer: larger than the CPU caches, like the memory from which a broker serves
+/// consumers.
 const MEMORY_BYTES: usize = 64 << 20;
 /// The minimum size of a log write, large enough to be efficient.
 const LOG_WRITE_BYTES: usize = 256 << 10;

@@ -67,7 +67,7 @@ impl Member {
         owners.release(self.number, &self.partitions.difference(&now).copied().collect());
         owners.take(self.number, &now);
         self.partitions = now;
-        // Confirm the new assignment at once, because others wait for the revoked partitions.
+        // Acknowledge the new assignment at once, because other members wait for the revoked partitions.
         self.tells = true;
         Ok(match self.partitions.is_empty() {
             true => Next::Send(Op::Heartbeat),

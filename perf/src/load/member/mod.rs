@@ -80,7 +80,7 @@ pub(crate) struct Member {
     committed: i64,
 }
 
-/// The part of a group load that runs on one thread. Member n uses link n.
+/// The part of a group load that runs on one thread. Member n uses connection n.
 pub(crate) struct Members {
     plan: Arc<MemberPlan>,
     members: Vec<Member>,
@@ -159,11 +159,12 @@ impl Members {
         if cx.links[number].buried || member.is_gone || (is_over && op == Op::Commit) {
             return Ok(());
         }
-        // Leave explicitly at the end, or the others would wait for a silent member.
+        // Leave the group explicitly at the end, or the other members would wait for this one's session to
+        // expire.
         let op = if is_over { Op::Leave } else { op };
         member.is_gone = is_over;
         if op == Op::Leave {
-            // Release now: the coordinator may reassign the partitions before it responds.
+            // Release the partitions before sending: the coordinator may reassign them before it responds.
             plan.owners[member.group as usize].release(member.number, &member.partitions);
         }
         let link = cx.link(number);
@@ -190,8 +191,8 @@ impl Members {
         }
         let interval = match op {
             Op::Commit => spec.commit.unwrap_or_default().ns(),
-            // Heartbeat often while waiting for partitions. While the groups settle, all members
-            // do, because others may wait for their partitions.
+            // Heartbeat often while waiting for partitions. Until the groups are stable, all members do so,
+            // because another member may be waiting for them to revoke partitions.
             _ if member.since.is_some() || spec.settles() && now < cx.window.start_ns => {
                 spec.heartbeat.ns().min(WAITING_NS)
             }

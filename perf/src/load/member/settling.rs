@@ -45,8 +45,8 @@ impl Settling {
     }
 }
 
-/// How long assignments must stay unchanged: two heartbeats, by which a member learns of any
-/// revocation.
+/// How long assignments must stay unchanged: two heartbeat intervals, which is enough for a member to learn
+/// of any revocation.
 const QUIET_NS: u64 = 2 * super::WAITING_NS;
 
 #[cfg(test)]

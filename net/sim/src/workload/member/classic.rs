@@ -60,7 +60,7 @@ impl Member {
                 self.sync(topic, partitions, &joined).await;
             }
             Some((ErrorCode::MEMBER_ID_REQUIRED, id, _)) => self.id = id,
-            // The coordinator sent the result to another attempt of this member.
+            // Retry: the coordinator sent the JoinGroup result to another request of this member.
             Some((ErrorCode::REBALANCE_IN_PROGRESS, ..)) => self.client.back_off().await,
             Some((ErrorCode::UNKNOWN_MEMBER_ID, ..)) => self.forget(),
             other => self.wait_for_coordinator(other.map(|(code, ..)| code)).await,

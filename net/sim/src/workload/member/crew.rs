@@ -136,9 +136,10 @@ impl Pace {
     }
 }
 
-/// One run in this many has groups. That finds their bugs, and leaves the other runs to the other
-/// clients.
+/// One run in this many has consumer groups. That is enough to find their bugs, and the other runs spend all
+/// their operations on other clients.
 const RUNS_WITH_MEMBERS_ONE_IN: u64 = 2;
-/// In runs with groups, clients think this many times longer, to leave time for a few generations.
+/// In runs with groups, clients pause this many times longer between requests, so that the run lasts for a
+/// few group generations.
 const LEISURE: u64 = 6;
 const APART: u64 = 0x6d65_6d62_6572_7321;

@@ -51,8 +51,8 @@ pub(crate) struct Member {
     /// Whether it has an assignment and has not been asked to rejoin since.
     is_in: bool,
     has: BTreeMap<i32, Holding>,
-    /// The last assignment of this member id, with reigns, even if given up since; see
-    /// [`Member::told`].
+    /// The last assignment of this member id, even if it has given the partitions up since. Each partition
+    /// has the number of its period of ownership; see [`Member::told`].
     former: BTreeMap<i32, u64>,
     /// When its next heartbeat is due.
     beat_at: Duration,
@@ -187,8 +187,8 @@ impl Member {
         self.modern = modern::State::default();
     }
 
-    /// Records a new assignment, from the response to a request sent at `asked`. With `goes_on`,
-    /// partitions that it already had keep their reign, so a commit still in flight may count.
+    /// Records a new assignment, from the response to a request sent at `asked`. With `goes_on`, partitions
+    /// that it already had stay in the same period of ownership, so a commit still in flight remains valid.
     fn told(&mut self, topic: Uuid, asked: Duration, partitions: &BTreeSet<i32>, goes_on: bool) {
         let former = std::mem::take(&mut self.former);
         for partition in partitions {
@@ -213,7 +213,8 @@ impl Member {
         self.beat_at = self.client.scene.now() + self.crew.pace.beat;
     }
 
-    /// Records that the member was still in the group, if only a known member gets this code.
+    /// Records that the member was still in the group, if the coordinator returns `code` only to known
+    /// members.
     fn note_if_still_member(&self, asked: Duration, code: Option<ErrorCode>) {
         use ErrorCode as E;
         if let Some(E::NONE | E::ILLEGAL_GENERATION | E::REBALANCE_IN_PROGRESS) = code {

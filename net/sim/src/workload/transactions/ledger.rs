@@ -70,8 +70,9 @@ impl Ledger {
         }
     }
 
-    /// Checks everything that `read_committed` consumers see, by partition, once no transaction is
-    /// open. Unknown outcomes are fixed to what is seen now.
+    /// Checks everything that `read_committed` consumers see, by partition, once no transaction is open. A
+    /// transaction whose outcome was unknown counts from now on as committed if it is visible, and otherwise
+    /// as aborted.
     pub(super) fn settle(&self, seen: &BTreeMap<i32, Vec<u64>>) -> Vec<String> {
         let mut wrong = Vec::new();
         for (number, entry) in (0..).zip(&mut *self.entries.borrow_mut()) {

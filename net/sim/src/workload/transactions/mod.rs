@@ -121,7 +121,8 @@ impl Client {
         let mut written = BTreeMap::new();
         for _ in 0..self.rng.between(1, 3) {
             let some: Vec<i32> = (0..PARTITIONS).filter(|_| !self.rng.one_in(3)).collect();
-            // Each leader gets a request of its own.
+            // In a cluster, send one request per partition, because the partitions may have different
+            // leaders.
             let at_once = if self.scene.is_alone() { some.len() } else { 1 };
             for some in some.chunks(at_once.max(1)) {
                 self.write(topic, id, identity, number, some, &mut written).await?;

@@ -3,7 +3,8 @@
 use crate::primitives::Uuid;
 use crate::schema::wire;
 
-// A key may serve several record types; it is declared with the first of them.
+// Several record types may share one key layout. Such a key is declared with the number of the first of those
+// types.
 wire! {
     /// The key of a record about a consumer group.
     record ConsumerGroupKey 3, 0..=0, flexible never {
