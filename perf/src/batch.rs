@@ -92,7 +92,8 @@ impl BatchBuilder {
         }
         let (producer_id, producer_epoch) = self.identity;
         let base_sequence = if producer_id < 0 { -1 } else { base_sequence };
-        let length = i32::try_from(self.bytes.len() - 12).context("a batch is below 2 GiB")?;
+        let length =
+            i32::try_from(self.bytes.len() - 12).context("a batch must be smaller than 2 GiB")?;
         let bytes = &mut self.bytes;
         put(bytes, 8, &length.to_be_bytes());
         put(bytes, 12, &(-1_i32).to_be_bytes());

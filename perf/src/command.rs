@@ -463,7 +463,7 @@ fn saturate(args: &SaturateArgs) -> Result<()> {
             print!("{}", table::run(&result));
             Ok(())
         }
-        None => bail!("no rate keeps the bound"),
+        None => bail!("no tested rate met the latency bound"),
     }
 }
 

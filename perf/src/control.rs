@@ -183,7 +183,7 @@ impl Control {
             .map(|(name, value)| CreatableTopicConfig { name, value: Some(value) })
             .collect();
         let assignments: [CreatableReplicaAssignment<'_>; 0] = [];
-        let partitions = i32::try_from(topic.partitions).context("that many partitions")?;
+        let partitions = i32::try_from(topic.partitions).context("too many partitions")?;
         let wanted = [CreatableTopic {
             name,
             num_partitions: partitions,
@@ -234,7 +234,7 @@ impl Control {
         let mut brokers = HashMap::new();
         for broker in &answer.brokers {
             let address = access.resolve(broker.host, u16::try_from(broker.port)?);
-            brokers.insert(broker.node_id, address.context("a broker without address")?);
+            brokers.insert(broker.node_id, address.context("a broker has no usable address")?);
         }
         let topic =
             answer.topics.first().context("the broker's response has no entry for the topic")?;
@@ -243,7 +243,7 @@ impl Control {
         for partition in &topic.partitions {
             check(partition.error_code, name)?;
             let place = leaders.get_mut(usize::try_from(partition.partition_index)?);
-            *place.context("a partition number beyond the count")? =
+            *place.context("a partition index exceeds the partition count")? =
                 brokers.get(&partition.leader_id).copied();
         }
         let leaders: Option<Vec<_>> = leaders.into_iter().collect();
@@ -285,7 +285,7 @@ impl Control {
             match ErrorCode(code) {
                 code if code.is_ok() => {
                     let address = access.resolve(host, u16::try_from(port)?);
-                    return address.context("a coordinator without address");
+                    return address.context("the coordinator has no usable address");
                 }
                 code if code.is_retriable() && Instant::now() < deadline => {
                     std::thread::sleep(Duration::from_millis(100));

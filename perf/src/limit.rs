@@ -170,7 +170,7 @@ fn loopback_round_trips(span: Duration) -> Result<Limit> {
     }
     let seconds = started.elapsed().as_secs_f64();
     drop(near);
-    let cpu_s = echo.join().map_err(|_| anyhow!("the echo panicked"))?;
+    let cpu_s = echo.join().map_err(|_| anyhow!("the echo server's thread panicked"))?;
     let per_s = latency.len() as f64 / seconds;
     Ok(Limit {
         what: format!("{ROUND_TRIP}, {ROUND_TRIP_BYTES} B"),

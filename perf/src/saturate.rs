@@ -31,7 +31,8 @@ impl FromStr for Bound {
     type Err = anyhow::Error;
 
     fn from_str(text: &str) -> Result<Self> {
-        let (name, limit) = text.split_once('<').context("a bound looks like p99<10ms")?;
+        let (name, limit) =
+            text.split_once('<').context("a latency bound must have the form p99<10ms")?;
         let percentile = match name.trim() {
             "p50" => Percentile::P50,
             "p90" => Percentile::P90,
@@ -78,8 +79,11 @@ pub fn search(
     mut seen: impl FnMut(f64, &RunResult, bool),
 ) -> Result<Option<(f64, RunResult)>> {
     let first = workload.produce.first().and_then(|load| load.rate);
-    let first = first.context("a search starts at the rate of the first produce load")?;
-    ensure!(workload.produce.len() == 1, "a search varies the one produce load of a workload");
+    let first = first.context("the produce load needs a rate, at which the search starts")?;
+    ensure!(
+        workload.produce.len() == 1,
+        "the workload must have exactly one produce load, whose rate the search varies"
+    );
     let mut try_rate = |rate: f64| -> Result<(bool, RunResult)> {
         let mut workload = workload.clone();
         workload.produce[0].rate = Some(rate);

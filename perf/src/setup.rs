@@ -314,7 +314,8 @@ fn list_bounds(control: &mut Control, topic: &TopicView) -> Result<Result<Bounds
                     return Ok(Err(ErrorCode(part.error_code)));
                 }
                 let place = list.get_mut(part.partition_index as usize);
-                *place.context("an offset of a partition that does not exist")? = part.offset;
+                *place.context("ListOffsets returned a partition that does not exist")? =
+                    part.offset;
             }
         }
     }

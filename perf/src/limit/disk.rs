@@ -180,7 +180,7 @@ impl TestFile {
         for groups in GROUPS.iter().copied().filter(|groups| *groups <= commit.requests) {
             let requests = commit.requests / groups;
             let block = (requests * commit.bytes).next_multiple_of(ALIGNMENT);
-            ensure!(block <= FILE_BYTES, "{commit} is more than the file that is written");
+            ensure!(block <= FILE_BYTES, "{commit} does not fit into the test file");
             let case = case(block, groups, Action::WriteAndSync);
             let limit = self.measure(&case, span / GROUPS.len() as u32)?;
             let per_s = limit.per_s * requests as f64;
@@ -219,7 +219,8 @@ impl TestFile {
         };
         // SAFETY: the buffer and the file live until `measure` returns, which is after every
         // operation has completed or the ring, dropped first on an error, has been torn down.
-        unsafe { ring.submission().push_multiple(&entries) }.context("a ring with room")?;
+        unsafe { ring.submission().push_multiple(&entries) }
+            .context("the io_uring submission queue is full")?;
         Ok(())
     }
 }

@@ -203,7 +203,7 @@ impl Load for RawProduce {
         })?;
         anyhow::ensure!(
             seen == partitions,
-            "{partitions} partitions were written, {seen} answered"
+            "{partitions} partitions were written, but the response has {seen}"
         );
         let records = (partitions - failed) * u64::from(self.plan.mold.records);
         let bytes = (partitions - failed) * self.plan.mold.bytes as u64;

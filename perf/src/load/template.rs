@@ -86,7 +86,7 @@ impl BatchTemplate {
             let at = builder.push(None, load.record.len());
             noise.fill(&mut builder.bytes_mut()[at..at + load.record.len()]);
         }
-        let records = u32::try_from(builder.count()).context("that many records")?;
+        let records = u32::try_from(builder.count()).context("too many records for one batch")?;
         let mut bytes = builder.finish(Codec::None, 0)?;
         let batch = next_batch(&mut &bytes[..])?.context("a whole batch")?;
         let (stamp_at, _) = batch.first_value().context("an uncompressed batch")?;
@@ -231,7 +231,7 @@ impl FetchTemplate {
         for i in 0..partitions.len() {
             let mark = (OFFSET_MARK | i as i64).to_be_bytes();
             let found = own[from..].windows(8).position(|window| window == mark);
-            let at = from + found.context("the offset's place in a Fetch request")?;
+            let at = from + found.context("cannot find the offset field in the Fetch request")?;
             offsets_at.push(at);
             from = at + 8;
         }

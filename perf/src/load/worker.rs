@@ -292,7 +292,7 @@ fn matching(flight: Option<Flight>, answer: &[u8]) -> Result<Flight> {
     let named = answer.first_chunk().map(|id| i32::from_be_bytes(*id));
     anyhow::ensure!(
         named == Some(flight.correlation),
-        "answers are out of order: request {} was answered with {named:?}",
+        "responses are out of order: request {} got the correlation id {named:?}",
         flight.correlation
     );
     Ok(flight)

@@ -123,7 +123,7 @@ impl Node {
     /// Sends a signal and waits for the process to exit.
     pub(super) fn end(&mut self, signal: Signal) -> Result<()> {
         let pid = i32::try_from(self.child.id()).ok().and_then(Pid::from_raw);
-        kill_process(pid.context("a child has a process id")?, signal)?;
+        kill_process(pid.context("the started process has no valid process id")?, signal)?;
         let asked = Instant::now();
         while self.child.try_wait()?.is_none() {
             if asked.elapsed() > STOP_LIMIT {

@@ -25,7 +25,8 @@ pub(super) fn cluster(nodes: &[String], port: u16) -> Result<Vec<Option<Member>>
     if nodes.len() < 2 {
         return Ok(vec![None; nodes.len()]);
     }
-    let controller_port = port.checked_add(1).context("controllers need the port after --port")?;
+    let controller_port =
+        port.checked_add(1).context("--port is too high: controllers listen on the next port")?;
     let count = if nodes.len() < 3 { 1 } else { 3 };
     let voter = |(id, node): (i32, &String)| format!("{id}@{}:{controller_port}", host(node));
     let voters: Vec<_> = (1..).zip(nodes).take(count).map(voter).collect();
@@ -63,7 +64,7 @@ pub(super) fn next_member(dir: &Path) -> Result<Option<Member>> {
         if let Some(last) = &last {
             ensure!(
                 last.cluster_id == cluster_id,
-                "{} is of another cluster than the other settings there; move it elsewhere",
+                "{} belongs to a different cluster than the other settings there; move it elsewhere",
                 path.display()
             );
         }

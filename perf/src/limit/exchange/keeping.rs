@@ -64,7 +64,7 @@ impl Keeper {
         let most = most.next_multiple_of(ALIGNMENT);
         if let Way::Ring(_, part) = &way {
             let room = part.len();
-            ensure!(most <= room, "{most} B of requests are more than the {room} B for them");
+            ensure!(most <= room, "{most} B of requests do not fit into the buffer of {room} B");
         }
         Ok(Self {
             ring: IoUring::new(RING_ENTRIES)?,
@@ -85,7 +85,7 @@ impl Keeper {
     /// The buffer for the next received bytes, at most `most` long.
     pub(super) fn room(&mut self, most: usize) -> Result<&mut [u8]> {
         let left = self.most - self.came.len();
-        ensure!(left > 0, "more requests came than are sent before an answer");
+        ensure!(left > 0, "more unanswered requests arrived than the load may have in flight");
         Ok(&mut self.memory.as_mut_slice()[self.came.end..][..most.min(left)])
     }
 
@@ -155,7 +155,7 @@ impl Keeper {
                 ended.map(|ended| self.logging.swap_remove(ended).len())
             };
             let written = done.result() as usize;
-            ensure!(asked == Some(written), "the disk took {written} B of a write of {asked:?}");
+            ensure!(asked == Some(written), "the disk wrote only {written} B of {asked:?}");
         }
         let ended = self.writing.iter().take_while(|(_, ended)| *ended).count();
         self.writing.drain(..ended);
