@@ -92,7 +92,8 @@ impl BatchBuilder {
         }
         let (producer_id, producer_epoch) = self.identity;
         let base_sequence = if producer_id < 0 { -1 } else { base_sequence };
-        let length = i32::try_from(self.bytes.len() - 12).context("a batch is below 2 GiB")?;
+        let length =
+            i32::try_from(self.bytes.len() - 12).context("a batch must be smaller than 2 GiB")?;
         let bytes = &mut self.bytes;
         put(bytes, 8, &length.to_be_bytes());
         put(bytes, 12, &(-1_i32).to_be_bytes());
@@ -236,7 +237,7 @@ impl CrcPatch {
         result
     }
 
-    /// What to xor to the checksum when the bytes change by `difference` (old xor new).
+    /// The value to xor into the checksum when the bytes change by `difference` (old xor new).
     pub(crate) fn change(&self, difference: &[u8]) -> u32 {
         self.apply(state_after(0, difference))
     }

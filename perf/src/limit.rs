@@ -63,8 +63,8 @@ pub fn measure(folder: &Path, span: Duration) -> Limits {
     measure_for(&small, 1, folder, span)
 }
 
-/// Like [`measure`], but with the request patterns of these workloads instead of the default small
-/// requests. `threads` threads generate the load.
+/// Like [`measure`], but with the request patterns of these workloads instead of the default small requests.
+/// The load runs on `threads` threads.
 pub(crate) fn measure_for(
     workloads: &[Workload],
     threads: usize,
@@ -170,7 +170,7 @@ fn loopback_round_trips(span: Duration) -> Result<Limit> {
     }
     let seconds = started.elapsed().as_secs_f64();
     drop(near);
-    let cpu_s = echo.join().map_err(|_| anyhow!("the echo panicked"))?;
+    let cpu_s = echo.join().map_err(|_| anyhow!("the echo server's thread panicked"))?;
     let per_s = latency.len() as f64 / seconds;
     Ok(Limit {
         what: format!("{ROUND_TRIP}, {ROUND_TRIP_BYTES} B"),

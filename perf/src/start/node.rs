@@ -123,7 +123,7 @@ impl Node {
     /// Sends a signal and waits for the process to exit.
     pub(super) fn end(&mut self, signal: Signal) -> Result<()> {
         let pid = i32::try_from(self.child.id()).ok().and_then(Pid::from_raw);
-        kill_process(pid.context("a child has a process id")?, signal)?;
+        kill_process(pid.context("the started process has no valid process id")?, signal)?;
         let asked = Instant::now();
         while self.child.try_wait()?.is_none() {
             if asked.elapsed() > STOP_LIMIT {
@@ -196,7 +196,7 @@ pub(crate) const CLUSTER: &str = "b2RyYWRlay1wZXJmLXJ1bg";
 const CONTROLLER: &str = "CONTROLLER";
 /// The first controller's node id, far above the brokers' ids.
 pub(crate) const CONTROLLER_ID: usize = 1000;
-/// A JVM needs seconds to start, and many on a busy machine.
+/// The startup timeout. A JVM needs seconds to start, and much longer on a busy machine.
 const START_LIMIT: Duration = Duration::from_secs(120);
 const STOP_LIMIT: Duration = Duration::from_secs(60);
 

@@ -25,7 +25,8 @@ use crate::limit::disk::{ALIGNMENT, Aligned, TestFile};
 pub(super) enum Way {
     /// By a synced write to the log.
     Log,
-    /// By a synced write to a part of a file that is reused in a ring, and to the log later.
+    /// By a synced write to a preallocated part of a file that is reused circularly. The log is written
+    /// later.
     Ring(Arc<TestFile>, Range<usize>),
 }
 
@@ -46,7 +47,7 @@ pub(super) struct Keeper {
     writing: VecDeque<(Range<usize>, bool)>,
     /// The maximum number of concurrent synced writes.
     at_a_time: usize,
-    /// The position of the next write, relative to the start of the ring's part of the file.
+    /// The position of the next synced write, relative to the start of the circular part of the file.
     next: usize,
     /// Range that is durable, or about to be, and not written to the log yet.
     pending: Range<usize>,
@@ -57,12 +58,13 @@ pub(super) struct Keeper {
 }
 
 impl Keeper {
-    /// A keeper for at most `most` received bytes that are not durable yet. It owns `log`.
+    /// Creates a writer that appends to `log`. At most `most` received bytes may be waiting to become
+    /// durable.
     pub(super) fn new(way: Way, at_a_time: usize, log: TestFile, most: usize) -> Result<Self> {
         let most = most.next_multiple_of(ALIGNMENT);
         if let Way::Ring(_, part) = &way {
             let room = part.len();
-            ensure!(most <= room, "{most} B of requests are more than the {room} B for them");
+            ensure!(most <= room, "{most} B of requests do not fit into the buffer of {room} B");
         }
         Ok(Self {
             ring: IoUring::new(RING_ENTRIES)?,
@@ -83,7 +85,7 @@ impl Keeper {
     /// The buffer for the next received bytes, at most `most` long.
     pub(super) fn room(&mut self, most: usize) -> Result<&mut [u8]> {
         let left = self.most - self.came.len();
-        ensure!(left > 0, "more requests came than are sent before an answer");
+        ensure!(left > 0, "more unanswered requests arrived than the load may have in flight");
         Ok(&mut self.memory.as_mut_slice()[self.came.end..][..most.min(left)])
     }
 
@@ -153,7 +155,7 @@ impl Keeper {
                 ended.map(|ended| self.logging.swap_remove(ended).len())
             };
             let written = done.result() as usize;
-            ensure!(asked == Some(written), "the disk took {written} B of a write of {asked:?}");
+            ensure!(asked == Some(written), "the disk wrote only {written} B of {asked:?}");
         }
         let ended = self.writing.iter().take_while(|(_, ended)| *ended).count();
         self.writing.drain(..ended);
@@ -193,7 +195,8 @@ impl AsFd for Keeper {
 }
 
 const RING_ENTRIES: u32 = 64;
-/// Larger than the CPU caches, like the memory from which a broker serves consumers.
+/// The size of the request buffer: larger than the CPU caches, like the memory from which a broker serves
+/// consumers.
 const MEMORY_BYTES: usize = 64 << 20;
 /// The minimum size of a log write, large enough to be efficient.
 const LOG_WRITE_BYTES: usize = 256 << 10;
