@@ -90,11 +90,11 @@ use crate::cache::SegmentUid;
 use crate::error::LogError;
 use crate::ids::Offset;
 use crate::producer::{AppendPlan, ProducerStates};
-use crate::rt::sim::Plant;
 use crate::waiters::FifoLock;
 use appender::{Appender, Progress};
 use config::TopicConfig;
 use site::Site;
+use wire::plant::Plant;
 use wire::primitives::Uuid;
 
 /// One partition's log.

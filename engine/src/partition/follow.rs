@@ -8,6 +8,8 @@ use std::future::Future;
 use std::ops::Range;
 use std::rc::Rc;
 
+use wire::plant::Plant;
+
 use super::read::ReadBound;
 use super::role::{Following, Role};
 use super::state::Offsets;
@@ -19,7 +21,6 @@ use crate::buf::Slice;
 use crate::error::FollowError;
 use crate::ids::{LeaderEpoch, Offset};
 use crate::log::{EpochEnd, Load};
-use crate::rt::sim::Plant;
 
 /// The state of the leader's log, from a fetch response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

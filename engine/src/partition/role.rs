@@ -9,11 +9,12 @@
 
 use std::rc::Rc;
 
+use wire::plant::Plant;
+
 use super::Partition;
 use super::state::Leadership;
 use crate::error::{AppendError, EpochHeld};
 use crate::ids::{LeaderEpoch, Offset};
-use crate::rt::sim::Plant;
 
 /// The parameters of a new leadership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,12 +2,13 @@
 
 use std::rc::Rc;
 
+use wire::plant::Plant;
+
 use super::Partition;
 use super::read::ReadBound;
 use super::role::{AckLimit, Role};
 use crate::error::LogError;
 use crate::ids::{LeaderEpoch, Offset};
-use crate::rt::sim::Plant;
 
 /// The leadership of this broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -15,6 +15,8 @@
 
 use std::{future::Future, io, net::SocketAddr, path::Path, rc::Rc, time::Duration};
 
+use wire::plant::Plant;
+
 use crate::ids::CoreId;
 
 mod dma;
@@ -178,7 +180,7 @@ impl Rt {
     /// Whether a simulation has planted this bug; never on a real node.
     #[inline]
     #[must_use]
-    pub fn planted(&self, plant: sim::Plant) -> bool {
+    pub fn planted(&self, plant: Plant) -> bool {
         match &self.0 {
             RtForm::Real(_) => false,
             RtForm::Sim(core) => core.planted(plant),

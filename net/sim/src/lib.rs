@@ -15,7 +15,7 @@
 //! The same seed and options give the same history, down to the last scheduling decision, which
 //! [`Outcome::hash`] confirms. A failure names its seed, and [`replay_command`] replays it with a
 //! full trace. Planted bugs show that the invariants catch real faults; see
-//! [`engine::rt::sim::Plant`].
+//! [`Plant`].
 //!
 //! To add an invariant, see `invariants`. To add a fault, see [`Fault`], `run` and `cluster::harm`.
 //! To add a client, see `workload`.
@@ -33,7 +33,8 @@ mod run;
 mod workload;
 
 pub use campaign::{Summary, campaign, replay_command};
-pub use engine::rt::sim::{Plant, present};
+pub use engine::rt::sim::present;
 pub use faults::Fault;
 pub use history::Violation;
 pub use run::{Options, Outcome, run};
+pub use wire::plant::Plant;

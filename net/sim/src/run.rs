@@ -12,7 +12,8 @@ use std::time::Duration;
 
 use engine::ids::CoreId;
 use engine::rt::Rt;
-use engine::rt::sim::{Crash, LinkOptions, NodeId, Plant, SimOptions, World};
+use engine::rt::sim::{Crash, LinkOptions, NodeId, SimOptions, World};
+use wire::plant::Plant;
 
 use crate::cluster;
 use crate::faults::{self, Fault};

@@ -13,11 +13,11 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use engine::ids::BrokerId;
-use engine::rt::sim::Plant;
 use replication::controller::directories::AssignDirectories;
 use replication::cores::PartitionKey;
 use replication::image::directory::LOST;
 use replication::image::{Image, Partition};
+use wire::plant::Plant;
 use wire::primitives::Uuid;
 
 use super::Broker;

@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use engine::ids::{BrokerId, CoreId};
 use engine::partition::Partition;
-use engine::rt::sim::Plant;
 use futures_util::future::{Either, join_all, select};
 use replication::controller::recovery::{Integrity, LogEnd};
 use replication::cores::PartitionKey;
 use replication::image;
+use wire::plant::Plant;
 
 use super::Broker;
 use super::BrokerCore;

@@ -11,10 +11,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use config::Durability;
-use engine::rt::sim::Plant;
 use replication::controller::brokers::RegisterBroker;
 use replication::fact::Fact;
 use replication::image::{self, Image};
+use wire::plant::Plant;
 
 use super::{Broker, directories, epoch_file, publish, unsupported};
 use crate::boot_error::BootError;

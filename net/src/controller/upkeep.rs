@@ -4,8 +4,8 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use engine::rt::sim::Plant;
 use replication::controller::{Controller, Decision, Turn};
+use wire::plant::Plant;
 
 use super::ActiveController;
 use crate::core::deadlines::millis;

@@ -29,14 +29,12 @@ use std::rc::Rc;
 
 use config::Config;
 use coordinator::Memory;
-use coordinator::group::{
-    Assignor, ConsumerSettings, GroupSettings, MigrationPolicy, PlantedBug, Shard,
-};
+use coordinator::group::{Assignor, ConsumerSettings, GroupSettings, MigrationPolicy, Shard};
 use engine::compress::{Codec, Compression};
 use engine::partition::Partition;
 use engine::rt::Rt;
-use engine::rt::sim::Plant;
 use replication::cores::PartitionKey;
+use wire::plant::Plant;
 use wire::primitives::Uuid;
 
 pub(crate) use self::host::Host;
@@ -165,20 +163,12 @@ fn cut_off_check(core: &Rc<CoordinatorCore>, partition: &Partition) -> Box<dyn F
 }
 
 /// The bug that a simulation has planted in groups.
-fn planted(rt: &Rt) -> Option<PlantedBug> {
-    let all = [
-        (Plant::StaleCommits, PlantedBug::StaleCommits),
-        (Plant::EarlyHandover, PlantedBug::EarlyHandover),
-        (Plant::ForgottenGenerations, PlantedBug::ForgottenGenerations),
-    ];
-    all.into_iter().find(|(plant, _)| rt.planted(*plant)).map(|(_, bug)| bug)
+fn planted(rt: &Rt) -> Option<Plant> {
+    let all = [Plant::StaleCommits, Plant::EarlyHandover, Plant::ForgottenGenerations];
+    all.into_iter().find(|plant| rt.planted(*plant))
 }
 
-fn settings(
-    config: &Config,
-    partition: &Partition,
-    plant: Option<PlantedBug>,
-) -> Rc<GroupSettings> {
+fn settings(config: &Config, partition: &Partition, plant: Option<Plant>) -> Rc<GroupSettings> {
     let timeout = |ms: i64| i32::try_from(ms).unwrap_or(i32::MAX);
     let assignors = config.group_consumer_assignors.iter();
     Rc::new(GroupSettings {

@@ -8,8 +8,8 @@
 use std::collections::BTreeMap;
 
 use engine::ids::BrokerId;
-use engine::rt::sim::Plant;
 use replication::quorum::{Known, VoterEndpoint};
+use wire::plant::Plant;
 
 use super::MetadataReplica;
 use super::leader_address::LeaderAddress;

@@ -8,12 +8,12 @@
 use std::rc::Rc;
 
 use engine::ids::{LeaderEpoch, Offset};
-use engine::rt::sim::Plant;
 use replication::controller::{DecidedBatch, Decision};
 use replication::fact::Fact;
 use replication::image::BatchInfo;
 use replication::quorum::Event;
 use replication::record::BatchPlace;
+use wire::plant::Plant;
 
 use super::MetadataReplica;
 use super::uncommitted::{Batch, Proposal};

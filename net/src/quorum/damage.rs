@@ -14,8 +14,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use engine::ids::{LeaderEpoch, Offset};
-use engine::rt::sim::Plant;
 use replication::quorum::Loss;
+use wire::plant::Plant;
 
 use super::files::{BlankMark, MetaFiles, failed};
 use super::replay::Replayed;

@@ -39,7 +39,6 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use engine::ids::{BrokerId, LeaderEpoch, Offset};
-use engine::rt::sim::Plant;
 use futures_util::lock::Mutex;
 use replication::fact::Fact;
 use replication::image::{BatchInfo, Image, Loader};
@@ -47,6 +46,7 @@ use replication::quorum::{
     Answer, Effect, ElectionState, Event, Loss, Quorum, QuorumDescription, QuorumOptions, State,
 };
 use replication::record::{self, BatchPlace, ControlRecord};
+use wire::plant::Plant;
 
 use self::applied::EffectWaiters;
 pub(crate) use self::applied::Finish;

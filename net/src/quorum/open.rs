@@ -6,8 +6,8 @@ use std::rc::Rc;
 use engine::error::OpenError;
 use engine::ids::{LeaderEpoch, Offset, PartitionId, TopicId};
 use engine::partition::{Partition, PartitionSpec};
-use engine::rt::sim::Plant;
 use replication::quorum::{Loss, QuorumConfig};
+use wire::plant::Plant;
 use wire::primitives::Uuid;
 
 use super::files::{BlankMark, MetaFiles};

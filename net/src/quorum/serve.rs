@@ -8,10 +8,10 @@ use engine::error::ReadError;
 use engine::ids::{BrokerId, LeaderEpoch, Offset};
 use engine::partition::{EpochEnd, ReadBound, ReadSpec};
 use engine::rt::OpenMode;
-use engine::rt::sim::Plant;
 use replication::fact::{Fact, MetadataFetch};
 use replication::quorum::{Answer, Event, Fault, Known, Request, RequestId, SnapshotId};
 use wire::error_code::ErrorCode;
+use wire::plant::Plant;
 
 use super::MetadataReplica;
 use super::QuorumCore;

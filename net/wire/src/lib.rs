@@ -22,6 +22,7 @@ pub mod frame;
 pub mod header;
 pub mod list;
 pub mod msg;
+pub mod plant;
 pub mod primitives;
 pub mod record;
 pub mod schema;

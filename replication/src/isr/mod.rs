@@ -35,7 +35,7 @@ use std::time::Duration;
 
 use engine::ids::{BrokerId, LeaderEpoch, Offset, PartitionId, TopicId};
 use engine::partition::{AckLimit, Offsets, Shortage};
-use engine::rt::sim::Plant;
+use wire::plant::Plant;
 
 use self::check::Before;
 pub use self::follower::{Follower, FollowerFetch};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use engine::ids::{BrokerId, LeaderEpoch, Offset};
-use engine::rt::sim::Plant;
+use wire::plant::Plant;
 use wire::record::control::{KRaftVersionRecord, LeaderChangeMessage, LeaderChangeVoter};
 
 use super::messages::{Fault, Request};

@@ -47,7 +47,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use engine::ids::{BrokerId, LeaderEpoch, Offset};
-use engine::rt::sim::Plant;
+use wire::plant::Plant;
 use wire::primitives::Uuid;
 
 use self::blank::Blank;

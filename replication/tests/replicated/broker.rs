@@ -17,9 +17,9 @@ use engine::log::dir::{DirContents, DirState, LogDir, MetaProperties};
 use engine::log::journal::JournalLimits;
 use engine::partition::{FollowerSpec, LeaderSpec, Partition, PartitionSpec};
 use engine::rt::Rt;
-use engine::rt::sim::Plant;
 use replication::image::Image;
 use replication::isr::{Answer, Event, Isr, IsrSettings, Moment, Proposal};
+use wire::plant::Plant;
 use wire::primitives::Uuid;
 
 use crate::cluster::Cluster;

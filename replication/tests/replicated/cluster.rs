@@ -13,8 +13,9 @@ use engine::compress::Codecs;
 use engine::ids::{BrokerId, CoreId};
 use engine::partition::{Acks, AppendOptions, ReadBound, ReadSpec};
 use engine::rt::Rt;
-use engine::rt::sim::{Crash, DiskOptions, NodeId, Plant, SimOptions, World};
+use engine::rt::sim::{Crash, DiskOptions, NodeId, SimOptions, World};
 use futures_util::future::{Either, select};
+use wire::plant::Plant;
 
 use crate::broker::{self, Broker};
 use crate::desk::Desk;

@@ -7,8 +7,8 @@ use engine::buf::Slice;
 use engine::error::ReadError;
 use engine::ids::{BrokerId, LeaderEpoch, Offset};
 use engine::partition::{EpochEnd, LeaderLog, ReadBound, ReadSpec};
-use engine::rt::sim::Plant;
 use replication::isr::{Event, FollowerFetch};
+use wire::plant::Plant;
 
 use crate::broker::Broker;
 

@@ -15,7 +15,7 @@ mod history;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use engine::rt::sim::Plant;
+use wire::plant::Plant;
 
 fn number(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()

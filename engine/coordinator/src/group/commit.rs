@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use wire::plant::Plant;
 use wire::primitives::Uuid;
 
 use super::classic::Caller;
 use super::offsets::{Change, CommittedOffset, Offsets, entries};
 use super::out::{AfterAppend, Answer, fitting};
-use super::{GroupError, NAME_LEN_MAX, Now, PlantedBug, Shard, Ticket, TxnCommit};
+use super::{GroupError, NAME_LEN_MAX, Now, Shard, Ticket, TxnCommit};
 use crate::host::InTxn;
 
 /// An OffsetCommit request, from a member or from a client outside the group.
@@ -83,7 +84,7 @@ impl Shard {
         });
         match checked {
             None if request.generation >= 0 => return Err(GroupError::NotFound),
-            Some(Err(error)) if !self.settings.planted(PlantedBug::StaleCommits) => {
+            Some(Err(error)) if !self.settings.planted(Plant::StaleCommits) => {
                 return Err(error);
             }
             _ => {}

@@ -3,11 +3,12 @@
 
 use std::rc::Rc;
 
+use wire::plant::Plant;
 use wire::record::group::GroupRecord;
 
 use super::classic::Classic;
 use super::consumer::Consumer;
-use super::{Now, PlantedBug, Shard};
+use super::{Now, Shard};
 
 impl Shard {
     /// Applies one record. Loaded state is never rejected for lack of memory, because it was
@@ -25,7 +26,7 @@ impl Shard {
                 self.forget_if_vacant(&key.group);
             }
             GroupRecord::GroupMetadata(key, Some(mut value)) => {
-                if self.settings.planted(PlantedBug::ForgottenGenerations) {
+                if self.settings.planted(Plant::ForgottenGenerations) {
                     value.generation = 0;
                 }
                 let memory = Rc::clone(&self.memory);

@@ -24,7 +24,6 @@ mod migration;
 mod offsets;
 mod out;
 mod pattern;
-mod planted;
 mod subscription;
 #[cfg(test)]
 mod tests;
@@ -34,6 +33,8 @@ mod unserved;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
+
+use wire::plant::Plant;
 
 pub use self::assign::{Assignor, MemberToAssign, Partitions};
 pub use self::classic::{JoinRequest, Joined, JoinedMember, LeavingMember, SyncRequest, Synced};
@@ -50,7 +51,6 @@ pub use self::migration::MigrationPolicy;
 pub use self::offsets::CommittedOffset;
 pub use self::out::{Answer, Resolve};
 pub use self::pattern::{Pattern, PatternError};
-pub use self::planted::PlantedBug;
 pub use self::txn::TxnCommit;
 
 use self::classic::Classic;
@@ -83,11 +83,11 @@ pub struct GroupSettings {
     /// Settings for groups that use the consumer protocol (KIP-848).
     pub consumer: ConsumerSettings,
     /// A bug that a simulation has planted in the group coordinator; `None` on a real node.
-    pub plant: Option<PlantedBug>,
+    pub plant: Option<Plant>,
 }
 
 impl GroupSettings {
-    fn planted(&self, plant: PlantedBug) -> bool {
+    fn planted(&self, plant: Plant) -> bool {
         self.plant == Some(plant)
     }
 }

@@ -2,9 +2,11 @@
 
 use std::rc::Rc;
 
+use wire::plant::Plant;
+
 use super::metadata::{EPOCH_MAX, Metadata, TxnState};
 use super::waiting::Request;
-use super::{Now, PlantedBug, Producer, Protocol, Shard, Ticket, TxnError};
+use super::{Now, Producer, Protocol, Shard, Ticket, TxnError};
 
 /// An EndTxn request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -90,7 +92,7 @@ impl Shard {
             }
             Protocol::V2 => {}
         }
-        if self.settings.plant == Some(PlantedBug::UnfencedProducers) {
+        if self.settings.plant == Some(Plant::UnfencedProducers) {
             next.producer = known.metadata.producer;
         }
         self.change(now, id, next, None)

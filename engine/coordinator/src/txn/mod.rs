@@ -52,6 +52,8 @@ use std::fmt;
 use std::rc::Rc;
 use std::time::Duration;
 
+use wire::plant::Plant;
+
 pub use self::add::AddPartitions;
 pub use self::describe::{Filter, TransactionDescription, TransactionListing};
 pub use self::end::EndTxn;
@@ -125,16 +127,7 @@ pub struct TxnSettings {
     /// retry.
     pub patience: Duration,
     /// A bug that a simulation has planted; `None` on a real node.
-    pub plant: Option<PlantedBug>,
-}
-
-/// A planted bug in the transaction coordinator. A real broker has none of them.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum PlantedBug {
-    /// Markers are sent before the decision is durable.
-    EarlyMarkers,
-    /// A transaction is aborted without fencing its producer, which then writes the rest of it.
-    UnfencedProducers,
+    pub plant: Option<Plant>,
 }
 
 /// What the transaction coordinator needs to know about the cluster.
@@ -253,7 +246,7 @@ impl Shard {
         let reserved = if next.state == TxnState::Ongoing { DECISION_BYTES } else { 0 };
         let record = record.filter(|_| bytes.saturating_add(reserved) <= max);
         let Some(record) = record else { return Err(TxnError::TooLarge { bytes, max }) };
-        if next.state.is_ending() && self.settings.plant == Some(PlantedBug::EarlyMarkers) {
+        if next.state.is_ending() && self.settings.plant == Some(Plant::EarlyMarkers) {
             self.changed(now, id, next.clone());
         }
         let known = self.ids.entry(Rc::clone(id));

@@ -36,6 +36,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use wire::plant::Plant;
+
 pub(super) use self::device::Write;
 pub(super) use self::state::Growth;
 use self::state::{Mark, State, WriteInFlight};
@@ -45,7 +47,6 @@ use crate::buf::{BLOCK, Chunk};
 use crate::cache::{SegmentUid, Tail};
 use crate::cx::EngineCx;
 use crate::error::LogError;
-use crate::rt::sim::Plant;
 use crate::rt::{File, Instant};
 use crate::waiters::{Signal, Waiters};
 

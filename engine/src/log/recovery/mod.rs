@@ -23,6 +23,8 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::rc::Rc;
 
+use wire::plant::Plant;
+
 use super::epochs::EpochCache;
 use super::open::{Listing, LogSpec};
 use super::repair::recover::relearn_epochs;
@@ -32,7 +34,6 @@ use super::text;
 use crate::error::{LogError, OpenError};
 use crate::ids::Offset;
 use crate::producer::ProducerStates;
-use crate::rt::sim::Plant;
 
 /// What recovery did when a log was opened.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use std::io;
 use std::rc::Rc;
 
+use wire::plant::Plant;
+
 use super::{Leftover, Recovery, Start};
 use crate::buf::BLOCK;
 use crate::error::{LogError, OpenError};
@@ -13,7 +15,6 @@ use crate::log::aside::{self, Tail};
 use crate::log::open::Listing;
 use crate::log::segment::{Indexes, Segment};
 use crate::rt::File;
-use crate::rt::sim::Plant;
 
 impl Recovery<'_> {
     /// Reads everything from `start` on, and truncates the log at the first invalid data.

@@ -10,8 +10,10 @@ use std::{
     time::Duration,
 };
 
+use wire::plant::Plant;
+
 use super::{
-    NodeId, Plant, Shared,
+    NodeId, Shared,
     disk::Disks,
     sched::{EventKey, Later},
 };

@@ -21,13 +21,14 @@ use std::{
     time::Duration,
 };
 
+use wire::plant::Plant;
+
 use super::{Instant, Rt, RtForm, TaskPanicked, names::Names, rng::Rng};
 use crate::ids::CoreId;
 
 mod core;
 pub(super) mod disk;
 pub(super) mod net;
-mod plant;
 mod resolver;
 mod sched;
 #[cfg(test)]
@@ -36,7 +37,6 @@ mod tests;
 pub(super) use self::core::{Core, Timer};
 pub use disk::{Crash, DiskOp, DiskOptions};
 pub use net::LinkOptions;
-pub use plant::Plant;
 pub use resolver::ResolverOptions;
 pub use sched::present;
 use sched::{Later, Sched};

@@ -21,7 +21,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use engine::ids::BrokerId;
-use engine::rt::sim::{Crash, NodeId, Plant, SimOptions, World};
+use engine::rt::sim::{Crash, NodeId, SimOptions, World};
+use wire::plant::Plant;
 
 use self::members::Loss;
 use self::settings::Layout;

@@ -5,9 +5,9 @@ use std::rc::Rc;
 use engine::error::ReadError;
 use engine::ids::LeaderEpoch;
 use engine::partition::{ReadResult, ReadSpec};
-use engine::rt::sim::Plant;
 use futures_util::future::join_all;
 use wire::error_code::ErrorCode;
+use wire::plant::Plant;
 
 use crate::api::ApiCore;
 use crate::broker::leadership::{self, Access};

@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use engine::partition::Appended;
 use engine::rt::Instant;
-use engine::rt::sim::Plant;
 use futures_util::future::{Either, join_all, select};
 use replication::cores::PartitionKey;
 use wire::error_code::ErrorCode;
+use wire::plant::Plant;
 
 use super::Begun;
 use crate::api::ApiCore;

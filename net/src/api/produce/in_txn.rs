@@ -9,9 +9,9 @@ use std::rc::Rc;
 use coordinator::txn::{Producer, Protocol};
 use engine::batch::BatchHeader;
 use engine::partition::{Acks, TxnCheck};
-use engine::rt::sim::Plant;
 use futures_util::future::join_all;
 use wire::error_code::ErrorCode;
+use wire::plant::Plant;
 
 use super::{Begun, append, append_now, options, writable};
 use crate::api::ApiCore;

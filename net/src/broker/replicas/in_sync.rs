@@ -9,12 +9,12 @@ use std::time::Duration;
 
 use engine::ids::{BrokerId, LeaderEpoch, Offset};
 use engine::partition::{LeaderSpec, Partition};
-use engine::rt::sim::Plant;
 use engine::rt::{Instant, Map, Rt};
 use replication::cores::PartitionKey;
 use replication::image::{self, Image};
 use replication::isr::outbox::Outbox;
 use replication::isr::{Event, Follower, FollowerFetch, Isr, IsrSettings, Moment, first_acks};
+use wire::plant::Plant;
 
 use crate::broker::BrokerCore;
 use crate::calls::fetch::{FetchPart, FetchingReplica};

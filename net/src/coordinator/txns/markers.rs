@@ -11,10 +11,10 @@ use std::rc::Rc;
 use coordinator::host::TxnEnd;
 use coordinator::txn::{Marker, MarkerOutcome, WriteMarkers};
 use engine::ids::{CoreId, PartitionId};
-use engine::rt::sim::Plant;
 use futures_util::future::join_all;
 use replication::cores::PartitionKey;
 use wire::error_code::ErrorCode;
+use wire::plant::Plant;
 
 use super::remote;
 use crate::calls::transactions::{MarkPartitions, MarkerPart};

@@ -21,11 +21,11 @@ use std::time::Duration;
 use config::Config;
 use coordinator::Memory;
 use coordinator::host::Now;
-use coordinator::txn::{PlantedBug, Shard, TxnSettings, WriteMarkers};
+use coordinator::txn::{Shard, TxnSettings, WriteMarkers};
 use engine::compress::{Codec, Compression};
 use engine::partition::Partition;
 use engine::rt::Rt;
-use engine::rt::sim::Plant;
+use wire::plant::Plant;
 
 use self::cluster_view::ClusterView;
 pub(crate) use self::remote::add_partitions as add_partitions_remotely;
@@ -134,7 +134,7 @@ impl Hosted for Shard {
     }
 }
 
-fn settings(config: &Config, partition: &Partition, plant: Option<PlantedBug>) -> Rc<TxnSettings> {
+fn settings(config: &Config, partition: &Partition, plant: Option<Plant>) -> Rc<TxnSettings> {
     Rc::new(TxnSettings {
         timeout_ms_max: i32::try_from(config.transaction_max_timeout_ms).unwrap_or(i32::MAX),
         expiration_ms: config.transactional_id_expiration_ms,
@@ -145,8 +145,8 @@ fn settings(config: &Config, partition: &Partition, plant: Option<PlantedBug>) -
 }
 
 /// The bug that a simulation has planted in transactions.
-fn planted(rt: &Rt) -> Option<PlantedBug> {
-    rt.planted(Plant::UnfencedProducers).then_some(PlantedBug::UnfencedProducers)
+fn planted(rt: &Rt) -> Option<Plant> {
+    rt.planted(Plant::UnfencedProducers).then_some(Plant::UnfencedProducers)
 }
 
 /// How long a client may wait for a record to be committed; the same as for groups.

@@ -3,6 +3,7 @@
 
 use std::rc::Rc;
 
+use wire::plant::Plant;
 use wire::primitives::Uuid;
 
 use super::member::{MEMBER_BYTES, Member, PartitionEpochs, Phase, Profile, same_partitions};
@@ -12,7 +13,7 @@ use crate::group::assign::{Assignor, Partitions};
 use crate::group::commit::check_name;
 use crate::group::migration::PendingTombstones;
 use crate::group::out::{Answer, entries};
-use crate::group::{GroupError, GroupSettings, Now, PlantedBug, Shard, Ticket};
+use crate::group::{GroupError, GroupSettings, Now, Shard, Ticket};
 
 /// Partitions by topic id.
 pub type OwnedPartitions = Vec<(Uuid, Vec<i32>)>;
@@ -436,7 +437,7 @@ impl Consumer {
         subscribed_anew: bool,
     ) {
         let member = &self.members[id];
-        let hands_over_early = cx.settings.planted(PlantedBug::EarlyHandover);
+        let hands_over_early = cx.settings.planted(Plant::EarlyHandover);
         let next = Step {
             owned,
             target: self.targets.get(id),

@@ -16,7 +16,9 @@ use std::{
     time::Duration,
 };
 
-use super::{Core, Later, Plant};
+use wire::plant::Plant;
+
+use super::{Core, Later};
 use crate::rt::file::FileForm;
 use crate::rt::{DMA_ALIGN, DirEntry, DmaBuf, File, OpenMode, Space, rng::Rng};
 

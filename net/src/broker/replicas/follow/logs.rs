@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use engine::partition::Partition;
 use engine::rt::Instant;
-use engine::rt::sim::Plant;
 use replication::cores::PartitionKey;
 use replication::fact::Fact;
 use replication::fetcher::{LogState, Logs, SyncId, SyncWait};
+use wire::plant::Plant;
 
 use crate::core::Core;
 use crate::core::replica_throttle::{ReplicaThrottle, Side};

@@ -1,7 +1,11 @@
 //! Bugs to plant, so that a simulation can show that it would find them.
 //!
 //! Disk bugs are implemented in the simulated disk. The engine and the node check for theirs with
-//! [`crate::rt::Rt::planted`], which is always false on a real node.
+//! `Rt::planted`, which is always false on a real node. State machines have no runtime, so they get
+//! theirs in their settings.
+//!
+//! This is no part of the protocol. It is here because `wire` is the only crate that both the engine
+//! and the coordinators depend on.
 
 use std::fmt;
 
@@ -46,6 +50,9 @@ pub enum Plant {
     UnguardedTransactions,
     /// A transaction is aborted without fencing its producer, which then continues to write.
     UnfencedProducers,
+    /// Markers are sent before the decision is durable. Only the transaction coordinator's own
+    /// model test plants this.
+    EarlyMarkers,
     /// A follower does not truncate records that its leader lacks.
     SkippedTruncation,
     /// A leader adds a replica to the ISR although it lacks acknowledged records.
@@ -96,7 +103,7 @@ impl Plant {
         Self::UnreportedFailure,
     ];
 
-    /// All bugs that show on a single node.
+    /// All bugs that the simulator finds on a single node.
     pub const ALL: [Self; 19] = [
         Self::SkippedSync,
         Self::EarlySync,
@@ -142,6 +149,7 @@ impl fmt::Display for Plant {
             Self::LostMarkers => "lost-markers",
             Self::UnguardedTransactions => "unguarded-transactions",
             Self::UnfencedProducers => "unfenced-producers",
+            Self::EarlyMarkers => "early-markers",
             Self::SkippedTruncation => "skipped-truncation",
             Self::EarlyIsr => "early-isr",
             Self::UnsyncedFetch => "unsynced-fetch",
