@@ -9,8 +9,7 @@
 //! The folders are layers, and `tidy` checks which may import which.
 //!
 //! - [`node`]: startup and shutdown, on real or simulated cores; offline tasks such as adopting
-//!   partitions.
-//! - [`admin`]: metrics and health checks, gathered from all cores and served over HTTP.
+//!   partitions. It also gathers the reports that the crate [`admin`] serves over HTTP.
 //! - `conn`: accepts connections, and runs one task for each, from requests to responses.
 //! - `api`: the table of Kafka APIs, one handler file each.
 //! - `coordinator`: hosts the coordinators of groups, each on the core that owns its partition.
@@ -24,7 +23,6 @@
 //! - `calls`: the requests between cores, as plain data; `mesh`: the transport between them.
 //! - `dirs`: the log directories at start; `boot_error`: why a start fails.
 
-pub mod admin;
 mod api;
 mod boot_error;
 mod broker;

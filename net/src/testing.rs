@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicI16};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use admin::Report;
 use config::Config;
 use config::listener::ListenerSecurity;
 use engine::ids::{BrokerId, CoreId};
@@ -26,7 +27,6 @@ use wire::msg::create_topics::{
 };
 use wire::schema::Message;
 
-use crate::admin::Report;
 use crate::api::ApiCore;
 use crate::conn::{self, listen};
 use crate::core::Core;

@@ -12,8 +12,8 @@ pub(super) fn glommio(tree: &Tree) -> Vec<Finding> {
 
 /// Tokio and the crates built on it may be used only on the side thread, not on the cores.
 pub(super) fn tokio(tree: &Tree) -> Vec<Finding> {
-    let outside = product(tree).filter(|s| !s.is_in(&["net/src/node/side", "net/src/admin"]));
-    named(outside, &["tokio", "axum", "object_store"], "belongs to net::{node::side, admin}")
+    let outside = product(tree).filter(|s| !s.is_in(&["net/src/node/side", "net/admin"]));
+    named(outside, &["tokio", "axum", "object_store"], "belongs to net::node::side and admin")
 }
 
 /// State must be passed as arguments, so that the simulator can run many nodes on one thread.
@@ -44,7 +44,7 @@ pub(super) fn static_state(tree: &Tree) -> Vec<Finding> {
 pub(super) fn error_codes(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
     for source in product(tree).filter(|source| {
-        source.is_in(&["config", "engine", "replication", "net/src"])
+        source.is_in(&["config", "engine", "replication", "net/src", "net/admin"])
             && !source.is_in(&["net/src/api", "net/src/calls", "net/src/peer"])
             && !source.is_in(&["net/src/broker/register", "net/src/quorum/serve"])
             && !source.is_in(&["net/src/coordinator/txns/markers", "net/src/error_codes"])
@@ -125,7 +125,7 @@ mod tests {
         let text = "fn f() { tokio::spawn(async {}); }";
         assert_eq!(count(super::tokio, "net/src/conn/read.rs", text), 1);
         assert_eq!(count(super::tokio, "net/src/node/side.rs", text), 0);
-        assert_eq!(count(super::tokio, "net/src/admin/http.rs", text), 0);
+        assert_eq!(count(super::tokio, "net/admin/src/http.rs", text), 0);
     }
 
     #[test]

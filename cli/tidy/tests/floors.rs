@@ -46,7 +46,6 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "coordinator",
         ],
     ),
-    ("admin", &["boot_error", "calls", "core", "error_codes", "coordinator", "api"]),
     (
         "node",
         &[
@@ -56,6 +55,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "mesh",
             "calls",
             "core",
+            "error_codes",
             "conn",
             "peer",
             "quorum",
@@ -63,7 +63,6 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "broker",
             "coordinator",
             "api",
-            "admin",
         ],
     ),
 ];
@@ -130,7 +129,7 @@ pub(super) fn folder_circles(tree: &Tree) -> Vec<Finding> {
 /// No struct has more than [`FIELDS_MAX`] fields, not even one that a macro declares.
 pub(super) fn large_structs(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
-    for source in tree.rust.iter().filter(|source| source.is_in(&[ROOT])) {
+    for source in tree.rust.iter().filter(|source| source.is_in(&[ROOT, "net/admin/src"])) {
         for at in source.product_hits(&["struct"]) {
             let fields = count_fields(&source.tokens[at..]);
             if fields > FIELDS_MAX {

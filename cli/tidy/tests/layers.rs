@@ -16,11 +16,14 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("engine", &["config", "odradek-ring", "wire"]),
     ("engine/coordinator", &["config", "wire"]),
     ("replication", &["config", "engine", "wire"]),
-    ("net", &["config", "coordinator", "engine", "replication", "security", "wire"]),
+    // The admin port. It sees the node only as reports.
+    ("net/admin", &["config", "engine", "replication", "security"]),
+    ("net", &["admin", "config", "coordinator", "engine", "replication", "security", "wire"]),
     ("net/sim", &["config", "coordinator", "engine", "replication", "net", "wire"]),
     (
         "cli",
         &[
+            "admin",
             "config",
             "coordinator",
             "engine",
@@ -42,8 +45,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
 /// Restricted third-party crates, each with the folders whose manifest may depend on it.
 const HOMES: &[(&str, &[&str])] = &[
     ("glommio", &["engine", "engine/ring"]),
-    ("tokio", &["net"]),
-    ("axum", &["net"]),
+    ("tokio", &["net", "net/admin"]),
+    ("axum", &["net/admin"]),
     ("object_store", &["net"]),
     ("anyhow", &["cli", "perf"]),
     // The reference decoder allocates whatever size a message claims, so only tests may use it.
@@ -90,7 +93,8 @@ pub(super) fn request_schemas(tree: &Tree) -> Vec<Finding> {
 fn is_workspace_crate(name: &str) -> bool {
     matches!(
         name,
-        "config"
+        "admin"
+            | "config"
             | "coordinator"
             | "engine"
             | "replication"

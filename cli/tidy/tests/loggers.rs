@@ -10,7 +10,7 @@ const LIST: &str = "net/src/loggers.rs";
 /// The file that lists their former names.
 const RENAMED: &str = "net/src/loggers/renamed.rs";
 /// The crates that write to the broker's log.
-const CRATES: [&str; 4] = ["coordinator", "engine", "net", "replication"];
+const CRATES: [&str; 5] = ["admin", "coordinator", "engine", "net", "replication"];
 const MACROS: [&str; 5] = ["error", "warn", "info", "debug", "trace"];
 
 pub(super) fn unlisted(tree: &Tree) -> Vec<Finding> {

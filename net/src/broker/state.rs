@@ -6,6 +6,7 @@ use std::ops::Deref;
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
+use admin::families::ReplicationMetrics;
 use engine::partition::Partition;
 use engine::rt::Instant;
 use futures_util::lock::Mutex;
@@ -21,7 +22,6 @@ use super::replicas::follow::Followed;
 use super::replicas::in_sync::IsrTable;
 use crate::calls::broker::Published;
 use crate::controller::ControllerCore;
-use crate::core::metrics::ReplicationMetrics;
 use crate::core::{Core, Floor, Role};
 use crate::peer::PeerCore;
 

@@ -105,7 +105,7 @@ macro_rules! every_call {
             MeasureLoads -> broker::Loads;
             DrainConnections -> usize;
             ClosePartitions -> Vec<String>;
-            GatherCounts -> counts::CoreReport;
+            GatherCounts -> admin::counts::CoreReport;
             FindOpenTransactions -> Vec<transactions::Open>;
             EndTransactions -> bool;
             ProduceCall -> produce::Produced;

@@ -1,58 +1,12 @@
-//! The network, request and replication metrics of one core.
+//! The request metrics of one core.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use admin::families::{AnswerMetrics, ApiMetrics};
 use engine::meter::{Metrics, Snapshot};
 use wire::api_key::ApiKey;
-
-engine::metrics! {
-    /// Connections and requests of one core.
-    NetMetrics {
-        connections: Gauge "Connections now",
-        connections_accepted: Counter "Connections accepted",
-        connections_over_limit: Counter "Connections not accepted because of a limit",
-        connections_moved: Counter "Connections handed over to another core",
-        connections_closed: Counter "Connections closed by either side",
-        connections_refused: Counter "Connections closed because of what the client sent or failed to read",
-        logins: Counter "Logins by SASL",
-        logins_failed: Counter "Failed logins by SASL",
-        connections_throttled: Counter "Connections closed because of their address's connection_creation_rate",
-        requests_throttled: Counter "Requests after which the client was throttled by a quota",
-        bytes_received: Counter "Bytes of requests",
-        bytes_sent: Counter "Bytes of responses",
-        frame_bytes: Gauge "Memory held by requests that are being received or served",
-        working_bytes: Gauge "Memory used by requests beyond their frames, and by responses until they are sent",
-        pinned_bytes: Gauge "Cache memory pinned by responses until they are sent",
-        calls_waiting: Gauge "Calls to other cores that await a response",
-    }
-}
-
-engine::metrics! {
-    /// Replication between brokers.
-    pub(crate) ReplicationMetrics {
-        bytes_fetched: Counter "Bytes of batches fetched from leaders on other brokers",
-        in_sync_joined: Counter "Replicas that joined the ISR of a partition led here",
-        in_sync_left: Counter "Replicas that left the ISR of a partition led here",
-        behind: Gauge "Records that followers of partitions led here do not have on disk yet, over all followers",
-    }
-}
-
-engine::metrics! {
-    /// Requests of one API.
-    pub(crate) ApiMetrics by [api] {
-        requests: Counter "Requests served",
-        request_time: Histogram "Time from the last byte of a request until its response is ready, including a Fetch's wait for new records",
-    }
-}
-
-engine::metrics! {
-    /// One error code in the responses of one API.
-    pub(crate) AnswerMetrics by [api, error] {
-        errors: Counter "Error codes in responses, one for each topic, partition or group that has one",
-    }
-}
 
 /// Results of one core's requests. Its size is fixed by the table of APIs and by the number of
 /// Kafka's error codes.

@@ -23,6 +23,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 
+use admin::families::NetMetrics;
 use config::Config;
 use engine::cx::{EngineCx, EngineLimits};
 use engine::ids::CoreId;
@@ -36,7 +37,7 @@ use replication::image::Image;
 use self::authorizer::Authorizer;
 use self::deadlines::Deadlines;
 use self::log_limit::LogLimits;
-use self::metrics::{NetMetrics, Requests};
+use self::metrics::Requests;
 use self::node::Node;
 use self::partitions::Partitions;
 use self::quotas::Quotas;

@@ -4,6 +4,7 @@ pub mod adopt;
 pub mod boot;
 pub(crate) mod dispatch;
 pub mod limits;
+mod monitor;
 mod placement;
 mod principals;
 mod report;

@@ -5,17 +5,17 @@ use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::Duration;
 
+use admin::Port;
 use config::Config;
 use engine::rt::real::{self, CoreSpec, StartError};
 
-use crate::admin::{self, Port};
 use crate::loggers::Loggers;
 use crate::node::adopt::Adoption;
 use crate::node::boot;
 use crate::node::boot::{BootError, CoreStart, ExitCode, Ready};
 use crate::node::placement;
 pub use crate::node::placement::PlacementError;
-use crate::node::{limits, report, side};
+use crate::node::{limits, monitor, report, side};
 
 /// Why a node did not start, or did not stop cleanly.
 #[derive(Debug, thiserror::Error)]
@@ -77,7 +77,7 @@ pub fn serve(
     let config = &limits::widen_answers(config, cores, Path::new("/"));
     report::starting(config, cores, &cpus, available);
     // Bind the admin port before anything is written, like the Kafka listeners.
-    let admin = admin::bind(config, admin::certificates(config)?).map_err(ServeError::Admin)?;
+    let admin = admin::bind(config, monitor::certificates(config)?).map_err(ServeError::Admin)?;
     placement::send_interrupts(config, Path::new("/"));
     let address = admin.as_ref().and_then(Port::address);
     let ready = move |node| ready(Ready { admin: address, ..node });

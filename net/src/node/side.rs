@@ -5,10 +5,10 @@ use std::io;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use admin::Port;
 use tokio::runtime;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use crate::admin::Port;
 use crate::node::boot::Handle;
 
 /// Starts the thread. The first SIGTERM, SIGINT or SIGHUP starts a clean shutdown. A later one
@@ -21,7 +21,7 @@ pub(crate) fn start(handle: Handle, admin: Option<Port>) -> io::Result<()> {
     };
     let watch = move || {
         if let Some(port) = admin {
-            runtime.spawn(port.serve(handle.admin.clone()));
+            port.spawn(&runtime, handle.admin.clone());
         }
         runtime.block_on(watch(handle, signals));
     };

@@ -177,7 +177,7 @@ impl Cluster {
     fn why_not_ready(&self, node: usize) -> Vec<String> {
         let report = self.handles[&node].admin.ask(false).expect("it runs");
         self.world.run_until(SOON, || !report.is_empty());
-        crate::admin::health::missing(&report.try_recv().expect("a report"))
+        admin::health::missing(&report.try_recv().expect("a report"))
     }
 
     fn fill_disk(&self, node: usize) {

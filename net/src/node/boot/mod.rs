@@ -23,6 +23,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI16};
 use std::time::Duration;
 
+use admin::{NodeChannel, ReportRequest};
 use config::Config;
 use config::client::ClientSecurity;
 use config::listener::Advertised;
@@ -31,7 +32,6 @@ use engine::rt::{Inbox, InboxSender, Listener, MeshPort, Rt, inbox, mesh};
 use futures_util::future::LocalBoxFuture;
 use futures_util::future::{Either, select};
 
-use crate::admin::{self, NodeChannel, ReportRequest};
 use crate::api;
 use crate::api::ApiCore;
 pub use crate::boot_error::{AdoptError, BootError, ExitCode};
@@ -50,6 +50,7 @@ use crate::mesh::Msg;
 use crate::node::adopt;
 use crate::node::adopt::Adoption;
 use crate::node::dispatch;
+use crate::node::monitor;
 use crate::quorum::MetadataReplica;
 use crate::quorum::replay::Checked;
 
@@ -338,8 +339,11 @@ async fn lead(
     rt.spawn("mesh", dispatch::run(Rc::clone(&core))).detach();
     // Serve the admin port during log recovery too.
     let serving = Rc::new(Cell::new(false));
-    rt.spawn("admin", admin::serve_reports(Rc::clone(&core), admin_requests, Rc::clone(&serving)))
-        .detach();
+    rt.spawn(
+        "admin",
+        monitor::serve_reports(Rc::clone(&core), admin_requests, Rc::clone(&serving)),
+    )
+    .detach();
     // Open the controller listeners first: a broker can join only after an election.
     open(&core.node.config, &listeners[core.node.listeners.len().min(listeners.len())..])?;
     accept_controllers(&core, &listeners);

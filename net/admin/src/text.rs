@@ -8,7 +8,7 @@ use super::families::type_of;
 
 /// The format of the metrics page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
-pub(super) enum Form {
+pub enum Form {
     /// Text 0.0.4.
     #[default]
     Prometheus,

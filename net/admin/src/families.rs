@@ -1,15 +1,61 @@
-//! The list of all metrics, and the declarations of those that are computed at scrape time.
+//! The list of all metrics, and the declarations of all but the engine's. The cores fill in the
+//! public ones; the others are computed at scrape time.
 
 use std::fmt::Write as _;
 
 use engine::cx::LogMetrics;
 use engine::meter::{Description, Kind};
 
-use crate::core::metrics::{AnswerMetrics, ApiMetrics, NetMetrics, ReplicationMetrics};
+engine::metrics! {
+    /// Connections and requests of one core.
+    pub NetMetrics {
+        connections: Gauge "Connections now",
+        connections_accepted: Counter "Connections accepted",
+        connections_over_limit: Counter "Connections not accepted because of a limit",
+        connections_moved: Counter "Connections handed over to another core",
+        connections_closed: Counter "Connections closed by either side",
+        connections_refused: Counter "Connections closed because of what the client sent or failed to read",
+        logins: Counter "Logins by SASL",
+        logins_failed: Counter "Failed logins by SASL",
+        connections_throttled: Counter "Connections closed because of their address's connection_creation_rate",
+        requests_throttled: Counter "Requests after which the client was throttled by a quota",
+        bytes_received: Counter "Bytes of requests",
+        bytes_sent: Counter "Bytes of responses",
+        frame_bytes: Gauge "Memory held by requests that are being received or served",
+        working_bytes: Gauge "Memory used by requests beyond their frames, and by responses until they are sent",
+        pinned_bytes: Gauge "Cache memory pinned by responses until they are sent",
+        calls_waiting: Gauge "Calls to other cores that await a response",
+    }
+}
+
+engine::metrics! {
+    /// Replication between brokers.
+    pub ReplicationMetrics {
+        bytes_fetched: Counter "Bytes of batches fetched from leaders on other brokers",
+        in_sync_joined: Counter "Replicas that joined the ISR of a partition led here",
+        in_sync_left: Counter "Replicas that left the ISR of a partition led here",
+        behind: Gauge "Records that followers of partitions led here do not have on disk yet, over all followers",
+    }
+}
+
+engine::metrics! {
+    /// Requests of one API.
+    pub ApiMetrics by [api] {
+        requests: Counter "Requests served",
+        request_time: Histogram "Time from the last byte of a request until its response is ready, including a Fetch's wait for new records",
+    }
+}
+
+engine::metrics! {
+    /// One error code in the responses of one API.
+    pub AnswerMetrics by [api, error] {
+        errors: Counter "Error codes in responses, one for each topic, partition or group that has one",
+    }
+}
 
 engine::metrics! {
     /// The load of one core.
-    pub(crate) CoreMetrics by [core] {
+    pub CoreMetrics by [core] {
         busy: Time "Processor time that the core's thread used, spinning included; the rest of the time it slept or waited for a processor",
         requests: Counter "Requests served",
         connections: Gauge "Connections now",
@@ -26,14 +72,14 @@ engine::metrics! {
 
 engine::metrics! {
     /// Usage of the commit journals.
-    pub(crate) JournalMetrics {
+    pub JournalMetrics {
         used_bytes: Gauge "Bytes of the commit journals in use, which may not be in the segment files yet",
     }
 }
 
 engine::metrics! {
     /// Memory usage of the caches.
-    pub(crate) CacheMetrics {
+    pub CacheMetrics {
         tail_bytes: Gauge "Memory used to cache the newest records of all logs",
         cold_bytes: Gauge "Memory used to cache older records that were read",
         dirty_bytes: Gauge "Bytes appended but not yet written to the device",
@@ -78,7 +124,7 @@ engine::metrics! {
 
 engine::metrics! {
     /// Activity and memory usage of groups.
-    pub(crate) GroupMetrics {
+    pub GroupMetrics {
         rebalances: Counter "Rebalances started: members of a classic group must rejoin, or a consumer group gets a new assignment",
         memory_bytes: Gauge "Estimated memory used by groups",
         memory_max_bytes: Gauge "Memory limit for groups, odradek.group.memory.bytes; each core rejects requests that exceed its share",
@@ -103,7 +149,7 @@ engine::metrics! {
 
 engine::metrics! {
     /// Transactions that this broker coordinates.
-    pub(crate) TransactionMetrics {
+    pub TransactionMetrics {
         ids: Gauge "Transactional ids known",
         open: Gauge "Transactions that their producers have not ended",
         ending: Gauge "Transactions that are committing or aborting, whose markers are not all written yet",
@@ -178,8 +224,7 @@ const FAMILIES: &[(&str, &[Description])] = &[
 ];
 
 /// Every metric, in the order of the page.
-#[cfg(test)]
-pub(super) fn all() -> impl Iterator<Item = &'static Description> {
+pub fn all() -> impl Iterator<Item = &'static Description> {
     FAMILIES.iter().flat_map(|(_, descriptions)| *descriptions)
 }
 
@@ -202,7 +247,8 @@ pub fn reference() -> String {
 }
 
 /// Prometheus' name of a kind.
-pub(super) fn type_of(kind: Kind) -> &'static str {
+#[must_use]
+pub fn type_of(kind: Kind) -> &'static str {
     match kind {
         Kind::Counter | Kind::Time => "counter",
         Kind::Gauge => "gauge",

@@ -1,71 +1,19 @@
 //! Tests the metrics page as a scraper reads it.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod scraped;
+
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use engine::ids::BrokerId;
 use engine::meter::{Kind, Metrics, Snapshot};
-use wire::api_key::ApiKey;
-use wire::msg::metadata::{MetadataRequest, MetadataRequestTopic};
 
-use super::digest::{self, Limits, Shown};
-use super::families::{self, ProcessMetrics};
+use self::scraped::Scraped;
 use super::text::{Form, Page};
-use super::{Phase, Report, health};
-use crate::calls::counts::CoreReport;
-use crate::testing::{Client, Whole};
-
-/// Series by name and labels as written, and types by family.
-#[derive(Debug, Default)]
-struct Scraped {
-    series: BTreeMap<String, f64>,
-    types: BTreeMap<String, String>,
-}
-
-impl Scraped {
-    /// Parses a page, and rejects what Prometheus would: malformed lines, duplicate series, and
-    /// families that are split or undeclared.
-    fn read(page: &str) -> Self {
-        let mut scraped = Self::default();
-        let mut family = String::new();
-        for line in page.lines() {
-            if let Some(declared) = line.strip_prefix("# TYPE ") {
-                let (name, kind) = declared.split_once(' ').expect("name and type");
-                let before = scraped.types.insert(name.to_owned(), kind.to_owned());
-                assert!(before.is_none(), "{name} is declared twice");
-                family = name.to_owned();
-                continue;
-            }
-            if line.starts_with('#') {
-                assert!(line.starts_with("# HELP ") || line == "# EOF", "{line}");
-                continue;
-            }
-            let (series, value) = line.rsplit_once(' ').expect("series and value");
-            let name = series.split('{').next().expect("a name");
-            assert!(name.starts_with(&family), "{line} after the family {family}");
-            let value = value.parse().expect("a number");
-            assert!(scraped.series.insert(series.to_owned(), value).is_none(), "twice: {series}");
-        }
-        scraped
-    }
-
-    fn get(&self, series: &str) -> f64 {
-        *self.series.get(series).unwrap_or_else(|| panic!("no {series} in {:#?}", self.series))
-    }
-}
-
-fn process() -> ProcessMetrics {
-    digest::process(1)
-}
-
-fn page_of(report: &Report, limits: Limits) -> Scraped {
-    let mut shown = Shown::default();
-    Scraped::read(&digest::page(report, &process(), &mut shown, limits, Form::Prometheus))
-}
-
-const WIDE: Limits = Limits { topics: 100, lags: 100 };
+use super::{Phase, Report, families, health};
+use crate::counts::CoreReport;
 
 engine::metrics! {
     /// For the tests below.
@@ -147,93 +95,6 @@ fn openmetrics_names_families_without_their_suffix_and_ends() {
     Scraped::read(&text);
 }
 
-/// Requests a full report from a simulated node.
-fn report(whole: &Whole) -> Report {
-    whole.ask(true).expect("the node answers")
-}
-
-async fn ask_for_a_stranger(client: &mut Client) {
-    let topic = MetadataRequestTopic { name: Some("stranger"), ..Default::default() };
-    let request = MetadataRequest {
-        topics: Some(vec![topic].into()),
-        allow_auto_topic_creation: false,
-        ..Default::default()
-    };
-    client.ask(ApiKey::Metadata, 9, &request, |_| ()).await.expect("answered");
-}
-
-#[test]
-fn a_node_tells_what_its_cores_count() {
-    let whole = Whole::start(31, 2, &["log.retention.check.interval.ms=600000"]);
-    whole.run(|rt, addr| async move {
-        let mut client = Client::connect(&rt, addr).await;
-        client.create("t", 3, &[]).await;
-        ask_for_a_stranger(&mut client).await;
-        for partition in [0, 1, 2, 2] {
-            crate::tests::produce(&mut client, "t", partition, &["one", "two"]).await;
-        }
-    });
-    let scraped = page_of(&report(&whole), WIDE);
-    assert_eq!(scraped.get(r#"odradek_api_requests_total{api="Produce"}"#), 4.0);
-    assert_eq!(scraped.get(r#"odradek_api_request_time_seconds_count{api="Produce"}"#), 4.0);
-    let stranger =
-        r#"odradek_answer_errors_total{api="Metadata",error="UNKNOWN_TOPIC_OR_PARTITION"}"#;
-    assert_eq!(scraped.get(stranger), 1.0);
-    assert_eq!(scraped.get(r#"odradek_topic_records_in_total{topic="t"}"#), 8.0);
-    assert_eq!(scraped.get(r#"odradek_topic_log_offsets{topic="t"}"#), 8.0);
-    let bytes = scraped.get(r#"odradek_topic_bytes_in_total{topic="t"}"#);
-    assert!(bytes > 0.0);
-    assert_eq!(scraped.get(r#"odradek_topic_log_bytes{topic="t"}"#), bytes);
-    assert_eq!(scraped.get("odradek_partition_open"), 3.0);
-    assert_eq!(scraped.get("odradek_partition_led"), 3.0);
-    assert_eq!(scraped.get("odradek_partition_under_min_isr"), 0.0);
-    assert_eq!(scraped.get("odradek_group_memory_max_bytes"), 268_435_456.0);
-    assert_eq!(scraped.get("odradek_controller_active"), 1.0);
-    assert_eq!(scraped.get("odradek_controller_brokers"), 1.0);
-    assert_eq!(scraped.get("odradek_controller_partitions_offline"), 0.0);
-    // Every core reports its own load, and the cores add up to the requests sent.
-    let asked: f64 = (0..2)
-        .map(|core| scraped.get(&format!("odradek_core_requests_total{{core=\"{core}\"}}")))
-        .sum();
-    assert_eq!(asked, 6.0);
-    // Every metric on the page is in the reference, with the same type.
-    let known: BTreeMap<_, _> = families::all()
-        .map(|metric| (metric.full_name(), families::type_of(metric.kind)))
-        .collect();
-    for (family, kind) in &scraped.types {
-        assert_eq!(known.get(family), Some(&kind.as_str()), "{family}");
-    }
-}
-
-#[test]
-fn topics_beyond_the_limit_are_added_up_and_those_shown_stay() {
-    let whole = Whole::start(32, 1, &[]);
-    let report_with = |topics: &'static [&'static str]| {
-        whole.run(move |rt, addr| async move {
-            let mut client = Client::connect(&rt, addr).await;
-            for topic in topics {
-                client.create(topic, 1, &[]).await;
-                crate::tests::produce(&mut client, topic, 0, &["x"]).await;
-            }
-        });
-        report(&whole)
-    };
-    let mut shown = Shown::default();
-    let limits = Limits { topics: 2, lags: 0 };
-    let mut scrape = |report: &Report| {
-        Scraped::read(&digest::page(report, &process(), &mut shown, limits, Form::Prometheus))
-    };
-    let records = |topic: &str| format!("odradek_topic_records_in_total{{topic=\"{topic}\"}}");
-    let scraped = scrape(&report_with(&["m", "n"]));
-    assert!(!scraped.series.contains_key(&records("other")));
-    // New topics with earlier names do not displace the topics already shown.
-    let scraped = scrape(&report_with(&["a", "b", "c"]));
-    assert_eq!(scraped.get(&records("m")), 1.0);
-    assert_eq!(scraped.get(&records("n")), 1.0);
-    assert_eq!(scraped.get(&records("other")), 3.0);
-    assert_eq!(scraped.series.keys().filter(|key| key.contains("records_in")).count(), 3);
-}
-
 fn bare(phase: Phase, shots: Vec<Option<CoreReport>>) -> Report {
     Report {
         phase,
@@ -268,28 +129,8 @@ fn what_is_missing_is_named() {
     assert_eq!(health::missing(&unknown), words);
 }
 
-#[test]
-fn a_node_is_ready_while_it_serves() {
-    let mut whole = Whole::start(33, 3, &[]);
-    let report = whole.ask(false).expect("the node answers");
-    assert_eq!(report.phase, Phase::Serving);
-    assert_eq!(health::missing(&report), Vec::<String>::new());
-    assert!(report.cores.iter().all(|shot| shot.as_ref().is_some_and(|s| s.counts.is_none())));
-    assert!(whole.stop().iter().all(Result::is_ok));
-}
-
-#[test]
-fn a_node_that_starts_says_so() {
-    let mut whole = Whole::new(34, 2, &[]);
-    assert!(!whole.boot_for(1));
-    let report = whole.ask(false).expect("the node answers before it serves");
-    assert_eq!(report.phase, Phase::Starting);
-    assert!(health::missing_for_life(&report).is_empty());
-    assert_eq!(health::missing(&report), ["it is starting: its logs are being recovered"]);
-}
-
 fn of_config(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../config").join(name)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../config").join(name)
 }
 
 #[test]
@@ -301,7 +142,7 @@ fn the_reference_is_up_to_date() {
     let written = std::fs::read_to_string(&path).unwrap_or_default();
     assert!(
         written == rendered,
-        "cli/manual/reference/metrics.md is out of date; run UPDATE_DOCS=1 cargo test -p odradek-net reference"
+        "cli/manual/reference/metrics.md is out of date; run UPDATE_DOCS=1 cargo test -p odradek-admin reference"
     );
 }
 

@@ -4,8 +4,12 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::pin::pin;
 use std::rc::Rc;
-use std::time::Duration;
 
+use admin::counts::{CommittedCounts, CoreReport, Counts, PartitionCounts};
+use admin::families::{
+    CacheMetrics, CoreMetrics, GroupMetrics, JournalMetrics, ReplicationMetrics, TransactionMetrics,
+};
+use admin::{Phase, RESPONSE_TIMEOUT, Report, ReportRequest};
 use coordinator::txn::TxnState;
 use engine::meter::{Metrics, Snapshot};
 use engine::partition::Partition;
@@ -14,15 +18,10 @@ use futures_util::future::{Either, join_all, select};
 use replication::cores::PartitionKey;
 use replication::image::Image;
 
-use super::families::{
-    CacheMetrics, CoreMetrics, GroupMetrics, JournalMetrics, TransactionMetrics,
-};
-use super::{Phase, Report, ReportRequest};
 use crate::api::ApiCore;
-use crate::calls::counts::{CommittedCounts, CoreReport, Counts, GatherCounts, PartitionCounts};
+use crate::calls::counts::GatherCounts;
 use crate::coordinator::NoHost;
 use crate::core::Floor;
-use crate::core::metrics::ReplicationMetrics;
 use crate::core::{Core, Serve};
 use crate::error_codes::name_of;
 
@@ -275,7 +274,5 @@ fn level(of: usize) -> i64 {
 /// Maximum number of committed offsets that one core reports. That costs a few megabytes and
 /// milliseconds.
 const OFFSETS_MAX: usize = 200_000;
-/// How long to wait for a core's report. A core that takes longer is not serving clients either.
-pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Partitions to visit before yielding to other tasks; this takes tens of microseconds.
 const PARTITIONS_A_TURN: usize = 256;

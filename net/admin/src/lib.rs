@@ -8,19 +8,22 @@
 //!
 //! - `http`: the admin port, served outside the cores, with few and short-lived connections.
 //! - `reporter`: requests one report at a time from the node, and caches it briefly.
-//! - `gather`: runs on the cores; each copies its counters, and does no work on labels.
+//! - `counts`: what each core reports; it copies its counters, and does no work on labels.
 //! - `digest`: aggregates the counters of all cores by topic, group and so on.
 //! - `families`: the list of all metrics; `text`: Prometheus' text format.
 //! - `health`: whether the node is alive, and ready.
 //!
+//! This crate knows the node only through a [`NodeChannel`]. `gather` runs on the cores, and is in
+//! `net::node::monitor`.
+//!
 //! A core serves the request between two tasks, like any call of the mesh, and yields every few
 //! hundred partitions. So frequent scrapes cost it little, and parallel scrapes cost nothing extra.
 
+pub mod counts;
 mod digest;
-mod families;
-mod gather;
+pub mod families;
 mod guard;
-pub(crate) mod health;
+pub mod health;
 mod http;
 mod reporter;
 mod text;
@@ -29,33 +32,36 @@ mod text;
 mod tests;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use engine::rt::InboxSender;
 use replication::image::Image;
 use replication::quorum::QuorumDescription;
 
+use self::counts::CoreReport;
+pub use self::digest::{Limits, Renderer};
 pub use self::families::reference;
-pub(crate) use self::gather::serve_reports;
-pub(crate) use self::guard::certificates;
-pub(crate) use self::http::{Port, bind};
-use crate::calls::counts::CoreReport;
+pub use self::guard::Certificate;
+pub use self::http::{Port, bind};
+pub use self::text::Form;
 
 /// The admin port's request for a report from the node.
 #[derive(Debug)]
-pub(crate) struct ReportRequest {
+pub struct ReportRequest {
     /// Whether to include the counters, and not only the health state.
-    pub(crate) counts: bool,
-    pub(crate) answer: flume::Sender<Report>,
+    pub counts: bool,
+    pub answer: flume::Sender<Report>,
 }
 
 /// The admin port's channel to core 0.
 #[derive(Clone, Debug)]
-pub(crate) struct NodeChannel(pub(crate) InboxSender<ReportRequest>);
+pub struct NodeChannel(pub InboxSender<ReportRequest>);
 
 impl NodeChannel {
     /// Requests a report from core 0. It arrives once every core has responded or timed out. `None`
     /// if core 0 has not picked up earlier requests yet, or has stopped.
-    pub(crate) fn ask(&self, counts: bool) -> Option<flume::Receiver<Report>> {
+    #[must_use]
+    pub fn ask(&self, counts: bool) -> Option<flume::Receiver<Report>> {
         let (answer, report) = flume::bounded(1);
         self.0.try_send(ReportRequest { counts, answer }).ok().map(|()| report)
     }
@@ -63,22 +69,22 @@ impl NodeChannel {
 
 /// A node's health state and metrics.
 #[derive(Clone, Debug)]
-pub(crate) struct Report {
-    pub(crate) phase: Phase,
+pub struct Report {
+    pub phase: Phase,
     /// Each core's report; `None` if the core did not respond.
-    pub(crate) cores: Vec<Option<CoreReport>>,
+    pub cores: Vec<Option<CoreReport>>,
     /// The current metadata image; empty at startup.
-    pub(crate) image: Arc<Image>,
+    pub image: Arc<Image>,
     /// The state of the quorum, if this node is its leader.
-    pub(crate) quorum: Option<QuorumDescription>,
-    pub(crate) node: engine::ids::BrokerId,
+    pub quorum: Option<QuorumDescription>,
+    pub node: engine::ids::BrokerId,
     /// When its certificates expire, in Unix seconds by listener.
-    pub(crate) certificates: Vec<(String, i64)>,
+    pub certificates: Vec<(String, i64)>,
 }
 
 /// The phase of a node's life cycle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Phase {
+pub enum Phase {
     /// The node is reading the metadata, recovering its logs or registering.
     Starting,
     /// The node serves clients.
@@ -86,3 +92,6 @@ pub(crate) enum Phase {
     /// The node finishes requests that have begun.
     Stopping,
 }
+
+/// How long to wait for a core's report. A core that takes longer is not serving clients either.
+pub const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);

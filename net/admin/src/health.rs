@@ -6,13 +6,15 @@ use super::{Phase, Report};
 
 /// Reasons to restart the process: cores that do not respond. Nothing else counts, because a
 /// supervisor kills a process that fails the liveness check.
-pub(super) fn missing_for_life(report: &Report) -> Vec<String> {
+#[must_use]
+pub fn missing_for_life(report: &Report) -> Vec<String> {
     let silent = report.cores.iter().enumerate().filter(|(_, shot)| shot.is_none());
     silent.map(|(core, _)| format!("core {core} does not answer")).collect()
 }
 
 /// Reasons why the node is not ready, a line each.
-pub(crate) fn missing(report: &Report) -> Vec<String> {
+#[must_use]
+pub fn missing(report: &Report) -> Vec<String> {
     let mut missing = missing_for_life(report);
     match report.phase {
         Phase::Starting => missing.push("it is starting: its logs are being recovered".to_owned()),

@@ -15,38 +15,38 @@ use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
 use super::NodeChannel;
-use super::digest::{self, Limits, Shown};
-use super::gather::RESPONSE_TIMEOUT;
+use super::digest::{Limits, Renderer};
 use super::text::Form;
-use super::{Report, health};
-use crate::calls::counts::CoreReport;
-use crate::core::certificates::Certificates;
+use super::{Certificate, RESPONSE_TIMEOUT, Report, health};
+use crate::counts::CoreReport;
 
 /// Requests reports from the node and caches them.
 #[derive(Debug)]
 pub(super) struct Reporter {
     node: NodeChannel,
-    limits: Limits,
-    started_seconds: i64,
     /// The admin port's own certificate, which the node does not know.
-    tls: Option<Arc<Certificates>>,
+    tls: Option<Arc<dyn Certificate>>,
     cached: Mutex<Cached>,
 }
 
 /// The cached responses.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Cached {
     /// The node has responded at least once.
     ever: bool,
     health: Option<(Instant, Option<Arc<Report>>)>,
     /// The rendered page in each format.
     pages: [Option<(Instant, Option<Bytes>)>; 2],
-    shown: Shown,
+    renderer: Renderer,
     /// The last report of each core.
     shots: Vec<Option<CoreReport>>,
 }
 
 impl Cached {
+    fn new(renderer: Renderer) -> Self {
+        Self { ever: false, health: None, pages: [None, None], renderer, shots: Vec::new() }
+    }
+
     /// Uses the previous report for a core that does not respond. Otherwise the sums over all cores
     /// would drop, and the counters would appear to reset.
     fn fill_in(&mut self, report: &mut Report) {
@@ -60,18 +60,18 @@ impl Cached {
 pub(super) type Verdict = Result<String, String>;
 
 impl Reporter {
-    pub(super) fn new(node: NodeChannel, config: &Config, tls: Option<Arc<Certificates>>) -> Self {
+    pub(super) fn new(
+        node: NodeChannel,
+        config: &Config,
+        tls: Option<Arc<dyn Certificate>>,
+    ) -> Self {
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        Self {
-            node,
-            limits: Limits {
-                topics: config.odradek_metrics_topics_max as usize,
-                lags: config.odradek_metrics_lags_max as usize,
-            },
-            started_seconds: i64::try_from(since.as_secs()).unwrap_or(i64::MAX),
-            tls,
-            cached: Mutex::default(),
-        }
+        let limits = Limits {
+            topics: config.odradek_metrics_topics_max as usize,
+            lags: config.odradek_metrics_lags_max as usize,
+        };
+        let renderer = Renderer::new(limits, i64::try_from(since.as_secs()).unwrap_or(i64::MAX));
+        Self { node, tls, cached: Mutex::new(Cached::new(renderer)) }
     }
 
     /// The metrics page; `None` if the node does not respond.
@@ -85,10 +85,9 @@ impl Reporter {
         let page = self.ask(true).await.map(|mut report| {
             cached.ever = true;
             cached.fill_in(&mut report);
-            let own = self.tls.as_ref().and_then(|tls| tls.expiry.until());
+            let own = self.tls.as_ref().and_then(|tls| tls.expires());
             report.certificates.extend(own.map(|until| (ADMIN_LISTENER.to_owned(), until)));
-            let process = digest::process(self.started_seconds);
-            let page = digest::page(&report, &process, &mut cached.shown, self.limits, form);
+            let page = cached.renderer.page(&report, form);
             cached.shots = report.cores;
             Bytes::from(page)
         });
@@ -173,7 +172,7 @@ mod tests {
             node: engine::ids::BrokerId(1),
             certificates: Vec::new(),
         };
-        let mut cached = Cached::default();
+        let mut cached = Cached::new(Renderer::new(Limits { topics: 0, lags: 0 }, 0));
         let mut first = report(vec![shot("a"), None]);
         cached.fill_in(&mut first);
         assert!(first.cores[1].is_none(), "it has never said anything");

@@ -5,6 +5,8 @@
 //! must be short and arrive within [`HEAD_LIMIT`], bodies are not read, and every connection ends
 //! within [`LIFE_LIMIT`]. All this runs outside the cores, on a thread that no Kafka client waits
 //! for.
+//!
+//! Each log line names its target, because users know this logger as `net.admin`.
 
 use std::collections::VecDeque;
 use std::io;
@@ -26,22 +28,22 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
+use tokio::runtime::Runtime;
 use tokio::task::AbortHandle;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 
 use super::NodeChannel;
-use super::guard;
+use super::guard::{self, Certificate};
 use super::reporter::{Reporter, Verdict};
 use super::text::Form;
-use crate::core::certificates::Certificates;
 
 /// The bound admin port.
 #[derive(Debug)]
-pub(crate) struct Port {
+pub struct Port {
     listener: TcpListener,
     config: Config,
-    tls: Option<Arc<Certificates>>,
+    tls: Option<Arc<dyn Certificate>>,
 }
 
 /// Binds `odradek.admin.listener`. Returns `None` if it is empty, or if it is left at its default
@@ -49,10 +51,7 @@ pub(crate) struct Port {
 ///
 /// # Errors
 /// If an explicitly configured address cannot be bound.
-pub(crate) fn bind(
-    config: &Config,
-    tls: Option<Arc<Certificates>>,
-) -> Result<Option<Port>, String> {
+pub fn bind(config: &Config, tls: Option<Arc<dyn Certificate>>) -> Result<Option<Port>, String> {
     let address = &config.odradek_admin_listener;
     if address.is_empty() {
         return Ok(None);
@@ -61,9 +60,10 @@ pub(crate) fn bind(
     match listen(address, if asked_for { BIND_TRIES } else { 1 }) {
         Ok(listener) => {
             if let Ok(addr) = listener.local_addr() {
-                tracing::info!(%addr, "metrics and health");
+                tracing::info!(target: "net::admin::http", %addr, "metrics and health");
                 if !addr.ip().is_loopback() && config.admin_token().is_none() {
                     tracing::warn!(
+                        target: "net::admin::http",
                         %addr,
                         "the admin port shows the names of topics and groups without a token; set \
                          odradek.admin.token and odradek.admin.tls"
@@ -75,6 +75,7 @@ pub(crate) fn bind(
         Err(error) if asked_for => Err(format!("odradek.admin.listener = {address}: {error}")),
         Err(error) => {
             tracing::warn!(
+                target: "net::admin::http",
                 address,
                 "no metrics and health checks, because the admin port cannot be opened: {error}; \
                  set odradek.admin.listener to another address, or to nothing"
@@ -107,16 +108,23 @@ fn listen(address: &str, tries: u32) -> io::Result<TcpListener> {
 
 impl Port {
     /// The bound address.
-    pub(crate) fn address(&self) -> Option<SocketAddr> {
+    #[must_use]
+    pub fn address(&self) -> Option<SocketAddr> {
         self.listener.local_addr().ok()
     }
 
-    /// Serves forever. Runs on the Tokio runtime, outside the cores.
-    pub(crate) async fn serve(self, node: NodeChannel) {
+    /// Serves forever on this runtime, outside the cores. Spawning here, and not in the caller, keeps
+    /// the HTTP server's generic code out of the caller's build.
+    pub fn spawn(self, runtime: &Runtime, node: NodeChannel) {
+        runtime.spawn(self.serve(node));
+    }
+
+    async fn serve(self, node: NodeChannel) {
         let listener = match tokio::net::TcpListener::from_std(self.listener) {
             Ok(listener) => listener,
             Err(error) => {
                 return tracing::error!(
+                    target: "net::admin::http",
                     "no metrics and health checks, because the admin port cannot be opened: {error}"
                 );
             }
@@ -148,12 +156,18 @@ impl Port {
     }
 }
 
-async fn connect(stream: TcpStream, tls: Option<Arc<Certificates>>, routes: Router) {
+async fn connect(stream: TcpStream, tls: Option<Arc<dyn Certificate>>, routes: Router) {
     let Some(tls) = tls else { return serve_connection(Box::new(stream), routes).await };
     match timeout(HEAD_LIMIT, TlsAcceptor::from(tls.current()).accept(stream)).await {
         Ok(Ok(stream)) => serve_connection(Box::new(stream), routes).await,
-        Ok(Err(error)) => tracing::debug!("the TLS handshake on the admin port failed: {error}"),
-        Err(_) => tracing::debug!("a TLS handshake on the admin port took over {HEAD_LIMIT:?}"),
+        Ok(Err(error)) => tracing::debug!(
+            target: "net::admin::http",
+            "the TLS handshake on the admin port failed: {error}"
+        ),
+        Err(_) => tracing::debug!(
+            target: "net::admin::http",
+            "a TLS handshake on the admin port took over {HEAD_LIMIT:?}"
+        ),
     }
 }
 
@@ -173,7 +187,7 @@ async fn serve_connection(stream: Box<dyn Io>, routes: Router) {
         .serve_connection(TokioIo::new(stream), service)
         .await;
     if let Err(error) = served {
-        tracing::debug!("a connection to the admin port failed: {error}");
+        tracing::debug!(target: "net::admin::http", "a connection to the admin port failed: {error}");
     }
 }
 

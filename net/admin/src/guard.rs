@@ -1,30 +1,37 @@
 //! Access control for the admin port: TLS and a bearer token.
 
+use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use config::Config;
 use config::logins::Secret;
-use config::tls::{ADMIN_LISTENER, Tls};
+use config::tls::Tls;
 use security::plain::is_same_secret;
+use tokio_rustls::rustls::ServerConfig;
 
-use crate::boot_error::BootError;
-use crate::core::certificates::{self, Certificates};
+/// The port's certificate. The node loads it like those of its listeners.
+pub trait Certificate: fmt::Debug + Send + Sync {
+    /// The TLS configuration for a new connection.
+    fn current(&self) -> Arc<ServerConfig>;
 
-/// Reads the port's certificate; none without `odradek.admin.tls`.
-pub(crate) fn certificates(config: &Config) -> Result<Option<Arc<Certificates>>, BootError> {
-    let Some(tls) = config.tls(ADMIN_LISTENER) else { return Ok(None) };
-    let failed = |reason| BootError::Tls { listener: ADMIN_LISTENER.to_owned(), reason };
-    Ok(Some(Arc::new(Certificates::load(ADMIN_LISTENER, tls).map_err(failed)?)))
+    /// When it expires, in Unix seconds.
+    fn expires(&self) -> Option<i64>;
+
+    /// Reads it again if its files have changed. Blocks.
+    fn refresh(&self, settings: &Tls);
+
+    /// How often to call [`Self::refresh`].
+    fn refresh_interval(&self) -> Duration;
 }
 
 /// Reads the certificate again whenever its file changes.
-pub(super) async fn renew(certificates: Arc<Certificates>, settings: Tls) {
+pub(super) async fn renew(certificates: Arc<dyn Certificate>, settings: Tls) {
     loop {
-        tokio::time::sleep(certificates::REFRESH).await;
+        tokio::time::sleep(certificates.refresh_interval()).await;
         certificates.refresh(&settings);
     }
 }

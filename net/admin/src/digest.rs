@@ -15,13 +15,34 @@ use super::families::{
 };
 
 use super::text::{Form, Page, Row};
-use crate::calls::counts::{Counts, PartitionCounts};
+use crate::counts::{Counts, PartitionCounts};
 
 /// Upper limits on the number of time series.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Limits {
-    pub(super) topics: usize,
-    pub(super) lags: usize,
+pub struct Limits {
+    pub topics: usize,
+    pub lags: usize,
+}
+
+/// Renders a node's reports as metrics pages.
+#[derive(Debug)]
+pub struct Renderer {
+    limits: Limits,
+    started_seconds: i64,
+    shown: Shown,
+}
+
+impl Renderer {
+    /// For a process that started at this Unix time.
+    #[must_use]
+    pub fn new(limits: Limits, started_seconds: i64) -> Self {
+        Self { limits, started_seconds, shown: Shown::default() }
+    }
+
+    /// The page for this report. It shows the same topics as earlier pages.
+    pub fn page(&mut self, report: &Report, form: Form) -> String {
+        page(report, &process(self.started_seconds), &mut self.shown, self.limits, form)
+    }
 }
 
 /// The topic label under which topics beyond the limit are summed.
@@ -30,7 +51,7 @@ pub(super) const OTHER: &str = "other";
 /// The topics that have their own series. A topic keeps them until it is deleted; otherwise its
 /// counters would appear to reset whenever a topic with an earlier name is created.
 #[derive(Debug, Default)]
-pub(super) struct Shown(BTreeSet<TopicId>);
+struct Shown(BTreeSet<TopicId>);
 
 impl Shown {
     /// Chooses the topics to show, from `topics` in order of name.
@@ -47,7 +68,7 @@ impl Shown {
 }
 
 /// Renders the metrics page.
-pub(super) fn page(
+fn page(
     report: &Report,
     process: &ProcessMetrics,
     shown: &mut Shown,
@@ -258,7 +279,7 @@ fn controller(report: &Report) -> ControllerMetrics {
 }
 
 /// Reads the process metrics from `/proc`. Values that are unavailable are 0.
-pub(super) fn process(started_seconds: i64) -> ProcessMetrics {
+fn process(started_seconds: i64) -> ProcessMetrics {
     let metrics = ProcessMetrics::default();
     metrics.up.set(1);
     metrics.started_seconds.set(started_seconds);

@@ -1,0 +1,82 @@
+//! What one core reports about its health and metrics, as plain data.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use engine::ids::Offset;
+use engine::meter::Snapshot;
+use replication::cores::PartitionKey;
+
+/// One core's part of a [`Report`](crate::Report).
+#[derive(Clone, Debug)]
+pub struct CoreReport {
+    /// Log directories that are offline, and why.
+    pub failed_dirs: Vec<(String, Arc<str>)>,
+    pub counts: Option<Box<Counts>>,
+}
+
+/// A snapshot of a core's metrics.
+#[derive(Clone, Debug)]
+pub struct Counts {
+    pub net: Snapshot,
+    pub replication: Snapshot,
+    pub log: Snapshot,
+    pub cache: Snapshot,
+    pub journal: Snapshot,
+    pub core: Snapshot,
+    pub group: Snapshot,
+    pub transactions: Snapshot,
+    /// By API.
+    pub apis: Vec<(&'static str, Snapshot)>,
+    /// By API and error.
+    pub errors: Vec<((&'static str, &'static str), Snapshot)>,
+    /// Partitions that are open.
+    pub partitions: Vec<PartitionCounts>,
+    /// Partitions that could not be opened.
+    pub unopened: usize,
+    /// Groups by kind and state.
+    pub groups: BTreeMap<(&'static str, &'static str), i64>,
+    /// Partitions of `__consumer_offsets` whose groups are being loaded.
+    pub groups_loading: usize,
+    /// Partitions of `__consumer_offsets` whose groups could not be loaded.
+    pub groups_unreadable: usize,
+    pub committed: Vec<CommittedCounts>,
+    /// The number of offsets in `committed`.
+    pub offsets: usize,
+    /// The number of (group, topic) pairs left out of `committed` because of the limits.
+    pub committed_omitted: usize,
+}
+
+/// The metrics of one open partition.
+#[derive(Clone, Copy, Debug)]
+pub struct PartitionCounts {
+    pub key: PartitionKey,
+    pub log_bytes: u64,
+    pub log_start: Offset,
+    pub high_watermark: Offset,
+    pub log_end: Offset,
+    pub bytes_in: u64,
+    pub bytes_out: u64,
+    pub records_in: u64,
+    /// Bytes that are due for compaction and were never compacted.
+    pub uncompacted_bytes: u64,
+    /// This broker leads the partition.
+    pub leads: bool,
+    /// Set on the leader if the ISR is smaller than both `min.insync.replicas` and the number of
+    /// replicas.
+    pub under_min_isr: bool,
+    pub under_replicated: bool,
+    /// The log has stopped after a failure.
+    pub failed: bool,
+    /// The log is damaged, and is no longer compacted.
+    pub uncleanable: bool,
+}
+
+/// A group's committed offsets in one topic.
+#[derive(Clone, Debug)]
+pub struct CommittedCounts {
+    pub group: String,
+    pub topic: String,
+    /// Partition and offset.
+    pub offsets: Vec<(i32, i64)>,
+}

@@ -1,0 +1,43 @@
+//! The node's side of the admin port: gathers its reports, and loads its certificate.
+
+mod gather;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use admin::Certificate;
+use config::Config;
+use config::tls::{ADMIN_LISTENER, Tls};
+use security::tls::rustls::ServerConfig;
+
+pub(super) use self::gather::serve_reports;
+use crate::boot_error::BootError;
+use crate::core::certificates::{self, Certificates};
+
+/// Reads the port's certificate; none without `odradek.admin.tls`.
+pub(super) fn certificates(config: &Config) -> Result<Option<Arc<dyn Certificate>>, BootError> {
+    let Some(tls) = config.tls(ADMIN_LISTENER) else { return Ok(None) };
+    let failed = |reason| BootError::Tls { listener: ADMIN_LISTENER.to_owned(), reason };
+    Ok(Some(Arc::new(Certificates::load(ADMIN_LISTENER, tls).map_err(failed)?)))
+}
+
+impl Certificate for Certificates {
+    fn current(&self) -> Arc<ServerConfig> {
+        // The inherent method, as in `refresh`.
+        Self::current(self)
+    }
+
+    fn expires(&self) -> Option<i64> {
+        self.expiry.until()
+    }
+
+    fn refresh(&self, settings: &Tls) {
+        Self::refresh(self, settings);
+    }
+
+    fn refresh_interval(&self) -> Duration {
+        certificates::REFRESH
+    }
+}
