@@ -108,6 +108,8 @@ impl Segment {
             let mut sidecar = self.sidecar.borrow_mut();
             let Some(sidecar) = sidecar.as_mut() else { return Ok(()) };
             if sidecar.covered() / BLOCK_BYTES < end / BLOCK_BYTES {
+                // The appender caches the last block without a read that would mark it.
+                self.health.note_unchecked(sidecar.checkable(end)..end);
                 return Ok(());
             }
             sidecar.cut(end)
@@ -119,10 +121,9 @@ impl Segment {
             let path = self.path(FileKind::Log);
             let read = read.map_err(|error| LogError::io("read", &path, &error))?;
             self.note_bytes(start, &read[..len.min(read.len())]);
-            // The block's new checksum will cover these bytes even if they are damaged, so mark
-            // them as unchecked.
-            self.health.note_unchecked(start..end);
         }
+        // The block's new checksum will cover these bytes even if they are damaged.
+        self.health.note_resumed(start..end);
         Ok(())
     }
 

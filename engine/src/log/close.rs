@@ -106,7 +106,8 @@ impl Log {
             (segment.path(FileKind::TimeIndex), times),
             (FileKind::Snapshot.path(&self.site.path(), self.log_end()), producers),
         ];
-        match segment.pages_to_save().map(Pages::whole_file) {
+        let may_save = self.may_save_checksums(segment).await;
+        match segment.pages_to_save().filter(|_| may_save).map(Pages::whole_file) {
             Some(Ok(file)) => files.push((segment.path(FileKind::Sidecar), file)),
             Some(Err(pages)) => self.save_blocks(segment, pages).await,
             None => {}
@@ -129,6 +130,9 @@ impl Log {
 
     /// Writes the pages that are missing from the sidecar file.
     pub(super) async fn save_blocks(&self, segment: &Segment, pages: Pages) {
+        if !self.may_save_checksums(segment).await {
+            return;
+        }
         let rt = &self.site.cx.rt;
         let saved: io::Result<()> = async {
             if segment.save_pages(&self.site.cx, pages).await? {

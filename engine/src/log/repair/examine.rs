@@ -241,6 +241,7 @@ impl Log {
         if let Some(checksums) = checksums {
             remove_if_there(&self.site.cx.rt, &segment.path(FileKind::Sidecar)).await?;
             segment.set_sidecar(checksums);
+            segment.health.forget_resumed();
             if let Some(pages) = segment.pages_to_save() {
                 self.save_blocks(segment, pages).await;
             }

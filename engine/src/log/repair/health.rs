@@ -38,6 +38,8 @@ pub(crate) struct Health {
     /// A range that covers all bytes that were read from disk without a block checksum to verify
     /// them.
     unchecked: Cell<(u64, u64)>,
+    /// Unverified bytes from which block checksums were recomputed.
+    resumed: Cell<Option<(u64, u64)>>,
     holes: RefCell<Vec<Hole>>,
     /// The position of the first block that the disk could not read in the last examination.
     pub(super) unreadable: Cell<Option<u64>>,
@@ -65,6 +67,7 @@ impl Health {
             is_suspect: Cell::new(false),
             is_examined: Cell::new(false),
             unchecked: Cell::new((u64::MAX, 0)),
+            resumed: Cell::new(None),
             holes: RefCell::default(),
             unreadable: Cell::new(None),
             confirmed_ms: Cell::new(-1),
@@ -116,6 +119,21 @@ impl Health {
             self.unchecked.set((from.min(bytes.start), to.max(bytes.end)));
             self.needs_care.set(true);
         }
+    }
+
+    /// Notes that a block checksum was recomputed from `bytes`, at whose end the segment continues.
+    pub(crate) fn note_resumed(&self, bytes: Range<u64>) {
+        let start = self.resumed.get().map_or(bytes.start, |(start, _)| start.min(bytes.start));
+        self.resumed.set((start < bytes.end).then_some((start, bytes.end)));
+        self.note_unchecked(bytes);
+    }
+
+    pub(super) fn resumed(&self) -> Option<Range<u64>> {
+        self.resumed.get().map(|(start, end)| start..end)
+    }
+
+    pub(super) fn forget_resumed(&self) {
+        self.resumed.set(None);
     }
 
     /// The position at which to truncate the log to offset `end`, if that offset lies in a hole.

@@ -14,6 +14,7 @@
 //! |---|---|
 //! | `health` | what is known of one segment: suspect, holes, bytes that no block checksum covers |
 //! | `reads` | keeps readers away from damaged bytes |
+//! | `resumed` | keeps a recomputed block checksum from vouching for damaged bytes |
 //! | `raw`, `walk` | read a file that may be damaged, and divide it into batches and holes |
 //! | `examine`, `derived` | check a segment and the files derived from it |
 //! | `recover` | holes and missing segments that opening a log finds |
@@ -31,6 +32,7 @@ pub(super) mod raw;
 mod reads;
 pub(super) mod recover;
 mod replay;
+mod resumed;
 mod rewrite;
 mod walk;
 

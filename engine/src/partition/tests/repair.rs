@@ -318,6 +318,33 @@ fn a_lost_first_segment_is_repaired_if_the_log_starts_inside_a_batch() {
     });
 }
 
+#[test]
+fn a_checksum_that_was_recomputed_from_damaged_bytes_does_not_outlive_a_restart() {
+    for is_clean in [true, false] {
+        let (world, node, _) = filled(config, true);
+        // In the incomplete last block of the active segment.
+        flip(&world, node, BATCHES - 2, 3_000);
+        on(&world, node, async move |rt| {
+            let kit = Kit::start(&rt).await;
+            let partition = kit.lead(config(), 1).await;
+            for tag in 0..3 {
+                produce(&partition, batch(tag, 1, 5_000)).await;
+            }
+            partition.log_dir().checkpoint().await.expect("written");
+            if is_clean {
+                partition.close().await.expect("closes");
+                kit.stop(1).await;
+            }
+        });
+        world.crash(node, Crash::Kill);
+        world.restart(node);
+        on(&world, node, async move |rt| {
+            let partition = Kit::start(&rt).await.lead(config(), 2).await;
+            assert!(partition.read(from(BATCHES - 2, 1_000)).await.is_err(), "{is_clean}");
+        });
+    }
+}
+
 /// Removes a segment with all its side files.
 async fn remove_segment(rt: &Rt, base: i64) {
     for entry in rt.list_dir(&partition_dir()).await.expect("listed") {
