@@ -89,6 +89,7 @@ impl<K: ShardKey, V> Shards<K, V> {
         }
     }
 
+    #[inline]
     fn shard(&self, index: u8) -> &BTreeMap<K, Arc<V>> {
         self.shards.get(usize::from(index)).expect("made with a shard for every byte")
     }
