@@ -1,4 +1,4 @@
-//! Links the runtime that users run; see `engine/ring`.
+//! Passes the linker flags that redirect glommio's kernel calls; see `engine/ring`.
 
 include!("link.rs");
 

@@ -27,9 +27,9 @@ pub fn crc32c_append(seed: u32, bytes: &[u8]) -> u32 {
 
 /// The effect that appending a known number of bytes has on the checksum of the bytes before them.
 ///
-/// With it, a changed header gets a new checksum without rereading its payload. Creating one for up
-/// to 16 KiB, or using one, takes a few tens of nanoseconds; creating one for more takes some
-/// hundred.
+/// This lets a batch with a changed header get a new checksum without rereading its payload. Using a
+/// `Behind`, or creating one for up to 16 KiB, takes a few tens of nanoseconds. Creating one for more bytes
+/// takes a few hundred.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Behind {
     /// x^(8 · length) modulo the polynomial, bits reflected.
@@ -37,7 +37,7 @@ pub struct Behind {
 }
 
 impl Behind {
-    /// The effect of `len` bytes.
+    /// The effect of appending `len` bytes on a checksum.
     #[must_use]
     pub fn of(len: usize) -> Self {
         match HIGH.get(len / LOW.len()) {
@@ -66,14 +66,14 @@ impl Behind {
     }
 }
 
-/// The running CRC-32C of a run of bytes: its value at the start, at each block boundary of the
-/// file, and at the end.
+/// The running CRC-32C of a sequence of bytes, recorded at its start, at each block boundary of the segment
+/// file, and at its end.
 ///
 /// Two of these values and [`Behind`] give the checksum of the bytes between them. So block
 /// checksums are computed without rereading bytes that were just verified.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CrcTrail {
-    /// Where in the file the run begins.
+    /// The file position at which the covered bytes begin.
     position: u64,
     sums: SmallVec<[u32; 8]>,
 }
@@ -96,25 +96,27 @@ impl CrcTrail {
         Self { position, sums }
     }
 
-    /// The checksum at the run's end.
+    /// The running checksum after the last covered byte.
     #[must_use]
     pub fn end(&self) -> u32 {
         self.sums[self.sums.len() - 1]
     }
 
-    /// The checksum of the run without the bytes before it. `behind` must be for the run's length.
+    /// The checksum of the covered bytes alone, without the seed. `behind` must have been created for their
+    /// length.
     #[must_use]
     pub fn alone(&self, behind: Behind) -> u32 {
         behind.combine(self.sums[0], self.end())
     }
 
-    /// Where in the file the run begins.
+    /// The file position at which the covered bytes begin.
     #[must_use]
     pub fn position(&self) -> u64 {
         self.position
     }
 
-    /// For each block, the running checksum before and after the run's part of it.
+    /// For each block of the file that the bytes touch, the running checksum before and after the bytes in
+    /// that block.
     pub fn steps(&self) -> impl Iterator<Item = (u32, u32)> {
         self.sums.windows(2).map(|pair| (pair[0], pair[1]))
     }
@@ -136,7 +138,7 @@ const fn multiply(a: u32, mut b: u32) -> u32 {
     product
 }
 
-/// The [`Behind`] powers for the first `N` multiples of `step` bytes.
+/// A lookup table for [`Behind`]: its `power` for each of the first `N` multiples of `step` bytes.
 const fn powers_of<const N: usize>(step: usize) -> [u32; N] {
     let (mut powers, mut at) = ([X_TO_0; N], 0);
     while at < N {
@@ -146,9 +148,9 @@ const fn powers_of<const N: usize>(step: usize) -> [u32; N] {
     powers
 }
 
-/// The powers for lengths of 0 to 127 bytes.
+/// The values of `Behind::power` for lengths of 0 to 127 bytes.
 static LOW: [u32; 128] = powers_of(1);
-/// The powers for multiples of 128 bytes, up to 16 KiB.
+/// The values of `Behind::power` for multiples of 128 bytes, up to 16 KiB.
 static HIGH: [u32; 129] = powers_of(128);
 
 const fn powers() -> [u32; 31] {

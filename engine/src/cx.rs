@@ -19,7 +19,7 @@ use crate::waiters::Waiters;
 pub struct EngineLimits {
     /// The tail cache: the newest chunks of all logs.
     pub tail_bytes: usize,
-    /// The cold cache: windows of older data.
+    /// The cold cache: older data that was read from disk.
     pub cold_bytes: usize,
     /// Appended bytes that are not written to the device yet. Above this limit appends wait.
     pub dirty_bytes: usize,
@@ -34,7 +34,7 @@ pub struct EngineLimits {
 pub struct EngineMemory {
     /// The tail cache. Chunks that are not written yet may take it over its limit.
     pub tail_bytes: usize,
-    /// The cold cache: windows of older data.
+    /// The cold cache: older data that was read from disk.
     pub cold_bytes: usize,
     /// Appended bytes that are not written to the device yet.
     pub dirty_bytes: usize,
@@ -199,7 +199,7 @@ impl Dirty {
         self.bytes.set(self.bytes.get() + bytes);
     }
 
-    /// Whether the dirty bytes have reached half of the limit.
+    /// Whether the appended but unwritten bytes have reached half of their limit.
     pub(crate) fn is_half_full(&self) -> bool {
         self.bytes.get() >= self.bytes_max / 2
     }
@@ -216,12 +216,12 @@ impl Dirty {
         }
     }
 
-    /// Whether the dirty bytes are below the limit.
+    /// Whether the appended but unwritten bytes are below their limit.
     pub(crate) fn has_room(&self) -> bool {
         self.bytes.get() < self.bytes_max
     }
 
-    /// Waits until the dirty bytes are below the limit.
+    /// Waits until the appended but unwritten bytes are below their limit.
     pub(crate) async fn room(&self) {
         if !self.has_room() {
             self.waiters.until(0, || self.has_room().then_some(())).await;

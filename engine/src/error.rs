@@ -285,7 +285,7 @@ pub enum AckError {
      other replicas have; it can lead once the controller has raised the epoch"
 )]
 pub struct EpochHeld {
-    /// The epoch in which the broker was asked to lead.
+    /// The leader epoch that the controller assigned to this broker.
     pub asked: LeaderEpoch,
     /// The newest epoch that this broker knows of.
     pub held: LeaderEpoch,

@@ -1,7 +1,7 @@
 //! Newtypes for the numbers that must never be mixed up.
 //!
-//! The wire crate uses raw integers, as the protocol does. In all code behind it, every offset,
-//! epoch and id has its own type.
+//! The wire crate uses raw integers, as the protocol does. In all other code, every offset, epoch and id has
+//! its own type.
 
 use std::fmt;
 

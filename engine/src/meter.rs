@@ -458,7 +458,8 @@ macro_rules! metrics {
 #[inline]
 fn bucket_of(ns: u64) -> usize {
     let units = ns >> UNIT_BITS;
-    // The position of the highest bit, but at least that of the linear range's last value.
+    // The position of the value's highest bit. Small values, which fall into the linear buckets, all get the
+    // same position.
     let octave = (63 - (units | (SUB_BUCKETS - 1)).leading_zeros()).max(SUB_BITS - 1);
     let shift = octave.saturating_sub(SUB_BITS);
     let bucket = u64::from(shift) * SUB_BUCKETS + (units >> shift);
@@ -500,7 +501,7 @@ mod tests {
     use super::*;
 
     metrics! {
-        /// For the tests below.
+        /// A struct of metrics, used only by the tests below.
         pub(crate) FetchPathMetrics {
             requests: Counter "Requests",
             waiting: Gauge "Waiting now",
@@ -550,7 +551,7 @@ mod tests {
     #[test]
     fn structs_of_which_there_are_several_name_their_labels() {
         metrics! {
-            /// For this test.
+            /// A struct with labels, used only by this test.
             pub(crate) LaneMetrics by [from, to] {
                 busy: Time "Busy",
             }

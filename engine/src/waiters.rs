@@ -14,8 +14,8 @@ use std::task::{Context, Poll, Waker};
 /// Futures that each wait until a growing number passes their threshold. They are woken in
 /// threshold order.
 ///
-/// Usually nobody waits, and with thousands of partitions each append would miss the CPU cache on
-/// the queue. So `lowest` alone shows whether any waiter must be woken.
+/// Usually there are no waiters, and with thousands of partitions, checking the queue would cost each append
+/// a CPU cache miss. So the field `lowest` alone shows whether any waiter must be woken.
 pub(crate) struct Waiters {
     /// The lowest threshold of any waiter; `i64::MAX` if there is none.
     lowest: Cell<i64>,
@@ -87,13 +87,14 @@ impl Waiters {
         self.lowest.set(first.map_or(i64::MAX, |((passes, _), _)| *passes));
     }
 
-    /// Wakes all waiters, because something other than the number changed.
+    /// Wakes all waiters regardless of their thresholds, because something other than the watched number
+    /// changed.
     pub(crate) fn wake_all(&self) {
         self.wake_below(i64::MAX);
     }
 
-    /// Waits until `done` returns a value. It is called again whenever the number has passed
-    /// `passes`.
+    /// Waits until `done` returns a value. `done` is called again after each wake-up: when the watched number
+    /// exceeds the threshold `passes`, or when all waiters are woken.
     pub(crate) async fn until<T>(&self, passes: i64, mut done: impl FnMut() -> Option<T>) -> T {
         let mut entry = Entry { waiters: self, ticket: None };
         poll_fn(|cx| match done() {

@@ -29,7 +29,7 @@ fn batches(log: &[u8]) -> Vec<BatchView<'_>> {
     all
 }
 
-/// (timestamp, key, value, headers).
+/// A record's timestamp, key, value and headers.
 type Owned = (i64, Option<Vec<u8>>, Option<Vec<u8>>, Vec<(Vec<u8>, Option<Vec<u8>>)>);
 
 fn records(batch: &BatchView<'_>) -> Vec<Owned> {

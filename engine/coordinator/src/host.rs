@@ -87,7 +87,7 @@ pub struct TxnEnd {
     pub commit: bool,
     /// Leader epoch of the transaction coordinator's partition.
     pub coordinator_epoch: i32,
-    /// 2 if the producer epoch was bumped at the end of the transaction.
+    /// The transaction version: 2 if the producer epoch was bumped at the end of the transaction.
     pub transaction_version: i16,
 }
 

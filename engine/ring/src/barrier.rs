@@ -8,11 +8,11 @@
 //! looks into its queue             wakes it, if it sleeps
 //! ```
 //!
-//! At least one side sees what the other did. glommio assumes that the right side checks with a
-//! plain read, so it has the kernel run a barrier on all of the process's processors
-//! (`membarrier(2)`). That cost 15 % of the time of two processors whose cores wake and sleep for
-//! each record. But the right side checks with an atomic exchange, which is a barrier on x86-64, so
-//! a local fence on the left is enough. On other architectures the call is left unchanged.
+//! At least one side sees what the other did. glommio assumes that the waking side checks with a plain read,
+//! so the sleeping side has the kernel run a barrier on all of the process's processors (`membarrier(2)`).
+//! That cost 15 % of the time of two processors whose cores wake and sleep for each record. But the waking
+//! side really checks with an atomic exchange, which is a barrier on x86-64, so a local fence on the sleeping
+//! side is enough. On other architectures the call is left unchanged.
 
 use std::ffi::{c_int, c_long};
 use std::sync::atomic::{Ordering, fence};
@@ -54,7 +54,7 @@ const ANNOUNCE: c_int = 1 << 4;
 mod tests {
     use std::ffi::c_long;
 
-    /// All six arguments arrive, and errors come back.
+    /// Other system calls get all six arguments through the wrapper, and their errors are returned.
     #[test]
     fn other_calls_are_what_they_were() {
         let map = |offset: c_long| {

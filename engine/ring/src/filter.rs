@@ -7,8 +7,8 @@ use std::ops::Range;
 
 use super::layout::{Cqe, OP_ASYNC_CANCEL, OP_POLL_ADD, OP_TIMEOUT, SQE_IO_LINK, Sqe, Timespec};
 
-/// The user data of our own poll on another ring (the watch). glommio numbers its operations from
-/// 1.
+/// The `user_data` that identifies the watch: our poll request with which one io_uring waits for completions
+/// on another. glommio numbers its own operations from 1.
 pub(super) const WATCH: u64 = u64::MAX - 1;
 
 /// The rings of a core.
@@ -24,7 +24,8 @@ struct Ring {
     /// Synthesized completions, in submission order.
     answers: VecDeque<Cqe>,
     watch: Watch,
-    /// The user data of glommio's most recent watch request, which it will cancel later.
+    /// The `user_data` of glommio's most recent request to poll the other ring, which glommio will cancel
+    /// later.
     asked_watch: Option<u64>,
 }
 
@@ -63,9 +64,9 @@ impl Rings {
         self.rings.push(Ring { fd, answers, watch, asked_watch: None });
     }
 
-    /// Removes the entries that the kernel need not see from a ring's submission queue. `entries`
-    /// is the circular queue, whose length is a power of two, and `time` reads a timer's duration.
-    /// Returns the new end of `asked`.
+    /// Removes the entries that the kernel need not see from a ring's submission queue. `entries` is the
+    /// circular queue, whose length is a power of two, and `time` reads a timer's duration. Returns the new
+    /// end of `asked`.
     pub(super) fn answer(
         &mut self,
         fd: c_int,
@@ -83,8 +84,8 @@ impl Rings {
             let watches = entry.opcode == OP_POLL_ADD && self.is_ring(entry.fd);
             let ring = &mut self.rings[at];
             match entry.opcode {
-                // A timeout that signals many completions through the entry linked after it. Drop
-                // both.
+                // glommio's preemption timer: a timeout that fires after many completions, linked to the next
+                // entry. Drop both.
                 OP_TIMEOUT if entry.flags & SQE_IO_LINK != 0 && next != asked.end => {
                     ring.tell(entry.user_data, -libc::ECANCELED);
                     ring.tell(entries[slot(next)].user_data, -libc::ECANCELED);
@@ -120,7 +121,7 @@ impl Rings {
         self.ring(fd)?.answers.pop_front()
     }
 
-    /// Records that the watch fired, because the other ring has a completion.
+    /// Records that this ring's poll on the other ring has fired, because the other ring has a completion.
     pub(super) fn watch_ended(&mut self, fd: c_int) {
         if let Some(ring) = self.ring(fd)
             && let Watch::Set(watch) = ring.watch

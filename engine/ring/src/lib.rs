@@ -115,7 +115,7 @@ unsafe extern "C" fn __wrap_io_uring_submit(ring: *mut Uring) -> c_int {
     // SAFETY: guaranteed by the caller.
     match unsafe { __real_io_uring_submit(ring) } {
         taken if taken >= 0 => taken + answered,
-        // Report the entries that we answered. The rest stay in the queue.
+        // Count the entries that we completed ourselves as submitted. The rest stay in the queue.
         _ if answered > 0 => answered,
         error => error,
     }

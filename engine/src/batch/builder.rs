@@ -55,9 +55,9 @@ impl Default for BatchOptions {
 pub struct NewRecord<'a> {
     /// Unix ms, or −1.
     pub timestamp: i64,
-    /// `None` is null.
+    /// The key; `None` is a null key.
     pub key: Option<&'a [u8]>,
-    /// `None` is null.
+    /// The value; `None` is a null value.
     pub value: Option<&'a [u8]>,
     /// The headers in order; a value of `None` is null.
     pub headers: &'a [(&'a [u8], Option<&'a [u8]>)],

@@ -33,10 +33,10 @@ pub const LENGTH_PREFIX_BYTES: usize = 12;
 /// The format that is written. Logs may still hold [formats 0 and 1](super::legacy).
 pub const MAGIC: i8 = 2;
 
-/// "No timestamp", as the format writes it.
+/// The value that means "no timestamp" in a batch header.
 pub const NO_TIMESTAMP: i64 = -1;
 
-/// "No sequence", as the format writes it.
+/// The value that means "no sequence" in a batch header.
 pub const NO_SEQUENCE: i32 = -1;
 
 /// Whether the producer or the broker set the timestamps of a batch.
@@ -447,7 +447,8 @@ impl PayloadSum {
         Self { crc, behind: Behind::of(len) }
     }
 
-    /// Derives the sum from the trail left by verifying a payload of `len` bytes.
+    /// Derives the checksum of a payload of `len` bytes from the intermediate CRC values recorded while it
+    /// was verified.
     pub(crate) fn of_trail(trail: &CrcTrail, len: usize) -> Self {
         let behind = Behind::of(len);
         Self { crc: trail.alone(behind), behind }

@@ -230,8 +230,8 @@ fn convert(
     };
     let last = messages.last().ok_or_else(broken)?.offset;
     if batch[MAGIC] == 1 {
-        // Inner offsets are relative to the original first message, which compaction may have
-        // removed.
+        // Inner offsets are relative to the original first message, which compaction may have removed, so
+        // derive the base from the last one.
         let base = offset.wrapping_sub(last);
         messages.iter_mut().for_each(|it| it.offset = it.offset.wrapping_add(base));
     }

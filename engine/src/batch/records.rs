@@ -22,9 +22,10 @@ pub struct Record<'a> {
     pub timestamp_delta: i64,
     /// The record's offset relative to the batch's base offset.
     pub offset_delta: i32,
-    /// `None` is null, not empty.
+    /// The key. `None` is a null key, which differs from an empty one.
     pub key: Option<&'a [u8]>,
-    /// `None` is null, not empty: a tombstone on a compacted topic.
+    /// The value. `None` is a null value, which differs from an empty one: on a compacted topic it is a
+    /// tombstone.
     pub value: Option<&'a [u8]>,
     /// The headers, in order.
     pub headers: Headers<'a>,
@@ -49,7 +50,7 @@ impl Record<'_> {
 pub struct Header<'a> {
     /// UTF-8 by convention; brokers do not check that.
     pub key: &'a [u8],
-    /// `None` is null.
+    /// The header's value; `None` is a null value.
     pub value: Option<&'a [u8]>,
 }
 

@@ -1,4 +1,5 @@
-//! Chunks: the buffers that appends fill, the device writes, and reads are served from.
+//! Chunks: memory buffers that each hold a range of a segment file. Appends fill them, they are written to
+//! the device, and reads are served from them.
 //!
 //! A chunk stays on its owner core; only [`Slice`]s of it leave. It covers a block-aligned range of
 //! one file. It is filled from the front, sealed when it is submitted to the device, and then kept
@@ -52,7 +53,8 @@ impl ChunkPool {
         Rc::new(chunk)
     }
 
-    /// The bytes that this core holds, and the bytes that only slices keep alive.
+    /// The chunk memory that this core holds, and the memory that it has released but that slices still keep
+    /// alive.
     #[must_use]
     pub fn usage(&self) -> PoolUsage {
         self.leases.usage()

@@ -119,7 +119,8 @@ impl DerefMut for FrameBuf {
     }
 }
 
-/// Heap memory with a raw owner, so that no reference to the whole of it ever exists.
+/// Heap memory that is owned through a raw pointer, so that no Rust reference to the whole buffer exists
+/// while slices of it are shared.
 struct Heap {
     ptr: NonNull<u8>,
     size: usize,
@@ -154,7 +155,8 @@ impl Drop for Heap {
 
 /// Smallest buffer: a page.
 const SMALLEST: usize = 4096;
-/// How many pinned buffers are checked for reuse each time a buffer is taken.
+/// How many released buffers, which slices may still refer to, are checked for reuse each time a buffer is
+/// taken.
 const TAKE_REAP: usize = 4;
 
 #[cfg(test)]

@@ -24,7 +24,7 @@ pub(super) trait Memory: 'static {
         false
     }
 
-    /// Notes that the memory has been lent to a socket.
+    /// Records that the memory was passed to a socket by reference, in a zero-copy send.
     fn set_lent(&self) {}
 }
 
@@ -41,9 +41,10 @@ pub struct PoolUsage {
 pub(super) struct LeasePool<M: Memory> {
     pinned: RefCell<VecDeque<Pinned<M>>>,
     usage: Cell<PoolUsage>,
-    /// Receives memory that no slice refers to any more.
+    /// Called with memory that no slice refers to any more, to recycle it.
     recycle: Box<dyn Fn(M)>,
-    /// Unshared tokens, kept for the next leases.
+    /// Reference counters (tokens) that no slice uses any more, kept to save an allocation in the next
+    /// leases.
     spare: RefCell<Vec<Arc<Token>>>,
 }
 
@@ -99,7 +100,8 @@ impl<M: Memory> LeasePool<M> {
         }
     }
 
-    /// Checks up to `limit` pinned regions, and recycles those without slices.
+    /// Checks up to `limit` released regions that slices kept alive, and recycles those whose slices are all
+    /// gone.
     pub(super) fn reap(&self, limit: usize) {
         let steps = limit.min(self.pinned.borrow().len());
         for _ in 0..steps {
@@ -130,7 +132,7 @@ impl<M: Memory> LeasePool<M> {
         }
     }
 
-    /// Recycles the memory and its token, which must be unshared.
+    /// Recycles the memory and its reference counter (token). No slice may hold the token any more.
     fn take_back(&self, memory: M, token: Arc<Token>) {
         if token.was_lent() {
             memory.set_lent();
@@ -206,9 +208,9 @@ impl<M: Memory> Lease<M> {
     pub(super) fn rest(&self) -> &[u8] {
         assert!(!self.filling.get(), "the rest of a region is being written");
         let at = self.finished.get();
-        // SAFETY: initialised, and written only through `rest_mut`, which cannot overlap with this
-        // borrow, or inside `extend`, which the flag rules out; a later `extend` during this
-        // borrow is kept out by the callers: only `FrameBuf` uses `rest`, and never `extend`.
+        // SAFETY: the bytes are initialised. They are written only through `rest_mut`, which cannot overlap
+        // with this borrow, or inside `extend`, which the `filling` flag rules out. No `extend` can start
+        // during this borrow either: only `FrameBuf` calls `rest`, and it never calls `extend`.
         unsafe { std::slice::from_raw_parts(self.ptr.add(at).as_ptr(), self.capacity - at) }
     }
 
@@ -220,7 +222,7 @@ impl<M: Memory> Lease<M> {
         self.finished.set(at);
     }
 
-    /// The finished part.
+    /// The finished part of the region: the bytes that may be shared and are never written again.
     pub(super) fn done(&self) -> &[u8] {
         // SAFETY: finished bytes are never written again.
         unsafe { std::slice::from_raw_parts(self.ptr.as_ptr(), self.finished.get()) }
@@ -234,8 +236,8 @@ impl<M: Memory> Lease<M> {
             self.finished.get()
         );
         let token = self.token.as_ref().expect("taken only by drop");
-        // SAFETY: inside the region; finished bytes are not written again; the memory waits for
-        // the token in `LeasePool::end`.
+        // SAFETY: the range is inside the region, finished bytes are not written again, and `LeasePool::end`
+        // does not reuse the memory while a slice holds the token.
         unsafe { Slice::from_raw(self.ptr.add(start), end - start, Arc::clone(token)) }
     }
 
@@ -252,8 +254,8 @@ impl<M: Memory> Drop for Lease<M> {
     }
 }
 
-/// How many pinned regions are checked for each new lease: enough to keep up with one pinned region
-/// per lease, and few enough to be cheap.
+/// How many released regions are checked for reuse with each new lease. That is enough to keep up even if
+/// every lease leaves a region that slices keep alive, and few enough to be cheap.
 const REAP_STEP: usize = 4;
 /// The maximum number of tokens kept for reuse; each takes 40 bytes.
 const TOKENS_KEPT: usize = 256;

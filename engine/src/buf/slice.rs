@@ -31,9 +31,10 @@ pub(super) struct Token {
     _heap: Option<Box<[u8]>>,
     region_bytes: usize,
     is_lendable: bool,
-    /// The total size of all sends of long slices of this region, counting repeats.
+    /// The total bytes that were sent to sockets from large slices of this region, counting repeated sends.
+    /// It decides when zero-copy sends begin.
     sent_bytes: AtomicU64,
-    /// Set once the region has been lent to a socket.
+    /// Set once the region has been passed to a socket by reference, in a zero-copy send.
     lent: AtomicBool,
 }
 
@@ -56,7 +57,7 @@ impl Token {
         spare
     }
 
-    /// Whether the region has been lent to a socket. Reliable only while the token is unshared.
+    /// Whether the region was used in a zero-copy send. Reliable only once no slice holds the token.
     pub(super) fn was_lent(&self) -> bool {
         self.lent.load(Ordering::Relaxed)
     }
@@ -128,8 +129,8 @@ impl Slice {
 
     /// The bytes in a form that the socket can send without a copy; `None` if copying is cheaper.
     ///
-    /// Lent memory needs new pages before it can be used again. That takes longer than a copy, so
-    /// bytes are lent only after [`COPIES_FIRST`] copies.
+    /// After a zero-copy send, the memory needs new pages before it can be reused. That takes longer than one
+    /// copy, so zero-copy sends begin only after the bytes were copied [`COPIES_FIRST`] times.
     #[must_use]
     pub fn lend(&self) -> Option<Lent<'_>> {
         let token = &*self.token;
@@ -140,8 +141,8 @@ impl Slice {
         if sent_bytes < COPIES_FIRST * token.region_bytes as u64 {
             return None;
         }
-        // SAFETY: the bytes are not written while there is a slice of them. The region's owner looks
-        // at the mark before it lets go of the memory, after the drop of the last slice.
+        // SAFETY: the bytes are not written while a slice of them exists. After the last slice is dropped,
+        // the region's owner checks the `lent` flag before it releases the memory.
         Some(unsafe { Lent::new(self, &token.lent) })
     }
 
@@ -179,11 +180,13 @@ impl fmt::Debug for Slice {
     }
 }
 
-/// Shorter slices are copied, because the two system calls for lending would save too little.
+/// Shorter slices are always copied, because a zero-copy send needs two system calls and would save too
+/// little.
 const LENT_BYTES_MIN: usize = 64 << 10;
 
-/// How often a region is copied before it is lent. The leader of three replicas sends each record
-/// three times (two followers and a consumer), and soon needs the memory again.
+/// How often a region's bytes are sent by copy before zero-copy sends begin. A leader with three replicas
+/// sends each record three times (to two followers and a consumer) and then soon reuses the memory, so
+/// zero-copy would not pay off there.
 const COPIES_FIRST: u64 = 3;
 
 #[cfg(test)]

@@ -4,8 +4,8 @@
 //! against the sidecar's checksums, and kept until newer windows need the memory. Concurrent reads
 //! of one window share one request.
 //!
-//! Read-ahead helps only if the windows stay in memory until their readers come. Its distance
-//! adapts: evicting unread windows halves it, and many hits add one.
+//! Read-ahead helps only if the windows stay in memory until they are read. So the read-ahead distance
+//! adapts: it is halved when unread windows are evicted, and grows by one window after many hits.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -21,8 +21,8 @@ use crate::waiters::Waiters;
 /// The size of a window: large enough that four in flight keep the device busy.
 pub(crate) const WINDOW: u64 = 256 * 1024;
 
-/// The maximum read-ahead for a sequential reader, in windows: two megabytes. While one megabyte is
-/// sent, the next but one is read.
+/// The maximum read-ahead for a sequential reader, in windows: two megabytes. While one megabyte is being
+/// sent, the one after the next is read from disk.
 const AHEAD_MAX: u64 = 8;
 
 /// After this many window hits, the read-ahead grows by one window.
@@ -219,8 +219,8 @@ impl Cold {
             let Some((_, oldest)) = state.uses.pop_first() else { break };
             let unread =
                 matches!(state.windows.get(&oldest), Some(Window::Ready { found: false, .. }));
-            // A reader that stops leaves several unread windows, which must halve the distance only
-            // once.
+            // A consumer that stops leaves several unread windows behind. Halve the read-ahead only once for
+            // all of them.
             if unread && state.found >= state.ahead {
                 (state.ahead, state.found) = ((state.ahead / 2).max(1), 0);
             }

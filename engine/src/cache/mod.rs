@@ -1,8 +1,8 @@
 //! A core's in-memory cache of its partitions' files.
 //!
-//! There are two independent budgets. The *tail* cache holds the chunks that appends filled and the
-//! device wrote. The *cold* cache holds windows that were read for consumers of older data. So a
-//! consumer that starts from the beginning does not evict anybody's tail.
+//! There are two independent budgets. The *tail* cache holds the chunks that appends filled and the device
+//! wrote. The *cold* cache holds windows that were read for consumers of older data. So a consumer that
+//! starts from the beginning does not evict the recent records that other consumers need.
 
 mod cold;
 mod tail;

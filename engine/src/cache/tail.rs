@@ -1,4 +1,4 @@
-//! The newest chunks of each log.
+//! The tail cache: the most recently appended data of each log, in memory buffers (chunks).
 //!
 //! A log's chunks are in file order and without a gap, from some position to the log's end. A later
 //! chunk may start inside an earlier one, because an unfinished block is copied to the next chunk.
@@ -168,10 +168,11 @@ impl Tail {
         let first = {
             let mut chunks = self.chunks.borrow_mut();
             match chunks.front() {
-                // The queue entry has no chunk: that was replaced or already evicted.
+                // This entry of the eviction queue has no chunk any more: the chunk was replaced or already
+                // evicted.
                 None => None,
                 Some(first) if first.is_written() => {
-                    // Seal it, because readers would not find bytes that are appended after the
+                    // Seal the chunk, because readers would not find bytes that are appended to it after the
                     // eviction.
                     first.chunk.seal();
                     chunks.pop_front()

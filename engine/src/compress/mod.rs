@@ -23,7 +23,7 @@ use std::str::FromStr;
 pub enum Codec {
     /// No compression.
     None = 0,
-    /// RFC 1952, one or more members.
+    /// Gzip (RFC 1952). A payload may consist of several concatenated gzip members.
     Gzip = 1,
     /// Raw, or in the framing of snappy-java ("Xerial").
     Snappy = 2,

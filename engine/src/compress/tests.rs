@@ -124,7 +124,7 @@ fn snappy_opens_raw_framed_and_concatenated_streams() {
 #[test]
 fn a_snappy_length_without_bytes_behind_it_takes_no_memory() {
     let mut out = Vec::new();
-    // The preamble says 256 MiB; one literal byte follows.
+    // The Snappy header declares 256 MiB, but only one literal byte follows.
     let lie = [0x80, 0x80, 0x80, 0x80, 0x01, 0x00, b'x'];
     let refused = Codecs::default().decompress(Codec::Snappy, &lie, 1 << 30, &mut out);
     assert!(matches!(refused, Err(DecompressError::Broken { .. })));

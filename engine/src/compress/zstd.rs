@@ -1,5 +1,5 @@
-//! One-shot Zstandard: the output buffer is the window, so a frame that announces a window of 128
-//! MiB (level 22 does) costs no more than its content.
+//! Zstandard, decompressed in one call. The output buffer then serves as the window, so a frame that declares
+//! a window of 128 MiB (level 22 does) needs no more memory than its content.
 
 use zstd::zstd_safe::zstd_sys::ZSTD_ErrorCode;
 use zstd::zstd_safe::{self, CCtx, DCtx, ErrorCode};
@@ -71,5 +71,5 @@ const GUESS: usize = 8;
 /// The highest compression ratio for which a declared size is allocated at the first try.
 const GUESS_MAX: usize = 64;
 
-/// High levels build tables of tens of MiB; those are not kept between batches.
+/// The largest compression context that is kept between batches. High levels build tables of tens of MiB.
 const KEPT_BYTES_MAX: usize = 8 * 1024 * 1024;

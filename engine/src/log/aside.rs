@@ -1,4 +1,4 @@
-//! Sets aside bytes that cannot be part of a log, without losing any of them.
+//! Sets aside damaged or truncated bytes of a log: they are kept in separate files instead of being deleted.
 
 use std::io;
 use std::ops::Range;
@@ -47,7 +47,7 @@ pub(super) async fn cut(
     };
     let file = segment.file(&site.cx).await?;
     let data_end = last_nonzero(&file, end, len).await.map_err(failed("read"))?;
-    // A batch may end in zeros, so keep whole blocks.
+    // The last batch may itself end in zeros, so round the end of the data up to a whole block.
     let data_end =
         if data_end > end { data_end.next_multiple_of(BLOCK as u64).min(len) } else { end };
     // Truncate the zeros first: on a full disk this frees the room that the copy needs.
@@ -84,7 +84,7 @@ pub(super) async fn cut(
     Ok(Tail::Aside)
 }
 
-/// Renames all files of a segment that cannot follow the log's end.
+/// Sets aside a segment that lies beyond the recovered log end, by renaming all its files.
 pub(super) async fn keep_segment(
     site: &Site,
     segment: &Rc<Segment>,
@@ -113,8 +113,8 @@ pub(super) async fn keep_segment(
     Ok(())
 }
 
-/// Copies the batches of a segment from byte `position` on, the first of which has offset `base`. Without its
-/// suffix the copy is a valid segment.
+/// Copies the batches of a segment from byte `position` on, the first of which has offset `base`. Removing
+/// the suffix from the copy's file name makes it a valid segment.
 ///
 /// # Errors
 /// If the copy cannot be made. The segment is unchanged in any case.
@@ -182,7 +182,7 @@ fn last_nonzero_in(bytes: &[u8]) -> Option<usize> {
 
 static ZEROS: [u8; BLOCK] = [0; BLOCK];
 
-/// A path for an aside file that does not exist yet.
+/// An unused path for a file of set-aside bytes.
 async fn free_name(site: &Site, name: &str, label: &str) -> io::Result<PathBuf> {
     let mut number = 0;
     loop {
@@ -204,7 +204,7 @@ pub(super) async fn copy(
     name: &str,
 ) -> io::Result<PathBuf> {
     let into = free_name(site, name, &format!("from-{from}")).await?;
-    // Each byte keeps its position within its block.
+    // Start the copy at a block boundary, so that each byte keeps its position within its block.
     let origin = from - from % BLOCK as u64;
     copy_whole(site, file, origin, from..to, &into).await.map(|()| into)
 }

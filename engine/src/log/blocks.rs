@@ -1,5 +1,5 @@
-//! Maintains a segment's sidecar of block checksums: updated on append, saved later, and checked on
-//! every disk read.
+//! Maintains a segment's sidecar, the file with a checksum for each block of the segment. The checksums are
+//! updated on append, saved later, and verified on every disk read.
 
 use std::io;
 use std::rc::Rc;
@@ -36,7 +36,7 @@ impl Segment {
         PageOwner { generation: self.generation, base: self.base }
     }
 
-    /// Begins the sidecar of an empty segment.
+    /// Starts an empty list of block checksums for a new segment.
     pub(crate) fn start_sidecar(&self) {
         *self.sidecar.borrow_mut() = Some(Sidecar::empty());
     }
@@ -48,7 +48,8 @@ impl Segment {
         }
     }
 
-    /// Like `note_bytes`, but reuses the intermediate CRC values in `trail`.
+    /// Like `note_bytes`, but reuses the intermediate CRC values in `trail`, which validation has already
+    /// computed.
     pub(crate) fn note_summed(&self, position: u64, bytes: &[u8], trail: &CrcTrail) {
         if let Some(sidecar) = &mut *self.sidecar.borrow_mut() {
             sidecar.extend_along(position, bytes, trail);
@@ -79,7 +80,7 @@ impl Segment {
         *self.sidecar.borrow_mut() = Some(sidecar);
     }
 
-    /// Reads the sidecar's file unless it is in memory.
+    /// Loads the segment's block checksums from their file, unless they are already in memory.
     pub(crate) async fn load_sidecar(&self, cx: &EngineCx) -> Result<(), LogError> {
         if self.sidecar.borrow().is_some() {
             return Ok(());
@@ -119,8 +120,8 @@ impl Segment {
             let path = self.path(FileKind::Log);
             let read = read.map_err(|error| LogError::io("read", &path, &error))?;
             self.note_bytes(start, &read[..len.min(read.len())]);
-            // The block's new checksum will cover these bytes even if they are damaged, so mark
-            // them as unchecked.
+            // The block's new checksum will be computed from these bytes even if they are damaged, so mark
+            // them as not verified.
             self.health.note_unchecked(start..end);
         }
         Ok(())
@@ -157,8 +158,8 @@ impl Segment {
         Some(Pages { position, bytes, count: sidecar.count() })
     }
 
-    /// Writes pages durably. Returns whether the file is new, because its directory is not synced
-    /// here.
+    /// Durably writes pages of block checksums. Returns whether the file was newly created, in which case the
+    /// caller must sync its directory.
     pub(super) async fn save_pages(&self, cx: &EngineCx, pages: Pages) -> io::Result<bool> {
         let file = cx.rt.open(&self.path(FileKind::Sidecar), OpenMode::Create).await?;
         let mut buf = cx.rt.alloc(pages.bytes.len());
@@ -176,8 +177,8 @@ impl Segment {
     pub(crate) fn check_blocks(&self, start: u64, bytes: &[u8]) -> Result<(), LogError> {
         let end = start + bytes.len() as u64;
         let sidecar = self.sidecar.borrow();
-        // Skip the check if the segment has holes, because intact batches can share a block with a
-        // hole.
+        // Skip the check if the segment has known damaged ranges (holes), because intact batches can share a
+        // block with one.
         let Some(sidecar) = sidecar.as_ref().filter(|_| !self.health.has_holes()) else {
             self.health.note_unchecked(start..end);
             return Ok(());

@@ -54,8 +54,8 @@ impl Log {
         Some(entry)
     }
 
-    /// Takes both locks, without holding the append lock while waiting: after a roll,
-    /// `side_files_lock` is held for a long time.
+    /// Takes the append lock and `side_files_lock`. It tries not to block appends while it waits for the
+    /// second lock, which is held for a long time after a roll.
     async fn lock_appends_and_side_files(&self) -> (FifoGuard<'_>, FifoGuard<'_>) {
         for _ in 0..FREE_LOOKS {
             drop(self.side_files_lock.lock().await);
@@ -64,7 +64,7 @@ impl Log {
                 return (appends, files);
             }
         }
-        // The log rolls constantly, so block appends after all.
+        // Every attempt lost against another roll, so now block appends while waiting for the second lock.
         let appends = self.append_lock.lock().await;
         (appends, self.side_files_lock.lock().await)
     }
@@ -136,8 +136,8 @@ impl Log {
         (self.site.topic.clone(), self.site.partition)
     }
 
-    /// The offset below which Kafka need not recover. Kafka cannot read the journal, and assumes
-    /// that the side files of segments below this offset are complete.
+    /// The recovery point for Kafka's checkpoint file. Kafka cannot read the journal, and assumes that the
+    /// side files (indexes, snapshots) of segments below this offset are complete.
     fn recovery_point(&self, state: &State) -> i64 {
         let before = self.segments.before(&state.active);
         let unsaved = before.filter(|segment| segment.is_unsaved()).map(|segment| segment.base);
@@ -208,8 +208,8 @@ fn tail(saved: usize, entries: usize, entry: usize, all: impl FnOnce() -> Vec<u8
     TailBytes { from: from as u64, bytes: all().split_off(from) }
 }
 
-/// Whether the batch that ends at a checkpoint entry's position in the segment file is the batch
-/// that the entry names.
+/// Whether a checkpoint entry still matches the segment file: the batch that ends at the entry's position
+/// must be the one that the entry recorded.
 pub(super) async fn fits(
     entry: &Entry,
     segment: &Segment,

@@ -16,7 +16,8 @@ use crate::producer::ProducerImage;
 /// The file's payload.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub(crate) struct Checkpoint {
-    /// The directory's generation in which it was written.
+    /// The log directory's generation when the checkpoint was written. It changes when another program, such
+    /// as Kafka, has used the directory.
     pub(crate) generation: u64,
     pub(crate) entries: Vec<Entry>,
 }
@@ -50,7 +51,7 @@ pub(crate) struct Entry {
     pub(crate) txn_entries: u32,
     /// Leader epochs and where each starts.
     pub(crate) epochs: Vec<(i32, i64)>,
-    /// Producers as of `offset`.
+    /// The producer state as of `offset`.
     pub(crate) producers: Vec<ProducerImage>,
 }
 

@@ -16,7 +16,7 @@ use super::truncate::remove_if_there;
 use super::{FileKind, Log, text};
 use crate::error::LogError;
 
-/// A log's end and its truncation count, which together identify its content.
+/// A log's end and the number of times it was truncated. If both are unchanged, so is the log's content.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Extent {
     segment: i64,
@@ -39,8 +39,8 @@ impl Log {
             leaving.cut.extend(cut.then(|| self.site.path()));
         }
         let _files = self.side_files_lock.lock().await;
-        // Save aborted transactions now, not later with the other files: any checkpoint may write
-        // this log's entry, and startup does not reread what an entry covers.
+        // Save the aborted transaction index now, not later with the other files: a checkpoint may record
+        // this log at any time, and startup does not reread the records that a checkpoint covers.
         let failed =
             |error| LogError::io("save the aborted transactions of", &self.site.path(), &error);
         self.save_txns_left_behind().await.map_err(failed)?;
@@ -65,8 +65,8 @@ impl Log {
         Ok(())
     }
 
-    /// The extent that the active segment's side files describe. While it is unchanged, they need
-    /// not be rewritten.
+    /// The log's current end and truncation count. While they are unchanged, the active segment's side files
+    /// need not be rewritten.
     pub(super) fn extent(&self) -> Extent {
         let (segment, end) = (self.active().base, self.log_end());
         Extent { segment, end, truncations: self.truncations.get() }
@@ -94,8 +94,8 @@ impl Log {
         self.fail(&format!("cannot trim a segment: {error}"))
     }
 
-    /// The side files to write for the active segment when the log closes. A sidecar whose file
-    /// only needs extending is written here instead.
+    /// The side files (indexes, checksums) to write for the active segment when the log closes. If the
+    /// checksum file only needs extending, this function writes it instead of returning it.
     async fn side_files_to_save(&self, segment: &Rc<Segment>) -> Vec<(PathBuf, Vec<u8>)> {
         let (offsets, times) = segment
             .with_indexes(|indexes| (indexes.offsets.encode(0), indexes.times.encode(0)))
@@ -114,12 +114,12 @@ impl Log {
         files
     }
 
-    /// Writes a segment's side files.
+    /// Writes a segment's side files: its indexes and block checksums.
     pub(super) async fn save_segment(&self, segment: &Rc<Segment>) {
         self.save_indexes(segment).await;
         if let Some(txns) = segment.txns_to_save() {
-            // `save_txns` logs and remembers a failure, so the segment does not count as complete
-            // until they are written.
+            // The error can be ignored: `save_txns` logs and remembers it, so the segment counts as
+            // incomplete until the index is written.
             let _ = self.save_txns(segment, &txns).await;
         }
         if let Some(pages) = segment.pages_to_save() {
@@ -173,10 +173,9 @@ impl Log {
         saved
     }
 
-    /// Writes the aborted transactions of closed segments for which the disk had no room before. A
-    /// checkpoint or a snapshot of the producers must not be written before this succeeds: a start
-    /// would not read these segments again, and readers would get aborted records. The caller holds
-    /// `side_files_lock`.
+    /// Retries writing the aborted transaction indexes of closed segments that earlier found the disk full.
+    /// No checkpoint or producer snapshot may be written before this succeeds: startup would not rescan these
+    /// segments, and consumers would get aborted records. The caller holds `side_files_lock`.
     pub(super) async fn save_txns_left_behind(&self) -> io::Result<()> {
         let Some(from) = self.unsaved_txns_from.take() else { return Ok(()) };
         let active = self.active();

@@ -39,8 +39,8 @@ impl EpochCache {
         self.entries.last().map(|&(epoch, _)| epoch)
     }
 
-    /// Notes that `epoch` starts at `start`, unless it or a later one is known. Epochs that
-    /// started there or later without a record are superseded. True when something changed.
+    /// Records that `epoch` starts at offset `start`, unless this or a later epoch is already known. Empty
+    /// epochs that start at or after `start` are removed. Returns whether anything changed.
     pub(crate) fn assign(&mut self, epoch: i32, start: i64) -> bool {
         if epoch < 0 || self.latest().is_some_and(|latest| latest >= epoch) {
             return false;

@@ -1,7 +1,7 @@
 //! The task that moves an appender's data to the device.
 //!
-//! One per log that has something to write; it ends when the log has been idle. All operations on
-//! the file that change it come from here (or from a caller who drained and holds the append lock).
+//! Each log with something to write has one such task, which ends when the log becomes idle. Only this task
+//! changes the file, except for callers that have synced everything and hold the append lock.
 
 use std::future::{Future, poll_fn};
 use std::io;
@@ -116,12 +116,12 @@ async fn run(appender: Rc<Appender>) {
     }
 }
 
-/// A second handle to the appender's file, opened with `O_DSYNC`, for large writes that a caller
-/// waits for. One request then replaces a write and a sync, each of which needs a kernel thread.
+/// A second handle to the appender's file, opened with `O_DSYNC`, for large writes that a caller waits for.
+/// One system call then replaces a write and a sync, each of which would need a kernel thread.
 enum Through {
     Closed,
     Open(File),
-    /// Opening it failed, and is not retried.
+    /// Opening the file with `O_DSYNC` failed, and is not retried.
     Refused,
 }
 

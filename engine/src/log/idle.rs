@@ -16,13 +16,13 @@ use super::Log;
 use crate::rt::{Instant, Rt};
 use crate::waiters::Signal;
 
-/// The logs of one core in one log directory whose files may be longer than their records.
+/// The logs of one core and log directory whose active segment may have preallocated zeros after its records.
 #[derive(Default)]
 pub(super) struct LongFiles {
     /// Logs keyed by the time of their next check, and by a counter that breaks ties.
     due: RefCell<BTreeMap<(Instant, u64), Weak<Log>>>,
     noted: Cell<u64>,
-    /// Raised when a new entry becomes the earliest.
+    /// Wakes the task when a log is added that is due before all others.
     sooner: Signal,
     running: Cell<bool>,
 }
@@ -80,7 +80,7 @@ async fn run(running: Running, rt: Rt) {
     }
 }
 
-/// Notes that the task has ended, also by a panic.
+/// A guard that marks the task as ended when it is dropped, even after a panic.
 struct Running(Rc<LongFiles>);
 
 impl Drop for Running {
@@ -90,7 +90,7 @@ impl Drop for Running {
 }
 
 impl Log {
-    /// Notes that the file is about to become longer than its records.
+    /// Registers this log for truncation when idle, because its file is about to be extended with zeros.
     pub(super) fn note_long_file(self: &Rc<Self>) {
         if !self.is_long.replace(true) {
             self.site.dir().long_files().note(self);

@@ -30,26 +30,26 @@ impl OffsetIndex {
     /// Bytes of one entry.
     pub(crate) const ENTRY: usize = 8;
 
-    /// Adds an entry, unless it does not increase.
+    /// Adds an entry, unless it would not come after the last one.
     pub(crate) fn push(&mut self, relative: u32, position: u32) {
         if self.entries.last().is_none_or(|&(offset, at)| relative > offset && position > at) {
             self.entries.push((relative, position));
         }
     }
 
-    /// Position from which to look for relative offset `target`.
+    /// The file position from which to scan for relative offset `target`.
     pub(crate) fn floor(&self, target: u32) -> u32 {
         let after = self.entries.partition_point(|&(offset, _)| offset <= target);
         after.checked_sub(1).map_or(0, |at| self.entries[at].1)
     }
 
-    /// Greatest indexed batch start at or before `position`.
+    /// The position of the last indexed batch that starts at or before `position`.
     pub(crate) fn floor_position(&self, position: u64) -> u32 {
         let after = self.entries.partition_point(|&(_, at)| u64::from(at) <= position);
         after.checked_sub(1).map_or(0, |at| self.entries[at].1)
     }
 
-    /// Batch start that the last entry names; 0 without one.
+    /// The file position in the last entry, or 0 if the index is empty.
     pub(crate) fn last_position(&self) -> u32 {
         self.entries.last().map_or(0, |&(_, at)| at)
     }

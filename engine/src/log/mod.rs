@@ -99,8 +99,8 @@ use wire::primitives::Uuid;
 
 /// One partition's log.
 ///
-/// Thousands of logs are appended to in turn, so each append finds this struct out of the CPU
-/// cache. The fields that an append touches come first, in as few cache lines as possible.
+/// Thousands of logs are appended to in turn, so this struct is rarely in the CPU cache when an append
+/// arrives. The fields that an append touches come first, in as few cache lines as possible.
 #[repr(C)]
 pub(crate) struct Log {
     /// The high watermark as last set by the partition, kept for checkpoints.
@@ -118,18 +118,18 @@ pub(crate) struct Log {
     /// Called when `progress` advances or the log fails.
     listener: RefCell<Option<Rc<dyn Fn()>>>,
     pub(crate) segments: Segments,
-    /// Held while side files are written, which after a roll outlasts `append_lock`. Taken after
-    /// `append_lock`.
+    /// Held while side files (indexes, checksums, snapshots) are written, which continues after a roll has
+    /// released `append_lock`. Taken after `append_lock`.
     side_files_lock: Rc<FifoLock>,
-    /// The log start offset that applies once a checkpoint has it. It exceeds the high watermark
-    /// only while the log is about to restart there.
+    /// A new log start offset that takes effect once a checkpoint has recorded it. It exceeds the high
+    /// watermark only while the log is about to be emptied and restarted at that offset.
     intended_start: Cell<i64>,
     /// Cached file positions of offsets at which recent reads ended: the high watermark and the
     /// last stable offset.
     ends: Cell<[Option<KnownEnd>; 2]>,
     /// Records below this offset were compacted. It is saved periodically for the next start.
     cleaned_through: Cell<Option<i64>>,
-    /// The extent of the log that all side files of the active segment describe.
+    /// The log end and truncation count at which the active segment's side files were last complete.
     saved: Cell<Option<Extent>>,
     /// The first closed segment whose aborted transactions could not be saved because the disk was
     /// full. Until they are saved, recovery must read from that segment.

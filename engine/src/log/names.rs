@@ -103,7 +103,7 @@ pub(crate) enum DirKind {
     },
     /// `<topic>-<p>.<uuid>-delete`: waits to be removed.
     Deleted,
-    /// `<topic>-<p>.<uuid>-future`: the copy of a partition that moves here.
+    /// `<topic>-<p>.<uuid>-future`: the copy of a partition that is being moved to this log directory.
     Future {
         /// Topic name.
         topic: String,
@@ -175,7 +175,7 @@ pub(crate) fn deleted(path: &Path) -> PathBuf {
     PathBuf::from(name)
 }
 
-/// Name under which bytes that could not be read are kept.
+/// The file name for damaged or truncated bytes that are set aside.
 pub(crate) fn aside(name: &str, label: &str) -> String {
     format!("{name}.{label}.aside.odradek")
 }

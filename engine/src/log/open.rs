@@ -49,7 +49,7 @@ pub(crate) struct LogSpec {
     pub(crate) cleaned_through: Option<i64>,
     /// The offset below which an earlier run synced everything, if it recorded one.
     pub(crate) recovery_point: Option<i64>,
-    /// All names and files in the log directory were durable when this run began.
+    /// Whether all directory entries and files in the log directory were durable when this run began.
     pub(crate) settled: bool,
     /// Whether the last process to use the directory shut down cleanly.
     pub(crate) had_clean_shutdown: bool,
@@ -131,7 +131,8 @@ impl Log {
             refuse_if_known(spec)?;
         }
         let mut recovery = Recovery::new(&site, spec);
-        // A half-finished creation leaves an empty log, whose hints may be an older log's.
+        // An interrupted creation leaves an empty log. The checkpointed offsets may then belong to an older
+        // log of the same name.
         let untouched = listing.segments.iter().all(|(&base, &bytes)| base == 0 && bytes == 0);
         if fresh || untouched {
             recovery.forget_hints();
@@ -166,7 +167,8 @@ impl Log {
         log.active().close_file_unless_pinned();
         spec.dir.register(&log);
         log.continue_repairs();
-        // Checkpoint the log start offset first: until then only the leftovers explain it.
+        // Checkpoint the log start offset before removing the `.deleted` files: until then, only they show
+        // why the first segments are missing.
         let is_noted = spec.entries.is_empty()
             || spec.entries.iter().any(|entry| entry.log_start >= log.log_start());
         if !is_noted && !listing.leftovers.is_empty() {
@@ -348,8 +350,8 @@ fn metadata_text(spec: &LogSpec) -> Vec<u8> {
     format!("version: 0\ntopic_id: {}", spec.topic_id.0).into()
 }
 
-/// Fails if a checkpoint lists this log. A log is checkpointed before its creation is reported, so
-/// it existed and must not be recreated empty.
+/// Fails if a checkpoint lists this log. Such a log has existed, because a log is checkpointed before its
+/// creation is reported, and so it must not be recreated empty.
 fn refuse_if_known(spec: &LogSpec) -> Result<(), OpenError> {
     let known = spec.entries.iter().map(|entry| entry.offset).max();
     known
@@ -501,7 +503,7 @@ pub(super) async fn indexes_from_files(
     }
 }
 
-/// The part of a segment's index files that a checkpoint's entry vouches for.
+/// Reads the index entries that a checkpoint entry records as synced.
 pub(super) async fn indexes_of_entry(
     cx: &EngineCx,
     segment: &Segment,

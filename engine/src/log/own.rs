@@ -72,7 +72,7 @@ pub(crate) fn decode(kind: Kind, file: &[u8]) -> Result<&[u8], OwnFileError> {
     Ok(payload)
 }
 
-/// Reads back what rkyv wrote into a file.
+/// Deserializes the payload of a file, which was serialized with rkyv.
 ///
 /// # Errors
 /// As for [`decode`], and `Damaged` if the payload is not a valid `T`.
@@ -104,7 +104,7 @@ pub(super) mod tests {
 
     const KIND: Kind = Kind { name: *b"TEST", version: 3 };
 
-    /// Damages every byte of a file in its turn.
+    /// Damages each byte of a file in turn.
     pub(in crate::log) fn check_damage(file: &[u8], decodes: impl Fn(&[u8]) -> bool) {
         for at in 0..file.len() {
             let mut bad = file.to_vec();

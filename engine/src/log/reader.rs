@@ -1,8 +1,8 @@
-//! Finds batches and hands out their bytes.
+//! Finds batches by offset and returns their bytes.
 //!
-//! A lookup never waits: it searches the cached windows, and either succeeds or returns which
-//! window or index is missing. The caller loads that and retries while holding on to what it
-//! loaded, so the retry makes progress even if the cache has evicted it meanwhile.
+//! A lookup never waits: it searches the cached windows (fixed-size ranges of a segment file), and either
+//! succeeds or returns which window or index is missing. The caller loads that and retries while holding on
+//! to what it loaded, so the retry makes progress even if the cache has evicted it meanwhile.
 
 use std::rc::Rc;
 
@@ -78,7 +78,7 @@ impl Log {
         }
     }
 
-    /// Frees the memory of records that are in the files. Readers get them from there.
+    /// Evicts cached records that are already in the segment files. Readers then get them from disk.
     pub(crate) fn forget_cached_tail(&self) {
         self.site.tail.forget_written();
     }
@@ -148,7 +148,8 @@ impl Log {
                 .load(segment.uid, at, move |start| of.read_window(cx, start))
                 .await;
             match loaded {
-                // Another reader's window ended before `at`, or was evicted at once.
+                // This call joined another reader's disk read, whose data ended before `at` or was evicted
+                // immediately.
                 Err(LogError::Retry) if at < segment.size() => {}
                 Ok(chunk) if at >= chunk.end() => {}
                 other => return other,
@@ -350,7 +351,7 @@ impl Log {
         Missing::Windows(segment, positions)
     }
 
-    /// Slices of `from..to`.
+    /// The cached bytes `from..to` of a segment, as slices.
     pub(super) fn collect(
         &self,
         segment: &Rc<Segment>,

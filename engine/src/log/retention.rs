@@ -89,8 +89,8 @@ impl Log {
         Ok(gone)
     }
 
-    /// The time that a segment's age counts from: its largest timestamp, or where its records have
-    /// none the time of its last change, as in Kafka.
+    /// The time from which a segment's age is measured. As in Kafka, this is its largest timestamp, or the
+    /// file's modification time if its records have no timestamps.
     async fn age_from(self: &Rc<Self>, segment: &Rc<Segment>) -> Result<i64, LogError> {
         let newest = self.newest_of(segment).await?;
         if newest >= 0 {
@@ -140,8 +140,8 @@ impl Log {
 
     /// Drops the cached chunks of the oldest segment.
     pub(super) fn forget_oldest(&self, segment: &Segment) {
-        // A compacted segment has no chunks in the tail cache, and its uid does not reflect its
-        // age.
+        // Skip a segment that compaction wrote after the active one was created: it has no chunks in the
+        // cache of recent appends, which evicts by uid, and its uid does not reflect the age of its records.
         if segment.uid < self.active().uid {
             self.site.tail.forget_through(segment.uid);
         }

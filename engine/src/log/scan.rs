@@ -166,7 +166,8 @@ impl Scanner {
         loop {
             while self.reads.len() < READS_MAX && self.read_at < self.len {
                 let (file, start) = (self.file.clone(), self.read_at);
-                // Most segments that a start scans are far shorter than a whole read.
+                // Most segments that are scanned at startup are far shorter than `READ_BYTES`, so read no
+                // more than is left.
                 let left = (self.len - start).min(READ_BYTES as u64) as usize;
                 self.reads.push_back(Box::pin(async move {
                     (start, file.read_at(start, left.next_multiple_of(DMA_ALIGN)).await)

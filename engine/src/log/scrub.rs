@@ -15,7 +15,7 @@ impl LogDir {
         has_crashed || self.rt().exists(&self.scrub_file()).await.unwrap_or(true)
     }
 
-    /// Notes that a scrub has to happen, so that a clean restart does not cancel it.
+    /// Durably records that a scrub is due, so that a clean restart does not cancel it.
     ///
     /// # Errors
     /// Any file system error.

@@ -54,13 +54,13 @@ impl CurrentPath {
 #[repr(C)]
 pub(crate) struct Segment {
     pub(crate) base: i64,
-    /// Bytes of whole, appended batches.
+    /// The total size of the complete batches in the segment.
     size: Cell<u64>,
     /// Bytes of the segment that have been written to the device.
     on_disk: Cell<u64>,
     bytes_since_index: Cell<u64>,
     newest: Cell<TimestampOffset>,
-    /// Timestamp of the first batch: what `segment.ms` counts from.
+    /// The timestamp of the first batch, from which `segment.ms` is measured.
     first_timestamp_ms: Cell<Option<i64>>,
     last_batch: Cell<Option<LastBatch>>,
     created_ms: Cell<i64>,
@@ -74,22 +74,23 @@ pub(crate) struct Segment {
     log: Arc<str>,
     place: Rc<CurrentPath>,
     file: RefCell<Option<File>>,
-    /// Entries of the two index files that are on disk.
+    /// How many entries of the offset index and of the time index are saved in their files.
     saved: Cell<(usize, usize)>,
     txns: RefCell<Option<Rc<RefCell<TxnIndex>>>>,
     txns_changed: Cell<bool>,
-    /// The log directory's generation, which a sidecar must share.
+    /// The log directory's generation. Block checksums from another generation are ignored, because another
+    /// program may have changed the segment since.
     pub(super) generation: u64,
     /// Where recent reads of older data ended, used to detect sequential readers.
     read_ends: Cell<[u64; READERS]>,
-    /// When anything of the segment was last used.
+    /// When the segment's file, indexes or checksums were last used.
     used: Cell<Instant>,
     /// Which state must stay in memory regardless of memory limits.
     hold: Cell<Hold>,
-    /// Whether the segment is closed but its side files are still being written, which also pins
-    /// it.
+    /// Whether the segment is closed but its indexes and checksums are still being written. They must stay in
+    /// memory until then.
     unsaved: Cell<bool>,
-    /// The segment's key in the core's [`Shelf`](super::segment_lru::Shelf).
+    /// The segment's key in the core's LRU list of closed segments ([`Shelf`](super::segment_lru::Shelf)).
     pub(super) shelved: Cell<u64>,
     me: Weak<Self>,
 }
@@ -99,13 +100,14 @@ pub(crate) struct Segment {
 enum Hold {
     /// Nothing: the segment is closed, and all its state can be reloaded.
     Nothing,
-    /// Indexes and checksums, because the segment is appended to. Its file can be reopened.
+    /// The indexes and checksums stay in memory, because the segment is appended to. Its file may be closed
+    /// and reopened.
     Knowledge,
-    /// Also the open file, because the segment is being worked on and may be renamed.
+    /// The file stays open too, because it may be renamed, for example by compaction or retention.
     All,
 }
 
-/// Both indexes of a segment.
+/// The offset index and the time index of a segment.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Indexes {
     pub(crate) offsets: OffsetIndex,
@@ -206,7 +208,7 @@ impl Segment {
         self.last_batch.set(last);
     }
 
-    /// Entries of the two index files that are on disk.
+    /// How many entries of the offset index and of the time index are saved in their files.
     pub(crate) fn saved(&self) -> (usize, usize) {
         self.saved.get()
     }
@@ -223,7 +225,7 @@ impl Segment {
         self.created_ms.set(at);
     }
 
-    /// This segment's share of `segment.jitter.ms`.
+    /// The jitter for this segment's roll: a fixed random fraction of `segment.jitter.ms`.
     pub(crate) fn jitter_ms(&self, jitter_ms_max: i64) -> i64 {
         let range = u64::try_from(jitter_ms_max).unwrap_or(0);
         i64::try_from(self.jitter.checked_rem(range).unwrap_or(0)).unwrap_or(0)
@@ -289,7 +291,7 @@ impl Segment {
         }
     }
 
-    /// Closes the file unless the segment is fully pinned. The next use reopens it.
+    /// Closes the file, unless it must stay open because it may be renamed. The next use reopens it.
     pub(super) fn close_file_unless_pinned(&self) {
         if self.hold.get() != Hold::All {
             self.close_file();
@@ -305,8 +307,8 @@ impl Segment {
         self.path(kind) != path
     }
 
-    /// Keeps all state in memory from now on, because the segment is being worked on or its files
-    /// are about to be removed.
+    /// Keeps the open file, indexes and checksums in memory from now on, because the segment's files are
+    /// about to be rewritten, renamed or removed.
     pub(crate) fn pin(&self, cx: &EngineCx) {
         self.hold.set(Hold::All);
         cx.shelf.remove(self);
@@ -324,7 +326,7 @@ impl Segment {
         self.hold.get() != Hold::Nothing || self.unsaved.get()
     }
 
-    /// Records whether this closed segment's side files still have to be written.
+    /// Records whether this closed segment's indexes and checksums still have to be written.
     pub(super) fn set_unsaved(&self, cx: &EngineCx, unsaved: bool) {
         self.unsaved.set(unsaved);
         if !self.is_pinned() {
@@ -426,7 +428,7 @@ impl Segment {
         *self.indexes.borrow_mut() = indexes;
     }
 
-    /// Starts an index of aborted transactions, for a segment without any.
+    /// Creates an empty aborted transaction index in memory, for a segment that has no aborted transactions.
     pub(crate) fn start_txns(&self) {
         *self.txns.borrow_mut() = Some(Rc::default());
     }
@@ -443,7 +445,7 @@ impl Segment {
         self.txns_changed.set(true);
     }
 
-    /// Number of aborted transactions that end in this segment, of those in memory.
+    /// The number of aborted transactions that end in this segment, counting only those loaded into memory.
     pub(crate) fn txn_count(&self) -> usize {
         self.txns.borrow().as_ref().map_or(0, |txns| txns.borrow().entries().len())
     }
@@ -518,7 +520,7 @@ impl Segment {
         slot.is_some() || from == 0
     }
 
-    /// Releases a closed segment's reloadable state if it has been unused for `time`.
+    /// Releases a closed segment's open file, indexes and checksums if it has been unused for `time`.
     pub(crate) fn rest_unless_used(&self, cx: &EngineCx, time: Duration) {
         if !self.is_pinned() && cx.rt.now() - self.used.get() >= time {
             cx.shelf.remove(self);
@@ -545,7 +547,8 @@ impl Segment {
         self.txns_changed.set(true);
     }
 
-    /// Reads the cache window at `start` from disk, as far as it has been written.
+    /// Reads one cache window (a fixed-size range of the file) from position `start`, but not beyond the
+    /// bytes written so far.
     pub(crate) async fn read_window(
         self: Rc<Self>,
         cx: Rc<EngineCx>,
@@ -606,7 +609,7 @@ impl Segment {
     }
 }
 
-/// Reads an index file, at most as long as an index of a whole segment can be.
+/// Reads an index file, up to the maximum size that an index can have.
 pub(crate) async fn read_index_file(
     cx: &EngineCx,
     path: &Path,
@@ -625,5 +628,5 @@ const OPEN_PAUSE: Duration = Duration::from_millis(2);
 const RENAME_LOOK: Duration = Duration::from_millis(1);
 /// The number of sequential readers that are tracked per segment.
 const READERS: usize = 4;
-/// Kafka preallocates `segment.index.bytes`, which is an i32.
+/// The maximum size of an index file. Kafka preallocates it to `segment.index.bytes`, which is an i32.
 const INDEX_FILE_MAX: usize = 1 << 31;

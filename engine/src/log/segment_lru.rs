@@ -12,15 +12,15 @@ use super::segment::Segment;
 /// What one core's closed segments may hold in memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ShelfLimits {
-    /// Segments with an open file.
+    /// The maximum number of closed segments with an open file.
     pub segments: usize,
-    /// Bytes of their indexes and checksums. A full segment of 1 GiB has 5 MiB.
+    /// The maximum memory for the indexes and checksums of closed segments. A full 1 GiB segment needs 5 MiB.
     pub bytes: usize,
 }
 
 impl Default for ShelfLimits {
-    /// A thousand files are a fiftieth of what a process may usually open; 64 MiB are the indexes
-    /// of twelve segments that are read at the same time.
+    /// A thousand files are about 2 % of a typical open file limit. 64 MiB hold the indexes of twelve full
+    /// segments that are read at the same time.
     fn default() -> Self {
         Self { segments: 1_000, bytes: 64 << 20 }
     }

@@ -39,7 +39,8 @@ impl Segments {
         by_base.range((from, Bound::Unbounded)).map(|(_, s)| Rc::clone(s)).collect()
     }
 
-    /// The first of [`Segments::starting_at`], at a cost that does not grow with the segments after it.
+    /// The segment that `offset` lies in or would lie in. Unlike [`Segments::starting_at`], this does not
+    /// collect the later segments.
     pub(super) fn at(&self, offset: i64) -> Option<Rc<Segment>> {
         let by_base = self.by_base.borrow();
         let found = by_base.range(..=offset).next_back().or_else(|| by_base.first_key_value());

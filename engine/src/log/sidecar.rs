@@ -1,4 +1,5 @@
-//! Checksums over what Kafka's format leaves unprotected: `<base>.blocks.odradek`.
+//! The sidecar file `<base>.blocks.odradek`: block checksums that also cover what Kafka's batch CRC leaves
+//! unprotected.
 //!
 //! A batch's own checksum does not cover its offset, length, leader epoch or position in the file.
 //! The sidecar has a CRC-32C for every [`BLOCK_BYTES`] of the segment. A block is added once it is
@@ -27,7 +28,8 @@ pub(crate) use crate::checksum::BLOCK_BYTES;
 pub(crate) struct Sidecar {
     code: Code,
     crcs: Vec<u32>,
-    /// Bytes that `crcs` cover: whole blocks, and the segment's end once closed.
+    /// How many bytes of the segment `crcs` cover. This includes an incomplete last block only once the
+    /// segment is closed.
     covered: u64,
     /// The running checksum of the incomplete block after `covered`. `None` if earlier bytes are
     /// missing.
@@ -78,7 +80,7 @@ pub(crate) struct PageOwner {
     pub(crate) base: i64,
 }
 
-/// The error for a sidecar written by a newer release.
+/// The error for a block checksum file that a newer release wrote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("block checksums of version {found}, which a newer release of Odradek wrote")]
 pub(crate) struct NewerSidecar {
@@ -86,7 +88,7 @@ pub(crate) struct NewerSidecar {
 }
 
 impl Sidecar {
-    /// The sidecar of an empty segment.
+    /// The block checksums of an empty segment.
     pub(crate) fn empty() -> Self {
         Self { open: Some(OpenBlock::default()), ..Self::default() }
     }
@@ -290,7 +292,7 @@ const MAGIC: &[u8; 4] = b"ODBK";
 const PAGE: usize = 4096;
 const HEAD: usize = 48;
 const PER_PAGE: usize = (PAGE - HEAD) / 4;
-/// For fewer bytes a new sum is faster than deriving it from the batch's checksum.
+/// Below this many bytes, computing a CRC anew is faster than deriving it from the batch's checksum.
 const FOLLOWED_MIN: usize = 512;
 /// Maximum size of a sidecar file: that of a 2 GiB segment, plus a margin.
 pub(crate) const FILE_MAX: usize = ((2 << 30) / BLOCK_BYTES as usize / PER_PAGE + 2) * PAGE;
@@ -409,7 +411,8 @@ mod tests {
             let mut read = Sidecar::decode(file, OWNER).expect("known");
             assert_eq!((read.code, read.covered), (code, 40_000));
             assert_eq!(read.first_bad(0, &bytes[..40_000]), None);
-            // A sidecar continues in its version, also with batches whose checksum is known.
+            // A checksum file of version 1 stays in version 1 when it is extended, even with batches whose
+            // CRC-32C is known.
             let from = read.cut(40_000);
             let more = &bytes[from as usize..];
             read.extend_along(from, more, &CrcTrail::follow(0, more, from));

@@ -66,12 +66,13 @@ impl Site {
         Rc::clone(&self.dir.borrow())
     }
 
-    /// The log's own directory. It may move at any time, so do not keep its path.
+    /// The shared path of the partition's directory. The directory may be renamed at any time, so do not keep
+    /// a copy of the path.
     pub(crate) fn place(&self) -> Rc<CurrentPath> {
         Rc::clone(&self.place.borrow())
     }
 
-    /// The log's own directory now.
+    /// The current path of the partition's directory.
     pub(crate) fn path(&self) -> PathBuf {
         self.place.borrow().get()
     }
@@ -88,7 +89,7 @@ impl Site {
         Segment::listed(&self.cx, &self.name, &place, base, bytes, generation)
     }
 
-    /// An empty segment file, with its name durable.
+    /// Creates an empty segment file, and makes its directory entry durable.
     pub(crate) async fn create_segment(&self, base: i64) -> Result<Rc<Segment>, LogError> {
         let segment = self.segment(base, 0);
         let path = segment.path(FileKind::Log);
@@ -175,8 +176,8 @@ impl Site {
         })
     }
 
-    /// A segment's slot in the core's journal. The metadata log has none, because it must be read
-    /// before any journal is replayed.
+    /// Creates a segment's handle to the core's journal. The metadata log uses no journal, because it must be
+    /// read before any journal is replayed.
     fn slot(&self, base: i64) -> Option<JournalSlot> {
         let dir = self.dir.borrow();
         let journal = dir.journal();
@@ -186,7 +187,8 @@ impl Site {
 
     /// Time without an append after which the log counts as idle.
     pub(super) fn idle_after(&self) -> Duration {
-        // An idle controller writes an empty record twice a second.
+        // The metadata log needs a shorter time, because even an idle controller appends a no-op record twice
+        // a second.
         if self.is_metadata() { IDLE_METADATA } else { IDLE }
     }
 

@@ -46,7 +46,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Vec<&str>, String> {
     Ok(entries)
 }
 
-/// An entry of two numbers.
+/// Parses a line that consists of two numbers.
 pub(crate) fn pair<A: std::str::FromStr, B: std::str::FromStr>(
     line: &str,
 ) -> Result<(A, B), String> {

@@ -79,7 +79,7 @@ impl Log {
         let view = BatchView::decode(&batch).map_err(|e| bad(&place, &e))?;
         let mut scratch = self.site.cx.scratch.borrow_mut();
         match search::latest(&view, &mut scratch, self.opened_bytes_max()) {
-            // The batch is too large to decompress, so approximate the answer from its header.
+            // The batch is too large to decompress, so approximate the result from its header.
             Err(SearchError::Compressed(DecompressError::TooLarge { .. })) => {
                 let offset = Offset(place.header.last_offset().0.min(below - 1));
                 Ok(Some(Dated { offset, timestamp: place.header.max_timestamp }))
@@ -112,8 +112,8 @@ impl Log {
         Ok(segment.newest().timestamp_ms)
     }
 
-    /// Whether no batch is newer than the time index says. That file has no checksum, and followers delete what
-    /// their leader's retention deletes.
+    /// Verifies that no batch is newer than the time index claims. The index has no checksum, and a wrong
+    /// value would let retention delete records too early, on the followers as well.
     pub(super) async fn confirm_newest(self: &Rc<Self>, segment: &Rc<Segment>) -> bool {
         let newest = segment.newest();
         if newest.timestamp_ms < 0 || segment.health.confirmed_ms.get() == newest.timestamp_ms {

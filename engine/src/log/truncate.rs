@@ -71,7 +71,7 @@ impl Log {
             Some(place) if Rc::ptr_eq(&place.segment, &floor) => {
                 (place.position, self.first_offset(place).await.min(end))
             }
-            // `end` lies in a hole, or else in a gap left by compaction.
+            // `end` lies in a damaged range (a hole), or else in a gap left by compaction.
             _ => (in_hole.unwrap_or(floor.size()), end),
         };
         // Never reuse offsets below the log start offset.
@@ -181,8 +181,9 @@ impl Log {
         drop(files);
         self.note_change();
         self.save_epochs().await;
-        // A hole may have no bytes. With records appended behind it, the next start would take it
-        // for a gap that the leader has too. At the end of a closed segment it is found again.
+        // Roll if the segment has a hole (a range of offsets lost to damage). A hole may occupy no bytes, so
+        // with records appended after it, the next start would mistake it for a gap that the leader has too.
+        // At the end of a closed segment it is detected again.
         if segment.health.has_holes() && end > segment.base {
             self.roll().await?;
         }

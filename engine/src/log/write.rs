@@ -15,7 +15,7 @@ use crate::waiters::OwnedFifoGuard;
 /// A new active segment and its appender.
 pub(super) type Begun = (Rc<Segment>, Rc<Appender>);
 
-/// The properties of a pending append that decide whether to roll.
+/// The properties of a pending append that decide whether the log must roll first.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Load {
     pub(crate) bytes: u64,
@@ -26,7 +26,7 @@ pub(crate) struct Load {
 }
 
 impl Log {
-    /// Prepares for appending `load`: rolls the log if necessary, and reserves the space. The
+    /// Prepares for the append that `load` describes: rolls the log if necessary, and reserves the space. The
     /// caller holds the append lock, and must then append without awaiting anything.
     ///
     /// # Errors
@@ -72,8 +72,8 @@ impl Log {
         appender.reserve(load.bytes).await
     }
 
-    /// Sets aside the invalid bytes that recovery left after the log end because the disk was full.
-    /// The caller holds the append lock.
+    /// Sets aside the invalid bytes after the log end, which recovery could not move because the disk was
+    /// full. The caller holds the append lock.
     pub(super) async fn clear_leftover(&self) -> Result<(), LogError> {
         let Some(Leftover { end, len, why }) = self.leftover.borrow().clone() else {
             return Ok(());
@@ -137,7 +137,7 @@ impl Log {
             || self.is_time_to_roll(load.max_timestamp_ms)
     }
 
-    /// Whether the active segment spans more than `segment.ms`, by records' time if they have one.
+    /// Whether the active segment spans more than `segment.ms`, measured by record timestamps if it has any.
     pub(crate) fn is_time_to_roll(&self, timestamp_ms: i64) -> bool {
         let (segment, config) = (self.active(), self.config());
         let waited = match segment.first_timestamp_ms() {
@@ -171,13 +171,15 @@ impl Log {
         }
         let base = self.log_end();
         assert!(base > old.base || old.size() == 0, "a segment is begun behind the one before");
-        // Wait for the previous roll's side files, so that at most one segment has unsaved ones.
+        // Wait until the previous roll's indexes and snapshot are written, so that at most one segment has
+        // unsaved ones.
         let files = self.side_files_lock.lock_owned().await;
         let (fresh, next) = match self.begin_segment(base).await {
             Ok(begun) => begun,
             Err(error) if base == old.base => return Err(error),
             Err(error) => {
-                // An empty segment in the middle would hide the records appended from here on.
+                // Remove the new segment again: an empty segment in the middle of the log would hide the
+                // records that are appended to the old one from now on.
                 if let Err(left) = self.site.discard(base).await {
                     return Err(
                         self.fail(&format!("cannot remove a partly created segment: {left}"))
@@ -202,8 +204,8 @@ impl Log {
         Ok(())
     }
 
-    /// Writes the side files of `old`, which was just closed at offset `end`, and the producer
-    /// snapshot there, in the background.
+    /// In the background, writes the indexes and checksums of segment `old`, which was just closed at offset
+    /// `end`, and the producer snapshot for that offset.
     fn save_closed(self: &Rc<Self>, old: &Rc<Segment>, end: i64, files: OwnedFifoGuard) {
         old.finish_time_index();
         old.close_sidecar();

@@ -45,7 +45,8 @@ pub struct AppendOptions {
     pub origin: Origin,
     /// If given, the append fails under any other leader epoch.
     pub expected_epoch: Option<LeaderEpoch>,
-    /// The check during which the transaction coordinator verified the producer's transaction.
+    /// Identifies the check in which the transaction coordinator confirmed that the producer's transaction is
+    /// open (KIP-890).
     pub txn_check: Option<TxnCheckId>,
     /// `transaction.version` under which a marker is written.
     pub transaction_version: i16,
@@ -326,8 +327,8 @@ impl Partition {
         Ok(ControlFlow::Continue(plan))
     }
 
-    /// Plans a batch again after a sequence error, if the gap may be skipped. Only client sequences
-    /// are checked, and a client appends one batch at a time.
+    /// Checks a batch against the producer state again after a sequence error, if the gap in its sequence may
+    /// be skipped. Only client sequences are checked, and a client appends one batch at a time.
     #[cold]
     fn plan_after_gap(
         &self,
@@ -342,7 +343,7 @@ impl Partition {
         Ok(ControlFlow::Continue(plan))
     }
 
-    /// Appends batches that were validated, placed and planned.
+    /// Appends batches that have passed validation and the producer checks, and have their offsets.
     pub(super) fn write(
         &self,
         records: &Slice,

@@ -41,10 +41,10 @@ enum Keep {
 }
 
 impl Partition {
-    /// Appends fetched batches with the leader's offsets and epochs, and adopts the leader's high
-    /// watermark and log start offset, as far as this log is durable. `records` may be empty.
-    /// Returns the log end offset, from which to fetch next. [`Partition::durable_past`] reports
-    /// what is durable; appends wait while too much is not.
+    /// Appends fetched batches with the leader's offsets and epochs, and adopts the leader's high watermark
+    /// and log start offset, as far as this log is durable. `records` may be empty. Returns the log end
+    /// offset, from which to fetch next. [`Partition::durable_past`] reports what is durable. Appends wait
+    /// while too much data is not durable yet.
     ///
     /// Call this only for a response without a diverging epoch, because its high watermark is
     /// trusted.
@@ -68,16 +68,16 @@ impl Partition {
         appended?;
         self.learn(leader)?;
         if self.log.log_end() < leader.high_watermark.0 {
-            // Nobody reads the backlog of a lagging follower, and it would evict other partitions
-            // from the tail cache.
+            // No consumer reads the old records that a lagging follower appends, and they would evict other
+            // partitions' recent records from the cache.
             self.log.forget_cached_tail();
         }
         Ok(Offset(self.log.log_end()))
     }
 
-    /// The base offset of the first batch, if this log ends inside that batch and has no records
-    /// that the leader still has. After DeleteRecords the leader's log may start inside a batch,
-    /// and a follower that starts there, or was truncated to there, receives the whole batch.
+    /// The base offset of the first fetched batch, if this log ends inside that batch and has no records that
+    /// the leader still has. This happens because after DeleteRecords the leader's log may start inside a
+    /// batch: a follower that starts there, or was truncated to there, receives the whole batch.
     fn begins_inside(&self, records: &Slice, leader_start: Offset) -> Option<Offset> {
         let Offsets { log_start, log_end, .. } = self.offsets();
         if log_start != log_end && log_end > leader_start {
@@ -110,7 +110,8 @@ impl Partition {
         Ok(())
     }
 
-    /// Checks that `batches`, which are in order, continue the log. Returns what they add to it.
+    /// Checks that `batches`, which are in order, continue the log. Returns their total size, last offset and
+    /// largest timestamp.
     fn check_continues(&self, batches: &[AppendBatch]) -> Result<Load, FollowError> {
         let mut newest = self.log.epochs(|epochs| epochs.latest()).unwrap_or(-1);
         let expected = Offset(self.log.log_end());
@@ -231,9 +232,8 @@ impl Partition {
         self.finish("truncation", async move { me.truncate(epoch, |_| end, Keep::All).await }).await
     }
 
-    /// Like [`Partition::truncate_to`], when the leader reports a diverging epoch. `leaves` is the
-    /// end of the leader's largest epoch up to the one in our fetch. The next fetch shows whether
-    /// that was far enough.
+    /// Like [`Partition::truncate_to`], when the leader reports a diverging epoch. `leaves` is the diverging
+    /// epoch and its end offset from the fetch response. The next fetch shows whether that was far enough.
     ///
     /// # Errors
     /// As [`Partition::truncate_to`].
@@ -248,9 +248,9 @@ impl Partition {
             .await
     }
 
-    /// Like [`Partition::truncate_by_epoch`], for the metadata log, and sets nothing aside. That
-    /// log's high watermark on the leader is only its own durable end, so the caller must check the
-    /// truncation against the quorum's high watermark.
+    /// Like [`Partition::truncate_by_epoch`], but for the metadata log, and sets nothing aside. A partition
+    /// of that log does not know the quorum's high watermark (on the leader it tracks only its own durable
+    /// end), so the caller must check that no committed record is truncated.
     ///
     /// # Errors
     /// As [`Partition::truncate_to`].
@@ -430,5 +430,5 @@ fn fit_together(batches: &[AppendBatch], segment_bytes: u64) -> usize {
     batches.iter().take_while(fits).count().max(1)
 }
 
-/// The most that a follower appends at once: a producer's default limit.
+/// The most bytes that a follower appends at once. It equals a producer's default request size limit.
 const APPEND_BYTES_MAX: u64 = 1 << 20;

@@ -1,13 +1,14 @@
-//! Whether this replica has lost records at its end or cannot append. The broker reports both to
-//! the controller.
+//! Detects whether this replica has lost records at its end, or cannot append. The broker reports both to the
+//! controller.
 
 use super::Partition;
 use crate::error::LogError;
 use crate::ids::Offset;
 
 impl Partition {
-    /// The offset that the log is known to have reached before this process started: its end at a clean shutdown,
-    /// or what a checkpoint saw both synced and committed. A log that is opened with less has lost records.
+    /// The log end offset that this log is known to have reached before this process started: its end at a
+    /// clean shutdown, or the offset that a checkpoint recorded as both synced and committed. A log that is
+    /// shorter when it is opened has lost records.
     #[must_use]
     pub fn expected_end(&self) -> Offset {
         let (dir, spec) = (self.log_dir(), &self.spec);

@@ -97,8 +97,8 @@ impl Partition {
         if !self.raise_log_start(leader.epoch, to).await {
             return Err(ReadError::NotLeader);
         }
-        // Persist again: a concurrent deletion may have withdrawn our start offset along with its
-        // own.
+        // Persist the offset again: a concurrent DeleteRecords that was abandoned may have undone our new log
+        // start offset along with its own.
         self.note_log_start_if_room(to).await?;
         Ok(Offset(self.log.log_start()))
     }
@@ -110,7 +110,8 @@ impl Partition {
             self.log.intend_log_start(to);
             let withdrawals = self.start_withdrawals.get();
             self.log_dir().checkpoint().await?;
-            // A concurrent deletion may have withdrawn the start offset during the write.
+            // A concurrent DeleteRecords that was abandoned may have undone the new log start offset during
+            // the write.
             if self.start_withdrawals.get() == withdrawals {
                 self.noted_start.set(to.max(self.noted_start.get()));
             }
@@ -135,8 +136,8 @@ impl Partition {
         if !same || to > self.log.high_watermark.get() {
             self.log.withdraw_log_start();
             self.start_withdrawals.set(self.start_withdrawals.get() + 1);
-            // The next checkpoint has the old start, so the next request must persist the new one
-            // again.
+            // The next checkpoint will record the old log start offset, so the next request must persist the
+            // new one again.
             self.noted_start.set(self.log.log_start());
             return false;
         }

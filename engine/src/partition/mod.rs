@@ -87,8 +87,8 @@ pub struct PartitionSpec {
     pub config: Rc<TopicConfig>,
 }
 
-/// One replica of a partition. Always behind an `Rc`, on its owner core.
-/// Its fields are in order of use, as those of [`Log`].
+/// One replica of a partition. Always behind an `Rc`, on its owner core. Fields are ordered by use for cache
+/// locality, as in [`Log`].
 #[repr(C)]
 pub struct Partition {
     log: Rc<Log>,
@@ -97,12 +97,12 @@ pub struct Partition {
     acks: Waiters,
     /// Readers that wait for data, indexed by [`ReadBound`].
     readers: [Waiters; 3],
-    /// Tasks that wait for this replica's durable end to advance.
+    /// Tasks that wait for more of this replica's records to become durable.
     durable: Waiters,
     cx: Rc<EngineCx>,
     txn_checks: TxnChecks,
     traffic: Traffic,
-    /// Counts the changes that waiters must notice although no offset moved.
+    /// A counter of changes other than offsets, such as a new role, so that waiting requests notice them.
     changes: Cell<u64>,
     spec: PartitionSpec,
     recovery: RecoveryReport,
@@ -110,10 +110,10 @@ pub struct Partition {
     moving: RefCell<Option<Rc<Relocation>>>,
     /// The log start offset that has been persisted, and so survives a crash.
     noted_start: Cell<i64>,
-    /// How often a persisted log start offset has been withdrawn.
+    /// How often a new log start offset was undone before it took effect. Concurrent DeleteRecords requests
+    /// use it to notice that they must persist theirs again.
     start_withdrawals: Cell<u64>,
-    /// The high watermark reached under `write-cache` durability. Records below it may not be
-    /// synced.
+    /// The high watermark reached under `odradek.durability=write-cache`. Records below it may not be synced.
     acked_unsynced: Cell<i64>,
     /// Whether a task is raising the log start offset to the leader's.
     moves_start: Cell<bool>,
@@ -182,7 +182,8 @@ impl Partition {
         let path = dir.partition_path(&spec.topic, spec.partition.0);
         let note = match dir.contents().holds(&spec.topic, spec.partition.0) {
             true => Note::read(&cx.rt, &path).await?,
-            // A note appears only through a move, and is then read at the next start.
+            // A `moved.odradek` file can exist only in a partition directory that was already there at
+            // startup.
             false => None,
         };
         let entries = entries_of(&spec, note.as_ref());

@@ -147,8 +147,7 @@ impl Move {
     }
 }
 
-/// Writes a checkpoint of the new directory, then deletes the move's note, which is no longer
-/// needed.
+/// Writes a checkpoint of the new log directory, then deletes `moved.odradek`, which is no longer needed.
 pub(super) async fn keep(partition: &Partition) {
     let (dir, place) = (partition.log_dir(), partition.log.site.path());
     let kept = match dir.checkpoint().await {

@@ -27,7 +27,7 @@ pub enum ReadBound {
 /// What to read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReadSpec {
-    /// First offset wanted; the batch that holds it is returned whole.
+    /// The first offset to read. The whole batch that contains it is returned.
     pub from: Offset,
     /// The size limit. Only whole batches are returned.
     pub max_bytes: usize,

@@ -15,7 +15,7 @@ impl Partition {
         self.log.needs_repair()
     }
 
-    /// Whether a part of the log waits for [`Partition::examine`].
+    /// Whether a part of the log may be damaged, and has yet to be checked by [`Partition::examine`].
     #[must_use]
     pub fn is_suspect(&self) -> bool {
         self.log.is_suspect()
@@ -33,9 +33,9 @@ impl Partition {
         self.log.site.repairs.get()
     }
 
-    /// Sets the last batch aside if its leader epoch is damaged, that is, higher than the
-    /// partition's `current` epoch. No checksum covers that field. Such a log would win every
-    /// election, and could neither lead nor follow. Call this before the partition has a role.
+    /// Sets the last batch aside if its leader epoch is damaged, that is, higher than the partition's
+    /// `current` epoch. No checksum covers that field. Such a log would seem the most recent in every
+    /// election, yet could neither lead nor follow. Call this before the partition has a role.
     ///
     /// # Errors
     /// When the log cannot be truncated.
@@ -65,8 +65,8 @@ impl Partition {
         self.recovery.cut_bytes > 0 || self.recovery.unconfirmed_epoch.is_some_and(is_gone)
     }
 
-    /// Reads the records above the high watermark that recovery has not read. Damage there makes the log
-    /// [suspect](Partition::is_suspect): no other replica may have them.
+    /// Verifies the records above the high watermark that recovery did not read, because they may exist on no
+    /// other replica. Damage there marks the log as [suspect](Partition::is_suspect).
     pub async fn check_uncommitted(self: &Rc<Self>) {
         let (mut from, below) = (self.log.high_watermark.get(), self.recovery.rescanned_from);
         while from < below {

@@ -1,7 +1,7 @@
 //! The partition's role, leader or follower, as the controller assigns it.
 //!
-//! Of a leadership the engine knows only the epoch, the start offset, and how far it may
-//! acknowledge. The ISR, and what it allows, is managed in `replication::isr`.
+//! As a leader, a partition knows only its epoch, the epoch's start offset, and a limit for the high
+//! watermark. The ISR, which sets that limit, is managed in `replication::isr`.
 //!
 //! A role ends as soon as another one is requested: nothing more is appended or acknowledged under
 //! it, and waiting requests are woken. The new role begins once the log's append lock is free,
@@ -20,11 +20,11 @@ use crate::rt::sim::Plant;
 pub struct LeaderSpec {
     /// The epoch of this leadership.
     pub epoch: LeaderEpoch,
-    /// How far the leader may acknowledge; see [`Partition::set_ack_limit`].
+    /// The limit that the other replicas put on the high watermark; see [`Partition::set_ack_limit`].
     pub acks: AckLimit,
 }
 
-/// What other replicas allow a leader to acknowledge.
+/// The limit that the other replicas of the ISR put on a leader's high watermark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AckLimit {
     /// The high watermark stays at or below this offset, however much is durable here.
@@ -124,9 +124,8 @@ impl Partition {
         Ok(())
     }
 
-    /// Becomes a follower of the leader of `spec.epoch`. Waiting requests are told that this broker
-    /// is not the leader. Takes effect as described at [`Partition::become_leader`]. An old epoch
-    /// is ignored.
+    /// Becomes a follower of the leader of `spec.epoch`. Waiting requests fail because this broker is not the
+    /// leader. Takes effect as described at [`Partition::become_leader`]. An old epoch is ignored.
     pub fn become_follower(self: &Rc<Self>, spec: FollowerSpec) {
         let follows = match *self.role.borrow() {
             Role::Follower(now) => now.epoch == spec.epoch,

@@ -1,4 +1,4 @@
-//! Batches that do not continue their producer's sequence: the slow path of an append.
+//! Handles batches that do not continue their producer's sequence. This is the slow path of an append.
 
 use std::rc::Rc;
 
@@ -29,8 +29,9 @@ impl Partition {
             error,
             ProducerError::OutOfOrderSequence { .. } | ProducerError::NotFirstOfEpoch { .. }
         );
-        // Under protocol 2 each transaction begins at sequence 0, and an open one never expires.
-        // Its clients retry this error when an earlier batch has failed.
+        // With transaction version 2, each transaction begins at sequence 0, and the state of an open one
+        // never expires, so an unknown producer must not resume in the middle. Such clients retry this error
+        // when an earlier batch has failed.
         let must_begin = txn_check.is_some_and(|check| self.txn_checks.has_epoch_per_txn(check))
             && self.log.producers(|producers| producers.get(producer_id).is_none());
         if !is_gap || must_begin {
@@ -46,8 +47,8 @@ impl Partition {
         }
     }
 
-    /// Restarts the gap timers after a transient append error, so that the batches after the failed
-    /// one do not time out.
+    /// Restarts the timeouts of sequence gaps after a transient append error. The missing batch could not
+    /// have been accepted, so the batches after it must not time out.
     #[cold]
     pub(super) fn note_rejection(&self, error: &AppendError) {
         if matches!(
@@ -58,8 +59,8 @@ impl Partition {
         }
     }
 
-    /// If `records` may be a client's retry of a batch that is no longer cached: its header, and
-    /// the offset below which to search the log.
+    /// Detects whether `records` may be a client's retry of a batch that is no longer in the producer state.
+    /// If so, returns its header, and the offset below which to search the log for the original.
     #[cold]
     pub(super) fn retry_to_search(
         &self,
@@ -99,8 +100,8 @@ impl Partition {
         Ok(())
     }
 
-    /// The batches of the producer of `retry` with records in `from..below`, and where the search began:
-    /// at the start of the batch that holds `from`.
+    /// Reads the batches that the producer of `retry` wrote in offsets `from..below`. Also returns where the
+    /// search began, which is the start of the batch that contains `from`.
     async fn batches_of(
         self: &Rc<Self>,
         retry: &BatchHeader,

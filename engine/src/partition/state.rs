@@ -16,7 +16,7 @@ pub struct Leadership {
     pub epoch: LeaderEpoch,
     /// The log end offset when the leadership began, and so the offset of its first record.
     pub start: Offset,
-    /// How far the leader may acknowledge.
+    /// The limit that the other replicas put on the high watermark.
     pub acks: AckLimit,
 }
 

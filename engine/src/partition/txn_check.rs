@@ -19,17 +19,18 @@ use crate::batch::header::BatchHeader;
 use crate::error::AppendError;
 use crate::ids::{ProducerEpoch, ProducerId};
 
-/// Identifies a check in progress in one partition.
+/// Identifies a pending verification of a producer's transaction with its coordinator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TxnCheckId(pub u64);
 
-/// A check in progress. Dropping it cancels the check.
+/// A pending verification of a producer's transaction with its coordinator. Dropping it cancels the
+/// verification.
 pub struct TxnCheck {
     partition: Rc<Partition>,
     id: TxnCheckId,
 }
 
-/// The checks in progress in one partition; usually none.
+/// The pending transaction verifications of one partition; usually none.
 #[derive(Default)]
 pub(super) struct TxnChecks {
     open: RefCell<Vec<Open>>,
@@ -41,7 +42,7 @@ struct Open {
     id: TxnCheckId,
     producer: ProducerId,
     epoch: ProducerEpoch,
-    /// The producer bumps its epoch for each transaction (protocol 2).
+    /// Whether the producer bumps its epoch for each transaction (transaction version 2).
     epoch_per_txn: bool,
     /// This broker has not been the leader for the whole time since the check began.
     is_outdated: bool,
@@ -62,9 +63,9 @@ impl Drop for TxnCheck {
 }
 
 impl Partition {
-    /// Begins a check. Call it before asking the coordinator whether the producer's transaction is
-    /// open. Returns `None` if the transaction already has records here, so that no request is
-    /// needed. `epoch_per_txn` says that the producer bumps its epoch for each transaction.
+    /// Begins a check. Call it before sending the request that verifies with the coordinator that the
+    /// producer's transaction is open. Returns `None` if the transaction already has records here, so that no
+    /// request is needed. `epoch_per_txn` says that the producer bumps its epoch for each transaction.
     pub fn check_txn(
         self: &Rc<Self>,
         producer: ProducerId,
@@ -105,7 +106,7 @@ impl TxnChecks {
         self.open.borrow().iter().find(|open| open.id == id).copied()
     }
 
-    /// Whether the producer of a check follows protocol 2.
+    /// Whether the producer of this check bumps its epoch for each transaction (transaction version 2).
     pub(super) fn has_epoch_per_txn(&self, id: TxnCheckId) -> bool {
         self.find(id).is_some_and(|open| open.epoch_per_txn)
     }

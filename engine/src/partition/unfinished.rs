@@ -1,4 +1,4 @@
-//! Changes of a log that must not stay half done.
+//! Fails a log if a change to it is interrupted halfway.
 
 use crate::log::Log;
 

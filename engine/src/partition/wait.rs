@@ -27,7 +27,7 @@ pub struct AppendEnd {
 /// Resolves when an [`AppendEnd`] is committed in its own epoch, or when this broker stops leading
 /// in that epoch.
 ///
-/// Many appends of one partition are best awaited by one future for the last of them.
+/// To wait for many appends to one partition, use a single future for the last of them.
 #[must_use]
 pub struct AckFuture {
     partition: Rc<Partition>,
@@ -65,9 +65,9 @@ impl Partition {
         AppendEnd { epoch, last: Offset(self.log.log_end() - 1) }
     }
 
-    /// Waits until consumers can see all appended records, if only this broker's sync is
-    /// outstanding. A producer with `acks=1` gets its response before that, and may look for its
-    /// records at once. With other replicas in the ISR it would not find them in Kafka either.
+    /// Waits until consumers can see all appended records, if only this broker's sync is outstanding. A
+    /// producer with `acks=1` gets its response before that sync, and may expect to find its records at once.
+    /// There is no wait if the ISR has other replicas, because Kafka would not show the records yet either.
     pub(super) async fn settle(self: &Rc<Self>) {
         let log_end = self.log.log_end();
         let is_alone = self.leader().is_ok_and(|leadership| leadership.acks == AckLimit::ALONE);

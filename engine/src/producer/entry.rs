@@ -149,7 +149,7 @@ impl BatchMark {
     }
 }
 
-/// "No epoch", as the format writes it.
+/// The value that means "no producer epoch" in a batch header.
 pub(super) const NO_EPOCH: ProducerEpoch = ProducerEpoch(-1);
 
 /// The number of cached batches per producer: as many as an idempotent producer may have in flight.

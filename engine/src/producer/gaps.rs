@@ -1,8 +1,8 @@
 //! The rule for a batch that does not continue its producer's sequence.
 //!
 //! A producer has several batches in flight. If one is rejected, the cause may be gone when the next one
-//! arrives: the topic exists by then, the ISR has grown, or another broker leads. Kafka's two responses
-//! both do harm with librdkafka:
+//! arrives: the topic exists by then, the ISR has grown, or another broker leads. That next batch has a gap
+//! in its sequence. Kafka handles it in one of two ways, and both do harm with librdkafka:
 //!
 //! - After OUT_OF_ORDER_SEQUENCE_NUMBER it begins a new epoch for all partitions and sends every
 //!   unacknowledged batch again. The log cannot recognise those, and stores some twice.
@@ -41,7 +41,8 @@ pub enum GapVerdict {
     Resume,
 }
 
-/// The open gaps of one partition, and the producers that it may have forgotten. Kept in memory only.
+/// The gaps in producers' sequences that one partition is waiting to see filled, and the range of producer
+/// ids whose state it may have lost. Kept in memory only.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Gaps {
     open: BTreeMap<ProducerId, Gap>,
@@ -54,7 +55,8 @@ pub(super) struct Gaps {
 
 #[derive(Clone, Copy, Debug)]
 struct Gap {
-    /// With `expected`, it identifies the gap: a producer that has made progress has a new one.
+    /// The producer epoch. Together with `expected` it identifies the gap, so a producer that has made
+    /// progress starts a new one.
     epoch: ProducerEpoch,
     expected: i32,
     /// The lowest sequence that has arrived, how often it was rejected, and when it last arrived.
@@ -110,7 +112,7 @@ impl Gaps {
         self.removed_max = self.removed_max.max(Some(id));
     }
 
-    /// Closes the gap of a producer that now has an entry.
+    /// Stops tracking the sequence gap of a producer for which the partition now has state.
     pub(super) fn close(&mut self, id: ProducerId) {
         self.open.remove(&id);
     }
@@ -119,8 +121,8 @@ impl Gaps {
         Some(id) <= self.removed_max || self.new_from.is_none_or(|first| id < first)
     }
 
-    /// The producer's gap, opened if needed. `None` if too many gaps are open; the producer then
-    /// retries until there is room.
+    /// Returns the producer's tracked sequence gap, or starts tracking it. `None` if too many gaps are
+    /// tracked; the producer then retries until there is room.
     fn find_or_open(
         &mut self,
         batch: &BatchHeader,
@@ -151,11 +153,11 @@ pub(super) fn is_before(sequence: i32, other: i32) -> bool {
 /// How long a gap may stay open: several times a client's maximum retry backoff, which is one
 /// second by default.
 pub(super) const GAP_TIMEOUT: Duration = Duration::from_secs(5);
-/// Clients retry their oldest batch first, so a batch that is retried this often has none before
-/// it. Sarama gives up after three retries by default.
+/// After this many retries of a batch, an unknown producer may resume with it. Clients retry their oldest
+/// batch first, so no earlier batch can still be in flight. Sarama gives up after three retries by default.
 const RETRIES_TO_RESUME: u32 = 3;
 /// The default `request.timeout.ms`: a producer that is silent for so long has no batch in flight.
 pub(super) const GAP_IDLE_MAX: Duration = Duration::from_secs(30);
-/// The maximum number of open gaps (about 64 KiB). Far more producers than a leader change catches
-/// between two batches.
+/// The maximum number of tracked sequence gaps (about 64 KiB). That is far more than the number of producers
+/// that a leader change interrupts between two batches.
 pub(super) const GAPS_MAX: usize = 1_024;

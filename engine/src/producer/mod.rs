@@ -74,7 +74,8 @@ pub struct ProducerStates {
     txns: Transactions,
     /// The offset after the last batch that was applied.
     end: Offset,
-    /// A tree, not a hash: clients choose the ids, and order makes snapshots comparable.
+    /// A tree instead of a hash map, because clients choose the ids and could cause collisions, and because a
+    /// fixed order makes snapshots comparable.
     entries: BTreeMap<ProducerId, ProducerEntry>,
     limits: ProducerLimits,
     gaps: Gaps,
@@ -188,9 +189,9 @@ impl ProducerStates {
         self.end = self.end.max(log_start);
     }
 
-    /// After a truncation, copies from the state `before` it the cached batches that are still in
-    /// the log, and which producers were removed. A snapshot holds one batch per producer, but the
-    /// producer may retry five.
+    /// After a truncation, copies two things from the earlier state `before`: the cached batches that are
+    /// still in the log, and the record of which producers were removed. This is needed because a snapshot
+    /// holds one batch per producer, but the producer may retry five.
     pub fn keep_batches_of(&mut self, before: &Self) {
         self.gaps = before.gaps.clone();
         for (id, before) in &before.entries {

@@ -214,8 +214,8 @@ impl Change {
         Ok(completed.map(TxnEvent::Completed))
     }
 
-    /// Checks the producer epoch. With `newer` it must be higher than the current one, unless the
-    /// batch repeats a marker that was applied (KAFKA-19999).
+    /// Checks the producer epoch. If `newer` is set, the batch's epoch must be higher than the current one,
+    /// unless the batch repeats a marker that was already applied (KAFKA-19999).
     fn check_epoch(
         &self,
         rules: PlanRules,
@@ -306,8 +306,8 @@ pub enum ProducerError {
         /// The producer's last sequence number in the log.
         last: i32,
     },
-    /// NOT_ENOUGH_REPLICAS, which every client retries without looking for another leader: batches are
-    /// missing before this one, and may still arrive.
+    /// Batches are missing before this one, and may still arrive. Reported as NOT_ENOUGH_REPLICAS, because
+    /// every client retries that error without searching for another leader.
     #[error(
         "Producer {producer_id} sent sequence {sequence}, but this partition expects {expected}; the replicas are healthy, retry the batches in order"
     )]

@@ -29,7 +29,8 @@ pub struct DmaBuf {
     /// The backing memory. It is `None` only during drop.
     memory: Option<Memory>,
     len: usize,
-    /// Whether sockets may still refer to the pages after the buffer is dropped.
+    /// Whether the buffer was used in a zero-copy send, so that sockets may still refer to its pages after it
+    /// is dropped.
     lent: Cell<bool>,
     pool: DmaPool,
 }
@@ -41,12 +42,12 @@ pub(super) struct DmaPool(Rc<Shared>);
 struct Shared {
     idle: RefCell<Idle>,
     make: fn(usize) -> Memory,
-    /// Dropped buffers that were lent and that writes in flight still refer to.
+    /// Dropped buffers that were used in zero-copy sends, and that disk writes in flight still refer to.
     lent: RefCell<Vec<Memory>>,
 }
 
 struct Idle {
-    /// By class: buffers of `DMA_ALIGN << class` bytes.
+    /// The idle buffers by size class. Class `n` holds buffers of `DMA_ALIGN << n` bytes.
     classes: Vec<Class>,
     bytes: usize,
     bytes_max: usize,
@@ -230,8 +231,8 @@ impl DmaPool {
         self.buf(Memory::Once(Rc::new(buffer)), len)
     }
 
-    /// Wraps the result of a read of `asked` bytes without a copy. Once glommio's own pool is used
-    /// up its memory is from the heap, and keeping it is cheaper than copying and freeing.
+    /// Wraps the result of a read of `asked` bytes without a copy. Once glommio's own pool is used up, such
+    /// memory comes from the heap, and keeping it is cheaper than copying and freeing it.
     pub(super) fn adopt(&self, read: ReadResult, asked: usize) -> DmaBuf {
         let len = read.len();
         self.buf(Memory::Read(read, asked), len)
@@ -252,8 +253,8 @@ impl DmaPool {
         bytes
     }
 
-    /// Checks that lent memory can be reused. That fails if the system locks all memory or uses
-    /// only huge pages.
+    /// Checks that memory can get new pages after a zero-copy send, which it needs before reuse. That fails
+    /// if the system locks all memory or uses only huge pages.
     pub(super) fn check_lending(&self) -> io::Result<()> {
         (self.0.make)(CHECKED_BYTES).replace_pages(false)
     }
@@ -269,8 +270,8 @@ impl DmaPool {
             return;
         }
         if memory.exclusive().is_none() {
-            // A write in flight still refers to this memory. It is freed with that write or, if
-            // lent, checked again later.
+            // A disk write in flight still refers to this memory, and frees it when it completes. Memory that
+            // was used in a zero-copy send is kept in a list instead, and checked again later.
             if lent {
                 self.0.lent.borrow_mut().push(memory);
             }
@@ -380,7 +381,7 @@ impl Memory {
     /// to them. With `now`, the new pages are faulted in immediately instead of on first write.
     fn replace_pages(&mut self, now: bool) -> io::Result<()> {
         let size = self.size();
-        // A simulated socket has copied what it was lent.
+        // Nothing to do in the simulator, whose sockets copy the bytes even for a zero-copy send.
         let Self::Device(buffer) = self else { return Ok(()) };
         let start = Rc::get_mut(buffer).ok_or(io::ErrorKind::ResourceBusy)?.as_mut_ptr().cast();
         // SAFETY: these are whole pages of private memory, to which nobody else refers; it stays
@@ -399,7 +400,7 @@ impl Memory {
 impl Plain {
     fn new(size: usize) -> Self {
         let layout = Layout::from_size_align(size, DMA_ALIGN).expect("a buffer fits into memory");
-        // SAFETY: the layout's size is not zero: `DmaPool::get` asks for at least `DMA_ALIGN`.
+        // SAFETY: the layout's size is not zero: `DmaPool::get` requests at least `DMA_ALIGN`.
         let start = NonNull::new(unsafe { alloc_zeroed(layout) });
         let Some(start) = start else { handle_alloc_error(layout) };
         Self { start, layout }

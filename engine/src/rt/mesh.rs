@@ -46,7 +46,7 @@ pub struct MeshPort<M: Send + 'static> {
     mailboxes: Arc<[Mailbox<M>]>,
     /// Messages taken from the mailbox in one batch and not yet returned.
     batch: RefCell<VecDeque<(CoreId, M)>>,
-    /// By receiving core: our tasks that wait for room there.
+    /// For each receiving core, this core's tasks that wait for room in its mailbox.
     queues: RefCell<Vec<Queue>>,
 }
 
@@ -137,7 +137,8 @@ impl<M: Send + 'static> MeshPort<M> {
             let own = self.own();
             own.receiver.register(cx.waker());
             own.asleep.store(true, Ordering::Relaxed);
-            // A sender either sees us asleep, or we see its message.
+            // This fence ensures that either a sender sees the `asleep` flag and wakes us, or we see its
+            // message.
             fence(Ordering::SeqCst);
             let alone = self.cores() > 1 && own.others.load(Ordering::Acquire) == 0;
             match self.try_recv() {
@@ -208,7 +209,8 @@ impl<M> Mailbox<M> {
     }
 
     fn wake_senders(&self) {
-        // A sender either finds the room we made, or we find it waiting.
+        // This fence ensures that either a sender finds the room that we just made, or we see that it waits
+        // and wake it.
         fence(Ordering::SeqCst);
         if self.blocked.load(Ordering::Relaxed) > 0 {
             self.senders.iter().for_each(AtomicWaker::wake);
@@ -232,7 +234,7 @@ impl<M: Send + 'static> Sending<'_, M> {
                 Poll::Pending => {}
                 done => return done,
             }
-            // Announce that we wait, then look once more: the receiver may have made room.
+            // Register as waiting, then try once more: the receiver may have made room meanwhile.
             self.wait(cx.waker());
             let mailbox = &self.port.mailboxes[self.to.index()];
             mailbox.senders[self.port.core.index()].register(cx.waker());
@@ -316,7 +318,7 @@ impl<M: Send + 'static> Drop for MeshPort<M> {
     fn drop(&mut self) {
         let own = self.own();
         own.closed.store(true, Ordering::Release);
-        // A waiting sender either sees `closed`, or is woken below.
+        // This fence ensures that a waiting sender either sees `closed`, or is woken below.
         fence(Ordering::SeqCst);
         // Drop unread messages now, to release the resources that they hold.
         while own.messages.pop().is_some() {}

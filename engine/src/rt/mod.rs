@@ -79,8 +79,9 @@ impl Rt {
         }
     }
 
-    /// [`Rt::now`] as of the kernel's last tick, some milliseconds ago, for a fraction of the cost. Most short spans
-    /// measure zero by it and a few a whole tick, so their sum is right on average.
+    /// A much cheaper version of [`Rt::now`] that advances only with the kernel's tick, every few
+    /// milliseconds. Most short spans then measure as zero and a few as a whole tick, so their sum is right
+    /// on average.
     #[must_use]
     pub fn coarse_now(&self) -> Instant {
         match &self.0 {
@@ -185,7 +186,8 @@ impl Rt {
         }
     }
 
-    /// Reports a fact that no client can see to the simulator's invariants. A real node never calls `fact`.
+    /// Reports an internal event, which no client could observe, to the simulator's invariant checks. A real
+    /// node never calls `fact`.
     #[inline]
     pub fn report<T: 'static>(&self, fact: impl FnOnce() -> T) {
         if let RtForm::Sim(core) = &self.0 {
@@ -210,8 +212,8 @@ impl Rt {
         }
     }
 
-    /// Submits pending disk operations, or returns immediately if there are none. Call it before
-    /// long computations, because operations reach the disk only when this core polls its rings.
+    /// Submits pending disk operations, or returns immediately if there are none. Call it before long
+    /// computations, because operations reach the disk only when this core polls its io_uring queues.
     pub async fn begin_io(&self) {
         match &self.0 {
             RtForm::Real(core) => core.begin_io().await,
@@ -447,8 +449,8 @@ impl Rt {
         }
     }
 
-    /// Locks a file, creating it if need be, against other processes and other callers. Blocks the
-    /// core for two system calls: for start-up.
+    /// Locks a file, creating it if need be, against other processes and other callers. It blocks the core
+    /// for two system calls, so use it only at startup.
     ///
     /// # Errors
     /// `WouldBlock` if the lock is already held, or any file system error.

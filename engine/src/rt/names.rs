@@ -17,7 +17,8 @@ use super::{Instant, Rt};
 #[derive(Clone, Default)]
 pub(super) struct Names(Arc<Mutex<BTreeMap<String, Entry>>>);
 
-/// A lookup for the runtime to carry out. Its callers wake when it is dropped.
+/// A host name lookup for the runtime to carry out. The callers that wait for it are woken when it is
+/// dropped.
 pub(super) struct Lookup {
     names: Names,
     host: String,

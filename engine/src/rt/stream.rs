@@ -46,7 +46,7 @@ pub(super) enum StreamForm {
 }
 
 impl Listener {
-    /// Listens from now on, if it does not yet.
+    /// Starts listening, unless the socket already listens.
     ///
     /// # Errors
     /// `AddrInUse` when another process has bound the same port at the same time and was faster.
@@ -141,8 +141,9 @@ impl Stream {
         }
     }
 
-    /// As [`Stream::recv`] for a reader that needs `expect` bytes before it can go on: it may be
-    /// woken once for many of them. It still returns with fewer when the peer closes.
+    /// Like [`Stream::recv`], for a reader that needs `expect` bytes before it can continue. The reader may
+    /// then be woken once instead of for every packet. It still returns fewer bytes if the peer closes the
+    /// connection.
     ///
     /// # Errors
     /// When the connection is broken.

@@ -31,7 +31,7 @@ pub struct BlockingPanicked {
 
 /// Awaits a spawned task's result. Dropping it detaches the task, which runs on.
 ///
-/// There is no cancelling: a task is asked to stop through what it waits on.
+/// A task cannot be cancelled. To stop one, signal it through whatever it waits on.
 #[must_use = "a task runs without its handle; write `drop(..)` or `.detach()` to say so"]
 pub struct JoinHandle<T>(Rc<RefCell<Join<T>>>);
 
@@ -144,7 +144,7 @@ pub(super) fn yield_once() -> impl Future<Output = ()> {
 /// A callback that is notified of a task's panic.
 pub(super) type Witness = Box<dyn FnOnce(&TaskPanicked)>;
 
-/// A future whose panics, also those of its drop, become its output.
+/// A wrapper that catches a future's panics, including those in its drop, and returns them as its output.
 struct Fenced<T>(Option<Body<T>>);
 
 impl<T> Fenced<T> {

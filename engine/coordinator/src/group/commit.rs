@@ -108,8 +108,8 @@ impl Shard {
         self.change_offsets(&request.group, changes, Some((ticket, answer)), txn)
     }
 
-    /// Checks that there is memory for an offset, on top of the bytes already `taken` by the
-    /// request's other offsets.
+    /// Checks that the memory limit has room for an offset, in addition to the `taken` bytes of the request's
+    /// other offsets.
     fn admit_offset(
         &self,
         group: &str,

@@ -10,7 +10,7 @@ use crate::host::Entry;
 use wire::primitives::Uuid;
 
 impl Shard {
-    /// Deletes an empty group and its offsets. A successful response has an empty list of parts.
+    /// Deletes an empty group and its offsets. Success is reported as an empty list of results.
     pub fn delete_group(&mut self, ticket: Ticket, group: &str) {
         let outcome = match self.groups.get(group) {
             _ if self.is_unserved(group) => Err(GroupError::NotFound),

@@ -94,7 +94,7 @@ impl Group {
     /// The group cannot be upgraded, and stays unchanged.
     pub(super) fn upgraded(&self, cx: &mut GroupCx<'_>) -> Result<Consumer, GroupError> {
         let mut consumer = Consumer::new();
-        // Tombstones that are still unwritten go first.
+        // Tombstones that an earlier downgrade could not write yet must precede the new records.
         self.pending_tombstones.keys.iter().for_each(|key| consumer.touch(key.clone()));
         let Some(classic) = &self.classic else { return Ok(consumer) };
         consumer.touch(Key::Classic);

@@ -8,8 +8,8 @@
 //! of it before. A failed append is reported to the requests that wait for it, and the group keeps
 //! its previous state. If the whole log fails, the shard is unloaded: [`Coordinator::unload`].
 //!
-//! **Bounded** by `group.max.size`, and by the [`Memory`] that all shards of a core share. A member
-//! has at most two parked requests (JoinGroup and SyncGroup), and each holds only its ticket.
+//! A shard's size is bounded by `group.max.size`, and by the [`Memory`] that all shards of a core share. A
+//! member has at most two parked requests (JoinGroup and SyncGroup), and each holds only its ticket.
 
 mod assign;
 mod classic;

@@ -74,7 +74,7 @@ pub(super) enum AfterAppend {
     GroupDeleted { group: Rc<str>, changes: Vec<Change>, answer: Option<(Ticket, Answer)> },
     /// Continue a classic group's SyncGroup or JoinGroup.
     Classic { group: Rc<str>, then: classic::AfterStore },
-    /// Tell a consumer group the outcome for these records, and send the responses.
+    /// Report the outcome of these records to a consumer group, and send the responses.
     Consumer { group: Rc<str>, keys: Vec<consumer::Key>, answers: Vec<(Ticket, Answer)> },
 }
 

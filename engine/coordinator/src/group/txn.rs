@@ -53,8 +53,8 @@ impl Shard {
         }
     }
 
-    /// Appends the marker of a producer's transaction to this partition. A successful response has
-    /// an empty list of parts.
+    /// Appends the marker of a producer's transaction to this partition. Success is reported as an empty list
+    /// of results.
     pub fn end_txn(&mut self, ticket: Ticket, end: TxnEnd) {
         self.out.append_in_txn(Vec::new(), InTxn::End(end), AfterAppend::TxnEnd { end, ticket });
     }

@@ -102,9 +102,9 @@ impl Shard {
 }
 
 impl Metadata {
-    /// Validates EndTxn in protocol 1, which uses one epoch for many transactions. A request that
-    /// was delayed until the next transaction is open looks like one that ends it; only protocol 2
-    /// prevents that.
+    /// Validates EndTxn for transaction version 1, which uses one epoch for many transactions. A request that
+    /// was delayed until the next transaction is open cannot be distinguished from one that ends that
+    /// transaction; only version 2 prevents this.
     fn end_v1(&self, changing: bool, request: EndTxn<'_>) -> Result<Step, TxnError> {
         let has = self.producer;
         match (self.state, request.commit) {
@@ -122,13 +122,14 @@ impl Metadata {
         }
     }
 
-    /// Validates EndTxn in protocol 2, which bumps the epoch for each transaction. A retry carries
-    /// the previous epoch; a request of an earlier transaction is fenced.
+    /// Validates EndTxn for transaction version 2, which bumps the epoch for each transaction. A retry
+    /// carries the previous epoch; a request of an earlier transaction is fenced.
     fn end_v2(&self, changing: bool, request: EndTxn<'_>) -> Result<Step, TxnError> {
         let (has, asked) = (self.producer, request.producer);
         let got_new_id = self.previous_id == asked.id && asked.epoch == EPOCH_MAX && has.epoch == 0;
-        // No client gets `i16::MAX`: that epoch fences, or leads to a new id. Protocol 1 does not
-        // bump the epoch, so after it the previous epoch is a fenced one.
+        // No client ever gets epoch `i16::MAX`: it is used only to fence a producer or to switch to a new
+        // producer id. Transaction version 1 does not bump the epoch at EndTxn, so there a request with the
+        // previous epoch comes from a fenced producer.
         let got_next_epoch = self.client_version == Protocol::V2.level()
             && (has.epoch <= EPOCH_MAX || self.next_id.is_some())
             && has.epoch == asked.epoch.saturating_add(1);

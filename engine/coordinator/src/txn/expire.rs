@@ -8,8 +8,8 @@ use super::metadata::entry;
 use super::{Now, Shard, Then};
 
 impl Shard {
-    /// Deletes transactional ids that have no open transaction and whose newest record is older
-    /// than `transactional.id.expiration.ms`. Their producers are then told that the id is unknown.
+    /// Deletes transactional ids that have no open transaction and whose newest record is older than
+    /// `transactional.id.expiration.ms`. Later requests of their producers fail because the id is unknown.
     pub fn expire_ids(&mut self, now: Now) {
         let oldest_ms = now.wall_ms.saturating_sub(self.settings.expiration_ms);
         let (mut ids, mut records, mut bytes) = (Vec::new(), Vec::new(), 0);

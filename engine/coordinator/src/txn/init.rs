@@ -60,7 +60,8 @@ impl Shard {
             TxnState::PrepareCommit | TxnState::PrepareAbort => {
                 Err(TxnError::ConcurrentTransactions)
             }
-            // The producer gets its epoch when the transaction has ended.
+            // Abort the open transaction first. The new producer gets its epoch once that abort has
+            // completed.
             TxnState::Ongoing => {
                 self.abort_and_fence(now, &id)?;
                 Err(TxnError::ConcurrentTransactions)

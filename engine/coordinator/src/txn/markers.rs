@@ -40,15 +40,15 @@ pub struct WriteMarkers {
 /// The marker of one transaction.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Marker {
-    /// The transaction's producer. With protocol 2 the epoch is already bumped.
+    /// The transaction's producer. With transaction version 2 the epoch is already bumped.
     pub producer: Producer,
     /// True for a commit, false for an abort.
     pub commit: bool,
     /// The leader epoch of the coordinator's partition. A partition rejects markers with an older
     /// one.
     pub coordinator_epoch: i32,
-    /// 2 if the producer epoch was bumped at the end of the transaction; partitions then require a
-    /// higher epoch.
+    /// The transaction version: 2 if the producer epoch was bumped at the end of the transaction. Partitions
+    /// then require the marker's epoch to be higher than that of the records.
     pub transaction_version: i16,
     /// The partitions to write the marker to.
     pub partitions: Vec<(Rc<str>, i32)>,
@@ -59,8 +59,8 @@ pub struct Marker {
 pub enum MarkerOutcome {
     /// The marker is durable.
     Written,
-    /// No marker is needed: the partition has a newer producer epoch (error 47), or cannot hold
-    /// transactions (35, 43).
+    /// No marker is needed: the partition has a newer producer epoch (INVALID_PRODUCER_EPOCH), or cannot hold
+    /// transactions (UNSUPPORTED_VERSION, UNSUPPORTED_FOR_MESSAGE_FORMAT).
     NotNeeded,
     /// Retry later: not the leader (error 6), too few replicas (19, 20), a failed disk (56), an
     /// unknown partition (3), a timeout (7), a coordinator with a newer epoch (52), or any
@@ -232,8 +232,8 @@ impl Shard {
             if begins && self.begin_next(now, id, ended.clone()) {
                 return;
             }
-            // This record is smaller than the previous one, but the limit may have been lowered.
-            // Retry later.
+            // The completion record is smaller than the prepare record, but the batch size limit may have
+            // been lowered since. Retry later.
             if self.change(now, id, ended, None).is_err() {
                 self.set_due(id, Some(now.at + RESEND_AFTER_MAX));
             }
@@ -244,9 +244,10 @@ impl Shard {
         }
     }
 
-    /// Begins the waiting next transaction, once all markers of this one are written. The
-    /// completion record is skipped, which saves the producer one write: a coordinator that loads
-    /// only the prepare record resends the markers, which does no harm.
+    /// Begins the next transaction, whose request is waiting, once all markers of the previous one are
+    /// written. The previous transaction's completion record is skipped, which saves the producer one write.
+    /// That is safe: a coordinator that loads only the prepare record resends the markers, which does no
+    /// harm.
     fn begin_next(&mut self, now: Now, id: &Rc<str>, ended: Metadata) -> bool {
         if let Some(known) = self.ids.get_mut(id) {
             known.metadata = ended;
@@ -267,8 +268,8 @@ impl Shard {
 /// The maximum number of requests in flight from one shard to one broker. While one waits for the
 /// disk, the next collects the markers that arrive meanwhile.
 pub const REQUESTS_MAX: usize = 2;
-/// The maximum number of partitions in a request. A broker handles them in one go, beside its other
-/// work.
+/// The maximum number of partitions in a WriteTxnMarkers request. The receiving broker handles them all at
+/// once, which delays its other work.
 pub const PARTITIONS_MAX: usize = 1_000;
 /// The first retry backoff for a marker; it doubles with each failure. A new leader is usually
 /// known within milliseconds.

@@ -74,8 +74,8 @@ pub(super) struct Metadata {
     /// The producer id to use after this transaction, if the epochs of the current one are
     /// exhausted.
     pub(super) next_id: Option<i64>,
-    /// The previous epoch if the same producer had it, otherwise −1. A retried request may still
-    /// carry it. Kafka does not store it, so a new coordinator fences such requests.
+    /// The previous epoch if the same producer instance had it, otherwise −1. A retried request may still
+    /// carry that epoch. Kafka's record format does not store it, so a new coordinator fences such requests.
     pub(super) last_epoch: i16,
     pub(super) timeout_ms: i32,
     pub(super) state: TxnState,
@@ -150,8 +150,8 @@ impl Metadata {
         next
     }
 
-    /// The state after a commit or an abort is decided. Protocol 2 bumps the epoch here, so that no
-    /// delayed request can reach the next transaction.
+    /// The state after a commit or an abort is decided. Transaction version 2 bumps the epoch here, so that
+    /// no delayed request can reach the next transaction.
     pub(super) fn ending(&self, now: Now, commit: bool, protocol: Protocol) -> Self {
         let mut next = self.changed(now);
         if self.state != TxnState::Ongoing {
@@ -183,9 +183,9 @@ impl Metadata {
         self.next_id.map_or(self.producer, |id| Producer { id, epoch: 0 })
     }
 
-    /// Whether `producer` is the new id that EndTxn has handed out, which becomes valid once the
-    /// markers are written. Its requests have to wait: any other error would be fatal for the
-    /// client.
+    /// Whether `producer` has the new producer id that EndTxn returned, which becomes valid only once the
+    /// markers are written. Until then its requests must wait or be retried, because any other error would be
+    /// fatal for the client.
     pub(super) fn is_next(&self, producer: Producer) -> bool {
         self.state.is_ending() && self.next_id.is_some() && self.producer_after() == producer
     }
@@ -248,5 +248,5 @@ pub(super) fn entry(record: &TransactionRecord, transaction_version: i16) -> Opt
     Some(Entry::new(both, key_len, value.is_some()))
 }
 
-/// The highest epoch that a client gets. One more is reserved to fence that client.
+/// The highest epoch that a client gets. The one above it is reserved for fencing that client.
 pub(super) const EPOCH_MAX: i16 = i16::MAX - 1;

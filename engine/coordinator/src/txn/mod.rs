@@ -121,8 +121,8 @@ pub struct TxnSettings {
     pub expiration_ms: i64,
     /// The maximum size of the records in one append. They must fit into one batch.
     pub append_bytes_max: usize,
-    /// How long a request waits for the previous transaction to end before the client is told to
-    /// retry.
+    /// How long a request waits for the previous transaction to end before it fails with
+    /// CONCURRENT_TRANSACTIONS.
     pub patience: Duration,
     /// A bug that a simulation has planted; `None` on a real node.
     pub plant: Option<PlantedBug>,
@@ -235,8 +235,8 @@ impl Shard {
         self.ids.is_empty()
     }
 
-    /// Appends the next state of a transactional id. Once it is durable it takes effect, and the
-    /// response in `told` is sent.
+    /// Appends the next state of a transactional id. Once it is durable it takes effect, and the response in
+    /// `told` is sent.
     fn change(
         &mut self,
         now: Now,
@@ -322,7 +322,7 @@ impl Shard {
         }
     }
 
-    /// Removes a transactional id. A request that waits for it is told to retry.
+    /// Removes a transactional id. A request that waits for it gets a retriable error.
     fn forget(&mut self, id: &Rc<str>) {
         self.reject_waiting(id, TxnError::ConcurrentTransactions);
         self.set_due(id, None);

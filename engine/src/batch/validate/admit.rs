@@ -55,9 +55,8 @@ pub(super) fn admit(
     };
     let kept = Compression::new(codec);
     let rewritten = if seen.misplaced {
-        // Some clients send wrong offset deltas, so renumber the records. Kafka does so only for
-        // compressed batches; it stores uncompressed ones as they are, and consumers see offsets
-        // twice.
+        // Some clients send wrong offset deltas, so renumber the records. Kafka does so only for compressed
+        // batches. It stores uncompressed ones unchanged, so its consumers see duplicate offsets.
         Some(renumber(batch, payload, target.unwrap_or(kept), codecs)?)
     } else {
         target.map(|target| repack(batch, payload, target, codecs))
@@ -146,13 +145,13 @@ fn max_timestamp_is_invalid(batch: &BatchView<'_>) -> bool {
 fn claims_too_many(batch: &BatchView<'_>, codec: Option<Codec>, opened_bytes_max: usize) -> bool {
     let bytes = batch.payload().len();
     let growth = match codec {
-        // Maximum expansion: a match of 258 bytes takes at least two bits.
+        // Maximum expansion: gzip needs at least two bits for a repeat of 258 bytes.
         Some(Codec::Gzip) => 1_032,
-        // A copy of 64 bytes takes three bytes.
+        // Maximum expansion: Snappy encodes a repeat of 64 bytes in three bytes.
         Some(Codec::Snappy) => 22,
-        // One length byte stands for 255 bytes.
+        // Maximum expansion: in LZ4, one length byte stands for 255 bytes.
         Some(Codec::Lz4) => 255,
-        // A block of 128 KiB takes four bytes.
+        // Maximum expansion: zstd encodes a block of 128 KiB in four bytes.
         Some(Codec::Zstd) => 32_768,
         Some(Codec::None) | None => 1,
     };
@@ -200,8 +199,8 @@ fn walk(
     Ok(seen)
 }
 
-/// Validates the two timestamps in the header of a batch that is not decompressed. Both belong to
-/// records.
+/// Validates the base and maximum timestamp in the header of a batch that is not decompressed. Each is the
+/// timestamp of one of its records.
 fn glance(batch: &BatchView<'_>, options: &ValidateOptions) -> Result<Seen, ValidateError> {
     let max_timestamp = batch.max_timestamp;
     let mut refusals = Refusals::default();

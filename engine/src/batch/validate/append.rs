@@ -17,8 +17,9 @@ pub enum Placement {
     AsIs,
 }
 
-/// A batch that passed validation. It refers to the request's bytes by range, so it can be kept
-/// beside the slice that owns them; every method that needs those bytes takes them as `source`.
+/// A batch that passed validation. It stores a byte range of the request instead of borrowing the bytes, so
+/// that it can be stored next to the request's buffer. Methods that need the bytes take that buffer as
+/// `source`.
 #[derive(Debug)]
 pub struct AppendBatch {
     header: BatchHeader,
@@ -26,7 +27,8 @@ pub struct AppendBatch {
     /// The timestamp type and maximum timestamp to store, if they differ from what the producer
     /// sent.
     restamp: Option<(TimestampType, i64)>,
-    /// The intermediate CRC values from verifying the payload; `None` for a rewritten payload.
+    /// The intermediate CRC values recorded while the payload's checksum was verified. They are reused to
+    /// compute the segment's block checksums. `None` if the payload was rewritten.
     trail: Option<CrcTrail>,
 }
 
@@ -52,8 +54,8 @@ impl AppendBatch {
         Self { header, content, restamp: None, trail: None }
     }
 
-    /// Sets the timestamp type and maximum timestamp. The producer's checksum stays if both are
-    /// unchanged.
+    /// Sets the timestamp type and maximum timestamp. If both are unchanged, the producer's checksum is kept;
+    /// otherwise it is recomputed when the batch is stored.
     pub(super) fn dated(mut self, who: TimestampType, max_timestamp: i64) -> Self {
         let header = &mut self.header;
         if header.attributes.timestamp_type() != who || header.max_timestamp != max_timestamp {
@@ -64,14 +66,14 @@ impl AppendBatch {
         self
     }
 
-    /// The header as it will be stored, except for the checksum, and for base offset and epoch
-    /// where they are assigned later.
+    /// The header as it will be stored. The checksum may still change, and a leader assigns the base offset
+    /// and leader epoch later.
     #[must_use]
     pub fn header(&self) -> &BatchHeader {
         &self.header
     }
 
-    /// The header with the offset and the epoch that `placement` gives.
+    /// The header with the base offset and leader epoch that the batch will have in the log.
     #[must_use]
     pub fn header_at(&self, placement: Placement) -> BatchHeader {
         match placement {
@@ -82,7 +84,8 @@ impl AppendBatch {
         }
     }
 
-    /// The intermediate CRC values of the payload, if it is stored unchanged.
+    /// The intermediate CRC values recorded while the payload was verified, for reuse in the segment's block
+    /// checksums. `None` if the payload was rewritten.
     #[must_use]
     pub fn trail(&self) -> Option<&CrcTrail> {
         self.trail.as_ref()
@@ -106,7 +109,8 @@ impl AppendBatch {
         }
     }
 
-    /// The bytes to store: the final header, with `placement` applied, and the payload.
+    /// The bytes to store: the final header, with its base offset, leader epoch and checksum set, and the
+    /// payload.
     #[must_use]
     pub fn pieces<'a>(
         &'a self,

@@ -70,7 +70,7 @@ pub enum ValidateError {
 }
 
 impl ValidateError {
-    /// The text for a Produce response. Kafka names the partition in most.
+    /// The error message for a Produce response. As in Kafka, most messages name the partition.
     #[must_use]
     pub fn describe(&self, topic: &str, partition: i32) -> String {
         let place = format!(" in topic partition {topic}-{partition}");

@@ -76,8 +76,8 @@ pub struct ValidateOptions {
     pub open_compressed: bool,
     /// The maximum decompressed size of a batch.
     pub opened_bytes_max: usize,
-    /// The expected position of the first batch in its file. If it is right, the checksums of the
-    /// file's blocks can be derived from the batch's checksum.
+    /// The expected position of the first batch in its segment file. If the batch is really appended there,
+    /// the segment's block checksums can be derived from the batch's checksum without another pass.
     pub position: u64,
 }
 

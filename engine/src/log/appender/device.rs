@@ -26,7 +26,8 @@ pub(in crate::log) struct Write {
 const THROUGH_MIN: u64 = 48 * 1024;
 
 impl Appender {
-    /// Whether at least `THROUGH_MIN` bytes wait to be written and must be synced immediately.
+    /// Whether at least `THROUGH_MIN` bytes wait to be written and must be synced immediately, which makes an
+    /// `O_DSYNC` write worthwhile.
     pub(in crate::log) fn is_awaited(&self) -> bool {
         let state = self.state.borrow();
         let bytes = state.committed().saturating_sub(state.journaling.max(state.submitted));
@@ -63,8 +64,8 @@ impl Appender {
         }
         let (buf, padded) = match chunk.is_sealed() && from == chunk.start() {
             true => chunk.seal(),
-            // Write from a copy, as for any partial buffer, so that the chunk can still be filled
-            // and uses no more memory than its bytes need.
+            // Write a copy of the partly filled chunk, so that appends can continue to fill the original and
+            // it uses no more memory than its bytes need.
             false => self.cx.rt.copied(chunk.bytes_from(from)),
         };
         // Only large writes use `O_DSYNC`; small ones share a later sync.
@@ -179,8 +180,8 @@ impl Appender {
                 return;
             }
             state.note_synced(covered);
-            // Bytes that this sync does not cover were appended shortly before its start at the
-            // earliest, so count their age from then.
+            // The bytes that this sync does not cover are hardly older than the sync itself, so measure their
+            // age from its start.
             state.unsynced_since = began.filter(|_| state.end > covered);
         }
         self.moved.wake_all();

@@ -79,20 +79,20 @@ pub(crate) struct Progress {
 /// [`Log`](super::Log).
 #[repr(C)]
 pub(crate) struct Appender {
-    /// Woken when room was reserved, writes completed, or the appender failed.
+    /// Woken when the file has grown, a write or sync has completed, or the appender has failed.
     pub(super) moved: Waiters,
-    /// Called when `progress` grew, and once on failure.
+    /// Called whenever the written or synced offset advances, and once when the appender fails.
     on_progress: Box<dyn Fn()>,
     pub(super) cx: Rc<EngineCx>,
     tail: Rc<Tail>,
     pub(super) state: RefCell<State>,
     pub(super) policy: Cell<FlushPolicy>,
-    /// This segment's slot in the core's journal, or `None` if there is no journal.
+    /// This segment's handle to the core's commit journal, or `None` if there is no journal.
     pub(super) slot: Option<JournalSlot>,
     pub(super) log: Arc<str>,
     pub(super) uid: SegmentUid,
     pub(super) segment: Rc<Segment>,
-    /// Raised when the flush task has work.
+    /// Signalled to wake the flush task when it has something to write or sync.
     pub(super) work: Signal,
 }
 
@@ -102,14 +102,14 @@ pub(crate) struct AppenderSpec {
     pub(crate) segment: Rc<Segment>,
     pub(crate) tail: Rc<Tail>,
     pub(crate) policy: FlushPolicy,
-    /// Where the valid data ends; all of it is synced.
+    /// The file position at which the valid data ends. All data before it is synced.
     pub(crate) end: u64,
     pub(crate) end_offset: i64,
     /// Length of the file.
     pub(crate) allocated: u64,
     /// The bytes of the last, incomplete block, up to `end`.
     pub(crate) last_block: Vec<u8>,
-    /// The segment's slot in the core's journal, if it has one.
+    /// The segment's handle to the core's commit journal, if it uses the journal.
     pub(crate) slot: Option<JournalSlot>,
 }
 
@@ -192,7 +192,7 @@ impl Appender {
                 .await?;
         }
         self.cx.dirty.room().await;
-        // The appender may have failed during that wait.
+        // The appender may have failed while this call waited for memory.
         self.failure().map_or(Ok(()), Err)?;
         self.choose_journal_or_file(bytes);
         Ok(())
@@ -258,7 +258,7 @@ impl Appender {
         self.cx.dirty.add(bytes as u64);
     }
 
-    /// Appends `bytes` as they are.
+    /// Appends `bytes` unchanged.
     pub(crate) fn append(self: &Rc<Self>, bytes: &[u8]) {
         let mut at = 0;
         self.append_with(bytes.len(), |room| {
@@ -267,7 +267,8 @@ impl Appender {
         });
     }
 
-    /// Completes the append: it ends at `end_offset`. Only now may its bytes reach the device.
+    /// Marks the bytes appended so far as one complete append, whose records end at `end_offset`. Bytes are
+    /// not written to the device before this call.
     pub(crate) fn commit(self: &Rc<Self>, end_offset: i64, records: u64) {
         let has_work = {
             let mut state = self.state.borrow_mut();
@@ -297,7 +298,7 @@ impl Appender {
         }
     }
 
-    /// Bytes appended since the last commit.
+    /// The size of the append in progress: the bytes added since the last call of `commit`.
     pub(crate) fn uncommitted(&self) -> u64 {
         let state = self.state.borrow();
         state.end - state.committed()
@@ -361,7 +362,7 @@ impl Appender {
         state.written == state.end && state.in_flight.is_empty()
     }
 
-    /// Ends the flush task once nothing is left to do. Appending starts another.
+    /// Lets the flush task exit once it has no more work. The next append starts a new task.
     pub(crate) fn rest(&self) {
         {
             let mut state = self.state.borrow_mut();
@@ -370,8 +371,8 @@ impl Appender {
         self.work.raise();
     }
 
-    /// Like `rest`, and also waits until no file growth is in flight, which could extend the file
-    /// again after it is truncated.
+    /// Lets the flush task exit, and waits until no file growth is in flight. A late growth could extend the
+    /// file again after the caller has truncated it.
     pub(crate) async fn stop_and_await_growth(&self) {
         {
             let mut state = self.state.borrow_mut();
@@ -387,8 +388,8 @@ impl Appender {
         self.moved.until(0, still).await;
     }
 
-    /// Truncates the file to the end of its data and syncs it. The caller has drained the appender
-    /// and blocks appends. The file does not grow again before the next append.
+    /// Truncates the preallocated zeros from the file and syncs it. The caller must have synced all appended
+    /// data, and must block appends. The file does not grow again before the next append.
     pub(crate) async fn trim(&self) -> io::Result<()> {
         if self.cut().await? {
             self.file().await?.sync().await?;
@@ -397,9 +398,9 @@ impl Appender {
         Ok(())
     }
 
-    /// Truncates the file to the end of its data, which must all be written. The caller blocks
-    /// appends. Returns whether the new length still needs a sync. Until then a crash may restore
-    /// the trailing zeros, so no segment may follow this one.
+    /// Truncates the preallocated zeros from the file. All data must be written, and the caller must block
+    /// appends. Returns whether the new length still needs a sync. Until that sync a crash may bring the
+    /// zeros back, so the log must not roll to a new segment.
     pub(crate) async fn cut(&self) -> io::Result<bool> {
         self.stop_and_await_growth().await;
         let (end, allocated) = {
@@ -417,8 +418,7 @@ impl Appender {
         Ok(self.state.borrow().cut_unsynced)
     }
 
-    /// The error of a recent append that found no room, while later appends are still rejected with
-    /// it.
+    /// The error to reject appends with, if an append found no disk space a moment ago.
     pub(crate) fn refuses(&self) -> Option<LogError> {
         let state = self.state.borrow();
         let (until, error) = state.refusal.as_deref()?;
@@ -454,7 +454,8 @@ impl Appender {
         (self.on_progress)();
     }
 
-    /// The chunk for the next byte, sized for `need` and for the recent write rate.
+    /// The memory buffer (chunk) to copy the next appended bytes into. A new chunk is sized for `need` bytes
+    /// and for the recent write rate.
     fn chunk_for(&self, need: usize) -> Rc<Chunk> {
         let mut state = self.state.borrow_mut();
         let end = state.end;
@@ -468,7 +469,7 @@ impl Appender {
                 state.open = Some(Rc::clone(&open));
                 return open;
             }
-            // The cache evicted a chunk whose bytes were all written.
+            // No chunk is open, or the cache has evicted the open one after all its bytes were written.
             evicted => {
                 let last = evicted.or_else(|| state.last.take());
                 last.map(|last| (end - end % BLOCK as u64, last))
@@ -476,7 +477,8 @@ impl Appender {
         };
         let start = before.as_ref().map_or(end, |(start, _)| *start);
         let head = usize::try_from(end - start).expect("at most one block");
-        // Held-back bytes are written in one piece, or a few.
+        // Journaled bytes are written to the segment file late and together, so size the chunk for that
+        // backlog.
         let backlog = if state.is_held_back() { end - state.submitted } else { 0 };
         let stride = state.stride.max(backlog);
         let want = usize::try_from(stride).unwrap_or(CHUNK_MAX).max(head + need);
@@ -501,8 +503,8 @@ const CHUNK_MAX: usize = 1 << 20;
 /// A partly filled chunk is written while other writes are in flight only if it has this many new
 /// bytes. Smaller writes wait and are merged.
 const PARTIAL_WHILE_BUSY: u64 = 256 * 1024;
-/// How long appends are rejected after one found no room. Long enough for a producer's pipelined
-/// requests to arrive.
+/// How long appends are rejected after one append found no disk space. This is long enough for the producer's
+/// pipelined requests to arrive and be rejected too.
 const REFUSE_AFTER_FAILURE: Duration = Duration::from_millis(100);
 /// How long to stop growing the file ahead of its data after the disk was full.
 const NO_GROWTH_AHEAD: Duration = Duration::from_secs(1);

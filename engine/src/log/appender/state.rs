@@ -14,15 +14,15 @@ use crate::rt::Instant;
 #[repr(C)]
 pub(in crate::log) struct State {
     pub(in crate::log) failed: Option<Box<LogError>>,
-    /// Appends are rejected until this instant because one found no room. Smaller appends that were
-    /// sent after it must not overtake its retry.
+    /// After an append found no disk space, all appends are rejected with this error until this instant.
+    /// Otherwise a later, smaller batch could overtake the retry of the rejected one.
     pub(super) refusal: Option<Box<(Instant, LogError)>>,
     pub(super) grow_error: Option<Box<LogError>>,
     pub(in crate::log) end: u64,
     pub(in crate::log) written: u64,
     pub(in crate::log) synced: u64,
-    /// Everything between `synced` and this position was given to the journal. It is durable there
-    /// up to `journaled`.
+    /// The bytes from `synced` up to this position were copied to the journal. Those up to `journaled` are
+    /// already durable there.
     pub(super) journaling: u64,
     pub(super) journaled: u64,
     pub(in crate::log) progress: Progress,
@@ -38,11 +38,11 @@ pub(in crate::log) struct State {
     pub(in crate::log) allocated: u64,
     /// The file length that a waiting append needs.
     pub(super) grow_to: u64,
-    /// Running mean of the bytes between two write submissions, used to size new chunks.
+    /// The running average of the bytes per device write, used to size new chunks.
     pub(super) stride: u64,
     /// The chunk that appends are copied into.
     pub(in crate::log) open: Option<Rc<Chunk>>,
-    /// Appends until the next commit also go to the journal.
+    /// Whether the append in progress is also copied to the journal.
     pub(super) tees: bool,
     /// Whether a file growth is in flight.
     pub(super) growing: bool,
@@ -64,8 +64,8 @@ pub(in crate::log) struct State {
     /// Everything between `synced` and this position is durable once the `O_DSYNC` writes in flight
     /// complete.
     pub(super) through: u64,
-    /// Writes that start below this position belong to a large burst and use `O_DSYNC`, so they
-    /// need no sync.
+    /// Writes that start below this position are part of a large amount of pending data. They use `O_DSYNC`,
+    /// so they need no separate sync.
     pub(super) through_wanted: u64,
     /// The file does not grow ahead of its data until this instant, because the last attempt found
     /// the disk full.
@@ -77,7 +77,7 @@ pub(in crate::log) struct State {
 
 pub(super) struct WriteInFlight {
     pub(super) start: u64,
-    /// End of the data, and of the padded write.
+    /// The file positions at which the data ends, and at which the write ends after padding to whole blocks.
     pub(super) end: u64,
     pub(super) padded_end: u64,
     pub(super) chunk: Rc<Chunk>,
@@ -162,7 +162,7 @@ impl State {
         passed.checked_sub(1).map_or(before, |at| self.marks[at].offset.max(before))
     }
 
-    /// Notes where an append ends.
+    /// Records the end position and end offset of an append.
     pub(super) fn mark(&mut self, mark: Mark) {
         note(&mut self.marks, mark, self.synced.max(self.journaled));
     }
@@ -176,8 +176,8 @@ impl State {
         self.marks.drain(..passed);
     }
 
-    /// Like `note_synced`, for an `O_DSYNC` write or a shared sync. Also resets the unsynced age
-    /// and count if nothing is left.
+    /// Like `note_synced`, after an `O_DSYNC` write or a sync shared with other logs. If everything is synced
+    /// now, it also resets the age and count of unsynced records.
     pub(super) fn note_synced_alone(&mut self, covered: u64) {
         self.note_synced(covered);
         if self.end <= covered {
@@ -228,8 +228,9 @@ impl State {
     }
 }
 
-/// Records where an append ends. Below `durable`, only occasional marks are kept: they only track
-/// the file's progress, and many could pile up before the file is written.
+/// Records where an append ends. Appends below `durable` are already safe in the journal, so only a few of
+/// their marks are kept: those marks only track the segment file's progress, and many could pile up before it
+/// is written.
 fn note(marks: &mut VecDeque<Mark>, mark: Mark, durable: u64) {
     while let Some(before) = marks.len().checked_sub(2)
         && marks[before + 1].position <= durable

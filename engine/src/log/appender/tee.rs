@@ -20,8 +20,8 @@ impl Appender {
             && self.catch_up(slot, from, state.end);
     }
 
-    /// Copies the appended bytes `from..to` into the open journal entry; false if some are not in
-    /// memory any more.
+    /// Copies the appended bytes `from..to` into the open journal entry. Returns false if some of them are no
+    /// longer in memory.
     fn catch_up(&self, slot: &JournalSlot, from: u64, to: u64) -> bool {
         let mut at = from;
         while at < to {
@@ -59,8 +59,8 @@ impl Appender {
         self.work.raise();
     }
 
-    /// Voids this log's journal entries, so that they are not replayed after a crash. The caller
-    /// has drained the appender.
+    /// Cancels this log's journal entries, so that they are not replayed after a crash. The caller must have
+    /// synced all appended data.
     pub(crate) async fn leave_journal(&self) -> Result<(), LogError> {
         match &self.slot {
             Some(slot) => slot.journal.void(slot).await,

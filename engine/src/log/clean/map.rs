@@ -87,7 +87,7 @@ impl Table {
     /// The slot that holds this hash, or the free slot for it. `None` if the table has no slots.
     fn find(&self, a: u64, b: u64) -> Option<usize> {
         let count = self.slots.len();
-        // The upper half of a product spreads a hash evenly over any number of slots.
+        // Map the hash to a slot by multiplying and shifting, which spreads evenly over any number of slots.
         let mut at = ((u128::from(a) * count as u128) >> 64) as usize;
         loop {
             let slot = self.slots.get(at)?;

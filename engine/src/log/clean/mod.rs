@@ -98,11 +98,11 @@ pub struct Cleaned {
 struct Pass<'a> {
     cleaner: &'a Cleaner,
     map: OffsetMap,
-    /// The map knows every key up to this offset.
+    /// The offset map contains the keys of all dirty records up to this offset.
     latest: i64,
     txns: TxnTrack,
-    /// The log's truncation count when the pass began. Another truncation may remove records that
-    /// superseded others.
+    /// The log's truncation count when the pass began. A later truncation invalidates the pass, because it
+    /// may remove records that superseded others.
     truncations: u64,
     now_ms: i64,
     done: Cleaned,
@@ -169,7 +169,7 @@ impl Log {
         self.uncleanable.get()
     }
 
-    /// Cleans the log once. One caller at a time.
+    /// Runs one compaction pass over the log. Must not be called concurrently.
     ///
     /// # Errors
     /// `Closed` or `Retry` if the log changed during the pass. A damaged log is not cleaned again.
@@ -217,7 +217,8 @@ impl Log {
             done: Cleaned::default(),
         };
         self.learn(&mut pass, dirty_log).await?;
-        // Compaction moves records within their files, so the journal must no longer replay them.
+        // Compaction moves records within their files, so old journal entries must not be replayed into those
+        // files after a crash.
         self.leave_journal().await?;
         pass.txns = TxnTrack::default();
         for group in self.groups(pass.latest) {
@@ -266,7 +267,7 @@ impl Log {
         Ok(())
     }
 
-    /// False when the batch's keys do not fit into the map.
+    /// Adds a batch's keys to the offset map. Returns false if they do not fit.
     fn learn_batch(
         &self,
         pass: &mut Pass<'_>,
@@ -301,8 +302,8 @@ impl Log {
         Ok(true)
     }
 
-    /// Empties the journal of closed segments, or the next start would compare its entries with the
-    /// compacted files.
+    /// Removes the journal's entries for closed segments. Otherwise the next start would compare those
+    /// entries with the compacted files.
     pub(super) async fn leave_journal(self: &Rc<Self>) -> Result<(), LogError> {
         let _appends = self.append_lock.lock().await;
         self.check_open()?;
@@ -346,7 +347,7 @@ impl Log {
             if !matches!(result, Err(LogError::Failed { .. })) {
                 self.discard_cleaned(group[0].base).await;
             }
-            // Segments that are still part of the log release their memory again.
+            // Unpin the segments that are still part of the log, so that their memory can be released.
             let there = self.segments.all();
             let (_, closed) = there.split_last().expect("a log has a segment");
             for segment in closed.iter().filter(|s| group.iter().any(|old| Rc::ptr_eq(s, old))) {
@@ -364,8 +365,8 @@ impl Log {
     ) -> Result<bool, LogError> {
         let cx = &self.site.cx;
         for segment in group {
-            // Pin the segment, so that readers can keep using its open file after the name belongs
-            // to the new segment.
+            // Pin the segment and open its file, so that readers can continue after the new segment has taken
+            // over the file name.
             segment.pin(cx);
             segment.file(cx).await?;
             segment.load_sidecar(cx).await?;
@@ -493,8 +494,8 @@ impl Log {
 const PATIENT_RATIO: f64 = 0.5;
 /// A log with at least this dirty ratio is cleaned at the highest rate.
 const URGENT_RATIO: f64 = 0.9;
-/// The lowest limit on a batch's decompressed size, since `max.message.bytes` may have been larger
-/// when the batch was appended.
+/// Compaction always decompresses batches up to this size, even if `max.message.bytes` is lower: that limit
+/// may have been higher when the batch was appended.
 const OPENED_BYTES_MAX: usize = 256 << 20;
 
 #[cfg(test)]

@@ -31,7 +31,7 @@ pub(in crate::log) struct Sink<'a> {
 }
 
 impl<'a> Sink<'a> {
-    /// A segment at `base`, with an index entry every `interval` bytes.
+    /// Creates a replacement segment with base offset `base` and an index entry every `interval` bytes.
     pub(in crate::log) async fn begin(
         site: &'a Site,
         base: i64,

@@ -1,6 +1,6 @@
-//! Reads the batches of a closed segment in order. Recent records come from memory. The rest
-//! bypasses the cache of cold windows, because it is read once and readers need that cache. Every
-//! block is checked as in any other read.
+//! Reads the batches of a closed segment in order. Recent records come from memory. Older ones bypass the
+//! read cache, because they are read only once and consumers need that cache. Every block is checked as in
+//! any other read.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -96,7 +96,7 @@ impl Source {
         self.position == self.size
     }
 
-    /// Fills `batch` up to `len` bytes from the position on.
+    /// Fills `batch` up to `len` bytes with the data at the current position.
     async fn copy(&mut self, len: u64, batch: &mut Vec<u8>) -> Result<(), LogError> {
         while (batch.len() as u64) < len {
             let at = self.position + batch.len() as u64;
@@ -115,7 +115,8 @@ impl Source {
         Ok(())
     }
 
-    /// Waits for the next window; reads the one with byte `at` if none is under way.
+    /// Waits for the next read from disk. If none is in flight, starts one for the range that contains byte
+    /// `at`.
     async fn read(&mut self, at: u64) -> Result<(), LogError> {
         let is_wanted = self.reads.is_empty();
         if is_wanted {

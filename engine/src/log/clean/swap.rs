@@ -47,8 +47,8 @@ impl Log {
         if has_active || !old.iter().all(|segment| self.segments.contains(segment)) {
             return Err(LogError::Retry);
         }
-        // Wait for tasks that are still writing side files of these segments, which they saw
-        // unpinned.
+        // Wait for tasks that began writing these segments' side files (indexes, checksums) before the
+        // segments were pinned.
         drop(self.side_files_lock.lock().await);
         match self.swap_files(fresh, old).await {
             Ok(deleted) => {

@@ -9,13 +9,13 @@ use crate::rt::{Instant, Rt};
 /// The resource limits of one core's compaction.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct CleanerLimits {
-    /// Memory for the keys of one pass. A log with more of them is cleaned in several.
+    /// Memory for the offset map of one compaction pass. A log with more keys than fit needs several passes.
     pub map_bytes: u64,
     /// Bytes read and written per second.
     pub bytes_per_second: f64,
 }
 
-/// One core's compaction: one log at a time.
+/// The log cleaner of one core. It compacts one log at a time.
 pub struct Cleaner {
     map_bytes: Cell<u64>,
     pub(super) throttle: Throttle,
@@ -28,7 +28,7 @@ pub struct Throttle {
     bytes_per_second: Cell<f64>,
     /// The allowed share of the core's time.
     share: Cell<f64>,
-    /// The instant at which the I/O done so far is within the allowed rate.
+    /// The earliest instant at which more I/O may start without exceeding the rate limit.
     paid_at: Cell<Instant>,
     worked: Cell<Duration>,
 }
@@ -44,7 +44,7 @@ impl Cleaner {
         }
     }
 
-    /// Changes the limits; a log that is being cleaned keeps its memory.
+    /// Changes the limits. A compaction pass in progress keeps its memory limit.
     pub fn set_limits(&self, limits: CleanerLimits) {
         self.map_bytes.set(limits.map_bytes);
         self.throttle.set_rate(limits.bytes_per_second);

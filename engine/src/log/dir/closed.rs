@@ -1,5 +1,5 @@
-//! Batches the side files of closing logs. A shutdown closes thousands of logs, and each would
-//! otherwise wait for its own syncs.
+//! Writes the side files (indexes, checksums, snapshots) of many closing logs together. A shutdown closes
+//! thousands of logs, and each would otherwise wait for its own syncs.
 
 use std::cell::RefCell;
 use std::io;

@@ -31,8 +31,8 @@ impl LogDir {
         self.fresh.made.borrow_mut().insert(path.to_owned());
     }
 
-    /// Whether the log in this directory could vanish in a power loss, so that no checkpoint may
-    /// list it yet.
+    /// Whether the log in this directory could vanish in a power loss, in which case no checkpoint may list
+    /// it yet.
     pub(super) fn may_vanish(&self, path: &Path) -> bool {
         self.fresh.made.borrow().contains(path)
     }
@@ -59,8 +59,8 @@ impl LogDir {
             self.fresh.made.borrow_mut().remove(path);
         }
         if let Err(error) = synced {
-            // After a failed sync a later sync proves nothing, so the directories must be created
-            // again.
+            // Once a sync has failed, a later successful one does not prove that the data is durable. So
+            // remove the directories, to be created again.
             for path in &made {
                 if let Err(error) = self.rt.remove_dir_all(path).await {
                     tracing::warn!(path = %path.display(), %error, "failed to remove a new partition's directory after its sync failed");

@@ -136,8 +136,8 @@ impl CleanShutdown {
         rt.replace_file(&dir.join(Self::FILE), text.as_bytes()).await
     }
 
-    /// Removes the file, durably: the next program must not trust the positions that this run
-    /// leaves behind.
+    /// Removes the file, durably, so that after a crash the next broker does not assume a clean shutdown and
+    /// trust the checkpointed offsets.
     ///
     /// # Errors
     /// Any file system error other than a missing file.

@@ -14,7 +14,7 @@ use crate::log::Log;
 use crate::log::checkpoint::{Checkpoint, Entry};
 use crate::waiters::Waiters;
 
-/// What one core knows of its logs in one directory.
+/// One core's open logs and checkpoint entries in one log directory.
 #[derive(Default)]
 pub(super) struct Ledger {
     open: RefCell<BTreeMap<(Uuid, i32), Weak<Log>>>,
@@ -50,7 +50,7 @@ impl Ledger {
         self.open.borrow_mut().remove(&key);
     }
 
-    /// Forgets the entry of a log that is not open here; true if there was one.
+    /// Removes the checkpoint entry of a log that is not open here. Returns whether there was one.
     pub(super) fn forget(&self, key: (Uuid, i32)) -> bool {
         if self.open.borrow().contains_key(&key) {
             return false;
@@ -66,7 +66,7 @@ impl LogDir {
         self.ledger.unopened.borrow_mut().remove(&log.key());
     }
 
-    /// Removes a log from the checkpoint: closed with its last entry, or deleted.
+    /// Unregisters a log. `last` is the final checkpoint entry of a closed log; a deleted log has none.
     pub(crate) fn unregister(&self, log: &Log, last: Option<Entry>) {
         let key = log.key();
         self.ledger.open.borrow_mut().remove(&key);
@@ -87,8 +87,8 @@ impl LogDir {
         self.keep_notes(topic, topic_id, partition);
     }
 
-    /// Keeps a log that Odradek does not serve unchanged, along with its checkpoint entries. The
-    /// directory can still be marked as cleanly shut down if it was at startup.
+    /// Leaves a log that Odradek does not serve unchanged, and keeps its checkpoint entries. If the directory
+    /// was marked as cleanly shut down at startup, it can be marked so again.
     pub fn leave_untouched(&self, topic: &str, topic_id: TopicId, partition: PartitionId) {
         if self.contents.clean.is_none() {
             self.ledger.unopened.borrow_mut().insert((topic_id.0, partition.0));
@@ -116,7 +116,7 @@ impl LogDir {
         ledger.closed.borrow_mut().insert(name, positions);
     }
 
-    /// Whether every log that this core was to open here was opened.
+    /// Whether this core could open all of its logs in this directory.
     #[must_use]
     pub fn opened_all(&self) -> bool {
         self.ledger.unopened.borrow().is_empty()
@@ -149,8 +149,8 @@ impl LogDir {
         let ledger = &self.ledger;
         ledger.appended.set(ledger.appended.get() + bytes);
         ledger.changed.set(ledger.changed.get() + u64::from(was_captured));
-        // A checkpoint of many producers, or many logs, must not cost more than a fraction of what
-        // it saves.
+        // Checkpoint less often if there are many producers or logs, so that writing a checkpoint costs only
+        // a fraction of the recovery work that it saves.
         let of_logs = (ledger.changed.get() * CHECKPOINT_BYTES_PER_LOG).min(CHECKPOINT_BYTES_MAX);
         let due = CHECKPOINT_BYTES.max(ledger.file_bytes.get() * 8).max(of_logs);
         if ledger.appended.get() >= due && !ledger.running.get() {
@@ -270,7 +270,7 @@ impl Drop for Running {
 /// A core writes a checkpoint after this many appended bytes, which bounds what startup must
 /// reread.
 const CHECKPOINT_BYTES: u64 = 64 << 20;
-/// The threshold grows by this much per changed log, because each has files to write and sync.
-/// `CHECKPOINT_BYTES_MAX` caps it.
+/// Each changed log raises the number of bytes between checkpoints by this much, because each has files to
+/// write and sync. `CHECKPOINT_BYTES_MAX` caps the total.
 const CHECKPOINT_BYTES_PER_LOG: u64 = 1 << 20;
 const CHECKPOINT_BYTES_MAX: u64 = 1 << 30;

@@ -51,7 +51,7 @@ pub enum DirState {
 /// Everything that is known about a directory before its partitions are opened.
 #[derive(Debug)]
 pub struct DirContents {
-    /// The root.
+    /// The path of the log directory.
     pub path: PathBuf,
     /// The cluster and node that own the directory.
     pub meta: MetaProperties,
@@ -73,9 +73,10 @@ pub struct DirContents {
     pub cleaned_through: BTreeMap<TopicPartition, i64>,
     /// How a journal replay handles damage. By default it fails.
     pub on_journal_damage: OnDamage,
-    /// Our state file from the last run, if it can still be trusted.
+    /// The content of `odradek.state` from the last run, if it can still be trusted.
     own: Option<OwnState>,
-    /// Identifies the period in which only Odradek has used the directory.
+    /// A number that changes whenever another program, such as Kafka, may have used the directory.
+    /// Checkpoints and block checksums of other generations are ignored.
     generation: u64,
     /// Whether all names and files in the directory are durable, whichever process wrote them. Set
     /// by `begin`.
@@ -226,7 +227,7 @@ impl DirContents {
             }
         }
         let offsets = async |file: OffsetFile| match file.read(rt, path).await {
-            // We were the last to write this file, so an unknown version means damage.
+            // Odradek wrote this file last, so an unknown version means damage and not a newer Kafka.
             Err(error @ DirError::Unreadable { .. }) if own.is_some() => {
                 tracing::warn!(%error, "ignoring a damaged offset checkpoint file");
                 Ok(BTreeMap::new())
@@ -265,8 +266,8 @@ impl DirContents {
         self.settled = self.clean.is_some() || self.settle(rt).await;
         let running = OwnState { generation: self.generation, stopped: None };
         let begun: io::Result<()> = async {
-            // Replacing the file also syncs the names in the root, which a killed process may not
-            // have done.
+            // Replacing the file also syncs the log directory itself, which a killed process may not have
+            // done.
             match running.write(rt, &self.path).await {
                 Err(error) if is_full(&error) => {
                     // Without the state file the next start trusts no checkpoint, which is slow but
@@ -408,7 +409,8 @@ impl DirContents {
     }
 }
 
-/// The entries of a core's checkpoint, if it is of the directory's present generation.
+/// Reads the entries of a core's checkpoint. They are ignored if another program has used the directory since
+/// (the generation differs).
 async fn read_checkpoint(
     rt: &Rt,
     dir: &Path,
@@ -490,7 +492,7 @@ impl LogDir {
         self.contents.entries(topic_id, partition)
     }
 
-    /// Identifies the period in which only Odradek has used the directory.
+    /// A number that changes whenever another program, such as Kafka, may have used the directory.
     pub(crate) fn generation(&self) -> u64 {
         self.contents.generation
     }
@@ -499,13 +501,13 @@ impl LogDir {
         &self.rt
     }
 
-    /// Whether no other program has used the directory since our last run. For a single log this
-    /// holds only once we have opened it, which its checkpoint entries show.
+    /// Whether no other program has used the directory since our last run. This says nothing about a log that
+    /// we have never opened, which is one without checkpoint entries.
     pub(crate) fn is_ours(&self) -> bool {
         self.contents.own.is_some()
     }
 
-    /// The root.
+    /// The path of the log directory.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.contents.path

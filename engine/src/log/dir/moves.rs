@@ -1,4 +1,4 @@
-//! The directory side of moving partitions between log directories.
+//! Startup and cleanup work for partitions that move between log directories.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -60,7 +60,8 @@ impl DirContents {
     }
 }
 
-/// The `holders` of a partition whose copy is superseded by another holder's.
+/// Of the directories that have this partition (`holders`), those whose copy is outdated because the
+/// partition was moved to another of them.
 async fn superseded(
     rt: &Rt,
     dirs: &[DirContents],
@@ -113,8 +114,8 @@ impl LogDir {
         self.ledger.leave(log.key());
     }
 
-    /// Drops the checkpoint entry of a moved log, once the controller and the home file name its
-    /// new directory.
+    /// Drops the checkpoint entry of a moved log, once both the controller and this node have recorded its
+    /// new log directory.
     pub fn forget(self: &Rc<Self>, topic_id: TopicId, partition: PartitionId) {
         if self.ledger.forget((topic_id.0, partition.0)) {
             self.checkpoint_soon();

@@ -1,4 +1,4 @@
-//! Partitions' directories that belong to no topic of the cluster.
+//! Stray partition directories: those that belong to no topic of the cluster.
 
 use std::path::PathBuf;
 
@@ -9,8 +9,8 @@ use super::LogDir;
 use crate::error::LogError;
 
 impl LogDir {
-    /// Renames a partition's directory as Kafka does with one that belongs to no topic: the name
-    /// is free then, and nothing is deleted. Returns where the directory is now.
+    /// Renames a stray partition's directory as Kafka does, which frees its name without deleting anything.
+    /// Returns the new path.
     ///
     /// # Errors
     /// Fails if the directory cannot be renamed, or the rename cannot be synced.

@@ -1,4 +1,5 @@
-//! The journal's two halves: switching to the other one, and cleaning the used one.
+//! Switches between the two halves of the journal file. The full half is then "cleaned": all logs with data
+//! in it are synced, so that it can be reused.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -12,8 +13,8 @@ use crate::error::LogError;
 use crate::rt::File;
 
 impl Journal {
-    /// Switches to the other half once it is clean, and starts to clean this one. False if the
-    /// journal has failed; then the other half keeps its contents.
+    /// Switches to the other half of the journal once that half is free, and starts syncing the logs of this
+    /// one. Returns false if the journal has failed; the other half then keeps its contents.
     pub(super) async fn switch(self: &Rc<Self>) -> bool {
         let other = {
             let mut state = self.state.borrow_mut();
@@ -71,9 +72,9 @@ impl Journal {
         Ok(())
     }
 
-    /// Whether to write the next logs of a half, after the first `written`. These writes delay
-    /// appends, so they are spread over four fifths of the time that the other half takes to fill
-    /// as far, or over [`CLEANING`] if that is shorter.
+    /// Whether it is time to write more of the logs that have data in a journal half, `written` of which are
+    /// done. These writes delay appends, so they are spread out: over four fifths of the time that the other
+    /// half takes to fill equally, or over [`CLEANING`] if that is shorter.
     fn is_due(
         &self,
         index: usize,
@@ -133,8 +134,8 @@ impl Journal {
                 self.clean_half(index).await?;
             }
             let mut state = self.state.borrow_mut();
-            // Appends bypass the journal by now, but a log truncated meanwhile may have added a
-            // void entry.
+            // Appends bypass the journal by now, but a log that was truncated meanwhile may have added an
+            // entry that cancels its earlier ones.
             if state.is_settled() {
                 state.stage = Stage::Closed;
                 state.halves = <[Half; 2]>::default();
@@ -173,8 +174,8 @@ async fn clean(journal: Rc<Journal>, index: usize) {
         Ok(()) => {
             let mut state = journal.state.borrow_mut();
             state.halves[index] = Half::default();
-            // Appends that already wait for memory do not request cleaning again, so check for them
-            // here.
+            // Appends that already wait for memory will not request again that the journal's logs be flushed,
+            // so check for a memory shortage here.
             let mut owners = state.half().owners.iter();
             let is_short = owners.next().is_some_and(|(owner, _)| owner.cx.dirty.is_half_full());
             state.clean_now |= is_short;
@@ -188,7 +189,7 @@ async fn clean(journal: Rc<Journal>, index: usize) {
 
 /// With at least this many logs, one sync of the file system is cheaper than one sync per log.
 const TOGETHER_MIN: usize = 8;
-/// Longest time over which a half's logs are written.
+/// The longest time over which the segment writes for one journal half are spread.
 const CLEANING: Duration = Duration::from_secs(2);
 /// How often to check whether more logs of a half are due to be written.
 const PAUSE: Duration = Duration::from_millis(5);

@@ -1,4 +1,4 @@
-//! The task that writes a journal's frames.
+//! The task that writes the journal's frames. A frame is a group of appends that is written at once.
 
 use std::future::{Future, poll_fn};
 use std::io;
@@ -23,8 +23,8 @@ impl Journal {
         self.work.raise();
     }
 
-    /// Ensures that there is room for a frame of `bytes`, switching halves if this one is full. No
-    /// write may be in flight.
+    /// Ensures that the journal has room for a frame of `bytes`, switching to its other half if the active
+    /// one is full. No write may be in flight.
     async fn make_place(self: &Rc<Self>, bytes: u64) -> io::Result<()> {
         let half_bytes = self.half_bytes();
         if !self.state.borrow().half().takes(bytes, half_bytes) && !self.switch().await {
@@ -37,10 +37,11 @@ impl Journal {
             }
             (state.file(), state.active as u64 * half_bytes, state.generation)
         };
-        // Write the head before any frame: a new frame under the head of the half's previous use
-        // would look like damage.
+        // Write the half's new header before any frame: a new frame under the old header would look like
+        // damage.
         self.write_head(&file, start, generation, true).await?;
-        // Cleaning may have failed meanwhile, without failing the frame that the caller holds.
+        // The journal may have failed meanwhile, while syncing the logs of a half. That failure did not reach
+        // the frame that the caller holds, so report it here.
         match self.state.borrow().stage {
             Stage::Failed => Err(io::Error::other("the journal had already failed")),
             _ => Ok(()),
@@ -113,7 +114,8 @@ impl Journal {
         }
     }
 
-    /// Ends in `stage` and sends waiting appends straight to their files.
+    /// Stops the journal in state `stage`. Appends that wait for it are synced in their segment files
+    /// instead.
     pub(super) fn leave(&self, stage: Stage) {
         let (waiting, halves) = {
             let mut state = self.state.borrow_mut();
@@ -132,7 +134,7 @@ impl Journal {
     }
 }
 
-/// Writes frames for as long as there is something to write, or to clean.
+/// Runs until there are no more frames to write and no logs to sync for the journal.
 async fn run(guard: Guard) {
     let journal = &guard.0;
     let mut writes = FuturesOrdered::new();
@@ -145,7 +147,8 @@ async fn run(guard: Guard) {
                 && let Err(error) = journal.make_place(frame.whole_len() as u64).await
             {
                 journal.fail(&error.to_string());
-                // If the journal had already failed, `fail` did not find this frame's appenders.
+                // If the journal had already failed, `fail` could not notify this frame's appenders, so make
+                // them sync their own files here.
                 frame.owners.iter().for_each(|(owner, _)| owner.without_journal());
                 return;
             }
@@ -191,7 +194,8 @@ async fn run(guard: Guard) {
 #[derive(Clone, Copy)]
 enum Wait {
     ForWork,
-    /// Wait until this instant, then clean the active half.
+    /// Wait until this instant, then sync the logs of the journal's active half, so that the half can be
+    /// reused.
     Until(Instant),
 }
 
@@ -203,7 +207,7 @@ impl State {
         match self.halves[self.active].since {
             _ if over => None,
             None if !cleaning => None,
-            // The other half is not ready to be used.
+            // The logs of the journal's other half are still being synced, so it cannot be reused yet.
             _ if cleaning => Some(Wait::ForWork),
             Some(since) if self.clean_now => Some(Wait::Until(since)),
             Some(since) => Some(Wait::Until(since + HALF_AGE)),
@@ -211,7 +215,7 @@ impl State {
         }
     }
 
-    /// Whether everything that was begun is written, and nothing is being cleaned.
+    /// Whether all frames are written, and no half of the journal is still having its logs synced.
     pub(super) fn is_settled(&self) -> bool {
         let unused = self.open.as_ref().is_some_and(|open| open.entries == 0);
         self.written + u64::from(unused) == self.begun

@@ -25,30 +25,31 @@ use wire::primitives::Uuid;
 
 use crate::buf::BLOCK;
 
-/// Size of a half's head, which precedes its first frame.
+/// Size of the header at the start of each half of the journal file.
 pub(super) const HEAD_BYTES: usize = BLOCK;
-/// Size of a frame's head, which precedes its first entry.
+/// Size of a frame's header, which precedes its first entry.
 pub(super) const FRAME_HEAD_BYTES: usize = 64;
 /// Bytes of an entry without its name and data.
 pub(super) const ENTRY_HEAD_BYTES: usize = 44;
 
-/// The head of a journal half.
+/// The header at the start of each half of the journal file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Head {
-    /// Whether the half's valid frames must be replayed.
+    /// Whether this half of the journal may contain frames that must be replayed.
     pub(super) in_use: bool,
     /// Whether every block of the file has been written at least once. Earlier releases do not set
     /// this.
     pub(super) is_filled: bool,
-    /// Rises with each use of either half.
+    /// A counter that increases whenever either half of the journal is reused. It distinguishes current
+    /// frames from stale ones.
     pub(super) generation: u64,
     /// The log directory that the journal belongs to.
     pub(super) directory: Uuid,
-    /// The size of each half, including its head.
+    /// The size of each half of the journal file, including its header.
     pub(super) half_bytes: u64,
 }
 
-/// Why a half cannot be read.
+/// Why the header of a journal half cannot be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum BadHead {
     #[error(
@@ -73,7 +74,7 @@ pub(super) struct Target<'a> {
     pub(super) position: u64,
 }
 
-/// One entry.
+/// One entry of the journal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Entry<'a> {
     /// Bytes to write at the target.
@@ -156,8 +157,8 @@ impl FrameSum {
     }
 }
 
-/// Completes the frame at the start of `buf`. After the space for its head come `entries` entries
-/// with `payload` bytes in total, and `sum` covers a prefix of them.
+/// Writes the header of the frame at the start of `buf`, which completes the frame. The header is followed by
+/// `entries` entries with `payload` bytes in total. `sum` is the checksum of a prefix of them.
 pub(super) fn seal(
     buf: &mut [u8],
     position: FramePosition,
@@ -201,8 +202,8 @@ pub(super) fn open(bytes: &[u8], generation: u64, number: u64) -> Option<(Vec<En
     (entries.len() == u32_at(head, 28) as usize).then_some((entries, whole))
 }
 
-/// Whether `bytes` begin with a valid frame of this generation that is later than `number` and says
-/// that `number` was durable.
+/// Whether `bytes` begin with a valid later frame of this generation which proves that frame `number` had
+/// been durable.
 pub(super) fn follows(bytes: &[u8], generation: u64, number: u64) -> bool {
     let Some(head) = bytes.get(..FRAME_HEAD_BYTES) else { return false };
     let later = u64_at(head, 16);

@@ -12,7 +12,7 @@ use super::format::{HEAD_BYTES, Head};
 use super::{FRAME_BYTES, Journal, Stage};
 use crate::rt::{File, OpenMode};
 
-/// A journal's file that can be used.
+/// A journal file that is ready for use.
 struct Made {
     file: File,
     /// The highest generation in either half.
@@ -22,12 +22,12 @@ struct Made {
     unfilled: Option<File>,
 }
 
-/// Which blocks of a new file were never written.
+/// Tracks which blocks of a new journal file have never been written.
 #[derive(Default)]
 pub(super) struct Fresh {
-    /// How many bytes of each half have been written. It equals the half's size when none are left.
+    /// For each half of the file, how many bytes have been written at least once.
     written: [u64; 2],
-    /// The half that a write of zeros is in flight to.
+    /// The half of the file that is being filled with zeros right now, if any.
     filling: Option<usize>,
     /// Whether a task is filling the unwritten blocks.
     looked_after: bool,
@@ -105,8 +105,8 @@ impl Journal {
         }
         let written = [HEAD_BYTES as u64; 2];
         self.state.borrow_mut().fresh = Fresh { written, remain: !is_filled, ..Fresh::default() };
-        // The process that created the file may have been killed before length and name were
-        // durable.
+        // The process that created the file may have been killed before the file's length and directory entry
+        // were durable.
         file.truncate(2 * half).await?;
         for start in [0, half] {
             self.write_head(&file, start, generation, false).await?;
@@ -143,7 +143,8 @@ impl Journal {
         zeros.fill(0);
         let zeros = Rc::new(zeros);
         loop {
-            // Woken when a half becomes free, and when the journal closes or fails.
+            // Wait until there is a region to fill. This is woken when a half of the journal becomes free,
+            // and when the journal closes or fails.
             let gap = self.moved.until(0, || match self.next_gap(half_bytes) {
                 Gap::InUse => {
                     self.clean_soon();

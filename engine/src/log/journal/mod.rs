@@ -1,13 +1,13 @@
 //! A core's commit journal in one log directory: many small durable appends, one sync.
 //!
-//! An append of a few kilobytes costs a write and a sync of its log's file, and a hundred logs
-//! cannot share that cost. So small appends also go to the journal. Everything that the core's logs
-//! append while one frame is being written forms the next frame, whose write acknowledges those
-//! appends. A frame is one `O_DSYNC` write, because an fdatasync after each write would need a
-//! kernel thread and twice the CPU. The logs' own files get the same bytes later, in larger writes,
-//! and are synced when the journal needs its space again. The journal file is created once and
-//! never grows. Once all its blocks have been written ([`make`]), its writes wait for no file
-//! system metadata, which pays off even for a single log.
+//! An append of a few kilobytes costs a write and a sync of its log's file, and a hundred logs cannot share
+//! that cost. So small appends also go to the journal. Everything that the core's logs append while one frame
+//! is being written forms the next frame, whose write acknowledges those appends. The file has two halves
+//! that are used in turn. Cleaning a half means syncing all logs with data in it, so that it can be reused. A
+//! frame is one `O_DSYNC` write, because an fdatasync after each write would need a kernel thread and twice
+//! the CPU. The logs' own files get the same bytes later, in larger writes, and are synced when the journal
+//! needs its space again. The journal file is created once and never grows. Once all its blocks have been
+//! written ([`make`]), its writes wait for no file system metadata, which pays off even for a single log.
 //!
 //! ```text
 //! append ─┬─▶ the log's chunk ─────────────── written when large, or when the half is cleaned ─▶ file
@@ -52,10 +52,10 @@ use crate::waiters::{Signal, Waiters};
 /// The journal's size, and the conditions for using it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct JournalLimits {
-    /// Bytes of one core's file in one log directory; 0 for no journal.
+    /// The size of each core's journal file in each log directory. 0 disables the journal.
     pub bytes: u64,
-    /// Largest append that goes to the journal. It is at most half a frame: writing a larger one
-    /// twice costs more than a sync.
+    /// The largest append that goes to the journal. It is capped at half of `FRAME_BYTES`, because writing a
+    /// larger append twice costs more than syncing its segment file.
     pub append_bytes_max: u64,
     /// The journal is used only if at least this many logs are appended to at about the same time.
     pub logs_min: usize,
@@ -101,10 +101,10 @@ pub(crate) struct Journal {
     directory: Uuid,
     limits: Cell<JournalLimits>,
     state: RefCell<State>,
-    /// Raised when the flush task has work.
+    /// Signalled to wake the flush task when it has work.
     work: Signal,
-    /// Woken when the file is made, a frame or zeros were written, a half is clean, and when the journal
-    /// fails or is to be closed.
+    /// Woken when the file has been created, a write has completed, a half of the file has become reusable,
+    /// or the journal fails or starts closing.
     moved: Waiters,
 }
 
@@ -117,9 +117,10 @@ pub(crate) struct JournalSlot {
     pub(crate) partition: i32,
     /// Base offset of the segment.
     pub(crate) base: i64,
-    /// The last window of `ActiveLogs` in which this log was counted.
+    /// The last time window in which this log was counted as active, so that it counts once per window.
     window: Cell<u64>,
-    /// The generation of a half, and this log's index in that half's `owners`.
+    /// Caches this log's index in `Half::owners`, with the generation of the half for which the index is
+    /// valid.
     owner_index: Cell<Option<(u64, usize)>>,
 }
 
@@ -127,22 +128,22 @@ pub(crate) struct JournalSlot {
 struct State {
     stage: Stage,
     file: Option<File>,
-    /// The frame that new entries are added to.
+    /// The frame (a group of entries that is written at once) that new entries are added to.
     open: Option<Frame>,
     /// Full frames that wait to be written, in order.
     ready: VecDeque<Frame>,
     /// For each frame in flight, in order: the appenders to notify and their end positions.
     in_flight: VecDeque<Vec<(Rc<Appender>, u64)>>,
     halves: [Half; 2],
-    /// Index of the half in use.
+    /// Which of the file's two halves new frames are written to: 0 or 1.
     active: usize,
     fresh: Fresh,
-    /// The generation of the active half, which is the highest so far.
+    /// The generation of the active half. It increases whenever a half is reused.
     generation: u64,
     /// The number of frames begun, and of frames written.
     begun: u64,
     written: u64,
-    /// Whether to clean the active half even though it still has room.
+    /// Whether to switch halves now and sync the active half's logs, even though that half still has room.
     clean_now: bool,
     running: bool,
     active_logs: ActiveLogs,
@@ -154,7 +155,7 @@ struct State {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Stage {
-    /// Not used since the start.
+    /// No append has used the journal since startup.
     #[default]
     Unused,
     /// The file is being created, and frames wait for that.
@@ -166,17 +167,18 @@ enum Stage {
     Failed,
 }
 
-/// One half of the file.
+/// One half of the journal file. The halves are used in turn, so that one can be freed while the other is
+/// written.
 #[derive(Default)]
 struct Half {
     frames: u64,
-    /// Where in the half the next frame goes; 0 while it is not in use.
+    /// The position within this half at which the next frame is written, or 0 while the half is not in use.
     end: u64,
-    /// When its first frame was written.
+    /// When the first frame was written to this half.
     since: Option<Instant>,
-    /// Which logs have bytes in it, each once, and up to which position.
+    /// The appenders that have bytes in this half, each with the segment position at which those bytes end.
     owners: Vec<(Rc<Appender>, u64)>,
-    /// Whether the half's logs are being synced.
+    /// Whether the logs with data in this half are being synced, so that the half can be reused.
     cleaning: bool,
 }
 
@@ -204,7 +206,7 @@ struct ActiveLogs {
 }
 
 impl Journal {
-    /// The journal of `rt`'s core at `path`; no file is made before it is used.
+    /// Creates the journal of `rt`'s core. The file at `path` is not created until it is needed.
     pub(crate) fn new(rt: &Rt, path: PathBuf, directory: Uuid) -> Rc<Self> {
         Rc::new(Self {
             rt: rt.clone(),
@@ -226,7 +228,7 @@ impl Journal {
         format!("{PREFIX}{core}{SUFFIX}")
     }
 
-    /// Bytes of each half.
+    /// The size of each of the two halves of the journal file.
     fn half_bytes(&self) -> u64 {
         let half = self.limits.get().bytes / 2;
         (half - half % FRAME_BYTES as u64).max(HALF_BYTES_MIN)
@@ -249,10 +251,11 @@ impl Journal {
         self.moved.wake_all();
     }
 
-    /// Requests early cleaning of the active half, because memory is running short.
+    /// Requests that the logs with data in the journal be written to their segment files early, because
+    /// memory for unwritten data is running short.
     pub(crate) fn clean_soon(&self) {
         let mut state = self.state.borrow_mut();
-        // A cleaning that is already running frees memory too.
+        // If the logs of a half are already being written, that frees memory too.
         let cleaning = state.halves.iter().any(|half| half.cleaning);
         if state.stage == Stage::Ready && !state.clean_now && !cleaning {
             state.clean_now = true;
@@ -265,11 +268,13 @@ impl Journal {
     /// truncated. The caller has synced the whole log.
     ///
     /// # Errors
-    /// Fails if the void entry cannot be written. The log must then not be truncated.
+    /// Fails if the entry that cancels the earlier ones cannot be written. The log must then not be
+    /// truncated.
     pub(crate) async fn void(self: &Rc<Self>, slot: &JournalSlot) -> Result<(), LogError> {
         match self.state.borrow().stage {
             Stage::Unused | Stage::Closed => return Ok(()),
-            // A frame after the failed one would make the failed one look like damage.
+            // Write nothing more: at replay, a valid frame after the failed one would be taken as a sign of
+            // damage.
             Stage::Failed => return Err(LogError::Closed),
             Stage::Making | Stage::Ready => {}
         }
@@ -336,9 +341,9 @@ impl JournalSlot {
         Self { journal, name, topic_id, partition, base, window, owner_index }
     }
 
-    /// Decides whether an append of `bytes` also goes to the journal, and if so begins its entry at
-    /// segment `position`. The entry first takes the `before` bytes that precede the append and are
-    /// not durable yet, so that a log's journaled bytes continue its durable bytes without a gap.
+    /// Decides whether an append of `bytes` also goes to the journal, and if so begins its entry at segment
+    /// `position`. The entry also covers the `before` bytes that precede the append and are not durable yet,
+    /// because a replay must not leave a gap in the segment.
     pub(crate) fn begin(&self, position: u64, before: u64, bytes: u64) -> bool {
         let journal = &self.journal;
         let limits = journal.limits.get();
@@ -377,8 +382,8 @@ impl JournalSlot {
         frame.len += bytes.len();
     }
 
-    /// Completes the entry, which ends at position `end` of `owner`. `owner` is notified when it is
-    /// durable.
+    /// Completes the open entry, which ends at position `end` of `owner`'s segment. `owner` is notified when
+    /// the entry is durable.
     pub(crate) fn finish(&self, owner: &Rc<Appender>, end: u64) {
         let mut state = self.journal.state.borrow_mut();
         state.finish_entry();
@@ -393,7 +398,7 @@ impl JournalSlot {
 }
 
 impl State {
-    /// The frame that takes the next entry of `need` bytes.
+    /// The frame to add an entry of `need` bytes to. Starts a new frame if the open one has no room.
     fn frame_for(&mut self, rt: &Rt, need: usize) -> &mut Frame {
         self.drop_unfinished();
         if let Some(full) = self.open.take_if(|open| open.len + need > FRAME_BYTES) {
@@ -422,8 +427,8 @@ impl State {
         frame.entries += 1;
     }
 
-    /// The next frame to write, if it may start alongside those in flight. A new half is begun only
-    /// when none is in flight.
+    /// The next frame to write, if it may be written now. A frame that needs a switch to the file's other
+    /// half waits until no write is in flight.
     fn next_frame(&mut self, half_bytes: u64) -> Option<Frame> {
         self.drop_unfinished();
         if self.stage == Stage::Making {
@@ -438,7 +443,7 @@ impl State {
         self.ready.pop_front().or_else(|| self.open.take())
     }
 
-    /// The half in use.
+    /// The half of the journal file that new frames are written to.
     fn half(&self) -> &Half {
         &self.halves[self.active]
     }
@@ -459,13 +464,13 @@ impl State {
 }
 
 impl Half {
-    /// Whether it is in use, and has room for a frame of `bytes`.
+    /// Whether this half is in use and has room for a frame of `bytes`.
     fn takes(&self, bytes: u64, half_bytes: u64) -> bool {
         self.end > 0 && self.end + bytes <= half_bytes
     }
 
-    /// Records that this half has a log's bytes up to `end`. This runs for every append, so the
-    /// log's slot caches its index.
+    /// Records that this half holds a log's bytes up to position `end`. This runs for every append, so the
+    /// log's index in `owners` is cached in its `JournalSlot`.
     fn note(&mut self, generation: u64, owner: &Rc<Appender>, end: u64) {
         let slot = owner.slot.as_ref().expect("its log has a place in the journal");
         match slot.owner_index.get() {
@@ -513,13 +518,13 @@ const FLYING_MAX: usize = 4;
 const CATCH_UP_MAX: u64 = FRAME_BYTES as u64 * 7 / 16;
 /// Maximum full frames that wait for the device. Further appends go directly to their files.
 const READY_MAX: usize = 8;
-/// The journal is created after one qualifying append for every this many bytes of its size, so a
-/// core that writes little never gets one.
+/// The journal file is created only after `size / BYTES_PER_UNUSED` appends could have used it, so a core
+/// that writes little never gets one.
 const BYTES_PER_UNUSED: u64 = 2 << 20;
-/// Smallest half: a few frames.
+/// The minimum size of each half of the journal file: room for a few frames.
 const HALF_BYTES_MIN: u64 = HEAD_BYTES as u64 + 4 * FRAME_BYTES as u64;
 /// Appends within this window count as concurrent for `logs_min`.
 const WINDOW: Duration = Duration::from_millis(100);
-/// Age at which a half is cleaned, so that little is replayed after a crash, and logs without
-/// further appends can become idle.
+/// After this time the logs of a journal half are synced even if the half is not full, so that little is
+/// replayed after a crash, and logs without further appends can become idle.
 const HALF_AGE: Duration = Duration::from_secs(10);

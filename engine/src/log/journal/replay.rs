@@ -114,7 +114,7 @@ async fn journals(rt: &Rt, root: &Path) -> Result<Vec<PathBuf>, DirError> {
     Ok(named.map(|entry| root.join(&entry.name)).collect())
 }
 
-/// How the bytes of a log are applied.
+/// Whether a replay writes the journaled bytes or only checks them.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Act {
     /// Only checks that the bytes can be written.
@@ -198,8 +198,8 @@ impl Found {
         heads.sort_unstable_by_key(|(_, head)| head.generation);
         let mut wanted = Wanted::new();
         for (start, head) in &heads {
-            // Stop at the first damage: later entries may follow a gap, or the lost ones may have
-            // voided others.
+            // Stop at the first damage: later entries could leave a gap in a log, and the lost entries may
+            // have cancelled others.
             if damage.first.is_none() {
                 let read = read_half(&file, &path, *start, head, &mut wanted).await;
                 damage.tolerate(read, "a frame is damaged")?;
@@ -287,8 +287,8 @@ async fn read_half(
         }
         at += taken as u64;
     }
-    // A frame torn by a crash was in flight. If a later frame says that it was durable, it is
-    // damaged instead.
+    // A crash can tear only a frame that was still being written. If a later frame shows that this one was
+    // already durable, the cause is damage.
     while at < end {
         let count = usize::try_from(end - at).unwrap_or(STEP_BYTES).min(STEP_BYTES);
         let bytes = file.read_at(at, count).await.map_err(failed)?;
@@ -426,8 +426,8 @@ impl SegmentFile<'_> {
     }
 }
 
-/// Whether `there` starts with a complete batch that differs from the one in `ours`. Base offsets
-/// are not compared: no checksum covers them, and a torn write can leave zeros there.
+/// Whether the segment's bytes (`there`) start with a complete batch that differs from the journal's
+/// (`ours`). Base offsets are not compared: no checksum covers them, and a torn write can leave zeros there.
 fn is_another(there: &[u8], ours: &[u8]) -> bool {
     let (Ok(found), Ok(wanted)) = (BatchHeader::decode(there), BatchHeader::decode(ours)) else {
         return false;

@@ -102,8 +102,8 @@ impl Recovery<'_> {
         Ok(true)
     }
 
-    /// Whether a batch skips offsets or leader epochs because those fields are damaged. No checksum
-    /// covers them, and such a log would seem more complete than the intact replicas.
+    /// Whether a batch's base offset or leader epoch jumps ahead because the field is damaged. No checksum
+    /// covers these fields, and such a log would seem more complete than the intact replicas.
     async fn jumps_wrongly(
         &self,
         segment: &Segment,
@@ -128,8 +128,8 @@ impl Recovery<'_> {
                     let start = self.spec.entries.iter().map(|entry| entry.log_start).max();
                     let is_compacted = self.spec.config.cleanup_policy.compact
                         || self.spec.cleaned_through.is_some();
-                    // A follower may have copied a gap that compaction left. If one flipped bit
-                    // explains the gap too, it is safer to fetch the batch again.
+                    // A gap in the offsets may be legitimate, if a follower copied it from a compacted log.
+                    // But if a single flipped bit explains it too, it is safer to fetch the batch again.
                     let is_suspect = !is_compacted || (base ^ self.next).count_ones() == 1;
                     self.spec.ours && is_suspect && base > self.next.max(start.unwrap_or(0))
                 }
@@ -137,7 +137,7 @@ impl Recovery<'_> {
         }
     }
 
-    /// Starts a new sidecar for a segment that is read from its beginning.
+    /// Starts new block checksums for a segment that is rescanned from its beginning.
     pub(super) async fn restart_sidecar(&self, segment: &Segment) -> Result<(), LogError> {
         remove_if_there(&self.site.cx.rt, &segment.path(FileKind::Sidecar)).await?;
         segment.start_sidecar();

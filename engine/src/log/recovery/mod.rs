@@ -1,11 +1,10 @@
 //! Recovery after a crash: reads the end of a log, keeps the whole batches, sets the rest aside.
 //!
-//! Reading starts at the last point that an earlier run knew to be synced. From there on, each
-//! batch must have a valid checksum, and offsets and leader epochs must not decrease: Kafka's
-//! format has no salt, so a stale batch in reused space would pass its checksum too. If a crash
-//! could have torn the first invalid batch, the log ends there, and the rest is moved to a file
-//! that both Kafka and Odradek ignore. Other faults become holes, which [`repair`](super::repair)
-//! fills.
+//! Reading starts at the last point that an earlier run knew to be synced. From there on, each batch must
+//! have a valid checksum, and offsets and leader epochs must not decrease: a stale batch in reused disk space
+//! would pass its checksum too. If a crash could have torn the first invalid batch, the log ends there, and
+//! the rest is moved to a file that both Kafka and Odradek ignore. Other damaged ranges are recorded as
+//! holes, which [`repair`](super::repair) fills.
 //!
 //! | step | module |
 //! |---|---|
@@ -84,14 +83,15 @@ pub(super) struct Recovery<'a> {
     spec: &'a LogSpec,
     epochs: EpochCache,
     producers: ProducerStates,
-    /// Batches below this offset are known to `producers`.
+    /// Batches below this offset are already applied to `producers`.
     producers_from: i64,
     /// The lowest offset that the next batch may have.
     next: i64,
     reread: Vec<Rc<Segment>>,
     report: Report,
     leftover: Option<Leftover>,
-    /// Whether the hints in `spec` are about this log.
+    /// Whether the checkpointed offsets in `spec` belong to this log, and not to an earlier one of the same
+    /// name.
     trusts_hints: bool,
     /// Why the leader epoch file is unusable, if it is.
     bad_epochs: Option<String>,
@@ -175,8 +175,8 @@ impl<'a> Recovery<'a> {
         self.epochs.truncate_end(self.next);
         self.epochs.truncate_start(log_start);
         if self.producers.end() < Offset(log_start) {
-            // The log was about to restart at a later offset, so records are missing between the
-            // producer state and the log start.
+            // The crash came while the log was being restarted at a later offset. The records between the
+            // producer state and the log start are missing, so start with an empty state.
             self.producers = ProducerStates::new(self.site.cx.producer_limits(), Offset(log_start));
         }
         self.producers.on_log_start(Offset(log_start));

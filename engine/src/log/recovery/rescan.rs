@@ -112,7 +112,8 @@ impl Recovery<'_> {
         let end = segment.size();
         self.report.rescanned_bytes += end - start;
         if self.next < self.producers_from {
-            // The file has lost records that the snapshot covers, and with them their markers.
+            // Records that the producer snapshot covers were lost, so drop the aborted transactions whose
+            // markers were among them.
             segment.truncate_txns(self.next);
         }
         let mut tail = Tail::None;

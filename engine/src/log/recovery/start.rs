@@ -32,7 +32,8 @@ impl Recovery<'_> {
         }
         let base_of =
             |offset: i64| segments.range(..=offset).next_back().map_or(first, |(base, _)| *base);
-        // An empty last segment may be misplaced, which only reading the one before it reveals.
+        // An empty last segment may have a base offset inside the previous segment. Only reading the previous
+        // segment reveals that.
         let filled = segments.iter().rev().find(|(_, segment)| segment.size() > 0);
         let last = filled.map_or(first, |(base, _)| *base);
         let whole_below = match self.spec.had_clean_shutdown {

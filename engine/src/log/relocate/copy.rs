@@ -74,7 +74,7 @@ impl<'a> Copies<'a> {
         Ok(())
     }
 
-    /// Whether the log was truncated since the last `reconcile`.
+    /// Whether the log was truncated since the last `reconcile`, which makes the copies invalid.
     pub(super) fn are_of_cut_log(&self, log: &Log) -> bool {
         log.truncations.get() != self.truncations
     }
@@ -133,7 +133,7 @@ impl<'a> Copies<'a> {
         Ok(Open { original: Rc::clone(segment), sink })
     }
 
-    /// Copies what the segment has now, batch by batch.
+    /// Copies the segment up to its current end, batch by batch.
     async fn copy(
         &self,
         log: &Rc<Log>,

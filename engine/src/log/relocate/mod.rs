@@ -43,7 +43,7 @@ use crate::error::LogError;
 
 /// The state of a log's move to another log directory.
 pub(crate) struct Relocation {
-    /// The log's site in the target directory. Its path is that of the unfinished copy.
+    /// The log's location and resources in the target directory. Its path is that of the unfinished copy.
     site: Site,
     /// Directory of the unfinished copy.
     future: PathBuf,
@@ -213,7 +213,8 @@ impl Log {
     }
 }
 
-/// Removes the move note from the partition directory `place` once it is no longer needed.
+/// Removes `moved.odradek`, the record of a move, from the partition directory `place` once it is no longer
+/// needed.
 ///
 /// # Errors
 /// Any file system error.
@@ -223,7 +224,8 @@ pub(crate) async fn forget_note(rt: &crate::rt::Rt, place: &Path) -> Result<(), 
     rt.sync_dir(place).await.map_err(|error| LogError::io("sync", place, &error))
 }
 
-/// The remainder to copy while appends wait: a few milliseconds' worth.
+/// The most bytes that may be left to copy when appends are blocked for the switch. Copying them takes a few
+/// milliseconds.
 const SWITCH_BYTES: u64 = 2 << 20;
 /// Maximum consecutive passes that may fail because a segment was removed.
 const RETRIES_MAX: u32 = 100;

@@ -30,7 +30,7 @@ pub(crate) struct Note {
 impl Note {
     pub(crate) const FILE: &str = "moved.odradek";
 
-    /// The note in a log's directory, if there is one.
+    /// Reads `moved.odradek` from a log's directory, if the file exists.
     ///
     /// # Errors
     /// Fails if the note cannot be read, or is from a newer release. A damaged note was never

@@ -1,4 +1,4 @@
-//! The last steps of a move, while appends wait.
+//! The last steps of moving a log to another log directory, during which appends are blocked.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -94,8 +94,7 @@ impl Log {
         written.map_err(|error| LogError::io("write", &path, &error))
     }
 
-    /// Durably writes the note with the log's state, which also syncs the names in the copy's
-    /// directory.
+    /// Durably writes `moved.odradek` with the log's state. This also syncs the copy's directory.
     async fn leave_note(&self, to: &Relocation, fresh: &Segment) -> Result<(), LogError> {
         let mut entry = self.entry_now();
         let (offsets, times) =
@@ -182,8 +181,8 @@ impl Log {
         (dir, place)
     }
 
-    /// Renames the log's old directory for deletion. If that fails, the note lets the next start
-    /// recognize it.
+    /// Renames the log's old directory for deletion. If that fails, the next start recognizes it as outdated
+    /// from `moved.odradek`.
     async fn retire(&self, dir: &Rc<LogDir>, place: &CurrentPath) {
         let rt = &self.site.cx.rt;
         let from = place.get();

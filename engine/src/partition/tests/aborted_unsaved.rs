@@ -42,8 +42,8 @@ async fn aborted(partition: &Rc<Partition>) -> Vec<i64> {
     read.aborted.iter().map(|txn| txn.first.0).collect()
 }
 
-/// However often the file cannot be written, a power loss does not turn aborted records into committed
-/// ones.
+/// Even if writing the `.txnindex` file fails repeatedly, a power loss does not turn aborted records into
+/// committed ones.
 #[test]
 fn a_power_loss_does_not_forget_them() {
     for (failures, is_closed) in [(1, false), (2, false), (3, false), (3, true), (9, false)] {

@@ -57,8 +57,8 @@ fn appends_that_come_together_share_writes_and_syncs() {
             join_all((1..=100).map(|tag| produce(&partition, batch(tag, 1, 1_000)))).await;
             let writes = metrics.device_writes.get() - before.0;
             let (syncs, alone) = (metrics.syncs.get() - before.1, alone() - before.2);
-            // The appends interleave with the log's writes and syncs, so the counts depend on the
-            // order in which the disk completes them.
+            // The appends interleave with the log's writes and syncs, so the counts depend on the order in
+            // which the disk completes them.
             assert!(writes <= 14 && alone <= 7, "{writes} writes, {alone} syncs beside them");
             // A large write includes its own sync.
             assert!((1..=writes).contains(&syncs), "{writes} writes, {syncs} syncs in all");

@@ -69,8 +69,8 @@ fn offsets_by_time_end_where_the_reader_may_see() {
             produce(&partition, batch_at(1, 2, 3_000, time, None)).await;
             time += 10;
         }
-        // Timestamps older than the earlier records, then newer: the time index has entries for
-        // neither.
+        // Append timestamps that are older than the earlier records, then newer ones. The time index has
+        // entries for neither.
         produce(&partition, batch_at(1, 2, 10, 900, None)).await;
         partition.become_leader(frozen(0)).expect("a new epoch");
         for later in [5_000, 6_000] {

@@ -106,7 +106,8 @@ fn a_power_cut_behind_any_step_of_a_checkpoint_loses_nothing() {
                 let life = Life::begin(seed, logs);
                 let came = life.go_on(|| life.steps() == step) && !life.told.ended.get();
                 assert!(came, "seed {seed}: the power goes behind step {step} of {steps}");
-                // The fate of unsynced bytes differs each time: lost, kept or torn.
+                // Advance the random generator, so that unsynced bytes are lost, kept or torn differently in
+                // each run.
                 for _ in 0..fate {
                     let _ = life.world.random_u64();
                 }

@@ -29,7 +29,7 @@ use crate::rt::Rt;
 use crate::rt::sim::Crash;
 use crate::testing::{Choices, for_seeds};
 
-/// Key, value, timestamp.
+/// A record's key, value and timestamp.
 type Written = (u64, Option<Vec<u8>>, i64);
 
 /// The expected contents of the log.
@@ -290,7 +290,7 @@ async fn check(partition: &Rc<Partition>, model: &Shared) {
     }
 }
 
-/// Below the end of a pass no record is superseded by another below it.
+/// Checks that the compacted part of the log has at most one record per key.
 async fn check_clean(partition: &Rc<Partition>, model: &Shared, cleaned: Cleaned) {
     let start = partition.offsets().log_start.0.min(cleaned.through);
     let found = read_from(partition, partition.offsets().log_start.0).await;
@@ -434,8 +434,8 @@ fn a_power_loss_at_any_step_of_a_pass_loses_nothing() {
     }
 }
 
-/// Unlike after a power loss, every file that was renamed has its new name. The segments are long
-/// enough for whole blocks, whose checksums are in a file of their own.
+/// After a kill, unlike after a power loss, every renamed file keeps its new name. The segments are long
+/// enough to have whole blocks, so that the block checksum files are tested too.
 #[test]
 fn a_kill_at_any_step_of_a_pass_loses_nothing() {
     const SEED: u64 = 10;

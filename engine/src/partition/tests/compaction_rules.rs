@@ -1,6 +1,7 @@
 //! When a log is compacted, how far, and what `cleanup.policy` removes.
 //!
-//! A record's key is a letter and three records fill a segment, so a log reads as a word.
+//! Each record's key is one letter and three records fill a segment, so the tests describe a log as a string
+//! of keys.
 
 use std::rc::Rc;
 

@@ -297,8 +297,8 @@ async fn settle(rt: Rt, mut model: Model, epoch: i32, mut random: Choices) {
         model.end_txn(&partition, at, &mut random).await;
     }
     let end = partition.offsets().log_end.0;
-    // The last batch of a segment stays empty until a pass joins the segment to others. Then a
-    // marker is removed two passes after the records before it.
+    // An emptied last batch of a segment stays until a compaction pass merges that segment with others. A
+    // marker is then removed two passes after its records.
     for _ in 0..8 {
         // Each pass needs new dirty records.
         for _ in 0..30 {

@@ -360,7 +360,8 @@ fn a_follower_that_was_cut_to_inside_a_batch_takes_the_whole_of_it() {
     });
 }
 
-/// The producer sends to the new leader what the old one had not acknowledged: the same bytes at the same offset.
+/// The producer resends to the new leader what the old one had not acknowledged, so the same bytes end up at
+/// the same offset.
 #[test]
 fn a_checkpoint_from_before_a_truncation_is_not_believed() {
     let (world, node) = world(15);

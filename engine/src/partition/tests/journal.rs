@@ -129,7 +129,7 @@ fn appends_do_not_wait_behind_the_files_of_all_logs() {
 
 #[test]
 fn appends_that_wait_for_memory_have_the_journal_cleaned() {
-    // So slow that memory is full again before the cleaned half is synced.
+    // The disk is so slow that memory fills up again before the logs of the full journal half are synced.
     let slow = Duration::from_millis(50);
     let disk = DiskOptions { latency_min: slow, latency_max: slow, ..DiskOptions::default() };
     let world = World::new(1, SimOptions { disk, ..SimOptions::default() });
@@ -262,7 +262,8 @@ fn a_journal_whose_maker_was_killed_is_filled_by_the_next_process_and_once() {
         on(&world, node, async move |rt| {
             let (_kit, partition) = lead_journaled(&rt, epoch).await;
             rt.sleep(Duration::from_secs(60)).await;
-            // The half that this append starts records how much of the file was filled.
+            // This append starts a journal half, whose header records whether the file was completely
+            // prefilled.
             produce(&partition, batch(1, 1, 700)).await;
         });
         world.disk_ops(node, DiskOp::Write) - before
@@ -483,7 +484,7 @@ fn replay_after_a_failed_sync(seed: u64, number: i32) {
         }
         let log = Path::new(ROOT).join(format!("t-{number}/00000000000000000000.log"));
         disk.fail_next(node, &log, DiskOp::Sync, libc::EIO);
-        // The journal half ages, which triggers the sync of its log.
+        // After a while the journal syncs the logs that have data in it, which hits the injected fault.
         rt.sleep(Duration::from_secs(30)).await;
         assert_eq!(kit.cx.metrics.logs_failed.get(), 1);
     });
@@ -606,7 +607,7 @@ fn what_could_not_be_synced_in_its_log_stays_in_the_journal() {
                 produce(&partition, batch(1, 1, 100)).await;
             }
             disk.fail_next(node, &broken, DiskOp::Sync, libc::EIO);
-            // Fills one half after the other, faster than that log can be synced.
+            // Fill one half of the journal after the other, faster than the slow log can be synced.
             for _ in 0..20 {
                 let batches = (0..8).map(|tag| {
                     let options = AppendOptions::default();
@@ -761,7 +762,8 @@ fn who_waits_for_a_half_that_cannot_be_cleaned_is_answered() {
         let partition = kit.lead_number(1, 0).await;
         produce(&partition, batch(1, 1, 100)).await;
         disk.fail_next(node, &broken, DiskOp::Sync, libc::EIO);
-        // Both halves fill before that log can be synced, and no log is in two frames.
+        // Both halves of the journal fill before the slow log can be synced. Each log is appended to in only
+        // one journal write (frame).
         for round in 0..10 {
             let mut appends = Vec::new();
             for number in 0..8 {

@@ -1,4 +1,5 @@
-//! A process that is killed at any moment of creating a partition, and a power cut later.
+//! Tests in which the process is killed at any moment while it creates a partition, and the power fails
+//! later.
 
 use std::rc::Rc;
 use std::time::Duration;

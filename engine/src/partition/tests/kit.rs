@@ -22,7 +22,7 @@ use crate::rt::Rt;
 pub(super) const ROOT: &str = "/data";
 pub(super) const TOPIC: TopicId = TopicId(Uuid([7; 16]));
 
-/// A journal of the smallest size that every small append goes to.
+/// The smallest possible journal, configured so that every small append goes to it.
 pub(super) const JOURNAL: JournalLimits =
     JournalLimits { bytes: 1, append_bytes_max: 64 << 10, logs_min: 1 };
 

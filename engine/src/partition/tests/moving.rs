@@ -539,7 +539,7 @@ fn without_its_new_directory_a_log_that_moved_is_missed() {
         let two = Two::start(&rt, false).await;
         let partition = some(&two, &shared, TopicConfig::default()).await;
         relocate(&two, &partition, &shared, 1e12).await.expect("moves").expect("moves");
-        // The controller was not told yet.
+        // The controller has not been notified of the move yet.
         two.dirs[0].checkpoint().await.expect("written");
         assert!(!rt.exists(Path::new("/a/t-0")).await.expect("looked at"));
         rt.rename(Path::new("/b/t-0"), Path::new("/b/lost+found")).await.expect("renamed");

@@ -85,7 +85,7 @@ fn more_readers_than_there_is_memory_to_read_ahead_for_hardly_read_twice() {
         let world = Rc::new(World::new(seed, SimOptions::default()));
         let node = world.add_node(1);
         on(&world, node, async move |rt| {
-            // Memory for two windows of read-ahead per reader.
+            // Enough memory for each reader to read two cache windows ahead.
             let cold_bytes = 12 * usize::try_from(WINDOW).expect("small");
             let limits = EngineLimits { tail_bytes: 1, cold_bytes, ..EngineLimits::default() };
             let kit = Kit::start_with(&rt, limits).await;

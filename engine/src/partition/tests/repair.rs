@@ -230,7 +230,7 @@ fn a_lost_first_segment_is_not_taken_for_retention() {
             rt.remove_file(&file(0, "log")).await.expect("there");
             let checkpoint = std::path::Path::new(ROOT).join("odradek-core-0.checkpoint");
             match has_checkpoint {
-                // What a compaction leaves of the segment that it replaced.
+                // Leave the files that compaction leaves behind when it replaces a segment.
                 true => {
                     for suffix in ["log.deleted", "index.deleted"] {
                         rt.write_file(&file(0, suffix), b"old").await.expect("written");

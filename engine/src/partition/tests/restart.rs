@@ -190,7 +190,8 @@ fn bad_bytes_are_set_aside_not_deleted() {
     let log = partition_dir().join("00000000000000000000.log");
     world.restart(node);
     on(&world, node, async move |rt| {
-        // A torn write. After a flipped bit the log would keep its later batches.
+        // Simulate a torn write. A flipped bit would not do, because the log would then keep its later
+        // batches.
         let mut bytes = rt.read_file(&log, 1 << 30).await.expect("there");
         let sector = usize::try_from(7 * size).expect("small").next_multiple_of(512);
         bytes[sector..sector + 512].fill(0);

@@ -7,7 +7,7 @@ use std::{
 
 use glommio::{BuilderErrorKind, GlommioError, ReactorErrorKind};
 
-/// Why the cores can't start; the text names the remedy.
+/// Why the cores cannot start. The error message names the remedy.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StartError {
@@ -77,8 +77,8 @@ pub(super) fn environment() -> Result<(), StartError> {
 /// the kernel cannot be probed.
 fn supported_operations() -> io::Result<Option<[bool; OPERATIONS]>> {
     let mut params = [0_u32; PARAMS_BYTES / 4];
-    // SAFETY: the kernel fills `params`, which has the size of its `io_uring_params`, in which all
-    // zeros asks for nothing special.
+    // SAFETY: the kernel fills `params`, which has the size of its `io_uring_params`, in which all zeros
+    // selects the defaults.
     let ring = unsafe { libc::syscall(libc::SYS_io_uring_setup, 8, params.as_mut_ptr()) };
     let ring = match i32::try_from(ring) {
         // SAFETY: the descriptor was just created, and nothing else owns it.
@@ -141,7 +141,8 @@ pub(super) fn from_glommio(e: GlommioError<()>, cpu: Option<usize>) -> StartErro
 
 /// Raises the soft limit on open files to the hard limit, and returns the new limit.
 pub fn raise_open_files() -> u64 {
-    // The soft limit is for programs that use `select`, which fails beyond 1024 files.
+    // The soft limit only protects programs that use `select`, which fails beyond 1024 files, so raising it
+    // is safe.
     raise(libc::RLIMIT_NOFILE, u64::MAX).map_or(0, |limit| limit.rlim_cur)
 }
 

@@ -39,10 +39,10 @@ pub(in crate::rt) struct Core {
     probed: RefCell<BTreeSet<u64>>,
     listeners: RefCell<Vec<Weak<Accepting>>>,
     entropy: RefCell<Entropy>,
-    /// When the executor's current run of tasks was first noticed. Sockets and disks are polled
-    /// only between runs.
+    /// When the executor began its current run of tasks, as far as we noticed. glommio polls sockets and
+    /// disks only between such runs.
     run_began: Cell<Instant>,
-    /// The number of tasks polled since the last heartbeat.
+    /// The number of tasks polled since the executor's periodic wake-up (`heartbeat`) last ran.
     polled: Cell<u64>,
     /// Whether tasks of the current run are about to use a disk.
     expects_io: Cell<bool>,
@@ -214,8 +214,8 @@ impl Core {
         }
     }
 
-    /// Detects whether the executor has polled its rings since the last call. glommio counts its
-    /// runs of tasks, and resets the count when it is read.
+    /// Detects whether the executor has polled io_uring since the last call. glommio counts its runs of
+    /// tasks, and resets the count when it is read.
     fn note_run(&self) {
         let stats = glommio::executor().executor_stats();
         self.polled.set(self.polled.get() + stats.tasks_executed());
@@ -249,9 +249,9 @@ fn clock(id: ClockId) -> Duration {
     Duration::from_secs(part(time.tv_sec)) + Duration::from_nanos(part(time.tv_nsec))
 }
 
-/// Ends this task's part in the current run. A yield is not enough, because glommio polls its rings
-/// only when no task is runnable. The shortest sleep makes the task non-runnable, and the run ends
-/// once all tasks do so.
+/// Suspends this task until the executor has polled sockets and disks. A yield is not enough, because glommio
+/// polls io_uring only when no task is runnable. The shortest possible sleep makes this task non-runnable, so
+/// the poll happens once all tasks do the same.
 async fn end_run() {
     timer::sleep(Duration::from_micros(1)).await;
 }
@@ -268,7 +268,7 @@ fn spawn(task: impl Future<Output = ()> + 'static) {
 /// Wakes the executor periodically to limit a known glommio bug: if its thread is descheduled at
 /// the wrong moment, it sleeps although tasks are ready, until something else wakes it.
 ///
-/// It beats fast while tasks run and slowly otherwise. It also frees idle buffers.
+/// The wake-ups are frequent while tasks run, and rare otherwise. This task also frees idle buffers.
 async fn heartbeat(core: Rc<Core>) {
     let mut trim_due = core.now() + TRIM_EVERY;
     let mut beat = BEAT_BUSY;
@@ -318,5 +318,5 @@ const POLLS_OF_A_BEAT: u64 = 2;
 /// How often idle buffers are freed. A buffer stays idle for at most twice this long.
 const TRIM_EVERY: Duration = Duration::from_secs(5);
 
-/// Milliseconds that a core waits for its last operations.
+/// How many milliseconds a core waits for its operations in flight when it shuts down.
 const SETTLE_ROUNDS: usize = 1000;

@@ -87,7 +87,8 @@ impl Core {
                 named.is_ok() && removed.is_ok()
             }
         };
-        // A directory that can't be written to is left to glommio's own probe.
+        // If the directory is not writable, no probe file was opened, and glommio decides about polling by
+        // itself.
         if probed {
             self.probed().borrow_mut().insert(device);
         }
@@ -209,7 +210,8 @@ impl OpenFile {
             };
             match written.map_err(cause) {
                 Ok(0) => return Err(io::Error::from(io::ErrorKind::WriteZero)),
-                // Bytes after the last whole block are written again.
+                // After a short write, count only whole blocks. The rest is written again, because direct I/O
+                // must be aligned.
                 Ok(n) => match n - n % DMA_ALIGN {
                     0 => return Err(io::Error::from(io::ErrorKind::WriteZero)),
                     blocks => done += blocks,

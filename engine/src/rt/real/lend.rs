@@ -46,7 +46,7 @@ impl Lender {
         Self { pipe: OnceCell::new(), pool }
     }
 
-    /// The pipe, if the system lets us have one.
+    /// The pipe for zero-copy sends, if the system allows them.
     pub(super) fn pipe(&self) -> Option<&Pipe> {
         let opened = self.pipe.get_or_init(|| match self.open() {
             Ok(pipe) => Some(pipe),

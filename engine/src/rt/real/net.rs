@@ -42,7 +42,7 @@ pub(super) struct Accepting {
 
 #[derive(Default)]
 struct Accepted {
-    /// Accepted connections that have not been taken yet, possibly followed by an error.
+    /// Accepted connections that `accept` has not returned yet, possibly followed by an error.
     queue: VecDeque<io::Result<(Handoff, SocketAddr)>>,
     /// Whether the last accept failed. No more are attempted until the queue is empty.
     failed: bool,
@@ -111,7 +111,7 @@ impl Core {
 }
 
 impl Listener {
-    /// Listens, if it does not yet.
+    /// Starts listening, unless the socket already listens.
     pub(in crate::rt) fn open(&self) -> io::Result<()> {
         let Some((core, backlog)) = self.closed.take() else { return Ok(()) };
         // SAFETY: the descriptor is open while `accepting` lives, which outlives this borrow.

@@ -153,7 +153,8 @@ fn live(
     let (common, idle_bytes_max) = (common.clone(), spec.dma_idle_bytes_max);
     executor.run(async move {
         let core = Core::start(id, &common, idle_bytes_max);
-        // The first sleep of a process registers its memory barriers, which takes milliseconds.
+        // Sleep once now: glommio registers for `membarrier` at the first sleep of a process, which takes
+        // milliseconds.
         timer::sleep(Duration::from_micros(1)).await;
         let rt = Rt(RtForm::Real(Rc::clone(&core)));
         let main = async move {

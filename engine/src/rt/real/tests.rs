@@ -31,7 +31,8 @@ fn a_core_that_panics_is_reported_and_the_others_run_on() {
     let (seen, exit_seen) = mpsc::channel();
     let cores = start(vec![
         unpinned(main(|_| async { assert!(false_(), "as planned") })),
-        // Printing the panic may take long.
+        // Keep this core running until the other core's exit is seen, because printing the panic may take
+        // long.
         unpinned(main(move |rt| async move {
             while exit_seen.try_recv().is_err() {
                 rt.sleep(Duration::from_millis(1)).await;
@@ -100,7 +101,8 @@ fn yields_keep_a_busy_core_responsive() {
         }
         stop.set(true);
         late.sort_unstable();
-        // About a millisecond; generous for a machine that is busy itself.
+        // The median delay should be about a millisecond. The limit is generous, because the test machine may
+        // be busy.
         assert!(late[25] < Duration::from_millis(9), "{late:?}");
     });
     start(vec![unpinned(busy)]).unwrap().join().unwrap();

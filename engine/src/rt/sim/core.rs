@@ -104,7 +104,7 @@ impl Core {
         }
     }
 
-    /// A callback that adds a task's panic to the world's list.
+    /// A callback that records a task's panic in the simulation's list of panics.
     pub(in crate::rt) fn witness(self: &Rc<Self>) -> Witness {
         let core = Rc::clone(self);
         Box::new(move |panicked| {
@@ -127,7 +127,7 @@ impl Core {
         self.shared.options.plant == Some(plant)
     }
 
-    /// Passes a fact to the world's observer, if there is one.
+    /// Passes an internal event to the simulation's observer, if there is one.
     #[cold]
     pub(in crate::rt) fn report(&self, fact: impl FnOnce() -> Box<dyn Any>) {
         if let Some(observer) = &*self.shared.observer.borrow() {
@@ -157,7 +157,7 @@ impl Core {
         self.shared.sched.random(f)
     }
 
-    /// Does `f` after a while unless the node crashes before.
+    /// Runs `f` after a delay, unless the node crashes first.
     pub(super) fn call_after(
         self: &Rc<Self>,
         after: Duration,
@@ -196,5 +196,5 @@ impl Drop for Timer {
     }
 }
 
-/// Each core keeps few idle buffers, because a world has many cores.
+/// The limit on a core's idle buffers. It is low because a simulation has many cores.
 const POOL_IDLE_BYTES_MAX: usize = 4 << 20;

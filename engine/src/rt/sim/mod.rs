@@ -45,8 +45,8 @@ use sched::{Later, Sched};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeId(pub u16);
 
-/// What a world is made of. The defaults are a fast disk and network that misbehave a little;
-/// faults are injected by [`World`]'s methods.
+/// The options of a simulation. The defaults are a fast disk and network with slight irregularities. Faults
+/// are injected by [`World`]'s methods.
 #[derive(Clone, Debug)]
 pub struct SimOptions {
     /// Wall clock at the start, in Unix milliseconds.
@@ -59,8 +59,8 @@ pub struct SimOptions {
     pub link: LinkOptions,
     /// A bug to plant in every node.
     pub plant: Option<Plant>,
-    /// Task polls after which the simulation gives up with a panic: tasks that wake each other for
-    /// ever would let no virtual time pass, and no limit in virtual time would end them.
+    /// The number of task polls after which the simulation panics. Tasks that wake each other forever would
+    /// let no virtual time pass, so a time limit could not stop them.
     pub polls_max: u64,
 }
 
@@ -261,7 +261,7 @@ impl World {
         self.shared.sched.tasks_alive()
     }
 
-    /// The panics of all tasks so far, oldest first; a driver fails on what it did not provoke.
+    /// The panics of all tasks so far, oldest first. A test should fail on any panic that it did not provoke.
     #[must_use]
     pub fn panics(&self) -> Vec<(NodeId, TaskPanicked)> {
         self.shared.panics.borrow().clone()
@@ -285,7 +285,7 @@ impl World {
 
     // Nodes.
 
-    /// Stops a node at once: all its tasks are dropped where they stand.
+    /// Crashes a node: all its tasks are dropped immediately, wherever they are suspended.
     pub fn crash(&self, node: NodeId, kind: Crash) {
         let disks = {
             let mut nodes = self.shared.nodes.borrow_mut();
@@ -344,7 +344,7 @@ impl World {
         of.wall_start_ms = of.wall_start_ms.saturating_add(by_ms);
     }
 
-    // Disks. A path names the disk it lies on; "/" is the node's first.
+    // Disks. A `path` argument selects the disk that it lies on; "/" is the node's first disk.
 
     /// Mounts another disk at `path`.
     pub fn add_disk(&self, node: NodeId, path: &Path, options: DiskOptions) {
@@ -392,7 +392,7 @@ impl World {
         self.disks(node).set_dead(path, true);
     }
 
-    /// Ends [`World::kill_disk`].
+    /// Undoes [`World::kill_disk`].
     pub fn revive_disk(&self, node: NodeId, path: &Path) {
         self.disks(node).set_dead(path, false);
     }
@@ -433,12 +433,13 @@ impl World {
         self.shared.net.borrow_mut().set_link(a, b, options);
     }
 
-    /// Nothing passes from `from` to `to` until healed; what is sent meanwhile waits.
+    /// Blocks all traffic from `from` to `to` until the link is healed. Data sent meanwhile is delivered
+    /// afterwards.
     pub fn cut_one_way(&self, from: NodeId, to: NodeId) {
         self.shared.net.borrow_mut().cut(from, to);
     }
 
-    /// Nothing passes between two nodes until healed.
+    /// Blocks all traffic between two nodes until the link is healed.
     pub fn cut(&self, a: NodeId, b: NodeId) {
         self.cut_one_way(a, b);
         self.cut_one_way(b, a);
@@ -449,12 +450,12 @@ impl World {
         self.shared.net.borrow_mut().refuse(from, to);
     }
 
-    /// Ends the cuts between two nodes.
+    /// Restores the links between two nodes.
     pub fn heal(&self, a: NodeId, b: NodeId) {
         self.shared.heal(Some((a, b)));
     }
 
-    /// Ends all cuts.
+    /// Restores all links.
     pub fn heal_all(&self) {
         self.shared.heal(None);
     }

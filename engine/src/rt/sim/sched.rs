@@ -1,7 +1,7 @@
 //! The simulator's scheduler: tasks of all cores of all nodes, one virtual clock, one event queue.
 //!
-//! Of the tasks that are ready, a seeded choice runs next; only when none is ready does time jump
-//! to the next event. Every poll takes a little virtual time, so that a busy core sees its timers.
+//! Each step runs a randomly chosen ready task. Only when none is ready does time jump to the next event.
+//! Every poll takes a little virtual time, so that timers also fire on a busy core.
 
 use std::{
     cell::{Cell, RefCell},
@@ -118,7 +118,7 @@ impl Sched {
         self.polls.get()
     }
 
-    /// Hash over every decision so far.
+    /// A hash of every scheduling decision so far.
     pub(super) fn trace_hash(&self) -> u64 {
         self.trace.get()
     }
@@ -224,9 +224,9 @@ impl Sched {
         Box::new(std::mem::take(&mut *self.events.borrow_mut()))
     }
 
-    /// One step: an event that is due, else a ready task, else a jump to the next event not after
-    /// `limit`. False when there is nothing to do until then; time is then at `limit` if there
-    /// are later events, and where it was if there are none.
+    /// Runs one step: an event that is due, otherwise a ready task, otherwise a jump to the next event up to
+    /// `limit`. Returns false if there is nothing to do until `limit`. The clock is then at `limit` if there
+    /// are later events, and unchanged if there are none.
     pub(super) fn step(&self, limit: Instant) -> bool {
         if self.fire(self.now.get()) || self.poll_one() {
             return true;

@@ -1,4 +1,4 @@
-//! The simulator's own promises: determinism, durability, crashes, links.
+//! Tests of the simulator itself: determinism, durability, crashes and network links.
 
 use std::{cell::Cell, net::SocketAddr, path::Path, rc::Rc, time::Duration};
 

@@ -1,4 +1,4 @@
-//! One suite of behaviours, run against every form of the runtime.
+//! Tests that run against both the real and the simulated runtime.
 
 use std::{future::Future, path::PathBuf};
 
@@ -13,7 +13,7 @@ mod meshes;
 mod streams;
 mod tasks;
 
-/// Declares tests that each get a core's runtime and an empty directory on it.
+/// Declares tests that each get a runtime and an empty directory, and run on every form of the runtime.
 macro_rules! behaviours {
     ($($(#[$doc:meta])* async fn $name:ident($rt:ident: Rt, $dir:ident: PathBuf) $body:block)+) => {
         mod behaviour {

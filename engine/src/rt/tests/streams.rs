@@ -75,8 +75,8 @@ behaviours! {
         }
     }
 
-    /// Memory is sent by reference after a few copies. A slow receiver must not see what the
-    /// memory's next user writes.
+    /// After a few sends by copy, the memory is sent by reference (zero-copy). A slow receiver must not see
+    /// what the memory's next user writes.
     async fn what_was_lent_arrives_as_it_was(rt: Rt, _dir: PathBuf) {
         const LEN: usize = 64 << 10;
         let (client, server) = pair(&rt).await;

@@ -86,7 +86,8 @@ impl PartialAssignment {
             counts.iter().map(|(_, count)| usize::try_from(*count).unwrap_or(0)).sum();
         let (quota, mut over) = (total / members.len(), total % members.len());
         let mut quotas = vec![quota; members.len()];
-        // Members above the quota are the first that may have one partition more than the others.
+        // If the partitions do not divide evenly, give the extra ones first to members that are already above
+        // the quota.
         for (at, load) in self.loads.iter().enumerate() {
             if *load > quota && over > 0 {
                 quotas[at] += 1;

@@ -31,7 +31,7 @@ pub struct JoinRequest {
     pub protocols: Vec<(String, Vec<u8>)>,
     /// The client understands `MEMBER_ID_REQUIRED` and rejoins with the given id (from version 4).
     pub knows_member_id_required: bool,
-    /// The client understands that a leader may be told to skip the assignment (from version 9).
+    /// The client understands that a leader may be instructed to skip the assignment (from version 9).
     pub knows_skip_assignment: bool,
 }
 
@@ -144,7 +144,7 @@ impl Shard {
         Ok(())
     }
 
-    /// Checks that there is enough memory for the member with the metadata in this request.
+    /// Checks that the coordinator's memory limit has room for the member, with the metadata in this request.
     fn check_room(&self, request: &JoinRequest) -> Result<(), GroupError> {
         let said: usize = request.protocols.iter().map(|(_, metadata)| metadata.len()).sum();
         let classic = self.groups.get(&*request.group).and_then(|group| group.classic.as_ref());
@@ -243,7 +243,8 @@ impl Classic {
     ) -> Result<(), GroupError> {
         if let Some((id, _)) = self.reserved.get_key_value(&*request.member) {
             if request.instance.is_some() {
-                // Static members get no reserved ids.
+                // Static members never get `MEMBER_ID_REQUIRED`, so this cannot be an id that was reserved
+                // for one.
                 return Err(GroupError::UnknownMember);
             }
             let id = Rc::clone(id);
@@ -336,7 +337,7 @@ impl Classic {
         if self.is_leader(old) {
             self.leader = Some(Rc::clone(&id));
         }
-        // Its instance id already identifies it as a member.
+        // The member is not new: its instance id already identifies it as a member.
         member.is_new = false;
         member.client_id.clone_from(&request.client_id);
         member.client_host.clone_from(&request.client_host);

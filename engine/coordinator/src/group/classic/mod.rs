@@ -1,5 +1,5 @@
-//! The classic group protocol: members join, the leader computes the assignment, and each member
-//! gets its part.
+//! The classic group protocol: members join, the leader computes the assignment, and each member gets its
+//! part.
 //!
 //! ```text
 //!            join                all have joined, or time is up           the leader's sync is kept

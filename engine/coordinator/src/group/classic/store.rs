@@ -25,7 +25,8 @@ pub(in crate::group) enum AfterStore {
 impl AfterStore {
     pub(in crate::group) fn abandon(self, out: &mut Out, error: GroupError) {
         match self {
-            // The parked requests belong to members, and are failed with all other member requests.
+            // Nothing to do: the parked SyncGroup requests are stored in the members, and are failed together
+            // with their other requests.
             Self::Assigned { .. } => {}
             Self::Replaced { ticket, joined } => {
                 out.answer(ticket, Answer::Joined(Err((error, joined.member))));

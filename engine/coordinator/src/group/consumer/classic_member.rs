@@ -113,8 +113,8 @@ impl Consumer {
             return Err(GroupError::InconsistentProtocol);
         }
         let current = &self.members[&id].current;
-        // A member that revokes partitions has joined already and has to be told which ones it
-        // keeps.
+        // A member that is revoking partitions has already rejoined, and must receive the assignment that it
+        // keeps. Any other member with an old epoch must rejoin first.
         if self.target_epoch > current.epoch && current.phase != Phase::Unrevoked {
             self.await_join(cx, &id);
             return Err(GroupError::Rebalancing);
@@ -140,8 +140,8 @@ impl Consumer {
         let current = &self.members[&id].current;
         let has_step = match current.phase {
             _ if current.epoch < self.target_epoch => true,
-            // Make the member rejoin so that the overdue target assignment is computed. Kafka
-            // leaves that to other members.
+            // Make the member rejoin so that the overdue target assignment is computed. Kafka waits for
+            // another member's request to do that.
             _ if self.is_target_assignment_due(cx) => true,
             Phase::Unrevoked => true,
             Phase::Unreleased => !self.waits_for_others(&id),
@@ -192,7 +192,7 @@ impl Consumer {
         caller.among(&self.members, &self.instances)
     }
 
-    /// Starts the rebalance timeout of a member that was told to rejoin.
+    /// Starts the rebalance timeout of a member that has been instructed to rejoin.
     fn await_join(&mut self, cx: &mut GroupCx<'_>, id: &str) {
         let Some(member) = self.members.get_mut(id) else { return };
         if member.join_by.is_none() {

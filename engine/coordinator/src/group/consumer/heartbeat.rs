@@ -69,7 +69,7 @@ pub(super) enum MemberIdentity {
 pub(super) struct MemberUpdate {
     pub(super) identity: MemberIdentity,
     pub(super) id: Rc<str>,
-    /// The member's previous profile; the default profile for a new member.
+    /// The member's previous metadata and subscription; the defaults for a new member.
     pub(super) former: Profile,
     pub(super) profile: Profile,
     pub(super) owned: Option<Partitions>,
@@ -130,7 +130,8 @@ impl Shard {
             match told {
                 Ok(answer) => {
                     if let Some(mut classic) = group.classic.take() {
-                        // Its members stay, as members of the classic protocol.
+                        // The classic group's members stay in the upgraded group, and keep using the classic
+                        // protocol.
                         classic.dismiss_all(cx.out, GroupError::Rebalancing);
                     }
                     group.pending_tombstones = PendingTombstones::default();
@@ -278,7 +279,7 @@ impl Consumer {
         is_silent && is_as_before && is_at_rest && heartbeat.epoch == current.epoch
     }
 
-    /// The member's profile before this request.
+    /// The member's metadata and subscription before this request.
     pub(super) fn former(&self, identity: &MemberIdentity) -> Profile {
         match identity {
             MemberIdentity::New => Profile::default(),

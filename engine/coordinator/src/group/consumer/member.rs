@@ -22,7 +22,7 @@ pub(super) struct Member {
     pub(super) silent_at: Option<Duration>,
     /// Deadline for revoking partitions, while a revocation is pending.
     pub(super) revoke_by: Option<Duration>,
-    /// Deadline for a classic member to rejoin, after it was told to.
+    /// Deadline for a classic member to rejoin, after it received `REBALANCE_IN_PROGRESS`.
     pub(super) join_by: Option<Duration>,
     /// Deadline for the SyncGroup that follows a JoinGroup.
     pub(super) sync_by: Option<Duration>,

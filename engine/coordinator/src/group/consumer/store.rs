@@ -108,8 +108,8 @@ impl Consumer {
             let record = [self.record(cx.name, &key)];
             let entry = entries(&record, usize::MAX).expect("names were checked").remove(0);
             let more = entry.bytes();
-            // Split here. The target epoch's record comes last, so a partly written target never
-            // looks complete.
+            // Start a new batch. The target epoch's record comes last, so a partly written target assignment
+            // never appears complete.
             if bytes + more > max && !batch.is_empty() {
                 self.append(cx, std::mem::take(&mut batch), std::mem::take(&mut of_batch), None);
                 bytes = 0;

@@ -100,7 +100,8 @@ impl Consumer {
         if self.resolving || self.patterns.is_empty() {
             return;
         }
-        // The permissions of a member that subscribes by names must not narrow the others' expressions.
+        // Only a member with a regular expression may trigger this. Otherwise the ACLs of a member that
+        // subscribes by name could hide topics from the other members' expressions.
         if self.members.get(&*heartbeat.member).is_none_or(|it| it.profile.pattern.is_empty()) {
             return;
         }

@@ -87,7 +87,7 @@ mod tests {
         }
 
         fn find(&self, name: &str) -> Option<(Uuid, i32)> {
-            // B-v0Q_aQR32pg90egk6IsQ
+            // The topic id B-v0Q_aQR32pg90egk6IsQ, as bytes.
             let id = [7, 235, 244, 67, 246, 144, 71, 125, 169, 131, 221, 30, 130, 78, 136, 177];
             (name == "t1").then_some((Uuid(id), 3))
         }

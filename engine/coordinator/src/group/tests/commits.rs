@@ -1,5 +1,5 @@
-//! The offset commits of the model tests: a rising offset for one partition, the same for a topic
-//! that is deleted now and then, and one with metadata that is too long.
+//! The offset commits that the model tests send: a rising offset for one partition, another for a topic that
+//! is deleted from time to time, and one whose metadata is too long.
 
 use super::*;
 

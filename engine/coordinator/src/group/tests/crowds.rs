@@ -1,4 +1,5 @@
-//! Ten thousand groups in one partition: a third of each kind.
+//! Tests with ten thousand groups in one partition: a third each are classic groups, consumer groups, and
+//! groups with only offsets.
 
 use super::consumers::{first, next};
 use super::*;

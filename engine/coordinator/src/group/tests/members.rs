@@ -129,8 +129,8 @@ fn a_static_leader_that_comes_back_has_nothing_to_assign() {
     let ticket = world.send_join(join_static("c", "one"));
     let again = world.joined(ticket).expect("its own place");
     assert_eq!((&*again.leader, again.skip_assignment, again.members.len()), ("c", true, 2));
-    // A client that does not support `skip_assignment` is told that its old member id is the
-    // leader.
+    // A client that does not support `skip_assignment` gets its old member id as the leader, so that it
+    // computes no assignment.
     let unknowing = JoinRequest { knows_skip_assignment: false, ..join_static("d", "one") };
     let ticket = world.send_join(unknowing);
     let again = world.joined(ticket).expect("its own place");

@@ -105,7 +105,7 @@ fn a_classic_group_is_upgraded_by_the_first_member_that_comes_by_the_other_proto
         (1, true, false)
     );
     assert_eq!(classic_member.assignment, [(TOPIC, vec![0, 1, 2])]);
-    // The classic member is told to rejoin, and gives up its partitions when it does.
+    // The classic member gets `Rebalancing`, and revokes its partitions when it rejoins.
     assert_eq!(world.heartbeat(&joined), Err(GroupError::Rebalancing));
     assert_eq!(world.syncs(&joined), Err(GroupError::Rebalancing));
     let joined = world.joins(rejoin("a")).expect("a classic_member");

@@ -46,7 +46,7 @@ fn nobody_is_answered_before_the_record_is_durable() {
     assert!(!world.answers.contains_key(&add));
     let verified = world.shard.verify_partitions("a", producer, &of_t(&[0]));
     assert_eq!(verified, Ok(vec![Err(TxnError::TransactionAbortable)]));
-    // Meanwhile other requests are told to retry.
+    // Meanwhile other requests get a retriable error.
     let end = world.send_end(EndTxn { id: "a", producer, commit: true, protocol: V2 });
     let init = world.send_init("a", 60_000, Producer::NONE);
     for ticket in [end, init] {
@@ -113,7 +113,7 @@ fn a_request_waits_for_the_transaction_before_it() {
     world.pump();
     assert_eq!(world.answer(next), Ok(Producer::NONE));
     assert_eq!(world.state("a"), TxnState::Ongoing);
-    // A new producer waits too, so it need not retry.
+    // A new producer's InitProducerId also waits for the transaction to end, so it need not retry.
     let third = world.init("a");
     assert_eq!(third.epoch, second.epoch + 2);
     world.add("a", third, &[1]).expect("it is open");

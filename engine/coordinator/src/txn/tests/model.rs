@@ -101,7 +101,7 @@ struct Run {
     told: BTreeMap<Txn, bool>,
     /// Requests of former coordinators that are still on their way.
     late: Vec<WriteMarkers>,
-    /// EndTxn requests that will arrive a second time. Protocol 1 cannot handle those.
+    /// EndTxn requests that will arrive a second time. Transaction version 1 cannot handle those.
     delayed: Vec<(String, Producer, bool)>,
 }
 

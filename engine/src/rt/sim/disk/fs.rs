@@ -33,12 +33,12 @@ pub(super) struct Fs {
 struct FileNode {
     contents: Contents,
     mount: usize,
-    /// Bytes charged to the mount, also for writes that are on their way.
+    /// The disk space that this file uses, including that of writes in flight.
     charged_bytes: u64,
     open: usize,
     /// A write that a planted bug holds back.
     late: Option<(u64, Vec<u8>)>,
-    /// Whether a name of this file was removed, so that it may be garbage.
+    /// Whether a name of this file was removed, so that the file may be unreachable and can then be freed.
     unlinked: bool,
     /// When it last changed, in Unix milliseconds.
     modified_ms: i64,
@@ -136,7 +136,7 @@ impl Fs {
         self.ended.get(&op).copied().unwrap_or_default()
     }
 
-    /// The error that an operation on `path` meets now, if any.
+    /// Returns the injected error for an operation on `path`, if one is due.
     pub(super) fn fault(&mut self, path: &Path, op: DiskOp) -> io::Result<()> {
         let at = self.mount_of(path);
         let mount = &mut self.mounts[at];
@@ -156,8 +156,8 @@ impl Fs {
         &self.mounts[self.mount_of(path)].options
     }
 
-    /// The node stopped: nothing is open or locked any more, and the kind of crash decides about
-    /// unsynced and in-flight data.
+    /// Simulates a crash of the node: all files are closed and unlocked, and `kind` decides what happens to
+    /// unsynced data and writes in flight.
     pub(super) fn crash(&mut self, kind: Crash, rng: &mut Rng) {
         let odds = Odds::draw(rng);
         for (ino, pos, bytes) in std::mem::take(&mut self.in_flight).into_values() {
@@ -419,7 +419,7 @@ impl Fs {
 
     pub(super) fn dir_synced(&mut self, dir: Ino, mark: u64) {
         self.names.synced(dir, mark);
-        // Scanning all names is slow, so do it only if some file may be garbage.
+        // Scanning all names is slow, so do it only if some file may have become unreachable.
         let unused = self.files.iter().filter(|(_, file)| file.is_unused());
         let mut garbage: BTreeSet<Ino> = unused.map(|(ino, _)| *ino).collect();
         if !garbage.is_empty() {

@@ -121,7 +121,7 @@ impl Contents {
         self.push(Change::SetLen(len));
     }
 
-    /// The mark for a sync that begins now. It covers the changes completed so far.
+    /// A sequence number for a sync that begins now. The sync covers the changes completed so far.
     pub(super) fn sync_mark(&self) -> u64 {
         self.next_seq
     }
@@ -187,16 +187,18 @@ impl Contents {
         }
     }
 
-    /// The power failed: the durable image is left, and a seeded part of the unsynced data.
+    /// Simulates a power loss: the synced data remains, plus a random part of the unsynced data.
     pub(super) fn lose_power(&mut self, odds: Odds, rng: &mut Rng) {
-        // Lengths are metadata and journaled in order: a prefix of their changes survives.
+        // File lengths are metadata, which the file system journals in order, so a prefix of the length
+        // changes survives.
         let lens = self.unsynced.iter().filter(|u| matches!(u.change, Change::SetLen(_))).count();
         let mut lens_kept = match () {
             () if odds.keep >= 1.0 => lens,
             () if odds.keep <= 0.0 => 0,
             () => rng.index(lens + 1),
         };
-        // Writes after a truncation that did not survive went to blocks that belong to no file.
+        // If a truncation is lost, later writes beyond its length are lost too: they went to new blocks that
+        // now belong to no file.
         let mut unknown_from = u64::MAX;
         let mut len_then = self.durable.len;
         for entry in std::mem::take(&mut self.unsynced) {
@@ -231,7 +233,7 @@ impl Contents {
         self.live = self.durable.clone();
     }
 
-    /// Changes a stored byte behind the file system's back, on the medium and in its cache.
+    /// Changes a stored byte without the file system noticing, both on the simulated medium and in its cache.
     pub(super) fn corrupt(&mut self, pos: u64, change: impl Fn(u8) -> u8) {
         let (at, inside) = (pos / BLOCK as u64, pos as usize % BLOCK);
         for image in [&mut self.live, &mut self.durable] {
@@ -257,7 +259,7 @@ impl Contents {
 }
 
 impl Change {
-    /// Whether it writes this block.
+    /// Whether this change writes to block `at`.
     fn writes(&self, at: u64) -> bool {
         matches!(self, Self::Write(blocks) if blocks.iter().any(|(of, _)| *of == at))
     }
@@ -353,7 +355,7 @@ impl Image {
         }
     }
 
-    /// Drops what lies beyond the end.
+    /// Drops the blocks and bytes beyond the file's length.
     fn settle(&mut self) {
         self.blocks.split_off(&self.len.div_ceil(BLOCK as u64));
         let inside = self.len as usize % BLOCK;

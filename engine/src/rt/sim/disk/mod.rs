@@ -299,7 +299,8 @@ impl Core {
         Ok(HeldLock { core: Rc::clone(self), path: path.to_owned() })
     }
 
-    /// Does `f` after a while, unless a fault is due or the node has crashed by then.
+    /// Runs `f` after the operation's simulated duration, unless an injected fault is due or the node has
+    /// crashed by then.
     async fn disk_op<R: 'static>(
         self: &Rc<Self>,
         path: &Path,

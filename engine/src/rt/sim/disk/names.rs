@@ -96,7 +96,7 @@ impl Names {
         self.change(Change::Rename { from, to, ino });
     }
 
-    /// The mark for a directory sync that begins now. It covers the changes made so far.
+    /// A sequence number for a directory sync that begins now. The sync covers the changes made so far.
     pub(super) fn sync_mark(&self) -> u64 {
         self.next_seq
     }

@@ -26,15 +26,15 @@ pub(in crate::rt) use socket::{Handoff, Listener, Stream};
 /// How a link between two nodes behaves.
 #[derive(Clone, Debug)]
 pub struct LinkOptions {
-    /// Shortest one-way delay of a piece.
+    /// The shortest one-way delay of a packet.
     pub delay_min: Duration,
     /// Longest one-way delay.
     pub delay_max: Duration,
-    /// Longest piece that arrives at once, in bytes.
+    /// The largest packet, in bytes.
     pub piece_bytes_max: usize,
-    /// One piece in this many is only 1 to 16 bytes long. 0 disables that.
+    /// One packet in this many is only 1 to 16 bytes long. 0 disables that.
     pub tiny_one_in: u64,
-    /// One piece in this many resets the connection instead of arriving. 0 disables that.
+    /// One packet in this many resets the connection instead of arriving. 0 disables that.
     pub reset_one_in: u64,
     /// How long a connect attempt goes unanswered before it fails.
     pub connect_timeout: Duration,
@@ -83,7 +83,7 @@ struct Listening {
     acceptor: Option<Waker>,
 }
 
-/// A connection: end 0 connected, end 1 was accepted.
+/// A connection. End 0 is the client's, and end 1 the server's.
 struct Conn {
     ends: [End; 2],
 }
@@ -102,9 +102,9 @@ struct End {
     inbox: VecDeque<u8>,
     /// The number of bytes in flight towards this end.
     coming: usize,
-    /// The arrival time of the latest piece, so that no piece overtakes it.
+    /// The arrival time of the latest packet, so that no later packet overtakes it.
     last_arrival: Instant,
-    /// Pieces that are held up by a cut link.
+    /// Packets that are held up because the link is cut.
     held: VecDeque<Piece>,
     fin: bool,
     reset: bool,
@@ -157,7 +157,7 @@ impl Net {
         let link = self.link(from, to);
         let spread = link.delay_max.saturating_sub(link.delay_min).as_nanos() as u64;
         let delay = link.delay_min + Duration::from_nanos(rng.below(spread + 1));
-        // The loopback is quicker than any wire.
+        // The loopback interface is faster than any link between nodes.
         if from == to { delay / 16 } else { delay }
     }
 
@@ -186,7 +186,7 @@ impl Net {
 }
 
 impl Shared {
-    /// Sends a piece to `to`; it arrives after the link's delay, behind all earlier ones.
+    /// Sends a packet to `to`. It arrives after the link's delay, and after all earlier packets.
     fn send_piece(self: &Rc<Self>, to: EndId, piece: Piece) {
         let now = self.sched.now();
         let mut net = self.net.borrow_mut();
@@ -250,7 +250,7 @@ impl Shared {
         }
     }
 
-    /// The program closed its end, both directions.
+    /// Closes one end of a connection in both directions, as the program requested.
     fn close_end(self: &Rc<Self>, id: EndId) {
         let mut net = self.net.borrow_mut();
         let Some(end) = net.end(id) else { return };
@@ -376,7 +376,7 @@ impl Shared {
 
 impl Net {
     fn forget_if_closed(&mut self, conn: u64) {
-        // An end without power keeps its connection while the peer lives: half open.
+        // If one machine lost power, the connection stays half open for as long as the peer keeps it.
         if self.conns.get(&conn).is_some_and(|c| c.ends.iter().all(|e| e.closed)) {
             self.conns.remove(&conn);
         }

@@ -113,7 +113,7 @@ impl Core {
 }
 
 impl Listener {
-    /// Listens, if it does not yet.
+    /// Starts listening, unless the socket already listens.
     pub(in crate::rt) fn open(&self) {
         if let Some(listening) = self.listening(&mut self.core.shared.net.borrow_mut()) {
             listening.is_open = true;
