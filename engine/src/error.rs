@@ -128,7 +128,7 @@ pub enum OpenError {
     },
     /// The partition's directory or all of its segments are gone.
     #[error(
-        "{} is gone, or its segments are, where the log reached offset {end} at least; put it \
+        "{} is gone or has no segments, although its log had reached at least offset {end}; put it \
          back and restart the node, or delete the topic",
         path.display()
     )]

@@ -25,9 +25,9 @@ pub(crate) fn for_seeds<T>(
     let number = |name: &str| std::env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
     let first = number("ODRADEK_SEED").unwrap_or(0);
     let count = number("ODRADEK_SEEDS").unwrap_or(count);
-    let told = |seed| match std::panic::catch_unwind(|| run(seed)) {
+    let run_seed = |seed| match std::panic::catch_unwind(|| run(seed)) {
         Ok(result) => result,
         Err(_) => panic!("failed with ODRADEK_SEED={seed}"),
     };
-    (first..first + count).map(told).collect()
+    (first..first + count).map(run_seed).collect()
 }

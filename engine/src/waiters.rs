@@ -273,7 +273,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lock_is_granted_in_order_and_skips_those_who_left() {
+    fn lock_is_granted_in_order_and_skips_dropped_waiters() {
         let waker = noop_waker();
         let mut cx = Context::from_waker(&waker);
         let lock = FifoLock::default();

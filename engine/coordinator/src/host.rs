@@ -202,8 +202,8 @@ impl<A, Q, T> Outbox<A, Q, T> {
         self.effects.push_back(Effect::Answer(ticket, answer));
     }
 
-    pub(crate) fn ask(&mut self, question: Q) {
-        self.effects.push_back(Effect::Ask(question));
+    pub(crate) fn ask(&mut self, request: Q) {
+        self.effects.push_back(Effect::Ask(request));
     }
 
     /// Appends records. `then` is handed back when the outcome is known.

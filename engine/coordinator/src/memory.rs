@@ -15,14 +15,14 @@ pub struct Memory {
     /// The configuration key that sets the limit.
     key: &'static str,
     /// The warning about the limit has been logged, and usage has not dropped since.
-    told_full: Cell<bool>,
+    has_logged_full: Cell<bool>,
 }
 
 impl Memory {
     /// Creates a limit of `max` bytes: one core's share of what the configuration `key` allows.
     #[must_use]
     pub fn new(max: usize, key: &'static str) -> Rc<Self> {
-        Rc::new(Self { used: Cell::new(0), max, key, told_full: Cell::new(false) })
+        Rc::new(Self { used: Cell::new(0), max, key, has_logged_full: Cell::new(false) })
     }
 
     /// Bytes in use; loaded state may exceed the limit.
@@ -52,7 +52,7 @@ impl Memory {
         if self.used.get().saturating_add(more) <= max {
             return Ok(());
         }
-        if !self.told_full.replace(true) {
+        if !self.has_logged_full.replace(true) {
             tracing::warn!(
                 used = self.used.get(),
                 max = self.max,
@@ -67,7 +67,7 @@ impl Memory {
     fn set_used(&self, used: usize) {
         self.used.set(used);
         if used < self.max / 8 * 7 {
-            self.told_full.set(false);
+            self.has_logged_full.set(false);
         }
     }
 }

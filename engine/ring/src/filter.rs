@@ -22,11 +22,11 @@ pub(super) struct Rings {
 struct Ring {
     fd: c_int,
     /// Synthesized completions, in submission order.
-    answers: VecDeque<Cqe>,
+    completions: VecDeque<Cqe>,
     watch: Watch,
     /// The `user_data` of glommio's most recent request to poll the other ring, which glommio will cancel
     /// later.
-    asked_watch: Option<u64>,
+    requested_watch: Option<u64>,
 }
 
 /// The state of a ring's poll on another ring.
@@ -60,25 +60,27 @@ impl Rings {
     /// Registers a new ring. Its descriptor may have belonged to a closed one.
     pub(super) fn add(&mut self, fd: c_int) {
         self.rings.retain(|ring| ring.fd != fd);
-        let (answers, watch) = (VecDeque::new(), Watch::Never);
-        self.rings.push(Ring { fd, answers, watch, asked_watch: None });
+        let (completions, watch) = (VecDeque::new(), Watch::Never);
+        self.rings.push(Ring { fd, completions, watch, requested_watch: None });
     }
 
     /// Removes the entries that the kernel need not see from a ring's submission queue. `entries` is the
     /// circular queue, whose length is a power of two, and `time` reads a timer's duration. Returns the new
-    /// end of `asked`.
-    pub(super) fn answer(
+    /// end of `requested`.
+    pub(super) fn filter(
         &mut self,
         fd: c_int,
         entries: &mut [Sqe],
-        asked: Range<u32>,
+        requested: Range<u32>,
         time: impl Fn(u64) -> Timespec,
     ) -> u32 {
-        let Some(at) = self.rings.iter().position(|ring| ring.fd == fd) else { return asked.end };
+        let Some(at) = self.rings.iter().position(|ring| ring.fd == fd) else {
+            return requested.end;
+        };
         let room = entries.len();
         let slot = |position: u32| position as usize & (room - 1);
-        let (mut next, mut kept) = (asked.start, asked.start);
-        while next != asked.end {
+        let (mut next, mut kept) = (requested.start, requested.start);
+        while next != requested.end {
             let entry = entries[slot(next)];
             next = next.wrapping_add(1);
             let watches = entry.opcode == OP_POLL_ADD && self.is_ring(entry.fd);
@@ -86,26 +88,26 @@ impl Rings {
             match entry.opcode {
                 // glommio's preemption timer: a timeout that fires after many completions, linked to the next
                 // entry. Drop both.
-                OP_TIMEOUT if entry.flags & SQE_IO_LINK != 0 && next != asked.end => {
-                    ring.tell(entry.user_data, -libc::ECANCELED);
-                    ring.tell(entries[slot(next)].user_data, -libc::ECANCELED);
+                OP_TIMEOUT if entry.flags & SQE_IO_LINK != 0 && next != requested.end => {
+                    ring.complete(entry.user_data, -libc::ECANCELED);
+                    ring.complete(entries[slot(next)].user_data, -libc::ECANCELED);
                     next = next.wrapping_add(1);
                     self.sleep_max = None;
                 }
                 OP_TIMEOUT => {
-                    ring.tell(entry.user_data, -libc::ECANCELED);
+                    ring.complete(entry.user_data, -libc::ECANCELED);
                     self.sleep_max = Some(time(entry.addr));
                 }
                 OP_POLL_ADD if watches => {
-                    ring.tell(entry.user_data, 0);
-                    ring.asked_watch = Some(entry.user_data);
+                    ring.complete(entry.user_data, 0);
+                    ring.requested_watch = Some(entry.user_data);
                     if let Watch::Never = ring.watch {
                         ring.watch = Watch::Ended(Sqe { user_data: WATCH, ..entry });
                     }
                 }
-                OP_ASYNC_CANCEL if ring.asked_watch == Some(entry.addr) => {
-                    ring.tell(entry.user_data, 0);
-                    ring.asked_watch = None;
+                OP_ASYNC_CANCEL if ring.requested_watch == Some(entry.addr) => {
+                    ring.complete(entry.user_data, 0);
+                    ring.requested_watch = None;
                 }
                 _ => {
                     entries[slot(kept)] = entry;
@@ -117,8 +119,8 @@ impl Rings {
     }
 
     /// The next synthesized completion that glommio has not seen.
-    pub(super) fn next_answer(&mut self, fd: c_int) -> Option<Cqe> {
-        self.ring(fd)?.answers.pop_front()
+    pub(super) fn next_completion(&mut self, fd: c_int) -> Option<Cqe> {
+        self.ring(fd)?.completions.pop_front()
     }
 
     /// Records that this ring's poll on the other ring has fired, because the other ring has a completion.
@@ -156,8 +158,8 @@ impl Rings {
 }
 
 impl Ring {
-    fn tell(&mut self, user_data: u64, res: i32) {
-        self.answers.push_back(Cqe { user_data, res, flags: 0 });
+    fn complete(&mut self, user_data: u64, res: i32) {
+        self.completions.push_back(Cqe { user_data, res, flags: 0 });
     }
 }
 
@@ -182,36 +184,37 @@ mod tests {
 
     /// Submits entries in a queue that starts near the end of its ring buffer; returns the entries
     /// left and the completions.
-    fn ask(rings: &mut Rings, fd: c_int, asked: &[Sqe]) -> (Vec<Sqe>, Vec<(u64, i32)>) {
+    fn submit(rings: &mut Rings, fd: c_int, requested: &[Sqe]) -> (Vec<Sqe>, Vec<(u64, i32)>) {
         let mut entries = [Sqe::default(); 8];
         let start = u32::MAX - 1;
         let slot = |i: usize| start.wrapping_add(i as u32) as usize % 8;
-        for (i, entry) in asked.iter().enumerate() {
+        for (i, entry) in requested.iter().enumerate() {
             entries[slot(i)] = *entry;
         }
-        let end = start.wrapping_add(asked.len() as u32);
+        let end = start.wrapping_add(requested.len() as u32);
         let time = |at| Timespec { seconds: at as i64, nanos: 0 };
-        let left = rings.answer(fd, &mut entries, start..end, time).wrapping_sub(start);
-        let answers = std::iter::from_fn(|| rings.next_answer(fd));
-        let answers = answers.map(|answer| (answer.user_data, answer.res)).collect();
-        ((0..left as usize).map(|i| entries[slot(i)]).collect(), answers)
+        let left = rings.filter(fd, &mut entries, start..end, time).wrapping_sub(start);
+        let completions = std::iter::from_fn(|| rings.next_completion(fd));
+        let completions =
+            completions.map(|synthesized| (synthesized.user_data, synthesized.res)).collect();
+        ((0..left as usize).map(|i| entries[slot(i)]).collect(), completions)
     }
 
     #[test]
-    fn timers_are_answered_and_the_rest_keeps_its_order() {
+    fn timers_are_completed_locally_and_other_entries_keep_their_order() {
         let (first, second) = (entry(READ, 3), entry(READ, 4));
         let limit = Sqe { flags: SQE_IO_LINK, ..entry(OP_TIMEOUT, 1) };
-        let asked = [limit, entry(READ, 0), first, entry(OP_TIMEOUT, 2), second];
-        let (left, answers) = ask(&mut rings(), MAIN, &asked);
+        let requested = [limit, entry(READ, 0), first, entry(OP_TIMEOUT, 2), second];
+        let (left, completions) = submit(&mut rings(), MAIN, &requested);
         assert_eq!(left, [first, second]);
         let cancelled = -libc::ECANCELED;
-        assert_eq!(answers, [(1, cancelled), (0, cancelled), (2, cancelled)]);
+        assert_eq!(completions, [(1, cancelled), (0, cancelled), (2, cancelled)]);
     }
 
     #[test]
     fn rings_of_others_are_left_alone() {
-        let asked = [entry(OP_TIMEOUT, 1), entry(OP_ASYNC_CANCEL, 0)];
-        assert_eq!(ask(&mut rings(), 99, &asked), (asked.to_vec(), vec![]));
+        let requested = [entry(OP_TIMEOUT, 1), entry(OP_ASYNC_CANCEL, 0)];
+        assert_eq!(submit(&mut rings(), 99, &requested), (requested.to_vec(), vec![]));
         assert_eq!(rings().sleep(99), None);
     }
 
@@ -222,18 +225,18 @@ mod tests {
         let mut rings = rings();
         let limits = [Sqe { flags: SQE_IO_LINK, ..entry(OP_TIMEOUT, 1) }, entry(READ, 0)];
         let mut night = |seconds: Option<u64>| {
-            ask(&mut rings, MAIN, &limits);
+            submit(&mut rings, MAIN, &limits);
             if let Some(addr) = seconds {
-                ask(&mut rings, LATENCY, &[Sqe { addr, ..entry(OP_TIMEOUT, 2) }]);
+                submit(&mut rings, LATENCY, &[Sqe { addr, ..entry(OP_TIMEOUT, 2) }]);
             }
             let watch = Sqe { fd: LATENCY, ..entry(OP_POLL_ADD, 7) };
-            assert_eq!(ask(&mut rings, MAIN, &[watch]), (vec![], vec![(7, 0)]));
+            assert_eq!(submit(&mut rings, MAIN, &[watch]), (vec![], vec![(7, 0)]));
             let sleep = rings.sleep(MAIN).expect("it watches the other");
             let end = Sqe { addr: 7, ..entry(OP_ASYNC_CANCEL, 0) };
-            assert_eq!(ask(&mut rings, MAIN, &[end]), (vec![], vec![(0, 0)]));
+            assert_eq!(submit(&mut rings, MAIN, &[end]), (vec![], vec![(0, 0)]));
             // A second cancel passes through, because its user data may belong to another operation
             // by now.
-            assert_eq!(ask(&mut rings, MAIN, &[end]), (vec![end], vec![]));
+            assert_eq!(submit(&mut rings, MAIN, &[end]), (vec![end], vec![]));
             if seconds == Some(3) {
                 rings.watch_ended(MAIN);
             }
@@ -248,7 +251,7 @@ mod tests {
     #[test]
     fn a_ring_whose_number_was_anothers_begins_anew() {
         let mut rings = rings();
-        ask(&mut rings, MAIN, &[Sqe { fd: LATENCY, ..entry(OP_POLL_ADD, 7) }]);
+        submit(&mut rings, MAIN, &[Sqe { fd: LATENCY, ..entry(OP_POLL_ADD, 7) }]);
         rings.add(MAIN);
         assert_eq!(rings.sleep(MAIN), None);
     }

@@ -45,7 +45,7 @@ thread_local! {
     /// This thread's rings. A core creates and uses them only on its own thread.
     static RINGS: RefCell<Rings> = const { RefCell::new(Rings::new()) };
     /// The synthesized completion that glommio is currently reading.
-    static ANSWER: UnsafeCell<Cqe> = const { UnsafeCell::new(Cqe::NONE) };
+    static SYNTHESIZED: UnsafeCell<Cqe> = const { UnsafeCell::new(Cqe::NONE) };
 }
 
 unsafe extern "C" {
@@ -70,7 +70,7 @@ unsafe extern "C" {
 #[unsafe(no_mangle)]
 unsafe extern "C" fn __wrap___sys_io_uring_setup(entries: c_uint, params: *mut Params) -> c_int {
     // SAFETY: the caller guarantees the pointer, and only glommio's thread has it so far.
-    let asked = unsafe { (*params).flags };
+    let requested = unsafe { (*params).flags };
     let set_up = |flags: c_uint| {
         // SAFETY: as above, and the kernel gets the same kind of call as without the wrapper.
         unsafe {
@@ -78,14 +78,14 @@ unsafe extern "C" fn __wrap___sys_io_uring_setup(entries: c_uint, params: *mut P
             libc::syscall(libc::SYS_io_uring_setup, entries, params) as c_int
         }
     };
-    let mut ring = set_up(asked | layout::SETUP_COOP_TASKRUN | layout::SETUP_TASKRUN_FLAG);
+    let mut ring = set_up(requested | layout::SETUP_COOP_TASKRUN | layout::SETUP_TASKRUN_FLAG);
     if ring < 0 && io::Error::last_os_error().raw_os_error() == Some(libc::EINVAL) {
         // An older kernel, or a polled ring, does not support these flags.
-        ring = set_up(asked);
+        ring = set_up(requested);
     }
     // SAFETY: as above.
     let features = unsafe { (*params).features };
-    let is_polled = asked & layout::SETUP_IOPOLL != 0;
+    let is_polled = requested & layout::SETUP_IOPOLL != 0;
     if ring >= 0 && !is_polled && features & layout::FEATURE_EXT_ARG != 0 {
         RINGS.with_borrow_mut(|rings| rings.add(ring));
     }
@@ -100,23 +100,23 @@ unsafe extern "C" fn __wrap___sys_io_uring_setup(entries: c_uint, params: *mut P
 unsafe extern "C" fn __wrap_io_uring_submit(ring: *mut Uring) -> c_int {
     // SAFETY: guaranteed by the caller. The kernel reads entries only once they are submitted,
     // which has not happened yet, and a timer's timespec lives as long as its entry.
-    let (answered, left) = unsafe {
+    let (completed, left) = unsafe {
         let (fd, sq) = ((*ring).ring_fd, &mut (*ring).sq);
         let entries = slice::from_raw_parts_mut(sq.sqes, *sq.kring_entries as usize);
-        let asked = sq.sqe_head..sq.sqe_tail;
+        let requested = sq.sqe_head..sq.sqe_tail;
         let time = |at: u64| *(at as *const Timespec);
-        let left = RINGS.with_borrow_mut(|rings| rings.answer(fd, entries, asked, time));
-        let answered = mem::replace(&mut sq.sqe_tail, left).wrapping_sub(left);
-        (answered as c_int, left.wrapping_sub(*sq.khead))
+        let left = RINGS.with_borrow_mut(|rings| rings.filter(fd, entries, requested, time));
+        let completed = mem::replace(&mut sq.sqe_tail, left).wrapping_sub(left);
+        (completed as c_int, left.wrapping_sub(*sq.khead))
     };
-    if answered > 0 && left == 0 {
-        return answered;
+    if completed > 0 && left == 0 {
+        return completed;
     }
     // SAFETY: guaranteed by the caller.
     match unsafe { __real_io_uring_submit(ring) } {
-        taken if taken >= 0 => taken + answered,
+        taken if taken >= 0 => taken + completed,
         // Count the entries that we completed ourselves as submitted. The rest stay in the queue.
-        _ if answered > 0 => answered,
+        _ if completed > 0 => completed,
         error => error,
     }
 }
@@ -133,9 +133,9 @@ unsafe extern "C" fn __wrap_rust_io_uring_peek_cqe(ring: *mut Uring, cqe: *mut *
         let fd = (*ring).ring_fd;
         let mut looked = false;
         loop {
-            if let Some(answer) = RINGS.with_borrow_mut(|rings| rings.next_answer(fd)) {
-                the_answer().write(answer);
-                cqe.write(the_answer());
+            if let Some(synthesized) = RINGS.with_borrow_mut(|rings| rings.next_completion(fd)) {
+                synthesized_slot().write(synthesized);
+                cqe.write(synthesized_slot());
                 return 0;
             }
             let result = __real_rust_io_uring_peek_cqe(ring, cqe);
@@ -164,7 +164,7 @@ unsafe extern "C" fn __wrap_rust_io_uring_peek_cqe(ring: *mut Uring, cqe: *mut *
 /// As for [`__wrap_io_uring_submit`]; `cqe` comes from [`__wrap_rust_io_uring_peek_cqe`].
 #[unsafe(no_mangle)]
 unsafe extern "C" fn __wrap_rust_io_uring_cqe_seen(ring: *mut Uring, cqe: *mut Cqe) {
-    if cqe != the_answer() {
+    if cqe != synthesized_slot() {
         // SAFETY: guaranteed by the caller.
         unsafe { __real_rust_io_uring_cqe_seen(ring, cqe) }
     }
@@ -189,7 +189,7 @@ unsafe extern "C" fn __wrap_io_uring_wait_cqes(
         // SAFETY: liburing gets the caller's arguments unchanged.
         return unsafe { __real_io_uring_wait_cqes(ring, cqe, count, time, signals) };
     };
-    let asked = match sleep.watch {
+    let requested = match sleep.watch {
         None => 0,
         // SAFETY: guaranteed by the caller, and an entry that liburing hands out may be filled.
         Some(watch) => unsafe {
@@ -199,7 +199,7 @@ unsafe extern "C" fn __wrap_io_uring_wait_cqes(
             __io_uring_flush_sq(ring)
         },
     };
-    match enter(fd, asked as c_uint, count, sleep.max.as_ref()) {
+    match enter(fd, requested as c_uint, count, sleep.max.as_ref()) {
         Some(error) if error != libc::ETIME => -error,
         _ => -libc::EINTR,
     }
@@ -225,8 +225,8 @@ fn enter(ring: c_int, submit: c_uint, count: c_uint, max: Option<&Timespec>) -> 
     (result < 0).then(|| io::Error::last_os_error().raw_os_error().unwrap_or(libc::EIO))
 }
 
-fn the_answer() -> *mut Cqe {
-    ANSWER.with(UnsafeCell::get)
+fn synthesized_slot() -> *mut Cqe {
+    SYNTHESIZED.with(UnsafeCell::get)
 }
 
 #[cfg(test)]

@@ -222,12 +222,12 @@ mod tests {
         opened_bytes_max: 1 << 20,
     };
 
-    fn sample(codec: Codec, who: TimestampType, tombstone: bool) -> Vec<u8> {
+    fn sample(codec: Codec, time_type: TimestampType, tombstone: bool) -> Vec<u8> {
         let mut builder = BatchBuilder::new(BatchOptions {
             base_offset: Offset(40),
             leader_epoch: LeaderEpoch(3),
             compression: Compression::new(codec),
-            timestamp_type: who,
+            timestamp_type: time_type,
             append_time: 777,
             producer_id: ProducerId(5),
             producer_epoch: ProducerEpoch(2),
@@ -277,8 +277,8 @@ mod tests {
     #[test]
     fn what_stays_keeps_its_place_time_and_codec() {
         for codec in Codec::ALL {
-            for who in [TimestampType::CreateTime, TimestampType::LogAppendTime] {
-                let bytes = sample(codec, who, false);
+            for time_type in [TimestampType::CreateTime, TimestampType::LogAppendTime] {
+                let bytes = sample(codec, time_type, false);
                 let (before, all) = seen(&bytes);
                 let (sifted, out) = sift(&bytes, RULES, b"bd");
                 assert_eq!(sifted, Sifted::Rewritten(2));

@@ -96,10 +96,10 @@ impl Attributes {
         self.has(DELETE_HORIZON)
     }
 
-    /// These attributes with the timestamp type `who`.
+    /// These attributes with the timestamp type `time_type`.
     #[must_use]
-    pub fn with_timestamp_type(self, who: TimestampType) -> Self {
-        self.with(APPEND_TIME, who == TimestampType::LogAppendTime)
+    pub fn with_timestamp_type(self, time_type: TimestampType) -> Self {
+        self.with(APPEND_TIME, time_type == TimestampType::LogAppendTime)
     }
 
     /// These attributes with the transactional bit set or cleared.
@@ -418,10 +418,10 @@ pub fn patch_leader_epoch(batch: &mut [u8], epoch: LeaderEpoch) {
 ///
 /// # Panics
 /// When `batch` is shorter than a header.
-pub fn patch_timestamps(batch: &mut [u8], who: TimestampType, max_timestamp: i64) {
+pub fn patch_timestamps(batch: &mut [u8], time_type: TimestampType, max_timestamp: i64) {
     let payload = &batch[HEADER_BYTES..];
     let sum = PayloadSum::new(crc32c(payload), payload.len());
-    stamp(header_mut(batch), who, max_timestamp, sum);
+    stamp(header_mut(batch), time_type, max_timestamp, sum);
 }
 
 /// Computes and sets the checksum of the batch in `batch`.
@@ -463,12 +463,12 @@ impl PayloadSum {
 /// Like [`patch_timestamps`], for a header that is separate from its payload.
 pub(crate) fn stamp(
     header: &mut [u8; HEADER_BYTES],
-    who: TimestampType,
+    time_type: TimestampType,
     max_timestamp: i64,
     payload: PayloadSum,
 ) {
     let attributes = Attributes(i16::from_be_bytes(at(header, ATTRIBUTES)));
-    put(header, ATTRIBUTES, attributes.with_timestamp_type(who).0.to_be_bytes());
+    put(header, ATTRIBUTES, attributes.with_timestamp_type(time_type).0.to_be_bytes());
     put(header, MAX_TIMESTAMP, max_timestamp.to_be_bytes());
     let crc = payload.behind(header);
     put(header, CRC, crc.to_be_bytes());

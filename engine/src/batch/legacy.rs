@@ -80,8 +80,8 @@ fn old_header(bytes: &[u8]) -> Option<BatchHeader> {
 fn attributes(magic: u8, attributes: u8) -> Attributes {
     let of_codec = Attributes(i16::from(attributes & CODEC));
     let appended = magic == 1 && attributes & APPEND_TIME != 0;
-    let who = if appended { TimestampType::LogAppendTime } else { TimestampType::CreateTime };
-    of_codec.with_timestamp_type(who)
+    let time_type = if appended { TimestampType::LogAppendTime } else { TimestampType::CreateTime };
+    of_codec.with_timestamp_type(time_type)
 }
 
 /// Computes the checksum of a stored batch incrementally.
@@ -223,7 +223,7 @@ fn convert(
     let mut messages = match codec {
         Codec::None => vec![outer],
         _ => {
-            let value = mended_lz4(batch[MAGIC], codec, outer.value.ok_or_else(broken)?);
+            let value = repaired_lz4(batch[MAGIC], codec, outer.value.ok_or_else(broken)?);
             codecs.decompress(codec, &value, limit, &mut opened)?;
             inner_messages(&opened).ok_or_else(broken)?
         }
@@ -289,19 +289,19 @@ fn write_batch(
 
 /// Repairs the LZ4 frame of a format 0 message. Kafka's clients included the frame's magic number
 /// in the descriptor checksum, which no other decoder accepts. Other values are returned unchanged.
-fn mended_lz4(magic: u8, codec: Codec, value: &[u8]) -> Cow<'_, [u8]> {
+fn repaired_lz4(magic: u8, codec: Codec, value: &[u8]) -> Cow<'_, [u8]> {
     let Some(&flags) = value.get(LZ4_FLAGS).filter(|_| magic == 0 && codec == Codec::Lz4) else {
         return Cow::Borrowed(value);
     };
     let sized = if flags & LZ4_HAS_SIZE != 0 { 8 } else { 0 };
     let end = LZ4_FLAGS + 2 + sized;
-    let mut mended = value.to_vec();
-    if let Some((descriptor, [sum, ..])) = mended.split_at_mut_checked(end) {
+    let mut repaired = value.to_vec();
+    if let Some((descriptor, [sum, ..])) = repaired.split_at_mut_checked(end) {
         let mut hasher = XxHash32::with_seed(0);
         hasher.write(&descriptor[LZ4_FLAGS..]);
         *sum = (hasher.finish() >> 8) as u8;
     }
-    Cow::Owned(mended)
+    Cow::Owned(repaired)
 }
 
 /// Reads a length-prefixed byte array from `fields`. The inner `None` means null.

@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn keeps_no_more_than_told() {
+    fn keeps_no_more_than_its_limit() {
         let pool = FramePool::new(4096);
         let (a, b) = (pool.take(1), pool.take(1));
         drop(a);

@@ -207,7 +207,7 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "not part of this slice")]
-    fn foreign_bytes_are_refused() {
+    fn foreign_bytes_are_rejected() {
         let other = [0u8; 4];
         let _ = Slice::from_vec(vec![1, 2, 3, 4]).subslice_of(&other);
     }

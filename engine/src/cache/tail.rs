@@ -57,9 +57,9 @@ impl TailBudget {
     /// Evicts written chunks, oldest first, until usage is within the budget or only unwritten
     /// chunks are left.
     fn make_room(&self) {
-        let mut looks = self.order.borrow().len();
-        while self.bytes.get() > self.bytes_max && looks > 0 {
-            looks -= 1;
+        let mut checks_left = self.order.borrow().len();
+        while self.bytes.get() > self.bytes_max && checks_left > 0 {
+            checks_left -= 1;
             let Some(first) = self.order.borrow_mut().pop_front() else { return };
             let Some(tail) = first.upgrade() else { continue };
             if !tail.evict_first() {

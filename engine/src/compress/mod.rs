@@ -186,11 +186,11 @@ impl Codecs {
             Codec::Lz4 => read_bounded(lz4_flex::frame::FrameDecoder::new(payload), limit, out),
             Codec::Zstd => self.zstd.decompress(payload, limit, out),
         };
-        outcome.map_err(|refusal| {
+        outcome.map_err(|failure| {
             out.clear();
-            match refusal {
-                Refusal::TooLarge => DecompressError::TooLarge { codec, limit },
-                Refusal::Broken(reason) => DecompressError::Broken { codec, reason },
+            match failure {
+                CodecError::TooLarge => DecompressError::TooLarge { codec, limit },
+                CodecError::Broken(reason) => DecompressError::Broken { codec, reason },
             }
         })
     }
@@ -221,30 +221,30 @@ impl fmt::Debug for Codecs {
 
 /// The error of a single codec. The caller adds the codec and the limit.
 #[derive(Debug)]
-enum Refusal {
+enum CodecError {
     TooLarge,
     Broken(io::Error),
 }
 
-impl From<io::Error> for Refusal {
+impl From<io::Error> for CodecError {
     fn from(error: io::Error) -> Self {
         Self::Broken(error)
     }
 }
 
-fn broken(reason: &'static str) -> Refusal {
-    Refusal::Broken(io::Error::new(io::ErrorKind::InvalidData, reason))
+fn broken(reason: &'static str) -> CodecError {
+    CodecError::Broken(io::Error::new(io::ErrorKind::InvalidData, reason))
 }
 
 /// Reads `source` to its end into `out`, which doubles in size up to `limit`. Fails if `source`
 /// yields more than that.
-fn read_bounded(mut source: impl Read, limit: usize, out: &mut Vec<u8>) -> Result<(), Refusal> {
+fn read_bounded(mut source: impl Read, limit: usize, out: &mut Vec<u8>) -> Result<(), CodecError> {
     let mut filled = 0;
     loop {
         if filled == out.len() {
             if filled == limit {
                 let more = source.read(&mut [0])?;
-                return if more == 0 { Ok(()) } else { Err(Refusal::TooLarge) };
+                return if more == 0 { Ok(()) } else { Err(CodecError::TooLarge) };
             }
             let grown = (filled * 2).max(FIRST_STEP_BYTES).min(limit);
             out.reserve_exact(grown - filled);

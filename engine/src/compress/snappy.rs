@@ -5,9 +5,13 @@
 //! concatenated. snappy-java reads raw payloads too, so both shapes are understood everywhere;
 //! we write the framed one, as Kafka's broker does.
 
-use super::{Refusal, broken};
+use super::{CodecError, broken};
 
-pub(super) fn decompress(payload: &[u8], limit: usize, out: &mut Vec<u8>) -> Result<(), Refusal> {
+pub(super) fn decompress(
+    payload: &[u8],
+    limit: usize,
+    out: &mut Vec<u8>,
+) -> Result<(), CodecError> {
     let mut decoder = snap::raw::Decoder::new();
     if !payload.starts_with(MAGIC) {
         return block(&mut decoder, payload, limit, out);
@@ -50,12 +54,12 @@ fn block(
     raw: &[u8],
     limit: usize,
     out: &mut Vec<u8>,
-) -> Result<(), Refusal> {
+) -> Result<(), CodecError> {
     let invalid =
-        |error| Refusal::Broken(std::io::Error::new(std::io::ErrorKind::InvalidData, error));
+        |error| CodecError::Broken(std::io::Error::new(std::io::ErrorKind::InvalidData, error));
     let plain_len = snap::raw::decompress_len(raw).map_err(invalid)?;
     if plain_len > limit - out.len() {
-        return Err(Refusal::TooLarge);
+        return Err(CodecError::TooLarge);
     }
     // Reject an impossible length before allocating memory for it.
     if plain_len / EXPANSION_MAX > raw.len() {
@@ -69,7 +73,7 @@ fn block(
 }
 
 /// Checks a stream header and returns what follows it.
-fn header(stream: &[u8]) -> Result<&[u8], Refusal> {
+fn header(stream: &[u8]) -> Result<&[u8], CodecError> {
     let (header, rest) =
         stream.split_first_chunk::<16>().ok_or_else(|| broken("truncated inside the header"))?;
     let (_, compatible) = header.split_last_chunk::<4>().expect("16 bytes have a last 4");

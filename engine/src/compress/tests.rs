@@ -55,10 +55,10 @@ fn every_codec_round_trips_at_every_size_and_exactly_at_the_limit() {
             let packed = pack(Compression::new(codec), &payload);
             assert_eq!(open(codec, &packed, len).expect("opens"), payload, "{codec} {len}");
             if len > 0 {
-                let refused = open(codec, &packed, len - 1);
+                let rejected = open(codec, &packed, len - 1);
                 assert!(
-                    matches!(refused, Err(DecompressError::TooLarge { codec: c, limit }) if c == codec && limit == len - 1),
-                    "{codec} {len}: {refused:?}"
+                    matches!(rejected, Err(DecompressError::TooLarge { codec: c, limit }) if c == codec && limit == len - 1),
+                    "{codec} {len}: {rejected:?}"
                 );
             }
         }
@@ -72,9 +72,9 @@ fn a_bomb_costs_no_more_than_the_limit() {
     for codec in [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
         let bomb = pack(Compression::new(codec), &plain);
         let mut out = Vec::new();
-        let refused = Codecs::default().decompress(codec, &bomb, limit, &mut out);
-        let refused = refused.expect_err("too large").to_string();
-        assert_eq!(refused, format!("{codec} payload decompresses to more than {limit} bytes"));
+        let rejected = Codecs::default().decompress(codec, &bomb, limit, &mut out);
+        let rejected = rejected.expect_err("too large").to_string();
+        assert_eq!(rejected, format!("{codec} payload decompresses to more than {limit} bytes"));
         assert!(out.is_empty() && out.capacity() <= limit, "{codec}: {}", out.capacity());
     }
 }
@@ -126,8 +126,8 @@ fn a_snappy_length_without_bytes_behind_it_takes_no_memory() {
     let mut out = Vec::new();
     // The Snappy header declares 256 MiB, but only one literal byte follows.
     let lie = [0x80, 0x80, 0x80, 0x80, 0x01, 0x00, b'x'];
-    let refused = Codecs::default().decompress(Codec::Snappy, &lie, 1 << 30, &mut out);
-    assert!(matches!(refused, Err(DecompressError::Broken { .. })));
+    let rejected = Codecs::default().decompress(Codec::Snappy, &lie, 1 << 30, &mut out);
+    assert!(matches!(rejected, Err(DecompressError::Broken { .. })));
     assert_eq!(out.capacity(), 0);
 }
 

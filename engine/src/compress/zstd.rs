@@ -4,7 +4,7 @@
 use zstd::zstd_safe::zstd_sys::ZSTD_ErrorCode;
 use zstd::zstd_safe::{self, CCtx, DCtx, ErrorCode};
 
-use super::{FIRST_STEP_BYTES, Refusal};
+use super::{CodecError, FIRST_STEP_BYTES};
 
 /// The zstd contexts, created at first use and kept: 160 KiB to decompress, about 1 MiB to compress
 /// at level 3.
@@ -20,15 +20,15 @@ impl Contexts {
         payload: &[u8],
         limit: usize,
         out: &mut Vec<u8>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), CodecError> {
         let decoder = self.decoder.get_or_insert_with(DCtx::create);
         // Streaming writers, such as Kafka's, omit the size. Then guess it, and quadruple the guess
         // while it is too small: all tries together decode at most 4/3 of the limit.
-        let said = zstd_safe::get_frame_content_size(payload).ok().flatten();
-        let mut capacity = match said.map(usize::try_from) {
-            Some(Ok(said)) if said > limit => return Err(Refusal::TooLarge),
+        let declared = zstd_safe::get_frame_content_size(payload).ok().flatten();
+        let mut capacity = match declared.map(usize::try_from) {
+            Some(Ok(declared)) if declared > limit => return Err(CodecError::TooLarge),
             // A false size in the header must not allocate memory that the frame cannot fill.
-            Some(Ok(said)) => said.min(payload.len().saturating_mul(GUESS_MAX)),
+            Some(Ok(declared)) => declared.min(payload.len().saturating_mul(GUESS_MAX)),
             _ => payload.len().saturating_mul(GUESS),
         };
         loop {
@@ -36,13 +36,13 @@ impl Contexts {
             out.clear();
             out.reserve_exact(capacity);
             match decoder.decompress(out, payload) {
-                Ok(len) if len > limit => return Err(Refusal::TooLarge),
+                Ok(len) if len > limit => return Err(CodecError::TooLarge),
                 Ok(_) => return Ok(()),
                 Err(code) if !is_too_small(code) => {
                     let reason = zstd_safe::get_error_name(code);
-                    return Err(Refusal::Broken(std::io::Error::other(reason)));
+                    return Err(CodecError::Broken(std::io::Error::other(reason)));
                 }
-                Err(_) if out.capacity() >= limit => return Err(Refusal::TooLarge),
+                Err(_) if out.capacity() >= limit => return Err(CodecError::TooLarge),
                 Err(_) => capacity = out.capacity().saturating_mul(4),
             }
         }

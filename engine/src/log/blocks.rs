@@ -184,7 +184,7 @@ impl Segment {
             return Ok(());
         };
         if let Some(position) = sidecar.first_bad(start, bytes) {
-            return Err(self.damaged(position, "a block's checksum does not hold"));
+            return Err(self.damaged(position, "a block's checksum does not match"));
         }
         if end == self.size() && sidecar.covered() > end && !self.health.is_examined() {
             return Err(self.damaged(end, "the file is cut short"));

@@ -57,7 +57,7 @@ impl Log {
     /// Takes the append lock and `side_files_lock`. It tries not to block appends while it waits for the
     /// second lock, which is held for a long time after a roll.
     async fn lock_appends_and_side_files(&self) -> (FifoGuard<'_>, FifoGuard<'_>) {
-        for _ in 0..FREE_LOOKS {
+        for _ in 0..NONBLOCKING_ATTEMPTS {
             drop(self.side_files_lock.lock().await);
             let appends = self.append_lock.lock().await;
             if let Some(files) = self.side_files_lock.try_lock() {
@@ -245,4 +245,4 @@ impl LastBatch {
 }
 
 /// How many times a checkpoint tries to take both locks without making appends wait.
-const FREE_LOOKS: usize = 8;
+const NONBLOCKING_ATTEMPTS: usize = 8;

@@ -56,20 +56,20 @@ impl EpochCache {
         after.checked_sub(1).map(|at| self.entries[at].0)
     }
 
-    /// The end of epoch `asked` in a log that ends at `log_end`. `None` if the epoch is negative or
+    /// The end of epoch `requested` in a log that ends at `log_end`. `None` if the epoch is negative or
     /// newer than the latest.
-    pub(crate) fn end_of(&self, asked: i32, log_end: i64) -> Option<EpochEnd> {
+    pub(crate) fn end_of(&self, requested: i32, log_end: i64) -> Option<EpochEnd> {
         let latest = self.latest()?;
-        if asked < 0 || asked > latest {
+        if requested < 0 || requested > latest {
             return None;
         }
-        if asked == latest {
+        if requested == latest {
             return Some(EpochEnd { epoch: LeaderEpoch(latest), end: Offset(log_end) });
         }
-        let after = self.entries.partition_point(|&(epoch, _)| epoch <= asked);
+        let after = self.entries.partition_point(|&(epoch, _)| epoch <= requested);
         let end = self.entries[after].1;
         // For an epoch before the first known one, return the start of that first epoch.
-        let epoch = after.checked_sub(1).map_or(asked, |at| self.entries[at].0);
+        let epoch = after.checked_sub(1).map_or(requested, |at| self.entries[at].0);
         Some(EpochEnd { epoch: LeaderEpoch(epoch), end: Offset(end) })
     }
 
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn ends_as_kafka_answers_them() {
+    fn epoch_end_offsets_match_kafka() {
         let cache = EpochCache::from_entries([(2, 10), (4, 30), (7, 50)]);
         assert_eq!(cache.end_of(7, 80), end(7, 80));
         assert_eq!(cache.end_of(8, 80), None);

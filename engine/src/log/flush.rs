@@ -122,7 +122,7 @@ enum Through {
     Closed,
     Open(File),
     /// Opening the file with `O_DSYNC` failed, and is not retried.
-    Refused,
+    Unavailable,
 }
 
 impl Through {
@@ -135,7 +135,7 @@ impl Through {
             Ok(file) => Self::Open(file),
             Err(error) => {
                 tracing::debug!(log = &*appender.log, %error, "failed to open the segment with O_DSYNC, will use separate writes and syncs");
-                Self::Refused
+                Self::Unavailable
             }
         };
     }

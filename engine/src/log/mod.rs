@@ -249,8 +249,8 @@ impl Log {
         appender.failure().unwrap_or(error)
     }
 
-    pub(crate) fn epochs<T>(&self, look: impl FnOnce(&EpochCache) -> T) -> T {
-        look(&self.state.borrow().epochs)
+    pub(crate) fn epochs<T>(&self, read: impl FnOnce(&EpochCache) -> T) -> T {
+        read(&self.state.borrow().epochs)
     }
 
     /// Records that leader epoch `epoch` starts at offset `start`.
@@ -267,8 +267,8 @@ impl Log {
         }
     }
 
-    pub(crate) fn producers<T>(&self, look: impl FnOnce(&ProducerStates) -> T) -> T {
-        look(&self.state.borrow().producers)
+    pub(crate) fn producers<T>(&self, read: impl FnOnce(&ProducerStates) -> T) -> T {
+        read(&self.state.borrow().producers)
     }
 
     pub(crate) fn producers_mut<T>(&self, change: impl FnOnce(&mut ProducerStates) -> T) -> T {

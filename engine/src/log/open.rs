@@ -92,13 +92,13 @@ impl Log {
     /// # Errors
     /// As [`Log::open`].
     pub(crate) async fn inspect(rt: &Rt, path: &Path, topic_id: TopicId) -> Result<(), OpenError> {
-        if let Some(found) = look(rt, path).await?
+        if let Some(found) = list_files(rt, path).await?
             && let Some(bytes) = found.file(METADATA_FILE)
             && (!is_unused(&found) || parse_metadata(bytes).is_ok())
         {
             check_metadata(path, bytes, topic_id)?;
         }
-        refuse_interrupted(rt, path).await
+        fail_if_compaction_files(rt, path).await
     }
 
     /// Opens the log at `spec.path`, creating it if nothing is there.
@@ -120,7 +120,7 @@ impl Log {
             path: spec.path.clone(),
         };
         let site = Site::new(cx, site);
-        let (mut files, fresh) = look_or_make(cx, spec).await?;
+        let (mut files, fresh) = list_or_create(cx, spec).await?;
         let marks = Marks::decode(files.file(marks::FILE));
         create_lost_segments(&site, spec, &mut files)
             .await?
@@ -128,11 +128,10 @@ impl Log {
             .for_each(|base| marks.insert(base));
         let listing = Listing::of(files);
         if listing.segments.is_empty() {
-            refuse_if_known(spec)?;
+            fail_if_checkpointed(spec)?;
         }
         let mut recovery = Recovery::new(&site, spec);
-        // An interrupted creation leaves an empty log. The checkpointed offsets may then belong to an older
-        // log of the same name.
+        // An interrupted creation leaves an empty log, so checkpointed offsets may be an older log's.
         let untouched = listing.segments.iter().all(|(&base, &bytes)| base == 0 && bytes == 0);
         if fresh || untouched {
             recovery.forget_hints();
@@ -274,9 +273,9 @@ async fn learn_start(site: &Site, active: &Rc<Segment>) -> Result<(), OpenError>
 }
 
 /// Lists the log's directory, creating it if it is missing. Also returns whether it was created.
-async fn look_or_make(cx: &EngineCx, spec: &LogSpec) -> Result<(DirFiles, bool), OpenError> {
-    let Some(mut found) = look(&cx.rt, &spec.path).await? else {
-        refuse_if_known(spec)?;
+async fn list_or_create(cx: &EngineCx, spec: &LogSpec) -> Result<(DirFiles, bool), OpenError> {
+    let Some(mut found) = list_files(&cx.rt, &spec.path).await? else {
+        fail_if_checkpointed(spec)?;
         return Ok((make(cx, spec).await?, true));
     };
     let is_unused = is_unused(&found);
@@ -293,14 +292,14 @@ async fn look_or_make(cx: &EngineCx, spec: &LogSpec) -> Result<(DirFiles, bool),
         }
         found => {
             if found.is_some() {
-                refuse_if_known(spec)?;
+                fail_if_checkpointed(spec)?;
             }
             write_metadata(cx, spec).await?;
         }
     }
     if found.entries.iter().any(|entry| Stage::parse(&entry.name.to_string_lossy()).is_some()) {
         finish_swaps(cx, &spec.path).await?;
-        found = look(&cx.rt, &spec.path).await?.unwrap_or_default();
+        found = list_files(&cx.rt, &spec.path).await?.unwrap_or_default();
     }
     Ok((found, false))
 }
@@ -312,7 +311,7 @@ fn is_unused(found: &DirFiles) -> bool {
 }
 
 /// Lists a partition's directory. `None` if it does not exist.
-async fn look(rt: &Rt, path: &Path) -> Result<Option<DirFiles>, LogError> {
+async fn list_files(rt: &Rt, path: &Path) -> Result<Option<DirFiles>, LogError> {
     match rt.look_into(path, &[METADATA_FILE, EPOCHS_FILE, marks::FILE], EPOCHS_MAX).await {
         Ok(found) => Ok(Some(found)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -352,7 +351,7 @@ fn metadata_text(spec: &LogSpec) -> Vec<u8> {
 
 /// Fails if a checkpoint lists this log. Such a log has existed, because a log is checkpointed before its
 /// creation is reported, and so it must not be recreated empty.
-fn refuse_if_known(spec: &LogSpec) -> Result<(), OpenError> {
+fn fail_if_checkpointed(spec: &LogSpec) -> Result<(), OpenError> {
     let known = spec.entries.iter().map(|entry| entry.offset).max();
     known
         .map_or(Ok(()), |end| Err(OpenError::Missing { path: spec.path.clone(), end: Offset(end) }))
@@ -415,7 +414,7 @@ pub(super) async fn try_topic_id(rt: &Rt, dir: &Path) -> Result<Option<TopicId>,
 }
 
 /// Fails if a log that is never compacted has files left by a compaction.
-async fn refuse_interrupted(rt: &Rt, path: &Path) -> Result<(), OpenError> {
+async fn fail_if_compaction_files(rt: &Rt, path: &Path) -> Result<(), OpenError> {
     let entries = match rt.list_dir(path).await {
         Ok(entries) => entries,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),

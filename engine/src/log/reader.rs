@@ -66,12 +66,12 @@ pub(crate) struct Bytes {
 impl Log {
     /// Reads batches from one segment, going to the disk if necessary.
     pub(crate) async fn read(self: &Rc<Self>, range: ReadRange) -> Result<Bytes, LogError> {
-        self.retry_lookup(|log, windows| log.look_for(range, windows)).await
+        self.retry_lookup(|log, windows| log.read_cached(range, windows)).await
     }
 
     /// Like `read`, but returns `None` unless everything is in memory.
     pub(crate) fn read_now(&self, range: ReadRange) -> Option<Result<Bytes, LogError>> {
-        match self.look_for(range, &Windows::new()) {
+        match self.read_cached(range, &Windows::new()) {
             Ok(read) => Some(Ok(read)),
             Err(Missing::Bad(error)) => Some(Err(error)),
             Err(Missing::Windows(..) | Missing::Index(_)) => None,
@@ -112,14 +112,14 @@ impl Log {
         }
     }
 
-    /// Repeats the lookup `look`, loading whatever it reports as missing, until it succeeds.
+    /// Repeats the lookup `lookup`, loading whatever it reports as missing, until it succeeds.
     pub(crate) async fn retry_lookup<T>(
         self: &Rc<Self>,
-        look: impl Fn(&Self, &Windows) -> Result<T, Missing>,
+        lookup: impl Fn(&Self, &Windows) -> Result<T, Missing>,
     ) -> Result<T, LogError> {
         let mut windows = Windows::new();
         loop {
-            match look(self, &windows) {
+            match lookup(self, &windows) {
                 Ok(found) => return Ok(found),
                 Err(Missing::Bad(error)) => return Err(error),
                 Err(Missing::Index(segment)) => self.load_indexes(&segment).await?,
@@ -159,7 +159,7 @@ impl Log {
         }
     }
 
-    fn look_for(&self, range: ReadRange, windows: &Windows) -> Result<Bytes, Missing> {
+    fn read_cached(&self, range: ReadRange, windows: &Windows) -> Result<Bytes, Missing> {
         let Some(first) = self.look_up(range.from, windows)? else { return Ok(Bytes::default()) };
         if first.header.base_offset.0 >= range.below {
             return Ok(Bytes::default());
@@ -168,12 +168,12 @@ impl Log {
         let hole = segment.health.needs_care().then(|| segment.hole_after(first.position));
         let (data_end, below) = match hole.flatten() {
             Some((position, offset)) if offset <= range.below => (position, offset),
-            _ => (self.look_end(segment, range.below, windows)?, range.below),
+            _ => (self.find_end(segment, range.below, windows)?, range.below),
         };
         let limit = data_end.min(first.position.saturating_add(range.max_bytes));
         let first_end = first.position + first.header.size() as u64;
         let end =
-            if limit == data_end { data_end } else { self.look_boundary(&first, limit, windows)? };
+            if limit == data_end { data_end } else { self.find_boundary(&first, limit, windows)? };
         let end = if end < first_end && range.at_least_one { first_end } else { end };
         let until = match end == data_end {
             true => self.segments.next_base(segment).unwrap_or(below).min(below),
@@ -285,7 +285,7 @@ impl Log {
     }
 
     /// Where the data of `segment` that lies below `offset` ends.
-    fn look_end(
+    fn find_end(
         &self,
         segment: &Rc<Segment>,
         offset: i64,
@@ -308,7 +308,7 @@ impl Log {
     }
 
     /// The last batch boundary at or before `limit`, searching from `first`.
-    fn look_boundary(
+    fn find_boundary(
         &self,
         first: &BatchPosition,
         limit: u64,
@@ -443,8 +443,8 @@ impl Log {
     fn floor(
         &self,
         segment: &Rc<Segment>,
-        look: impl FnOnce(&super::segment::Indexes) -> u64,
+        lookup: impl FnOnce(&super::segment::Indexes) -> u64,
     ) -> Result<u64, Missing> {
-        segment.with_indexes(look).ok_or_else(|| Missing::Index(Rc::clone(segment)))
+        segment.with_indexes(lookup).ok_or_else(|| Missing::Index(Rc::clone(segment)))
     }
 }

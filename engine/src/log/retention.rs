@@ -176,7 +176,7 @@ impl Log {
         dir.delete_later(vec![to], Duration::from_millis(delay));
         // A reassignment may bring the partition back, and a start must not replay old bytes into the new log.
         if let Err(error) = self.appender().leave_journal().await {
-            tracing::warn!(path = %from.display(), %error, "failed to void the commit journal's entries for a deleted partition");
+            tracing::warn!(path = %from.display(), %error, "failed to cancel the commit journal's entries for a deleted partition");
         }
         Ok(())
     }

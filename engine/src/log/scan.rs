@@ -38,7 +38,7 @@ pub(crate) enum End {
     #[error(transparent)]
     Bad(BatchError),
     /// The batch's checksum does not match.
-    #[error("checksum does not hold")]
+    #[error("checksum does not match")]
     Checksum,
 }
 

@@ -302,7 +302,7 @@ impl Segment {
     /// Waits for a rename in progress.
     async fn has_moved(&self, cx: &EngineCx, kind: FileKind, path: &Path) -> bool {
         while self.place.moving.get() {
-            cx.rt.sleep(RENAME_LOOK).await;
+            cx.rt.sleep(RENAME_POLL_INTERVAL).await;
         }
         self.path(kind) != path
     }
@@ -415,9 +415,9 @@ impl Segment {
         self.saved.set((offsets.min(left.0), times.min(left.1)));
     }
 
-    /// Runs `look` over the indexes, if they are in memory.
-    pub(crate) fn with_indexes<T>(&self, look: impl FnOnce(&Indexes) -> T) -> Option<T> {
-        self.indexes.borrow().as_ref().map(look)
+    /// Runs `read` over the indexes, if they are in memory.
+    pub(crate) fn with_indexes<T>(&self, read: impl FnOnce(&Indexes) -> T) -> Option<T> {
+        self.indexes.borrow().as_ref().map(read)
     }
 
     pub(crate) fn with_indexes_mut<T>(&self, change: impl FnOnce(&mut Indexes) -> T) -> T {
@@ -625,7 +625,7 @@ pub(crate) async fn read_index_file(
 const OPEN_ATTEMPTS: u32 = 10;
 const OPEN_PAUSE: Duration = Duration::from_millis(2);
 /// How often a reader polls for a directory rename to finish.
-const RENAME_LOOK: Duration = Duration::from_millis(1);
+const RENAME_POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// The number of sequential readers that are tracked per segment.
 const READERS: usize = 4;
 /// The maximum size of an index file. Kafka preallocates it to `segment.index.bytes`, which is an i32.

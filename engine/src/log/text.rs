@@ -75,15 +75,15 @@ mod tests {
     }
 
     #[test]
-    fn damage_is_told() {
+    fn damage_is_reported() {
         for (text, wrong) in [
             ("\n", "without a version"),
             ("1\n0\n", "newer release"),
             ("0\n", "without a count"),
             ("0\n2\na 0 1\n", "1 entries although it says 2"),
         ] {
-            let told = decode(text.as_bytes()).expect_err(text);
-            assert!(told.contains(wrong), "{told}");
+            let message = decode(text.as_bytes()).expect_err(text);
+            assert!(message.contains(wrong), "{message}");
         }
         assert!(pair::<i32, i64>("1 2 3").is_err());
         assert!(pair::<i32, i64>("1 x").is_err());

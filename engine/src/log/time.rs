@@ -36,7 +36,7 @@ impl Log {
             let mut position = from.unwrap_or(0);
             while position < segment.size() {
                 let found = self.retry_lookup(|log, windows| {
-                    log.look_newer(&segment, position, at_ms, log_start..below, windows)
+                    log.find_newer(&segment, position, at_ms, log_start..below, windows)
                 });
                 let Some(place) = found.await? else { break };
                 let batch = self.whole_batch(&place).await?;
@@ -71,7 +71,7 @@ impl Log {
         let position = from.unwrap_or(0);
         let place = self
             .retry_lookup(|log, windows| {
-                log.look_newer(&segment, position, at_ms, log_start..below, windows)
+                log.find_newer(&segment, position, at_ms, log_start..below, windows)
             })
             .await?;
         let Some(place) = place else { return Ok(None) };
@@ -98,7 +98,7 @@ impl Log {
         if segment.newest().offset < below {
             return Ok(newest);
         }
-        self.retry_lookup(|log, windows| log.look_newest(segment, below, windows)).await
+        self.retry_lookup(|log, windows| log.find_newest(segment, below, windows)).await
     }
 
     /// The largest timestamp of a segment's records.
@@ -124,7 +124,7 @@ impl Log {
             let from = segment.with_indexes(|indexes| u64::from(indexes.offsets.floor(relative)));
             let from = from.ok_or_else(|| Missing::Index(Rc::clone(segment)))?;
             let after_ms = newest.timestamp_ms.saturating_add(1);
-            log.look_newer(segment, from, after_ms, 0..i64::MAX, windows)
+            log.find_newer(segment, from, after_ms, 0..i64::MAX, windows)
         });
         match newer.await {
             Ok(None) => segment.health.confirmed_ms.set(newest.timestamp_ms),
@@ -136,7 +136,7 @@ impl Log {
 
     /// The largest timestamp below offset `below`, from the index and the few batches after its
     /// last entry.
-    fn look_newest(
+    fn find_newest(
         &self,
         segment: &Rc<Segment>,
         below: i64,
@@ -162,7 +162,7 @@ impl Log {
 
     /// The first batch at or after position `from` that overlaps `offsets` and has a record at
     /// `at_ms` or later.
-    fn look_newer(
+    fn find_newer(
         &self,
         segment: &Rc<Segment>,
         from: u64,

@@ -38,7 +38,7 @@ impl Log {
             // this one.
             return Err(self.fail("an earlier append did not complete"));
         }
-        if let Some(error) = self.appender().refuses() {
+        if let Some(error) = self.appender().recent_rejection() {
             return Err(error);
         }
         let room = self.make_room(load).await;
@@ -56,7 +56,7 @@ impl Log {
         let appender = self.appender();
         self.check_open().is_ok()
             && appender.uncommitted() == 0
-            && appender.refuses().is_none()
+            && appender.recent_rejection().is_none()
             && self.leftover.borrow().is_none()
             && !self.should_roll(load)
             && appender.reserve_now(load.bytes)

@@ -201,7 +201,7 @@ impl Partition {
             ControlFlow::Continue(plan) => {
                 ControlFlow::Continue(Admitted { epoch, validated, placed, plan })
             }
-            ControlFlow::Break(known) => ControlFlow::Break(self.answer_duplicate(&known, epoch)),
+            ControlFlow::Break(known) => ControlFlow::Break(self.duplicate_result(&known, epoch)),
         })
     }
 
@@ -369,7 +369,7 @@ impl Partition {
         unfinished.done();
     }
 
-    fn answer_duplicate(&self, known: &AppendedBatch, epoch: LeaderEpoch) -> Appended {
+    fn duplicate_result(&self, known: &AppendedBatch, epoch: LeaderEpoch) -> Appended {
         let dated =
             self.log.config().message_timestamp_type == config::TimestampType::LogAppendTime;
         Appended {

@@ -160,7 +160,7 @@ pub(super) async fn keep(partition: &Partition) {
             let name = &*partition.name();
             tracing::warn!(
                 partition = name,
-                "failed to checkpoint the moved partition and delete the note of its move: {error}"
+                "failed to checkpoint the moved partition and delete its moved.odradek file: {error}"
             );
         }
     }

@@ -141,8 +141,8 @@ impl Partition {
         let durable = self.log.durable_end();
         let acknowledged = durable.max(self.acked_unsynced.get());
         let (log_start, high_watermark) = (offsets.log_start.0, offsets.high_watermark.0);
-        let in_order = log_start <= high_watermark && high_watermark <= acknowledged;
-        if in_order && durable <= offsets.log_end.0 || self.log.check_open().is_err() {
+        let is_ordered = log_start <= high_watermark && high_watermark <= acknowledged;
+        if is_ordered && durable <= offsets.log_end.0 || self.log.check_open().is_err() {
             return;
         }
         let reason = format!(

@@ -117,7 +117,7 @@ fn appended(first: i64, last: i64, timestamp: i64) -> Step {
 }
 
 #[test]
-fn sequences_go_on_and_gaps_are_refused() {
+fn sequences_continue_and_gaps_are_rejected() {
     let mut log = Log::new();
     assert_eq!(log.client(send(1, 0, 0, 3)), Ok(Step::Append));
     assert_eq!(log.client(send(1, 0, 3, 2)), Ok(Step::Append));
@@ -135,7 +135,7 @@ fn sequences_go_on_and_gaps_are_refused() {
 }
 
 #[test]
-fn the_last_five_batches_are_answered_again() {
+fn the_last_five_batches_are_recognized_as_duplicates() {
     let mut log = Log::new();
     for i in 0..7 {
         assert_eq!(log.client(send(1, 0, i * 10, 10)), Ok(Step::Append));
@@ -148,8 +148,8 @@ fn the_last_five_batches_are_answered_again() {
     }
     // Batches that are no longer cached, or have other boundaries than the originals.
     for (sequence, count) in [(0, 10), (10, 10), (20, 9), (61, 9), (60, 11)] {
-        let refused = log.client(send(1, 0, sequence, count));
-        assert!(matches!(refused, Err(ProducerError::OutOfOrderSequence { .. })));
+        let rejected = log.client(send(1, 0, sequence, count));
+        assert!(matches!(rejected, Err(ProducerError::OutOfOrderSequence { .. })));
     }
     // Only client batches are checked for duplicates.
     let again = log.bytes(send(1, 0, 60, 10));
@@ -442,7 +442,7 @@ struct Model {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-enum Answer {
+enum Response {
     Append,
     Duplicate(i64),
     Fenced,
@@ -451,7 +451,7 @@ enum Answer {
 }
 
 impl Model {
-    fn data(&mut self, send: Send, end: i64) -> Answer {
+    fn data(&mut self, send: Send, end: i64) -> Response {
         let last = send.sequence.wrapping_add(send.count - 1) & i32::MAX;
         let known = self.epochs.get(&send.id).copied();
         let mine = self.sent.iter().rev().filter(|s| (s.0, Some(s.1)) == (send.id, known));
@@ -459,10 +459,10 @@ impl Model {
         if known == Some(send.epoch)
             && let Some(twin) = mine.iter().find(|s| (s.2, s.3) == (send.sequence, last))
         {
-            return Answer::Duplicate(twin.4);
+            return Response::Duplicate(twin.4);
         }
         if known.is_some_and(|known| send.epoch < known) {
-            return Answer::Fenced;
+            return Response::Fenced;
         }
         let expected = match known {
             None => send.sequence,
@@ -470,22 +470,22 @@ impl Model {
             Some(_) => mine.front().map_or(0, |s| s.3.wrapping_add(1) & i32::MAX),
         };
         if send.sequence != expected {
-            return Answer::OutOfOrder;
+            return Response::OutOfOrder;
         }
         if self.open.contains_key(&send.id) && !send.transactional {
-            return Answer::BadTxn;
+            return Response::BadTxn;
         }
         self.epochs.insert(send.id, send.epoch);
         self.sent.push((send.id, send.epoch, send.sequence, last, end));
         if send.transactional {
             self.open.entry(send.id).or_insert(end);
         }
-        Answer::Append
+        Response::Append
     }
 
-    fn marker(&mut self, id: i64, epoch: i16, commit: bool, end: i64) -> Answer {
+    fn marker(&mut self, id: i64, epoch: i16, commit: bool, end: i64) -> Response {
         if self.epochs.get(&id).is_some_and(|known| epoch < *known) {
-            return Answer::Fenced;
+            return Response::Fenced;
         }
         self.epochs.insert(id, epoch);
         if let Some(first) = self.open.remove(&id)
@@ -493,19 +493,19 @@ impl Model {
         {
             self.aborted.push((id, first, end));
         }
-        Answer::Append
+        Response::Append
     }
 }
 
-fn answer(outcome: Result<Step, ProducerError>) -> Answer {
+fn response(outcome: Result<Step, ProducerError>) -> Response {
     match outcome {
-        Ok(Step::Append) => Answer::Append,
-        Ok(Step::Duplicate(batch)) => Answer::Duplicate(batch.first.0),
-        Err(ProducerError::InvalidProducerEpoch { .. }) => Answer::Fenced,
+        Ok(Step::Append) => Response::Append,
+        Ok(Step::Duplicate(batch)) => Response::Duplicate(batch.first.0),
+        Err(ProducerError::InvalidProducerEpoch { .. }) => Response::Fenced,
         Err(ProducerError::OutOfOrderSequence { .. } | ProducerError::NotFirstOfEpoch { .. }) => {
-            Answer::OutOfOrder
+            Response::OutOfOrder
         }
-        Err(_) => Answer::BadTxn,
+        Err(_) => Response::BadTxn,
     }
 }
 
@@ -533,7 +533,7 @@ fn play(seed: u64) {
         let epoch = epoch.max(0);
         let (got, want) = if dice.below(6) == 0 {
             let commit = dice.below(2) == 0;
-            (answer(log.marker(id, epoch, commit)), model.marker(id, epoch, commit, end))
+            (response(log.marker(id, epoch, commit)), model.marker(id, epoch, commit, end))
         } else {
             let last = model.sent.iter().rev().find(|s| s.0 == id);
             let next = last.map_or(i32::MAX - 9, |s| s.3.wrapping_add(1) & i32::MAX);
@@ -549,7 +549,7 @@ fn play(seed: u64) {
                 _ => send(id, epoch, next, 1 + dice.below(3) as i32),
             };
             let send = Send { transactional: dice.below(3) == 0, ..send };
-            (answer(log.client(send)), model.data(send, end))
+            (response(log.client(send)), model.data(send, end))
         };
         assert_eq!(got, want, "seed {seed} step {step}");
 
@@ -594,7 +594,7 @@ fn restart(log: &Log, dice: &mut Seed, seed: u64) {
 }
 
 #[test]
-fn a_thousand_histories_go_as_the_model_says() {
+fn a_thousand_histories_match_the_model() {
     for seed in 0..1_000 {
         play(seed);
     }

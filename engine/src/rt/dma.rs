@@ -231,11 +231,11 @@ impl DmaPool {
         self.buf(Memory::Once(Rc::new(buffer)), len)
     }
 
-    /// Wraps the result of a read of `asked` bytes without a copy. Once glommio's own pool is used up, such
-    /// memory comes from the heap, and keeping it is cheaper than copying and freeing it.
-    pub(super) fn adopt(&self, read: ReadResult, asked: usize) -> DmaBuf {
+    /// Wraps the result of a read of `requested` bytes without a copy. Once glommio's own pool is used up,
+    /// such memory comes from the heap, and keeping it is cheaper than copying and freeing it.
+    pub(super) fn adopt(&self, read: ReadResult, requested: usize) -> DmaBuf {
         let len = read.len();
-        self.buf(Memory::Read(read, asked), len)
+        self.buf(Memory::Read(read, requested), len)
     }
 
     /// Frees the idle buffers that were not needed since the last call. Returns the bytes freed.
@@ -354,7 +354,7 @@ impl Memory {
         match self {
             Self::Plain(plain) => plain.layout.size(),
             Self::Device(buffer) | Self::Once(buffer) => buffer.len(),
-            Self::Read(_, asked) => *asked,
+            Self::Read(_, requested) => *requested,
         }
     }
 
@@ -463,7 +463,7 @@ mod tests {
     }
 
     #[test]
-    fn trim_frees_what_nobody_needed() {
+    fn trim_frees_unused_buffers() {
         both(1 << 20, |pool| {
             drop((pool.get(4096), pool.get(4096)));
             assert_eq!(pool.trim(), 0, "both were in use since the last trim");
@@ -549,7 +549,7 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "not a positive multiple")]
-    fn refuses_an_unaligned_length() {
+    fn rejects_an_unaligned_length() {
         let _ = DmaPool::new(0).get(100);
     }
 }

@@ -102,7 +102,7 @@ impl Group {
             return Ok(consumer);
         }
         let settings = &cx.settings.consumer;
-        let refusal = if !settings.migration.upgrades() {
+        let obstacle = if !settings.migration.upgrades() {
             Some("online upgrade is disabled")
         } else if !classic.is_consumer() {
             Some("the group does not use the consumer embedded protocol")
@@ -111,7 +111,7 @@ impl Group {
         } else {
             None
         };
-        refusal.map_or(Ok(()), |why| Err(GroupError::NotUpgraded(why)))?;
+        obstacle.map_or(Ok(()), |why| Err(GroupError::NotUpgraded(why)))?;
         consumer.take_in(cx, classic.generation(), classic.migrating_members()?)?;
         Ok(consumer)
     }

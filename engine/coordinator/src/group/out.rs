@@ -118,8 +118,8 @@ impl Out {
         self.outbox.answer(ticket, answer);
     }
 
-    pub(super) fn ask(&mut self, question: Resolve) {
-        self.outbox.ask(question);
+    pub(super) fn ask(&mut self, request: Resolve) {
+        self.outbox.ask(request);
     }
 
     pub(super) fn append(&mut self, records: Vec<Entry>, then: AfterAppend) -> AppendId {

@@ -122,14 +122,14 @@ mod tests {
     }
 
     #[test]
-    fn classes_are_ascii_unless_they_say_otherwise() {
+    fn character_classes_are_ascii_by_default() {
         assert!(matches(r"\w+", "abc_1"));
         assert!(!matches(r"\w", "ä"));
         assert!(matches(r"\pL+", "abc"));
     }
 
     #[test]
-    fn what_is_none_is_refused() {
+    fn invalid_expressions_are_rejected() {
         let long = "a".repeat(TEXT_LEN_MAX + 1);
         let bombs = ["((a{100}){100}){100}", r"(?:\pL{500}){500}", &long];
         for bad in ["(", "a)(?:b", "[", r"(?P<a>x)(?P=a)", "(?=a)", r"\1", "(?x)a #", "*"] {
@@ -141,10 +141,10 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_told() {
-        let told = |text: &str| Pattern::new(text).expect_err("invalid").to_string();
-        assert_eq!(told("a("), "unclosed group");
-        assert_eq!(told(r"\1"), "backreferences are not supported");
+    fn the_error_names_the_problem() {
+        let message = |text: &str| Pattern::new(text).expect_err("invalid").to_string();
+        assert_eq!(message("a("), "unclosed group");
+        assert_eq!(message(r"\1"), "backreferences are not supported");
     }
 
     #[test]

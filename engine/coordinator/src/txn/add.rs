@@ -28,7 +28,7 @@ impl Shard {
         if let Err(error) = self.try_add(now, &[ticket], request) {
             let AddPartitions { id, producer, partitions, protocol } = request;
             let waits = Request::Add { producer, partitions: partitions.clone(), protocol };
-            self.refuse(now, vec![ticket], error, self.wait_deadline(now), (id, waits));
+            self.reject_or_park(now, vec![ticket], error, self.wait_deadline(now), (id, waits));
         }
         self.check_invariants(request.id);
     }
@@ -49,7 +49,7 @@ impl Shard {
         }
         let is_ongoing = metadata.state == TxnState::Ongoing;
         if is_ongoing && metadata.partitions.contain(request.partitions) {
-            self.answer_all(tickets, Ok(Producer::NONE));
+            self.respond_to_all(tickets, Ok(Producer::NONE));
             return Ok(());
         }
         self.memory.admit_growth(request.partitions.bytes()).map_err(|_| TxnError::OutOfMemory)?;

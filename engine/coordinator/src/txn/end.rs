@@ -34,7 +34,7 @@ impl Shard {
         if let Err(error) = self.try_end(now, &[ticket], request) {
             let EndTxn { id, producer, commit, protocol } = request;
             let waits = Request::End { producer, commit, protocol };
-            self.refuse(now, vec![ticket], error, self.wait_deadline(now), (id, waits));
+            self.reject_or_park(now, vec![ticket], error, self.wait_deadline(now), (id, waits));
         }
         self.check_invariants(request.id);
     }
@@ -54,18 +54,18 @@ impl Shard {
             Protocol::V1 => metadata.end_v1(known.changing, request),
             Protocol::V2 => metadata.end_v2(known.changing, request),
         };
-        let told = |producer: Producer| match request.protocol {
+        let response_for = |producer: Producer| match request.protocol {
             Protocol::V1 => Producer::NONE,
             Protocol::V2 => producer,
         };
         match step? {
-            Step::Repeated => self.answer_all(tickets, Ok(told(metadata.producer))),
+            Step::Repeated => self.respond_to_all(tickets, Ok(response_for(metadata.producer))),
             Step::End => {
                 let mut next = metadata.ending(now, request.commit, request.protocol);
                 if request.protocol == Protocol::V2 && metadata.is_exhausted() {
                     next.next_id = Some(self.new_producer_id()?);
                 }
-                let answer = Ok(told(next.producer_after()));
+                let answer = Ok(response_for(next.producer_after()));
                 self.change(now, &id, next, Some((tickets.to_vec(), answer)))?;
             }
         }
@@ -125,15 +125,15 @@ impl Metadata {
     /// Validates EndTxn for transaction version 2, which bumps the epoch for each transaction. A retry
     /// carries the previous epoch; a request of an earlier transaction is fenced.
     fn end_v2(&self, changing: bool, request: EndTxn<'_>) -> Result<Step, TxnError> {
-        let (has, asked) = (self.producer, request.producer);
-        let got_new_id = self.previous_id == asked.id && asked.epoch == EPOCH_MAX && has.epoch == 0;
+        let (has, sent) = (self.producer, request.producer);
+        let got_new_id = self.previous_id == sent.id && sent.epoch == EPOCH_MAX && has.epoch == 0;
         // No client ever gets epoch `i16::MAX`: it is used only to fence a producer or to switch to a new
         // producer id. Transaction version 1 does not bump the epoch at EndTxn, so there a request with the
         // previous epoch comes from a fenced producer.
         let got_next_epoch = self.client_version == Protocol::V2.level()
             && (has.epoch <= EPOCH_MAX || self.next_id.is_some())
-            && has.epoch == asked.epoch.saturating_add(1);
-        let is_current = has.epoch == asked.epoch;
+            && has.epoch == sent.epoch.saturating_add(1);
+        let is_current = has.epoch == sent.epoch;
         let is_known = match self.state {
             TxnState::Empty | TxnState::Ongoing => is_current,
             // The client may already have the next epoch, with no transaction in it yet.
@@ -144,7 +144,7 @@ impl Metadata {
         };
         let repeats = got_next_epoch || got_new_id;
         match (self.state, request.commit) {
-            _ if has.id != asked.id && !got_new_id => Err(TxnError::InvalidProducerIdMapping),
+            _ if has.id != sent.id && !got_new_id => Err(TxnError::InvalidProducerIdMapping),
             _ if !is_known => Err(TxnError::ProducerFenced),
             _ if changing => Err(TxnError::ConcurrentTransactions),
             (state, _) if state.is_ending() && is_current => Err(TxnError::ConcurrentTransactions),

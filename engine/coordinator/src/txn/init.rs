@@ -25,7 +25,7 @@ impl Shard {
         if let Err(error) = self.try_init(now, &[ticket], request) {
             let InitProducerId { id, timeout_ms, current } = request;
             let until = self.wait_deadline(now);
-            self.refuse(
+            self.reject_or_park(
                 now,
                 vec![ticket],
                 error,

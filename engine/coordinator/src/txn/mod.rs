@@ -196,7 +196,7 @@ struct TransactionalId {
 #[derive(Debug)]
 enum Then {
     /// Apply the next state of a transactional id, and respond to the waiting requests.
-    Change { id: Rc<str>, next: Box<Metadata>, told: Option<(Vec<Ticket>, Answer)> },
+    Change { id: Rc<str>, next: Box<Metadata>, responses: Option<(Vec<Ticket>, Answer)> },
     /// Remove these expired transactional ids.
     Forget(Vec<Rc<str>>),
 }
@@ -236,13 +236,13 @@ impl Shard {
     }
 
     /// Appends the next state of a transactional id. Once it is durable it takes effect, and the response in
-    /// `told` is sent.
+    /// `responses` is sent.
     fn change(
         &mut self,
         now: Now,
         id: &Rc<str>,
         next: Metadata,
-        told: Option<(Vec<Ticket>, Answer)>,
+        responses: Option<(Vec<Ticket>, Answer)>,
     ) -> Result<(), TxnError> {
         self.check_change(id, &next)?;
         let max = self.settings.append_bytes_max;
@@ -258,8 +258,10 @@ impl Shard {
         }
         let known = self.ids.entry(Rc::clone(id));
         known.or_insert_with(|| TransactionalId::new(&self.memory, id)).changing = true;
-        self.out
-            .append(vec![record], Then::Change { id: Rc::clone(id), next: Box::new(next), told });
+        self.out.append(
+            vec![record],
+            Then::Change { id: Rc::clone(id), next: Box::new(next), responses },
+        );
         Ok(())
     }
 
@@ -392,14 +394,14 @@ impl Coordinator for Shard {
         match self.out.take(id) {
             None => {}
             Some(Then::Forget(ids)) => self.forgotten(now, ids, outcome.is_ok()),
-            Some(Then::Change { id, next, told }) => {
-                if let Some((tickets, answer)) = told {
+            Some(Then::Change { id, next, responses }) => {
+                if let Some((tickets, answer)) = responses {
                     let max = self.settings.append_bytes_max;
                     let failed = |failure| match failure {
                         AppendFailure::TooLarge => TxnError::TooLarge { bytes: max, max },
                         _ => TxnError::Unwritten,
                     };
-                    self.answer_all(&tickets, outcome.map_err(failed).and(answer));
+                    self.respond_to_all(&tickets, outcome.map_err(failed).and(answer));
                 }
                 match outcome {
                     Ok(()) => self.changed(now, &id, *next),
@@ -418,8 +420,8 @@ impl Coordinator for Shard {
 
     fn unload(&mut self) {
         for then in self.out.take_all() {
-            if let Then::Change { told: Some((tickets, _)), .. } = then {
-                self.answer_all(&tickets, Err(TxnError::NotCoordinator));
+            if let Then::Change { responses: Some((tickets, _)), .. } = then {
+                self.respond_to_all(&tickets, Err(TxnError::NotCoordinator));
             }
         }
         let ids: Vec<_> = self.ids.keys().cloned().collect();

@@ -61,7 +61,7 @@ impl Shard {
 
     /// Responds to a failed request with its error, or parks it if the error is
     /// `ConcurrentTransactions`.
-    pub(super) fn refuse(
+    pub(super) fn reject_or_park(
         &mut self,
         now: Now,
         tickets: Vec<Ticket>,
@@ -72,7 +72,7 @@ impl Shard {
         let is_busy = error == TxnError::ConcurrentTransactions && until > now.at;
         let known = self.ids.get_key_value(id).filter(|_| is_busy);
         let Some(id) = known.map(|(id, _)| Rc::clone(id)) else {
-            return self.answer_all(&tickets, Err(error));
+            return self.respond_to_all(&tickets, Err(error));
         };
         let mut request = request;
         if let Some(waiting) = self.ids.get_mut(&id).and_then(|known| known.waiting.as_mut()) {
@@ -94,7 +94,7 @@ impl Shard {
     }
 
     /// Sends the same response to requests that were merged.
-    pub(super) fn answer_all(&mut self, tickets: &[Ticket], answer: Answer) {
+    pub(super) fn respond_to_all(&mut self, tickets: &[Ticket], answer: Answer) {
         tickets.iter().for_each(|ticket| self.out.answer(*ticket, answer));
     }
 
@@ -102,7 +102,7 @@ impl Shard {
     pub(super) fn reject_waiting(&mut self, id: &Rc<str>, error: TxnError) {
         let waiting = self.ids.get_mut(id).and_then(|known| known.waiting.take());
         if let Some(waiting) = waiting {
-            self.answer_all(&waiting.tickets, Err(error));
+            self.respond_to_all(&waiting.tickets, Err(error));
         }
     }
 
@@ -130,7 +130,7 @@ impl Shard {
             }
         };
         if let Err(error) = tried {
-            self.refuse(now, tickets, error, until, (id, request));
+            self.reject_or_park(now, tickets, error, until, (id, request));
         }
     }
 }

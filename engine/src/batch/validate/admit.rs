@@ -2,7 +2,7 @@
 
 use super::append::AppendBatch;
 use super::error::{
-    InvalidBatch, RECORD_ERRORS_MAX, RecordErrors, RecordRefusal, RefusalReason, ValidateError,
+    InvalidBatch, RECORD_ERRORS_MAX, RecordErrors, RejectedRecord, RejectionReason, ValidateError,
 };
 use super::{Origin, ValidateOptions};
 use crate::batch::builder::{BatchBuilder, BatchOptions, NewRecord};
@@ -49,7 +49,7 @@ pub(super) fn admit(
     } else {
         glance(batch, options)?
     };
-    let (who, max_timestamp) = match options.timestamp_type {
+    let (time_type, max_timestamp) = match options.timestamp_type {
         TimestampType::LogAppendTime => (TimestampType::LogAppendTime, options.now),
         TimestampType::CreateTime => (TimestampType::CreateTime, seen.max_timestamp),
     };
@@ -63,13 +63,13 @@ pub(super) fn admit(
     };
     let Some(mut bytes) = rewritten else {
         let as_is = AppendBatch::as_is(batch, start, trail);
-        return Ok(as_is.dated(who, max_timestamp));
+        return Ok(as_is.dated(time_type, max_timestamp));
     };
     if bytes.len() > options.message_bytes_max {
         let limit = options.message_bytes_max;
         return Err(ValidateError::MessageTooLarge { size: bytes.len(), limit });
     }
-    seal_rewritten(&mut bytes, who, max_timestamp);
+    seal_rewritten(&mut bytes, time_type, max_timestamp);
     Ok(AppendBatch::rewritten(bytes))
 }
 
@@ -183,19 +183,19 @@ fn walk(
 ) -> Result<Seen, ValidateError> {
     let records = Records::new(payload, batch.records_count).map_err(InvalidBatch::from)?;
     let mut seen = Seen { max_timestamp: NO_TIMESTAMP, misplaced: false };
-    let mut refusals = Refusals::default();
+    let mut rejections = Rejections::default();
     for (index, record) in (0..).zip(records) {
         let record = record.map_err(InvalidBatch::from)?;
         let timestamp = record.timestamp(batch);
         if options.compacted && record.key.is_none() {
-            refusals.add(index, RefusalReason::NoKey);
+            rejections.add(index, RejectionReason::NoKey);
         } else if let Some(reason) = misdated(batch, timestamp, options) {
-            refusals.add(index, reason);
+            rejections.add(index, reason);
         }
         seen.misplaced |= record.offset_delta != index;
         seen.max_timestamp = seen.max_timestamp.max(timestamp);
     }
-    refusals.into_result()?;
+    rejections.into_result()?;
     Ok(seen)
 }
 
@@ -203,14 +203,14 @@ fn walk(
 /// timestamp of one of its records.
 fn glance(batch: &BatchView<'_>, options: &ValidateOptions) -> Result<Seen, ValidateError> {
     let max_timestamp = batch.max_timestamp;
-    let mut refusals = Refusals::default();
+    let mut rejections = Rejections::default();
     let first = batch.timestamp_of(0);
     let latest =
         misdated(batch, first, options).or_else(|| misdated(batch, max_timestamp, options));
     if let Some(reason) = latest {
-        refusals.add(0, reason);
+        rejections.add(0, reason);
     }
-    refusals.into_result()?;
+    rejections.into_result()?;
     Ok(Seen { max_timestamp, misplaced: false })
 }
 
@@ -220,34 +220,34 @@ fn misdated(
     batch: &BatchHeader,
     timestamp: i64,
     options: &ValidateOptions,
-) -> Option<RefusalReason> {
+) -> Option<RejectionReason> {
     if options.timestamp_type == TimestampType::CreateTime && timestamp != NO_TIMESTAMP {
         let age = options.now.wrapping_sub(timestamp);
         let outside = age > options.timestamp_before_max_ms
             || age.wrapping_neg() > options.timestamp_after_max_ms;
-        return outside.then(|| RefusalReason::Timestamp {
+        return outside.then(|| RejectionReason::Timestamp {
             timestamp,
             earliest: options.now.wrapping_sub(options.timestamp_before_max_ms),
             latest: options.now.wrapping_add(options.timestamp_after_max_ms),
         });
     }
     let by_broker = batch.attributes.timestamp_type() == TimestampType::LogAppendTime;
-    by_broker.then_some(RefusalReason::AppendTime)
+    by_broker.then_some(RejectionReason::AppendTime)
 }
 
 #[derive(Default)]
-struct Refusals {
+struct Rejections {
     total: usize,
-    listed: Vec<RecordRefusal>,
+    listed: Vec<RejectedRecord>,
     misdated: bool,
 }
 
-impl Refusals {
-    fn add(&mut self, index: i32, reason: RefusalReason) {
+impl Rejections {
+    fn add(&mut self, index: i32, reason: RejectionReason) {
         self.total += 1;
-        self.misdated |= !matches!(reason, RefusalReason::NoKey);
+        self.misdated |= !matches!(reason, RejectionReason::NoKey);
         if self.listed.len() < RECORD_ERRORS_MAX {
-            self.listed.push(RecordRefusal { index, reason });
+            self.listed.push(RejectedRecord { index, reason });
         }
     }
 
@@ -320,10 +320,10 @@ fn renumber(
 }
 
 /// Sets the timestamp type, maximum timestamp and checksum of a rewritten batch.
-fn seal_rewritten(bytes: &mut [u8], who: TimestampType, max_timestamp: i64) {
+fn seal_rewritten(bytes: &mut [u8], time_type: TimestampType, max_timestamp: i64) {
     let header = BatchHeader::decode(bytes).expect("written just now");
     let dated = BatchHeader {
-        attributes: header.attributes.with_timestamp_type(who),
+        attributes: header.attributes.with_timestamp_type(time_type),
         max_timestamp,
         ..header
     };

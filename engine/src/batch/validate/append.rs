@@ -56,11 +56,12 @@ impl AppendBatch {
 
     /// Sets the timestamp type and maximum timestamp. If both are unchanged, the producer's checksum is kept;
     /// otherwise it is recomputed when the batch is stored.
-    pub(super) fn dated(mut self, who: TimestampType, max_timestamp: i64) -> Self {
+    pub(super) fn dated(mut self, time_type: TimestampType, max_timestamp: i64) -> Self {
         let header = &mut self.header;
-        if header.attributes.timestamp_type() != who || header.max_timestamp != max_timestamp {
-            self.restamp = Some((who, max_timestamp));
-            header.attributes = header.attributes.with_timestamp_type(who);
+        if header.attributes.timestamp_type() != time_type || header.max_timestamp != max_timestamp
+        {
+            self.restamp = Some((time_type, max_timestamp));
+            header.attributes = header.attributes.with_timestamp_type(time_type);
             header.max_timestamp = max_timestamp;
         }
         self
@@ -119,12 +120,12 @@ impl AppendBatch {
     ) -> ([u8; HEADER_BYTES], &'a [u8]) {
         let (head, payload) = self.split(source);
         let mut header = *head;
-        if let Some((who, max_timestamp)) = self.restamp {
+        if let Some((time_type, max_timestamp)) = self.restamp {
             let sum = match &self.trail {
                 Some(trail) => PayloadSum::of_trail(trail, payload.len()),
                 None => PayloadSum::new(crc32c(payload), payload.len()),
             };
-            stamp(&mut header, who, max_timestamp, sum);
+            stamp(&mut header, time_type, max_timestamp, sum);
         }
         place(&mut header, placement);
         (header, payload)

@@ -89,11 +89,11 @@ impl ValidateError {
         match self {
             Self::InvalidTimestamp(errors) | Self::InvalidRecord(InvalidBatch::Records(errors)) => {
                 let place = format!(" in topic partition {topic}-{partition}");
-                let told = |refusal: &RecordRefusal| RecordError {
-                    index: refusal.index,
-                    message: refusal.message(&place),
+                let convert = |rejected: &RejectedRecord| RecordError {
+                    index: rejected.index,
+                    message: rejected.message(&place),
                 };
-                errors.listed.iter().map(told).collect()
+                errors.listed.iter().map(convert).collect()
             }
             _ => Vec::new(),
         }
@@ -212,18 +212,18 @@ pub struct RecordErrors {
     /// The number of invalid records.
     pub total: usize,
     /// The first invalid records.
-    pub listed: Vec<RecordRefusal>,
+    pub listed: Vec<RejectedRecord>,
 }
 
 impl RecordErrors {
     /// A message with the first three errors. `place` names the partition, and is appended where
     /// Kafka's texts do so.
     fn summary(&self, place: &str) -> String {
-        let told = |refusal: &RecordRefusal| {
-            let (index, message) = (refusal.index, refusal.message(place));
+        let convert = |rejected: &RejectedRecord| {
+            let (index, message) = (rejected.index, rejected.message(place));
             format!("RecordError(batchIndex={index}, message='{message}')")
         };
-        let listed: Vec<_> = self.listed.iter().take(3).map(told).collect();
+        let listed: Vec<_> = self.listed.iter().take(3).map(convert).collect();
         format!(
             "One or more records have been rejected due to {} record errors in total, and only \
              showing the first three errors at most: [{}]",
@@ -243,24 +243,24 @@ impl std::error::Error for RecordErrors {}
 
 /// One invalid record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RecordRefusal {
+pub struct RejectedRecord {
     /// Position of the record in its batch.
     pub index: i32,
-    pub reason: RefusalReason,
+    pub reason: RejectionReason,
 }
 
-impl RecordRefusal {
+impl RejectedRecord {
     fn message(&self, place: &str) -> String {
         match self.reason {
-            RefusalReason::NoKey => {
+            RejectionReason::NoKey => {
                 format!("Compacted topic cannot accept message without key{place}")
             }
-            RefusalReason::Timestamp { timestamp, earliest, latest } => format!(
+            RejectionReason::Timestamp { timestamp, earliest, latest } => format!(
                 "Timestamp {timestamp} of message with offset {} is out of range. The timestamp \
                  should be within [{earliest}, {latest}]",
                 self.index
             ),
-            RefusalReason::AppendTime => format!(
+            RejectionReason::AppendTime => format!(
                 "Invalid timestamp type in message with offset {}. Producer should not set \
                  timestamp type to LogAppendTime.",
                 self.index
@@ -271,7 +271,7 @@ impl RecordRefusal {
 
 /// Why a record is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RefusalReason {
+pub enum RejectionReason {
     /// INVALID_RECORD: a compacted topic requires a key.
     NoKey,
     /// INVALID_TIMESTAMP: the timestamp is too far from the current time.

@@ -25,7 +25,7 @@ use smallvec::SmallVec;
 
 pub use append::{AppendBatch, Placement};
 pub use error::{
-    InvalidBatch, RECORD_ERRORS_MAX, RecordError, RecordErrors, RecordRefusal, RefusalReason,
+    InvalidBatch, RECORD_ERRORS_MAX, RecordError, RecordErrors, RejectedRecord, RejectionReason,
     ValidateError,
 };
 

@@ -48,8 +48,8 @@ fn stored(bytes: &[u8], options: &ValidateOptions) -> Vec<u8> {
     let view = BatchView::decode(&copied).expect("a batch");
     assert!(view.checksum_holds());
     assert_eq!((view.base_offset, view.leader_epoch), (Offset(100), LeaderEpoch(4)));
-    let told = BatchHeader { crc: view.crc, ..batch.header_at(placement) };
-    assert_eq!(*view.header(), told);
+    let expected = BatchHeader { crc: view.crc, ..batch.header_at(placement) };
+    assert_eq!(*view.header(), expected);
     copied
 }
 
@@ -76,7 +76,7 @@ fn times(bytes: &[u8]) -> Vec<i64> {
 }
 
 #[test]
-fn a_sound_batch_is_stored_as_it_came() {
+fn a_valid_batch_is_stored_unchanged() {
     for codec in Codec::ALL {
         for open_compressed in [false, true] {
             let bytes = batch(codec);
@@ -91,7 +91,7 @@ fn a_sound_batch_is_stored_as_it_came() {
 }
 
 #[test]
-fn damage_is_corruption_whatever_it_looks_like() {
+fn any_damage_is_reported_as_corruption() {
     for codec in Codec::ALL {
         let bytes = batch(codec);
         // Recompression must not hide damage under a new checksum.
@@ -101,10 +101,10 @@ fn damage_is_corruption_whatever_it_looks_like() {
             for at in 17..bytes.len() {
                 let mut damaged = bytes.clone();
                 damaged[at] ^= 0x10;
-                let refused = check(&damaged, &options);
+                let rejected = check(&damaged, &options);
                 assert!(
-                    matches!(refused, Err(ValidateError::CorruptChecksum { .. })),
-                    "{codec} {at}: {refused:?}"
+                    matches!(rejected, Err(ValidateError::CorruptChecksum { .. })),
+                    "{codec} {at}: {rejected:?}"
                 );
             }
         }
@@ -114,20 +114,20 @@ fn damage_is_corruption_whatever_it_looks_like() {
 #[test]
 fn a_request_holds_exactly_one_batch() {
     let one = batch(Codec::None);
-    let refuse = |bytes: &[u8]| check(bytes, &rules()).expect_err("refused");
-    assert!(matches!(refuse(&[]), ValidateError::InvalidRecord(InvalidBatch::NoBatch)));
+    let reject = |bytes: &[u8]| check(bytes, &rules()).expect_err("refused");
+    assert!(matches!(reject(&[]), ValidateError::InvalidRecord(InvalidBatch::NoBatch)));
     assert!(matches!(
-        refuse(&one.repeat(2)),
+        reject(&one.repeat(2)),
         ValidateError::InvalidRecord(InvalidBatch::SeveralBatches)
     ));
     for rest in [&[0u8; 5][..], &one[..30], &[0; 100]] {
-        let refused = refuse(&[&one, rest].concat());
-        assert!(matches!(refused, ValidateError::CorruptMessage(_)), "{refused:?}");
+        let rejected = reject(&[&one, rest].concat());
+        assert!(matches!(rejected, ValidateError::CorruptMessage(_)), "{rejected:?}");
     }
     for cut in 1..one.len() {
-        let refused = refuse(&one[..cut]);
-        let nothing = matches!(refused, ValidateError::InvalidRecord(InvalidBatch::NoBatch));
-        assert!(nothing, "{cut}: {refused}");
+        let rejected = reject(&one[..cut]);
+        let nothing = matches!(rejected, ValidateError::InvalidRecord(InvalidBatch::NoBatch));
+        assert!(nothing, "{cut}: {rejected}");
     }
 }
 
@@ -148,8 +148,8 @@ fn a_client_may_not_write_what_is_not_its_to_write() {
         ),
     ];
     for (at, field, message) in cases {
-        let refused = check(&forged(batch(Codec::None), at, field), &rules());
-        assert_eq!(refused.expect_err("refused").to_string(), message);
+        let rejected = check(&forged(batch(Codec::None), at, field), &rules());
+        assert_eq!(rejected.expect_err("refused").to_string(), message);
     }
 }
 
@@ -172,8 +172,8 @@ fn records_are_numbered_by_their_place() {
     packed[8..12].copy_from_slice(&length.to_be_bytes());
     let packed = forged(packed, 22, &[Codec::Gzip.id()]);
     assert_eq!(stored(&packed, &rules())[16..], packed[16..]);
-    let mended = stored(&packed, &ValidateOptions { open_compressed: true, ..rules() });
-    assert_eq!(mended[16..], batch(Codec::Gzip)[16..]);
+    let repaired = stored(&packed, &ValidateOptions { open_compressed: true, ..rules() });
+    assert_eq!(repaired[16..], batch(Codec::Gzip)[16..]);
 }
 
 #[test]
@@ -194,9 +194,9 @@ fn create_time_is_held_to_the_topics_window() {
             (&[i64::MAX], 0, i64::MAX),
             (&[i64::MIN], 0, i64::MIN),
         ] {
-            let refused = check(&of(bad), &window).expect_err("outside");
-            assert!(matches!(refused, ValidateError::InvalidTimestamp(_)));
-            let errors = refused.record_errors("t", 0);
+            let rejected = check(&of(bad), &window).expect_err("outside");
+            assert!(matches!(rejected, ValidateError::InvalidTimestamp(_)));
+            let errors = rejected.record_errors("t", 0);
             // A compressed batch is not decompressed, so the record's index is unknown.
             let index = if codec == Codec::None { index } else { 0 };
             let message = format!(
@@ -236,8 +236,8 @@ fn append_time_replaces_the_producers() {
         }
         // A producer may not set LogAppendTime.
         let claimed = forged(batch(codec), 22, &[0x08 | codec.id()]);
-        let refused = check(&claimed, &options).expect_err("refused");
-        assert!(matches!(refused, ValidateError::InvalidTimestamp(_)));
+        let rejected = check(&claimed, &options).expect_err("refused");
+        assert!(matches!(rejected, ValidateError::InvalidTimestamp(_)));
         // In a CreateTime topic the bit is cleared.
         let stored = stored(&claimed, &rules());
         assert_eq!(stored[22], codec.id());
@@ -282,17 +282,17 @@ fn control_records_keep_their_form() {
         ..rules()
     };
     assert_eq!(stored(&bytes, &options)[16..], bytes[16..]);
-    let refused = check(&bytes, &ValidateOptions { origin: Origin::Client, ..options });
-    assert!(matches!(refused, Err(ValidateError::InvalidRecord(InvalidBatch::Control))));
+    let rejected = check(&bytes, &ValidateOptions { origin: Origin::Client, ..options });
+    assert!(matches!(rejected, Err(ValidateError::InvalidRecord(InvalidBatch::Control))));
 }
 
 #[test]
 fn a_compacted_topic_takes_no_record_without_a_key() {
     for codec in Codec::ALL {
         let options = ValidateOptions { compacted: true, ..rules() };
-        let refused = check(&batch(codec), &options).expect_err("the third has no key");
+        let rejected = check(&batch(codec), &options).expect_err("the third has no key");
         assert_eq!(
-            refused.record_errors("orders", 3),
+            rejected.record_errors("orders", 3),
             [RecordError {
                 index: 2,
                 message: "Compacted topic cannot accept message without key in topic partition \
@@ -301,7 +301,7 @@ fn a_compacted_topic_takes_no_record_without_a_key() {
             }]
         );
         assert_eq!(
-            refused.describe("orders", 3),
+            rejected.describe("orders", 3),
             "One or more records have been rejected due to 1 record errors in total, and only \
              showing the first three errors at most: [RecordError(batchIndex=2, message='Compacted \
              topic cannot accept message without key in topic partition orders-3')]"
@@ -319,8 +319,8 @@ fn a_million_bad_records_are_counted_but_not_all_described() {
         builder.push(&NewRecord::default());
     }
     let bytes = builder.build(&mut Codecs::default());
-    let refused = check(&bytes, &ValidateOptions { compacted: true, ..rules() });
-    let Err(ValidateError::InvalidRecord(InvalidBatch::Records(errors))) = refused else {
+    let rejected = check(&bytes, &ValidateOptions { compacted: true, ..rules() });
+    let Err(ValidateError::InvalidRecord(InvalidBatch::Records(errors))) = rejected else {
         panic!("refused for its records")
     };
     assert_eq!((errors.total, errors.listed.len()), (50_000, RECORD_ERRORS_MAX));
@@ -366,8 +366,8 @@ fn a_bomb_is_too_large_and_is_only_opened_when_it_must_be() {
         let options = ValidateOptions { opened_bytes_max: 1 << 20, ..rules() };
         check(&bomb, &options).expect("stays closed");
         let opened = ValidateOptions { open_compressed: true, ..options };
-        let refused = check(&bomb, &opened).expect_err("refused");
-        assert!(matches!(refused, ValidateError::OpensTooLarge(_)), "{refused}");
+        let rejected = check(&bomb, &opened).expect_err("refused");
+        assert!(matches!(rejected, ValidateError::OpensTooLarge(_)), "{rejected}");
     }
 }
 
@@ -378,10 +378,10 @@ fn a_closed_batch_claims_no_more_records_than_its_bytes_hold() {
         for count in [i32::MAX, 5_000_000, 1_000_000] {
             let lie = forged(bytes.clone(), 57, &count.to_be_bytes());
             let lie = forged(lie, 23, &(count - 1).to_be_bytes());
-            let refused = check(&lie, &rules());
+            let rejected = check(&lie, &rules());
             let structure =
-                matches!(refused, Err(ValidateError::InvalidRecord(InvalidBatch::Structure(_))));
-            assert!(structure, "{codec}: {count} records: {refused:?}");
+                matches!(rejected, Err(ValidateError::InvalidRecord(InvalidBatch::Structure(_))));
+            assert!(structure, "{codec}: {count} records: {rejected:?}");
         }
     }
     // A batch with a plausible count is not decompressed to check it: this one holds only zeros.
@@ -402,8 +402,8 @@ fn a_closed_batch_claims_no_more_records_than_its_bytes_hold() {
 fn a_payload_that_does_not_open_is_the_clients_fault() {
     let bytes = forged(batch(Codec::None), 22, &[Codec::Gzip.id()]);
     check(&bytes, &rules()).expect("stays closed");
-    let refused = check(&bytes, &ValidateOptions { open_compressed: true, ..rules() });
-    assert!(matches!(refused, Err(ValidateError::InvalidRecord(InvalidBatch::Compressed(_)))));
+    let rejected = check(&bytes, &ValidateOptions { open_compressed: true, ..rules() });
+    assert!(matches!(rejected, Err(ValidateError::InvalidRecord(InvalidBatch::Compressed(_)))));
 }
 
 fn placed_at(offset: i64, epoch: i32) -> Vec<u8> {
@@ -449,9 +449,9 @@ fn dead_formats_are_refused_by_name() {
         let mut bytes = placed_at(7, 5);
         bytes[16] = magic;
         let options = ValidateOptions { origin: Origin::Replica, ..rules() };
-        let refused = check(&bytes, &options).expect_err("refused");
-        let old = matches!(refused, ValidateError::UnsupportedForMessageFormat { .. });
-        assert_eq!(old, wanted, "{refused}");
+        let rejected = check(&bytes, &options).expect_err("refused");
+        let old = matches!(rejected, ValidateError::UnsupportedForMessageFormat { .. });
+        assert_eq!(old, wanted, "{rejected}");
     }
 }
 

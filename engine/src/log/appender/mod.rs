@@ -419,16 +419,16 @@ impl Appender {
     }
 
     /// The error to reject appends with, if an append found no disk space a moment ago.
-    pub(crate) fn refuses(&self) -> Option<LogError> {
+    pub(crate) fn recent_rejection(&self) -> Option<LogError> {
         let state = self.state.borrow();
-        let (until, error) = state.refusal.as_deref()?;
+        let (until, error) = state.rejection.as_deref()?;
         (self.cx.rt.now() < *until).then(|| error.clone())
     }
 
     /// Rejects appends with `error` for a short time, after an append found no room.
     pub(crate) fn reject_appends_briefly(&self, error: &LogError) {
-        let until = self.cx.rt.now() + REFUSE_AFTER_FAILURE;
-        self.state.borrow_mut().refusal = Some(Box::new((until, error.clone())));
+        let until = self.cx.rt.now() + REJECT_AFTER_FAILURE;
+        self.state.borrow_mut().rejection = Some(Box::new((until, error.clone())));
     }
 
     /// Records that the file was truncated to the end of its data.
@@ -505,6 +505,6 @@ const CHUNK_MAX: usize = 1 << 20;
 const PARTIAL_WHILE_BUSY: u64 = 256 * 1024;
 /// How long appends are rejected after one append found no disk space. This is long enough for the producer's
 /// pipelined requests to arrive and be rejected too.
-const REFUSE_AFTER_FAILURE: Duration = Duration::from_millis(100);
+const REJECT_AFTER_FAILURE: Duration = Duration::from_millis(100);
 /// How long to stop growing the file ahead of its data after the disk was full.
 const NO_GROWTH_AHEAD: Duration = Duration::from_secs(1);

@@ -16,7 +16,7 @@ pub(in crate::log) struct State {
     pub(in crate::log) failed: Option<Box<LogError>>,
     /// After an append found no disk space, all appends are rejected with this error until this instant.
     /// Otherwise a later, smaller batch could overtake the retry of the rejected one.
-    pub(super) refusal: Option<Box<(Instant, LogError)>>,
+    pub(super) rejection: Option<Box<(Instant, LogError)>>,
     pub(super) grow_error: Option<Box<LogError>>,
     pub(in crate::log) end: u64,
     pub(in crate::log) written: u64,
@@ -114,7 +114,7 @@ impl State {
             growing: false,
             no_growth_ahead_until: None,
             grow_error: None,
-            refusal: None,
+            rejection: None,
             write_to: 0,
             sync_to: 0,
             marks: VecDeque::new(),

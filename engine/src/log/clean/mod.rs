@@ -76,7 +76,7 @@ impl DirtyLog {
         if self.overdue {
             return SHARE_MAX;
         }
-        let urgency = (self.ratio() - PATIENT_RATIO) / (URGENT_RATIO - PATIENT_RATIO);
+        let urgency = (self.ratio() - RELAXED_RATIO) / (URGENT_RATIO - RELAXED_RATIO);
         SHARE_MIN + urgency.clamp(0.0, 1.0) * (SHARE_MAX - SHARE_MIN)
     }
 }
@@ -491,7 +491,7 @@ impl Log {
 }
 
 /// A log with at most this dirty ratio is cleaned at the lowest rate.
-const PATIENT_RATIO: f64 = 0.5;
+const RELAXED_RATIO: f64 = 0.5;
 /// A log with at least this dirty ratio is cleaned at the highest rate.
 const URGENT_RATIO: f64 = 0.9;
 /// Compaction always decompresses batches up to this size, even if `max.message.bytes` is lower: that limit

@@ -68,7 +68,7 @@ impl Source {
         // A message in an old format may be shorter than a header.
         batch.truncate(header.size());
         if !stored_checksum_holds(batch, &header) {
-            return Err(corrupt("checksum does not hold"));
+            return Err(corrupt("checksum does not match"));
         }
         self.position += header.size() as u64;
         let position = self.position;

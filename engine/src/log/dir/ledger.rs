@@ -31,7 +31,7 @@ pub(super) struct Ledger {
     file_bytes: Cell<u64>,
     /// Counters of requested and completed checkpoints. One run serves all requests made before it
     /// began.
-    asked: Cell<i64>,
+    requested: Cell<i64>,
     ended: Cell<i64>,
     running: Cell<bool>,
     failure: RefCell<Option<LogError>>,
@@ -162,8 +162,8 @@ impl LogDir {
     /// for.
     pub(crate) fn checkpoint_soon(self: &Rc<Self>) -> i64 {
         let ledger = &self.ledger;
-        let ticket = ledger.asked.get() + 1;
-        ledger.asked.set(ticket);
+        let ticket = ledger.requested.get() + 1;
+        ledger.requested.set(ticket);
         if !ledger.running.replace(true) {
             let guard = Running(Rc::clone(self));
             self.rt.spawn("checkpoint", run(guard)).detach();
@@ -240,8 +240,8 @@ impl LogDir {
 async fn run(running: Running) {
     let dir = &running.0;
     let ledger = &dir.ledger;
-    while ledger.ended.get() < ledger.asked.get() {
-        let serves = ledger.asked.get();
+    while ledger.ended.get() < ledger.requested.get() {
+        let serves = ledger.requested.get();
         let result = dir.write_checkpoint().await;
         if let Err(error) = &result {
             tracing::warn!(%error, "failed to write the core's log checkpoint");
@@ -261,7 +261,7 @@ impl Drop for Running {
         ledger.running.set(false);
         if std::thread::panicking() {
             *ledger.failure.borrow_mut() = Some(LogError::Closed);
-            ledger.ended.set(ledger.asked.get());
+            ledger.ended.set(ledger.requested.get());
             ledger.done.wake_all();
         }
     }

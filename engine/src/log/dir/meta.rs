@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn refusals_name_the_field() {
+    fn errors_name_the_field() {
         for (text, wrong) in [
             ("cluster.id=x\nnode.id=1\n", "without a version"),
             ("version=0\nbroker.id=1\n", "ZooKeeper"),
@@ -116,8 +116,8 @@ mod tests {
             ("version=1\ncluster.id=x\nnode.id=one\n", "node.id"),
             ("version=1\ncluster.id=x\nnode.id=1\ndirectory.id=short\n", "directory.id"),
         ] {
-            let told = decode(text).expect_err(text).to_string();
-            assert!(told.contains(wrong) && told.contains("/d/meta.properties"), "{told}");
+            let message = decode(text).expect_err(text).to_string();
+            assert!(message.contains(wrong) && message.contains("/d/meta.properties"), "{message}");
         }
     }
 }

@@ -37,14 +37,14 @@ impl DirContents {
                 continue;
             }
             for index in superseded {
-                dirs[index].let_go(rt, &name).await?;
+                dirs[index].mark_deleted(rt, &name).await?;
             }
         }
         Ok(())
     }
 
     /// Renames a partition's directory to mark it for removal.
-    async fn let_go(&mut self, rt: &Rt, name: &TopicPartition) -> Result<(), DirError> {
+    async fn mark_deleted(&mut self, rt: &Rt, name: &TopicPartition) -> Result<(), DirError> {
         let from = self.path.join(partition_dir(&name.0, name.1));
         let to = deleted_path(rt, &self.path, &name.0, name.1);
         let gone: io::Result<()> = async {

@@ -98,10 +98,10 @@ impl Head {
     }
 
     pub(super) fn decode(block: &[u8]) -> Result<Self, BadHead> {
-        let sound = block.len() >= 44
+        let is_intact = block.len() >= 44
             && &block[..4] == HEAD_MAGIC
             && crc32fast::hash(&block[..40]) == u32_at(block, 40);
-        if !sound {
+        if !is_intact {
             return Err(BadHead::Damaged);
         }
         match u16::from_le_bytes([block[4], block[5]]) {

@@ -30,7 +30,7 @@ pub(super) struct Fresh {
     /// The half of the file that is being filled with zeros right now, if any.
     filling: Option<usize>,
     /// Whether a task is filling the unwritten blocks.
-    looked_after: bool,
+    has_fill_task: bool,
     /// Whether unwritten blocks remain.
     remain: bool,
 }
@@ -67,7 +67,7 @@ impl Journal {
                     let path = journal.path.display();
                     tracing::warn!(%path, "failed to prefill the commit journal with zeros, so its first writes will be slower: {error}");
                 }
-                journal.state.borrow_mut().fresh.looked_after = false;
+                journal.state.borrow_mut().fresh.has_fill_task = false;
                 journal.moved.wake_all();
             }
         };
@@ -82,7 +82,7 @@ impl Journal {
         }
         (state.file, state.generation) = (Some(made.file), made.generation);
         state.stage = Stage::Ready;
-        state.fresh.looked_after = made.unfilled.is_some();
+        state.fresh.has_fill_task = made.unfilled.is_some();
         drop(state);
         self.moved.wake_all();
         self.start();
@@ -208,7 +208,7 @@ impl Fresh {
 
     /// Whether the filling task has ended, so that only frames are written.
     pub(super) fn is_settled(&self) -> bool {
-        !self.looked_after
+        !self.has_fill_task
     }
 
     /// Whether every block is known to have been written.

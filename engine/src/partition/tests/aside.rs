@@ -142,9 +142,9 @@ fn a_full_disk_keeps_the_tail_in_place_and_the_log_readable() {
         let partition = Kit::start(&rt).await.lead(config, 1).await;
         assert_eq!(read_all(&partition, 0).await.len(), 7);
         for _ in 0..2 {
-            let refused = partition.append_as_leader(batch(7, 1, 10), AppendOptions::default());
-            let refused = refused.await.expect_err("no room");
-            assert!(matches!(refused, AppendError::Log(LogError::DiskFull { .. })), "{refused}");
+            let rejected = partition.append_as_leader(batch(7, 1, 10), AppendOptions::default());
+            let rejected = rejected.await.expect_err("no room");
+            assert!(matches!(rejected, AppendError::Log(LogError::DiskFull { .. })), "{rejected}");
         }
         assert_eq!(kept(&rt).await, Vec::<String>::new());
         partition.housekeep(rt.wall_ms()).await.expect("goes on");
@@ -165,7 +165,7 @@ fn a_full_disk_keeps_the_tail_in_place_and_the_log_readable() {
 }
 
 #[test]
-fn what_was_sent_behind_a_refused_append_does_not_get_in_before_it() {
+fn a_later_batch_does_not_overtake_a_rejected_append() {
     let (world, node) = world(26);
     let world = std::rc::Rc::new(world);
     let disk = std::rc::Rc::clone(&world);
@@ -173,9 +173,10 @@ fn what_was_sent_behind_a_refused_append_does_not_get_in_before_it() {
         let (_kit, partition) = fill(&rt, TopicConfig::default()).await;
         disk.set_disk(node, Path::new("/"), |disk| disk.total_bytes = 0);
         for (bytes, behind) in [(200_000, "first"), (10, "would fit")] {
-            let refused = partition.append_as_leader(batch(10, 1, bytes), AppendOptions::default());
-            let refused = refused.await.expect_err(behind);
-            assert!(matches!(refused, AppendError::Log(LogError::DiskFull { .. })), "{refused}");
+            let rejected =
+                partition.append_as_leader(batch(10, 1, bytes), AppendOptions::default());
+            let rejected = rejected.await.expect_err(behind);
+            assert!(matches!(rejected, AppendError::Log(LogError::DiskFull { .. })), "{rejected}");
         }
         rt.sleep(Duration::from_millis(200)).await;
         assert_eq!(produce(&partition, batch(10, 1, 10)).await.first.0, 10);
@@ -193,9 +194,9 @@ fn half_an_append_is_not_committed_with_the_next() {
         let (head, payload) = bytes.split_first_chunk().expect("a header");
         partition.log.append(head, payload, None);
         // The append is left uncommitted, as if a panic had been caught here.
-        let refused = partition.append_as_leader(batch(11, 1, 10), AppendOptions::default());
-        let refused = refused.await.expect_err("the log's end is not known");
-        assert!(matches!(refused, AppendError::Log(LogError::Failed { .. })), "{refused}");
+        let rejected = partition.append_as_leader(batch(11, 1, 10), AppendOptions::default());
+        let rejected = rejected.await.expect_err("the log's end is not known");
+        assert!(matches!(rejected, AppendError::Log(LogError::Failed { .. })), "{rejected}");
     });
     world.crash(node, Crash::Kill);
     world.restart(node);

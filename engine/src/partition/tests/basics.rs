@@ -96,8 +96,8 @@ fn what_is_appended_at_once_is_what_would_not_have_waited() {
         let held = partition.log.append_lock.lock().await;
         assert!(partition.append_now(&batch(60, 1, 10), AppendOptions::default()).is_none());
         drop(held);
-        let refused = partition.append_now(&batch(60, 1, 10_000_000), AppendOptions::default());
-        assert!(matches!(refused, Some(Err(AppendError::Batch(_)))), "{refused:?}");
+        let rejected = partition.append_now(&batch(60, 1, 10_000_000), AppendOptions::default());
+        assert!(matches!(rejected, Some(Err(AppendError::Batch(_)))), "{rejected:?}");
         partition
             .acked(partition.log_end_in(partition.leader_epoch()))
             .await
@@ -201,21 +201,23 @@ fn readers_wait_until_something_is_acknowledged() {
 }
 
 #[test]
-fn too_few_in_sync_replicas_are_refused() {
+fn appends_are_rejected_while_the_isr_is_too_small() {
     sim::run(6, async |rt| {
         let kit = Kit::start(&rt).await;
         let partition = kit.open(TopicConfig::default()).await.expect("opens");
         let all = AppendOptions::default();
-        let refused = partition.append_as_leader(batch(1, 1, 1), all).await;
-        assert!(matches!(refused, Err(crate::error::AppendError::NotLeader)));
+        let rejected = partition.append_as_leader(batch(1, 1, 1), all).await;
+        assert!(matches!(rejected, Err(crate::error::AppendError::NotLeader)));
         let shortage = Some(Shortage { isr: 1, min: 2 });
         let acks = AckLimit { shortage, ..AckLimit::ALONE };
         let spec = LeaderSpec { epoch: LeaderEpoch(0), acks };
         partition.become_leader(spec).expect("a new epoch");
-        let refused = partition.append_as_leader(batch(1, 1, 1), all).await;
-        let few =
-            matches!(refused, Err(crate::error::AppendError::NotEnoughReplicas { isr: 1, min: 2 }));
-        assert!(few, "{refused:?}");
+        let rejected = partition.append_as_leader(batch(1, 1, 1), all).await;
+        let few = matches!(
+            rejected,
+            Err(crate::error::AppendError::NotEnoughReplicas { isr: 1, min: 2 })
+        );
+        assert!(few, "{rejected:?}");
         let one = AppendOptions { acks: Acks::Leader, ..all };
         let appended = partition.append_as_leader(batch(1, 1, 1), one).await.expect("acks=1");
         rt.sleep(std::time::Duration::from_secs(1)).await;

@@ -182,8 +182,9 @@ fn retries_are_recognised_after_a_truncation_behind_a_snapshot() {
         partition.become_leader(frozen(2)).expect("a new epoch");
         for (sequence, offset) in [(0, 0), (1, 1), (2, 2), (3, 5)] {
             let options = AppendOptions { acks: Acks::Leader, ..AppendOptions::default() };
-            let told = partition.append_as_leader(sent(sequence), options).await.expect("in order");
-            assert_eq!((told.first, told.duplicate), (Offset(offset), sequence < 3));
+            let appended =
+                partition.append_as_leader(sent(sequence), options).await.expect("in order");
+            assert_eq!((appended.first, appended.duplicate), (Offset(offset), sequence < 3));
         }
     });
 }
@@ -199,9 +200,9 @@ fn a_snapshot_of_producers_behind_the_log_is_not_believed() {
         // Make the directory look as if Kafka had left it.
         rt.remove_file(&std::path::Path::new(ROOT).join("odradek.state")).await.expect("there");
         let stray = partition_dir().join("00000000000000000099.snapshot");
-        let nobody =
+        let empty_snapshot =
             crate::producer::ProducerStates::new(kit.cx.producer_limits(), Offset(99)).snapshot();
-        rt.replace_file(&stray, &nobody).await.expect("written");
+        rt.replace_file(&stray, &empty_snapshot).await.expect("written");
         let kit = Kit::start(&rt).await;
         let partition = kit.lead(TopicConfig::default(), 1).await;
         assert!(!rt.exists(&stray).await.expect("known"), "it would be believed later");

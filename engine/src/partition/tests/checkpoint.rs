@@ -18,13 +18,13 @@ use crate::rt::sim::{Crash, DiskOp, NodeId, SimOptions, World};
 struct Life {
     world: World,
     node: NodeId,
-    told: Rc<Told>,
+    reported: Rc<Reported>,
     /// The number of disk operations before the first checkpoint.
     before: u64,
 }
 
 #[derive(Default)]
-struct Told {
+struct Reported {
     /// The number of acknowledged batches of each log.
     acked: RefCell<Vec<usize>>,
     /// Set when the first checkpoint begins.
@@ -38,13 +38,13 @@ impl Life {
     fn begin(seed: u64, logs: usize) -> Self {
         let world = World::new(seed, SimOptions::default());
         let node = world.add_node(1);
-        let told = Rc::new(Told::default());
-        told.acked.borrow_mut().resize(logs, 0);
-        let tell = Rc::clone(&told);
-        world.start_core(node, CoreId(0), async move |rt| live(rt, &tell).await);
-        assert!(world.run_until(Duration::from_secs(60), || told.began.get()), "seed {seed}");
+        let reported = Rc::new(Reported::default());
+        reported.acked.borrow_mut().resize(logs, 0);
+        let reporter = Rc::clone(&reported);
+        world.start_core(node, CoreId(0), async move |rt| live(rt, &reporter).await);
+        assert!(world.run_until(Duration::from_secs(60), || reported.began.get()), "seed {seed}");
         let before = changes(&world, node);
-        Self { world, node, told, before }
+        Self { world, node, reported, before }
     }
 
     /// The number of disk operations since the first checkpoint began.
@@ -63,14 +63,14 @@ fn changes(world: &World, node: NodeId) -> u64 {
     [DiskOp::Write, DiskOp::Sync, DiskOp::Meta].map(|op| world.disk_ops(node, op)).iter().sum()
 }
 
-async fn live(rt: Rt, told: &Told) {
+async fn live(rt: Rt, reported: &Reported) {
     let kit = journaled(&rt).await;
-    let logs = told.acked.borrow().len();
+    let logs = reported.acked.borrow().len();
     let partitions = join_all((0..logs).map(|log| kit.lead_number(log as i32, 0))).await;
     let append = async |log: usize, size: usize| {
-        let tag = told.acked.borrow()[log];
+        let tag = reported.acked.borrow()[log];
         produce(&partitions[log], batch(tag as u64, 1, size)).await;
-        told.acked.borrow_mut()[log] += 1;
+        reported.acked.borrow_mut()[log] += 1;
     };
     // The first append creates the journal.
     append(0, 10).await;
@@ -79,7 +79,7 @@ async fn live(rt: Rt, told: &Told) {
         join_all((0..logs).map(|log| append(log, 100))).await;
         append(0, LARGE).await;
         assert!(kit.dir.journal_used_bytes() > LARGE as u64, "it is in the journal");
-        told.began.set(true);
+        reported.began.set(true);
         kit.dir.journal().clean_soon();
         // More appends arrive during the checkpoint.
         join_all((0..logs).map(|log| append(log, 3_000))).await;
@@ -91,7 +91,7 @@ async fn live(rt: Rt, told: &Told) {
         partition.close().await.expect("closes");
     }
     kit.stop(1).await;
-    told.ended.set(true);
+    reported.ended.set(true);
 }
 
 #[test]
@@ -99,26 +99,26 @@ fn a_power_cut_behind_any_step_of_a_checkpoint_loses_nothing() {
     // A few logs are synced one by one, many logs together.
     for (seed, logs) in [(1, 3), (2, 9)] {
         let whole = Life::begin(seed, logs);
-        assert!(whole.go_on(|| whole.told.ended.get()), "seed {seed}: it ends");
+        assert!(whole.go_on(|| whole.reported.ended.get()), "seed {seed}: it ends");
         let steps = whole.steps();
         for step in 0..steps {
             for fate in 0..FATES {
                 let life = Life::begin(seed, logs);
-                let came = life.go_on(|| life.steps() == step) && !life.told.ended.get();
+                let came = life.go_on(|| life.steps() == step) && !life.reported.ended.get();
                 assert!(came, "seed {seed}: the power goes behind step {step} of {steps}");
                 // Advance the random generator, so that unsynced bytes are lost, kept or torn differently in
                 // each run.
                 for _ in 0..fate {
                     let _ = life.world.random_u64();
                 }
-                let Life { world, node, told, .. } = life;
+                let Life { world, node, reported, .. } = life;
                 crash(&world, node, Crash::PowerLoss);
                 let found = on(&world, node, async move |rt| {
                     let kit = journaled(&rt).await;
                     let read = async |log| read_all(&kit.lead_number(log as i32, 1).await, 0).await;
                     join_all((0..logs).map(read)).await
                 });
-                for (log, (found, acked)) in found.iter().zip(told.acked.take()).enumerate() {
+                for (log, (found, acked)) in found.iter().zip(reported.acked.take()).enumerate() {
                     let case = format!("seed {seed}, step {step}, fate {fate}, log {log}");
                     let tags = found.iter().map(|(.., tag)| *tag);
                     assert!(tags.eq(0..found.len() as u64), "{case}: {found:?}");

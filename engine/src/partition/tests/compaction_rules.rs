@@ -128,7 +128,7 @@ fn old_records_are_compacted_however_clean_the_log_is() {
 }
 
 #[test]
-fn the_cleanup_policy_says_what_goes() {
+fn the_cleanup_policy_decides_what_is_removed() {
     // The expected keys after compaction, after retention, and after retention and DeleteRecords.
     let cases = [
         (policy(true, true), "baacaabd", "acaabd", "abd"),

@@ -177,8 +177,8 @@ impl Model {
                 let epoch = ProducerEpoch(sender.epoch - 1);
                 let former = BatchOptions { producer_epoch: epoch, ..sender.options() };
                 let batch = records(BatchOptions { base_sequence: 0, ..former }, &[(1, 1)]);
-                let refused = append(partition, batch, Origin::Client).await;
-                refused.expect_err("fenced");
+                let rejected = append(partition, batch, Origin::Client).await;
+                rejected.expect_err("fenced");
             }
         }
     }

@@ -12,16 +12,16 @@ use crate::partition::*;
 use crate::rt::Rt;
 use crate::rt::sim::{Crash, NodeId, World};
 
-/// Writes two closed segments and an active one, then shuts down cleanly if `in_order`. Returns the
+/// Writes two closed segments and an active one, then shuts down cleanly if `is_clean`. Returns the
 /// size of a batch.
-fn fill(world: &World, node: NodeId, in_order: bool) -> u64 {
+fn fill(world: &World, node: NodeId, is_clean: bool) -> u64 {
     on(world, node, async move |rt| {
         let kit = Kit::start(&rt).await;
         let partition = kit.lead(small_segments(), 0).await;
         for tag in 0..50 {
             produce(&partition, batch(tag, 1, 5_000)).await;
         }
-        if in_order {
+        if is_clean {
             partition.close().await.expect("closes");
             kit.stop(1).await;
         }
@@ -54,9 +54,9 @@ fn is_damage<T: std::fmt::Debug>(result: Result<T, ReadError>) -> bool {
 
 #[test]
 fn a_flipped_epoch_is_not_served() {
-    for in_order in [true, false] {
+    for is_clean in [true, false] {
         let (world, node) = world(11);
-        let size = fill(&world, node, in_order);
+        let size = fill(&world, node, is_clean);
         world.crash(node, Crash::Kill);
         flip_epoch(&world, node, 3, size);
         world.restart(node);
@@ -72,7 +72,7 @@ fn a_flipped_epoch_is_not_served() {
 }
 
 #[test]
-fn a_scrub_finds_what_nobody_reads() {
+fn a_scrub_finds_damage_in_unread_records() {
     let (world, node) = world(12);
     let size = fill(&world, node, true);
     flip_epoch(&world, node, 3, size);

@@ -137,7 +137,7 @@ fn jitter_beyond_the_age_of_segments_does_not_close_each_at_once() {
 }
 
 #[test]
-fn who_was_answered_before_the_sync_finds_its_records() {
+fn a_producer_acknowledged_before_the_sync_finds_its_records() {
     for seed in 0..20 {
         let (world, node) = world(seed);
         on(&world, node, async move |rt| {
@@ -183,9 +183,9 @@ fn what_a_batch_may_open_to_grows_with_the_topics_largest_batch() {
         let record = crate::batch::NewRecord { value: Some(&zeros), ..Default::default() };
         builder.push(&record);
         let records = crate::buf::Slice::from_vec(builder.build(&mut Default::default()));
-        let refused = partition.append_as_leader(records.clone(), AppendOptions::default()).await;
-        let refused = refused.expect_err("40 MiB").to_string();
-        assert!(refused.contains("max.message.bytes"), "{refused}");
+        let rejected = partition.append_as_leader(records.clone(), AppendOptions::default()).await;
+        let rejected = rejected.expect_err("40 MiB").to_string();
+        assert!(rejected.contains("max.message.bytes"), "{rejected}");
         partition.set_config(&Rc::new(TopicConfig { max_message_bytes: 8 << 20, ..config }));
         produce(&partition, records).await;
     });

@@ -22,8 +22,8 @@ async fn fetch(leader: &Rc<Partition>, offset: i64) -> (Slice, LeaderLog) {
     let spec = ReadSpec { up_to: ReadBound::LogEnd, ..from(offset, 1 << 20) };
     let read = leader.read(spec).await.expect("readable");
     let Offsets { high_watermark, log_start, .. } = leader.offsets();
-    let says = LeaderLog { epoch: leader.leader_epoch(), high_watermark, log_start };
-    (Slice::from_vec(joined(&read)), says)
+    let leader_log = LeaderLog { epoch: leader.leader_epoch(), high_watermark, log_start };
+    (Slice::from_vec(joined(&read)), leader_log)
 }
 
 /// Opens another partition as a follower in `epoch`.
@@ -35,8 +35,8 @@ async fn follower(kit: &Kit, number: i32, epoch: i32, config: TopicConfig) -> Rc
 }
 
 async fn copy(leader: &Rc<Partition>, follower: &Rc<Partition>) -> Offset {
-    let (records, says) = fetch(leader, follower.offsets().log_end.0).await;
-    follower.append_as_follower(records, says).await.expect("it continues the log")
+    let (records, leader_log) = fetch(leader, follower.offsets().log_end.0).await;
+    follower.append_as_follower(records, leader_log).await.expect("it continues the log")
 }
 
 /// Copies the rest of the leader's log, and checks that the follower has the same offsets and
@@ -120,24 +120,24 @@ fn a_follower_has_what_its_leader_has() {
 }
 
 #[test]
-fn what_does_not_continue_a_log_is_refused() {
+fn batches_that_do_not_continue_the_log_are_rejected() {
     sim::run(2, async |rt| {
         let kit = Kit::start(&rt).await;
         let leader = kit.lead(TopicConfig::default(), 3).await;
         produce(&leader, batch(0, 3, 100)).await;
         produce(&leader, batch(1, 1, 100)).await;
         let follower = follower(&kit, 1, 3, TopicConfig::default()).await;
-        let (records, says) = fetch(&leader, 0).await;
-        let stale = LeaderLog { epoch: LeaderEpoch(2), ..says };
-        let refused = follower.append_as_follower(records.clone(), stale).await;
-        assert!(matches!(refused, Err(FollowError::OtherRole { .. })), "{refused:?}");
+        let (records, leader_log) = fetch(&leader, 0).await;
+        let stale = LeaderLog { epoch: LeaderEpoch(2), ..leader_log };
+        let rejected = follower.append_as_follower(records.clone(), stale).await;
+        assert!(matches!(rejected, Err(FollowError::OtherRole { .. })), "{rejected:?}");
         let mut damaged = records.to_vec();
         *damaged.last_mut().expect("bytes") ^= 1;
-        let refused = follower.append_as_follower(Slice::from_vec(damaged), says).await;
-        assert!(matches!(refused, Err(FollowError::Batch(_))), "{refused:?}");
+        let rejected = follower.append_as_follower(Slice::from_vec(damaged), leader_log).await;
+        assert!(matches!(rejected, Err(FollowError::Batch(_))), "{rejected:?}");
         assert_eq!(follower.offsets().log_end, Offset(0));
-        follower.append_as_follower(records.clone(), says).await.expect("taken");
-        let again = follower.append_as_follower(records, says).await;
+        follower.append_as_follower(records.clone(), leader_log).await.expect("taken");
+        let again = follower.append_as_follower(records, leader_log).await;
         let twice = FollowError::Misplaced { found: Offset(0), expected: Offset(4) };
         assert_eq!(again.expect_err("twice").to_string(), twice.to_string());
 
@@ -150,9 +150,9 @@ fn what_does_not_continue_a_log_is_refused() {
         follower.become_follower(FollowerSpec { epoch: LeaderEpoch(5) });
         let mut moved = older.to_vec();
         moved[..8].copy_from_slice(&5_i64.to_be_bytes());
-        let says = LeaderLog { epoch: LeaderEpoch(5), ..says };
-        let refused = follower.append_as_follower(Slice::from_vec(moved), says).await;
-        assert!(matches!(refused, Err(FollowError::OldEpoch { .. })), "{refused:?}");
+        let leader_log = LeaderLog { epoch: LeaderEpoch(5), ..leader_log };
+        let rejected = follower.append_as_follower(Slice::from_vec(moved), leader_log).await;
+        assert!(matches!(rejected, Err(FollowError::OldEpoch { .. })), "{rejected:?}");
     });
 }
 
@@ -166,12 +166,12 @@ fn a_truncation_also_gives_up_epochs_without_records() {
         // Simulate a Kafka broker that led in epoch 6 without appending a record.
         partition.log.start_epoch(6, 10);
         let (epoch, end) = (LeaderEpoch(5), Offset(10));
-        let answer = EpochEnd { epoch, end };
+        let response = EpochEnd { epoch, end };
         assert_ne!(partition.epoch_end(LeaderEpoch(6)), None);
-        let log_end = partition.truncate_by_epoch(LeaderEpoch(7), answer).await.expect("cut");
+        let log_end = partition.truncate_by_epoch(LeaderEpoch(7), response).await.expect("cut");
         assert_eq!(log_end, Offset(10));
         assert_eq!(partition.epoch_end(LeaderEpoch(6)), None, "the leader never heard of it");
-        assert_eq!(partition.epoch_end(epoch), Some(answer));
+        assert_eq!(partition.epoch_end(epoch), Some(response));
     });
 }
 
@@ -189,8 +189,8 @@ fn a_log_is_cut_where_it_leaves_the_leaders() {
         let follow = |epoch| partition.become_follower(FollowerSpec { epoch: LeaderEpoch(epoch) });
         let leaves = |epoch, end| EpochEnd { epoch: LeaderEpoch(epoch), end: Offset(end) };
         follow(9);
-        let cut = async |answer| {
-            partition.truncate_by_epoch(LeaderEpoch(9), answer).await.expect("cut").0
+        let cut = async |response| {
+            partition.truncate_by_epoch(LeaderEpoch(9), response).await.expect("cut").0
         };
         // The leader's epoch 3 is longer than ours, and it has no epoch 4.
         assert_eq!(cut(leaves(3, 35)).await, 30);
@@ -215,8 +215,8 @@ fn an_epoch_begins_behind_what_was_under_way() {
         for tag in 4..8 {
             produce(&leader, batch(tag, 1, 9_000)).await;
         }
-        let (records, says) = fetch(&leader, 4).await;
-        let mut append = Box::pin(follower.append_as_follower(records, says));
+        let (records, leader_log) = fetch(&leader, 4).await;
+        let mut append = Box::pin(follower.append_as_follower(records, leader_log));
         assert!(append.as_mut().now_or_never().is_none(), "it waits for a new segment");
         let before = follower.offsets().log_end;
         follower.become_leader(alone(4)).expect("a new epoch");
@@ -311,8 +311,8 @@ fn a_follower_starts_where_its_leader_does_also_after_a_crash() {
         leader.delete_records(Offset(6)).await.expect("deleted");
         let follower = follower(&kit, 1, 0, TopicConfig::default()).await;
         follower.restart_at(LeaderEpoch(0), Offset(5)).await.expect("anew");
-        let (records, says) = fetch(&leader, 6).await;
-        follower.append_as_follower(records, says).await.expect("behind a gap");
+        let (records, leader_log) = fetch(&leader, 6).await;
+        follower.append_as_follower(records, leader_log).await.expect("behind a gap");
         while follower.offsets().log_start < Offset(6) {
             rt.sleep(Duration::from_millis(1)).await;
         }

@@ -33,9 +33,9 @@ fn a_panic_half_way_through_an_append_stops_the_partition() {
             partition.write(&first, &validated, &placed, origin, plan);
         }));
         assert!(panicked.is_err());
-        let refused = partition.append_as_leader(batch(4, 1, 1), AppendOptions::default()).await;
-        let failed = matches!(refused, Err(AppendError::Log(LogError::Failed { .. })));
-        assert!(failed, "{refused:?}");
+        let rejected = partition.append_as_leader(batch(4, 1, 1), AppendOptions::default()).await;
+        let failed = matches!(rejected, Err(AppendError::Log(LogError::Failed { .. })));
+        assert!(failed, "{rejected:?}");
         assert!(partition.failure().expect("failed").to_string().contains("was interrupted"));
         assert!(partition.read(from(0, 1)).await.is_err());
         rt.sleep(Duration::from_secs(1)).await;

@@ -157,15 +157,15 @@ fn appends_that_wait_for_memory_have_the_journal_cleaned() {
 /// Appends for `time`. Returns how many appends were acknowledged.
 fn append_for(world: &Rc<World>, node: NodeId, epoch: i32, time: Duration) -> i64 {
     let acked = Rc::new(std::cell::Cell::new(0));
-    let told = Rc::clone(&acked);
+    let reported = Rc::clone(&acked);
     world.start_core(node, CoreId(0), async move |rt: Rt| {
         let kit = journaled(&rt).await;
         let partition = kit.lead(TopicConfig::default(), epoch).await;
-        told.set(partition.offsets().log_end.0);
+        reported.set(partition.offsets().log_end.0);
         for tag in 0.. {
             let size = [40, 3_000, 50_000, 9_000][tag as usize % 4];
             let last = produce(&partition, batch(tag, 1, size)).await.last;
-            told.set(last.0 + 1);
+            reported.set(last.0 + 1);
         }
     });
     world.run_for(time);
@@ -200,27 +200,27 @@ fn a_log_that_never_rests_turns_to_the_journal() {
     for (seed, kind) in (0..16).zip([Crash::PowerLoss, Crash::Kill].into_iter().cycle()) {
         let world = Rc::new(World::new(seed, SimOptions::default()));
         let node = world.add_node(1);
-        let told = Rc::new(std::cell::Cell::new((0, 0)));
-        let tell = Rc::clone(&told);
+        let reported = Rc::new(std::cell::Cell::new((0, 0)));
+        let reporter = Rc::clone(&reported);
         world.start_core(node, CoreId(0), async move |rt: Rt| {
             let kit = journaled(&rt).await;
             let partition = &kit.lead(TopicConfig::default(), 0).await;
             // Concurrent producers keep appends in flight while the journal is created.
             let producers = (0..6_usize).map(|number| {
-                let (kit, tell) = (&kit, &tell);
+                let (kit, reporter) = (&kit, &reporter);
                 async move {
                     for tag in 0.. {
                         let size = [40, 3_000, 9_000][(number + tag as usize) % 3];
                         let last = produce(partition, batch(tag, 1, size)).await.last;
                         let commits = kit.cx.metrics.journal_commits.get();
-                        tell.set((tell.get().0.max(last.0 + 1), commits));
+                        reporter.set((reporter.get().0.max(last.0 + 1), commits));
                     }
                 }
             });
             futures_util::future::join_all(producers).await;
         });
         world.run_for(Duration::from_micros(60_000 + seed * 3_001));
-        let (acked, commits) = told.get();
+        let (acked, commits) = reported.get();
         assert!(commits > 0, "seed {seed}: all of {acked} went straight");
         crash(&world, node, kind);
         let found = on(&world, node, async |rt| {
@@ -278,7 +278,7 @@ fn another_number_of_cores_replays_all_journals() {
     let node = world.add_node(2);
     let rt = world.rt(node, CoreId(1));
     let done = Rc::new(std::cell::Cell::new(false));
-    let told = Rc::clone(&done);
+    let reported = Rc::clone(&done);
     rt.spawn("life", {
         let rt = rt.clone();
         async move {
@@ -287,7 +287,7 @@ fn another_number_of_cores_replays_all_journals() {
                 produce(&partition, batch(tag, 1, 700)).await;
             }
             assert!(kit.cx.metrics.journal_commits.get() >= 9);
-            told.set(true);
+            reported.set(true);
         }
     })
     .detach();
@@ -324,7 +324,7 @@ fn what_was_cut_off_does_not_come_back() {
 }
 
 #[test]
-fn a_stop_in_order_leaves_nothing_in_it() {
+fn a_clean_shutdown_leaves_the_journal_empty() {
     let (world, node) = world(5);
     on(&world, node, async |rt| {
         let (kit, partition) = lead_journaled(&rt, 0).await;
@@ -436,23 +436,23 @@ async fn overwrite(rt: &Rt, path: &Path, at: u64, bytes: &[u8]) {
 }
 
 #[test]
-fn a_directory_that_somebody_else_used_is_refused() {
-    let refused = replay_after(6, async |rt: &Rt| {
+fn a_directory_that_another_program_used_is_rejected() {
+    let rejected = replay_after(6, async |rt: &Rt| {
         let clean = CleanShutdown { broker_epoch: 3 };
         clean.write(rt, Path::new(ROOT)).await.expect("written");
     });
-    let told = refused.expect_err("refused").to_string();
-    assert!(told.contains(FILE) && told.contains("another program"), "{told}");
+    let reported = rejected.expect_err("refused").to_string();
+    assert!(reported.contains(FILE) && reported.contains("another program"), "{reported}");
 
-    let refused = replay_after(7, async |rt: &Rt| {
+    let rejected = replay_after(7, async |rt: &Rt| {
         let log = partition_dir().join("00000000000000000000.log");
         let file = rt.open(&log, OpenMode::Read).await.expect("there");
         let first = file.read_at(0, 4096).await.expect("readable");
         let size = 12 + u64::from(u32::from_be_bytes(first[8..12].try_into().expect("4 bytes")));
         overwrite(rt, &log, size, &batch_of_others()).await;
     });
-    let told = refused.expect_err("refused").to_string();
-    assert!(told.contains("has others in their place"), "{told}");
+    let reported = rejected.expect_err("refused").to_string();
+    assert!(reported.contains("has others in their place"), "{reported}");
 }
 
 #[test]
@@ -561,8 +561,8 @@ fn batch_of_others() -> Vec<u8> {
 }
 
 #[test]
-fn a_journal_of_another_directory_is_refused() {
-    let refused = replay_after(8, async |rt: &Rt| {
+fn a_journal_of_another_directory_is_rejected() {
+    let rejected = replay_after(8, async |rt: &Rt| {
         let meta = Path::new(ROOT).join("meta.properties");
         let text = rt.read_file(&meta, 4096).await.expect("readable");
         let text = String::from_utf8(text).expect("text");
@@ -570,12 +570,12 @@ fn a_journal_of_another_directory_is_refused() {
         assert_ne!(other, text);
         rt.replace_file(&meta, other.as_bytes()).await.expect("written");
     });
-    let told = refused.expect_err("refused").to_string();
-    assert!(told.contains("another log directory"), "{told}");
+    let reported = rejected.expect_err("refused").to_string();
+    assert!(reported.contains("another log directory"), "{reported}");
 }
 
 #[test]
-fn damage_in_front_of_whole_frames_is_refused() {
+fn damage_before_intact_frames_is_rejected() {
     let path = Path::new(ROOT).join(FILE);
     let half = 4096 + 4 * (256 << 10);
     // Damage the header of the unused half, the header of the used half, and its first frame.
@@ -584,8 +584,8 @@ fn damage_in_front_of_whole_frames_is_refused() {
         let replayed = replay_after(9, async move |rt: &Rt| {
             overwrite(rt, &path, at, b"????").await;
         });
-        let told = replayed.expect_err("refused").to_string();
-        assert!(told.contains(FILE) && told.contains("damaged"), "byte {at}: {told}");
+        let reported = replayed.expect_err("refused").to_string();
+        assert!(reported.contains(FILE) && reported.contains("damaged"), "byte {at}: {reported}");
     }
 }
 
@@ -712,7 +712,7 @@ fn frames_that_are_written_at_a_time_are_acknowledged_in_order() {
         let world = Rc::new(World::new(seed, SimOptions::default()));
         let node = world.add_node(1);
         let acked = Rc::new(Cell::new(0));
-        let told = Rc::clone(&acked);
+        let reported = Rc::clone(&acked);
         let rt = world.rt(node, CoreId(0));
         rt.clone()
             .spawn("appends", async move {
@@ -720,13 +720,13 @@ fn frames_that_are_written_at_a_time_are_acknowledged_in_order() {
                 for tag in 1..200 {
                     let options = AppendOptions::default();
                     let appended = partition.append_as_leader(batch(tag, 1, 700), options).await;
-                    let (partition, told) = (Rc::clone(&partition), Rc::clone(&told));
+                    let (partition, reported) = (Rc::clone(&partition), Rc::clone(&reported));
                     let appended = appended.expect("appended");
                     let last = appended.last;
                     rt.spawn("waits", async move {
                         partition.acked(appended.end()).await.expect("acknowledged");
-                        assert!(told.get() < last.0, "acknowledged in order");
-                        told.set(last.0);
+                        assert!(reported.get() < last.0, "acknowledged in order");
+                        reported.set(last.0);
                     })
                     .detach();
                     rt.sleep(Duration::from_micros(40)).await;
@@ -737,10 +737,10 @@ fn frames_that_are_written_at_a_time_are_acknowledged_in_order() {
         crash(&world, node, Crash::PowerLoss);
         let promised = acked.get() + 1;
         let found = Rc::new(Cell::new(0));
-        let tell = Rc::clone(&found);
+        let reporter = Rc::clone(&found);
         on(&world, node, async move |rt| {
             let partition = journaled(&rt).await.lead(TopicConfig::default(), 1).await;
-            tell.set(read_all(&partition, 0).await.len() as i64);
+            reporter.set(read_all(&partition, 0).await.len() as i64);
         });
         assert!(found.get() >= promised, "seed {seed}: {} of {promised}", found.get());
         kept[usize::from(found.get() > promised)] += 1;
@@ -749,7 +749,7 @@ fn frames_that_are_written_at_a_time_are_acknowledged_in_order() {
 }
 
 #[test]
-fn who_waits_for_a_half_that_cannot_be_cleaned_is_answered() {
+fn appends_get_a_response_when_a_journal_half_cannot_be_cleaned() {
     let world = Rc::new(World::new(13, SimOptions::default()));
     let node = world.add_node(1);
     let disk = Rc::clone(&world);

@@ -174,7 +174,7 @@ fn compaction_writes_old_formats_anew_and_keeps_the_newest_of_each_key() {
 }
 
 #[test]
-fn empty_segments_that_kafkas_compaction_left_stay_and_alarm_nobody() {
+fn empty_segments_left_by_kafkas_compaction_stay_and_are_not_damage() {
     let (world, node) = world(63);
     on(&world, node, async |rt| {
         let (segments, expected) = old_segments();

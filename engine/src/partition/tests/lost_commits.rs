@@ -130,14 +130,14 @@ fn a_follower_copies_no_batch_with_a_wrong_checksum() {
         let partition = Kit::start(&rt).await.open(config()).await.expect("opens");
         partition.become_follower(FollowerSpec { epoch: EPOCH });
         let leader = LeaderLog { epoch: EPOCH, high_watermark: Offset(0), log_start: Offset(0) };
-        let sound = batch(0, 3, 100);
-        for at in CRC..sound.len() {
-            let mut damaged = sound.to_vec();
+        let intact = batch(0, 3, 100);
+        for at in CRC..intact.len() {
+            let mut damaged = intact.to_vec();
             damaged[at] ^= 1 << (at % 8);
             let copied = partition.append_as_follower(Slice::from_vec(damaged), leader).await;
             assert!(matches!(copied, Err(FollowError::Batch(_))), "byte {at}: {copied:?}");
             assert_eq!(partition.size_bytes(), 0, "byte {at}");
         }
-        assert_eq!(partition.append_as_follower(sound, leader).await.ok(), Some(Offset(3)));
+        assert_eq!(partition.append_as_follower(intact, leader).await.ok(), Some(Offset(3)));
     });
 }

@@ -14,7 +14,7 @@ use crate::rt::Rt;
 use crate::rt::sim::{Crash, DiskOp, SimOptions, World};
 
 #[test]
-fn a_deletion_is_kept_although_the_log_cannot_say_more() {
+fn a_deletion_is_kept_although_the_log_cannot_be_captured() {
     let world = Rc::new(World::new(1, SimOptions::default()));
     let node = world.add_node(1);
     let disk = Rc::clone(&world);
@@ -132,7 +132,7 @@ fn what_an_unopened_log_had_is_known_when_it_can_be_opened() {
 }
 
 #[test]
-fn a_log_that_was_not_recovered_since_somebody_else_used_it_is_as_that_one_left_it() {
+fn an_unrecovered_log_stays_as_another_program_left_it() {
     let (world, node) = world(4);
     on(&world, node, async |rt| {
         run_to_nine(&rt).await;

@@ -557,7 +557,7 @@ fn without_its_new_directory_a_log_that_moved_is_missed() {
             config: Rc::new(TopicConfig::default()),
         };
         assert!(two.dirs[0].contents().knows(TOPIC, 0));
-        let refused = Partition::open(&two.cx, spec).await.err();
-        assert!(matches!(refused, Some(crate::error::OpenError::Missing { .. })), "{refused:?}");
+        let rejected = Partition::open(&two.cx, spec).await.err();
+        assert!(matches!(rejected, Some(crate::error::OpenError::Missing { .. })), "{rejected:?}");
     });
 }

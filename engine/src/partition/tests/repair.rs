@@ -31,7 +31,7 @@ impl Copies {
         Self { log: log.to_vec(), damaged: damaged.to_vec(), fetched_bytes: Cell::new(0) }
     }
 
-    pub(super) fn sound(log: &[u8]) -> Self {
+    pub(super) fn intact(log: &[u8]) -> Self {
         Self::of(log, std::slice::from_ref(&(0..0)))
     }
 }
@@ -44,8 +44,8 @@ impl OtherReplicas for Copies {
     fn fetch(&self, replica: usize, from: Offset, _: bool) -> LocalBoxFuture<'_, Fetched> {
         let batches = Batches::new(&self.log).map(|batch| batch.expect("whole"));
         let batches = batches.skip_while(|batch| batch.last_offset() < from).take(3);
-        let sound = batches.take_while(|it| !self.damaged[replica].contains(&it.base_offset.0));
-        let bytes: Vec<u8> = sound.flat_map(|batch| batch.bytes().to_vec()).collect();
+        let intact = batches.take_while(|it| !self.damaged[replica].contains(&it.base_offset.0));
+        let bytes: Vec<u8> = intact.flat_map(|batch| batch.bytes().to_vec()).collect();
         self.fetched_bytes.set(self.fetched_bytes.get() + bytes.len());
         let fetched = if bytes.is_empty() { Fetched::Unavailable } else { Fetched::Batches(bytes) };
         std::future::ready(fetched).boxed_local()
@@ -152,7 +152,7 @@ fn a_flipped_bit_in_any_field_is_never_served_and_is_repaired() {
                 assert!(unreadable(&partition, &log).await.contains(&offset), "{case}");
                 repair(&rt, &partition, &Copies::of(&log, &[])).await;
                 assert_eq!(unreadable(&partition, &log).await, [offset], "{case}");
-                let copies = Copies::sound(&log);
+                let copies = Copies::intact(&log);
                 repair(&rt, &partition, &copies).await;
                 assert!(!partition.needs_repair(), "{case}");
                 assert!(whole_log(&partition).await == log, "{case}");
@@ -216,7 +216,7 @@ fn a_segment_that_is_cut_short_or_gone_is_not_passed_over() {
             let partition = Kit::start(&rt).await.lead(config(), 1).await;
             assert_eq!(partition.offsets().log_start.0, 0, "{case}");
             assert!(unreadable(&partition, &log).await.contains(&(base + 18)), "{case}");
-            repair(&rt, &partition, &Copies::sound(&log)).await;
+            repair(&rt, &partition, &Copies::intact(&log)).await;
             assert!(whole_log(&partition).await == log && !partition.needs_repair(), "{case}");
         });
     }
@@ -254,7 +254,7 @@ fn damaged_indexes_and_snapshots_are_rebuilt_without_another_replica() {
         let (world, node, log) = filled(config, true);
         let path = file(19, suffix);
         let name = path.clone();
-        let sound = on(&world, node, async move |rt| rt.read_file(&name, 1 << 20).await);
+        let intact = on(&world, node, async move |rt| rt.read_file(&name, 1 << 20).await);
         world.flip_bit(node, &path, byte, 0).expect("there");
         on(&world, node, async move |rt| {
             let kit = Kit::start(&rt).await;
@@ -264,7 +264,7 @@ fn damaged_indexes_and_snapshots_are_rebuilt_without_another_replica() {
             assert_eq!(unreadable(&partition, &log).await, [0_i64; 0], "{suffix}");
             assert_eq!(kit.cx.metrics.files_rebuilt.get(), 1, "{suffix}");
             let rebuilt = rt.read_file(&path, 1 << 20).await.expect("there");
-            assert_eq!(rebuilt.len(), sound.expect("there").len(), "{suffix}");
+            assert_eq!(rebuilt.len(), intact.expect("there").len(), "{suffix}");
             repair(&rt, &partition, &Copies::of(&log, &[])).await;
             assert_eq!(kit.cx.metrics.files_rebuilt.get(), 1, "{suffix} is sound now");
         });
@@ -305,7 +305,7 @@ fn a_retry_of_a_batch_that_was_in_a_hole_is_a_duplicate_after_the_repair() {
     on(&world, node, async move |rt| {
         let partition = Kit::start(&rt).await.lead(config(), 1).await;
         assert_eq!(ranges(&partition), [(47, 48)], "recovery keeps the batches after it");
-        repair(&rt, &partition, &Copies::sound(&log)).await;
+        repair(&rt, &partition, &Copies::intact(&log)).await;
         let again = batch_at(47, 1, 5_000, rt.wall_ms(), Some((7, 0, 47)));
         assert_eq!(produce(&partition, again).await.first, Offset(47));
     });
@@ -347,7 +347,7 @@ fn a_truncation_into_a_hole_keeps_the_offsets_below_it() {
         repair(&rt, &partition, &Copies::of(&log, &[])).await;
         assert_eq!(partition.truncate_to(epoch, Offset(22)).await.expect("cut"), Offset(22));
         assert_eq!(ranges(&partition), [(20, 22)]);
-        repair(&rt, &partition, &Copies::sound(&log)).await;
+        repair(&rt, &partition, &Copies::intact(&log)).await;
         assert!(whole_log(&partition).await == log[..(22 * size()) as usize]);
     });
 }
@@ -373,7 +373,7 @@ fn a_lost_segment_stays_known_after_a_truncation_into_it_and_a_crash() {
     world.restart(node);
     on(&world, node, async move |rt| {
         let partition = Kit::start(&rt).await.lead(config(), 2).await;
-        repair(&rt, &partition, &Copies::sound(&log)).await;
+        repair(&rt, &partition, &Copies::intact(&log)).await;
         assert!(whole_log(&partition).await == log[..(12 * size()) as usize]);
     });
 }
@@ -410,7 +410,7 @@ fn a_crash_at_any_moment_of_a_repair_loses_nothing() {
             let partition = Kit::start(&rt).await.lead(config(), 1).await;
             partition.scrub(&unthrottled(&rt)).await.expect("scrubbed");
             let own = rt.clone();
-            let task = async move { repair(&own, &partition, &Copies::sound(&copy)).await };
+            let task = async move { repair(&own, &partition, &Copies::intact(&copy)).await };
             rt.spawn("repair", task).detach();
             rt.sleep(std::time::Duration::from_micros(micros)).await;
         });
@@ -418,7 +418,7 @@ fn a_crash_at_any_moment_of_a_repair_loses_nothing() {
         world.restart(node);
         on(&world, node, async move |rt| {
             let partition = Kit::start(&rt).await.lead(config(), 2).await;
-            repair(&rt, &partition, &Copies::sound(&log)).await;
+            repair(&rt, &partition, &Copies::intact(&log)).await;
             assert!(whole_log(&partition).await == log && !partition.needs_repair(), "{micros}");
         });
     }

@@ -221,7 +221,7 @@ fn bad_bytes_are_set_aside_not_deleted() {
 }
 
 #[test]
-fn a_directory_that_somebody_else_used_is_read_anew() {
+fn a_directory_that_another_program_used_is_rescanned() {
     let (world, node) = world(5);
     on(&world, node, async |rt| {
         let kit = Kit::start(&rt).await;
@@ -246,7 +246,7 @@ fn a_directory_that_somebody_else_used_is_read_anew() {
 }
 
 #[test]
-fn a_newer_checkpoint_is_refused_by_name() {
+fn a_newer_checkpoint_is_rejected_by_name() {
     let (world, node) = world(6);
     on(&world, node, async |rt| {
         let kit = Kit::start(&rt).await;
@@ -255,8 +255,11 @@ fn a_newer_checkpoint_is_refused_by_name() {
         let path = Path::new(ROOT).join("odradek-core-0.checkpoint");
         let kind = crate::log::own::Kind { name: *b"CKPT", version: 2 };
         rt.write_file(&path, &crate::log::own::encode(kind, b"?")).await.expect("written");
-        let refused = crate::log::dir::DirContents::read(&rt, Path::new(ROOT)).await;
-        let told = refused.expect_err("newer").to_string();
-        assert!(told.contains("odradek-core-0.checkpoint") && told.contains("version 2"), "{told}");
+        let rejected = crate::log::dir::DirContents::read(&rt, Path::new(ROOT)).await;
+        let message = rejected.expect_err("newer").to_string();
+        assert!(
+            message.contains("odradek-core-0.checkpoint") && message.contains("version 2"),
+            "{message}"
+        );
     });
 }

@@ -18,7 +18,7 @@ fn segments_of(bytes: u64) -> TopicConfig {
 }
 
 #[test]
-fn a_roll_that_fails_half_way_leaves_no_segment_and_refuses_what_comes_at_once() {
+fn a_failed_roll_leaves_no_segment_and_briefly_rejects_appends() {
     let world = Rc::new(World::new(1, SimOptions::default()));
     let node = world.add_node(1);
     let disk = Rc::clone(&world);
@@ -31,13 +31,13 @@ fn a_roll_that_fails_half_way_leaves_no_segment_and_refuses_what_comes_at_once()
         let index = partition_dir().join("00000000000000000003.timeindex");
         disk.fail_next(node, &index, DiskOp::Meta, libc::EIO);
         let large = batch_at(3, 1, 9_000, 5, Some((7, 0, 0)));
-        let refused = partition.append_as_leader(large.clone(), AppendOptions::default()).await;
-        refused.expect_err("the roll fails");
+        let rejected = partition.append_as_leader(large.clone(), AppendOptions::default()).await;
+        rejected.expect_err("the roll fails");
         assert!(!rt.exists(&partition_dir().join("00000000000000000003.log")).await.expect("seen"));
         // The producer's next batch must not overtake the failed one.
         let next = batch_at(4, 1, 10, 5, Some((7, 0, 1)));
-        let refused = partition.append_as_leader(next.clone(), AppendOptions::default()).await;
-        refused.expect_err("it waits for the one before");
+        let rejected = partition.append_as_leader(next.clone(), AppendOptions::default()).await;
+        rejected.expect_err("it waits for the one before");
         rt.sleep(Duration::from_secs(1)).await;
         produce(&partition, large).await;
         produce(&partition, next).await;

@@ -63,8 +63,8 @@ fn a_leadership_that_is_over_does_not_begin_again() {
         let partition = Kit::start(&rt).await.open(TopicConfig::default()).await.expect("opens");
         let held = EpochHeld { asked: LeaderEpoch(5), held: LeaderEpoch(5) };
         assert_eq!(partition.become_leader(alone(5)), Err(held));
-        let refused = partition.append_as_leader(batch(1, 1, 1), AppendOptions::default()).await;
-        assert!(matches!(refused, Err(AppendError::NotLeader)), "{refused:?}");
+        let rejected = partition.append_as_leader(batch(1, 1, 1), AppendOptions::default()).await;
+        assert!(matches!(rejected, Err(AppendError::NotLeader)), "{rejected:?}");
         partition.become_leader(alone(6)).expect("a new epoch");
         produce(&partition, batch(1, 1, 1)).await;
     });

@@ -48,7 +48,7 @@ fn is_outside(outcome: &Result<Appended, AppendError>) -> bool {
 }
 
 #[test]
-fn a_marker_between_check_and_append_refuses_the_records() {
+fn records_are_rejected_after_a_marker_between_check_and_append() {
     sim::run(1, async |rt| {
         let partition = Kit::start(&rt).await.lead(TopicConfig::default(), 0).await;
         assert!(is_outside(&write(&partition, 0, None).await), "nobody was asked");

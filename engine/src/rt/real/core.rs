@@ -164,8 +164,8 @@ impl Core {
         self.pool.get(len)
     }
 
-    pub(super) fn buffer_of(&self, read: ReadResult, asked: usize) -> DmaBuf {
-        self.pool.adopt(read, asked)
+    pub(super) fn buffer_of(&self, read: ReadResult, requested: usize) -> DmaBuf {
+        self.pool.adopt(read, requested)
     }
 
     pub(in crate::rt) fn alloc_once(&self, len: usize) -> DmaBuf {

@@ -27,7 +27,7 @@ fn unpinned(main: Main) -> (CoreSpec, Main) {
 
 #[test]
 fn a_core_that_panics_is_reported_and_the_others_run_on() {
-    let (done, told) = mpsc::channel();
+    let (done, finished) = mpsc::channel();
     let (seen, exit_seen) = mpsc::channel();
     let cores = start(vec![
         unpinned(main(|_| async { assert!(false_(), "as planned") })),
@@ -44,7 +44,7 @@ fn a_core_that_panics_is_reported_and_the_others_run_on() {
     let exit = cores.next_exit().unwrap();
     assert_eq!((exit.core, exit.result), (CoreId(0), Err("as planned".to_owned())));
     seen.send(()).unwrap();
-    assert_eq!(told.recv().unwrap(), CoreId(1));
+    assert_eq!(finished.recv().unwrap(), CoreId(1));
     let exit = cores.next_exit().unwrap();
     assert_eq!((exit.core, exit.result), (CoreId(1), Ok(())));
     assert!(cores.next_exit().is_none());
@@ -156,7 +156,7 @@ fn a_core_lives_on_beside_a_peer_that_does_not_read() {
 }
 
 #[test]
-fn passing_lets_those_go_first_who_are_ready() {
+fn passing_lets_ready_tasks_run_first() {
     let order = main(|rt| async move {
         let order = std::rc::Rc::new(std::cell::RefCell::new(Vec::new()));
         let tasks: Vec<_> = (0..3)
@@ -183,7 +183,7 @@ fn false_() -> bool {
 
 #[test]
 fn a_core_knows_the_processor_time_it_used() {
-    let (done, told) = mpsc::channel();
+    let (done, finished) = mpsc::channel();
     let cores = start(vec![unpinned(main(move |rt| async move {
         let began = Instant::now();
         let before = rt.busy();
@@ -196,6 +196,6 @@ fn a_core_knows_the_processor_time_it_used() {
         done.send(used <= began.elapsed() + Duration::from_millis(5)).unwrap();
     }))])
     .unwrap();
-    assert!(told.recv().unwrap(), "more than there was");
+    assert!(finished.recv().unwrap(), "more than there was");
     assert!(cores.join().is_ok());
 }

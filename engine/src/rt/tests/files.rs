@@ -329,7 +329,7 @@ behaviours! {
         let _lock = rt.lock_file(&path).unwrap();
     }
 
-    async fn space_is_told(rt: Rt, dir: PathBuf) {
+    async fn free_space_is_reported(rt: Rt, dir: PathBuf) {
         let space = rt.space(&dir).await.unwrap();
         assert!(space.free_bytes > 0 && space.free_bytes <= space.total_bytes, "{space:?}");
     }

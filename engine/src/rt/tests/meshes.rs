@@ -32,7 +32,7 @@ fn on_cores<M: Send + 'static>(
     capacity: usize,
     main: Main<M>,
 ) -> Vec<BTreeMap<usize, Vec<u64>>> {
-    let mut told = Vec::new();
+    let mut reported = Vec::new();
     for seed in 0..30 {
         let world = World::new(seed, SimOptions::default());
         let node = world.add_node(cores);
@@ -43,7 +43,7 @@ fn on_cores<M: Send + 'static>(
         }
         world.run_for(Duration::from_secs(600));
         assert_eq!((world.tasks(), world.panics()), (0, Vec::new()), "seed {seed}");
-        told.push(std::mem::take(&mut *shared.lock().unwrap()));
+        reported.push(std::mem::take(&mut *shared.lock().unwrap()));
     }
     let shared = Shared::default();
     let mains = mesh(cores, capacity).into_iter().map(|port| {
@@ -51,14 +51,14 @@ fn on_cores<M: Send + 'static>(
         (CoreSpec::default(), move |rt| main(rt, port, shared))
     });
     start(mains.collect()).unwrap().join().unwrap();
-    told.push(std::mem::take(&mut *shared.lock().unwrap()));
-    told
+    reported.push(std::mem::take(&mut *shared.lock().unwrap()));
+    reported
 }
 
 #[test]
 fn messages_of_one_sender_arrive_in_order_through_a_small_mailbox() {
     const EACH: u64 = 500;
-    for told in on_cores(4, 2, |rt, port, shared| {
+    for reported in on_cores(4, 2, |rt, port, shared| {
         Box::pin(async move {
             let port = Rc::new(port);
             let others = (0..port.cores() as u16).filter(|to| CoreId(*to) != port.core());
@@ -85,13 +85,13 @@ fn messages_of_one_sender_arrive_in_order_through_a_small_mailbox() {
             shared.lock().unwrap().insert(port.core().index(), next);
         })
     }) {
-        assert!(told.len() == 4 && told.values().all(|n| *n == [EACH; 3]), "{told:?}");
+        assert!(reported.len() == 4 && reported.values().all(|n| *n == [EACH; 3]), "{reported:?}");
     }
 }
 
 #[test]
 fn a_closed_core_is_an_error_to_its_senders_and_an_end_to_its_receivers() {
-    for told in on_cores(2, 1, |rt, port, shared| {
+    for reported in on_cores(2, 1, |rt, port, shared| {
         Box::pin(async move {
             if port.core() == CoreId(0) {
                 // Fill the other core's mailbox and block on it, until the send fails because that
@@ -113,7 +113,7 @@ fn a_closed_core_is_an_error_to_its_senders_and_an_end_to_its_receivers() {
             }
         })
     }) {
-        assert!(told[&0][0] >= 1, "{told:?}");
+        assert!(reported[&0][0] >= 1, "{reported:?}");
     }
 }
 

@@ -256,7 +256,7 @@ behaviours! {
         listener.shutdown();
     }
 
-    async fn nobody_listens(rt: Rt, _dir: PathBuf) {
+    async fn connecting_without_a_listener_is_refused(rt: Rt, _dir: PathBuf) {
         let listener = rt.listen(ANY_PORT, 16).await.unwrap();
         let addr = listener.local_addr();
         listener.shutdown();

@@ -113,7 +113,7 @@ fn uniform_moves_what_a_newcomer_needs_and_no_more() {
 }
 
 #[test]
-fn nobody_is_left_with_less_than_others_by_two() {
+fn no_member_has_two_partitions_fewer_than_another() {
     for seed in 0..400 {
         let mut rng = Choices(seed);
         let mut topics: BTreeMap<_, _> =

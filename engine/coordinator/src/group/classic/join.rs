@@ -146,11 +146,12 @@ impl Shard {
 
     /// Checks that the coordinator's memory limit has room for the member, with the metadata in this request.
     fn check_room(&self, request: &JoinRequest) -> Result<(), GroupError> {
-        let said: usize = request.protocols.iter().map(|(_, metadata)| metadata.len()).sum();
+        let metadata_bytes: usize =
+            request.protocols.iter().map(|(_, metadata)| metadata.len()).sum();
         let classic = self.groups.get(&*request.group).and_then(|group| group.classic.as_ref());
-        let room = match classic.and_then(|classic| classic.said_before(request)) {
-            Some(before) => self.memory.admit_growth(said.saturating_sub(before)),
-            None => self.memory.admit(MEMBER_BYTES + request.group.len() + said),
+        let room = match classic.and_then(|classic| classic.previous_metadata_bytes(request)) {
+            Some(before) => self.memory.admit_growth(metadata_bytes.saturating_sub(before)),
+            None => self.memory.admit(MEMBER_BYTES + request.group.len() + metadata_bytes),
         };
         Ok(room?)
     }
@@ -199,7 +200,7 @@ impl Classic {
 
     /// The size of the caller's previous protocol metadata, if it is already a member or replaces a
     /// static member.
-    fn said_before(&self, request: &JoinRequest) -> Option<usize> {
+    fn previous_metadata_bytes(&self, request: &JoinRequest) -> Option<usize> {
         let former = request.instance.as_deref().and_then(|name| self.instances.get(name));
         let member = self.members.get(former.map_or(&*request.member, |id| &**id))?;
         Some(member.protocols.iter().map(|(_, metadata)| metadata.len()).sum())

@@ -19,11 +19,11 @@ impl Shard {
     /// Handles LeaveGroup. The response has one result for each named member.
     pub fn leave(&mut self, now: Now, ticket: Ticket, group: &str, leavers: &[LeavingMember]) {
         if group.is_empty() {
-            let refused = Answer::Parts(Err(GroupError::InvalidGroupId));
-            return self.out.answer(ticket, refused);
+            let rejected = Answer::Parts(Err(GroupError::InvalidGroupId));
+            return self.out.answer(ticket, rejected);
         }
         let unknown = || leavers.iter().map(|_| Err(GroupError::UnknownMember)).collect();
-        let told = self.with_group(now, group, |group, cx| {
+        let handled = self.with_group(now, group, |group, cx| {
             let parts = match (&mut group.classic, &mut group.consumer) {
                 (Some(classic), _) => classic.leave(cx, leavers),
                 (None, Some(consumer)) => {
@@ -34,7 +34,7 @@ impl Shard {
             };
             cx.out.answer(ticket, Answer::Parts(Ok(parts)));
         });
-        if told.is_none() {
+        if handled.is_none() {
             self.out.answer(ticket, Answer::Parts(Ok(unknown())));
         }
     }

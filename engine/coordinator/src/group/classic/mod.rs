@@ -158,14 +158,14 @@ impl Shard {
             return Err(GroupError::InvalidGroupId);
         }
         let caller = Caller { member, instance };
-        let told = self.with_group(now, group, |group, cx| match &mut group.classic {
+        let outcome = self.with_group(now, group, |group, cx| match &mut group.classic {
             Some(classic) => classic.heartbeat(cx, caller, generation),
             None => match &mut group.consumer {
                 Some(consumer) => consumer.beat_of_classic_member(cx, caller, generation),
                 None => Err(GroupError::UnknownMember),
             },
         });
-        told.unwrap_or(Err(GroupError::UnknownMember))
+        outcome.unwrap_or(Err(GroupError::UnknownMember))
     }
 }
 
@@ -249,8 +249,8 @@ impl Classic {
         }
         for member in self.members.values() {
             // During a rebalance any of the member's protocols may be selected, so read them all.
-            let said = member.protocols.iter().map(|(_, metadata)| metadata);
-            for metadata in said {
+            let all_metadata = member.protocols.iter().map(|(_, metadata)| metadata);
+            for metadata in all_metadata {
                 if read_topics(metadata, &mut topics).is_none() {
                     return TopicsRead::Any;
                 }

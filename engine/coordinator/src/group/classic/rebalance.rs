@@ -20,7 +20,7 @@ impl Classic {
     /// Starts a rebalance: all members must rejoin.
     fn rebalance(&mut self, cx: &mut GroupCx<'_>) {
         cx.out.rebalances += 1;
-        self.refuse_syncs(cx, GroupError::Rebalancing);
+        self.reject_syncs(cx, GroupError::Rebalancing);
         for member in self.members.values_mut() {
             member.owes_sync = false;
         }
@@ -69,10 +69,10 @@ impl Classic {
         self.protocol = self.elected();
         let until = cx.arm(self.rebalance_timeout().max(WAIT_MIN));
         self.enter(cx, State::Completing { until });
-        self.answer_joins(cx);
+        self.respond_to_joins(cx);
     }
 
-    fn answer_joins(&mut self, cx: &mut GroupCx<'_>) {
+    fn respond_to_joins(&mut self, cx: &mut GroupCx<'_>) {
         let ids: Vec<_> = self.members.keys().cloned().collect();
         for id in ids {
             let member = self.members.get_mut(&id).expect("its id was listed");

@@ -41,7 +41,7 @@ impl Shard {
     /// committed to the log.
     pub fn sync(&mut self, now: Now, ticket: Ticket, request: SyncRequest) {
         let group = request.group.clone();
-        let told = self.with_group(now, &group, |group, cx| match &mut group.classic {
+        let outcome = self.with_group(now, &group, |group, cx| match &mut group.classic {
             Some(classic) => classic.sync(cx, ticket, request),
             None => match &mut group.consumer {
                 Some(consumer) => {
@@ -52,7 +52,7 @@ impl Shard {
                 None => Err(GroupError::UnknownMember),
             },
         });
-        if let Err(error) = told.unwrap_or(Err(GroupError::UnknownMember)) {
+        if let Err(error) = outcome.unwrap_or(Err(GroupError::UnknownMember)) {
             self.out.answer(ticket, Answer::Synced(Err(error)));
         }
     }
@@ -68,8 +68,8 @@ impl Classic {
         let caller = Caller { member: &request.member, instance: request.instance.as_deref() };
         let id = self.check_caller(caller)?;
         self.check_generation(request.generation)?;
-        let differs = |said: &Option<String>, is: Option<&str>| {
-            said.as_deref().is_some_and(|said| Some(said) != is)
+        let differs = |sent_value: &Option<String>, is: Option<&str>| {
+            sent_value.as_deref().is_some_and(|sent_value| Some(sent_value) != is)
         };
         if differs(&request.protocol_type, self.protocol_type.as_deref())
             || differs(&request.protocol, self.protocol.as_deref())
@@ -172,7 +172,7 @@ impl Classic {
     }
 
     fn assignment_failed(&mut self, cx: &mut GroupCx<'_>, error: GroupError) {
-        self.refuse_syncs(cx, error);
+        self.reject_syncs(cx, error);
         self.rebalance_or_complete(cx);
     }
 
@@ -180,7 +180,7 @@ impl Classic {
     /// use its partitions, and the next assignment may give them to another ([`migrate`]).
     ///
     /// [`migrate`]: super::migrate
-    pub(super) fn refuse_syncs(&mut self, cx: &mut GroupCx<'_>, error: GroupError) {
+    pub(super) fn reject_syncs(&mut self, cx: &mut GroupCx<'_>, error: GroupError) {
         let ids: Vec<_> = self.members.keys().cloned().collect();
         for id in ids {
             let member = self.members.get_mut(&id).expect("its id was listed");

@@ -108,7 +108,9 @@ impl Consumer {
         let (id, classic_member) = self.check_classic_member(caller, request.generation)?;
         let chosen = classic_member.protocols.first();
         let (name, metadata) = chosen.map_or(("", &[][..]), |(name, metadata)| (&**name, metadata));
-        let differs = |said: &Option<String>, is: &str| said.as_deref().is_some_and(|it| it != is);
+        let differs = |sent_value: &Option<String>, is: &str| {
+            sent_value.as_deref().is_some_and(|it| it != is)
+        };
         if differs(&request.protocol_type, CONSUMER) || differs(&request.protocol, name) {
             return Err(GroupError::InconsistentProtocol);
         }

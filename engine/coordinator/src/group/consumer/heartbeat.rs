@@ -113,7 +113,7 @@ impl Shard {
             }
             self.obtain(&name);
         }
-        let told = self.with_group(now, &name, |group, cx| {
+        let handled = self.with_group(now, &name, |group, cx| {
             let consumer = match &mut group.consumer {
                 Some(consumer) => consumer,
                 // Convert the group to a consumer group: always if it is empty, otherwise if an
@@ -123,11 +123,11 @@ impl Shard {
                     group.consumer.insert(Box::new(consumer))
                 }
             };
-            let told = match heartbeat.epoch {
+            let handled = match heartbeat.epoch {
                 ..0 => consumer.leave(&heartbeat),
                 _ => consumer.heartbeat(cx, heartbeat),
             };
-            match told {
+            match handled {
                 Ok(answer) => {
                     if let Some(mut classic) = group.classic.take() {
                         // The classic group's members stay in the upgraded group, and keep using the classic
@@ -146,7 +146,7 @@ impl Shard {
                 }
             }
         });
-        told.expect("there is the group now")
+        handled.expect("there is the group now")
     }
 }
 
@@ -226,16 +226,17 @@ impl Consumer {
             return Ok(Answer::Heartbeat(Err(error)));
         }
         let current = &self.members[&id].current;
-        let told_all = heartbeat.epoch == 0
+        let is_full_request = heartbeat.epoch == 0
             || (heartbeat.rebalance_timeout_ms != -1
                 && (heartbeat.topics.is_some() || heartbeat.pattern.is_some())
                 && heartbeat.owned.is_some());
-        let tell = told_all || !same_partitions(&advanced.had, &current.assigned);
+        let sends_assignment =
+            is_full_request || !same_partitions(&advanced.had, &current.assigned);
         Ok(Answer::Heartbeat(Ok(HeartbeatOutcome {
             member: heartbeat.member,
             epoch: current.epoch,
             interval_ms: cx.timings().heartbeat_interval_ms,
-            assignment: tell.then(|| self::owned(&current.assigned)),
+            assignment: sends_assignment.then(|| self::owned(&current.assigned)),
         })))
     }
 

@@ -302,7 +302,9 @@ impl Consumer {
             pattern: value.subscribed_topic_regex.unwrap_or_default().into(),
             rebalance_timeout_ms: value.rebalance_timeout_ms,
             assignor: value.server_assignor,
-            classic_member: value.classic_member_metadata.map(|said| Rc::new(classic_member(said))),
+            classic_member: value
+                .classic_member_metadata
+                .map(|stored| Rc::new(classic_member(stored))),
         };
         if let Some(instance) = &profile.instance {
             self.instances.insert(Rc::clone(instance), Rc::clone(id));
@@ -344,10 +346,10 @@ fn protocol((name, metadata): (&Rc<str>, &[u8])) -> ClassicProtocol {
     ClassicProtocol { name: name.to_string(), metadata: metadata.to_vec() }
 }
 
-fn classic_member(said: ClassicMemberMetadata) -> ClassicMember {
-    let protocols = said.supported_protocols.into_iter();
+fn classic_member(stored: ClassicMemberMetadata) -> ClassicMember {
+    let protocols = stored.supported_protocols.into_iter();
     let protocols = Protocols::new(protocols.map(|it| (Rc::from(it.name), it.metadata)));
-    ClassicMember { session_timeout_ms: said.session_timeout_ms, protocols }
+    ClassicMember { session_timeout_ms: stored.session_timeout_ms, protocols }
 }
 
 fn member_key(group: &str, member: &str) -> ConsumerMemberKey {

@@ -70,7 +70,7 @@ impl Consumer {
             }
             let former = self.resolved.get(&pattern);
             let before = former.map_or(0, |former| bytes_of(&former.topics));
-            let topics = match refusal(cx, &pattern, &topics, before) {
+            let topics = match size_error(cx, &pattern, &topics, before) {
                 None => topics,
                 Some(error) => {
                     let group = &**cx.name;
@@ -190,7 +190,7 @@ fn bytes_of(topics: &BTreeSet<String>) -> usize {
 
 /// The error, if the matching topics do not fit into memory or into one record. `before` is the
 /// memory that the expression uses now.
-fn refusal(
+fn size_error(
     cx: &GroupCx<'_>,
     pattern: &str,
     topics: &BTreeSet<String>,

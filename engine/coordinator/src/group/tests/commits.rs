@@ -6,7 +6,7 @@ use super::*;
 /// Offsets that were sent, and offsets that are known to be stored.
 #[derive(Debug, Default)]
 pub(super) struct Commits {
-    asked: i64,
+    last_sent: i64,
     kept: i64,
     under_way: BTreeMap<Ticket, i64>,
 }
@@ -20,8 +20,8 @@ impl Commits {
         instance: Option<&str>,
         generation: i32,
     ) {
-        self.asked += 1;
-        let offset = self.asked;
+        self.last_sent += 1;
+        let offset = self.last_sent;
         let request = CommitRequest {
             group: "g".into(),
             generation,

@@ -3,7 +3,7 @@
 use super::*;
 
 /// The response to a heartbeat.
-type Told = Result<HeartbeatOutcome, GroupError>;
+type HeartbeatResult = Result<HeartbeatOutcome, GroupError>;
 
 impl World {
     pub(super) fn send_heartbeat(&mut self, heartbeat: ConsumerHeartbeat) -> Ticket {
@@ -13,14 +13,14 @@ impl World {
         ticket
     }
 
-    pub(super) fn heartbeat_outcome(&mut self, ticket: Ticket) -> Told {
+    pub(super) fn heartbeat_outcome(&mut self, ticket: Ticket) -> HeartbeatResult {
         match self.answers.remove(&ticket) {
-            Some(Answer::Heartbeat(told)) => told,
+            Some(Answer::Heartbeat(response)) => response,
             other => panic!("{other:?}"),
         }
     }
 
-    fn told(&mut self, heartbeat: ConsumerHeartbeat) -> Told {
+    fn beat(&mut self, heartbeat: ConsumerHeartbeat) -> HeartbeatResult {
         let ticket = self.send_heartbeat(heartbeat);
         self.heartbeat_outcome(ticket)
     }
@@ -90,102 +90,102 @@ fn assigned(partitions: &[i32]) -> Option<OwnedPartitions> {
 #[test]
 fn the_first_member_gets_everything_in_epoch_2() {
     let mut world = with_topic(3);
-    let told = world.told(first("a")).expect("it may join");
-    assert_eq!((told.epoch, told.interval_ms), (2, 5_000));
-    assert_eq!(told.assignment, assigned(&[0, 1, 2]));
+    let response = world.beat(first("a")).expect("it may join");
+    assert_eq!((response.epoch, response.interval_ms), (2, 5_000));
+    assert_eq!(response.assignment, assigned(&[0, 1, 2]));
     assert_eq!(world.types_since(0), [5, 3, 7, 6, 8]);
     assert_eq!(world.state(), "Stable");
     // Nothing has changed, so no assignment is sent and no record is written.
-    let told = world.told(next("a", 2)).expect("a member");
-    assert_eq!((told.epoch, told.assignment), (2, None));
+    let response = world.beat(next("a", 2)).expect("a member");
+    assert_eq!((response.epoch, response.assignment), (2, None));
     assert_eq!(world.types_since(0).len(), 5);
 }
 
 #[test]
 fn a_partition_moves_when_it_was_given_up() {
     let mut world = with_topic(2);
-    world.told(first("a")).expect("it may join");
-    let told = world.told(first("b")).expect("it may join");
-    assert_eq!((told.epoch, told.assignment), (3, assigned(&[])));
+    world.beat(first("a")).expect("it may join");
+    let response = world.beat(first("b")).expect("it may join");
+    assert_eq!((response.epoch, response.assignment), (3, assigned(&[])));
     assert_eq!(world.state(), "Reconciling");
     // The previous owner must revoke a partition, and stays at its epoch until it has.
-    let told = world.told(next("a", 2)).expect("a member");
-    assert_eq!((told.epoch, told.assignment), (2, assigned(&[0])));
-    assert_eq!(world.told(next("b", 3)).expect("a member").assignment, None);
-    assert_eq!(world.told(owning("a", 2, &[0, 1])).expect("a member").epoch, 2);
-    assert_eq!(world.told(owning("a", 2, &[0])).expect("a member").epoch, 3);
-    assert_eq!(world.told(next("b", 3)).expect("a member").assignment, assigned(&[1]));
+    let response = world.beat(next("a", 2)).expect("a member");
+    assert_eq!((response.epoch, response.assignment), (2, assigned(&[0])));
+    assert_eq!(world.beat(next("b", 3)).expect("a member").assignment, None);
+    assert_eq!(world.beat(owning("a", 2, &[0, 1])).expect("a member").epoch, 2);
+    assert_eq!(world.beat(owning("a", 2, &[0])).expect("a member").epoch, 3);
+    assert_eq!(world.beat(next("b", 3)).expect("a member").assignment, assigned(&[1]));
     assert_eq!(world.state(), "Stable");
 }
 
 #[test]
-fn who_does_not_give_up_is_fenced() {
+fn a_member_that_does_not_revoke_is_fenced() {
     let mut world = with_topic(2);
-    world.told(first("a")).expect("it may join");
-    world.told(first("b")).expect("it may join");
-    world.told(next("a", 2)).expect("a member");
+    world.beat(first("a")).expect("it may join");
+    world.beat(first("b")).expect("it may join");
+    world.beat(next("a", 2)).expect("a member");
     for _ in 0..4 {
         world.pass(Duration::from_secs(10));
-        let _ = world.told(next("a", 2));
-        let _ = world.told(next("b", 3));
+        let _ = world.beat(next("a", 2));
+        let _ = world.beat(next("b", 3));
     }
-    assert_eq!(world.told(next("a", 2)), Err(GroupError::UnknownMember));
-    let told = world.told(first("b")).expect("a member");
-    assert_eq!((told.epoch, told.assignment), (4, assigned(&[0, 1])));
+    assert_eq!(world.beat(next("a", 2)), Err(GroupError::UnknownMember));
+    let response = world.beat(first("b")).expect("a member");
+    assert_eq!((response.epoch, response.assignment), (4, assigned(&[0, 1])));
 }
 
 #[test]
 fn silence_and_leaving_pass_partitions_on() {
     let mut world = with_topic(2);
-    world.told(first("a")).expect("it may join");
-    world.told(first("b")).expect("it may join");
+    world.beat(first("a")).expect("it may join");
+    world.beat(first("b")).expect("it may join");
     let at = world.log.len();
-    let left = world.told(ConsumerHeartbeat { epoch: -1, ..next("a", -1) }).expect("a member");
+    let left = world.beat(ConsumerHeartbeat { epoch: -1, ..next("a", -1) }).expect("a member");
     assert_eq!((left.epoch, left.assignment), (-1, None));
     assert_eq!(world.types_since(at), [8, 7, 5, 3]);
-    assert_eq!(world.told(next("b", 3)).expect("a member").assignment, assigned(&[0, 1]));
+    assert_eq!(world.beat(next("b", 3)).expect("a member").assignment, assigned(&[0, 1]));
     world.pass(Duration::from_secs(50));
     assert_eq!(world.state(), "Empty");
-    assert_eq!(world.told(next("b", 4)), Err(GroupError::UnknownMember));
+    assert_eq!(world.beat(next("b", 4)), Err(GroupError::UnknownMember));
 }
 
 #[test]
 fn epochs_are_checked() {
     let mut world = with_topic(2);
-    assert_eq!(world.told(next("a", 1)), Err(GroupError::NotFound));
-    world.told(first("a")).expect("it may join");
-    assert_eq!(world.told(next("x", 2)), Err(GroupError::UnknownMember));
-    assert_eq!(world.told(next("a", 3)), Err(GroupError::FencedMemberEpoch { said: 3, known: 2 }));
-    assert_eq!(world.told(next("a", 1)), Err(GroupError::FencedMemberEpoch { said: 1, known: 2 }));
+    assert_eq!(world.beat(next("a", 1)), Err(GroupError::NotFound));
+    world.beat(first("a")).expect("it may join");
+    assert_eq!(world.beat(next("x", 2)), Err(GroupError::UnknownMember));
+    assert_eq!(world.beat(next("a", 3)), Err(GroupError::FencedMemberEpoch { said: 3, known: 2 }));
+    assert_eq!(world.beat(next("a", 1)), Err(GroupError::FencedMemberEpoch { said: 1, known: 2 }));
     world.topics.set("t", 3);
-    assert_eq!(world.told(next("a", 2)).expect("a member").epoch, 3);
+    assert_eq!(world.beat(next("a", 2)).expect("a member").epoch, 3);
     // The response may have been lost: the previous epoch is accepted if the owned partitions fit.
-    assert_eq!(world.told(owning("a", 2, &[0, 1])).expect("one behind").epoch, 3);
-    assert!(world.told(owning("a", 2, &[5])).is_err());
+    assert_eq!(world.beat(owning("a", 2, &[0, 1])).expect("one behind").epoch, 3);
+    assert!(world.beat(owning("a", 2, &[5])).is_err());
     // A member may always rejoin with epoch 0, and keeps its epoch.
-    let told = world.told(first("a")).expect("it may join");
-    assert_eq!((told.epoch, told.assignment), (3, assigned(&[0, 1, 2])));
+    let response = world.beat(first("a")).expect("it may join");
+    assert_eq!((response.epoch, response.assignment), (3, assigned(&[0, 1, 2])));
 }
 
 #[test]
 fn a_static_member_comes_back_to_what_it_had() {
     let mut world = with_topic(2);
-    world.told(first_static("a", "i")).expect("it may join");
-    assert_eq!(world.told(first_static("b", "i")), Err(GroupError::UnreleasedInstance));
+    world.beat(first_static("a", "i")).expect("it may join");
+    assert_eq!(world.beat(first_static("b", "i")), Err(GroupError::UnreleasedInstance));
     let pause = ConsumerHeartbeat { instance: Some("i".into()), ..next("a", -2) };
-    assert_eq!(world.told(pause.clone()).expect("a member").epoch, -2);
+    assert_eq!(world.beat(pause.clone()).expect("a member").epoch, -2);
     let at = world.log.len();
-    let told = world.told(first_static("b", "i")).expect("it is free");
+    let response = world.beat(first_static("b", "i")).expect("it is free");
     assert_eq!(world.types_since(at), [8, 7, 5, 5, 7, 8]);
-    assert_eq!((told.epoch, told.assignment), (2, assigned(&[0, 1])));
-    assert_eq!(world.told(pause), Err(GroupError::FencedInstance));
+    assert_eq!((response.epoch, response.assignment), (2, assigned(&[0, 1])));
+    assert_eq!(world.beat(pause), Err(GroupError::FencedInstance));
     let other = ConsumerHeartbeat { instance: Some("j".into()), ..next("b", 2) };
-    assert_eq!(world.told(other), Err(GroupError::UnknownMember));
+    assert_eq!(world.beat(other), Err(GroupError::UnknownMember));
     // The records must load in any order, as compaction may leave them.
     for _ in 0..2 {
         world.crash();
-        let told = world.told(ConsumerHeartbeat { instance: Some("i".into()), ..next("b", 2) });
-        assert_eq!(told.expect("a member").epoch, 2);
+        let response = world.beat(ConsumerHeartbeat { instance: Some("i".into()), ..next("b", 2) });
+        assert_eq!(response.expect("a member").epoch, 2);
         let of_groups = |entry: &Entry| matches!(entry.key()[1], 3 | 6);
         let newest = world.log.len() - 3;
         let old: Vec<_> = world.log.drain(..newest).filter(of_groups).collect();
@@ -197,15 +197,15 @@ fn a_static_member_comes_back_to_what_it_had() {
 #[test]
 fn topics_that_grow_or_go_are_noticed() {
     let mut world = with_topic(1);
-    world.told(first("a")).expect("it may join");
+    world.beat(first("a")).expect("it may join");
     world.topics.set("other", 4);
-    assert_eq!(world.told(next("a", 2)).expect("a member").epoch, 2);
+    assert_eq!(world.beat(next("a", 2)).expect("a member").epoch, 2);
     world.topics.set("t", 2);
-    let told = world.told(next("a", 2)).expect("a member");
-    assert_eq!((told.epoch, told.assignment), (3, assigned(&[0, 1])));
+    let response = world.beat(next("a", 2)).expect("a member");
+    assert_eq!((response.epoch, response.assignment), (3, assigned(&[0, 1])));
     world.topics.delete("t");
-    let told = world.told(owning("a", 3, &[])).expect("a member");
-    assert_eq!((told.epoch, told.assignment), (4, assigned(&[])));
+    let response = world.beat(owning("a", 3, &[])).expect("a member");
+    assert_eq!((response.epoch, response.assignment), (4, assigned(&[])));
 }
 
 #[test]
@@ -216,24 +216,24 @@ fn expressions_are_resolved_and_renewed() {
         pattern: Some(pattern.into()),
         ..first(id)
     };
-    assert_eq!(world.told(by_pattern("a", "(")), Err(GroupError::InvalidPattern));
+    assert_eq!(world.beat(by_pattern("a", "(")), Err(GroupError::InvalidPattern));
     assert!(world.shard.is_empty());
-    let told = world.told(by_pattern("a", "[tu]")).expect("it may join");
-    assert_eq!((told.epoch, told.assignment), (1, assigned(&[])));
+    let response = world.beat(by_pattern("a", "[tu]")).expect("it may join");
+    assert_eq!((response.epoch, response.assignment), (1, assigned(&[])));
     world.resolve();
-    let told = world.told(next("a", 1)).expect("a member");
-    assert_eq!((told.epoch, told.assignment), (2, assigned(&[0])));
+    let response = world.beat(next("a", 1)).expect("a member");
+    assert_eq!((response.epoch, response.assignment), (2, assigned(&[0])));
     world.topics.set("u", 1);
-    world.told(next("a", 2)).expect("a member");
+    world.beat(next("a", 2)).expect("a member");
     assert!(world.to_resolve.is_empty(), "not so soon again");
     world.pass(Duration::from_secs(11));
-    world.told(next("a", 2)).expect("a member");
+    world.beat(next("a", 2)).expect("a member");
     world.resolve();
     world.crash();
-    let told = world.told(next("a", 2)).expect("a member");
-    assert_eq!((told.epoch, told.assignment.map(|it| it.len())), (3, Some(2)));
+    let response = world.beat(next("a", 2)).expect("a member");
+    assert_eq!((response.epoch, response.assignment.map(|it| it.len())), (3, Some(2)));
     let at = world.log.len();
-    world.told(next("a", -1)).expect("a member");
+    world.beat(next("a", -1)).expect("a member");
     assert_eq!(world.types_since(at), [8, 7, 5, 16, 3]);
 }
 
@@ -242,33 +242,33 @@ fn what_an_expression_stands_for_is_bounded() {
     let mut world = World::with(GroupSettings { append_bytes_max: 4_096, ..settings() });
     world.topics.set("t0", 1);
     let pattern = Some("t.*".into());
-    world.told(ConsumerHeartbeat { topics: None, pattern, ..first("a") }).expect("it may join");
+    world.beat(ConsumerHeartbeat { topics: None, pattern, ..first("a") }).expect("it may join");
     let before = world.memory.used();
     world.resolve();
     assert!(world.memory.used() > before, "names take memory");
-    assert_eq!(world.told(next("a", 1)).expect("a member").epoch, 2);
+    assert_eq!(world.beat(next("a", 1)).expect("a member").epoch, 2);
     // The matches exceed one record: the previous matches stay, and there is no endless retry.
     (1..1_000).for_each(|n| world.topics.set(&format!("t{n}"), 1));
     world.pass(Duration::from_secs(11));
-    world.told(next("a", 2)).expect("a member");
+    world.beat(next("a", 2)).expect("a member");
     world.resolve();
-    assert_eq!(world.told(next("a", 2)).expect("a member").epoch, 2);
+    assert_eq!(world.beat(next("a", 2)).expect("a member").epoch, 2);
     let at = world.log.len();
     world.pass(Duration::from_secs(11));
-    world.told(next("a", 2)).expect("a member");
+    world.beat(next("a", 2)).expect("a member");
     assert!(world.to_resolve.is_empty() && world.log.len() == at);
     world.crash();
     assert!(world.memory.used() > before, "and so they do when loaded");
-    world.told(next("a", -1)).expect("a member");
+    world.beat(next("a", -1)).expect("a member");
     assert!(world.memory.used() < before, "what is forgotten takes none");
 }
 
 #[test]
-fn all_that_a_member_says_counts() {
+fn all_member_metadata_counts_towards_the_memory_limit() {
     let mut world = with_topic(1);
     let long = || Some("x".repeat(10_000));
-    let told = world.told(ConsumerHeartbeat { instance: long(), rack: long(), ..first("a") });
-    told.expect("it may join");
+    let response = world.beat(ConsumerHeartbeat { instance: long(), rack: long(), ..first("a") });
+    response.expect("it may join");
     assert!(world.memory.used() > 20_000);
 }
 
@@ -278,18 +278,18 @@ fn targets_are_computed_once_in_an_interval() {
     settings.consumer.timings.assignment_interval_ms = 1_000;
     let mut world = World::with(settings);
     world.topics.set("t", 2);
-    world.told(first("a")).expect("it may join");
-    let told = world.told(first("b")).expect("it may join");
-    assert_eq!((told.epoch, told.assignment), (2, assigned(&[])));
+    world.beat(first("a")).expect("it may join");
+    let response = world.beat(first("b")).expect("it may join");
+    assert_eq!((response.epoch, response.assignment), (2, assigned(&[])));
     assert_eq!(world.state(), "Assigning");
     world.pass(Duration::from_secs(1));
-    assert_eq!(world.told(next("b", 2)).expect("a member").epoch, 3);
+    assert_eq!(world.beat(next("b", 2)).expect("a member").epoch, 3);
 }
 
 #[test]
 fn commits_and_fetches_know_epochs() {
     let mut world = with_topic(2);
-    world.told(first("a")).expect("it may join");
+    world.beat(first("a")).expect("it may join");
     let commit = |world: &mut World, member: &str, generation, partition| {
         let request = CommitRequest {
             group: "g".into(),
@@ -309,7 +309,7 @@ fn commits_and_fetches_know_epochs() {
     let stale = |said| Err(GroupError::StaleMemberEpoch { said });
     assert_eq!(commit(&mut world, "a", 3, 0), stale(3));
     world.topics.set("t", 3);
-    world.told(next("a", 2)).expect("a member");
+    world.beat(next("a", 2)).expect("a member");
     assert_eq!(commit(&mut world, "a", 2, 0), Ok(()));
     assert_eq!(commit(&mut world, "a", 2, 2), stale(2));
     assert_eq!(world.shard.check_fetch("g", None, -1), Ok(()));
@@ -325,14 +325,14 @@ fn groups_with_members_keep_their_kind_where_none_may_change() {
     world.topics.set("t", 2);
     let classic = world.alone();
     let disabled = GroupError::NotUpgraded("online upgrade is disabled");
-    assert_eq!(world.told(first("a")), Err(disabled));
+    assert_eq!(world.beat(first("a")), Err(disabled));
     world.leave(&classic.member, None).expect("a member");
     let at = world.log.len();
-    world.told(first("a")).expect("the group is empty");
+    world.beat(first("a")).expect("the group is empty");
     assert_eq!(world.types_since(at), [2, 5, 3, 7, 6, 8]);
     let ticket = world.send_join(join("c"));
     assert_eq!(world.joined(ticket).expect_err("in use").0, GroupError::InconsistentProtocol);
-    world.told(next("a", -1)).expect("a member");
+    world.beat(next("a", -1)).expect("a member");
     let at = world.log.len();
     world.alone();
     assert_eq!(world.types_since(at)[..3], [6, 4, 3]);
@@ -345,7 +345,7 @@ fn groups_with_members_keep_their_kind_where_none_may_change() {
 #[test]
 fn an_empty_group_is_deleted_with_all_that_was_remembered() {
     let mut world = with_topic(2);
-    world.told(first("a")).expect("it may join");
+    world.beat(first("a")).expect("it may join");
     let delete = |world: &mut World| {
         let ticket = world.ticket();
         world.shard.delete_group(ticket, "g");
@@ -353,7 +353,7 @@ fn an_empty_group_is_deleted_with_all_that_was_remembered() {
         world.parts(ticket).map(drop)
     };
     assert_eq!(delete(&mut world), Err(GroupError::NotEmpty));
-    world.told(next("a", -1)).expect("a member");
+    world.beat(next("a", -1)).expect("a member");
     assert_eq!(delete(&mut world), Ok(()));
     assert!(world.shard.is_empty());
     world.crash();
@@ -375,23 +375,23 @@ fn what_could_not_be_written_is_written_again() {
     world.pump();
     assert_eq!(world.types_since(0), [5, 3, 7, 6, 8]);
     world.crash();
-    assert_eq!(world.told(first("a")).expect("a member").epoch, 2);
+    assert_eq!(world.beat(first("a")).expect("a member").epoch, 2);
 }
 
 #[test]
-fn absurd_requests_are_refused_and_leave_nothing() {
+fn invalid_requests_are_rejected_and_leave_no_state() {
     let mut settings = settings();
     (settings.append_bytes_max, settings.consumer.members_max) = (4_096, 1);
     let mut world = World::with(settings);
     world.topics.set("t", 1);
     let many = (0..10_000).map(|n| format!("topic-{n}")).collect();
-    let told = world.told(ConsumerHeartbeat { topics: Some(many), ..first("a") });
-    assert!(matches!(told, Err(GroupError::TooLarge { .. })), "{told:?}");
-    let told =
-        world.told(ConsumerHeartbeat { pattern: Some("a{1000}{1000}".into()), ..first("a") });
-    assert_eq!(told, Err(GroupError::InvalidPattern));
-    let told = world.told(ConsumerHeartbeat { assignor: Some("mine".into()), ..first("a") });
-    assert_eq!(told, Err(GroupError::UnsupportedAssignor));
+    let response = world.beat(ConsumerHeartbeat { topics: Some(many), ..first("a") });
+    assert!(matches!(response, Err(GroupError::TooLarge { .. })), "{response:?}");
+    let response =
+        world.beat(ConsumerHeartbeat { pattern: Some("a{1000}{1000}".into()), ..first("a") });
+    assert_eq!(response, Err(GroupError::InvalidPattern));
+    let response = world.beat(ConsumerHeartbeat { assignor: Some("mine".into()), ..first("a") });
+    assert_eq!(response, Err(GroupError::UnsupportedAssignor));
     for invalid in [
         ConsumerHeartbeat { rebalance_timeout_ms: -1, ..first("a") },
         ConsumerHeartbeat { owned: None, ..first("a") },
@@ -400,17 +400,17 @@ fn absurd_requests_are_refused_and_leave_nothing() {
         next("a", -2),
         next("a", -3),
     ] {
-        assert!(matches!(world.told(invalid), Err(GroupError::InvalidRequest(_))));
+        assert!(matches!(world.beat(invalid), Err(GroupError::InvalidRequest(_))));
     }
     assert!(world.shard.is_empty());
-    world.told(first("a")).expect("it may join");
+    world.beat(first("a")).expect("it may join");
     let full = GroupError::Full { key: "group.consumer.max.size", max: 1 };
-    assert_eq!(world.told(first("b")), Err(full));
+    assert_eq!(world.beat(first("b")), Err(full));
     // More than a record can hold: the target stays as it was.
     world.topics.set("t", 100_000);
-    assert!(matches!(world.told(next("a", 2)), Err(GroupError::TooLarge { .. })));
+    assert!(matches!(world.beat(next("a", 2)), Err(GroupError::TooLarge { .. })));
     world.topics.set("t", 2);
-    assert_eq!(world.told(next("a", 2)).expect("a member").assignment, assigned(&[0, 1]));
+    assert_eq!(world.beat(next("a", 2)).expect("a member").assignment, assigned(&[0, 1]));
 }
 
 #[test]
@@ -419,11 +419,11 @@ fn a_static_member_comes_back_to_a_full_group() {
     settings.consumer.members_max = 1;
     let mut world = World::with(settings);
     world.topics.set("t", 2);
-    world.told(first_static("a", "i")).expect("it may join");
+    world.beat(first_static("a", "i")).expect("it may join");
     let leave = ConsumerHeartbeat { instance: Some("i".into()), ..next("a", -2) };
-    world.told(leave).expect("it leaves for a while");
-    assert!(matches!(world.told(first("b")), Err(GroupError::Full { .. })));
-    let back = world.told(first_static("c", "i")).expect("its place was kept");
+    world.beat(leave).expect("it leaves for a while");
+    assert!(matches!(world.beat(first("b")), Err(GroupError::Full { .. })));
+    let back = world.beat(first_static("c", "i")).expect("its place was kept");
     assert_eq!(back.assignment, assigned(&[0, 1]));
 }
 
@@ -435,15 +435,16 @@ fn a_thousand_members_come_to_rest() {
     world.topics.set("t", 1_500);
     let mut epochs: Vec<i32> = Vec::new();
     for n in 0..1_000 {
-        epochs.push(world.told(first(&format!("m{n}"))).expect("it may join").epoch);
+        epochs.push(world.beat(first(&format!("m{n}"))).expect("it may join").epoch);
     }
     let mut owned: Vec<Vec<i32>> = vec![Vec::new(); epochs.len()];
     for _ in 0..4 {
         world.pass(Duration::from_secs(5));
         for (n, epoch) in epochs.iter_mut().enumerate() {
-            let told = world.told(owning(&format!("m{n}"), *epoch, &owned[n])).expect("a member");
-            *epoch = told.epoch;
-            if let Some(assignment) = told.assignment {
+            let response =
+                world.beat(owning(&format!("m{n}"), *epoch, &owned[n])).expect("a member");
+            *epoch = response.epoch;
+            if let Some(assignment) = response.assignment {
                 owned[n] = assignment.into_iter().flat_map(|(_, ids)| ids).collect();
             }
         }
@@ -463,20 +464,20 @@ fn a_group_goes_at_its_own_pace() {
         assignment_interval_ms: 10_000,
     };
     world.topics.timings.borrow_mut().insert("g".to_owned(), own);
-    let told = world.told(first("a")).expect("it may join");
-    assert_eq!((told.epoch, told.interval_ms), (2, 7_000));
+    let response = world.beat(first("a")).expect("it may join");
+    assert_eq!((response.epoch, response.interval_ms), (2, 7_000));
     // A target was just computed, so the second member waits for the assignment interval.
-    assert_eq!(world.told(first("b")).expect("it may join").epoch, 2);
+    assert_eq!(world.beat(first("b")).expect("it may join").epoch, 2);
     assert_eq!(world.state(), "Assigning");
     world.pass(Duration::from_secs(59));
     assert_eq!(world.state(), "Assigning");
     world.pass(Duration::from_secs(2));
     assert_eq!(world.state(), "Empty");
     // A changed configuration applies from the next heartbeat.
-    let told = world.told(first("a")).expect("it may join");
-    assert_eq!(told.interval_ms, 7_000);
+    let response = world.beat(first("a")).expect("it may join");
+    assert_eq!(response.interval_ms, 7_000);
     world.topics.timings.borrow_mut().clear();
-    assert_eq!(world.told(next("a", told.epoch)).expect("a member").interval_ms, 5_000);
+    assert_eq!(world.beat(next("a", response.epoch)).expect("a member").interval_ms, 5_000);
     world.pass(Duration::from_secs(46));
     assert_eq!(world.state(), "Empty");
 }

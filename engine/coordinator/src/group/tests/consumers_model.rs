@@ -25,9 +25,9 @@ struct Client {
     epoch: i32,
     has: BTreeSet<(Uuid, i32)>,
     /// The next heartbeat must report the owned partitions.
-    tells: bool,
+    reports_owned: bool,
     /// The next heartbeat must carry all fields.
-    tells_all: bool,
+    sends_all_fields: bool,
     waits: Option<Ticket>,
 }
 
@@ -64,8 +64,8 @@ impl Run {
                 joined: false,
                 epoch: 0,
                 has: BTreeSet::new(),
-                tells: false,
-                tells_all: false,
+                reports_owned: false,
+                sends_all_fields: false,
                 waits: None,
             };
             run.clients.push(client);
@@ -87,7 +87,7 @@ impl Run {
         let pattern = if self.rng.one_in(3) { "[bc].*" } else { "" };
         let client = &mut self.clients[which];
         (client.topics, client.pattern) = (topics, pattern.to_owned());
-        client.tells_all = true;
+        client.sends_all_fields = true;
     }
 
     fn step(&mut self) {
@@ -130,13 +130,13 @@ impl Run {
     }
 
     fn act(&mut self, which: usize) {
-        let says = self.rng.one_in(4);
+        let reports_anyway = self.rng.one_in(4);
         let client = &self.clients[which];
         if client.waits.is_some() {
             return;
         }
         let has = client.has.iter().map(|(topic, id)| (*topic, vec![*id])).collect();
-        let all = !client.joined || client.tells_all;
+        let all = !client.joined || client.sends_all_fields;
         let base = match client.joined {
             true => next(&client.id, client.epoch),
             false => first(&client.id),
@@ -147,12 +147,12 @@ impl Run {
             pattern: all.then(|| client.pattern.clone()),
             rebalance_timeout_ms: if all { 30_000 } else { -1 },
             assignor: client.assignor.clone(),
-            owned: (all || client.tells || says).then_some(has),
+            owned: (all || client.reports_owned || reports_anyway).then_some(has),
             ..base
         };
         let ticket = self.world.send_heartbeat(heartbeat);
         let client = &mut self.clients[which];
-        (client.tells, client.tells_all) = (false, false);
+        (client.reports_owned, client.sends_all_fields) = (false, false);
         client.waits = Some(ticket);
     }
 
@@ -179,18 +179,18 @@ impl Run {
     fn crash(&mut self) {
         self.world.crash();
         for client in &mut self.clients {
-            client.tells_all |= client.waits.take().is_some();
+            client.sends_all_fields |= client.waits.take().is_some();
         }
     }
 
     fn settle(&mut self) {
         self.world.pump();
         for (ticket, answer) in std::mem::take(&mut self.world.answers) {
-            let Answer::Heartbeat(told) = answer else { panic!("{answer:?}") };
+            let Answer::Heartbeat(response) = answer else { panic!("{answer:?}") };
             // The client that waited for the response may have been killed.
             if let Some(client) = self.clients.iter_mut().find(|it| it.waits == Some(ticket)) {
                 client.waits = None;
-                client.take(told);
+                client.take(response);
             }
         }
         self.check();
@@ -265,22 +265,22 @@ impl Client {
         self.has.clear();
     }
 
-    fn take(&mut self, told: Result<HeartbeatOutcome, GroupError>) {
-        match told {
-            Ok(told) => {
-                assert_eq!(told.member, self.id);
+    fn take(&mut self, response: Result<HeartbeatOutcome, GroupError>) {
+        match response {
+            Ok(response) => {
+                assert_eq!(response.member, self.id);
                 self.joined = true;
-                self.epoch = told.epoch;
-                if let Some(assignment) = told.assignment {
+                self.epoch = response.epoch;
+                if let Some(assignment) = response.assignment {
                     let all = assignment.into_iter();
                     let all = all.flat_map(|(id, ids)| ids.into_iter().map(move |n| (id, n)));
                     let now: BTreeSet<_> = all.collect();
                     // The client reports its partitions whenever they have changed.
-                    self.tells |= now != self.has;
+                    self.reports_owned |= now != self.has;
                     self.has = now;
                 }
             }
-            Err(GroupError::Unwritten) => self.tells_all = true,
+            Err(GroupError::Unwritten) => self.sends_all_fields = true,
             Err(
                 GroupError::UnknownMember
                 | GroupError::FencedMemberEpoch { .. }

@@ -137,13 +137,13 @@ fn what_is_there_is_renewed_however_full_the_memory_is() {
 }
 
 #[test]
-fn groups_beyond_the_memory_are_refused_and_the_others_go_on() {
+fn groups_over_the_memory_limit_are_rejected_and_the_others_continue() {
     let mut world = World::new();
     world.topics.set("t", 2);
     world.memory = Memory::new(1 << 20, "groups");
     world.crash();
-    let refused = (0..GROUPS).find_map(|at| world.found(at).err().map(|error| (at, error)));
-    let (founded, error) = refused.expect("a megabyte does not hold them all");
+    let rejected = (0..GROUPS).find_map(|at| world.found(at).err().map(|error| (at, error)));
+    let (founded, error) = rejected.expect("a megabyte does not hold them all");
     assert_eq!(error, GroupError::OutOfMemory);
     assert!(founded > 300, "{founded} groups");
     // Smaller groups may still fit.

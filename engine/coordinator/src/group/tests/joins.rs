@@ -103,7 +103,7 @@ fn an_assignment_that_is_not_kept_is_made_again() {
 }
 
 #[test]
-fn an_assignment_too_large_to_keep_is_refused() {
+fn an_assignment_too_large_to_store_is_rejected() {
     let mut world = World::with(GroupSettings { append_bytes_max: 4096, ..settings() });
     let ticket = world.send_join(join("a"));
     let joined = world.joined(ticket).expect("it is alone");
@@ -113,31 +113,31 @@ fn an_assignment_too_large_to_keep_is_refused() {
 }
 
 #[test]
-fn what_does_not_belong_is_refused() {
+fn invalid_joins_are_rejected() {
     let mut world = World::new();
-    let told = |world: &mut World, request: JoinRequest| {
+    let join_result = |world: &mut World, request: JoinRequest| {
         let ticket = world.send_join(request);
         world.joined(ticket).map(drop).map_err(|(error, _)| error)
     };
     let nameless = JoinRequest { group: String::new(), ..join("a") };
-    assert_eq!(told(&mut world, nameless), Err(GroupError::InvalidGroupId));
+    assert_eq!(join_result(&mut world, nameless), Err(GroupError::InvalidGroupId));
     for session_timeout_ms in [-1, 5_999, 1_800_001] {
         let odd = JoinRequest { session_timeout_ms, ..join("a") };
-        let refused = told(&mut world, odd);
-        assert!(matches!(refused, Err(GroupError::InvalidSessionTimeout { .. })), "{refused:?}");
+        let rejected = join_result(&mut world, odd);
+        assert!(matches!(rejected, Err(GroupError::InvalidSessionTimeout { .. })), "{rejected:?}");
     }
-    assert_eq!(told(&mut world, rejoin("a")), Err(GroupError::UnknownMember));
+    assert_eq!(join_result(&mut world, rejoin("a")), Err(GroupError::UnknownMember));
     let without = JoinRequest { protocols: vec![], ..join("a") };
-    assert_eq!(told(&mut world, without), Err(GroupError::InconsistentProtocol));
+    assert_eq!(join_result(&mut world, without), Err(GroupError::InconsistentProtocol));
     assert!(world.shard.is_empty());
     world.alone();
     for odd in [
         JoinRequest { protocol_type: "connect".into(), ..join("b") },
         JoinRequest { protocols: vec![("sticky".into(), vec![])], ..join("b") },
     ] {
-        assert_eq!(told(&mut world, odd), Err(GroupError::InconsistentProtocol));
+        assert_eq!(join_result(&mut world, odd), Err(GroupError::InconsistentProtocol));
     }
-    assert_eq!(told(&mut world, rejoin("b")), Err(GroupError::UnknownMember));
+    assert_eq!(join_result(&mut world, rejoin("b")), Err(GroupError::UnknownMember));
 }
 
 #[test]
@@ -165,7 +165,7 @@ fn the_members_vote() {
 }
 
 #[test]
-fn a_full_group_takes_nobody_more() {
+fn a_full_group_rejects_new_members() {
     let mut world = World::with(GroupSettings { members_max: 2, ..settings() });
     world.alone();
     let second = world.send_join(join("b"));

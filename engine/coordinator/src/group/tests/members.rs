@@ -20,7 +20,7 @@ fn a_silent_member_goes_and_the_group_is_remembered_as_empty() {
 }
 
 #[test]
-fn those_who_do_not_come_again_are_left_behind() {
+fn members_that_do_not_rejoin_are_removed() {
     let mut world = World::new();
     let first = world.alone();
     let second = world.send_join(join("b"));
@@ -37,7 +37,7 @@ fn those_who_do_not_come_again_are_left_behind() {
 }
 
 #[test]
-fn those_who_do_not_ask_for_their_assignment_are_dropped() {
+fn members_that_do_not_send_sync_group_are_removed() {
     let mut world = World::new();
     let ticket = world.send_join(JoinRequest { session_timeout_ms: 300_000, ..join("a") });
     let joined = world.joined(ticket).expect("it is alone");
@@ -48,16 +48,16 @@ fn those_who_do_not_ask_for_their_assignment_are_dropped() {
 #[test]
 fn a_new_member_that_waits_for_ever_does_not() {
     let mut world = World::new();
-    let patient = |id: &str| JoinRequest {
+    let long_timeout = |id: &str| JoinRequest {
         session_timeout_ms: 1_800_000,
         rebalance_timeout_ms: 1_800_000,
         ..join(id)
     };
-    let ticket = world.send_join(patient("a"));
+    let ticket = world.send_join(long_timeout("a"));
     let joined = world.joined(ticket).expect("it is alone");
     let sync = world.send_sync(&joined, &[]);
     world.synced(sync).expect("kept");
-    let second = world.send_join(patient("b"));
+    let second = world.send_join(long_timeout("b"));
     world.pass(Duration::from_secs(299));
     assert!(world.waits(second));
     world.pass(Duration::from_secs(1));
@@ -81,7 +81,7 @@ fn leavers_are_known_by_id_or_by_instance() {
 }
 
 #[test]
-fn a_leavers_waiting_join_is_answered() {
+fn the_waiting_join_of_a_leaving_member_gets_a_response() {
     let mut world = World::new();
     world.alone();
     let second = world.send_join(join("b"));
@@ -199,15 +199,15 @@ fn an_ending_shard_sends_everybody_away() {
 #[test]
 fn memory_is_bounded_and_given_back() {
     let mut world = World::new();
-    let mut refused = 0;
+    let mut rejected = 0;
     for n in 0..200 {
         let bulky = vec![("range".into(), vec![0; 1 << 20])];
         let group = format!("g{n}");
         let ticket = world.send_join(JoinRequest { group, protocols: bulky, ..join("a") });
-        refused +=
+        rejected +=
             u32::from(world.joined(ticket).is_err_and(|(e, _)| e == GroupError::OutOfMemory));
     }
-    assert!((130..140).contains(&refused), "{refused} of 200 were refused");
+    assert!((130..140).contains(&rejected), "{rejected} of 200 were refused");
     assert!(world.memory.used() <= 64 << 20);
     world.pass(Duration::from_secs(100));
     assert!(world.memory.used() < 1 << 20, "{} bytes are kept", world.memory.used());

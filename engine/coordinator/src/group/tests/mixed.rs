@@ -37,7 +37,10 @@ impl World {
         joined
     }
 
-    fn says(&mut self, heartbeat: ConsumerHeartbeat) -> Result<HeartbeatOutcome, GroupError> {
+    fn consumer_beat(
+        &mut self,
+        heartbeat: ConsumerHeartbeat,
+    ) -> Result<HeartbeatOutcome, GroupError> {
         let ticket = self.send_heartbeat(heartbeat);
         self.heartbeat_outcome(ticket)
     }
@@ -65,12 +68,12 @@ impl World {
     /// Creates a group with a classic member `a` and a consumer member `b`, both fully reconciled.
     fn mixed(&mut self) -> Joined {
         let joined = self.classic(&[0, 1]);
-        self.says(first("b")).expect("an upgrade");
+        self.consumer_beat(first("b")).expect("an upgrade");
         assert_eq!(self.heartbeat(&joined), Err(GroupError::Rebalancing));
         let joined = self.joins(rejoin("a")).expect("a classic_member");
         assert_eq!(self.syncs(&joined).map(|it| it.len()), Ok(1));
-        let told = self.says(next("b", 2)).expect("a member").assignment;
-        assert_eq!(told.map(|it| it[0].1.len()), Some(1));
+        let response = self.consumer_beat(next("b", 2)).expect("a member").assignment;
+        assert_eq!(response.map(|it| it[0].1.len()), Some(1));
         joined
     }
 }
@@ -80,9 +83,9 @@ fn a_classic_group_is_upgraded_by_the_first_member_that_comes_by_the_other_proto
     let mut world = World::with_t(3);
     let joined = world.classic(&[0, 1, 2]);
     let at = world.log.len();
-    let told = world.says(first("b")).expect("an upgrade");
+    let response = world.consumer_beat(first("b")).expect("an upgrade");
     // The classic generation becomes the epoch of the existing members.
-    assert_eq!((told.epoch, told.assignment), (2, Some(vec![])));
+    assert_eq!((response.epoch, response.assignment), (2, Some(vec![])));
     assert_eq!(
         world.written_since(at),
         [
@@ -112,8 +115,9 @@ fn a_classic_group_is_upgraded_by_the_first_member_that_comes_by_the_other_proto
     assert_eq!((joined.generation, &*joined.leader, joined.members.len()), (2, "", 0));
     assert_eq!((&*joined.protocol, &*joined.protocol_type), ("range", "consumer"));
     let has = world.syncs(&joined).expect("what it has");
-    let told = world.says(next("b", 2)).expect("a member").assignment.expect("it is free now");
-    assert_eq!([has.len(), told[0].1.len()], [2, 1]);
+    let response =
+        world.consumer_beat(next("b", 2)).expect("a member").assignment.expect("it is free now");
+    assert_eq!([has.len(), response[0].1.len()], [2, 1]);
     assert_eq!(world.heartbeat(&joined), Ok(()));
     assert_eq!(world.kind(), ("consumer", "Stable"));
     let before = world.shard.describe_consumer("g");
@@ -123,12 +127,12 @@ fn a_classic_group_is_upgraded_by_the_first_member_that_comes_by_the_other_proto
 }
 
 #[test]
-fn a_rebalance_under_way_is_told_to_begin_anew() {
+fn an_upgrade_restarts_a_rebalance_in_progress() {
     let mut world = World::with_t(3);
     let joined = world.classic(&[0, 1, 2]);
     let waiting = world.send_join(join("c"));
     assert!(world.waits(waiting));
-    world.says(first("b")).expect("an upgrade");
+    world.consumer_beat(first("b")).expect("an upgrade");
     assert_eq!(world.joined(waiting), Err((GroupError::Rebalancing, "c".into())));
     // The members may still own the partitions of their previous assignment.
     let group = world.shard.describe_consumer("g").expect("a consumer group");
@@ -147,13 +151,13 @@ fn what_cannot_be_upgraded_stays_classic() {
         world.topics.set("t", 3);
         let joined = world.classic(&[0]);
         let why = "online upgrade is disabled";
-        assert_eq!(world.says(first("b")), Err(GroupError::NotUpgraded(why)));
+        assert_eq!(world.consumer_beat(first("b")), Err(GroupError::NotUpgraded(why)));
         assert_eq!(world.heartbeat(&joined), Ok(()));
     }
     let mut world = World::with_t(3);
     let joined = world.alone();
-    assert_eq!(world.says(first("b")), Err(MALFORMED));
-    assert_eq!(world.says(next("b", 3)), Err(GroupError::NotConsumer));
+    assert_eq!(world.consumer_beat(first("b")), Err(MALFORMED));
+    assert_eq!(world.consumer_beat(next("b", 3)), Err(GroupError::NotConsumer));
     assert_eq!(world.heartbeat(&joined), Ok(()));
     let mut world = World::with_t(3);
     let ticket = world.send_join(join("a"));
@@ -164,34 +168,35 @@ fn what_cannot_be_upgraded_stays_classic() {
     own.push(b'x');
     let ticket = world.send_sync(&joined, &[("a", &own)]);
     world.synced(ticket).expect("whatever it is");
-    assert_eq!(world.says(first("b")), Err(CUSTOM_ASSIGNOR));
+    assert_eq!(world.consumer_beat(first("b")), Err(CUSTOM_ASSIGNOR));
     let mut world = World::with_t(3);
     let ticket = world.send_join(JoinRequest { protocol_type: "connect".into(), ..join("a") });
     world.joined(ticket).expect("it is alone");
     let why = "the group does not use the consumer embedded protocol";
-    assert_eq!(world.says(first("b")), Err(GroupError::NotUpgraded(why)));
+    assert_eq!(world.consumer_beat(first("b")), Err(GroupError::NotUpgraded(why)));
 }
 
 #[test]
-fn classic_members_are_told_what_is_wrong() {
+fn classic_members_get_specific_errors() {
     let mut world = World::with_t(2);
     let joined = world.mixed();
-    let refused = |world: &mut World, request: JoinRequest| world.joins(request).expect_err("no").0;
+    let rejected =
+        |world: &mut World, request: JoinRequest| world.joins(request).expect_err("no").0;
     let protocols = vec![("other".to_owned(), subscription(&["t"]))];
     let other = JoinRequest { protocols, ..join("c") };
-    assert_eq!(refused(&mut world, other), GroupError::InconsistentProtocol);
+    assert_eq!(rejected(&mut world, other), GroupError::InconsistentProtocol);
     let other = JoinRequest { protocol_type: "connect".into(), ..join("c") };
-    assert_eq!(refused(&mut world, other), GroupError::InconsistentProtocol);
+    assert_eq!(rejected(&mut world, other), GroupError::InconsistentProtocol);
     let garbled = JoinRequest { protocols: vec![("range".into(), vec![0])], ..join("c") };
-    assert_eq!(refused(&mut world, garbled), GroupError::MalformedSubscription);
-    assert_eq!(refused(&mut world, come("c")), GroupError::MemberIdRequired);
-    let nobody = JoinRequest { member: "x".into(), ..join_static("c", "i") };
-    assert_eq!(refused(&mut world, nobody), GroupError::UnknownMember);
+    assert_eq!(rejected(&mut world, garbled), GroupError::MalformedSubscription);
+    assert_eq!(rejected(&mut world, come("c")), GroupError::MemberIdRequired);
+    let unknown = JoinRequest { member: "x".into(), ..join_static("c", "i") };
+    assert_eq!(rejected(&mut world, unknown), GroupError::UnknownMember);
     // A former member that does not know that it was removed.
     let metadata = [&b"\0\x01"[..], &subscription(&["t"])[2..], &all_of_t(&[0])[2..17]].concat();
     let protocols = vec![("range".to_owned(), metadata)];
     let gone = JoinRequest { protocols, ..rejoin("gone") };
-    assert_eq!(refused(&mut world, gone), GroupError::UnknownMember);
+    assert_eq!(rejected(&mut world, gone), GroupError::UnknownMember);
     let old = Joined { generation: 1, ..joined.clone() };
     assert_eq!(world.heartbeat(&old), Err(GroupError::IllegalGeneration { asked: 1 }));
     assert_eq!(world.syncs(&old), Err(GroupError::IllegalGeneration { asked: 1 }));
@@ -242,16 +247,17 @@ fn classic_members_that_do_not_come_again_or_do_not_sync_are_dropped() {
     let joined = world.mixed();
     // The classic member sends heartbeats, but does not rejoin.
     world.topics.set("t", 4);
-    let mut epoch = world.says(next("b", 2)).expect("a member").epoch;
+    let mut epoch = world.consumer_beat(next("b", 2)).expect("a member").epoch;
     let mut has = None;
     let mut seconds = |world: &mut World, count: u64, joined: &Joined| {
         for _ in 0..count {
             world.pass(Duration::from_secs(1));
             let _ = world.heartbeat(joined);
             let owned = Some(has.clone().unwrap_or_default());
-            let told =
-                world.says(ConsumerHeartbeat { owned, ..next("b", epoch) }).expect("a member");
-            (epoch, has) = (told.epoch, told.assignment.or(has.take()));
+            let response = world
+                .consumer_beat(ConsumerHeartbeat { owned, ..next("b", epoch) })
+                .expect("a member");
+            (epoch, has) = (response.epoch, response.assignment.or(has.take()));
         }
     };
     seconds(&mut world, 59, &joined);
@@ -282,7 +288,7 @@ fn a_group_goes_back_when_only_classic_members_are_left() {
                 let _ = world.heartbeat(&joined);
             }
         } else {
-            world.says(next("b", -1)).expect("a member");
+            world.consumer_beat(next("b", -1)).expect("a member");
         }
         assert_eq!(
             world.written_since(at),
@@ -310,16 +316,16 @@ fn a_group_goes_back_when_only_classic_members_are_left() {
 fn what_a_classic_member_has_not_given_up_is_its_own_over_both_changes() {
     let mut world = World::with_t(4);
     world.classic(&[0, 1, 2, 3]);
-    world.says(first("b")).expect("an upgrade");
+    world.consumer_beat(first("b")).expect("an upgrade");
     let group = world.shard.describe_consumer("g").expect("a consumer group");
     assert_eq!(group.members[0].target[0].1.len(), 2, "half is to be another's");
     // The group is downgraded and upgraded again before the classic member notices.
-    world.says(next("b", -1)).expect("it leaves");
+    world.consumer_beat(next("b", -1)).expect("it leaves");
     assert_eq!(world.kind(), ("classic", "PreparingRebalance"));
-    let told = world.says(first("c")).expect("an upgrade");
-    assert_eq!(told.assignment, Some(vec![]));
-    let told = world.says(next("c", told.epoch)).expect("it stays");
-    assert_eq!(told.assignment, None);
+    let response = world.consumer_beat(first("c")).expect("an upgrade");
+    assert_eq!(response.assignment, Some(vec![]));
+    let response = world.consumer_beat(next("c", response.epoch)).expect("it stays");
+    assert_eq!(response.assignment, None);
     let group = world.shard.describe_consumer("g").expect("a consumer group");
     assert_eq!(group.members[0].assignment, [(TOPIC, vec![0, 1, 2, 3])]);
 }
@@ -329,7 +335,7 @@ fn classic_members_are_not_taken_in_where_no_group_changes() {
     let consumer = ConsumerSettings { migration: MigrationPolicy::Disabled, ..settings().consumer };
     let mut world = World::with(GroupSettings { consumer, ..settings() });
     world.topics.set("t", 2);
-    world.says(first("b")).expect("a member");
+    world.consumer_beat(first("b")).expect("a member");
     assert_eq!(world.joins(join("a")).expect_err("no").0, GroupError::InconsistentProtocol);
 }
 
@@ -339,7 +345,7 @@ fn a_classic_member_waits_for_the_next_target_and_has_it_computed() {
     settings.consumer.timings.assignment_interval_ms = 1_000;
     let mut world = World::with(settings);
     world.topics.set("t", 2);
-    world.says(first("b")).expect("a member");
+    world.consumer_beat(first("b")).expect("a member");
     let joined = world.joins(join("a")).expect("a classic_member");
     assert_eq!((joined.generation, world.syncs(&joined)), (2, Ok(vec![])));
     assert_eq!(world.heartbeat(&joined), Ok(()));
@@ -355,7 +361,7 @@ fn a_group_of_classic_members_stays_where_it_may_not_go_back() {
     let mut world = World::with(GroupSettings { consumer, ..settings() });
     world.topics.set("t", 2);
     let joined = world.mixed();
-    world.says(next("b", -1)).expect("a member");
+    world.consumer_beat(next("b", -1)).expect("a member");
     assert_eq!(world.kind().0, "consumer");
     assert_eq!(world.heartbeat(&joined), Err(GroupError::Rebalancing));
     let joined = world.joins(rejoin("a")).expect("a classic_member");
@@ -370,20 +376,21 @@ fn static_members_take_their_places_over_in_both_directions() {
     let ticket = world.send_sync(&joined, &[("a1", &all_of_t(&[0, 1]))]);
     world.synced(ticket).expect("its assignment");
     // The static member returns with the consumer protocol, and gets all its partitions at once.
-    let told = world.says(ConsumerHeartbeat { instance: Some("a".into()), ..first("a2") });
-    let told = told.expect("its place");
-    assert_eq!(told.assignment, Some(vec![(TOPIC, vec![0, 1])]));
+    let response =
+        world.consumer_beat(ConsumerHeartbeat { instance: Some("a".into()), ..first("a2") });
+    let response = response.expect("its place");
+    assert_eq!(response.assignment, Some(vec![(TOPIC, vec![0, 1])]));
     let fenced = world.shard.heartbeat(world.now, "g", 1, "a1", Some("a"));
     assert_eq!(fenced, Err(GroupError::FencedInstance));
     // It returns as a classic member while its old session is alive, without a rebalance.
     let at = world.log.len();
     let back = world.joins(join_static("a3", "a")).expect("its place");
-    assert_eq!(back.generation, told.epoch);
+    assert_eq!(back.generation, response.epoch);
     assert_eq!(world.log[at..].last().map(|entry| entry.key()[1]), Some(2));
     assert_eq!(world.kind(), ("classic", "Stable"));
     assert_eq!(world.syncs(&back), Ok(vec![0, 1]));
-    let old = ConsumerHeartbeat { instance: Some("a".into()), ..next("a2", told.epoch) };
-    assert_eq!(world.says(old), Err(GroupError::NotConsumer));
+    let old = ConsumerHeartbeat { instance: Some("a".into()), ..next("a2", response.epoch) };
+    assert_eq!(world.consumer_beat(old), Err(GroupError::NotConsumer));
 }
 
 #[test]
@@ -397,7 +404,7 @@ fn what_could_not_be_written_of_a_change_is_written_later() {
     assert_eq!(world.heartbeat_outcome(ticket), Err(GroupError::Unwritten));
     world.writes = true;
     world.pass(Duration::from_secs(2));
-    world.says(first("b")).expect("a member");
+    world.consumer_beat(first("b")).expect("a member");
     assert_eq!(world.heartbeat(&joined), Err(GroupError::Rebalancing));
     let before = world.shard.describe_consumer("g");
     world.crash();
@@ -428,8 +435,8 @@ fn a_group_whose_deletion_is_not_written_is_still_there() {
     for consumer in [false, true] {
         let mut world = World::with_t(2);
         if consumer {
-            world.says(first("b")).expect("a member");
-            world.says(next("b", -1)).expect("a member");
+            world.consumer_beat(first("b")).expect("a member");
+            world.consumer_beat(next("b", -1)).expect("a member");
         } else {
             world.classic(&[0]);
             assert_eq!(world.leave("a", None), Ok(()));
@@ -457,7 +464,7 @@ fn a_group_whose_deletion_is_not_written_is_still_there() {
 }
 
 #[test]
-fn what_classic_members_say_is_counted() {
+fn classic_member_metadata_counts_towards_the_memory_limit() {
     let mut world = World::with_t(2);
     world.mixed();
     let before = world.memory.used();
@@ -471,8 +478,8 @@ fn what_classic_members_say_is_counted() {
     world.joins(large).expect("a classic_member");
     assert!(world.memory.used() >= before + 100_000);
     let large = vec![("range".into(), subscription(&["t"])), ("more".into(), vec![0; 2 << 20])];
-    let refused = world.joins(JoinRequest { protocols: large, ..join("d") }).expect_err("no").0;
-    assert!(matches!(refused, GroupError::TooLarge { .. }), "{refused}");
+    let rejected = world.joins(JoinRequest { protocols: large, ..join("d") }).expect_err("no").0;
+    assert!(matches!(rejected, GroupError::TooLarge { .. }), "{rejected}");
     assert_eq!(world.leave("c", None), Ok(()));
     assert_eq!(world.memory.used(), before);
 }

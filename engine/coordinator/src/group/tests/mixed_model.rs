@@ -40,8 +40,8 @@ struct Client {
     epoch: i32,
     has: BTreeSet<i32>,
     /// The next heartbeat must carry all fields.
-    tells_all: bool,
-    tells: bool,
+    sends_all_fields: bool,
+    reports_owned: bool,
 }
 
 struct Run {
@@ -74,8 +74,8 @@ impl Run {
             phase: Phase::Out,
             epoch: 0,
             has: BTreeSet::new(),
-            tells_all: false,
-            tells: false,
+            sends_all_fields: false,
+            reports_owned: false,
         };
         let clients = (0..count).map(client).collect();
         Self {
@@ -122,10 +122,10 @@ impl Run {
             }
             (true, Phase::Member) => {
                 let (shard, now) = (&mut self.world.shard, self.world.now);
-                let told = shard.heartbeat(now, "g", client.epoch, &client.id, None);
+                let response = shard.heartbeat(now, "g", client.epoch, &client.id, None);
                 self.world.pump();
-                if let Err(error) = told {
-                    self.clients[which].refused(error);
+                if let Err(error) = response {
+                    self.clients[which].rejected(error);
                 }
             }
             (false, Phase::Out | Phase::Member) => self.heartbeat(which),
@@ -182,17 +182,17 @@ impl Run {
             client.id = format!("m{}", self.fresh);
         }
         let joined = matches!(client.phase, Phase::Member);
-        let all = !joined || client.tells_all;
+        let all = !joined || client.sends_all_fields;
         let has = client.has.iter().copied().collect();
         let heartbeat = ConsumerHeartbeat {
             instance: client.instance.clone(),
             topics: all.then(|| vec!["t".into()]),
             rebalance_timeout_ms: if all { 30_000 } else { -1 },
-            owned: (all || client.tells || says)
+            owned: (all || client.reports_owned || says)
                 .then(|| if client.has.is_empty() { vec![] } else { vec![(TOPIC, has)] }),
             ..if joined { next(&client.id, client.epoch) } else { first(&client.id) }
         };
-        (client.tells, client.tells_all) = (false, false);
+        (client.reports_owned, client.sends_all_fields) = (false, false);
         let ticket = self.world.send_heartbeat(heartbeat);
         self.clients[which].phase = Phase::Beating(ticket);
     }
@@ -240,7 +240,7 @@ impl Run {
                 Phase::Joining(_) => Phase::Out,
                 Phase::Beating(_) if client.epoch == 0 => Phase::Out,
                 Phase::Beating(_) => {
-                    client.tells_all = true;
+                    client.sends_all_fields = true;
                     Phase::Member
                 }
                 phase => phase,
@@ -267,7 +267,7 @@ impl Run {
             match answer {
                 Answer::Joined(joined) => client.take_join(joined),
                 Answer::Synced(synced) => client.take_sync(synced),
-                Answer::Heartbeat(told) => client.take_beat(told),
+                Answer::Heartbeat(response) => client.take_beat(response),
                 Answer::Parts(_) => panic!("not asked for"),
             }
         }
@@ -393,7 +393,7 @@ impl Client {
         self.has.clear();
     }
 
-    fn refused(&mut self, error: GroupError) {
+    fn rejected(&mut self, error: GroupError) {
         self.phase = Phase::Out;
         match error {
             GroupError::UnknownMember | GroupError::FencedInstance => self.vanish(),
@@ -414,7 +414,7 @@ impl Client {
                 self.id = id;
                 self.phase = Phase::Out;
             }
-            Err((error, _)) => self.refused(error),
+            Err((error, _)) => self.rejected(error),
         }
     }
 
@@ -428,25 +428,25 @@ impl Client {
                 // After a revocation the client rejoins, so that others get the partitions.
                 self.phase = if revokes { Phase::Out } else { Phase::Member };
             }
-            Err(error) => self.refused(error),
+            Err(error) => self.rejected(error),
         }
     }
 
-    fn take_beat(&mut self, told: Result<HeartbeatOutcome, GroupError>) {
+    fn take_beat(&mut self, response: Result<HeartbeatOutcome, GroupError>) {
         self.phase = if self.epoch == 0 { Phase::Out } else { Phase::Member };
-        match told {
-            Ok(told) => {
-                assert_eq!(told.member, self.id);
+        match response {
+            Ok(response) => {
+                assert_eq!(response.member, self.id);
                 self.phase = Phase::Member;
-                self.epoch = told.epoch;
-                if let Some(assignment) = told.assignment {
+                self.epoch = response.epoch;
+                if let Some(assignment) = response.assignment {
                     let now = assignment.into_iter().flat_map(|(_, ids)| ids).collect();
                     // The client reports its partitions whenever they have changed.
-                    self.tells |= now != self.has;
+                    self.reports_owned |= now != self.has;
                     self.has = now;
                 }
             }
-            Err(GroupError::Unwritten) => self.tells_all = true,
+            Err(GroupError::Unwritten) => self.sends_all_fields = true,
             Err(
                 GroupError::UnknownMember
                 | GroupError::FencedMemberEpoch { .. }

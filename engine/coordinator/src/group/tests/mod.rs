@@ -250,9 +250,9 @@ impl World {
     }
 
     fn heartbeat(&mut self, joined: &Joined) -> Result<(), GroupError> {
-        let told = self.shard.heartbeat(self.now, "g", joined.generation, &joined.member, None);
+        let response = self.shard.heartbeat(self.now, "g", joined.generation, &joined.member, None);
         self.pump();
-        told
+        response
     }
 
     /// One member alone in the group, with an assignment.

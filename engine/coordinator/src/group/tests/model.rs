@@ -101,7 +101,7 @@ impl Run {
             }
             Phase::Member(joined) => match self.world.heartbeat(&joined) {
                 Ok(()) => {}
-                Err(error) => self.refused(which, error),
+                Err(error) => self.rejected(which, error),
             },
             Phase::Joining(_) | Phase::Syncing(..) => {}
         }
@@ -122,7 +122,7 @@ impl Run {
         self.clients[which].phase = Phase::Joining(ticket);
     }
 
-    fn refused(&mut self, which: usize, error: GroupError) {
+    fn rejected(&mut self, which: usize, error: GroupError) {
         let client = &mut self.clients[which];
         client.phase = Phase::Out;
         if matches!(error, GroupError::UnknownMember | GroupError::FencedInstance) {
@@ -192,7 +192,7 @@ impl Run {
                 self.clients[which].id = id;
                 self.clients[which].phase = Phase::Out;
             }
-            Err((error, _)) => self.refused(which, error),
+            Err((error, _)) => self.rejected(which, error),
         }
     }
 
@@ -215,7 +215,7 @@ impl Run {
                 }
                 self.clients[which].phase = Phase::Member(joined);
             }
-            Err(error) => self.refused(which, error),
+            Err(error) => self.rejected(which, error),
         }
     }
 

@@ -76,7 +76,7 @@ fn only_members_commit_to_a_group_that_has_some() {
 }
 
 #[test]
-fn a_note_that_is_too_long_is_refused_alone() {
+fn only_the_offset_with_too_long_metadata_is_rejected() {
     let mut world = World::with(GroupSettings { metadata_len_max: 4, ..settings() });
     let ticket = world.ticket();
     let offset = |metadata: &str| NewOffset {
@@ -98,7 +98,7 @@ fn a_note_that_is_too_long_is_refused_alone() {
 const WEEK: Duration = Duration::from_secs(7 * 86_400);
 
 #[test]
-fn offsets_expire_when_nobody_reads_the_topic() {
+fn offsets_expire_when_no_member_subscribes_to_the_topic() {
     let mut world = World::new();
     let ticket = commit(&mut world, -1, "", &[("simple", 1)]);
     world.parts(ticket).expect("kept");

@@ -39,8 +39,11 @@ fn groups_of_other_types_keep_their_ids_and_nothing_is_written_for_them() {
         let ticket = world.ticket();
         world.shard.consumer_heartbeat(world.now, ticket, joins(group));
         world.pump();
-        let told = world.answers.remove(&ticket);
-        assert!(matches!(told, Some(Answer::Heartbeat(Err(GroupError::NotConsumer)))), "{told:?}");
+        let response = world.answers.remove(&ticket);
+        assert!(
+            matches!(response, Some(Answer::Heartbeat(Err(GroupError::NotConsumer)))),
+            "{response:?}"
+        );
         let ticket = world.ticket();
         world.shard.delete_group(ticket, group);
         world.pump();

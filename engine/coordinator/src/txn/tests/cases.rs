@@ -24,7 +24,7 @@ fn a_delayed_commit_does_not_end_the_next_transaction() {
 }
 
 #[test]
-fn a_repeated_request_gets_its_answer_again() {
+fn a_repeated_request_gets_the_same_response() {
     let mut world = World::new();
     let first = world.init("a");
     world.add("a", first, &[0]).expect("it is open");
@@ -38,7 +38,7 @@ fn a_repeated_request_gets_its_answer_again() {
 }
 
 #[test]
-fn nobody_is_answered_before_the_record_is_durable() {
+fn no_response_is_sent_before_the_record_is_durable() {
     let mut world = World::new();
     let producer = world.init("a");
     world.writes = false;
@@ -203,7 +203,7 @@ fn a_coordinator_that_is_relieved_sends_everybody_away() {
 }
 
 #[test]
-fn transactions_are_listed_by_what_is_asked() {
+fn transactions_are_listed_by_the_requested_filters() {
     let mut world = World::new();
     let open = world.init("open-1");
     world.init("idle-1");
@@ -236,7 +236,7 @@ fn commit_in_last_epoch(world: &mut World) -> (Producer, Producer) {
 }
 
 #[test]
-fn the_new_producer_id_is_told_to_retry_until_the_markers_are_written() {
+fn the_new_producer_id_must_retry_until_the_markers_are_written() {
     let mut world = World::new();
     let (last, next) = commit_in_last_epoch(&mut world);
     let busy = Err(TxnError::ConcurrentTransactions);

@@ -59,7 +59,7 @@ impl<'a> Replay<'a> {
 
     /// Runs the request of one line, and returns the result in the transcript's format.
     fn run(&mut self, request: &[&str]) -> String {
-        let told = |answer: Answer| match answer {
+        let code_and_producer = |answer: Answer| match answer {
             Ok(producer) => (0, producer),
             Err(error) => (code(error), Producer::NONE),
         };
@@ -67,14 +67,14 @@ impl<'a> Replay<'a> {
             ["init", timeout, id, epoch] => {
                 let current = self.producer(id, epoch);
                 let ticket = self.world.send_init(self.id, number(timeout) as i32, current);
-                let (code, producer) = told(self.world.answer(ticket));
+                let (code, producer) = code_and_producer(self.world.answer(ticket));
                 format!("{code} {} {}", producer.id, producer.epoch)
             }
             [add @ ("add1" | "add2"), id, epoch, partitions] => {
                 let protocol = if add == "add1" { Protocol::V1 } else { Protocol::V2 };
                 let (producer, partitions) = (self.producer(id, epoch), listed(partitions));
                 let ticket = self.world.send_add(self.id, producer, &partitions, protocol);
-                let (code, _) = told(self.world.answer(ticket));
+                let (code, _) = code_and_producer(self.world.answer(ticket));
                 vec![code.to_string(); partitions.len()].join(",")
             }
             ["verify", id, epoch, partitions] => {
@@ -91,7 +91,7 @@ impl<'a> Replay<'a> {
                     commit: how == "commit",
                     protocol: if end == "end1" { Protocol::V1 } else { Protocol::V2 },
                 });
-                let (code, producer) = told(self.world.answer(ticket));
+                let (code, producer) = code_and_producer(self.world.answer(ticket));
                 format!("{code} {} {}", producer.id, producer.epoch)
             }
             ["expire"] => {
@@ -152,7 +152,7 @@ fn code(error: TxnError) -> i16 {
 }
 
 #[test]
-fn answers_and_states_are_those_of_kafka() {
+fn responses_and_states_match_kafka() {
     let (mut replay, mut compared) = (None, 0);
     for (at, line) in TRANSCRIPT.lines().enumerate() {
         if let Some(name) = line.strip_prefix("id ") {

@@ -20,7 +20,7 @@ fn a_transaction_ends_however_large_it_was_allowed_to_grow() {
 }
 
 #[test]
-fn who_is_known_can_go_on_when_memory_is_full() {
+fn known_transactional_ids_continue_when_memory_is_full() {
     let mut world = World::with(settings(), 4_096);
     let first = world.init("id-0");
     world.add("id-0", first, &[0]).expect("there is room");
@@ -35,7 +35,7 @@ fn who_is_known_can_go_on_when_memory_is_full() {
 }
 
 #[test]
-fn ids_that_nobody_uses_are_forgotten() {
+fn unused_transactional_ids_expire() {
     let mut world = World::with(
         TxnSettings { append_bytes_max: 256, expiration_ms: 60_000, ..settings() },
         64 << 20,
@@ -83,8 +83,8 @@ fn names_and_timeouts_are_checked() {
         ("a", 1, Producer { id: 5, epoch: -1 }, "go together"),
     ] {
         let ticket = world.send_init(id, timeout, producer);
-        let refused = world.answer(ticket).expect_err("it is wrong").to_string();
-        assert!(refused.contains(error), "{refused}");
+        let rejected = world.answer(ticket).expect_err("it is wrong").to_string();
+        assert!(rejected.contains(error), "{rejected}");
     }
     assert!(world.shard.is_empty());
 }

@@ -19,7 +19,7 @@ fn committing(partitions: &[i32], leaders: &[(i32, Leader)]) -> (World, Producer
 fn each_leader_gets_its_partitions() {
     let (mut world, producer) =
         committing(&[0, 1, 2, 3], &[(1, Leader::Broker(2)), (3, Leader::Deleted)]);
-    let asked: Vec<_> = world.requests.iter().map(|it| (it.broker, it.markers.clone())).collect();
+    let sent: Vec<_> = world.requests.iter().map(|it| (it.broker, it.markers.clone())).collect();
     let marker = |partitions: &[i32]| Marker {
         producer: Producer { epoch: producer.epoch + 1, ..producer },
         commit: true,
@@ -27,7 +27,7 @@ fn each_leader_gets_its_partitions() {
         transaction_version: 2,
         partitions: partitions.iter().map(|partition| ("t".into(), *partition)).collect(),
     };
-    assert_eq!(asked, [(1, vec![marker(&[0, 2])]), (2, vec![marker(&[1])])]);
+    assert_eq!(sent, [(1, vec![marker(&[0, 2])]), (2, vec![marker(&[1])])]);
     let others = world.shard.describe("a").expect("it is known").partitions;
     assert_eq!(others, of_t(&[0, 1, 2]));
     world.mark(|_, _| MarkerOutcome::Written);
@@ -39,7 +39,7 @@ fn each_leader_gets_its_partitions() {
 }
 
 #[test]
-fn a_partition_is_asked_until_it_has_its_marker() {
+fn a_marker_is_resent_until_the_partition_has_it() {
     let (mut world, producer) = committing(&[0, 1], &[(1, Leader::Unavailable)]);
     for _ in 0..20 {
         let failed = world.requests.pop_front().expect("partition 0 has a leader");
@@ -50,8 +50,8 @@ fn a_partition_is_asked_until_it_has_its_marker() {
     world.cluster.leaders.borrow_mut().insert(("t".into(), 1), Leader::Broker(3));
     world.mark(|_, _| MarkerOutcome::Later);
     world.pass(Duration::from_secs(1));
-    let asked: Vec<_> = world.requests.iter().map(|request| request.broker).collect();
-    assert_eq!(asked, [1, 3]);
+    let sent: Vec<_> = world.requests.iter().map(|request| request.broker).collect();
+    assert_eq!(sent, [1, 3]);
     world.marks = true;
     world.pump();
     assert_eq!(world.state("a"), TxnState::CompleteCommit);
@@ -68,8 +68,8 @@ fn a_new_coordinator_ends_what_was_decided() {
     // epoch.
     world.writes = true;
     world.move_on();
-    let asked = &world.requests[0].markers[0];
-    assert_eq!((asked.coordinator_epoch, asked.partitions.len()), (1, 2));
+    let sent = &world.requests[0].markers[0];
+    assert_eq!((sent.coordinator_epoch, sent.partitions.len()), (1, 2));
     world.marks = true;
     world.pump();
     assert_eq!(world.state("a"), TxnState::CompleteCommit);

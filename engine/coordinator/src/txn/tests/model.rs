@@ -98,7 +98,7 @@ struct Run {
     clients: Vec<Client>,
     next_txn: Txn,
     /// The outcomes reported to clients: whether each transaction was committed.
-    told: BTreeMap<Txn, bool>,
+    reported: BTreeMap<Txn, bool>,
     /// Requests of former coordinators that are still on their way.
     late: Vec<WriteMarkers>,
     /// EndTxn requests that will arrive a second time. Transaction version 1 cannot handle those.
@@ -130,7 +130,7 @@ impl Run {
             world,
             partitions: (0..PARTITIONS).map(|_| Partition::default()).collect(),
             next_txn: 0,
-            told: BTreeMap::new(),
+            reported: BTreeMap::new(),
             late: Vec::new(),
             delayed: Vec::new(),
         }
@@ -239,7 +239,7 @@ impl Run {
             self.clients[which].waits_for = None;
             match answer {
                 Ok(producer) => self.go_on(which, producer),
-                Err(error) => self.refused(which, error),
+                Err(error) => self.rejected(which, error),
             }
         }
     }
@@ -257,7 +257,7 @@ impl Run {
                 return;
             }
             Phase::Ending { commit } => {
-                self.told.insert(client.txn, commit);
+                self.reported.insert(client.txn, commit);
                 if client.protocol == Protocol::V2 {
                     client.producer = producer;
                 }
@@ -268,7 +268,7 @@ impl Run {
         client.txn = self.next_txn;
     }
 
-    fn refused(&mut self, which: usize, error: TxnError) {
+    fn rejected(&mut self, which: usize, error: TxnError) {
         let client = &mut self.clients[which];
         match (error, client.phase) {
             (TxnError::ConcurrentTransactions | TxnError::Unwritten, _) => {}
@@ -302,7 +302,7 @@ impl Run {
 
     /// Checks that each transaction is atomic.
     fn check(&self) -> Result<(), String> {
-        let mut effects = self.told.clone();
+        let mut effects = self.reported.clone();
         for (at, partition) in self.partitions.iter().enumerate() {
             for (txn, commit) in &partition.ended {
                 if *effects.entry(*txn).or_insert(*commit) != *commit {

@@ -308,7 +308,7 @@ fn a_sync_after_a_failed_sync_lies() {
 }
 
 #[test]
-fn a_full_disk_refuses_and_recovers() {
+fn a_full_disk_rejects_writes_and_recovers() {
     let world = world(1);
     let node = world.add_node(1);
     world.set_disk(node, path("/"), |disk| disk.total_bytes = 64 << 10);

@@ -47,10 +47,10 @@ impl Pair {
     }
 
     /// Sends, and waits at most `limit` for the echo.
-    fn ask(&self, stream: &Stream, limit: Duration) -> io::Result<()> {
+    fn round_trip(&self, stream: &Stream, limit: Duration) -> io::Result<()> {
         let stream = stream.clone();
         on_node(&self.world, self.client, move |rt| async move {
-            let ask = async {
+            let round_trip = async {
                 stream.send(&[b"ping"]).await?;
                 let mut got = 0;
                 while got < 4 {
@@ -61,7 +61,7 @@ impl Pair {
                 }
                 Ok(())
             };
-            match futures_util::future::select(Box::pin(ask), rt.sleep(limit)).await {
+            match futures_util::future::select(Box::pin(round_trip), rt.sleep(limit)).await {
                 futures_util::future::Either::Left((result, _)) => result,
                 futures_util::future::Either::Right(_) => Err(io::ErrorKind::TimedOut.into()),
             }
@@ -109,29 +109,29 @@ fn pieces_arrive_in_order_however_small() {
 fn a_cut_holds_and_healing_delivers() {
     let pair = pair(1);
     let stream = pair.connect();
-    pair.ask(&stream, SECOND).unwrap();
+    pair.round_trip(&stream, SECOND).unwrap();
     pair.world.cut(pair.server, pair.client);
-    assert_eq!(kind(pair.ask(&stream, SECOND)), Some(io::ErrorKind::TimedOut));
+    assert_eq!(kind(pair.round_trip(&stream, SECOND)), Some(io::ErrorKind::TimedOut));
     let addr = pair.addr;
     let refused = on_node(&pair.world, pair.client, |rt| async move { rt.connect(addr).await });
     assert_eq!(refused.map(drop).unwrap_err().kind(), io::ErrorKind::TimedOut);
     pair.world.heal_all();
-    pair.ask(&stream, SECOND).unwrap();
+    pair.round_trip(&stream, SECOND).unwrap();
     // Cut one direction: the request arrives, but the response does not.
     pair.world.cut_one_way(pair.server, pair.client);
-    assert_eq!(kind(pair.ask(&stream, SECOND)), Some(io::ErrorKind::TimedOut));
+    assert_eq!(kind(pair.round_trip(&stream, SECOND)), Some(io::ErrorKind::TimedOut));
     pair.world.heal(pair.client, pair.server);
-    pair.ask(&stream, SECOND).unwrap();
+    pair.round_trip(&stream, SECOND).unwrap();
 }
 
 #[test]
 fn a_killed_process_resets_its_connections() {
     let pair = pair(2);
     let stream = pair.connect();
-    pair.ask(&stream, SECOND).unwrap();
+    pair.round_trip(&stream, SECOND).unwrap();
     pair.world.crash(pair.server, Crash::Kill);
     assert!(matches!(
-        kind(pair.ask(&stream, SECOND)),
+        kind(pair.round_trip(&stream, SECOND)),
         Some(io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset)
     ));
     let addr = pair.addr;
@@ -139,35 +139,35 @@ fn a_killed_process_resets_its_connections() {
     assert_eq!(refused.map(drop).unwrap_err().kind(), io::ErrorKind::ConnectionRefused);
     pair.world.restart(pair.server);
     pair.serve();
-    pair.ask(&pair.connect(), SECOND).unwrap();
+    pair.round_trip(&pair.connect(), SECOND).unwrap();
 }
 
 #[test]
 fn a_dead_machine_leaves_its_peers_half_open() {
     let pair = pair(3);
-    let (asking, idle) = (pair.connect(), pair.connect());
-    pair.ask(&asking, SECOND).unwrap();
-    pair.ask(&idle, SECOND).unwrap();
+    let (active, idle) = (pair.connect(), pair.connect());
+    pair.round_trip(&active, SECOND).unwrap();
+    pair.round_trip(&idle, SECOND).unwrap();
     pair.world.crash(pair.server, Crash::PowerLoss);
-    assert_eq!(kind(pair.ask(&asking, MINUTE / 2)), Some(io::ErrorKind::TimedOut));
+    assert_eq!(kind(pair.round_trip(&active, MINUTE / 2)), Some(io::ErrorKind::TimedOut));
     pair.world.restart(pair.server);
     pair.serve();
     // Operations under way get a reset; new ones notice it at their start.
-    assert_eq!(kind(pair.ask(&asking, SECOND)), Some(io::ErrorKind::ConnectionReset));
-    assert_eq!(kind(pair.ask(&idle, SECOND)), Some(io::ErrorKind::ConnectionReset));
-    pair.ask(&pair.connect(), SECOND).unwrap();
+    assert_eq!(kind(pair.round_trip(&active, SECOND)), Some(io::ErrorKind::ConnectionReset));
+    assert_eq!(kind(pair.round_trip(&idle, SECOND)), Some(io::ErrorKind::ConnectionReset));
+    pair.round_trip(&pair.connect(), SECOND).unwrap();
 }
 
 #[test]
 fn connections_reset_on_demand_and_by_chance() {
     let pair = pair(4);
     let stream = pair.connect();
-    pair.ask(&stream, SECOND).unwrap();
+    pair.round_trip(&stream, SECOND).unwrap();
     pair.world.reset_connections(pair.client, pair.server);
-    assert_eq!(kind(pair.ask(&stream, SECOND)), Some(io::ErrorKind::ConnectionReset));
+    assert_eq!(kind(pair.round_trip(&stream, SECOND)), Some(io::ErrorKind::ConnectionReset));
     let link = LinkOptions { reset_one_in: 10, ..LinkOptions::default() };
     pair.world.set_link(pair.client, pair.server, &link);
-    let failed = (0..50).filter(|_| pair.ask(&pair.connect(), SECOND).is_err()).count();
+    let failed = (0..50).filter(|_| pair.round_trip(&pair.connect(), SECOND).is_err()).count();
     assert!((2..=40).contains(&failed), "{failed}");
 }
 
