@@ -87,7 +87,7 @@ pub struct TxnEnd {
     pub commit: bool,
     /// Leader epoch of the transaction coordinator's partition.
     pub coordinator_epoch: i32,
-    /// 2 if the producer epoch was bumped at the end of the transaction.
+    /// The transaction version: 2 if the producer epoch was bumped at the end of the transaction.
     pub transaction_version: i16,
 }
 
@@ -202,8 +202,8 @@ impl<A, Q, T> Outbox<A, Q, T> {
         self.effects.push_back(Effect::Answer(ticket, answer));
     }
 
-    pub(crate) fn ask(&mut self, question: Q) {
-        self.effects.push_back(Effect::Ask(question));
+    pub(crate) fn ask(&mut self, request: Q) {
+        self.effects.push_back(Effect::Ask(request));
     }
 
     /// Appends records. `then` is handed back when the outcome is known.

@@ -36,7 +36,7 @@ impl Log {
             let mut position = from.unwrap_or(0);
             while position < segment.size() {
                 let found = self.retry_lookup(|log, windows| {
-                    log.look_newer(&segment, position, at_ms, log_start..below, windows)
+                    log.find_newer(&segment, position, at_ms, log_start..below, windows)
                 });
                 let Some(place) = found.await? else { break };
                 let batch = self.whole_batch(&place).await?;
@@ -71,7 +71,7 @@ impl Log {
         let position = from.unwrap_or(0);
         let place = self
             .retry_lookup(|log, windows| {
-                log.look_newer(&segment, position, at_ms, log_start..below, windows)
+                log.find_newer(&segment, position, at_ms, log_start..below, windows)
             })
             .await?;
         let Some(place) = place else { return Ok(None) };
@@ -79,7 +79,7 @@ impl Log {
         let view = BatchView::decode(&batch).map_err(|e| bad(&place, &e))?;
         let mut scratch = self.site.cx.scratch.borrow_mut();
         match search::latest(&view, &mut scratch, self.opened_bytes_max()) {
-            // The batch is too large to decompress, so approximate the answer from its header.
+            // The batch is too large to decompress, so approximate the result from its header.
             Err(SearchError::Compressed(DecompressError::TooLarge { .. })) => {
                 let offset = Offset(place.header.last_offset().0.min(below - 1));
                 Ok(Some(Dated { offset, timestamp: place.header.max_timestamp }))
@@ -98,7 +98,7 @@ impl Log {
         if segment.newest().offset < below {
             return Ok(newest);
         }
-        self.retry_lookup(|log, windows| log.look_newest(segment, below, windows)).await
+        self.retry_lookup(|log, windows| log.find_newest(segment, below, windows)).await
     }
 
     /// The largest timestamp of a segment's records.
@@ -112,8 +112,8 @@ impl Log {
         Ok(segment.newest().timestamp_ms)
     }
 
-    /// Whether no batch is newer than the time index says. That file has no checksum, and followers delete what
-    /// their leader's retention deletes.
+    /// Verifies that no batch is newer than the time index claims. The index has no checksum, and a wrong
+    /// value would let retention delete records too early, on the followers as well.
     pub(super) async fn confirm_newest(self: &Rc<Self>, segment: &Rc<Segment>) -> bool {
         let newest = segment.newest();
         if newest.timestamp_ms < 0 || segment.health.confirmed_ms.get() == newest.timestamp_ms {
@@ -124,7 +124,7 @@ impl Log {
             let from = segment.with_indexes(|indexes| u64::from(indexes.offsets.floor(relative)));
             let from = from.ok_or_else(|| Missing::Index(Rc::clone(segment)))?;
             let after_ms = newest.timestamp_ms.saturating_add(1);
-            log.look_newer(segment, from, after_ms, 0..i64::MAX, windows)
+            log.find_newer(segment, from, after_ms, 0..i64::MAX, windows)
         });
         match newer.await {
             Ok(None) => segment.health.confirmed_ms.set(newest.timestamp_ms),
@@ -136,7 +136,7 @@ impl Log {
 
     /// The largest timestamp below offset `below`, from the index and the few batches after its
     /// last entry.
-    fn look_newest(
+    fn find_newest(
         &self,
         segment: &Rc<Segment>,
         below: i64,
@@ -162,7 +162,7 @@ impl Log {
 
     /// The first batch at or after position `from` that overlaps `offsets` and has a record at
     /// `at_ms` or later.
-    fn look_newer(
+    fn find_newer(
         &self,
         segment: &Rc<Segment>,
         from: u64,

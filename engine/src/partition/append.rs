@@ -45,7 +45,8 @@ pub struct AppendOptions {
     pub origin: Origin,
     /// If given, the append fails under any other leader epoch.
     pub expected_epoch: Option<LeaderEpoch>,
-    /// The check during which the transaction coordinator verified the producer's transaction.
+    /// Identifies the check in which the transaction coordinator confirmed that the producer's transaction is
+    /// open (KIP-890).
     pub txn_check: Option<TxnCheckId>,
     /// `transaction.version` under which a marker is written.
     pub transaction_version: i16,
@@ -200,7 +201,7 @@ impl Partition {
             ControlFlow::Continue(plan) => {
                 ControlFlow::Continue(Admitted { epoch, validated, placed, plan })
             }
-            ControlFlow::Break(known) => ControlFlow::Break(self.answer_duplicate(&known, epoch)),
+            ControlFlow::Break(known) => ControlFlow::Break(self.duplicate_result(&known, epoch)),
         })
     }
 
@@ -326,8 +327,8 @@ impl Partition {
         Ok(ControlFlow::Continue(plan))
     }
 
-    /// Plans a batch again after a sequence error, if the gap may be skipped. Only client sequences
-    /// are checked, and a client appends one batch at a time.
+    /// Checks a batch against the producer state again after a sequence error, if the gap in its sequence may
+    /// be skipped. Only client sequences are checked, and a client appends one batch at a time.
     #[cold]
     fn plan_after_gap(
         &self,
@@ -342,7 +343,7 @@ impl Partition {
         Ok(ControlFlow::Continue(plan))
     }
 
-    /// Appends batches that were validated, placed and planned.
+    /// Appends batches that have passed validation and the producer checks, and have their offsets.
     pub(super) fn write(
         &self,
         records: &Slice,
@@ -368,7 +369,7 @@ impl Partition {
         unfinished.done();
     }
 
-    fn answer_duplicate(&self, known: &AppendedBatch, epoch: LeaderEpoch) -> Appended {
+    fn duplicate_result(&self, known: &AppendedBatch, epoch: LeaderEpoch) -> Appended {
         let dated =
             self.log.config().message_timestamp_type == config::TimestampType::LogAppendTime;
         Appended {

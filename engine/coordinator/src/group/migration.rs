@@ -94,7 +94,7 @@ impl Group {
     /// The group cannot be upgraded, and stays unchanged.
     pub(super) fn upgraded(&self, cx: &mut GroupCx<'_>) -> Result<Consumer, GroupError> {
         let mut consumer = Consumer::new();
-        // Tombstones that are still unwritten go first.
+        // Tombstones that an earlier downgrade could not write yet must precede the new records.
         self.pending_tombstones.keys.iter().for_each(|key| consumer.touch(key.clone()));
         let Some(classic) = &self.classic else { return Ok(consumer) };
         consumer.touch(Key::Classic);
@@ -102,7 +102,7 @@ impl Group {
             return Ok(consumer);
         }
         let settings = &cx.settings.consumer;
-        let refusal = if !settings.migration.upgrades() {
+        let obstacle = if !settings.migration.upgrades() {
             Some("online upgrade is disabled")
         } else if !classic.is_consumer() {
             Some("the group does not use the consumer embedded protocol")
@@ -111,7 +111,7 @@ impl Group {
         } else {
             None
         };
-        refusal.map_or(Ok(()), |why| Err(GroupError::NotUpgraded(why)))?;
+        obstacle.map_or(Ok(()), |why| Err(GroupError::NotUpgraded(why)))?;
         consumer.take_in(cx, classic.generation(), classic.migrating_members()?)?;
         Ok(consumer)
     }

@@ -25,7 +25,7 @@ impl Shard {
         if let Err(error) = self.try_init(now, &[ticket], request) {
             let InitProducerId { id, timeout_ms, current } = request;
             let until = self.wait_deadline(now);
-            self.refuse(
+            self.reject_or_park(
                 now,
                 vec![ticket],
                 error,
@@ -60,7 +60,8 @@ impl Shard {
             TxnState::PrepareCommit | TxnState::PrepareAbort => {
                 Err(TxnError::ConcurrentTransactions)
             }
-            // The producer gets its epoch when the transaction has ended.
+            // Abort the open transaction first. The new producer gets its epoch once that abort has
+            // completed.
             TxnState::Ongoing => {
                 self.abort_and_fence(now, &id)?;
                 Err(TxnError::ConcurrentTransactions)

@@ -123,8 +123,8 @@ pub struct TxnSettings {
     pub expiration_ms: i64,
     /// The maximum size of the records in one append. They must fit into one batch.
     pub append_bytes_max: usize,
-    /// How long a request waits for the previous transaction to end before the client is told to
-    /// retry.
+    /// How long a request waits for the previous transaction to end before it fails with
+    /// CONCURRENT_TRANSACTIONS.
     pub patience: Duration,
     /// A bug that a simulation has planted; `None` on a real node.
     pub plant: Option<Plant>,
@@ -189,7 +189,7 @@ struct TransactionalId {
 #[derive(Debug)]
 enum Then {
     /// Apply the next state of a transactional id, and respond to the waiting requests.
-    Change { id: Rc<str>, next: Box<Metadata>, told: Option<(Vec<Ticket>, Answer)> },
+    Change { id: Rc<str>, next: Box<Metadata>, responses: Option<(Vec<Ticket>, Answer)> },
     /// Remove these expired transactional ids.
     Forget(Vec<Rc<str>>),
 }
@@ -228,14 +228,14 @@ impl Shard {
         self.ids.is_empty()
     }
 
-    /// Appends the next state of a transactional id. Once it is durable it takes effect, and the
-    /// response in `told` is sent.
+    /// Appends the next state of a transactional id. Once it is durable it takes effect, and the response in
+    /// `responses` is sent.
     fn change(
         &mut self,
         now: Now,
         id: &Rc<str>,
         next: Metadata,
-        told: Option<(Vec<Ticket>, Answer)>,
+        responses: Option<(Vec<Ticket>, Answer)>,
     ) -> Result<(), TxnError> {
         self.check_change(id, &next)?;
         let max = self.settings.append_bytes_max;
@@ -251,8 +251,10 @@ impl Shard {
         }
         let known = self.ids.entry(Rc::clone(id));
         known.or_insert_with(|| TransactionalId::new(&self.memory, id)).changing = true;
-        self.out
-            .append(vec![record], Then::Change { id: Rc::clone(id), next: Box::new(next), told });
+        self.out.append(
+            vec![record],
+            Then::Change { id: Rc::clone(id), next: Box::new(next), responses },
+        );
         Ok(())
     }
 
@@ -315,7 +317,7 @@ impl Shard {
         }
     }
 
-    /// Removes a transactional id. A request that waits for it is told to retry.
+    /// Removes a transactional id. A request that waits for it gets a retriable error.
     fn forget(&mut self, id: &Rc<str>) {
         self.reject_waiting(id, TxnError::ConcurrentTransactions);
         self.set_due(id, None);
@@ -385,14 +387,14 @@ impl Coordinator for Shard {
         match self.out.take(id) {
             None => {}
             Some(Then::Forget(ids)) => self.forgotten(now, ids, outcome.is_ok()),
-            Some(Then::Change { id, next, told }) => {
-                if let Some((tickets, answer)) = told {
+            Some(Then::Change { id, next, responses }) => {
+                if let Some((tickets, answer)) = responses {
                     let max = self.settings.append_bytes_max;
                     let failed = |failure| match failure {
                         AppendFailure::TooLarge => TxnError::TooLarge { bytes: max, max },
                         _ => TxnError::Unwritten,
                     };
-                    self.answer_all(&tickets, outcome.map_err(failed).and(answer));
+                    self.respond_to_all(&tickets, outcome.map_err(failed).and(answer));
                 }
                 match outcome {
                     Ok(()) => self.changed(now, &id, *next),
@@ -411,8 +413,8 @@ impl Coordinator for Shard {
 
     fn unload(&mut self) {
         for then in self.out.take_all() {
-            if let Then::Change { told: Some((tickets, _)), .. } = then {
-                self.answer_all(&tickets, Err(TxnError::NotCoordinator));
+            if let Then::Change { responses: Some((tickets, _)), .. } = then {
+                self.respond_to_all(&tickets, Err(TxnError::NotCoordinator));
             }
         }
         let ids: Vec<_> = self.ids.keys().cloned().collect();

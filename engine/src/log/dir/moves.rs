@@ -1,4 +1,4 @@
-//! The directory side of moving partitions between log directories.
+//! Startup and cleanup work for partitions that move between log directories.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -37,14 +37,14 @@ impl DirContents {
                 continue;
             }
             for index in superseded {
-                dirs[index].let_go(rt, &name).await?;
+                dirs[index].mark_deleted(rt, &name).await?;
             }
         }
         Ok(())
     }
 
     /// Renames a partition's directory to mark it for removal.
-    async fn let_go(&mut self, rt: &Rt, name: &TopicPartition) -> Result<(), DirError> {
+    async fn mark_deleted(&mut self, rt: &Rt, name: &TopicPartition) -> Result<(), DirError> {
         let from = self.path.join(partition_dir(&name.0, name.1));
         let to = deleted_path(rt, &self.path, &name.0, name.1);
         let gone: io::Result<()> = async {
@@ -60,7 +60,8 @@ impl DirContents {
     }
 }
 
-/// The `holders` of a partition whose copy is superseded by another holder's.
+/// Of the directories that have this partition (`holders`), those whose copy is outdated because the
+/// partition was moved to another of them.
 async fn superseded(
     rt: &Rt,
     dirs: &[DirContents],
@@ -113,8 +114,8 @@ impl LogDir {
         self.ledger.leave(log.key());
     }
 
-    /// Drops the checkpoint entry of a moved log, once the controller and the home file name its
-    /// new directory.
+    /// Drops the checkpoint entry of a moved log, once both the controller and this node have recorded its
+    /// new log directory.
     pub fn forget(self: &Rc<Self>, topic_id: TopicId, partition: PartitionId) {
         if self.ledger.forget((topic_id.0, partition.0)) {
             self.checkpoint_soon();

@@ -12,7 +12,7 @@ use super::format::{HEAD_BYTES, Head};
 use super::{FRAME_BYTES, Journal, Stage};
 use crate::rt::{File, OpenMode};
 
-/// A journal's file that can be used.
+/// A journal file that is ready for use.
 struct Made {
     file: File,
     /// The highest generation in either half.
@@ -22,15 +22,15 @@ struct Made {
     unfilled: Option<File>,
 }
 
-/// Which blocks of a new file were never written.
+/// Tracks which blocks of a new journal file have never been written.
 #[derive(Default)]
 pub(super) struct Fresh {
-    /// How many bytes of each half have been written. It equals the half's size when none are left.
+    /// For each half of the file, how many bytes have been written at least once.
     written: [u64; 2],
-    /// The half that a write of zeros is in flight to.
+    /// The half of the file that is being filled with zeros right now, if any.
     filling: Option<usize>,
     /// Whether a task is filling the unwritten blocks.
-    looked_after: bool,
+    has_fill_task: bool,
     /// Whether unwritten blocks remain.
     remain: bool,
 }
@@ -67,7 +67,7 @@ impl Journal {
                     let path = journal.path.display();
                     tracing::warn!(%path, "failed to prefill the commit journal with zeros, so its first writes will be slower: {error}");
                 }
-                journal.state.borrow_mut().fresh.looked_after = false;
+                journal.state.borrow_mut().fresh.has_fill_task = false;
                 journal.moved.wake_all();
             }
         };
@@ -82,7 +82,7 @@ impl Journal {
         }
         (state.file, state.generation) = (Some(made.file), made.generation);
         state.stage = Stage::Ready;
-        state.fresh.looked_after = made.unfilled.is_some();
+        state.fresh.has_fill_task = made.unfilled.is_some();
         drop(state);
         self.moved.wake_all();
         self.start();
@@ -105,8 +105,8 @@ impl Journal {
         }
         let written = [HEAD_BYTES as u64; 2];
         self.state.borrow_mut().fresh = Fresh { written, remain: !is_filled, ..Fresh::default() };
-        // The process that created the file may have been killed before length and name were
-        // durable.
+        // The process that created the file may have been killed before the file's length and directory entry
+        // were durable.
         file.truncate(2 * half).await?;
         for start in [0, half] {
             self.write_head(&file, start, generation, false).await?;
@@ -143,7 +143,8 @@ impl Journal {
         zeros.fill(0);
         let zeros = Rc::new(zeros);
         loop {
-            // Woken when a half becomes free, and when the journal closes or fails.
+            // Wait until there is a region to fill. This is woken when a half of the journal becomes free,
+            // and when the journal closes or fails.
             let gap = self.moved.until(0, || match self.next_gap(half_bytes) {
                 Gap::InUse => {
                     self.clean_soon();
@@ -207,7 +208,7 @@ impl Fresh {
 
     /// Whether the filling task has ended, so that only frames are written.
     pub(super) fn is_settled(&self) -> bool {
-        !self.looked_after
+        !self.has_fill_task
     }
 
     /// Whether every block is known to have been written.

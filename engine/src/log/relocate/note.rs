@@ -30,7 +30,7 @@ pub(crate) struct Note {
 impl Note {
     pub(crate) const FILE: &str = "moved.odradek";
 
-    /// The note in a log's directory, if there is one.
+    /// Reads `moved.odradek` from a log's directory, if the file exists.
     ///
     /// # Errors
     /// Fails if the note cannot be read, or is from a newer release. A damaged note was never
@@ -45,7 +45,7 @@ impl Note {
         match Self::decode(&bytes) {
             Ok(note) => Ok(Some(note)),
             Err(OwnFileError::Damaged) => {
-                tracing::warn!(path = %path.display(), "ignoring a damaged note of a move between log directories");
+                tracing::warn!(path = %path.display(), "ignoring a damaged record of a move between log directories");
                 Ok(None)
             }
             Err(newer) => Err(LogError::io("read", &path, &io::Error::other(newer.to_string()))),

@@ -1,6 +1,7 @@
 //! When a log is compacted, how far, and what `cleanup.policy` removes.
 //!
-//! A record's key is a letter and three records fill a segment, so a log reads as a word.
+//! Each record's key is one letter and three records fill a segment, so the tests describe a log as a string
+//! of keys.
 
 use std::rc::Rc;
 
@@ -127,7 +128,7 @@ fn old_records_are_compacted_however_clean_the_log_is() {
 }
 
 #[test]
-fn the_cleanup_policy_says_what_goes() {
+fn the_cleanup_policy_decides_what_is_removed() {
     // The expected keys after compaction, after retention, and after retention and DeleteRecords.
     let cases = [
         (policy(true, true), "baacaabd", "acaabd", "abd"),

@@ -27,11 +27,12 @@ fn unpinned(main: Main) -> (CoreSpec, Main) {
 
 #[test]
 fn a_core_that_panics_is_reported_and_the_others_run_on() {
-    let (done, told) = mpsc::channel();
+    let (done, finished) = mpsc::channel();
     let (seen, exit_seen) = mpsc::channel();
     let cores = start(vec![
         unpinned(main(|_| async { assert!(false_(), "as planned") })),
-        // Printing the panic may take long.
+        // Keep this core running until the other core's exit is seen, because printing the panic may take
+        // long.
         unpinned(main(move |rt| async move {
             while exit_seen.try_recv().is_err() {
                 rt.sleep(Duration::from_millis(1)).await;
@@ -43,7 +44,7 @@ fn a_core_that_panics_is_reported_and_the_others_run_on() {
     let exit = cores.next_exit().unwrap();
     assert_eq!((exit.core, exit.result), (CoreId(0), Err("as planned".to_owned())));
     seen.send(()).unwrap();
-    assert_eq!(told.recv().unwrap(), CoreId(1));
+    assert_eq!(finished.recv().unwrap(), CoreId(1));
     let exit = cores.next_exit().unwrap();
     assert_eq!((exit.core, exit.result), (CoreId(1), Ok(())));
     assert!(cores.next_exit().is_none());
@@ -100,7 +101,8 @@ fn yields_keep_a_busy_core_responsive() {
         }
         stop.set(true);
         late.sort_unstable();
-        // About a millisecond; generous for a machine that is busy itself.
+        // The median delay should be about a millisecond. The limit is generous, because the test machine may
+        // be busy.
         assert!(late[25] < Duration::from_millis(9), "{late:?}");
     });
     start(vec![unpinned(busy)]).unwrap().join().unwrap();
@@ -154,7 +156,7 @@ fn a_core_lives_on_beside_a_peer_that_does_not_read() {
 }
 
 #[test]
-fn passing_lets_those_go_first_who_are_ready() {
+fn passing_lets_ready_tasks_run_first() {
     let order = main(|rt| async move {
         let order = std::rc::Rc::new(std::cell::RefCell::new(Vec::new()));
         let tasks: Vec<_> = (0..3)
@@ -181,7 +183,7 @@ fn false_() -> bool {
 
 #[test]
 fn a_core_knows_the_processor_time_it_used() {
-    let (done, told) = mpsc::channel();
+    let (done, finished) = mpsc::channel();
     let cores = start(vec![unpinned(main(move |rt| async move {
         let began = Instant::now();
         let before = rt.busy();
@@ -194,6 +196,6 @@ fn a_core_knows_the_processor_time_it_used() {
         done.send(used <= began.elapsed() + Duration::from_millis(5)).unwrap();
     }))])
     .unwrap();
-    assert!(told.recv().unwrap(), "more than there was");
+    assert!(finished.recv().unwrap(), "more than there was");
     assert!(cores.join().is_ok());
 }

@@ -75,8 +75,8 @@ behaviours! {
         }
     }
 
-    /// Memory is sent by reference after a few copies. A slow receiver must not see what the
-    /// memory's next user writes.
+    /// After a few sends by copy, the memory is sent by reference (zero-copy). A slow receiver must not see
+    /// what the memory's next user writes.
     async fn what_was_lent_arrives_as_it_was(rt: Rt, _dir: PathBuf) {
         const LEN: usize = 64 << 10;
         let (client, server) = pair(&rt).await;
@@ -256,7 +256,7 @@ behaviours! {
         listener.shutdown();
     }
 
-    async fn nobody_listens(rt: Rt, _dir: PathBuf) {
+    async fn connecting_without_a_listener_is_refused(rt: Rt, _dir: PathBuf) {
         let listener = rt.listen(ANY_PORT, 16).await.unwrap();
         let addr = listener.local_addr();
         listener.shutdown();

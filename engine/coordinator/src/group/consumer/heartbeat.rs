@@ -70,7 +70,7 @@ pub(super) enum MemberIdentity {
 pub(super) struct MemberUpdate {
     pub(super) identity: MemberIdentity,
     pub(super) id: Rc<str>,
-    /// The member's previous profile; the default profile for a new member.
+    /// The member's previous metadata and subscription; the defaults for a new member.
     pub(super) former: Profile,
     pub(super) profile: Profile,
     pub(super) owned: Option<Partitions>,
@@ -114,7 +114,7 @@ impl Shard {
             }
             self.obtain(&name);
         }
-        let told = self.with_group(now, &name, |group, cx| {
+        let handled = self.with_group(now, &name, |group, cx| {
             let consumer = match &mut group.consumer {
                 Some(consumer) => consumer,
                 // Convert the group to a consumer group: always if it is empty, otherwise if an
@@ -124,14 +124,15 @@ impl Shard {
                     group.consumer.insert(Box::new(consumer))
                 }
             };
-            let told = match heartbeat.epoch {
+            let handled = match heartbeat.epoch {
                 ..0 => consumer.leave(&heartbeat),
                 _ => consumer.heartbeat(cx, heartbeat),
             };
-            match told {
+            match handled {
                 Ok(answer) => {
                     if let Some(mut classic) = group.classic.take() {
-                        // Its members stay, as members of the classic protocol.
+                        // The classic group's members stay in the upgraded group, and keep using the classic
+                        // protocol.
                         classic.dismiss_all(cx.out, GroupError::Rebalancing);
                     }
                     group.pending_tombstones = PendingTombstones::default();
@@ -146,7 +147,7 @@ impl Shard {
                 }
             }
         });
-        told.expect("there is the group now")
+        handled.expect("there is the group now")
     }
 }
 
@@ -226,16 +227,17 @@ impl Consumer {
             return Ok(Answer::Heartbeat(Err(error)));
         }
         let current = &self.members[&id].current;
-        let told_all = heartbeat.epoch == 0
+        let is_full_request = heartbeat.epoch == 0
             || (heartbeat.rebalance_timeout_ms != -1
                 && (heartbeat.topics.is_some() || heartbeat.pattern.is_some())
                 && heartbeat.owned.is_some());
-        let tell = told_all || !same_partitions(&advanced.had, &current.assigned);
+        let sends_assignment =
+            is_full_request || !same_partitions(&advanced.had, &current.assigned);
         Ok(Answer::Heartbeat(Ok(HeartbeatOutcome {
             member: heartbeat.member,
             epoch: current.epoch,
             interval_ms: cx.timings().heartbeat_interval_ms,
-            assignment: tell.then(|| self::owned(&current.assigned)),
+            assignment: sends_assignment.then(|| self::owned(&current.assigned)),
         })))
     }
 
@@ -279,7 +281,7 @@ impl Consumer {
         is_silent && is_as_before && is_at_rest && heartbeat.epoch == current.epoch
     }
 
-    /// The member's profile before this request.
+    /// The member's metadata and subscription before this request.
     pub(super) fn former(&self, identity: &MemberIdentity) -> Profile {
         match identity {
             MemberIdentity::New => Profile::default(),

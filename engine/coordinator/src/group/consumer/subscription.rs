@@ -70,7 +70,7 @@ impl Consumer {
             }
             let former = self.resolved.get(&pattern);
             let before = former.map_or(0, |former| bytes_of(&former.topics));
-            let topics = match refusal(cx, &pattern, &topics, before) {
+            let topics = match size_error(cx, &pattern, &topics, before) {
                 None => topics,
                 Some(error) => {
                     let group = &**cx.name;
@@ -100,7 +100,8 @@ impl Consumer {
         if self.resolving || self.patterns.is_empty() {
             return;
         }
-        // The permissions of a member that subscribes by names must not narrow the others' expressions.
+        // Only a member with a regular expression may trigger this. Otherwise the ACLs of a member that
+        // subscribes by name could hide topics from the other members' expressions.
         if self.members.get(&*heartbeat.member).is_none_or(|it| it.profile.pattern.is_empty()) {
             return;
         }
@@ -189,7 +190,7 @@ fn bytes_of(topics: &BTreeSet<String>) -> usize {
 
 /// The error, if the matching topics do not fit into memory or into one record. `before` is the
 /// memory that the expression uses now.
-fn refusal(
+fn size_error(
     cx: &GroupCx<'_>,
     pattern: &str,
     topics: &BTreeSet<String>,

@@ -1,12 +1,12 @@
-//! The offset commits of the model tests: a rising offset for one partition, the same for a topic
-//! that is deleted now and then, and one with metadata that is too long.
+//! The offset commits that the model tests send: a rising offset for one partition, another for a topic that
+//! is deleted from time to time, and one whose metadata is too long.
 
 use super::*;
 
 /// Offsets that were sent, and offsets that are known to be stored.
 #[derive(Debug, Default)]
 pub(super) struct Commits {
-    asked: i64,
+    last_sent: i64,
     kept: i64,
     under_way: BTreeMap<Ticket, i64>,
 }
@@ -20,8 +20,8 @@ impl Commits {
         instance: Option<&str>,
         generation: i32,
     ) {
-        self.asked += 1;
-        let offset = self.asked;
+        self.last_sent += 1;
+        let offset = self.last_sent;
         let request = CommitRequest {
             group: "g".into(),
             generation,
