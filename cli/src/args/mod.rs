@@ -7,6 +7,7 @@ mod quorum;
 mod reset;
 mod scrub;
 mod security;
+mod tune;
 mod txn;
 
 use std::path::PathBuf;
@@ -20,6 +21,7 @@ pub(crate) use quorum::QuorumCommand;
 pub(crate) use reset::ResetTo;
 pub(crate) use scrub::ScrubArgs;
 pub(crate) use security::{AclAction, AclCommand, QuotaCommand, Rule, SecureCommand, UserCommand};
+pub(crate) use tune::{CpuList, TuneArgs};
 pub(crate) use txn::TxnCommand;
 
 use crate::client::member::Protocol;
@@ -123,23 +125,6 @@ pub(crate) struct ServeArgs {
     /// Set one configuration key; may be repeated, and overrides the file and the environment.
     #[arg(long, value_name = "KEY=VALUE")]
     pub(crate) set: Vec<String>,
-}
-
-/// `odradek tune`.
-#[derive(Debug, Args)]
-pub(crate) struct TuneArgs {
-    /// The data directory that the broker will use.
-    #[arg(long, value_name = "DIR", default_value = "./data")]
-    pub(crate) data: PathBuf,
-    /// Write the configuration into this new file.
-    #[arg(long, short, value_name = "FILE")]
-    pub(crate) output: Option<PathBuf>,
-    /// Do not measure disk, loopback and memory.
-    #[arg(long)]
-    pub(crate) no_measure: bool,
-    /// Duration of each measurement.
-    #[arg(long, value_name = "TIME", default_value = "1s")]
-    pub(crate) duration: perf::units::Span,
 }
 
 /// `odradek sim`.

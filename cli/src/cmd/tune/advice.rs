@@ -1,9 +1,16 @@
 //! Derives broker settings and system advice from a description of the machine.
 
+mod cores;
+mod numa;
+
 use std::path::Path;
 
+use super::disk::{Disk, Drive};
 use super::machine::Machine;
-use config::{CoreMemory, cpus};
+use super::plan::Plan;
+use super::shell::quote;
+use crate::args::TuneArgs;
+use config::CoreMemory;
 
 /// The recommended broker settings and changes to the system.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -35,15 +42,28 @@ pub(super) struct Sync {
     pub(super) p99_ns: u64,
 }
 
-/// The advice for a machine whose data directory is `data`.
-pub(super) fn advise(machine: &Machine, data: &Path, sync: Option<Sync>) -> Advice {
+/// The advice that follows from a plan. `syncs` are the measurements, by data directory.
+pub(super) fn advise(plan: &Plan, args: &TuneArgs, syncs: &[(&Path, Sync)]) -> Advice {
     let mut advice = Advice::default();
-    let quoted = toml::Value::from(data.display().to_string());
-    advice.set("log.dirs", format!("[{quoted}]"), "Where the data lies.");
-    advice.cores(machine, data);
+    let machine = &plan.machine;
+    let dirs: Vec<String> = args.data.iter().map(|dir| dir.display().to_string()).collect();
+    advice.set("log.dirs", toml::Value::from(dirs).to_string(), "Where the data lies.");
+    advice.cores(plan, args);
+    advice.numa(plan, args);
     advice.governor(machine);
-    advice.memory(machine);
-    advice.disk(machine, sync);
+    advice.memory(machine, args.numa_node);
+    // With several directories, a finding has to name its own.
+    let prefix = |dir: &Path| match args.data.len() {
+        1 => String::new(),
+        _ => format!("{}: ", dir.display()),
+    };
+    for (dir, disk) in args.data.iter().zip(&machine.disks) {
+        advice.disk(&prefix(dir), disk);
+    }
+    advice.shared_drives(machine, args);
+    for (dir, sync) in syncs {
+        advice.sync(&prefix(dir), *sync);
+    }
     advice.limits(machine);
     advice
 }
@@ -55,77 +75,10 @@ impl Advice {
 
     fn remedy(&mut self, finding: impl Into<String>, commands: &[&str]) {
         let commands = commands.iter().map(|&command| command.to_owned()).collect();
-        self.remedies.push(Remedy { finding: finding.into(), commands });
-    }
-
-    fn cores(&mut self, machine: &Machine, data: &Path) {
-        let cores = machine.cores();
-        if let Some(quota) = machine.cpu_quota.filter(|&quota| quota < cores.len() as f64) {
-            let count = (quota.floor() as usize).max(1);
-            let why = format!(
-                "The control group allows {quota:.1} CPUs; threads are not pinned, since the \
-                 scheduler has to stop them in turn."
-            );
-            self.set("cores.count", count.to_string(), why);
-            return;
-        }
-        if cores.len() < PINNED_FROM {
-            let why = "One for each physical core but one, which is left to the kernel and to other \
-                       programs; too few to pin any.";
-            self.set("cores.count", cores.len().saturating_sub(1).max(1).to_string(), why);
-            return;
-        }
-        let busiest = |core: &&Vec<usize>| {
-            let count = |cpu| machine.interrupts.get(cpu).copied().unwrap_or(0);
-            // On a tie, prefer the lowest CPU number.
-            (core.iter().map(count).sum::<u64>(), std::cmp::Reverse(core[0]))
-        };
-        let left = cores.iter().max_by_key(busiest).cloned().unwrap_or_default();
-        let mut taken: Vec<usize> =
-            cores.iter().filter(|core| **core != left).map(|core| core[0]).collect();
-        taken.sort_unstable();
-        let why = format!(
-            "One CPU of each physical core; {} is left to the kernel and takes interrupts.",
-            cpus::list(&left)
-        );
-        self.set("cores.cpus", format!("{:?}", cpus::list(&taken)), why);
-        let why =
-            "Pinned cores have their CPUs to themselves: they look for work before they sleep.";
-        self.set("cores.spin.us", "50", why);
-        let why = "Where interrupts are sent at every start, if the broker runs as root.";
-        self.set("cores.interrupts.cpus", format!("{:?}", cpus::list(&left)), why);
-        self.pinned(machine, data, &left, &taken);
-    }
-
-    /// Advice on what would disturb pinned cores: device interrupts and NUMA boundaries.
-    fn pinned(&mut self, machine: &Machine, data: &Path, left: &[usize], taken: &[usize]) {
-        let left = cpus::list(left);
-        if taken.iter().any(|cpu| machine.interrupted.contains(cpu)) {
-            let all = format!(
-                "for irq in /proc/irq/[0-9]*; do echo {left} > $irq/smp_affinity_list; done"
-            );
-            let finding = format!("device interrupts come to pinned CPUs: send them to {left}");
-            self.remedy(finding, &["systemctl disable --now irqbalance", &all]);
-        }
-        let mut nodes: Vec<usize> =
-            taken.iter().filter_map(|cpu| machine.cpus.get(cpu)).map(|cpu| cpu.node).collect();
-        nodes.sort_unstable();
-        nodes.dedup();
-        if nodes.len() > 1 {
-            let finding = format!(
-                "the CPUs belong to NUMA nodes {}: each core's memory is its own node's, but \
-                 records cross between them; one broker per node avoids that",
-                cpus::list(&nodes)
-            );
-            let serve = |(nth, node): (usize, &usize)| {
-                let (data, port) = (data.join(format!("node-{node}")), FIRST_PORT + nth);
-                format!(
-                    "odradek serve --data '{}' --listen 127.0.0.1:{port} --set cores.numa.node={node}",
-                    data.display()
-                )
-            };
-            let commands = nodes.iter().enumerate().map(serve).collect();
-            self.remedies.push(Remedy { finding, commands });
+        let remedy = Remedy { finding: finding.into(), commands };
+        // Directories on one drive lead to the same finding.
+        if !self.remedies.contains(&remedy) {
+            self.remedies.push(remedy);
         }
     }
 
@@ -138,13 +91,21 @@ impl Advice {
         }
     }
 
-    fn memory(&mut self, machine: &Machine) {
-        let half = machine.memory / 2 / MEMORY_STEP * MEMORY_STEP;
+    fn memory(&mut self, machine: &Machine, node: Option<usize>) {
+        // The brokers of all NUMA nodes together must not exceed what one broker would get.
+        let memory = node.map_or(machine.memory, |node| {
+            let share = machine.memory / machine.nodes().len().max(1) as u64;
+            machine.node_memory.get(&node).map_or(share, |&own| own.min(share))
+        });
+        let half = memory / 2 / MEMORY_STEP * MEMORY_STEP;
         if half > MEMORY_DEFAULT {
-            let why = "Half of the memory. Files are read and written around the page cache, so what \
-                       is not given here serves no record.";
+            let why = format!(
+                "Half of the {}memory. Files are read and written around the page cache, so what \
+                 is not given here serves no record.",
+                if node.is_some() { "NUMA node's " } else { "" }
+            );
             self.set("cores.memory.bytes", half.to_string(), why);
-        } else if machine.memory < MEMORY_DEFAULT * 2 {
+        } else if memory < MEMORY_DEFAULT * 2 {
             let least = half.max(CoreMemory::TOTAL_MIN);
             self.set(
                 "cores.memory.bytes",
@@ -154,36 +115,60 @@ impl Advice {
         }
     }
 
-    fn disk(&mut self, machine: &Machine, sync: Option<Sync>) {
-        let disk = &machine.disk;
+    fn disk(&mut self, prefix: &str, disk: &Disk) {
         if !DISK_FILE_SYSTEMS.contains(&disk.file_system.as_str()) {
             let finding = format!(
-                "the file system is {}, not one of {}: direct I/O may be slow or refused; mount a \
+                "{prefix}the file system is {}, not one of {}: direct I/O may be slow or refused; mount a \
                  disk for the data",
                 if disk.file_system.is_empty() { "unknown" } else { &disk.file_system },
                 DISK_FILE_SYSTEMS.join(", ")
             );
             self.remedy(finding, &["mkfs.xfs /dev/DISK && mount -o noatime /dev/DISK DIRECTORY"]);
         }
-        if disk.rotational {
-            let device = disk.device.as_deref().unwrap_or("DISK");
+        for drive in &disk.drives {
+            self.drive(drive);
+        }
+    }
+
+    fn drive(&mut self, drive: &Drive) {
+        let device = &drive.name;
+        let queue = |file: &str| quote(&format!("/sys/block/{device}/queue/{file}"));
+        if drive.rotational {
             let finding = format!(
                 "Linux takes {device} for a disk that rotates, where every acknowledgement waits for \
                  the head: use an SSD; or, if it is one or a virtual disk, say so"
             );
-            self.remedy(finding, &[&format!("echo 0 > /sys/block/{device}/queue/rotational")]);
-        }
-        if let (Some(device), Some(scheduler)) = (&disk.device, &disk.scheduler)
-            && scheduler != "none"
-            && !disk.rotational
-        {
+            self.remedy(finding, &[&format!("echo 0 > {}", queue("rotational"))]);
+        } else if let Some(scheduler) = drive.scheduler.as_ref().filter(|name| *name != "none") {
             let finding = format!("{device} has the scheduler {scheduler}, which only costs time");
-            self.remedy(finding, &[&format!("echo none > /sys/block/{device}/queue/scheduler")]);
+            self.remedy(finding, &[&format!("echo none > {}", queue("scheduler"))]);
         }
-        if let Some(sync) = sync.filter(|sync| sync.p50_ns > SLOW_SYNC_NS) {
+    }
+
+    fn shared_drives(&mut self, machine: &Machine, args: &TuneArgs) {
+        for (nth, (dir, disk)) in args.data.iter().zip(&machine.disks).enumerate() {
+            let shared =
+                args.data.iter().zip(&machine.disks[..nth]).find_map(|(other, earlier)| {
+                    Some((other, disk.drives.iter().find(|drive| earlier.drives.contains(drive))?))
+                });
+            if let Some((other, drive)) = shared {
+                let finding = format!(
+                    "{} and {} share the drive {}, so they compete for it and fail together: give \
+                     each directory a drive of its own",
+                    other.display(),
+                    dir.display(),
+                    drive.name
+                );
+                self.remedy(finding, &["lsblk --output NAME,SIZE,MOUNTPOINT"]);
+            }
+        }
+    }
+
+    fn sync(&mut self, prefix: &str, sync: Sync) {
+        if sync.p50_ns > SLOW_SYNC_NS {
             let ms = |ns: u64| ns as f64 / 1e6;
             let finding = format!(
-                "a sync takes {:.1} ms (p99 {:.1} ms), and acks=all waits for one: use a disk with \
+                "{prefix}a sync takes {:.1} ms (p99 {:.1} ms), and acks=all waits for one: use a disk with \
                  power-loss protection; or, for topics that may lose their last moments with the \
                  power, odradek.durability=write-cache",
                 ms(sync.p50_ns),
@@ -240,11 +225,6 @@ fn release(kernel: &str) -> Option<(u32, u32)> {
     Some((parts.next()?.parse().ok()?, parts.next()?.parse().ok()?))
 }
 
-/// The minimum number of cores for pinning. With fewer, clients and the kernel need all of them at
-/// times.
-const PINNED_FROM: usize = 4;
-/// Kafka's port; further brokers on the machine take the ones after it.
-const FIRST_PORT: usize = 9092;
 /// The default of `cores.memory.bytes`, and the step to which suggestions are rounded.
 const MEMORY_DEFAULT: u64 = 384 << 20;
 const MEMORY_STEP: u64 = 64 << 20;

@@ -1,23 +1,31 @@
 //! Reads the machine's properties from `/proc` and `/sys`, under a root that tests can replace.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
-use std::{fmt, fs};
+use std::fmt;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
+use super::cards::{self, Card};
+use super::disk::Disk;
+use super::interrupts::Interrupts;
+use super::sysfs::{self, cpu_list, number, text};
 use config::cpus;
 use net::limits;
 
 /// The properties of a machine that matter to a broker.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Machine {
-    /// CPUs that this process may use, by number.
+    /// Online CPUs that this process may use, by number.
     pub(super) cpus: BTreeMap<usize, Cpu>,
     /// The cgroup's CPU quota, in CPUs.
     pub(super) cpu_quota: Option<f64>,
     /// Bytes of memory that this process may use.
     pub(super) memory: u64,
+    /// Bytes of memory of each NUMA node that reports them.
+    pub(super) node_memory: BTreeMap<usize, u64>,
+    /// The host name; empty if it is unknown.
+    pub(super) host_name: String,
     /// Release of the kernel.
     pub(super) kernel: String,
     /// Whether `kernel.io_uring_disabled` forbids io_uring for some or all users.
@@ -26,18 +34,20 @@ pub(super) struct Machine {
     pub(super) locked_memory_max: Option<u64>,
     /// Hard limit on open files; none for no limit.
     pub(super) open_files_max: Option<u64>,
-    /// The disk that would hold the data.
-    pub(super) disk: Disk,
+    /// The disk of each data directory, in the order of `--data`.
+    pub(super) disks: Vec<Disk>,
+    /// The network cards that the broker would use.
+    pub(super) cards: Vec<Card>,
     /// The number of device interrupts so far, by CPU.
     pub(super) interrupts: BTreeMap<usize, u64>,
-    /// The CPUs that currently receive device interrupts.
+    /// The CPUs that currently receive device interrupts that can be moved.
     pub(super) interrupted: BTreeSet<usize>,
 }
 
 /// One logical CPU.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Cpu {
-    /// The package id and core id, which SMT siblings share.
+    /// The package id and a number for the physical core, which SMT siblings share.
     pub(super) core: (usize, usize),
     /// NUMA node.
     pub(super) node: usize,
@@ -45,41 +55,41 @@ pub(super) struct Cpu {
     pub(super) governor: Option<String>,
 }
 
-/// A mounted file system and the device below it; empty if there is no device.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Disk {
-    /// Type of file system.
-    pub(super) file_system: String,
-    /// Name of the device's request queue in `/sys/block`.
-    pub(super) device: Option<String>,
-    /// The active I/O scheduler.
-    pub(super) scheduler: Option<String>,
-    /// Whether Linux reports a rotating disk.
-    pub(super) rotational: bool,
-}
-
 impl Machine {
-    /// Inspects the machine under `root`. The data will be in or below the directory `data`.
-    pub(super) fn inspect(root: &Path, data: &Path) -> Result<Self> {
-        let read = |path: &str| fs::read_to_string(root.join(path)).ok();
-        let status = read("proc/self/status").context("/proc/self/status cannot be read")?;
-        let allowed =
-            value(&status, "Cpus_allowed_list:").and_then(cpus::parse).unwrap_or_default();
+    /// Inspects the machine under `root`. `data` are absolute paths without symbolic links. No
+    /// `interfaces` stands for all cards that are up.
+    pub(super) fn inspect(root: &Path, data: &[PathBuf], interfaces: &[String]) -> Result<Self> {
+        let read = |path: &str| text(&root.join(path));
+        let status = read("proc/self/status")
+            .context("/proc/self/status cannot be read; mount the proc file system on /proc")?;
         let limits = read("proc/self/limits").unwrap_or_default();
-        let (interrupts, interrupted) = inspect_interrupts(root);
+        let interrupts = Interrupts::inspect(root);
+        let usable = usable_cpus(root, &status).into_iter();
+        let cpus: BTreeMap<_, _> = usable.map(|cpu| (cpu, inspect_cpu(root, cpu))).collect();
+        let nodes: BTreeSet<usize> = cpus.values().map(|cpu| cpu.node).collect();
+        let memory_of = |node| Some((node, node_memory(root, node)?));
         Ok(Self {
-            cpus: allowed.into_iter().map(|cpu| (cpu, inspect_cpu(root, cpu))).collect(),
+            cpus,
             cpu_quota: limits::cpu_quota(root),
             memory: limits::memory(root).map_or(0, |limit| limit.bytes),
-            kernel: read("proc/sys/kernel/osrelease").unwrap_or_default().trim().to_owned(),
+            node_memory: nodes.into_iter().filter_map(memory_of).collect(),
+            host_name: read("proc/sys/kernel/hostname").unwrap_or_default(),
+            kernel: read("proc/sys/kernel/osrelease").unwrap_or_default(),
             io_uring_disabled: number(&root.join("proc/sys/kernel/io_uring_disabled"))
                 .is_some_and(|level| level > 0),
             locked_memory_max: hard_limit(&limits, "Max locked memory"),
             open_files_max: hard_limit(&limits, "Max open files"),
-            disk: inspect_disk(root, data),
-            interrupts,
-            interrupted,
+            disks: data.iter().map(|dir| Disk::inspect(root, dir)).collect(),
+            cards: cards::inspect(root, interfaces, &interrupts)?,
+            interrupts: interrupts.counts,
+            interrupted: interrupts.receivers,
         })
+    }
+
+    /// The NUMA nodes that have usable CPUs, in order.
+    pub(super) fn nodes(&self) -> Vec<usize> {
+        let nodes: BTreeSet<usize> = self.cpus.values().map(|cpu| cpu.node).collect();
+        nodes.into_iter().collect()
     }
 
     /// The CPU numbers of each physical core.
@@ -101,8 +111,7 @@ impl fmt::Display for Machine {
         if let Some(quota) = self.cpu_quota {
             writeln!(f, "CPU quota    {quota:.1}")?;
         }
-        let nodes: BTreeSet<usize> = self.cpus.values().map(|cpu| cpu.node).collect();
-        writeln!(f, "NUMA nodes   {}", cpus::list(&nodes.into_iter().collect::<Vec<_>>()))?;
+        writeln!(f, "NUMA nodes   {}", cpus::list(&self.nodes()))?;
         let governors: BTreeSet<&str> =
             self.cpus.values().filter_map(|cpu| cpu.governor.as_deref()).collect();
         if !governors.is_empty() {
@@ -117,15 +126,8 @@ impl fmt::Display for Machine {
         writeln!(f, "open files   {}", limit(self.open_files_max))?;
         writeln!(f, "locked bytes {}", limit(self.locked_memory_max))?;
         writeln!(f, "kernel       {}", self.kernel)?;
-        let (device, scheduler) = (&self.disk.device, &self.disk.scheduler);
-        write!(f, "file system  {}", self.disk.file_system)?;
-        if let Some(device) = device {
-            write!(f, " on {device}")?;
-        }
-        if let Some(scheduler) = scheduler {
-            write!(f, ", scheduler {scheduler}")?;
-        }
-        writeln!(f)
+        self.disks.iter().try_for_each(|disk| write!(f, "{disk}"))?;
+        self.cards.iter().try_for_each(|card| writeln!(f, "network card {card}"))
     }
 }
 
@@ -134,98 +136,38 @@ fn value<'t>(text: &'t str, key: &str) -> Option<&'t str> {
     text.lines().find_map(|line| line.strip_prefix(key)).map(str::trim)
 }
 
-fn number(path: &Path) -> Option<u64> {
-    fs::read_to_string(path).ok()?.trim().parse().ok()
+/// The affinity of a process can name CPUs that are offline, to which no thread can be pinned.
+fn usable_cpus(root: &Path, status: &str) -> Vec<usize> {
+    let allowed = value(status, "Cpus_allowed_list:").and_then(cpus::parse);
+    match (allowed, cpu_list(&root.join("sys/devices/system/cpu/online"))) {
+        (Some(allowed), Some(online)) => {
+            allowed.into_iter().filter(|cpu| online.contains(cpu)).collect()
+        }
+        (allowed, online) => allowed.or(online).unwrap_or_default(),
+    }
 }
 
 fn inspect_cpu(root: &Path, cpu: usize) -> Cpu {
     let dir = root.join(format!("sys/devices/system/cpu/cpu{cpu}"));
-    let id = |name: &str| number(&dir.join("topology").join(name));
-    let id = |name: &str| id(name).and_then(|id| usize::try_from(id).ok());
-    let node =
-        fs::read_dir(&dir).into_iter().flatten().flatten().find_map(|entry| {
-            entry.file_name().to_str()?.strip_prefix("node")?.parse::<usize>().ok()
-        });
-    let governor = fs::read_to_string(dir.join("cpufreq/scaling_governor")).ok();
+    let id = |name: &str| usize::try_from(number(&dir.join("topology").join(name))?).ok();
+    // Core ids repeat within a package of several dies, so the list of siblings comes first.
+    let siblings = cpu_list(&dir.join("topology/thread_siblings_list"));
+    let core = siblings.map(|siblings| siblings[0]).or_else(|| id("core_id"));
     Cpu {
         // Without topology information, each CPU counts as a core.
-        core: (id("physical_package_id").unwrap_or(0), id("core_id").unwrap_or(cpu)),
-        node: node.unwrap_or(0),
-        governor: governor.map(|governor| governor.trim().to_owned()),
+        core: (id("physical_package_id").unwrap_or(0), core.unwrap_or(cpu)),
+        node: sysfs::numbered(&dir, "node").first().copied().unwrap_or(0),
+        governor: text(&dir.join("cpufreq/scaling_governor")),
     }
+}
+
+fn node_memory(root: &Path, node: usize) -> Option<u64> {
+    let info = text(&root.join(format!("sys/devices/system/node/node{node}/meminfo")))?;
+    let total = value(&info, &format!("Node {node} MemTotal:"))?;
+    total.split(' ').next()?.parse::<u64>().ok()?.checked_mul(1024)
 }
 
 /// The hard limit, which is the second number on a line of `/proc/self/limits`.
 fn hard_limit(limits: &str, name: &str) -> Option<u64> {
     value(limits, name)?.split_whitespace().nth(1)?.parse().ok()
-}
-
-fn inspect_disk(root: &Path, data: &Path) -> Disk {
-    let mounts = fs::read_to_string(root.join("proc/self/mountinfo")).unwrap_or_default();
-    let mount = mounts.lines().filter_map(mount).filter(|mount| data.starts_with(mount.point));
-    // Of two mounts on the same point, the later one is visible.
-    let Some(mount) = mount.max_by_key(|mount| mount.point.len()) else { return Disk::default() };
-    let mut disk = Disk { file_system: mount.file_system.to_owned(), ..Disk::default() };
-    let device = root.join("sys/dev/block").join(mount.device);
-    // A partition shares the queue of its disk.
-    let whole = match device.join("partition").exists() {
-        true => device.join(".."),
-        false => device,
-    };
-    let Ok(whole) = whole.canonicalize() else { return disk };
-    let queue = whole.join("queue");
-    let schedulers = fs::read_to_string(queue.join("scheduler")).unwrap_or_default();
-    let in_use =
-        schedulers.split_whitespace().find_map(|name| name.strip_prefix('[')?.strip_suffix(']'));
-    disk.scheduler = in_use.map(str::to_owned);
-    disk.rotational = number(&queue.join("rotational")) == Some(1);
-    disk.device = whole.file_name().map(|name| name.to_string_lossy().into_owned());
-    disk
-}
-
-struct Mount<'t> {
-    device: &'t str,
-    point: &'t str,
-    file_system: &'t str,
-}
-
-/// Parses a line of `/proc/self/mountinfo` (proc(5)).
-fn mount(line: &str) -> Option<Mount<'_>> {
-    let (place, what) = line.split_once(" - ")?;
-    let mut place = place.split(' ').skip(2);
-    let (device, point) = (place.next()?, place.nth(1)?);
-    Some(Mount { device, point, file_system: what.split(' ').next()? })
-}
-
-/// Reads the device interrupts, which are the numbered ones. Returns their count per CPU, and the
-/// CPUs that now receive any interrupt that has ever fired.
-fn inspect_interrupts(root: &Path) -> (BTreeMap<usize, u64>, BTreeSet<usize>) {
-    let text = fs::read_to_string(root.join("proc/interrupts")).unwrap_or_default();
-    let mut lines = text.lines();
-    let heads = lines.next().unwrap_or_default().split_whitespace();
-    let cpus: Vec<usize> =
-        heads.filter_map(|head| head.strip_prefix("CPU")?.parse().ok()).collect();
-    let (mut counts, mut now) = (BTreeMap::new(), BTreeSet::new());
-    for line in lines {
-        let Some((number, rest)) = line.split_once(':') else { continue };
-        let Ok(number) = number.trim().parse::<u32>() else { continue };
-        let came: Vec<u64> =
-            rest.split_whitespace().take(cpus.len()).map(|it| it.parse().unwrap_or(0)).collect();
-        for (cpu, count) in cpus.iter().zip(&came) {
-            *counts.entry(*cpu).or_default() += count;
-        }
-        if came.iter().any(|&count| count > 0) {
-            now.extend(affinity(root, number));
-        }
-    }
-    (counts, now)
-}
-
-/// The CPUs that receive an interrupt: the effective affinity if Linux reports it, else the allowed
-/// one.
-fn affinity(root: &Path, interrupt: u32) -> Vec<usize> {
-    let dir = root.join(format!("proc/irq/{interrupt}"));
-    let read = |name| cpus::parse(fs::read_to_string(dir.join(name)).ok()?.trim());
-    let found = read("effective_affinity_list").filter(|cpus| !cpus.is_empty());
-    found.or_else(|| read("smp_affinity_list")).unwrap_or_default()
 }

@@ -1,46 +1,82 @@
 //! `odradek tune`: inspects the machine and recommends how to run a broker on it.
 
 mod advice;
+mod cards;
+mod disk;
+mod interrupts;
+mod layout;
 mod machine;
+mod plan;
+mod shell;
+mod steering;
+mod sysfs;
 #[cfg(test)]
 mod tests;
 
 use std::fs::File;
 use std::io::{self, Write as _};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use anyhow::{Context, Result};
-use perf::limit::{self, Limits};
+use anyhow::{Context, Result, ensure};
+use perf::limit;
 
 use crate::args::TuneArgs;
-use advice::{Advice, Remedy, Sync, advise};
-use machine::Machine;
+use advice::{Remedy, Sync, advise};
+use plan::Plan;
 
 /// Inspects the machine, measures it, and prints a configuration.
 pub(crate) fn run(args: &TuneArgs) -> Result<()> {
-    let data = existing(&args.data)?;
-    let machine = Machine::inspect(Path::new("/"), &data)?;
-    eprint!("{machine}");
-    let mut limits = Limits::default();
-    if !args.no_measure {
-        // Failed measurements are only reported: such a machine needs the advice most.
-        limits = limit::measure(&data, args.duration.0);
-        eprintln!("\n{limits}");
+    run_under(Path::new("/"), args)
+}
+
+/// Like [`run`], with `/proc` and `/sys` under `root`. It only reads them.
+fn run_under(root: &Path, args: &TuneArgs) -> Result<()> {
+    if let Some(script) = &args.script {
+        // Checked first, because the configuration is incomplete without its script.
+        ensure!(!script.exists() && args.output != args.script, not_written(script));
     }
-    let sync = limit::lone_sync(&limits.found)
-        .map(|limit| Sync { p50_ns: limit.latency.p50, p99_ns: limit.latency.p99 });
-    let advice = advise(&machine, &args.data, sync);
+    let plan = Plan::make(root, args)?;
+    eprint!("{}", plan.report(args));
+    let syncs = if args.no_measure { Vec::new() } else { measure(&plan, args) };
+    let advice = advise(&plan, args, &syncs);
     for remedy in &advice.remedies {
         print_remedy(remedy);
     }
-    write(&advice, args.output.as_deref())
+    let text = advice.to_toml();
+    if let Some(path) = &args.output {
+        create(path, &text)?;
+        eprintln!("\nwritten: start with `odradek serve --config {}`", path.display());
+    } else {
+        io::stdout().write_all(text.as_bytes()).context("standard output")?;
+    }
+    if let Some(path) = &args.script {
+        create(path, &shell::script(&plan, args))?;
+        eprintln!("written: run `sh {}` as root", shell::quote(&path.to_string_lossy()));
+    }
+    Ok(())
 }
 
-/// The directory itself, or its nearest parent that exists.
-fn existing(data: &Path) -> Result<PathBuf> {
-    let whole = std::path::absolute(data).with_context(|| data.display().to_string())?;
-    let there = whole.ancestors().find(|path| path.is_dir());
-    Ok(there.unwrap_or(Path::new("/")).to_owned())
+/// Measures each device once, in its first data directory, and returns the time of a sync there.
+fn measure<'a>(plan: &Plan, args: &'a TuneArgs) -> Vec<(&'a Path, Sync)> {
+    let disks = &plan.machine.disks;
+    let mut syncs = Vec::new();
+    for (nth, (dir, disk)) in args.data.iter().zip(disks).enumerate() {
+        if disk.device.is_some() && disks[..nth].iter().any(|other| other.device == disk.device) {
+            continue;
+        }
+        if disks.len() > 1 {
+            eprint!("\nmeasuring {}", dir.display());
+        }
+        let existing = plan.data[nth].ancestors().find(|path| path.is_dir());
+        // Failed measurements are only reported: such a machine needs the advice most.
+        let limits = limit::measure(existing.unwrap_or(Path::new("/")), args.duration.0);
+        eprintln!("\n{limits}");
+        if let Some(limit) = limit::lone_sync(&limits.found) {
+            let sync = Sync { p50_ns: limit.latency.p50, p99_ns: limit.latency.p99 };
+            syncs.push((dir.as_path(), sync));
+        }
+    }
+    syncs
 }
 
 fn print_remedy(remedy: &Remedy) {
@@ -50,16 +86,11 @@ fn print_remedy(remedy: &Remedy) {
     }
 }
 
-fn write(advice: &Advice, output: Option<&Path>) -> Result<()> {
-    let text = advice.to_toml();
-    let Some(path) = output else {
-        return io::stdout().write_all(text.as_bytes()).context("standard output");
-    };
-    let file = File::create_new(path);
-    let written = file.and_then(|mut file| file.write_all(text.as_bytes()));
-    written.with_context(|| {
-        format!("{}: not written; name a file that does not exist yet", path.display())
-    })?;
-    eprintln!("\nwritten: start with `odradek serve --config {}`", path.display());
-    Ok(())
+fn create(path: &Path, text: &str) -> Result<()> {
+    let written = File::create_new(path).and_then(|mut file| file.write_all(text.as_bytes()));
+    written.with_context(|| not_written(path))
+}
+
+fn not_written(path: &Path) -> String {
+    format!("{}: not written; name a file that does not exist yet", path.display())
 }

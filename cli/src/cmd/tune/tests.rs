@@ -1,3 +1,8 @@
+mod cpus;
+mod devices;
+mod queues;
+mod tree;
+
 use std::fs;
 use std::path::Path;
 
@@ -5,9 +10,12 @@ use clap::Parser as _;
 use config::Config;
 
 use super::advice::{Advice, Remedy, Sync, advise};
-use super::machine::{Cpu, Disk, Machine};
+use super::disk::{Disk, Drive};
+use super::layout::Layout;
+use super::machine::{Cpu, Machine};
+use super::plan::Plan;
 use super::run;
-use crate::args::{Cli, Command};
+use crate::args::{Cli, Command, TuneArgs};
 
 const SSD: &str = "vda";
 
@@ -22,18 +30,37 @@ fn machine(cores: usize) -> Machine {
         memory: 16 << 30,
         kernel: "6.8.0-45-generic".to_owned(),
         open_files_max: Some(1 << 20),
-        disk: Disk {
-            file_system: "xfs".to_owned(),
-            device: Some(SSD.to_owned()),
-            scheduler: Some("none".to_owned()),
-            rotational: false,
-        },
+        disks: vec![disk("xfs", "none", false)],
         ..Machine::default()
     }
 }
 
+fn disk(file_system: &str, scheduler: &str, rotational: bool) -> Disk {
+    let scheduler = Some(scheduler.to_owned());
+    Disk {
+        file_system: file_system.to_owned(),
+        device: Some(SSD.to_owned()),
+        drives: vec![Drive { name: SSD.to_owned(), scheduler, rotational, node: None }],
+    }
+}
+
+/// Parses the options of `odradek tune`, which are separated by blanks.
+fn parse(options: &str) -> Result<TuneArgs, clap::Error> {
+    let words = ["odradek", "tune"].into_iter().chain(options.split_whitespace());
+    let Command::Tune(args) = Cli::try_parse_from(words)?.command else { panic!("{options}") };
+    Ok(args)
+}
+
 fn advice(machine: &Machine) -> Advice {
-    advise(machine, Path::new("/var/lib/odradek"), None)
+    measured_advice(machine, None)
+}
+
+fn measured_advice(machine: &Machine, sync: Option<Sync>) -> Advice {
+    let args = parse("--data /var/lib/odradek").expect("valid");
+    let layout = Layout::divide(machine, &args).expect("enough cores");
+    let (data, machine) = (args.data.clone(), machine.clone());
+    let plan = Plan { data, machine, layout, steering: Vec::new(), rack: None };
+    advise(&plan, &args, sync.map(|sync| (args.data[0].as_path(), sync)).as_slice())
 }
 
 fn setting(advice: &Advice, key: &str) -> Option<String> {
@@ -43,7 +70,7 @@ fn setting(advice: &Advice, key: &str) -> Option<String> {
 
 /// Returns the advice's remedy, and asserts that there is exactly one.
 fn remedy(machine: &Machine, sync: Option<Sync>) -> Remedy {
-    let advice = advise(machine, Path::new("/data"), sync);
+    let advice = measured_advice(machine, sync);
     assert_eq!(advice.remedies.len(), 1, "{advice:?}");
     assert!(!advice.remedies[0].commands.is_empty(), "nothing to type: {advice:?}");
     advice.remedies[0].clone()
@@ -105,14 +132,13 @@ fn what_hurts_has_a_remedy() {
     let mut small = machine(2);
     small.cpus.entry(1).or_default().governor = Some("powersave".to_owned());
     assert!(remedy(&small, None).commands[0].contains("performance"));
-    let with_disk = |disk| Machine { disk, ..machine(8) };
-    let ssd = machine(8).disk;
-    let scheduled = Disk { scheduler: Some("mq-deadline".to_owned()), ..ssd.clone() };
+    let with_disk = |disk| Machine { disks: vec![disk], ..machine(8) };
+    let scheduled = disk("xfs", "mq-deadline", false);
     let command = &remedy(&with_disk(scheduled), None).commands[0];
     assert_eq!(command, "echo none > /sys/block/vda/queue/scheduler");
-    let foreign = Disk { file_system: "overlay".to_owned(), ..ssd.clone() };
+    let foreign = disk("overlay", "none", false);
     assert!(remedy(&with_disk(foreign), None).finding.contains("overlay"));
-    assert!(remedy(&with_disk(Disk { rotational: true, ..ssd }), None).finding.contains("rotates"));
+    assert!(remedy(&with_disk(disk("xfs", "none", true)), None).finding.contains("rotates"));
     let sync = Sync { p50_ns: 8_000_000, p99_ns: 20_000_000 };
     assert!(remedy(&machine(8), Some(sync)).finding.contains("8.0 ms (p99 20.0 ms)"));
     let few = Machine { open_files_max: Some(1024), ..machine(8) };
@@ -123,21 +149,6 @@ fn what_hurts_has_a_remedy() {
     assert!(remedy(&old, None).finding.contains("5.4.0-1"));
     let closed = Machine { io_uring_disabled: true, ..machine(8) };
     assert_eq!(remedy(&closed, None).commands, ["sysctl -w kernel.io_uring_disabled=0"]);
-}
-
-#[test]
-fn numa_nodes_get_a_broker_each_by_commands_that_can_be_typed() {
-    let mut far = machine(8);
-    far.cpus.entry(7).or_default().node = 1;
-    let remedy = remedy(&far, None);
-    assert!(remedy.finding.contains("nodes 0-1"), "{remedy:?}");
-    for (node, command) in remedy.commands.iter().enumerate() {
-        let words = command.replace('\'', "");
-        let cli = Cli::try_parse_from(words.split(' ')).expect("a command of this program");
-        let Command::Serve(args) = cli.command else { panic!("{command}") };
-        assert_eq!(args.set, [format!("cores.numa.node={node}")]);
-    }
-    assert_eq!(remedy.commands.len(), 2);
 }
 
 #[test]
@@ -212,7 +223,7 @@ fn a_machine_is_read_from_its_files() {
     put(root, "sys/dev/block/queue/scheduler", "none [mq-deadline] kyber\n");
     put(root, "sys/dev/block/queue/rotational", "1\n");
 
-    let machine = Machine::inspect(root, Path::new("/data/odradek")).expect("readable");
+    let machine = Machine::inspect(root, &["/data/odradek".into()], &[]).expect("readable");
     assert_eq!(machine.cpus.keys().copied().collect::<Vec<_>>(), [0, 1, 3]);
     assert_eq!(machine.cores(), [vec![0], vec![1, 3]]);
     let governor = Some("powersave".to_owned());
@@ -222,22 +233,17 @@ fn a_machine_is_read_from_its_files() {
     assert_eq!(machine.kernel, "6.1.9");
     assert_eq!(machine.interrupts.into_iter().collect::<Vec<_>>(), [(0, 3), (1, 5), (3, 7)]);
     assert_eq!(machine.interrupted.into_iter().collect::<Vec<_>>(), [1, 3]);
-    assert_eq!(
-        machine.disk,
-        Disk {
-            file_system: "xfs".to_owned(),
-            device: Some("block".to_owned()),
-            scheduler: Some("mq-deadline".to_owned()),
-            rotational: true,
-        }
-    );
+    let scheduler = Some("mq-deadline".to_owned());
+    let drive = Drive { name: "block".to_owned(), scheduler, rotational: true, node: None };
+    let (file_system, device) = ("xfs".to_owned(), Some("block".to_owned()));
+    assert_eq!(machine.disks, [Disk { file_system, device, drives: vec![drive] }]);
     // The same limits in the format of cgroup v1.
     put(root, "proc/self/cgroup", "5:memory:/a/b\n4:cpu,cpuacct:/a\n1:name=systemd:/x\n0::/\n");
     put(root, "sys/fs/cgroup/cpu/cpu.cfs_quota_us", "-1\n");
     put(root, "sys/fs/cgroup/cpu/a/cpu.cfs_quota_us", "250000\n");
     put(root, "sys/fs/cgroup/cpu/a/cpu.cfs_period_us", "100000\n");
     put(root, "sys/fs/cgroup/memory/a/memory.limit_in_bytes", "2147483648\n");
-    let elsewhere = Machine::inspect(root, Path::new("/home")).expect("readable");
-    assert_eq!(elsewhere.disk.file_system, "ext4");
+    let elsewhere = Machine::inspect(root, &["/home".into()], &[]).expect("readable");
+    assert_eq!(elsewhere.disks[0].file_system, "ext4");
     assert_eq!((elsewhere.cpu_quota, elsewhere.memory), (Some(2.5), 2 << 30));
 }
