@@ -4,7 +4,7 @@
 //! The command writes a snapshot at the log end that names only this voter. It sets a damaged end
 //! of the log aside, and deletes the files that would make the node wait for other voters.
 
-use std::fs::{self, File, TryLockError};
+use std::fs::{self, File};
 use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -13,6 +13,7 @@ use anyhow::{Context, Result, bail, ensure};
 use engine::batch::header::{BatchView, Batches, is_zero_header};
 use engine::ids::{BrokerId, Offset};
 use engine::log::dir::MetaProperties;
+use engine::rt::FileLock;
 use replication::image::{LevelRange, Loader};
 use replication::quorum::{SnapshotId, Voter, VoterSet, snapshot};
 use replication::record::{self, Content};
@@ -34,12 +35,12 @@ pub(crate) fn run(root: &Path) -> Result<Recovered> {
     let holds_log = root.join(LOG).is_dir();
     let (shown, strays) = (root.display(), stray_advice(root));
     ensure!(holds_log, "{shown} has no {LOG}: name the log directory that does{strays}");
-    let lock = File::options().append(true).create(true).open(root.join(".lock"))?;
-    match lock.try_lock() {
-        Ok(()) => {}
-        Err(TryLockError::WouldBlock) => bail!("{} is in use: stop the node first", root.display()),
-        Err(TryLockError::Error(error)) => return Err(error).context("the directory's lock"),
-    }
+    let _lock = match FileLock::take(&root.join(".lock")) {
+        Err(error) if error.kind() == ErrorKind::WouldBlock => {
+            bail!("{shown} is in use: stop the node first")
+        }
+        lock => lock.with_context(|| format!("cannot lock {shown}"))?,
+    };
     let file = root.join(MetaProperties::FILE);
     let meta = MetaProperties::decode(&file, &fs::read(&file)?)?;
     let directory = meta.directory_id.with_context(|| {
@@ -234,6 +235,15 @@ mod tests {
         assert_eq!(fs::read(root.path().join(LOG).join(SEGMENT)).expect("there"), batch(0));
         assert_eq!(fs::read(&recovered.set_aside[0]).expect("kept"), log);
         assert_eq!(WAIT_FILES.map(|name| root.path().join(name).exists()), [false; 2]);
+    }
+
+    #[test]
+    fn the_directory_of_a_running_node_is_rejected() {
+        let root = directory(&batch(0));
+        let _held = FileLock::take(&root.path().join(".lock")).expect("as a node locks it");
+        let error = run(root.path()).err().expect("locked").to_string();
+        assert!(error.contains("stop the node first"), "{error}");
+        assert_eq!(WAIT_FILES.map(|name| root.path().join(name).exists()), [true; 2]);
     }
 
     #[test]
