@@ -81,9 +81,12 @@ fn init(dir: &Path, mut nodes: Vec<String>, port: u16) -> Result<()> {
 
 /// Checks that a node's name is a host name or address that can also be a file name.
 fn check(node: &str) -> Result<()> {
-    let is_sound = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | ':' | '_');
-    let is_name = !node.is_empty() && !node.starts_with(['.', '-']) && node.chars().all(is_sound);
-    ensure!(is_name, "{node} is not a valid host name or address");
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_');
+    let is_name = !node.is_empty() && !node.starts_with(['.', '-']) && node.chars().all(is_allowed);
+    ensure!(
+        is_name || node.parse::<std::net::Ipv6Addr>().is_ok(),
+        "{node} is not a valid host name or address; give it without a port, and use --port for that"
+    );
     ensure!(
         !matches!(node, "ca" | "ca-key" | "admin"),
         "{node} is the name of another file in the directory"
@@ -226,7 +229,7 @@ mod tests {
         let password = password(&dir).expect("the admin's");
         add(&dir, "broker1.example", 9093, &password, None).expect("renewed");
         assert_ne!(read("broker1.example.pem"), first);
-        for wrong in ["", "../x", "a b", "admin", "-x"] {
+        for wrong in ["", "../x", "a b", "admin", "-x", "127.0.0.1:9093"] {
             assert!(check(wrong).is_err(), "{wrong}");
         }
     }
