@@ -300,7 +300,7 @@ impl Segment {
 
     /// Whether a file that was not found at `path` has moved because its directory was renamed.
     /// Waits for a rename in progress.
-    async fn has_moved(&self, cx: &EngineCx, kind: FileKind, path: &Path) -> bool {
+    pub(super) async fn has_moved(&self, cx: &EngineCx, kind: FileKind, path: &Path) -> bool {
         while self.place.moving.get() {
             cx.rt.sleep(RENAME_POLL_INTERVAL).await;
         }

@@ -56,6 +56,7 @@ impl Log {
         let truncations = self.truncations.get();
         let subject = match Rc::ptr_eq(segment, &self.active()) {
             true if segment.size() == 0 && !segment.health.has_holes() => return Ok(true),
+            true if self.is_unlinked(segment).await => return Ok(false),
             true => self.active_subject(segment).await?,
             false => self.closed_subject(segment).await?,
         };
@@ -93,6 +94,14 @@ impl Log {
         Ok(true)
     }
 
+    /// Whether the segment's file is gone, although appends to its open descriptor still succeed.
+    async fn is_unlinked(&self, segment: &Segment) -> bool {
+        let path = segment.path(FileKind::Log);
+        !self.site.is_metadata()
+            && self.site.cx.rt.exists(&path).await.is_ok_and(|exists| !exists)
+            && !segment.has_moved(&self.site.cx, FileKind::Log, &path).await
+    }
+
     /// A snapshot of the active segment, which is synced up to that point. Appends continue
     /// meanwhile.
     async fn active_subject(&self, segment: &Rc<Segment>) -> Result<Subject, LogError> {
@@ -124,6 +133,8 @@ impl Log {
         self.check_open()?;
         let end = self.segments.next_base(segment).filter(|_| self.segments.contains(segment));
         let end = end.ok_or(LogError::Retry)?;
+        // Open the file anew: an open descriptor would hide that it was deleted or replaced.
+        segment.close_file_unless_pinned();
         if let Err(LogError::Io { kind: io::ErrorKind::NotFound, .. }) = segment.file(cx).await {
             self.create_lost_file(segment).await?;
         }

@@ -268,7 +268,7 @@ fn a_segment_that_waits_for_deletion_does_not_hide_the_loss_of_the_next() {
             let partition = Kit::start(&rt).await.lead(config(), 1).await;
             assert_eq!(partition.offsets().log_start.0, 19, "{is_lost}");
             assert_eq!(partition.read(from(19, 1_000)).await.is_err(), is_lost);
-            repair(&rt, &partition, &Copies::sound(&log)).await;
+            repair(&rt, &partition, &Copies::intact(&log)).await;
             assert!(whole_log(&partition).await == log[19 * size() as usize..], "{is_lost}");
         });
     }
@@ -311,7 +311,7 @@ fn a_lost_first_segment_is_repaired_if_the_log_starts_inside_a_batch() {
         let partition = Kit::start(&rt).await.lead(config(), 1).await;
         assert!(partition.read(from(15, 1_000)).await.is_err());
         for _ in 0..2 {
-            repair(&rt, &partition, &Copies::sound(&log)).await;
+            repair(&rt, &partition, &Copies::intact(&log)).await;
             assert_eq!(partition.offsets().log_start.0, 15);
             assert!(whole_log(&partition).await == log && !partition.needs_repair());
         }
@@ -345,6 +345,22 @@ fn a_checksum_that_was_recomputed_from_damaged_bytes_does_not_outlive_a_restart(
     }
 }
 
+#[test]
+fn a_scrub_finds_and_repairs_a_segment_that_was_deleted_while_it_was_open() {
+    for base in [19, 38] {
+        let (world, node, log) = filled(config, true);
+        on(&world, node, async move |rt| {
+            let partition = Kit::start(&rt).await.lead(config(), 1).await;
+            assert!(whole_log(&partition).await == log);
+            rt.remove_file(&file(base, "log")).await.expect("there");
+            repair(&rt, &partition, &Copies::intact(&log)).await;
+            let repaired = rt.read_file(&file(base, "log"), 1 << 20).await.expect("it is back");
+            let expected = log.chunks(19 * size() as usize).nth(base as usize / 19);
+            assert!(Some(&repaired[..]) == expected && !partition.needs_repair(), "{base}");
+        });
+    }
+}
+
 /// Removes a segment with all its side files.
 async fn remove_segment(rt: &Rt, base: i64) {
     for entry in rt.list_dir(&partition_dir()).await.expect("listed") {
@@ -361,7 +377,7 @@ fn a_lost_segment_is_fetched_from_a_replica_that_has_deleted_its_start() {
         on(&world, node, async move |rt| {
             remove_segment(&rt, 0).await;
             let partition = Kit::start(&rt).await.lead(config(), 1).await;
-            repair(&rt, &partition, &Copies { log_start, ..Copies::sound(&log) }).await;
+            repair(&rt, &partition, &Copies { log_start, ..Copies::intact(&log) }).await;
             let kept = &log[(log_start as u64 * size()) as usize..];
             assert!(whole_log(&partition).await.ends_with(kept), "{log_start}");
             assert!(!partition.needs_repair(), "{log_start}");
