@@ -26,9 +26,9 @@ pub struct Counts {
     pub core: Snapshot,
     pub group: Snapshot,
     pub transactions: Snapshot,
-    /// By API.
+    /// Request metrics, by API name.
     pub apis: Vec<(&'static str, Snapshot)>,
-    /// By API and error.
+    /// Error counts, by API name and error name.
     pub errors: Vec<((&'static str, &'static str), Snapshot)>,
     /// Partitions that are open.
     pub partitions: Vec<PartitionCounts>,

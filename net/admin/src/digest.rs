@@ -33,13 +33,13 @@ pub struct Renderer {
 }
 
 impl Renderer {
-    /// For a process that started at this Unix time.
+    /// Creates a renderer for a process that started at Unix time `started_seconds`.
     #[must_use]
     pub fn new(limits: Limits, started_seconds: i64) -> Self {
         Self { limits, started_seconds, shown: Shown::default() }
     }
 
-    /// The page for this report. It shows the same topics as earlier pages.
+    /// Renders the metrics page for `report`. Topics that had their own series on earlier pages keep them.
     pub fn page(&mut self, report: &Report, form: Form) -> String {
         page(report, &process(self.started_seconds), &mut self.shown, self.limits, form)
     }
@@ -288,8 +288,8 @@ fn process(started_seconds: i64) -> ProcessMetrics {
     let resident = resident.and_then(|kib| kib.trim().trim_end_matches(" kB").parse::<i64>().ok());
     metrics.resident_bytes.set(resident.unwrap_or(0) * 1024);
     let stat = fs::read_to_string("/proc/self/stat").unwrap_or_default();
-    // The command's name may hold blanks; the fields after it do not. User and system time are the
-    // twelfth and thirteenth of those, in hundredths of a second on every Linux.
+    // In `/proc/self/stat` the command name may contain spaces, so count fields from its end. User
+    // and system time are the 12th and 13th after it, in hundredths of a second on every Linux.
     let fields = stat.rsplit_once(") ").map_or("", |(_, fields)| fields);
     let ticks: u64 =
         fields.split(' ').skip(11).take(2).filter_map(|ticks| ticks.parse::<u64>().ok()).sum();

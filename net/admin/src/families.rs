@@ -183,7 +183,7 @@ engine::metrics! {
 }
 
 engine::metrics! {
-    /// The process.
+    /// Resource usage of the broker process.
     pub(crate) ProcessMetrics {
         cpu: Time "Processor time of all threads",
         resident_bytes: Gauge "Memory that is resident",
@@ -194,7 +194,7 @@ engine::metrics! {
 }
 
 engine::metrics! {
-    /// The program.
+    /// The version of this build.
     pub(crate) BuildMetrics by [version] {
         info: Gauge "1",
     }
@@ -228,7 +228,8 @@ pub fn all() -> impl Iterator<Item = &'static Description> {
     FAMILIES.iter().flat_map(|(_, descriptions)| *descriptions)
 }
 
-/// `cli/manual/reference/metrics.md`: every metric in tables. A test keeps the file so.
+/// Generates `cli/manual/reference/metrics.md`, which lists every metric. A test checks that the
+/// file is up to date.
 #[must_use]
 pub fn reference() -> String {
     let mut page = String::from(INTRODUCTION);
@@ -246,7 +247,7 @@ pub fn reference() -> String {
     page
 }
 
-/// Prometheus' name of a kind.
+/// The Prometheus metric type for `kind`.
 #[must_use]
 pub fn type_of(kind: Kind) -> &'static str {
     match kind {

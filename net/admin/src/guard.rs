@@ -18,10 +18,10 @@ pub trait Certificate: fmt::Debug + Send + Sync {
     /// The TLS configuration for a new connection.
     fn current(&self) -> Arc<ServerConfig>;
 
-    /// When it expires, in Unix seconds.
+    /// When the certificate expires, in Unix seconds.
     fn expires(&self) -> Option<i64>;
 
-    /// Reads it again if its files have changed. Blocks.
+    /// Reloads the certificate if its files have changed. Does blocking I/O.
     fn refresh(&self, settings: &Tls);
 
     /// How often to call [`Self::refresh`].

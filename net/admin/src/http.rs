@@ -56,8 +56,8 @@ pub fn bind(config: &Config, tls: Option<Arc<dyn Certificate>>) -> Result<Option
     if address.is_empty() {
         return Ok(None);
     }
-    let asked_for = config.origin("odradek.admin.listener").is_some();
-    match listen(address, if asked_for { BIND_TRIES } else { 1 }) {
+    let is_configured = config.origin("odradek.admin.listener").is_some();
+    match listen(address, if is_configured { BIND_TRIES } else { 1 }) {
         Ok(listener) => {
             if let Ok(addr) = listener.local_addr() {
                 tracing::info!(target: "net::admin::http", %addr, "metrics and health");
@@ -72,7 +72,7 @@ pub fn bind(config: &Config, tls: Option<Arc<dyn Certificate>>) -> Result<Option
             }
             Ok(Some(Port { listener, config: config.clone(), tls }))
         }
-        Err(error) if asked_for => Err(format!("odradek.admin.listener = {address}: {error}")),
+        Err(error) if is_configured => Err(format!("odradek.admin.listener = {address}: {error}")),
         Err(error) => {
             tracing::warn!(
                 target: "net::admin::http",
@@ -93,7 +93,7 @@ fn listen(address: &str, tries: u32) -> io::Result<TcpListener> {
     loop {
         left = left.saturating_sub(1);
         match TcpListener::bind(&*addresses) {
-            // The previous owner of the port may be about to end.
+            // The process that held the port before may still be exiting, so retry.
             Err(error) if error.kind() == io::ErrorKind::AddrInUse && left > 0 => {
                 thread::sleep(BIND_RETRY);
             }
@@ -232,7 +232,7 @@ const LINKS: &str = "<!doctype html>
 </ul>
 ";
 
-/// Enough for a scraper, a few probes and some people.
+/// Limit on open connections: enough for a scraper, a few health probes and manual requests.
 const CONNECTIONS_MAX: usize = 32;
 /// Time allowed from connecting to the end of the request headers.
 const HEAD_LIMIT: Duration = Duration::from_secs(5);
@@ -241,6 +241,6 @@ const HEAD_BYTES_MAX: usize = 8192;
 /// Time allowed from connecting to the last byte of the response.
 const LIFE_LIMIT: Duration = Duration::from_secs(30);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// Two seconds in all, as for Kafka's listeners.
+/// Attempts to bind a port that is in use. They take two seconds in all, as for the Kafka listeners.
 const BIND_TRIES: u32 = 200;
 const BIND_RETRY: Duration = Duration::from_millis(10);

@@ -78,7 +78,7 @@ pub struct Report {
     /// The state of the quorum, if this node is its leader.
     pub quorum: Option<QuorumDescription>,
     pub node: engine::ids::BrokerId,
-    /// When its certificates expire, in Unix seconds by listener.
+    /// When each listener's certificate expires, in Unix seconds.
     pub certificates: Vec<(String, i64)>,
 }
 

@@ -160,7 +160,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_silent_core_counts_with_what_it_said_last() {
+    fn an_unresponsive_core_counts_with_its_last_report() {
         let shot = |dir: &str| {
             Some(CoreReport { failed_dirs: vec![(dir.to_owned(), "full".into())], counts: None })
         };

@@ -16,7 +16,7 @@ use super::{Phase, Report, families, health};
 use crate::counts::CoreReport;
 
 engine::metrics! {
-    /// For the tests below.
+    /// Made-up metrics for the tests of the text format.
     pub(crate) DoorMetrics by [house, door] {
         opened: Counter "How often it was opened, \"slammed\" included",
         open: Gauge "Whether it is",
@@ -162,7 +162,7 @@ fn names_are_unlike_and_say_their_unit() {
     }
 }
 
-/// Every string at `key`, however deep.
+/// Collects every string stored under `key`, at any depth of `json`.
 fn strings<'a>(json: &'a serde_json::Value, key: &str, found: &mut Vec<&'a str>) {
     match json {
         serde_json::Value::Object(fields) => {
@@ -174,7 +174,7 @@ fn strings<'a>(json: &'a serde_json::Value, key: &str, found: &mut Vec<&'a str>)
     }
 }
 
-/// The metrics that a text names.
+/// The metric names that occur in `text`.
 fn named(text: &str) -> impl Iterator<Item = &str> {
     let is_part = |b: char| b.is_ascii_alphanumeric() || b == '_';
     text.split(move |b| !is_part(b)).filter(|word| word.starts_with("odradek_"))
@@ -200,7 +200,7 @@ fn check_named(name: &str, query: &str) -> &'static [&'static str] {
 }
 
 #[test]
-fn the_dashboard_asks_for_what_there_is() {
+fn the_dashboard_queries_only_existing_metrics() {
     let text = std::fs::read_to_string(of_config("grafana/odradek.json")).expect("it is there");
     let dashboard: serde_json::Value = serde_json::from_str(&text).expect("it is JSON");
     let mut queries = Vec::new();
@@ -251,7 +251,7 @@ fn the_dashboard_is_one_that_grafana_takes() {
 }
 
 #[test]
-fn the_sample_alerts_ask_for_what_there_is() {
+fn the_sample_alerts_query_only_existing_metrics() {
     let text = std::fs::read_to_string(of_config("prometheus.yml")).expect("it is there");
     let queries = text.lines().filter_map(|line| line.split_once("expr: "));
     let queries: Vec<_> = queries.map(|(_, query)| query).collect();

@@ -36,6 +36,6 @@ async fn add(cx: &Cx, request: AddOffsetsToTxnRequest<'_>) -> Result<(), ErrorCo
         verify_only: false,
         partitions: vec![(CONSUMER_OFFSETS.to_owned(), partition_of(group_id, count))],
     };
-    let told = cx.call(core, call).await.unwrap_or(Err(ErrorCode::COORDINATOR_NOT_AVAILABLE));
-    told?.into_iter().collect()
+    let outcome = cx.call(core, call).await.unwrap_or(Err(ErrorCode::COORDINATOR_NOT_AVAILABLE));
+    outcome?.into_iter().collect()
 }

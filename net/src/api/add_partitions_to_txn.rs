@@ -42,8 +42,8 @@ pub(super) async fn handle(cx: &Cx, request: AddPartitionsToTxnRequest<'_>) -> R
     let producer = Producer { id: v3_and_below_producer_id, epoch: v3_and_below_producer_epoch };
     let codes = match check(cx, id, &topics) {
         Ok(()) => {
-            let told = add(cx, id, producer, &topics, false).await;
-            codes(&topics, told, |code| txns::fenced(code, cx.version >= 2))
+            let outcomes = add(cx, id, producer, &topics, false).await;
+            codes(&topics, outcomes, |code| txns::fenced(code, cx.version >= 2))
         }
         Err(codes) => codes,
     };
@@ -56,20 +56,20 @@ pub(super) async fn handle(cx: &Cx, request: AddPartitionsToTxnRequest<'_>) -> R
 
 async fn handle_brokers(cx: &Cx, request: AddPartitionsToTxnRequest<'_>) -> Reply {
     let throttle_time_ms = cx.throttle_ms();
-    let mut told = Vec::new();
+    let mut outcomes = Vec::new();
     for transaction in &request.transactions {
         let producer = Producer { id: transaction.producer_id, epoch: transaction.producer_epoch };
         let (id, topics) = (transaction.transactional_id, &transaction.topics);
         let added = add(cx, id, producer, topics, transaction.verify_only).await;
         let codes = codes(topics, added, |code| code);
-        told.push(AddPartitionsToTxnResult {
+        outcomes.push(AddPartitionsToTxnResult {
             transactional_id: id,
             topic_results: results(topics, codes),
         });
     }
     cx.reply(&AddPartitionsToTxnResponse {
         throttle_time_ms,
-        results_by_transaction: told.into(),
+        results_by_transaction: outcomes.into(),
         ..AddPartitionsToTxnResponse::default()
     })
 }
@@ -125,14 +125,14 @@ async fn add(
 /// Turns the coordinator's result into one error code per partition.
 fn codes(
     topics: &Topics<'_>,
-    told: AddedToTxn,
+    outcomes: AddedToTxn,
     producer_error_code: impl Fn(ErrorCode) -> ErrorCode,
 ) -> Vec<ErrorCode> {
     let count = topics.iter().map(|topic| topic.partitions.len()).sum();
-    match told {
-        Ok(told) => told
+    match outcomes {
+        Ok(outcomes) => outcomes
             .into_iter()
-            .map(|told| told.map_or_else(&producer_error_code, |()| ErrorCode::NONE))
+            .map(|outcomes| outcomes.map_or_else(&producer_error_code, |()| ErrorCode::NONE))
             .collect(),
         Err(code) => vec![producer_error_code(code); count],
     }
@@ -165,14 +165,14 @@ impl Serve<ApiCore> for AddToTxn {
         let all: Partitions = named().collect();
         if verify_only {
             let host = core.coordinator.transactions.host(shard)?;
-            let told = host.with(|shard, _| shard.verify_partitions(&id, producer, &all));
-            let told = told.map_err(|error| error.code())?;
-            let told: BTreeMap<_, _> =
-                all.iter().map(|(topic, partition)| (&**topic, partition)).zip(told).collect();
-            return Ok(named().map(|it| told[&it].map_err(|error| error.code())).collect());
+            let outcomes = host.with(|shard, _| shard.verify_partitions(&id, producer, &all));
+            let outcomes = outcomes.map_err(|error| error.code())?;
+            let outcomes: BTreeMap<_, _> =
+                all.iter().map(|(topic, partition)| (&**topic, partition)).zip(outcomes).collect();
+            return Ok(named().map(|it| outcomes[&it].map_err(|error| error.code())).collect());
         }
-        // Reject partitions that this core's metadata image lacks so far: at the end of the
-        // transaction they would be mistaken for deleted ones.
+        // Reject partitions that are not in this core's metadata image yet. Otherwise, when the
+        // transaction ends, the coordinator would treat them as deleted.
         let image = core.image();
         if !named().all(|(topic, partition)| exists(&image, topic, partition)) {
             return Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);

@@ -15,7 +15,7 @@ pub(super) async fn handle(cx: &Cx, request: AddRaftVoterRequest<'_>) -> Reply {
     let directory = request.voter_directory_id;
     let key = ReplicaKey { id: BrokerId(request.voter_id), directory };
     let endpoints = request.listeners.iter().map(|it| endpoint(it.name, it.host, it.port));
-    // A placeholder: the new voter is asked for its supported `kraft.version` range later.
+    // A placeholder: the leader requests the new voter's supported `kraft.version` range later.
     let kraft_version = LevelRange { min: 0, max: 0 };
     let voter = Voter { directory, endpoints: endpoints.collect(), kraft_version };
     let timeout = millis(request.timeout_ms.into());

@@ -1,4 +1,4 @@
-//! AllocateProducerIds (67), v0: a broker asks the active controller for a block of producer ids.
+//! AllocateProducerIds (67), v0: a broker requests a block of producer ids from the active controller.
 
 use engine::ids::BrokerId;
 use wire::error_code::ErrorCode;
@@ -12,7 +12,7 @@ use crate::conn::reply::Reply;
 pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
     let request: AllocateProducerIdsRequest = match cx.decode(&frame).await {
         Ok(request) => request,
-        Err(refusal) => return Reply::Close(refusal),
+        Err(error) => return Reply::Close(error),
     };
     let (broker, epoch) = (BrokerId(request.broker_id), request.broker_epoch);
     let throttle_time_ms = cx.throttle_ms();

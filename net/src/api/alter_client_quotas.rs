@@ -13,8 +13,8 @@ use crate::error_codes::Failure;
 pub(super) async fn handle(cx: &Cx, request: AlterClientQuotasRequest<'_>) -> Reply {
     let changes: Vec<_> = request.entries.iter().map(|entry| change(&entry)).collect();
     let count = changes.len();
-    let asked = AlterQuotas { changes, validate_only: request.validate_only };
-    let outcomes = cx.change(asked).await;
+    let requested = AlterQuotas { changes, validate_only: request.validate_only };
+    let outcomes = cx.change(requested).await;
     let failures: Vec<Option<Failure>> = match outcomes {
         Err(failure) => vec![Some(failure); count],
         Ok(outcomes) => {

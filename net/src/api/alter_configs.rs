@@ -26,13 +26,12 @@ pub(super) struct Altered {
 }
 
 pub(super) async fn handle(cx: &Cx, request: AlterConfigsRequest<'_>) -> Reply {
-    let resources = request
-        .resources
-        .iter()
-        .map(|asked| resource(asked.resource_type, asked.resource_name, change(&asked)));
+    let resources = request.resources.iter().map(|requested| {
+        resource(requested.resource_type, requested.resource_name, change(&requested))
+    });
     let altered = match alter(cx, resources.collect(), request.validate_only).await {
         Ok(altered) => altered,
-        Err(refusal) => return Reply::Close(refusal),
+        Err(error) => return Reply::Close(error),
     };
     let responses = altered.iter().map(|altered| AlterConfigsResourceResponse {
         error_code: altered.code().into(),
@@ -63,10 +62,10 @@ pub(super) async fn alter(
     validate_only: bool,
 ) -> Result<Vec<Altered>, RequestError> {
     let (mut altered, mut rest) = (Vec::new(), Vec::new());
-    for asked in resources {
-        match check_stores(cx, &asked).await {
-            Ok(()) => rest.push(asked),
-            Err(failure) => altered.push(Altered::not(asked.resource, failure)),
+    for requested in resources {
+        match check_stores(cx, &requested).await {
+            Ok(()) => rest.push(requested),
+            Err(failure) => altered.push(Altered::not(requested.resource, failure)),
         }
     }
     if rest.is_empty() {
@@ -86,31 +85,31 @@ pub(super) async fn alter(
 /// Authorizes each resource and submits the allowed changes to this node's controller.
 async fn alter_here(cx: &Cx, resources: Vec<AlterResource>, validate_only: bool) -> Vec<Altered> {
     let (mut altered, mut allowed) = (Vec::new(), Vec::new());
-    for asked in resources {
-        match cx.permits_config(Operation::AlterConfigs, &asked.resource) {
-            Ok(()) => allowed.push(asked),
-            Err(code) => altered.push(Altered::not(asked.resource, Failure::bare(code))),
+    for requested in resources {
+        match cx.permits_config(Operation::AlterConfigs, &requested.resource) {
+            Ok(()) => allowed.push(requested),
+            Err(code) => altered.push(Altered::not(requested.resource, Failure::bare(code))),
         }
     }
-    let asked: Vec<_> = allowed.iter().map(|asked| asked.resource.clone()).collect();
+    let requested: Vec<_> = allowed.iter().map(|requested| requested.resource.clone()).collect();
     match cx.change(AlterConfigs { resources: allowed, validate_only }).await {
         Ok(outcomes) => altered.extend(outcomes.into_iter().map(|outcome| Altered {
             resource: outcome.resource,
             failure: outcome.result.err().map(Failure::from),
         })),
         Err(failure) => altered
-            .extend(asked.into_iter().map(|resource| Altered::not(resource, failure.clone()))),
+            .extend(requested.into_iter().map(|resource| Altered::not(resource, failure.clone()))),
     }
     altered
 }
 
 /// Rejects new key stores and trust stores that this broker cannot use. The controller cannot check
 /// that, because it does not see the broker's files.
-async fn check_stores(cx: &Cx, asked: &AlterResource) -> Result<(), Failure> {
-    if asked.resource.kind != ResourceKind::Broker || asked.resource.name.is_empty() {
+async fn check_stores(cx: &Cx, requested: &AlterResource) -> Result<(), Failure> {
+    if requested.resource.kind != ResourceKind::Broker || requested.resource.name.is_empty() {
         return Ok(());
     }
-    let named: Vec<_> = match &asked.change {
+    let named: Vec<_> = match &requested.change {
         ConfigsChange::Replace(all) => all.iter().map(|(key, value)| (key, value)).collect(),
         ConfigsChange::Incremental(all) => {
             let set = all.iter().filter(|(_, op, _)| Op::from_id(*op) == Some(Op::Set));
@@ -128,16 +127,16 @@ async fn check_stores(cx: &Cx, asked: &AlterResource) -> Result<(), Failure> {
         cx.log_denial(operation, kind, CLUSTER);
         return Err(Failure::bare(ErrorCode::CLUSTER_AUTHORIZATION_FAILED));
     }
-    match configs::check_broker_name(cx.core.node.id, &asked.resource.name) {
+    match configs::check_broker_name(cx.core.node.id, &requested.resource.name) {
         Ok(()) => {}
-        // Either the named broker has checked the stores and forwarded the request, or an operator
-        // bypasses that broker on purpose.
+        // The config is another broker's. Either that broker has checked its key stores and forwarded the
+        // request, or an operator sent it straight to the controller to skip the check.
         Err(_) if cx.conn.for_controllers => return Ok(()),
-        Err(refusal) => return Err(refusal.into()),
+        Err(error) => return Err(error.into()),
     }
     let image = cx.core.image();
     let mut after =
-        image.configs().get(&asked.resource).map(|it| (**it).clone()).unwrap_or_default();
+        image.configs().get(&requested.resource).map(|it| (**it).clone()).unwrap_or_default();
     after.extend(named.iter().filter_map(|(key, value)| Some(((*key).clone(), (*value).clone()?))));
     for listener in listeners {
         let invalid =

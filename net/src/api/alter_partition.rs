@@ -1,4 +1,4 @@
-//! AlterPartition (56), v2–3: a partition leader asks the active controller to change the ISR.
+//! AlterPartition (56), v2–3: a partition leader requests an ISR change from the active controller.
 
 use engine::ids::{BrokerId, LeaderEpoch, PartitionId, TopicId};
 use replication::controller::isr::{AlterIsr, AlterIsrOutcome, AlterPartition};
@@ -16,7 +16,7 @@ pub(super) async fn handle(cx: &Cx, request: AlterPartitionRequest<'_>) -> Reply
     let mut partitions = Vec::new();
     for topic in &request.topics {
         let id = TopicId(topic.topic_id);
-        partitions.extend(topic.partitions.iter().map(|asked| wanted(cx, id, &asked)));
+        partitions.extend(topic.partitions.iter().map(|requested| wanted(cx, id, &requested)));
     }
     let change = AlterPartition {
         broker: BrokerId(request.broker_id),
@@ -44,21 +44,21 @@ pub(super) async fn handle(cx: &Cx, request: AlterPartitionRequest<'_>) -> Reply
     })
 }
 
-fn wanted(cx: &Cx, topic: TopicId, asked: &PartitionData<'_>) -> AlterIsr {
+fn wanted(cx: &Cx, topic: TopicId, requested: &PartitionData<'_>) -> AlterIsr {
     let isr = match cx.version >= MEMBERS_HAVE_EPOCHS {
         true => {
-            let members = asked.new_isr_with_epochs.iter();
+            let members = requested.new_isr_with_epochs.iter();
             members.map(|member| (BrokerId(member.broker_id), member.broker_epoch)).collect()
         }
-        false => asked.new_isr.iter().map(|id| (BrokerId(id), -1)).collect(),
+        false => requested.new_isr.iter().map(|id| (BrokerId(id), -1)).collect(),
     };
     AlterIsr {
         topic,
-        partition: PartitionId(asked.partition_index),
-        leader_epoch: LeaderEpoch(asked.leader_epoch),
-        partition_epoch: asked.partition_epoch,
+        partition: PartitionId(requested.partition_index),
+        leader_epoch: LeaderEpoch(requested.leader_epoch),
+        partition_epoch: requested.partition_epoch,
         isr,
-        recovery: LeaderRecovery::from_code(asked.leader_recovery_state).unwrap_or_default(),
+        recovery: LeaderRecovery::from_code(requested.leader_recovery_state).unwrap_or_default(),
     }
 }
 
@@ -74,9 +74,9 @@ fn result(outcome: &AlterIsrOutcome) -> PartitionResult<'static> {
             leader_recovery_state: now.recovery as i8,
             partition_epoch: now.partition_epoch,
         },
-        Err(refusal) => PartitionResult {
+        Err(error) => PartitionResult {
             partition_index,
-            error_code: refusal.code().into(),
+            error_code: error.code().into(),
             ..PartitionResult::default()
         },
     }

@@ -14,10 +14,10 @@ use crate::error_codes::Failure;
 pub(super) async fn handle(cx: &Cx, request: AlterPartitionReassignmentsRequest<'_>) -> Reply {
     let mut partitions = Vec::new();
     for topic in &request.topics {
-        partitions.extend(topic.partitions.iter().map(|asked| Reassign {
+        partitions.extend(topic.partitions.iter().map(|requested| Reassign {
             topic: topic.name.to_owned(),
-            partition: PartitionId(asked.partition_index),
-            replicas: asked.replicas.map(|replicas| replicas.iter().map(BrokerId).collect()),
+            partition: PartitionId(requested.partition_index),
+            replicas: requested.replicas.map(|replicas| replicas.iter().map(BrokerId).collect()),
         }));
     }
     let allow_replication_factor_change = request.allow_replication_factor_change;
@@ -25,8 +25,9 @@ pub(super) async fn handle(cx: &Cx, request: AlterPartitionReassignmentsRequest<
     let outcomes = cx.change(change).await;
     let (failed, results): (Option<Failure>, Vec<Option<Failure>>) = match outcomes {
         Ok(outcomes) => {
-            let told = outcomes.into_iter().map(|outcome| outcome.result.err().map(Failure::from));
-            (None, told.collect())
+            let errors =
+                outcomes.into_iter().map(|outcome| outcome.result.err().map(Failure::from));
+            (None, errors.collect())
         }
         Err(failure) => (Some(failure), Vec::new()),
     };
@@ -36,10 +37,10 @@ pub(super) async fn handle(cx: &Cx, request: AlterPartitionReassignmentsRequest<
         partitions: topic
             .partitions
             .iter()
-            .map(|asked| {
+            .map(|requested| {
                 let failure = rest.next().and_then(Option::as_ref).or(failed.as_ref());
                 ReassignablePartitionResponse {
-                    partition_index: asked.partition_index,
+                    partition_index: requested.partition_index,
                     error_code: Failure::code_of(failure),
                     error_message: Failure::message_of(failure),
                 }

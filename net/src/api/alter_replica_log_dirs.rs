@@ -62,7 +62,7 @@ pub(super) async fn handle(cx: &Cx, request: AlterReplicaLogDirsRequest<'_>) -> 
         });
     }
     if !absent.is_empty() {
-        // Ignore a failed call: a stopped core shows up in the other requests that it fails.
+        // The call fails only if core 0 has stopped. Other requests report that, so ignore the error here.
         let _ = cx.call(CoreId(0), PreferDirectories(absent)).await;
     }
     for (slot, outcome) in scatter.ask(cx, |parts| MovePartitions(parts.into_vec())).await {

@@ -17,23 +17,23 @@ use crate::conn::reply::Reply;
 use crate::error_codes::Failure;
 
 pub(super) async fn handle(cx: &Cx, request: AlterUserScramCredentialsRequest<'_>) -> Reply {
-    let removed = request.deletions.iter().map(|asked| CredentialChange {
-        user: asked.name.to_owned(),
-        mechanism: asked.mechanism,
+    let removed = request.deletions.iter().map(|requested| CredentialChange {
+        user: requested.name.to_owned(),
+        mechanism: requested.mechanism,
         credential: None,
     });
-    let set = request.upsertions.iter().map(|asked| CredentialChange {
-        user: asked.name.to_owned(),
-        mechanism: asked.mechanism,
-        credential: Some(credential(&asked)),
+    let set = request.upsertions.iter().map(|requested| CredentialChange {
+        user: requested.name.to_owned(),
+        mechanism: requested.mechanism,
+        credential: Some(credential(&requested)),
     });
     let change = AlterCredentials(removed.chain(set).collect());
     let users = change.users();
     let outcomes = cx.change(change).await;
     let results: Vec<(String, Option<Failure>)> = match outcomes {
         Ok(outcomes) => {
-            let told = |result: Result<(), _>| result.err().map(Failure::from);
-            outcomes.into_iter().map(|outcome| (outcome.user, told(outcome.result))).collect()
+            let failure_of = |result: Result<(), _>| result.err().map(Failure::from);
+            outcomes.into_iter().map(|outcome| (outcome.user, failure_of(outcome.result))).collect()
         }
         Err(failure) => users.into_iter().map(|user| (user, Some(failure.clone()))).collect(),
     };
@@ -48,13 +48,13 @@ pub(super) async fn handle(cx: &Cx, request: AlterUserScramCredentialsRequest<'_
 
 /// Derives the keys from the salted password. An empty password gives empty keys, which the
 /// controller rejects.
-fn credential(asked: &ScramCredentialUpsertion<'_>) -> ScramCredential {
-    let hash = match asked.mechanism {
+fn credential(requested: &ScramCredentialUpsertion<'_>) -> ScramCredential {
+    let hash = match requested.mechanism {
         1 => Hash::Sha256,
         _ => Hash::Sha512,
     };
-    let (salt, iterations) = (asked.salt.to_vec(), asked.iterations);
-    if asked.salted_password.is_empty() {
+    let (salt, iterations) = (requested.salt.to_vec(), requested.iterations);
+    if requested.salted_password.is_empty() {
         return ScramCredential {
             salt,
             iterations,
@@ -64,6 +64,6 @@ fn credential(asked: &ScramCredentialUpsertion<'_>) -> ScramCredential {
     }
     let rounds = u32::try_from(iterations).unwrap_or_default();
     let Credential { salt, stored_key, server_key, .. } =
-        Credential::new(hash, salt, rounds, asked.salted_password);
+        Credential::new(hash, salt, rounds, requested.salted_password);
     ScramCredential { salt, iterations, stored_key, server_key }
 }

@@ -23,7 +23,7 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
     }
     let request: ApiVersionsRequest<'_> = match cx.decode(&frame).await {
         Ok(request) => request,
-        Err(refusal) => return Reply::Close(refusal),
+        Err(error) => return Reply::Close(error),
     };
     let (name, version) = (request.client_software_name, request.client_software_version);
     if cx.version >= 3 {

@@ -1,4 +1,4 @@
-//! AssignReplicasToDirs (73), v0: a broker tells the active controller which log directories its
+//! AssignReplicasToDirs (73), v0: a broker reports to the active controller which log directories its
 //! replicas are in.
 
 use engine::ids::{BrokerId, PartitionId, TopicId};
@@ -18,7 +18,8 @@ pub(super) async fn handle(cx: &Cx, request: AssignReplicasToDirsRequest<'_>) ->
     for directory in &request.directories {
         for topic in &directory.topics {
             let at = |index| (TopicId(topic.topic_id), PartitionId(index), directory.id);
-            assignments.extend(topic.partitions.iter().map(|asked| at(asked.partition_index)));
+            assignments
+                .extend(topic.partitions.iter().map(|requested| at(requested.partition_index)));
         }
     }
     let (broker, epoch) = (BrokerId(request.broker_id), request.broker_epoch);
@@ -46,7 +47,7 @@ fn topics(outcomes: &[AssignOutcome]) -> wire::list::List<'static, TopicResult<'
         partition_index: outcome.partition.0,
         error_code: match &outcome.result {
             Ok(()) => ErrorCode::NONE.into(),
-            Err(refusal) => refusal.code().into(),
+            Err(error) => error.code().into(),
         },
     };
     let topics = outcomes.chunk_by(|a, b| a.topic == b.topic).map(|of| TopicResult {

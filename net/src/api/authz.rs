@@ -1,7 +1,7 @@
 //! Authorization of requests: all calls to the authorizer are here.
 //!
 //! The dispatcher checks permissions on the cluster ([`gate`](super::gate)). Those on topics, groups and
-//! transactional ids are checked for each resource: a denied one gets an error code of its own, and the rest of
+//! transactional ids are checked for each resource: a denied one gets its own error code, and the rest of
 //! the request is served.
 
 use replication::image::{Acls, ConfigResource, ResourceKind as ConfigKind};
@@ -75,8 +75,8 @@ impl Cx {
         self.may(Operation::ClusterAction, ResourceKind::Cluster, CLUSTER)
     }
 
-    /// Like `is_node`, but checks `acls` instead of the published ACLs. If the metadata log was
-    /// lost, a missing ACL proves nothing, so only an explicit grant counts.
+    /// Whether the principal has CLUSTER_ACTION according to `acls`, instead of the loaded ACLs. If the
+    /// metadata log was lost, ACLs may be missing, so `allow.everyone.if.no.acl.found` does not apply.
     pub(super) fn is_node_by(&self, acls: &Acls, is_log_lost: bool) -> bool {
         let (operation, kind) = (Operation::ClusterAction, ResourceKind::Cluster);
         self.ask(|_, requester| match is_log_lost {

@@ -20,33 +20,33 @@ pub(super) async fn handle(cx: &Cx, request: BeginQuorumEpochRequest<'_>) -> Rep
         let error_code = code.into();
         cx.reply(&BeginQuorumEpochResponse { error_code, ..BeginQuorumEpochResponse::default() })
     };
-    let asked = match check(cx, request.cluster_id, partition) {
-        Ok(asked) => asked,
+    let requested = match check(cx, request.cluster_id, partition) {
+        Ok(requested) => requested,
         Err(code) => return reject(code),
     };
     let receiver = (request.voter_id >= 0).then_some(ReplicaKey {
         id: BrokerId(request.voter_id),
-        directory: asked.voter_directory_id,
+        directory: requested.voter_directory_id,
     });
-    let (leader, epoch) = (BrokerId(asked.leader_id), LeaderEpoch(asked.leader_epoch));
+    let (leader, epoch) = (BrokerId(requested.leader_id), LeaderEpoch(requested.leader_epoch));
     let endpoints = request.leader_endpoints.iter().take(LISTENERS_MAX);
     let endpoints = endpoints.map(|it| endpoint(it.name, it.host, it.port)).collect();
-    let said =
+    let status =
         match ask_as_leader(cx, Request::BeginEpoch { leader, epoch, receiver }, endpoints).await {
-            Ok(said) => said,
+            Ok(status) => status,
             Err(code) => return reject(code),
         };
     let result = PartitionResult {
         partition_index: 0,
-        error_code: said.code.into(),
-        leader_id: said.leader_id(),
-        leader_epoch: said.epoch(),
+        error_code: status.code.into(),
+        leader_id: status.leader_id(),
+        leader_epoch: status.epoch(),
     };
     let topic = TopicResult { topic_name: METADATA_TOPIC, partitions: vec![result].into() };
     cx.reply(&BeginQuorumEpochResponse {
         error_code: ErrorCode::NONE.into(),
         topics: vec![topic].into(),
-        node_endpoints: said
+        node_endpoints: status
             .endpoint(cx.version >= ENDPOINTS)
             .map(|(node_id, host, port)| NodeEndpoint { node_id, host, port })
             .into_iter()

@@ -21,7 +21,7 @@ impl Cx {
         frame: &'a Frame,
     ) -> Result<M, RequestError> {
         let (len, max) = (frame.bytes.len(), BYTES_MAX);
-        // Produce passes on slices of its frame; other APIs copy the names and values.
+        // Produce does not copy its records out of the request buffer; other APIs copy names and values.
         let copied = if self.row.key == ApiKey::Produce { 0 } else { len };
         if copied > max {
             return Err(RequestError::TooLong { api: self.row.key.name(), len, max });

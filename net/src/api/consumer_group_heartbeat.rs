@@ -1,7 +1,7 @@
 //! ConsumerGroupHeartbeat (68), v0–1: a member of a consumer group reports its subscription and
 //! owned partitions, and receives its assignment (KIP-848).
 //!
-//! Runs on the core that owns the group's partition of `__consumer_offsets`: one hop. Responds when
+//! Runs on the core that owns the group's partition of `__consumer_offsets`, in one call. Responds when
 //! the changes are durable.
 
 use std::rc::Rc;
@@ -23,8 +23,8 @@ use crate::error_codes::{Coded, Failure};
 
 pub(super) async fn handle(cx: &Cx, request: ConsumerGroupHeartbeatRequest<'_>) -> Reply {
     let throttle_time_ms = cx.throttle_ms();
-    let told = match beat(cx, &request).await {
-        Ok(told) => told,
+    let outcome = match beat(cx, &request).await {
+        Ok(outcome) => outcome,
         Err(failure) => {
             return cx.reply(&ConsumerGroupHeartbeatResponse {
                 throttle_time_ms,
@@ -34,9 +34,9 @@ pub(super) async fn handle(cx: &Cx, request: ConsumerGroupHeartbeatRequest<'_>) 
             });
         }
     };
-    cx.claim(told.assignment.iter().flatten().map(|(_, partitions)| 1 + partitions.len()).sum())
+    cx.claim(outcome.assignment.iter().flatten().map(|(_, partitions)| 1 + partitions.len()).sum())
         .await;
-    let assignment = told.assignment.as_ref().map(|topics| Assignment {
+    let assignment = outcome.assignment.as_ref().map(|topics| Assignment {
         topic_partitions: topics
             .iter()
             .map(|(topic_id, partitions)| TopicPartitions {
@@ -47,9 +47,9 @@ pub(super) async fn handle(cx: &Cx, request: ConsumerGroupHeartbeatRequest<'_>) 
     });
     cx.reply(&ConsumerGroupHeartbeatResponse {
         throttle_time_ms,
-        member_id: Some(&told.member),
-        member_epoch: told.epoch,
-        heartbeat_interval_ms: told.interval_ms,
+        member_id: Some(&outcome.member),
+        member_epoch: outcome.epoch,
+        heartbeat_interval_ms: outcome.interval_ms,
         assignment,
         ..ConsumerGroupHeartbeatResponse::default()
     })
@@ -110,10 +110,10 @@ impl Serve<ApiCore> for ConsumerGroupBeat {
         let host = core.coordinator.groups.host(shard).map_err(unserved)?;
         let group = beat.group.clone();
         let (assignor, pattern) = (beat.assignor.clone(), beat.pattern.clone());
-        let told =
+        let outcome =
             host.ask(|shard, now, ticket| shard.consumer_heartbeat(now, ticket, *beat)).await;
-        match told.map_err(unserved)? {
-            Answer::Heartbeat(told) => told.map_err(|error| {
+        match outcome.map_err(unserved)? {
+            Answer::Heartbeat(outcome) => outcome.map_err(|error| {
                 let message = match (error, assignor, pattern) {
                     (GroupError::UnsupportedAssignor, Some(assignor), _) => {
                         not_supported(&core, &assignor)

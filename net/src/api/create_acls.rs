@@ -8,14 +8,14 @@ use crate::conn::reply::Reply;
 use crate::error_codes::Failure;
 
 pub(super) async fn handle(cx: &Cx, request: CreateAclsRequest<'_>) -> Reply {
-    let acls = request.creations.iter().map(|asked| NewAcl {
-        resource_type: asked.resource_type,
-        resource_name: asked.resource_name.to_owned(),
-        pattern_type: asked.resource_pattern_type,
-        principal: asked.principal.to_owned(),
-        host: asked.host.to_owned(),
-        operation: asked.operation,
-        permission_type: asked.permission_type,
+    let acls = request.creations.iter().map(|requested| NewAcl {
+        resource_type: requested.resource_type,
+        resource_name: requested.resource_name.to_owned(),
+        pattern_type: requested.resource_pattern_type,
+        principal: requested.principal.to_owned(),
+        host: requested.host.to_owned(),
+        operation: requested.operation,
+        permission_type: requested.permission_type,
     });
     let acls: Vec<_> = acls.collect();
     let outcomes: Vec<Option<Failure>> = match cx.has_authorizer() {

@@ -16,7 +16,7 @@ use crate::conn::reply::Reply;
 pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
     let request: CreateDelegationTokenRequest<'_> = match cx.decode(&frame).await {
         Ok(request) => request,
-        Err(refusal) => return Reply::Close(refusal),
+        Err(error) => return Reply::Close(error),
     };
     let requester = tokens::requester(cx);
     let owner = match request.owner_principal_name.filter(|name| !name.is_empty()) {
@@ -84,7 +84,7 @@ fn wanted(
 ) -> CreateToken {
     let config = &cx.core.node.config;
     let longest = config.delegation_token_max_lifetime_ms;
-    let asked = Some(request.max_lifetime_ms).filter(|asked| *asked > 0);
+    let requested = Some(request.max_lifetime_ms).filter(|requested| *requested > 0);
     let renewers = request.renewers.iter();
     CreateToken {
         owner: owner.to_owned(),
@@ -92,7 +92,7 @@ fn wanted(
         renewers: renewers.map(|it| format!("{USER}:{}", it.principal_name)).collect(),
         now_ms: cx.core.rt.wall_ms(),
         hold_ms: config.delegation_token_expiry_time_ms,
-        max_ms: asked.map_or(longest, |asked| asked.min(longest)),
+        max_ms: requested.map_or(longest, |requested| requested.min(longest)),
     }
 }
 

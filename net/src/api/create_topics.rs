@@ -26,12 +26,12 @@ pub(super) async fn handle(cx: &Cx, request: CreateTopicsRequest<'_>) -> Reply {
         }
         may_all || cx.allows(Operation::Create, ResourceKind::Topic, topic.name)
     };
-    let (asked, denied): (Vec<_>, Vec<_>) = request.topics.iter().partition(allowed);
+    let (requested, denied): (Vec<_>, Vec<_>) = request.topics.iter().partition(allowed);
     let in_quota =
         |topic: &CreatableTopic<'_>| request.validate_only || is_in_quota(cx, topic).is_ok();
-    let (asked, early): (Vec<_>, Vec<_>) = asked.into_iter().partition(in_quota);
+    let (requested, early): (Vec<_>, Vec<_>) = requested.into_iter().partition(in_quota);
     let change = CreateTopics {
-        topics: asked.iter().map(new_topic).collect(),
+        topics: requested.iter().map(new_topic).collect(),
         validate_only: request.validate_only,
     };
     let outcomes = cx.change(change).await;
@@ -48,27 +48,25 @@ pub(super) async fn handle(cx: &Cx, request: CreateTopicsRequest<'_>) -> Reply {
             results.extend(outcomes.iter().zip(&configs).map(|(outcome, described)| {
                 match &outcome.result {
                     Ok(created) => success(cx, &outcome.name, created, described),
-                    Err(refusal) => {
-                        failure(&outcome.name, refusal.code(), refusal.message.as_deref())
-                    }
+                    Err(error) => failure(&outcome.name, error.code(), error.message.as_deref()),
                 }
             }));
         }
         Err(failed) => {
             let message = failed.message.as_deref();
-            results.extend(asked.iter().map(|topic| failure(topic.name, failed.code, message)));
+            results.extend(requested.iter().map(|topic| failure(topic.name, failed.code, message)));
         }
     }
     let exceeded = ErrorCode::THROTTLING_QUOTA_EXCEEDED;
     results.extend(early.iter().map(|topic| failure(topic.name, exceeded, None)));
-    let refused = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
-    results.extend(denied.iter().map(|topic| failure(topic.name, refused, None)));
+    let denial = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
+    results.extend(denied.iter().map(|topic| failure(topic.name, denial, None)));
     cx.reply(&CreateTopicsResponse { throttle_time_ms: cx.throttle_ms(), topics: results.into() })
 }
 
-/// Whether a broker sent the request as itself, to create an internal topic or auto-create a topic.
-/// Allowing that gives CLUSTER_ACTION no new power: on a controller listener it can already send an
-/// Envelope as any principal.
+/// Whether a broker sent the request under its own principal, to create an internal topic or auto-create a
+/// topic. CLUSTER_ACTION is enough for that. This grants nothing new: with CLUSTER_ACTION, a broker can
+/// already send the controller an Envelope in the name of any principal.
 fn is_from_broker(cx: &Cx) -> bool {
     let is_direct = cx.conn.identity.borrow().origin == Origin::Direct;
     cx.conn.for_controllers && is_direct && cx.is_node()

@@ -42,16 +42,16 @@ pub(crate) struct Cx {
     pub(crate) core: Rc<ApiCore>,
     /// The connection: peer, principal, listener.
     pub(crate) conn: Rc<Conn>,
-    /// The API's row in the table.
+    /// This API's entry in the API table (`api::TABLE`).
     pub(crate) row: &'static Row,
     /// The API version of the request and its response.
     pub(crate) version: i16,
     pub(crate) correlation_id: i32,
-    /// Empty if the client sent none.
+    /// The client id from the request header; empty if the client sent none.
     pub(crate) client_id: Rc<str>,
     /// When the request was read.
     pub(crate) started: Instant,
-    /// Memory reserved for the request besides its frame. The response takes over the reservation.
+    /// Memory reserved for processing the request. It stays reserved until the response is sent.
     pub(crate) claimed: Cell<Option<Ticket>>,
 }
 
@@ -152,7 +152,7 @@ impl Cx {
         }
     }
 
-    /// Asks core `to`; see [`Floor::call`](crate::core::Floor::call).
+    /// Sends `call` to core `to` and returns its response; see [`Floor::call`](crate::core::Floor::call).
     pub(crate) fn call<C: Serve<F>, F: ServingFloor>(
         &self,
         to: CoreId,
@@ -196,10 +196,10 @@ impl Cx {
     }
 
     /// Relays another node's complete response, header included.
-    pub(super) fn pass_on(&self, answer: &[u8]) -> Reply {
+    pub(super) fn pass_on(&self, received: &[u8]) -> Reply {
         let mut writer = self.core.conns.writers.take();
         let frame = writer.begin_frame();
-        writer.bytes(answer);
+        writer.bytes(received);
         match writer.end_frame(frame) {
             Ok(_) => {
                 let response = Response::new(writer.finish(), Records::default());
@@ -215,24 +215,25 @@ impl Cx {
         self.conn.watch.is_gone() || self.core.is_draining()
     }
 
-    /// Whether a long poll should return now with what it has: [`Cx::is_lost`], or other requests
-    /// wait behind it.
+    /// Whether a long poll should return now with what it has, because [`Cx::is_lost`] is true or
+    /// other requests are waiting for it to end.
     pub(crate) fn is_hurried(&self) -> bool {
         self.is_lost() || self.conn.watch.is_hurried()
     }
 
-    /// Resolves when [`Cx::is_lost`].
+    /// Resolves when the client has disconnected or the node is shutting down ([`Cx::is_lost`]).
     pub(crate) async fn lost(&self) {
         self.when(Self::is_lost).await;
     }
 
-    /// Resolves when [`Cx::is_hurried`].
+    /// Resolves when a long poll should return early ([`Cx::is_hurried`]).
     pub(crate) async fn hurried(&self) {
         self.when(Self::is_hurried).await;
     }
 
     async fn when(&self, so: impl Fn(&Self) -> bool) {
-        // No waker is needed: all these events wake the connection's task, which polls this.
+        // No waker is registered: every event that changes the condition wakes the connection's
+        // task, which polls this future.
         poll_fn(|_| if so(self) { Poll::Ready(()) } else { Poll::Pending }).await;
     }
 
@@ -241,8 +242,8 @@ impl Cx {
         self.reply_with(message, Records::default(), None)
     }
 
-    /// Responds with `message`, whose `Records::Spliced` tokens refer to runs of `records`.
-    /// `pinned` accounts for the cache memory that they hold until the response is sent.
+    /// Responds with `message`, inserting the bytes of `records` at its `Records::Spliced` placeholders
+    /// without copying them. `pinned` reserves the cache memory that they occupy until the response is sent.
     pub(crate) fn reply_with<'m>(
         &self,
         message: &impl Message<'m>,

@@ -12,7 +12,7 @@ use crate::conn::reply::Reply;
 use crate::error_codes::Failure;
 
 pub(super) async fn handle(cx: &Cx, request: DeleteAclsRequest<'_>) -> Reply {
-    let filters: Vec<_> = request.filters.iter().map(|asked| filter(&asked)).collect();
+    let filters: Vec<_> = request.filters.iter().map(|requested| filter(&requested)).collect();
     let count = filters.len();
     let outcomes = match cx.has_authorizer() {
         Err(failure) => Err(failure),
@@ -45,14 +45,14 @@ pub(super) async fn handle(cx: &Cx, request: DeleteAclsRequest<'_>) -> Reply {
     cx.reply(&DeleteAclsResponse { throttle_time_ms: cx.throttle_ms(), filter_results })
 }
 
-fn filter(asked: &DeleteAclsFilter<'_>) -> AclFilter {
+fn filter(requested: &DeleteAclsFilter<'_>) -> AclFilter {
     AclFilter {
-        resource_type: asked.resource_type_filter,
-        resource_name: asked.resource_name_filter.map(str::to_owned),
-        pattern_type: asked.pattern_type_filter,
-        principal: asked.principal_filter.map(str::to_owned),
-        host: asked.host_filter.map(str::to_owned),
-        operation: asked.operation,
-        permission_type: asked.permission_type,
+        resource_type: requested.resource_type_filter,
+        resource_name: requested.resource_name_filter.map(str::to_owned),
+        pattern_type: requested.pattern_type_filter,
+        principal: requested.principal_filter.map(str::to_owned),
+        host: requested.host_filter.map(str::to_owned),
+        operation: requested.operation,
+        permission_type: requested.permission_type,
     }
 }

@@ -39,13 +39,13 @@ pub(super) async fn handle(cx: &Cx, request: DeleteRecordsRequest<'_>) -> Reply 
             true => Err(ErrorCode::INVALID_TOPIC_EXCEPTION),
             false => cx.topic_id(topic.name, Uuid::ZERO, i16::MAX),
         };
-        for asked in &topic.partitions {
+        for requested in &topic.partitions {
             let slot = starts.len();
-            starts.push(match id.and_then(|id| cx.home(id, asked.partition_index)) {
+            starts.push(match id.and_then(|id| cx.home(id, requested.partition_index)) {
                 Err(code) => Err(code),
                 Ok((key, home)) => {
-                    scatter.add(home.core, slot, (key, Offset(asked.offset)));
-                    Ok(Offset(asked.offset))
+                    scatter.add(home.core, slot, (key, Offset(requested.offset)));
+                    Ok(Offset(requested.offset))
                 }
             });
         }
@@ -62,10 +62,10 @@ pub(super) async fn handle(cx: &Cx, request: DeleteRecordsRequest<'_>) -> Reply 
         partitions: topic
             .partitions
             .iter()
-            .map(|asked| {
+            .map(|requested| {
                 let start = starts.next().expect("one for each");
                 DeleteRecordsPartitionResult {
-                    partition_index: asked.partition_index,
+                    partition_index: requested.partition_index,
                     low_watermark: start.map_or(-1, |start| start.0),
                     error_code: start.err().unwrap_or(ErrorCode::NONE).into(),
                 }

@@ -27,14 +27,14 @@ pub(super) async fn handle(cx: &Cx, request: DeleteTopicsRequest<'_>) -> Reply {
             Err(code) => results.push((topic, Some(Failure::bare(code)))),
         }
     }
-    let asked = allowed.clone();
+    let requested = allowed.clone();
     match cx.change(DeleteTopics(allowed)).await {
         Ok(outcomes) => results.extend(outcomes.into_iter().map(|outcome| {
             let failure = outcome.result.err().map(Failure::from);
             (TopicRef { name: outcome.name, id: outcome.id }, failure)
         })),
         Err(failure) => {
-            results.extend(asked.into_iter().map(|topic| (topic, Some(failure.clone()))));
+            results.extend(requested.into_iter().map(|topic| (topic, Some(failure.clone()))));
         }
     }
     let responses = results.iter().map(|(topic, failure)| {
@@ -52,7 +52,8 @@ pub(super) async fn handle(cx: &Cx, request: DeleteTopicsRequest<'_>) -> Reply {
     cx.reply(&DeleteTopicsResponse { throttle_time_ms: cx.throttle_ms(), responses })
 }
 
-/// Whether the client may delete the topic. A topic with an unknown id has nothing to protect.
+/// Checks that the client may delete the topic. An unknown topic id passes: there is no name to
+/// authorize and nothing to delete.
 fn permits(cx: &Cx, topic: &TopicRef) -> Result<(), ErrorCode> {
     let may_all = cx.may(Operation::Delete, ResourceKind::Cluster, CLUSTER);
     let image = cx.image();

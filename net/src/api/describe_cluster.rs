@@ -18,7 +18,7 @@ use crate::controller::link::CONTROLLER;
 pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
     let request: DescribeClusterRequest = match cx.decode(&frame).await {
         Ok(request) => request,
-        Err(refusal) => return Reply::Close(refusal),
+        Err(error) => return Reply::Close(error),
     };
     let for_controllers = cx.conn.for_controllers;
     let throttle_time_ms = cx.throttle_ms();

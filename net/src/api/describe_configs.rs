@@ -34,26 +34,28 @@ pub(super) async fn handle(cx: &Cx, request: DescribeConfigsRequest<'_>) -> Repl
     let image = cx.image();
     // The response is far larger than the request, so a repeated resource is described only once.
     let mut seen = BTreeSet::new();
-    let mut new = |asked: &DescribeConfigsResource<'_>| {
-        let name = asked.resource_name;
-        let broker = (asked.resource_type == BROKER).then(|| name.parse::<i32>().ok()).flatten();
+    let mut new = |requested: &DescribeConfigsResource<'_>| {
+        let name = requested.resource_name;
+        let broker =
+            (requested.resource_type == BROKER).then(|| name.parse::<i32>().ok()).flatten();
         let name = broker.map_or_else(|| name.to_owned(), |id| id.to_string());
-        seen.insert((asked.resource_type, name))
+        seen.insert((requested.resource_type, name))
     };
-    let resources = request.resources.iter().filter(|asked| new(asked));
+    let resources = request.resources.iter().filter(|requested| new(requested));
     let resources: Vec<_> = resources.collect();
     cx.claim(resources.len() * KEYS).await;
     let resources = resources.into_iter();
-    let found: Vec<_> = resources.map(|asked| (find(cx, &image, &asked), asked)).collect();
-    let results = found.iter().map(|(found, asked)| {
+    let found: Vec<_> =
+        resources.map(|requested| (find(cx, &image, &requested), requested)).collect();
+    let results = found.iter().map(|(found, requested)| {
         let result = DescribeConfigsResult {
-            resource_type: asked.resource_type,
-            resource_name: asked.resource_name,
+            resource_type: requested.resource_type,
+            resource_name: requested.resource_name,
             ..DescribeConfigsResult::default()
         };
         match found {
             Ok(found) => {
-                DescribeConfigsResult { configs: configs(cx, found, asked, &request), ..result }
+                DescribeConfigsResult { configs: configs(cx, found, requested, &request), ..result }
             }
             Err(failure) => DescribeConfigsResult {
                 error_code: failure.code.into(),
@@ -66,16 +68,16 @@ pub(super) async fn handle(cx: &Cx, request: DescribeConfigsRequest<'_>) -> Repl
     cx.reply(&DescribeConfigsResponse { throttle_time_ms: cx.throttle_ms(), results })
 }
 
-fn find(cx: &Cx, image: &Image, asked: &DescribeConfigsResource<'_>) -> Result<Found, Failure> {
-    let name = asked.resource_name;
-    let resource = ConfigResource::new(ResourceKind::from_code(asked.resource_type), name);
+fn find(cx: &Cx, image: &Image, requested: &DescribeConfigsResource<'_>) -> Result<Found, Failure> {
+    let name = requested.resource_name;
+    let resource = ConfigResource::new(ResourceKind::from_code(requested.resource_type), name);
     cx.permits_config(Operation::DescribeConfigs, &resource).map_err(Failure::bare)?;
     let none = BTreeMap::new();
     let set = image.configs().get(&resource).map_or(&none, |set| &**set);
-    match asked.resource_type {
+    match requested.resource_type {
         TOPIC => {
-            if let Some(refusal) = names::refusal(name) {
-                return Err(Failure::new(ErrorCode::INVALID_TOPIC_EXCEPTION, refusal));
+            if let Some(error) = names::refusal(name) {
+                return Err(Failure::new(ErrorCode::INVALID_TOPIC_EXCEPTION, error));
             }
             if image.topics().named(name).is_none() {
                 return Err(Failure::bare(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION));
@@ -124,11 +126,11 @@ fn invalid(message: String) -> Failure {
 fn configs<'a, C: FromIterator<DescribeConfigsResourceResult<'a>>>(
     cx: &Cx,
     found: &'a Found,
-    asked: &DescribeConfigsResource<'_>,
+    requested: &DescribeConfigsResource<'_>,
     request: &DescribeConfigsRequest<'_>,
 ) -> C {
     let keys: BTreeSet<&str> =
-        asked.configuration_keys.iter().flat_map(|keys| keys.iter()).collect();
+        requested.configuration_keys.iter().flat_map(|keys| keys.iter()).collect();
     let wanted = |name: &str| keys.is_empty() || keys.contains(name);
     match found {
         Found::Keys(all) => {

@@ -28,7 +28,7 @@ pub(super) async fn handle(cx: &Cx, request: DescribeDelegationTokenRequest<'_>)
     let owners: Option<Vec<String>> = request.owners.map(|owners| {
         owners.iter().map(|it| format!("{}:{}", it.principal_type, it.principal_name)).collect()
     });
-    let is_asked = |token: &DelegationToken| {
+    let is_requested = |token: &DelegationToken| {
         owners.as_ref().is_none_or(|owners| owners.iter().any(|owner| **owner == *token.owner))
     };
     let may_see = |token: &DelegationToken| {
@@ -36,7 +36,7 @@ pub(super) async fn handle(cx: &Cx, request: DescribeDelegationTokenRequest<'_>)
             || cx.may(Operation::Describe, ResourceKind::DelegationToken, &token.id)
             || cx.may(Operation::DescribeTokens, ResourceKind::User, &token.owner)
     };
-    let seen = image.tokens().iter().filter(|token| is_asked(token) && may_see(token));
+    let seen = image.tokens().iter().filter(|token| is_requested(token) && may_see(token));
     let seen: Vec<_> =
         seen.map(|token| (token, security::token::hmac(secret, &token.id))).collect();
     let tokens = seen.iter().map(|(token, hmac)| described(cx, token, hmac)).collect();

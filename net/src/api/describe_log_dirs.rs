@@ -26,10 +26,10 @@ pub(super) async fn handle(cx: &Cx, request: DescribeLogDirsRequest<'_>) -> Repl
     let image = cx.image();
     let only = request.topics.as_ref().map(|topics| {
         let mut only = BTreeSet::new();
-        for asked in topics {
-            let Some(topic) = image.topics().named(asked.topic) else { continue };
+        for requested in topics {
+            let Some(topic) = image.topics().named(requested.topic) else { continue };
             only.extend(
-                asked
+                requested
                     .partitions
                     .iter()
                     .map(|index| PartitionKey { topic: topic.id, partition: PartitionId(index) }),

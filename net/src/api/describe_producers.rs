@@ -25,7 +25,8 @@ use crate::error_codes::Coded;
 pub(super) async fn handle(cx: &Cx, request: DescribeProducersRequest<'_>) -> Reply {
     let mut found = Vec::new();
     let mut scatter = Scatter::new();
-    // A partition's producer list is far larger than its entry in the request, so reject repeats.
+    // Reject repeated partitions: each adds a whole producer list, so a small request could cause a
+    // huge response.
     let mut seen = BTreeSet::new();
     for topic in &request.topics {
         let id = cx.topic_id(topic.name, Uuid::ZERO, i16::MAX);

@@ -16,7 +16,7 @@ use crate::calls::metadata::DescribeQuorum;
 use crate::conn::reply::Reply;
 
 pub(super) async fn handle(cx: &Cx, request: DescribeQuorumRequest<'_>) -> Reply {
-    if !asks_for_the_quorum(&request) {
+    if !names_metadata_partition(&request) {
         return reject(cx, &request, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
     }
     let state = match cx.change(DescribeQuorum).await {
@@ -60,12 +60,13 @@ pub(super) async fn handle(cx: &Cx, request: DescribeQuorumRequest<'_>) -> Reply
     })
 }
 
-fn asks_for_the_quorum(request: &DescribeQuorumRequest<'_>) -> bool {
+fn names_metadata_partition(request: &DescribeQuorumRequest<'_>) -> bool {
     let Some(topic) = request.topics.first().filter(|_| request.topics.len() == 1) else {
         return false;
     };
     let partition = topic.partitions.first().filter(|_| topic.partitions.len() == 1);
-    topic.topic_name == METADATA_TOPIC && partition.is_some_and(|asked| asked.partition_index == 0)
+    topic.topic_name == METADATA_TOPIC
+        && partition.is_some_and(|requested| requested.partition_index == 0)
 }
 
 fn reject(cx: &Cx, request: &DescribeQuorumRequest<'_>, code: ErrorCode) -> Reply {
@@ -74,8 +75,8 @@ fn reject(cx: &Cx, request: &DescribeQuorumRequest<'_>, code: ErrorCode) -> Repl
         partitions: topic
             .partitions
             .iter()
-            .map(|asked| PartitionData {
-                partition_index: asked.partition_index,
+            .map(|requested| PartitionData {
+                partition_index: requested.partition_index,
                 error_code: code.into(),
                 error_message: Some(code.message()),
                 ..PartitionData::default()

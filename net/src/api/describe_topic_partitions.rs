@@ -1,7 +1,7 @@
 //! DescribeTopicPartitions (75), v0: topics with their partitions, page by page (KIP-966).
 //!
 //! Topics are sorted by name, starting at the request's cursor. A page holds at most as many
-//! partitions as the client asks for and `max.request.partition.size.limit` allows. The response's
+//! partitions as the client requests and `max.request.partition.size.limit` allows. The response's
 //! cursor points to the start of the next page.
 
 use std::collections::BTreeSet;
@@ -31,8 +31,8 @@ pub(super) async fn handle(cx: &Cx, request: DescribeTopicPartitionsRequest<'_>)
         return reject(cx, &request);
     }
     let limit = cx.core.config().max_request_partition_size_limit as usize;
-    let asked = usize::try_from(request.response_partition_limit).unwrap_or(0);
-    let left = asked.min(limit).max(1);
+    let requested = usize::try_from(request.response_partition_limit).unwrap_or(0);
+    let left = requested.min(limit).max(1);
     cx.claim(left + named.len()).await;
     let mut page = Page { cx, image: &image, left, topics: Vec::new(), next: None };
     let first = |name: &str| match &request.cursor {

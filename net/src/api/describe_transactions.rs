@@ -23,10 +23,10 @@ use crate::core::Serve;
 use crate::error_codes::Coded;
 
 pub(super) async fn handle(cx: &Cx, request: DescribeTransactionsRequest<'_>) -> Reply {
-    let (mut told, mut scatter) = (Vec::new(), Scatter::new());
+    let (mut described, mut scatter) = (Vec::new(), Scatter::new());
     for (slot, id) in request.transactional_ids.iter().enumerate() {
         let home = home_of(&cx.core, TRANSACTION_STATE, id);
-        told.push(Err(match home {
+        described.push(Err(match home {
             _ if id.is_empty() => ErrorCode::INVALID_REQUEST,
             _ if !cx.permits(id) => ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
             None => ErrorCode::NOT_COORDINATOR,
@@ -38,12 +38,12 @@ pub(super) async fn handle(cx: &Cx, request: DescribeTransactionsRequest<'_>) ->
         }));
     }
     for (slot, outcome) in scatter.ask(cx, |parts| DescribeTxns(parts.into_vec())).await {
-        told[slot] = outcome.unwrap_or(Err(ErrorCode::COORDINATOR_NOT_AVAILABLE));
+        described[slot] = outcome.unwrap_or(Err(ErrorCode::COORDINATOR_NOT_AVAILABLE));
     }
-    let partitions = told.iter().flatten().map(|txn| txn.partitions.len());
-    cx.claim(partitions.sum::<usize>() + told.len()).await;
-    let states = request.transactional_ids.iter().zip(&told);
-    let transaction_states = states.map(|(transactional_id, told)| match told {
+    let partitions = described.iter().flatten().map(|txn| txn.partitions.len());
+    cx.claim(partitions.sum::<usize>() + described.len()).await;
+    let states = request.transactional_ids.iter().zip(&described);
+    let transaction_states = states.map(|(transactional_id, described)| match described {
         Ok(txn) => state(cx, transactional_id, txn),
         Err(code) => TransactionState {
             error_code: (*code).into(),

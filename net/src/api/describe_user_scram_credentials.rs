@@ -20,13 +20,13 @@ pub(super) async fn handle(cx: &Cx, request: DescribeUserScramCredentialsRequest
         let iterations = credential.iterations;
         known.entry(user).or_default().push(CredentialInfo { mechanism, iterations });
     }
-    let asked: Vec<&str> = match &request.users {
+    let requested: Vec<&str> = match &request.users {
         Some(users) => users.iter().map(|user| user.name).collect(),
         None => Vec::new(),
     };
     let mut times: BTreeMap<&str, usize> = BTreeMap::new();
-    asked.iter().for_each(|user| *times.entry(user).or_default() += 1);
-    let users: Vec<&str> = match asked.is_empty() {
+    requested.iter().for_each(|user| *times.entry(user).or_default() += 1);
+    let users: Vec<&str> = match requested.is_empty() {
         true => known.keys().copied().collect(),
         false => times.keys().copied().collect(),
     };

@@ -16,30 +16,30 @@ use crate::conn::reply::Reply;
 use crate::error_codes::{Coded, Failure};
 
 pub(super) async fn handle(cx: &Cx, request: ElectLeadersRequest<'_>) -> Reply {
-    let asked = request.topic_partitions.as_ref().map(|topics| {
-        let mut asked = Vec::new();
+    let requested = request.topic_partitions.as_ref().map(|topics| {
+        let mut requested = Vec::new();
         for topic in topics {
             let name = topic.topic;
-            asked.extend(topic.partitions.iter().map(|id| (name.to_owned(), PartitionId(id))));
+            requested.extend(topic.partitions.iter().map(|id| (name.to_owned(), PartitionId(id))));
         }
-        asked
+        requested
     });
     let kind = ElectionKind::from_code(request.election_type).map_err(Failure::from);
     let (failed, results) = match kind {
-        Err(failure) => (failure.code, all(asked, &failure)),
-        Ok(kind) => match cx.change(ElectLeaders { kind, partitions: asked.clone() }).await {
+        Err(failure) => (failure.code, all(requested, &failure)),
+        Ok(kind) => match cx.change(ElectLeaders { kind, partitions: requested.clone() }).await {
             Ok(outcomes) => {
-                let told = outcomes.into_iter().map(|outcome| {
-                    let failure = outcome.result.err().map(|refusal| {
-                        let code = refusal.code();
-                        let message = refusal.message.map(Into::into);
+                let elections = outcomes.into_iter().map(|outcome| {
+                    let failure = outcome.result.err().map(|error| {
+                        let code = error.code();
+                        let message = error.message.map(Into::into);
                         Failure { code, message: message.or(Some(code.message().into())) }
                     });
                     (outcome.topic, outcome.partition, failure)
                 });
-                (ErrorCode::NONE, told.collect())
+                (ErrorCode::NONE, elections.collect())
             }
-            Err(failure) => (failure.code, all(asked, &failure)),
+            Err(failure) => (failure.code, all(requested, &failure)),
         },
     };
     let mut topics: BTreeMap<&str, Vec<PartitionResult<'_>>> = BTreeMap::new();
@@ -64,9 +64,9 @@ pub(super) async fn handle(cx: &Cx, request: ElectLeadersRequest<'_>) -> Reply {
 
 /// The same failure for every partition in the request.
 fn all(
-    asked: Option<Vec<(String, PartitionId)>>,
+    requested: Option<Vec<(String, PartitionId)>>,
     failure: &Failure,
 ) -> Vec<(String, PartitionId, Option<Failure>)> {
-    let asked = asked.unwrap_or_default().into_iter();
-    asked.map(|(topic, partition)| (topic, partition, Some(failure.clone()))).collect()
+    let requested = requested.unwrap_or_default().into_iter();
+    requested.map(|(topic, partition)| (topic, partition, Some(failure.clone()))).collect()
 }

@@ -21,37 +21,37 @@ pub(super) async fn handle(cx: &Cx, request: EndQuorumEpochRequest<'_>) -> Reply
         let error_code = code.into();
         cx.reply(&EndQuorumEpochResponse { error_code, ..EndQuorumEpochResponse::default() })
     };
-    let asked = match check(cx, request.cluster_id, partition) {
-        Ok(asked) => asked,
+    let requested = match check(cx, request.cluster_id, partition) {
+        Ok(requested) => requested,
         Err(code) => return reject(code),
     };
     let successors = match cx.version >= DIRECTORIES {
         true => {
             let key = |id, directory| ReplicaKey { id: BrokerId(id), directory };
-            let candidates = asked.preferred_candidates.iter();
+            let candidates = requested.preferred_candidates.iter();
             candidates.map(|it| key(it.candidate_id, it.candidate_directory_id)).collect()
         }
         false => {
             let key = |id| ReplicaKey { id: BrokerId(id), directory: Uuid::ZERO };
-            asked.preferred_successors.iter().map(key).collect()
+            requested.preferred_successors.iter().map(key).collect()
         }
     };
-    let (leader, epoch) = (BrokerId(asked.leader_id), LeaderEpoch(asked.leader_epoch));
-    let said = match ask(cx, Request::EndEpoch { leader, epoch, successors }).await {
-        Ok(said) => said,
+    let (leader, epoch) = (BrokerId(requested.leader_id), LeaderEpoch(requested.leader_epoch));
+    let status = match ask(cx, Request::EndEpoch { leader, epoch, successors }).await {
+        Ok(status) => status,
         Err(code) => return reject(code),
     };
     let result = PartitionResult {
         partition_index: 0,
-        error_code: said.code.into(),
-        leader_id: said.leader_id(),
-        leader_epoch: said.epoch(),
+        error_code: status.code.into(),
+        leader_id: status.leader_id(),
+        leader_epoch: status.epoch(),
     };
     let topic = TopicResult { topic_name: METADATA_TOPIC, partitions: vec![result].into() };
     cx.reply(&EndQuorumEpochResponse {
         error_code: ErrorCode::NONE.into(),
         topics: vec![topic].into(),
-        node_endpoints: said
+        node_endpoints: status
             .endpoint(cx.version >= DIRECTORIES)
             .map(|(node_id, host, port)| NodeEndpoint { node_id, host, port })
             .into_iter()

@@ -23,7 +23,7 @@ use crate::conn::reply::{Reply, RequestError};
 pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
     let request: EnvelopeRequest<'_> = match cx.decode(&frame).await {
         Ok(request) => request,
-        Err(refusal) => return Reply::Close(refusal),
+        Err(error) => return Reply::Close(error),
     };
     if !cx.leads().await {
         // This error on the envelope makes the broker find the active controller and retry.
@@ -34,14 +34,15 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
         Err(code) => return reject(cx, code),
     };
     if !matches!(gate::acl_state(&inner).await, AclState::Loaded) {
-        // The broker retries this, whereas the client would give up on a rejection.
+        // The ACLs are not loaded yet. NOT_CONTROLLER makes the broker retry, whereas an
+        // authorization error would reach the client, which would give up.
         return reject(cx, ErrorCode::NOT_CONTROLLER);
     }
     // Boxed because the call is recursive: `dispatch` also serves Envelope requests.
     let serving: Pin<Box<dyn Future<Output = Reply>>> = Box::pin(super::dispatch(inner, body));
-    let answer = match serving.await {
-        Reply::Send(answer) => answer,
-        // Neither occurs for a request that may be forwarded: logins, for example, never are.
+    let response = match serving.await {
+        Reply::Send(response) => response,
+        // A request that may be forwarded never has these results: they are for acks=0 and failed logins.
         Reply::Silent | Reply::Last(..) => return reject(cx, ErrorCode::INVALID_REQUEST),
         Reply::Close(RequestError::Unencodable(_)) => {
             return reject(cx, ErrorCode::UNKNOWN_SERVER_ERROR);
@@ -49,9 +50,9 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
         Reply::Close(_) => return reject(cx, ErrorCode::INVALID_REQUEST),
         panicked @ Reply::Panicked(_) => return panicked,
     };
-    let mut bytes = Vec::with_capacity(answer.len());
-    answer.pieces().for_each(|piece| bytes.extend_from_slice(piece.bytes()));
-    cx.core.conns.writers.give_back(answer.into_spent());
+    let mut bytes = Vec::with_capacity(response.len());
+    response.pieces().for_each(|piece| bytes.extend_from_slice(piece.bytes()));
+    cx.core.conns.writers.give_back(response.into_spent());
     cx.reply(&EnvelopeResponse {
         response_data: Some(&bytes[LENGTH_PREFIX..]),
         error_code: ErrorCode::NONE.into(),

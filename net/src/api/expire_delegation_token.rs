@@ -13,7 +13,7 @@ use crate::conn::reply::Reply;
 pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
     let request: ExpireDelegationTokenRequest<'_> = match cx.decode(&frame).await {
         Ok(request) => request,
-        Err(refusal) => return Reply::Close(refusal),
+        Err(error) => return Reply::Close(error),
     };
     let hold_ms = Some(request.expiry_time_period_ms).filter(|period| *period >= 0);
     let changed = tokens::change(cx, &frame, request.hmac, hold_ms).await;

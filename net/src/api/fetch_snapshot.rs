@@ -24,18 +24,18 @@ pub(super) async fn handle(cx: &Cx, request: FetchSnapshotRequest<'_>) -> Reply 
     }
     let topic = request.topics.first().filter(|topic| topic.name == METADATA_TOPIC);
     let partitions = topic.map(|topic| topic.partitions).unwrap_or_default();
-    let Some(asked) = partitions.first().filter(|asked| asked.partition == 0) else {
+    let Some(requested) = partitions.first().filter(|requested| requested.partition == 0) else {
         return reject(cx, ErrorCode::INVALID_REQUEST);
     };
-    let (id, directory) = (BrokerId(request.replica_id), asked.replica_directory_id);
+    let (id, directory) = (BrokerId(request.replica_id), requested.replica_directory_id);
     let read = ReadSnapshot {
         replica: (id.0 >= 0).then_some(quorum::ReplicaKey { id, directory }),
-        epoch: LeaderEpoch(asked.current_leader_epoch),
+        epoch: LeaderEpoch(requested.current_leader_epoch),
         id: quorum::SnapshotId {
-            end: Offset(asked.snapshot_id.end_offset),
-            epoch: asked.snapshot_id.epoch,
+            end: Offset(requested.snapshot_id.end_offset),
+            epoch: requested.snapshot_id.epoch,
         },
-        position: u64::try_from(asked.position).unwrap_or(u64::MAX),
+        position: u64::try_from(requested.position).unwrap_or(u64::MAX),
         max_bytes: usize::try_from(request.max_bytes).unwrap_or(0).clamp(1, BYTES_MAX),
         listener: Arc::from(cx.listener().name.as_str()),
     };
@@ -48,7 +48,7 @@ pub(super) async fn handle(cx: &Cx, request: FetchSnapshotRequest<'_>) -> Reply 
         Ok((size, bytes)) => (ErrorCode::NONE, *size, bytes.as_slice()),
         Err(code) => (*code, 0, &[][..]),
     };
-    let PartitionSnapshot { snapshot_id, position, .. } = asked;
+    let PartitionSnapshot { snapshot_id, position, .. } = requested;
     let result = PartitionSnapshotResult {
         index: 0,
         error_code: code.into(),

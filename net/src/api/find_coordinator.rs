@@ -147,9 +147,9 @@ pub(super) async fn image_with_topic(cx: &Cx, topic: &str) -> Result<Arc<Image>,
             for outcome in outcomes {
                 match outcome.result {
                     // Another request created the topic first.
-                    Err(refusal) if refusal.kind == ErrorKind::TopicAlreadyExists => {}
-                    Err(refusal) => {
-                        return Err(unavailable(refusal.code(), refusal.message.as_deref()));
+                    Err(error) if error.kind == ErrorKind::TopicAlreadyExists => {}
+                    Err(error) => {
+                        return Err(unavailable(error.code(), error.message.as_deref()));
                     }
                     Ok(_) => {}
                 }

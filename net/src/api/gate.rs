@@ -82,15 +82,16 @@ fn check_while_loading(cx: &Cx, rule: Rule, state: &AclState) -> Result<(), Erro
     if is_between_nodes {
         cx.log_denial(first, ResourceKind::Cluster, CLUSTER);
     }
-    // Do not deny: this node's log may just lack the ACL so far, and a Kafka node exits when it is
-    // denied.
+    // Return "not loaded" instead of a denial: the ACL may not have reached this node's log yet,
+    // and an Apache Kafka node exits when it is denied.
     Err(NOT_LOADED)
 }
 
 fn check_cluster(cx: &Cx, first: Operation, second: Option<Operation>) -> Result<(), ErrorCode> {
     let may = |operation: &Operation| cx.may(*operation, ResourceKind::Cluster, CLUSTER);
     let Some(granted) = Some(first).filter(may).or_else(|| second.filter(may)) else {
-        // If nodes send this request too, log ClusterAction: that log line gives their remedy.
+        // If ClusterAction would also allow the request, log the denial for that operation: its log
+        // line explains how to fix the ACLs for a node.
         let denied = second.filter(|it| *it == Operation::ClusterAction).unwrap_or(first);
         cx.log_denial(denied, ResourceKind::Cluster, CLUSTER);
         return Err(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
@@ -106,7 +107,8 @@ fn check_own_login(cx: &Cx) -> Result<(), ErrorCode> {
     let identity = cx.conn.identity.borrow();
     let has_own_login = match (identity.origin, cx.listener().security) {
         _ if identity.is_by_token() => false,
-        // The forwarding broker has checked the client's listener; this connection is the broker's.
+        // A forwarded request: the broker has already checked the listener that its client used.
+        // The listener of this connection is only the one that the broker used.
         (Origin::Envelope { .. }, _) => true,
         (Origin::Direct, ListenerSecurity::Plaintext) => false,
         (Origin::Direct, ListenerSecurity::Ssl) => identity.principal != Principal::anonymous(),

@@ -63,8 +63,8 @@ where
 }
 
 /// Converts a coordinator's response that has one outcome per member or partition.
-pub(super) fn parts(answer: Answer) -> PartOutcomes {
-    match answer {
+pub(super) fn parts(response: Answer) -> PartOutcomes {
+    match response {
         Answer::Parts(Ok(parts)) => {
             Ok(parts.into_iter().map(|part| part.map_err(|error| error.code())).collect())
         }
@@ -73,14 +73,14 @@ pub(super) fn parts(answer: Answer) -> PartOutcomes {
     }
 }
 
-/// One error code per part of a request: its early rejection from `refused`, or else the next
-/// outcome from `parts`.
+/// One error code for each member or partition of a request: its error in `rejected` if it failed
+/// before reaching the coordinator, or else the coordinator's next outcome from `parts`.
 pub(super) fn codes(
-    refused: Vec<Option<ErrorCode>>,
+    rejected: Vec<Option<ErrorCode>>,
     parts: Vec<Result<(), ErrorCode>>,
 ) -> impl Iterator<Item = ErrorCode> {
     let mut parts = parts.into_iter();
-    refused.into_iter().map(move |code| match code {
+    rejected.into_iter().map(move |code| match code {
         Some(code) => code,
         None => parts.next().expect("one for each").err().unwrap_or(ErrorCode::NONE),
     })

@@ -1,6 +1,6 @@
 //! Heartbeat (12), v0–4: a member of a classic group reports that it is alive.
 //!
-//! Runs on the core that owns the group's partition of `__consumer_offsets`: one hop.
+//! Runs on the core that owns the group's partition of `__consumer_offsets`, in one call.
 
 use std::rc::Rc;
 
@@ -43,9 +43,9 @@ impl Serve<ApiCore> for GroupHeartbeat {
     async fn serve(core: Rc<ApiCore>, call: Self) -> ClassicHeartbeatOutcome {
         let Self { shard, group, generation, member, instance } = call;
         let host = core.coordinator.groups.host(shard)?;
-        let told = host.with(|shard, now| {
+        let outcome = host.with(|shard, now| {
             shard.heartbeat(now, &group, generation, &member, instance.as_deref())
         });
-        told.map_err(|error| error.code())
+        outcome.map_err(|error| error.code())
     }
 }

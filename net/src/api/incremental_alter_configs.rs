@@ -19,18 +19,17 @@ use crate::conn::reply::Reply;
 use crate::error_codes::Failure;
 
 pub(super) async fn handle(cx: &Cx, request: IncrementalAlterConfigsRequest<'_>) -> Reply {
-    let resources = request
-        .resources
-        .iter()
-        .map(|asked| resource(asked.resource_type, asked.resource_name, change(&asked)));
+    let resources = request.resources.iter().map(|requested| {
+        resource(requested.resource_type, requested.resource_name, change(&requested))
+    });
     let (loggers, resources): (Vec<_>, Vec<_>) =
-        resources.partition(|asked| asked.resource.kind.code() == BROKER_LOGGER);
+        resources.partition(|requested| requested.resource.kind.code() == BROKER_LOGGER);
     let mut altered = match alter(cx, resources, request.validate_only).await {
         Ok(altered) => altered,
-        Err(refusal) => return Reply::Close(refusal),
+        Err(error) => return Reply::Close(error),
     };
     altered.extend(alter_loggers(cx, loggers, request.validate_only));
-    let told = |altered| AlterConfigsResourceResponse {
+    let to_response = |altered| AlterConfigsResourceResponse {
         error_code: Altered::code(altered).into(),
         error_message: altered.message(),
         resource_type: altered.resource().kind.code(),
@@ -38,17 +37,17 @@ pub(super) async fn handle(cx: &Cx, request: IncrementalAlterConfigsRequest<'_>)
     };
     cx.reply(&IncrementalAlterConfigsResponse {
         throttle_time_ms: cx.throttle_ms(),
-        responses: altered.iter().map(told).collect(),
+        responses: altered.iter().map(to_response).collect(),
     })
 }
 
 /// Changes logger levels. They are local to this process, so the controller is not involved.
-fn alter_loggers(cx: &Cx, asked: Vec<AlterResource>, validate_only: bool) -> Vec<Altered> {
+fn alter_loggers(cx: &Cx, requested: Vec<AlterResource>, validate_only: bool) -> Vec<Altered> {
     let mut counts: BTreeMap<ConfigResource, usize> = BTreeMap::new();
-    for AlterResource { resource, .. } in &asked {
+    for AlterResource { resource, .. } in &requested {
         *counts.entry(resource.clone()).or_default() += 1;
     }
-    let altered = asked.into_iter().map(|AlterResource { resource, change }| {
+    let altered = requested.into_iter().map(|AlterResource { resource, change }| {
         let outcome = match counts[&resource] {
             1 => loggers::alter(cx, &resource, &change, validate_only),
             _ => Err(Failure {

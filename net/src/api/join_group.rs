@@ -1,6 +1,6 @@
 //! JoinGroup (11), v0–9: a member joins or rejoins a classic group.
 //!
-//! Runs on the core that owns the group's partition of `__consumer_offsets`: one hop. The response
+//! Runs on the core that owns the group's partition of `__consumer_offsets`, in one call. The response
 //! is sent when all members have joined, which may take minutes; meanwhile the request holds no
 //! memory beyond its member entry. If the client disconnects, the handler stops waiting, but the
 //! member stays until its session expires.
@@ -23,7 +23,7 @@ use crate::error_codes::Coded;
 pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
     let request = match cx.decode::<JoinGroupRequest<'_>>(&frame).await {
         Ok(request) => read(cx, &request),
-        Err(refusal) => return Reply::Close(refusal),
+        Err(error) => return Reply::Close(error),
     };
     drop(frame);
     drop(cx.claimed.take());
@@ -114,11 +114,11 @@ async fn build_response(cx: &Cx, outcome: JoinOutcome) -> Reply {
 impl Serve<ApiCore> for JoinGroup {
     async fn serve(core: Rc<ApiCore>, Self { shard, request }: Self) -> JoinOutcome {
         let member = request.member.clone();
-        let told = match core.coordinator.groups.host(shard) {
+        let outcome = match core.coordinator.groups.host(shard) {
             Ok(host) => host.ask(|shard, now, ticket| shard.join(now, ticket, request)).await,
             Err(code) => Err(code),
         };
-        match told {
+        match outcome {
             Ok(Answer::Joined(Ok(joined))) => Ok(joined),
             Ok(Answer::Joined(Err((error, member)))) => Err((error.code(), member)),
             Ok(_) => unreachable!("a join gets a join response"),

@@ -12,8 +12,8 @@ pub(super) struct Leaders<'a> {
     /// The listener that the client connected to.
     listener: &'a str,
     named: Vec<BrokerId>,
-    /// This broker's id if its session has expired: it may have been replaced as leader
-    /// unknowingly.
+    /// This broker's id if its session with the controller has expired. Another broker may then
+    /// have become leader without this one knowing.
     doubted: Option<BrokerId>,
 }
 

@@ -1,6 +1,6 @@
 //! LeaveGroup (13), v0–5: members leave a classic group, or are removed by an administrator.
 //!
-//! Runs on the core that owns the group's partition of `__consumer_offsets`: one hop.
+//! Runs on the core that owns the group's partition of `__consumer_offsets`, in one call.
 
 use std::rc::Rc;
 

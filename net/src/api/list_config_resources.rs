@@ -12,7 +12,7 @@ use crate::conn::reply::Reply;
 
 pub(super) async fn handle(cx: &Cx, request: ListConfigResourcesRequest<'_>) -> Reply {
     let throttle_time_ms = cx.throttle_ms();
-    let refused = |code: ErrorCode| {
+    let reject = |code: ErrorCode| {
         let error_code = code.into();
         cx.reply(&ListConfigResourcesResponse {
             throttle_time_ms,
@@ -20,13 +20,13 @@ pub(super) async fn handle(cx: &Cx, request: ListConfigResourcesRequest<'_>) -> 
             ..ListConfigResourcesResponse::default()
         })
     };
-    let asked: Vec<i8> = request.resource_types.iter().collect();
-    if asked.iter().any(|kind| !KINDS.contains(kind)) {
-        return refused(ErrorCode::UNSUPPORTED_VERSION);
+    let requested: Vec<i8> = request.resource_types.iter().collect();
+    if requested.iter().any(|kind| !KINDS.contains(kind)) {
+        return reject(ErrorCode::UNSUPPORTED_VERSION);
     }
     let wanted = |kind: i8| match cx.version {
         0 => kind == CLIENT_METRICS,
-        _ => asked.is_empty() || asked.contains(&kind),
+        _ => requested.is_empty() || requested.contains(&kind),
     };
     let image = cx.image();
     let mut found: Vec<(i8, Vec<String>)> = Vec::new();

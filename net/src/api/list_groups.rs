@@ -19,9 +19,12 @@ pub(super) async fn handle(cx: &Cx, request: ListGroupsRequest<'_>) -> Reply {
     let cores: Vec<_> = cx.core.mesh.cores().collect();
     let calls: Vec<_> = cores.into_iter().map(|core| cx.call(core, ListGroups)).collect();
     let unavailable = |_| Err(ErrorCode::COORDINATOR_NOT_AVAILABLE);
-    let told: Result<Vec<_>, ErrorCode> =
-        join_all(calls).await.into_iter().map(|told| told.unwrap_or_else(unavailable)).collect();
-    let groups = match told {
+    let outcome: Result<Vec<_>, ErrorCode> = join_all(calls)
+        .await
+        .into_iter()
+        .map(|outcome| outcome.unwrap_or_else(unavailable))
+        .collect();
+    let groups = match outcome {
         Ok(groups) => groups,
         Err(code) => {
             let (error_code, groups) = (code.into(), Vec::new().into());
@@ -56,14 +59,14 @@ impl Serve<ApiCore> for ListGroups {
         for host in core.coordinator.groups.all() {
             match host.check_serving() {
                 Err(error @ (NoHost::Loading | NoHost::CutOff)) => return Err(error.into()),
-                // This coordinator is not hosted here, so there are no groups to list.
+                // Another broker coordinates this partition's groups, so there are none to list here.
                 Err(NoHost::Elsewhere) => {}
                 Ok(()) => {
                     reads.push(async move { host.read(|shard| shard.list().collect()).await })
                 }
             }
         }
-        let told: Result<Vec<Vec<_>>, _> = join_all(reads).await.into_iter().collect();
-        Ok(told?.into_iter().flatten().collect())
+        let outcome: Result<Vec<Vec<_>>, _> = join_all(reads).await.into_iter().collect();
+        Ok(outcome?.into_iter().flatten().collect())
     }
 }

@@ -36,26 +36,26 @@ pub(super) async fn handle(cx: &Cx, request: ListOffsetsRequest<'_>) -> Reply {
     let named_twice = named_twice(&request);
     let mut found = Vec::new();
     let mut scatter = Scatter::new();
-    // Nodes need no topic permission here. Kafka demands DESCRIBE even of a follower, although that
-    // may fetch the whole log without it.
+    // Other nodes need no topic permission for ListOffsets. Kafka demands DESCRIBE even of a
+    // follower, although a follower may fetch the whole log without that permission.
     let is_node = request.replica_id != -1 && cx.is_node();
     for topic in &request.topics {
         let id = match is_node {
             true => cx.topic_id_for_node(topic.name),
             false => cx.topic_id(topic.name, Uuid::ZERO, i16::MAX),
         };
-        for asked in &topic.partitions {
-            let id = match named_twice.contains(&(topic.name, asked.partition_index)) {
+        for requested in &topic.partitions {
+            let id = match named_twice.contains(&(topic.name, requested.partition_index)) {
                 true => Err(ErrorCode::INVALID_REQUEST),
                 false => id,
             };
-            let place = id.and_then(|id| cx.home(id, asked.partition_index));
-            let place = place.and_then(|place| Ok((place, query(&asked, cx.version)?)));
+            let place = id.and_then(|id| cx.home(id, requested.partition_index));
+            let place = place.and_then(|place| Ok((place, query(&requested, cx.version)?)));
             let slot = found.len();
             found.push(match place {
                 Err(code) => Err(code),
                 Ok(((key, home), query)) => {
-                    let epoch = LeaderEpoch(asked.current_leader_epoch);
+                    let epoch = LeaderEpoch(requested.current_leader_epoch);
                     let part = ListOffset { key, epoch, query, up_to, from_followers };
                     scatter.add(home.core, slot, part);
                     Ok(None)
@@ -72,8 +72,8 @@ pub(super) async fn handle(cx: &Cx, request: ListOffsetsRequest<'_>) -> Reply {
         partitions: topic
             .partitions
             .iter()
-            .map(|asked| {
-                partition_response(cx.version, &asked, found.next().expect("one for each"))
+            .map(|requested| {
+                partition_response(cx.version, &requested, found.next().expect("one for each"))
             })
             .collect(),
     });
@@ -84,8 +84,8 @@ pub(super) async fn handle(cx: &Cx, request: ListOffsetsRequest<'_>) -> Reply {
 fn named_twice<'a>(request: &ListOffsetsRequest<'a>) -> BTreeSet<(&'a str, i32)> {
     let (mut seen, mut twice) = (BTreeSet::new(), BTreeSet::new());
     for topic in &request.topics {
-        for asked in &topic.partitions {
-            let named = (topic.name, asked.partition_index);
+        for requested in &topic.partitions {
+            let named = (topic.name, requested.partition_index);
             if !seen.insert(named) {
                 twice.insert(named);
             }
@@ -94,8 +94,8 @@ fn named_twice<'a>(request: &ListOffsetsRequest<'a>) -> BTreeSet<(&'a str, i32)>
     twice
 }
 
-fn query(asked: &ListOffsetsPartition, version: i16) -> Result<OffsetQuery, ErrorCode> {
-    let (since, query) = match asked.timestamp {
+fn query(requested: &ListOffsetsPartition, version: i16) -> Result<OffsetQuery, ErrorCode> {
+    let (since, query) = match requested.timestamp {
         -1 => (1, OffsetQuery::Latest),
         -2 => (1, OffsetQuery::Earliest),
         -3 => (7, OffsetQuery::MaxTimestamp),
@@ -110,10 +110,10 @@ fn query(asked: &ListOffsetsPartition, version: i16) -> Result<OffsetQuery, Erro
 
 fn partition_response(
     version: i16,
-    asked: &ListOffsetsPartition,
+    requested: &ListOffsetsPartition,
     found: Result<Option<FoundOffset>, ErrorCode>,
 ) -> ListOffsetsPartitionResponse {
-    let partition_index = asked.partition_index;
+    let partition_index = requested.partition_index;
     match found {
         Ok(Some(found)) => ListOffsetsPartitionResponse {
             partition_index,

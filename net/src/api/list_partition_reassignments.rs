@@ -18,10 +18,10 @@ pub(super) async fn handle(cx: &Cx, request: ListPartitionReassignmentsRequest<'
             let of = |topic| (topic_name(topic), moving(topic.partitions()));
             image.topics().iter().map(|topic| of(topic)).collect()
         }
-        Some(asked) => {
-            let named = asked.iter().filter_map(|asked| {
-                let topic = image.topics().named(asked.name)?;
-                let partitions = asked.partition_indexes.iter().filter_map(|index| {
+        Some(requested) => {
+            let named = requested.iter().filter_map(|requested| {
+                let topic = image.topics().named(requested.name)?;
+                let partitions = requested.partition_indexes.iter().filter_map(|index| {
                     let id = PartitionId(index);
                     Some((id, topic.partition(id)?))
                 });

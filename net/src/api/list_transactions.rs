@@ -25,7 +25,7 @@ pub(super) async fn handle(cx: &Cx, request: ListTransactionsRequest<'_>) -> Rep
     for name in &request.state_filters {
         match TxnState::named(name) {
             Some(state) => states.push(state),
-            // Valid names, but no transactional id is ever in these states here.
+            // Valid state names in Kafka, but Odradek never uses these states, so they match nothing.
             None if IN_MEMORY.contains(&name) => {}
             None => unknown.push(name),
         }
@@ -38,8 +38,8 @@ pub(super) async fn handle(cx: &Cx, request: ListTransactionsRequest<'_>) -> Rep
             ..ListTransactionsResponse::default()
         });
     }
-    let none_asked = states.is_empty() && !request.state_filters.is_empty();
-    let calls = cx.core.mesh.cores().filter(|_| !none_asked).map(|core| {
+    let no_state_matches = states.is_empty() && !request.state_filters.is_empty();
+    let calls = cx.core.mesh.cores().filter(|_| !no_state_matches).map(|core| {
         let call = ListTxns {
             states: states.clone(),
             producer_ids: request.producer_id_filters.iter().collect(),
@@ -49,8 +49,8 @@ pub(super) async fn handle(cx: &Cx, request: ListTransactionsRequest<'_>) -> Rep
         cx.call(core, call)
     });
     let (mut listed, mut code) = (Vec::new(), ErrorCode::NONE);
-    for told in join_all(calls).await {
-        match told.unwrap_or(Err(ErrorCode::COORDINATOR_NOT_AVAILABLE)) {
+    for outcome in join_all(calls).await {
+        match outcome.unwrap_or(Err(ErrorCode::COORDINATOR_NOT_AVAILABLE)) {
             Ok(some) => listed.extend(some),
             Err(error) => code = error,
         }
@@ -77,8 +77,8 @@ pub(super) async fn handle(cx: &Cx, request: ListTransactionsRequest<'_>) -> Rep
 
 /// Runs on every core, and lists the transactions that it coordinates.
 impl Serve<ApiCore> for ListTxns {
-    async fn serve(core: Rc<ApiCore>, asked: Self) -> TxnListings {
-        let Self { states, producer_ids, open_for_ms, pattern } = asked;
+    async fn serve(core: Rc<ApiCore>, requested: Self) -> TxnListings {
+        let Self { states, producer_ids, open_for_ms, pattern } = requested;
         let pattern = pattern.and_then(|pattern| Pattern::new(&pattern).ok());
         let filter = Filter { producer_ids, states, open_for_ms: Some(open_for_ms), pattern };
         let mut listed = Vec::new();

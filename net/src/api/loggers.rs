@@ -17,13 +17,13 @@ use crate::loggers::{self, Loggers, ROOT, Severity};
 /// Every logger with its effective level, in the form of DescribeConfigs.
 pub(super) fn describe(cx: &Cx) -> Vec<DescribeConfigsResourceResult<'static>> {
     let Some(levels) = &cx.core.node.loggers else { return Vec::new() };
-    let told = loggers::names().into_iter().map(|name| DescribeConfigsResourceResult {
+    let described = loggers::names().into_iter().map(|name| DescribeConfigsResourceResult {
         name,
         value: Some(levels.level(name).name()),
         config_source: config::Source::DynamicLogger.id(),
         ..DescribeConfigsResourceResult::default()
     });
-    told.collect()
+    described.collect()
 }
 
 /// Changes logger levels. The resource must name this broker.

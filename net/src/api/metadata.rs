@@ -26,11 +26,11 @@ use crate::error_codes::Coded;
 pub(super) async fn handle(cx: &Cx, request: MetadataRequest<'_>) -> Reply {
     // Versions 10 and 11 have a topic id field, but their response cannot hold a topic without a
     // name.
-    let mut asked = request.topics.iter().flat_map(|topics| topics.iter());
-    if cx.version < 12 && asked.any(|it| it.name.is_none() || !it.topic_id.is_zero()) {
+    let mut requested = request.topics.iter().flat_map(|topics| topics.iter());
+    if cx.version < 12 && requested.any(|it| it.name.is_none() || !it.topic_id.is_zero()) {
         return reject(cx, &request);
     }
-    let refused = create_missing(cx, &request).await;
+    let rejected = create_missing(cx, &request).await;
     // In version 0 an empty list means all topics; in later versions null does.
     let all = match &request.topics {
         None => true,
@@ -47,12 +47,12 @@ pub(super) async fn handle(cx: &Cx, request: MetadataRequest<'_>) -> Reply {
     // A topic's metadata is far larger than its name, so a repeated topic is listed once, as in
     // Kafka.
     let mut seen = BTreeSet::new();
-    let asked = request.topics.iter().flat_map(|topics| topics.iter()).map(TopicRef::of);
-    let asked: Vec<_> = asked.filter(|it| seen.insert(*it)).collect();
+    let requested = request.topics.iter().flat_map(|topics| topics.iter()).map(TopicRef::of);
+    let requested: Vec<_> = requested.filter(|it| seen.insert(*it)).collect();
     cx.claim(if all {
         elements(image.topics().iter())
     } else {
-        elements(asked.iter().filter_map(|asked| asked.find(&image))) + asked.len()
+        elements(requested.iter().filter_map(|requested| requested.find(&image))) + requested.len()
     })
     .await;
     let is_seen = |name: &str| cx.may(Operation::Describe, ResourceKind::Topic, name);
@@ -61,9 +61,11 @@ pub(super) async fn handle(cx: &Cx, request: MetadataRequest<'_>) -> Reply {
         let known = image.topics().iter().filter(|topic| is_seen(&topic.name));
         known.map(|topic| known_topic(&image, topic, operations(&topic.name))).collect()
     } else {
-        let asked = asked.into_iter();
-        let answer = |asked| requested_topic(&image, asked, &refused, &operations);
-        asked.map(|it| it.hidden(&image, is_allowed).unwrap_or_else(|| answer(it))).collect()
+        let requested = requested.into_iter();
+        let describe_topic = |requested| requested_topic(&image, requested, &rejected, &operations);
+        requested
+            .map(|it| it.hidden(&image, is_allowed).unwrap_or_else(|| describe_topic(it)))
+            .collect()
     };
     cx.reply(&MetadataResponse {
         throttle_time_ms: cx.throttle_ms(),
@@ -82,7 +84,7 @@ pub(super) async fn handle(cx: &Cx, request: MetadataRequest<'_>) -> Reply {
 /// The leaders of the partitions that the response will list.
 fn leaders(image: &Image, request: &MetadataRequest<'_>, all: bool) -> BTreeSet<BrokerId> {
     let mut leaders = BTreeSet::new();
-    // A single broker has no other leaders to probe.
+    // The caller checks that these leaders are reachable. A single broker has no others to check.
     if image.brokers().unfenced().nth(1).is_none() {
         return leaders;
     }
@@ -92,27 +94,27 @@ fn leaders(image: &Image, request: &MetadataRequest<'_>, all: bool) -> BTreeSet<
     if all {
         image.topics().iter().for_each(|topic| add(topic));
     }
-    let asked = request.topics.iter().flat_map(|topics| topics.iter()).map(TopicRef::of);
-    asked.for_each(|asked| asked.find(image).into_iter().for_each(|topic| add(topic)));
+    let requested = request.topics.iter().flat_map(|topics| topics.iter()).map(TopicRef::of);
+    requested.for_each(|requested| requested.find(image).into_iter().for_each(|topic| add(topic)));
     leaders
 }
 
 /// Rejects, as Kafka does, a request that uses topic ids in a version that does not support them.
 fn reject(cx: &Cx, request: &MetadataRequest<'_>) -> Reply {
     let topics = request.topics.iter().flat_map(|topics| topics.iter());
-    let refused = topics.map(|topic| MetadataResponseTopic {
+    let rejected = topics.map(|topic| MetadataResponseTopic {
         error_code: ErrorCode::INVALID_REQUEST.into(),
         name: Some(topic.name.unwrap_or("")),
         topic_id: topic.topic_id,
         ..MetadataResponseTopic::default()
     });
     let throttle_time_ms = cx.throttle_ms();
-    let topics = refused.collect();
+    let topics = rejected.collect();
     cx.reply(&MetadataResponse { throttle_time_ms, topics, ..MetadataResponse::default() })
 }
 
-/// The live brokers and those that left just now, with their addresses on the listener that the
-/// client connected to.
+/// The unfenced brokers, with their addresses on the listener that the client connected to. A
+/// broker that was fenced a moment ago is still listed for clients that connected before that.
 fn brokers<'a, C: FromIterator<MetadataResponseBroker<'a>>>(cx: &Cx, image: &'a Image) -> C {
     let listener = &cx.listener().name;
     let (now, departed) = (cx.core.rt.now(), &cx.core.broker.departed);
@@ -133,11 +135,11 @@ fn brokers<'a, C: FromIterator<MetadataResponseBroker<'a>>>(cx: &Cx, image: &'a 
 /// Creates requested topics that are missing, if client and broker allow it. Returns the reason for
 /// each that could not be created.
 async fn create_missing(cx: &Cx, request: &MetadataRequest<'_>) -> BTreeMap<String, ErrorCode> {
-    let mut refused = BTreeMap::new();
+    let mut rejected = BTreeMap::new();
     let image = cx.image();
-    let asked = request.topics.iter().flat_map(|topics| topics.iter()).map(TopicRef::of);
-    let missing: BTreeSet<_> = asked
-        .filter_map(|asked| match asked {
+    let requested = request.topics.iter().flat_map(|topics| topics.iter()).map(TopicRef::of);
+    let missing: BTreeSet<_> = requested
+        .filter_map(|requested| match requested {
             TopicRef::Name(name)
                 if image.topics().named(name).is_none()
                     && cx.may(Operation::Describe, ResourceKind::Topic, name) =>
@@ -153,9 +155,9 @@ async fn create_missing(cx: &Cx, request: &MetadataRequest<'_>) -> BTreeMap<Stri
         let allowed = cx.may(Operation::Create, ResourceKind::Cluster, CLUSTER)
             || cx.allows(Operation::Create, ResourceKind::Topic, &name);
         if names::refusal(&name).is_some() {
-            refused.insert(name, ErrorCode::INVALID_TOPIC_EXCEPTION);
+            rejected.insert(name, ErrorCode::INVALID_TOPIC_EXCEPTION);
         } else if auto && !allowed {
-            refused.insert(name, ErrorCode::TOPIC_AUTHORIZATION_FAILED);
+            rejected.insert(name, ErrorCode::TOPIC_AUTHORIZATION_FAILED);
         } else if auto {
             let (partitions, replication_factor) = (-1, -1);
             match coordinator::new_topic(&name, &cx.core.config(), &image, cx.core.broker.uptime())
@@ -173,25 +175,25 @@ async fn create_missing(cx: &Cx, request: &MetadataRequest<'_>) -> BTreeMap<Stri
         }
     }
     if topics.is_empty() {
-        return refused;
+        return rejected;
     }
     wanted.extend(topics.iter().map(|topic| topic.name.clone()));
     let change = CreateTopics { topics, validate_only: false };
     match cx.change(change).await {
-        Ok(outcomes) => refused.extend(outcomes.into_iter().filter_map(|outcome| {
+        Ok(outcomes) => rejected.extend(outcomes.into_iter().filter_map(|outcome| {
             match outcome.result {
                 Ok(_) => None,
                 // Another request created the topic first.
-                Err(refusal) if refusal.kind == ErrorKind::TopicAlreadyExists => None,
-                Err(refusal) => Some((outcome.name, refusal.code())),
+                Err(error) if error.kind == ErrorKind::TopicAlreadyExists => None,
+                Err(error) => Some((outcome.name, error.code())),
             }
         })),
         // LEADER_NOT_AVAILABLE makes the client retry.
         Err(_) => {
-            refused.extend(wanted.into_iter().map(|it| (it, ErrorCode::LEADER_NOT_AVAILABLE)))
+            rejected.extend(wanted.into_iter().map(|it| (it, ErrorCode::LEADER_NOT_AVAILABLE)))
         }
     }
-    refused
+    rejected
 }
 
 /// How a request names a topic.
@@ -225,13 +227,13 @@ impl<'a> TopicRef<'a> {
             Self::Name(name) => name,
             Self::Id(_) => &self.find(image)?.name,
         };
-        let (told, topic_id) = match self {
+        let (shown_name, topic_id) = match self {
             Self::Name(name) => (Some(name), Uuid::ZERO),
             Self::Id(id) => (None, id),
         };
         (!is_seen(name)).then(|| MetadataResponseTopic {
             error_code: ErrorCode::TOPIC_AUTHORIZATION_FAILED.into(),
-            name: told,
+            name: shown_name,
             topic_id,
             ..MetadataResponseTopic::default()
         })
@@ -247,17 +249,17 @@ impl<'a> TopicRef<'a> {
 
 fn requested_topic<'a>(
     image: &'a Image,
-    asked: TopicRef<'a>,
-    refused: &BTreeMap<String, ErrorCode>,
+    requested: TopicRef<'a>,
+    rejected: &BTreeMap<String, ErrorCode>,
     operations: &impl Fn(&str) -> i32,
 ) -> MetadataResponseTopic<'a> {
-    if let Some(topic) = asked.find(image) {
+    if let Some(topic) = requested.find(image) {
         return known_topic(image, topic, operations(&topic.name));
     }
-    let (error_code, name, topic_id) = match asked {
+    let (error_code, name, topic_id) = match requested {
         TopicRef::Id(id) => (ErrorCode::UNKNOWN_TOPIC_ID, None, id),
         TopicRef::Name(name) => {
-            let code = refused.get(name).copied();
+            let code = rejected.get(name).copied();
             (code.unwrap_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION), Some(name), Uuid::ZERO)
         }
     };

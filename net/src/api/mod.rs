@@ -169,10 +169,10 @@ pub(crate) struct Row {
     forwarding: Forwarding,
     /// The permission that a principal needs.
     permission: Permission,
-    /// Whether [`gate`] must run on a broker listener. Precomputed, because every Produce and Fetch
-    /// checks it.
+    /// Whether the dispatcher may have to forward or reject the request on a broker listener
+    /// ([`gate`]). Precomputed, because every Produce and Fetch checks it.
     is_gated: bool,
-    /// Memory that a handler may use besides the frame. It is charged while the handler runs.
+    /// Memory that the handler may use besides the request's buffer. It is reserved while the handler runs.
     pub(crate) budget_bytes: usize,
 }
 
@@ -280,7 +280,7 @@ macro_rules! apis {
     (@handle $module:ident $request:ident $cx:ident $frame:ident) => {
         match $cx.decode::<wire::msg::$module::$request<'_>>(&$frame).await {
             Ok(request) => $module::handle(&$cx, request).await,
-            Err(refusal) => Reply::Close(refusal),
+            Err(error) => Reply::Close(error),
         }
     };
 }

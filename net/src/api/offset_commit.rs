@@ -1,6 +1,6 @@
 //! OffsetCommit (8), v2–10: stores a group's committed offsets.
 //!
-//! Runs on the core that owns the group's partition of `__consumer_offsets`: one hop. Responds when
+//! Runs on the core that owns the group's partition of `__consumer_offsets`, in one call. Responds when
 //! the offsets are durable.
 
 use std::pin::pin;
@@ -94,11 +94,11 @@ async fn commit(
         knows_epochs: cx.version >= 9,
         offsets,
     };
-    let told = cx.call(core, CommitOffsets { shard, request }).await;
-    match told.unwrap_or(Err(ErrorCode::COORDINATOR_NOT_AVAILABLE)) {
+    let outcome = cx.call(core, CommitOffsets { shard, request }).await;
+    match outcome.unwrap_or(Err(ErrorCode::COORDINATOR_NOT_AVAILABLE)) {
         // Clients before v9 do not expect GROUP_ID_NOT_FOUND here.
         Err(ErrorCode::GROUP_ID_NOT_FOUND) if cx.version < 9 => Err(ErrorCode::ILLEGAL_GENERATION),
-        told => told,
+        outcome => outcome,
     }
 }
 
@@ -129,11 +129,11 @@ impl Serve<ApiCore> for CommitOffsets {
         let host = core.coordinator.groups.host(shard)?;
         let committed = host.ask(|shard, now, ticket| shard.commit(now, ticket, &request));
         let late = core.deadlines.at(core.rt.now() + host.commit_timeout());
-        let told = match select(pin!(committed), late).await {
-            Either::Left((told, _)) => told?,
+        let outcome = match select(pin!(committed), late).await {
+            Either::Left((outcome, _)) => outcome?,
             // Timed out, but the commit may still become durable.
             Either::Right(_) => return Err(ErrorCode::COORDINATOR_NOT_AVAILABLE),
         };
-        groups::parts(told)
+        groups::parts(outcome)
     }
 }

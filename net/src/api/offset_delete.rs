@@ -1,7 +1,7 @@
 //! OffsetDelete (47), v0: deletes a group's committed offsets, except for topics that it subscribes
 //! to.
 //!
-//! Runs on the core that owns the group's partition of `__consumer_offsets`: one hop.
+//! Runs on the core that owns the group's partition of `__consumer_offsets`, in one call.
 
 use std::rc::Rc;
 

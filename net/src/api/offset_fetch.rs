@@ -55,10 +55,10 @@ struct TopicResponse {
 pub(super) async fn handle(cx: &Cx, request: OffsetFetchRequest<'_>) -> Reply {
     let image = cx.image();
     let groups = groups(cx, &image, &request);
-    let mut told: Vec<Option<Result<OffsetsOfGroup, ErrorCode>>> = Vec::new();
+    let mut fetched: Vec<Option<Result<OffsetsOfGroup, ErrorCode>>> = Vec::new();
     let mut scatter = Scatter::new();
     for (slot, group) in groups.iter().enumerate() {
-        told.push(match home(cx, group.id) {
+        fetched.push(match home(cx, group.id) {
             Err(code) => Some(Err(code)),
             Ok((shard, core)) => {
                 scatter.add(core, slot, ask(shard, group, request.require_stable));
@@ -67,18 +67,19 @@ pub(super) async fn handle(cx: &Cx, request: OffsetFetchRequest<'_>) -> Reply {
         });
     }
     for (slot, outcome) in scatter.ask(cx, |parts| FetchOffsets(parts.into_vec())).await {
-        told[slot] = Some(outcome.unwrap_or(Err(ErrorCode::COORDINATOR_NOT_AVAILABLE)));
+        fetched[slot] = Some(outcome.unwrap_or(Err(ErrorCode::COORDINATOR_NOT_AVAILABLE)));
     }
-    let told = told.into_iter().map(|told| told.expect("every group was asked"));
-    let told: Vec<_> = groups
+    let fetched = fetched.into_iter().map(|fetched| fetched.expect("every group was asked"));
+    let fetched: Vec<_> = groups
         .iter()
-        .zip(told)
-        .map(|(group, told)| told.map(|offsets| answer(cx, &image, group, offsets)))
+        .zip(fetched)
+        .map(|(group, fetched)| fetched.map(|offsets| topic_responses(cx, &image, group, offsets)))
         .collect();
-    cx.claim(told.iter().flatten().flatten().map(|topic| 1 + topic.partitions.len()).sum()).await;
+    cx.claim(fetched.iter().flatten().flatten().map(|topic| 1 + topic.partitions.len()).sum())
+        .await;
     match cx.version {
-        ..=7 => reply_for_one(cx, &groups[0], &told[0]),
-        _ => reply(cx, &groups, &told),
+        ..=7 => reply_for_one(cx, &groups[0], &fetched[0]),
+        _ => reply(cx, &groups, &fetched),
     }
 }
 
@@ -142,7 +143,7 @@ fn ask(shard: i32, group: &Group<'_>, stable_only: bool) -> FetchOffsetsOfGroup 
     FetchOffsetsOfGroup { shard, group: id, member, epoch, topics, stable_only }
 }
 
-fn answer(
+fn topic_responses(
     cx: &Cx,
     image: &Image,
     group: &Group<'_>,
@@ -152,11 +153,11 @@ fn answer(
         OffsetsOfGroup::Asked(offsets) => {
             let mut offsets = offsets.into_iter();
             let topics = group.topics.iter().flatten().map(|topic| {
-                let mut told = |partition: i32| match &topic.known {
+                let mut fetched = |partition: i32| match &topic.known {
                     Ok(_) => (partition, offsets.next().expect("one for each")),
                     Err(code) => (partition, Err(*code)),
                 };
-                let partitions = topic.partitions.iter().map(|partition| told(*partition));
+                let partitions = topic.partitions.iter().map(|partition| fetched(*partition));
                 let partitions = partitions.collect();
                 TopicResponse { name: topic.name.to_owned(), id: topic.id, partitions }
             });
@@ -190,8 +191,8 @@ fn answer(
 }
 
 /// The response fields of one partition: offset, leader epoch, metadata and error code.
-fn parts(told: &Result<Option<CommittedOffset>, ErrorCode>) -> (i64, i32, &str, ErrorCode) {
-    match told {
+fn parts(fetched: &Result<Option<CommittedOffset>, ErrorCode>) -> (i64, i32, &str, ErrorCode) {
+    match fetched {
         Ok(Some(it)) => (it.offset, it.leader_epoch, &it.metadata, ErrorCode::NONE),
         Ok(None) => (-1, -1, "", ErrorCode::NONE),
         Err(code) => (-1, -1, "", *code),
@@ -203,9 +204,9 @@ fn parts(told: &Result<Option<CommittedOffset>, ErrorCode>) -> (i64, i32, &str, 
 fn reply_for_one(
     cx: &Cx,
     group: &Group<'_>,
-    told: &Result<Vec<TopicResponse>, ErrorCode>,
+    fetched: &Result<Vec<TopicResponse>, ErrorCode>,
 ) -> Reply {
-    let error = told.as_ref().err().copied();
+    let error = fetched.as_ref().err().copied();
     let failed: Vec<TopicResponse> = match error {
         Some(code) if cx.version < 2 => {
             let topics = group.topics.iter().flatten();
@@ -219,13 +220,13 @@ fn reply_for_one(
         }
         _ => Vec::new(),
     };
-    let topics = told.as_ref().unwrap_or(&failed).iter().map(|topic| OffsetFetchResponseTopic {
+    let topics = fetched.as_ref().unwrap_or(&failed).iter().map(|topic| OffsetFetchResponseTopic {
         name: &topic.name,
         partitions: topic
             .partitions
             .iter()
-            .map(|(index, told)| {
-                let (committed_offset, committed_leader_epoch, note, code) = parts(told);
+            .map(|(index, fetched)| {
+                let (committed_offset, committed_leader_epoch, note, code) = parts(fetched);
                 OffsetFetchResponsePartition {
                     partition_index: *index,
                     committed_offset,
@@ -244,10 +245,14 @@ fn reply_for_one(
     })
 }
 
-fn reply(cx: &Cx, groups: &[Group<'_>], told: &[Result<Vec<TopicResponse>, ErrorCode>]) -> Reply {
-    let groups = groups.iter().zip(told).map(|(group, told)| OffsetFetchResponseGroup {
+fn reply(
+    cx: &Cx,
+    groups: &[Group<'_>],
+    fetched: &[Result<Vec<TopicResponse>, ErrorCode>],
+) -> Reply {
+    let groups = groups.iter().zip(fetched).map(|(group, fetched)| OffsetFetchResponseGroup {
         group_id: group.id,
-        topics: told
+        topics: fetched
             .iter()
             .flatten()
             .map(|topic| OffsetFetchResponseTopics {
@@ -256,7 +261,7 @@ fn reply(cx: &Cx, groups: &[Group<'_>], told: &[Result<Vec<TopicResponse>, Error
                 partitions: topic.partitions.iter().map(partition).collect(),
             })
             .collect(),
-        error_code: told.as_ref().err().copied().unwrap_or(ErrorCode::NONE).into(),
+        error_code: fetched.as_ref().err().copied().unwrap_or(ErrorCode::NONE).into(),
     });
     cx.reply(&OffsetFetchResponse {
         throttle_time_ms: cx.throttle_ms(),
@@ -266,9 +271,9 @@ fn reply(cx: &Cx, groups: &[Group<'_>], told: &[Result<Vec<TopicResponse>, Error
 }
 
 fn partition(
-    (index, told): &(i32, Result<Option<CommittedOffset>, ErrorCode>),
+    (index, fetched): &(i32, Result<Option<CommittedOffset>, ErrorCode>),
 ) -> OffsetFetchResponsePartitions<'_> {
-    let (committed_offset, committed_leader_epoch, note, code) = parts(told);
+    let (committed_offset, committed_leader_epoch, note, code) = parts(fetched);
     OffsetFetchResponsePartitions {
         partition_index: *index,
         committed_offset,
@@ -280,8 +285,8 @@ fn partition(
 
 /// Runs on the core that owns the groups' coordinators.
 impl Serve<ApiCore> for FetchOffsets {
-    async fn serve(core: Rc<ApiCore>, Self(asks): Self) -> OffsetsOfGroups {
-        asks.into_iter().map(|ask| committed_offsets(&core, ask)).collect()
+    async fn serve(core: Rc<ApiCore>, Self(requests): Self) -> OffsetsOfGroups {
+        requests.into_iter().map(|ask| committed_offsets(&core, ask)).collect()
     }
 }
 
@@ -303,19 +308,19 @@ fn committed_offsets(
         match topics {
             None => {
                 let all = shard.offsets(&group);
-                let told =
+                let fetched =
                     all.map(|(topic, id, it)| (topic.to_owned(), id, tell(topic, id, Some(it))));
-                OffsetsOfGroup::All(told.collect())
+                OffsetsOfGroup::All(fetched.collect())
             }
             Some(topics) => {
-                let mut told = Vec::new();
+                let mut fetched = Vec::new();
                 for (topic, id, partitions) in &topics {
-                    told.extend(partitions.iter().map(|partition| {
+                    fetched.extend(partitions.iter().map(|partition| {
                         let offset = shard.offset(&group, topic, *id, *partition);
                         tell(topic, *partition, offset)
                     }));
                 }
-                OffsetsOfGroup::Asked(told)
+                OffsetsOfGroup::Asked(fetched)
             }
         }
     }))

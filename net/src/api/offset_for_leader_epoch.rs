@@ -30,13 +30,13 @@ pub(super) async fn handle(cx: &Cx, request: OffsetForLeaderEpochRequest<'_>) ->
             true => cx.topic_id_for_node(topic.topic),
             false => cx.topic_id(topic.topic, Uuid::ZERO, i16::MAX),
         };
-        for asked in &topic.partitions {
+        for requested in &topic.partitions {
             let slot = found.len();
-            found.push(match id.and_then(|id| cx.home(id, asked.partition)) {
+            found.push(match id.and_then(|id| cx.home(id, requested.partition)) {
                 Err(code) => Err(code),
                 Ok((key, home)) => {
-                    let known = LeaderEpoch(asked.current_leader_epoch);
-                    let asked = LeaderEpoch(asked.leader_epoch);
+                    let known = LeaderEpoch(requested.current_leader_epoch);
+                    let asked = LeaderEpoch(requested.leader_epoch);
                     scatter.add(home.core, slot, FindEpochEnd { key, known, asked });
                     Ok(None)
                 }
@@ -52,7 +52,7 @@ pub(super) async fn handle(cx: &Cx, request: OffsetForLeaderEpochRequest<'_>) ->
         partitions: topic
             .partitions
             .iter()
-            .map(|asked| epoch_end(asked.partition, found.next().expect("one for each")))
+            .map(|requested| epoch_end(requested.partition, found.next().expect("one for each")))
             .collect(),
     });
     let topics = topics.collect();

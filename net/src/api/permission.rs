@@ -7,7 +7,7 @@ use super::authz::{Operation, ResourceKind};
 pub(crate) struct Permission {
     at_brokers: Rule,
     at_controllers: Rule,
-    /// From this version on, this rule replaces both rules above.
+    /// A request version and a rule: from that version on, the rule applies on all listeners instead.
     since: Option<(i16, Rule)>,
     /// The operation and resource type that [`Rule::PerResource`] checks.
     pub(super) per_resource: Option<(Operation, ResourceKind)>,

@@ -2,8 +2,8 @@
 //!
 //! ```text
 //! connection core                                owner core
-//! names → ids → owners, one call per core  ──▶  appends of all partitions, first poll in order
-//! gather, encode, answer                   ◀──  acks=all: when the high watermark has passed
+//! names → ids → owners, one call per core  ──▶  append to all partitions, in request order
+//! gather, encode, respond                  ◀──  acks=all: when the high watermark has passed
 //! ```
 //!
 //! Versions: zstd batches are rejected before v7. From v10 on, a broker that is not the leader
@@ -58,14 +58,14 @@ impl Slot<'_> {
     /// Whether another broker leads the partition.
     fn has_moved(&self) -> bool {
         let code = ErrorCode::NOT_LEADER_OR_FOLLOWER;
-        matches!(&self.outcome, Some(Err(refused)) if refused.failure.code == code)
+        matches!(&self.outcome, Some(Err(rejection)) if rejection.failure.code == code)
     }
 }
 
 pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
     let request: ProduceRequest<'_> = match cx.decode(&frame).await {
         Ok(request) => request,
-        Err(refusal) => return Reply::Close(refusal),
+        Err(rejection) => return Reply::Close(rejection),
     };
     let acks = match request.acks {
         0 => Ok(Acks::None),
@@ -80,8 +80,8 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
         plan.add(&topic, acks.err());
     }
     let Plan { mut slots, scatter, is_transactional, .. } = plan;
-    // As in Kafka, the batches decide whether the transactional id counts. Otherwise a user who
-    // sends no id could append to another user's open transaction.
+    // As in Kafka, a request is transactional if its batches are, whether or not it has a transactional id.
+    // Otherwise a user could omit the id and append to another user's open transaction.
     let txn_id = request.transactional_id.filter(|_| is_transactional);
     if is_transactional && txn_id.is_none_or(|id| txns::permits(cx, id).is_err()) {
         let denied = || Failure::bare(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED).into();
@@ -118,8 +118,8 @@ struct Plan<'a> {
 }
 
 impl<'a> Plan<'a> {
-    fn add(&mut self, topic: &TopicProduceData<'a>, refused: Option<ErrorCode>) {
-        let id = match refused {
+    fn add(&mut self, topic: &TopicProduceData<'a>, rejection: Option<ErrorCode>) {
+        let id = match rejection {
             Some(code) => Err(code),
             None => self.cx.topic_id(topic.name, topic.topic_id, 13),
         };
@@ -164,16 +164,16 @@ impl<'a> Plan<'a> {
 fn build_response(cx: &Cx, request: &ProduceRequest<'_>, slots: &[Slot<'_>]) -> Reply {
     if request.acks == 0 {
         let failed = slots.iter().find_map(|slot| match &slot.outcome {
-            Some(Err(refused)) => Some((slot, refused)),
+            Some(Err(rejection)) => Some((slot, rejection)),
             _ => None,
         });
         return match failed {
             None => Reply::Silent,
-            Some((slot, refused)) => {
-                let Failure { code, message } = &refused.failure;
+            Some((slot, rejection)) => {
+                let Failure { code, message } = &rejection.failure;
                 let message = message.as_deref().unwrap_or(code.message());
-                let told = format!("{}-{}: {code}: {message}", slot.topic, slot.index);
-                Reply::Close(RequestError::Unacknowledged(told))
+                let reason = format!("{}-{}: {code}: {message}", slot.topic, slot.index);
+                Reply::Close(RequestError::Unacknowledged(reason))
             }
         };
     }
@@ -245,11 +245,11 @@ fn partition_response<'a>(slot: &'a Slot<'_>) -> PartitionProduceResponse<'a> {
             error_message: None,
             ..PartitionProduceResponse::default()
         },
-        Err(refused) => PartitionProduceResponse {
+        Err(rejection) => PartitionProduceResponse {
             index,
-            error_code: refused.failure.code.into(),
+            error_code: rejection.failure.code.into(),
             base_offset: -1,
-            record_errors: refused
+            record_errors: rejection
                 .records
                 .iter()
                 .map(|record| BatchIndexAndErrorMessage {
@@ -257,13 +257,13 @@ fn partition_response<'a>(slot: &'a Slot<'_>) -> PartitionProduceResponse<'a> {
                     batch_index_error_message: Some(&record.message),
                 })
                 .collect(),
-            error_message: refused.failure.message.as_deref(),
+            error_message: rejection.failure.message.as_deref(),
             ..PartitionProduceResponse::default()
         },
     }
 }
 
-/// Runs on the owner core: appends every part, and for acks=all waits for the high watermark.
+/// Runs on the owner core: appends to every partition, and for acks=all waits for the high watermark.
 impl Serve<ApiCore> for ProduceCall {
     async fn serve(core: Rc<ApiCore>, call: Self) -> Produced {
         let Self { acks, timeout, parts, txn } = call;

@@ -23,7 +23,7 @@ pub(super) fn check<P>(
     partition.ok_or(ErrorCode::INVALID_REQUEST)
 }
 
-/// This voter's response.
+/// This voter's response to a request from another voter.
 pub(super) struct VoterStatus {
     pub(super) answer: Answer,
     /// The error code, if it rejected the request.
@@ -40,9 +40,9 @@ impl VoterStatus {
         self.answer.known.epoch.0
     }
 
-    /// The leader's id, host and port, if the response version has fields for them (`is_told`).
-    pub(super) fn endpoint(&self, is_told: bool) -> Option<(i32, &str, u16)> {
-        let (host, port) = self.leader.endpoint.as_ref().filter(|_| is_told)?;
+    /// The leader's id, host and port, if the response version has fields for them (`has_fields`).
+    pub(super) fn endpoint(&self, has_fields: bool) -> Option<(i32, &str, u16)> {
+        let (host, port) = self.leader.endpoint.as_ref().filter(|_| has_fields)?;
         Some((self.leader.known.leader?.0, host, *port))
     }
 }

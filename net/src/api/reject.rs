@@ -13,8 +13,8 @@ use super::Cx;
 use crate::conn::read::Frame;
 use crate::conn::reply::{Reply, RequestError};
 
-/// Builds the responses that have one error code for the whole request. Braces list the other
-/// fields to set.
+/// Builds the responses that have one error code for the whole request. In an invocation, the
+/// braces after a response type list further fields to set.
 macro_rules! whole {
     ($cx:ident, $code:ident; $($key:ident: $module:ident::$response:ident $({ $($field:ident),* })?,)*) => {
         match $cx.row.key {
@@ -110,8 +110,8 @@ impl Rejection<'_> {
     fn fetch(self, request: &msg::fetch::FetchRequest<'_>) -> Reply {
         use msg::fetch::{FetchPartition, FetchResponse, FetchableTopicResponse, PartitionData};
         let Self { cx, error_code, throttle_time_ms, .. } = self;
-        let partition = |asked: FetchPartition| PartitionData {
-            partition_index: asked.partition,
+        let partition = |requested: FetchPartition| PartitionData {
+            partition_index: requested.partition,
             error_code,
             high_watermark: -1,
             ..PartitionData::default()

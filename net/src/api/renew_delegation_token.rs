@@ -12,10 +12,10 @@ use crate::conn::reply::Reply;
 pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
     let request: RenewDelegationTokenRequest<'_> = match cx.decode(&frame).await {
         Ok(request) => request,
-        Err(refusal) => return Reply::Close(refusal),
+        Err(error) => return Reply::Close(error),
     };
-    let asked = Some(request.renew_period_ms).filter(|period| *period >= 0);
-    let hold_ms = asked.unwrap_or(cx.core.node.config.delegation_token_expiry_time_ms);
+    let requested = Some(request.renew_period_ms).filter(|period| *period >= 0);
+    let hold_ms = requested.unwrap_or(cx.core.node.config.delegation_token_expiry_time_ms);
     let changed = tokens::change(cx, &frame, request.hmac, Some(hold_ms)).await;
     match changed {
         Changed::Elsewhere(reply) => *reply,

@@ -26,9 +26,9 @@ use crate::conn::{Conn, ConnCore, Order};
 pub(crate) struct ApiRequest {
     cx: Cx,
     frame: Frame,
-    /// The pending wait for the frame's share of the core's memory.
+    /// Set while the request waits until its bytes fit into the core's memory budget.
     turn: Option<BudgetWait>,
-    /// Whether the frame is a large one, which already has a ticket for its full size.
+    /// Whether the request is above 64 KiB. Memory for its full size was then reserved while it was read.
     large: bool,
 }
 
@@ -127,8 +127,8 @@ impl Request for ApiRequest {
     }
 
     async fn serve(self) -> Reply {
-        if let Err(refusal) = self.cx.admitted() {
-            return Reply::Close(refusal);
+        if let Err(error) = self.cx.admitted() {
+            return Reply::Close(error);
         }
         let (core, row, started) = (Rc::clone(&self.cx.core), self.cx.row, self.cx.started);
         let mut meter = core.quotas.is_on().then(|| Meter::new(&self.cx, &self.frame));

@@ -50,7 +50,7 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
     }
     match cx.decode::<SaslAuthenticateRequest<'_>>(&frame).await {
         Ok(request) => authenticate(cx, request.auth_bytes).await,
-        Err(refusal) => Reply::Close(refusal),
+        Err(error) => Reply::Close(error),
     }
 }
 
@@ -143,9 +143,9 @@ async fn reject(cx: &Cx, failed: Failed) -> Reply {
     let delay = cx.core.config().connection_failed_authentication_delay_ms;
     cx.core.rt.sleep(millis(delay)).await;
     let mechanism = failed.mechanism.name();
-    let refusal = RequestError::LoginFailed { user: failed.user, mechanism, why: failed.why };
+    let error = RequestError::LoginFailed { user: failed.user, mechanism, why: failed.why };
     if cx.is_bare() {
-        return Reply::Close(refusal);
+        return Reply::Close(error);
     }
     // Kafka's messages, which do not reveal whether the user exists.
     let text = match failed.mechanism {
@@ -160,7 +160,7 @@ async fn reject(cx: &Cx, failed: Failed) -> Reply {
         error_message: Some(&text),
         ..SaslAuthenticateResponse::default()
     });
-    reply.and_close(refusal)
+    reply.and_close(error)
 }
 
 impl Failed {

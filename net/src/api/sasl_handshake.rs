@@ -32,11 +32,11 @@ pub(super) async fn handle(cx: &Cx, request: SaslHandshakeRequest<'_>) -> Reply 
     if mechanism.is_some() {
         return build_response(cx, ErrorCode::NONE, &names);
     }
-    let refusal = RequestError::UnknownMechanism {
-        asked: request.mechanism.chars().take(MECHANISM_LEN_MAX).collect(),
+    let error = RequestError::UnknownMechanism {
+        requested: request.mechanism.chars().take(MECHANISM_LEN_MAX).collect(),
         offered: names.join(", "),
     };
-    build_response(cx, ErrorCode::UNSUPPORTED_SASL_MECHANISM, &names).and_close(refusal)
+    build_response(cx, ErrorCode::UNSUPPORTED_SASL_MECHANISM, &names).and_close(error)
 }
 
 /// The mechanism of this name, if the listener offers it.

@@ -9,7 +9,8 @@ use crate::calls::Parts;
 use crate::core::Serve;
 use crate::mesh::CallError;
 
-/// The parts of one request, grouped by core. A slot is the caller's index for a part.
+/// The parts of one request (partitions, groups or transactional ids), grouped by owner core. Each
+/// has a slot: the index under which the caller gets its result.
 #[derive(Debug)]
 pub(crate) struct Scatter<P> {
     cores: Parts<PerCore<P>>,

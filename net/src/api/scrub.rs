@@ -1,4 +1,5 @@
-//! Odradek's own fields of AlterReplicaLogDirs, which start scrubs, and of DescribeLogDirs, which report on them.
+//! Odradek's extra fields in AlterReplicaLogDirs, which start scrubs (checks of stored records for
+//! damage), and in DescribeLogDirs, which report the results.
 
 use std::rc::Rc;
 
@@ -16,7 +17,8 @@ use crate::core::Serve;
 use crate::core::partitions::Owned;
 use crate::error_codes::Coded;
 
-/// Queues the scrubs and discards of a request. Returns the outcome for each partition.
+/// Queues the request's scrubs, and its orders to discard damaged records. Returns the outcome for
+/// each partition.
 pub(super) async fn start<'a>(
     cx: &Cx,
     request: &AlterReplicaLogDirsRequest<'a>,
@@ -69,7 +71,7 @@ impl Serve<ApiCore> for ScrubPartitions {
     }
 }
 
-/// The reports of this core's replicas for which `is_wanted` holds.
+/// The scrub reports of this core's replicas for which `is_wanted` is true.
 pub(super) fn reports(
     core: &ApiCore,
     is_wanted: impl Fn(&PartitionKey) -> bool,

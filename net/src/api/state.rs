@@ -1,4 +1,5 @@
-//! The top floor of a core: the state of the handlers, and every floor that they use.
+//! The top layer of a core's state: what the request handlers keep, and every layer below that they
+//! use. The code calls such a layer a "floor".
 
 use std::cell::RefCell;
 use std::ops::Deref;
@@ -13,7 +14,7 @@ use crate::core::{Core, Floor};
 use crate::peer::PeerCore;
 use crate::quorum::QuorumCore;
 
-/// A core with all its floors.
+/// The state of one core with all its layers: connections, peers, quorum, controller, broker, coordinators.
 pub(crate) struct ApiCore {
     base: Rc<Core>,
     pub(crate) conns: Rc<ConnCore>,
@@ -27,7 +28,7 @@ pub(crate) struct ApiCore {
 }
 
 impl ApiCore {
-    /// Builds every floor on top of `base`.
+    /// Builds every layer of the core's state on top of `base`.
     pub(crate) fn new(base: Rc<Core>) -> Rc<Self> {
         let conns = ConnCore::new(&base);
         let peers = PeerCore::new(&base);
@@ -51,7 +52,8 @@ impl Deref for ApiCore {
 
 impl Floor for ApiCore {}
 
-/// A floor that serves calls. The type of a call selects its floor at compile time.
+/// A layer of a core's state that serves calls from other cores. The type of a call selects the
+/// layer at compile time.
 pub(crate) trait ServingFloor: Floor {
     fn of(core: &Rc<ApiCore>) -> &Rc<Self>;
 }

@@ -1,6 +1,6 @@
 //! SyncGroup (14), v0–5: returns a member's assignment, once the group leader has sent it.
 //!
-//! Runs on the core that owns the group's partition of `__consumer_offsets`: one hop. Waits as
+//! Runs on the core that owns the group's partition of `__consumer_offsets`, in one call. Waits as
 //! JoinGroup does.
 
 use std::rc::Rc;
@@ -21,7 +21,7 @@ use crate::error_codes::Coded;
 pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
     let request = match cx.decode::<SyncGroupRequest<'_>>(&frame).await {
         Ok(request) => read(&request),
-        Err(refusal) => return Reply::Close(refusal),
+        Err(error) => return Reply::Close(error),
     };
     drop(frame);
     drop(cx.claimed.take());

@@ -13,8 +13,8 @@ use super::permission::Rule;
 use crate::conn::read::Frame;
 use crate::core::quotas::{Limit, Limits, Quota, Turn};
 
-/// Measures the usage of one request, on a node with quotas. It reads the coarse clock, because the
-/// exact one would be most of its cost and quotas are averages over seconds.
+/// Measures the quota usage of one request, on a node with quotas. It uses the coarse clock: reading the
+/// exact one would cost more than the rest of the measurement, and quotas are averages over seconds.
 pub(crate) struct Meter {
     cx: Cx,
     turn: Turn,
@@ -95,8 +95,8 @@ impl Cx {
         let burst =
             secs(config.controller_quota_window_num, config.controller_quota_window_size_seconds);
         let late = limit.account.owed(now).saturating_sub(burst);
-        let is_refused = !late.is_zero() && self.version >= strict_from;
-        let late = match is_refused {
+        let is_rejected = !late.is_zero() && self.version >= strict_from;
+        let late = match is_rejected {
             true => late,
             false => {
                 let owed = limit.account.charge(now, limit.cost(partitions as f64));
@@ -106,7 +106,7 @@ impl Cx {
         let mut turn = self.core.quotas.turn.get();
         turn.owed = turn.owed.max(late);
         self.core.quotas.turn.set(turn);
-        match is_refused {
+        match is_rejected {
             true => Err(ErrorCode::THROTTLING_QUOTA_EXCEEDED),
             false => Ok(()),
         }
@@ -116,13 +116,13 @@ impl Cx {
     #[cold]
     fn charge(&self, response_bytes: usize) -> i32 {
         let mut turn = self.core.quotas.turn.get();
-        let told = turn.told.unwrap_or_else(|| self.throttle_time(turn, response_bytes));
-        let millis = i32::try_from(told.as_millis()).unwrap_or(i32::MAX);
+        let throttle = turn.told.unwrap_or_else(|| self.throttle_time(turn, response_bytes));
+        let millis = i32::try_from(throttle.as_millis()).unwrap_or(i32::MAX);
         if turn.told.is_none() && millis > 0 {
-            self.conn.mute(self.core.rt.now() + told);
+            self.conn.mute(self.core.rt.now() + throttle);
             self.core.metrics.requests_throttled.inc();
         }
-        turn.told = Some(told);
+        turn.told = Some(throttle);
         self.core.quotas.turn.set(turn);
         millis
     }
@@ -188,7 +188,7 @@ impl Cx {
         Rc::clone(known.insert(Rc::new(found)))
     }
 
-    /// How long a client that has been idle may exceed its quota.
+    /// The burst allowance: an idle client can save up this much time's worth of its quota.
     fn burst(&self) -> Duration {
         let config = &self.core.node.config;
         secs(config.quota_window_num - 1, config.quota_window_size_seconds)
@@ -199,6 +199,6 @@ fn secs(windows: u32, each: u32) -> Duration {
     Duration::from_secs(u64::from(windows) * u64::from(each))
 }
 
-/// Upper limit on a throttle time, as clients close a connection that is silent for longer. The
-/// rest of the debt carries over.
+/// Upper limit on a throttle time, because clients close a connection that is silent for longer.
+/// Usage that is still over the quota afterwards throttles the next requests.
 const WAIT_MAX: Duration = Duration::from_secs(20);

@@ -1,8 +1,8 @@
 //! TxnOffsetCommit (28), v0–6: commits a group's offsets in a transaction. They take effect only
 //! when the transaction commits.
 //!
-//! Runs on the core that owns the group's partition of `__consumer_offsets`: one hop. A
-//! transaction's first offsets need another hop, to its coordinator. v6 identifies topics by id.
+//! Runs on the core that owns the group's partition of `__consumer_offsets`, in one call. A
+//! transaction's first offsets need a second call, to its coordinator. v6 identifies topics by id.
 
 use std::pin::pin;
 use std::rc::Rc;
@@ -107,8 +107,8 @@ async fn commit(
         }),
         producer: Producer { id: request.producer_id, epoch: request.producer_epoch },
     };
-    let told = cx.call(core, call).await.unwrap_or(Err(ErrorCode::COORDINATOR_NOT_AVAILABLE));
-    told.map_err(|code| match code {
+    let outcome = cx.call(core, call).await.unwrap_or(Err(ErrorCode::COORDINATOR_NOT_AVAILABLE));
+    outcome.map_err(|code| match code {
         ErrorCode::GROUP_ID_NOT_FOUND | ErrorCode::STALE_MEMBER_EPOCH if cx.version < BY_ID => {
             ErrorCode::ILLEGAL_GENERATION
         }
@@ -128,20 +128,20 @@ impl Serve<ApiCore> for CommitTxnOffsets {
         );
         if check.is_some() {
             let partition = vec![(CONSUMER_OFFSETS.to_owned(), shard)];
-            let told = txns::confirm(&core, &txn, producer, partition).await?;
-            told.into_iter().collect::<Result<(), _>>()?;
+            let outcome = txns::confirm(&core, &txn, producer, partition).await?;
+            outcome.into_iter().collect::<Result<(), _>>()?;
         }
         let within = TxnCommit { producer, check: check.as_ref().map(|check| check.id().0) };
         let committed =
             host.ask(|shard, now, ticket| shard.commit_in_txn(now, ticket, &request, within));
         let late = core.deadlines.at(core.rt.now() + host.commit_timeout());
-        let told = match select(pin!(committed), late).await {
-            Either::Left((told, _)) => told?,
+        let outcome = match select(pin!(committed), late).await {
+            Either::Left((outcome, _)) => outcome?,
             // Timed out, but the commit may still become durable.
             Either::Right(_) => return Err(ErrorCode::COORDINATOR_NOT_AVAILABLE),
         };
         drop::<Option<TxnCheck>>(check);
-        groups::parts(told)
+        groups::parts(outcome)
     }
 }
 

@@ -64,15 +64,15 @@ pub(super) async fn ask(
     let host = core.coordinator.transactions.host(shard)?;
     let late = core.deadlines.at(core.rt.now() + host.commit_timeout());
     match select(pin!(host.ask(call)), late).await {
-        Either::Left((told, _)) => told?.map_err(|error| error.code()),
+        Either::Left((outcome, _)) => outcome?.map_err(|error| error.code()),
         // Timed out, but the change may still become durable.
         Either::Right(_) => Err(ErrorCode::COORDINATOR_NOT_AVAILABLE),
     }
 }
 
-/// For a partition leader: asks the coordinator to verify that the producer's transaction is open
-/// and includes these partitions or, with protocol 2, to add them. Returns each partition's error
-/// code for the producer.
+/// Called by a partition leader: has the coordinator verify that the producer's transaction is open
+/// and includes these partitions or, with transaction version 2, add them. Returns each partition's
+/// error code for the producer.
 pub(super) async fn confirm(
     core: &Rc<ApiCore>,
     txn: &ProducingTxn,
@@ -81,7 +81,7 @@ pub(super) async fn confirm(
 ) -> AddedToTxn {
     let (id, protocol) = (txn.id.clone(), txn.protocol);
     let verify_only = protocol == Protocol::V1;
-    let told = match remote_coordinator(core, TRANSACTION_STATE, &id) {
+    let outcome = match remote_coordinator(core, TRANSACTION_STATE, &id) {
         Some(broker) => {
             add_partitions_remotely(
                 &core.coordinator,
@@ -104,6 +104,6 @@ pub(super) async fn confirm(
         ErrorCode::TRANSACTION_ABORTABLE if !txn.knows_abortable => ErrorCode::INVALID_TXN_STATE,
         code => fenced(code, false),
     };
-    let told = told.map_err(producer_error_code)?;
-    Ok(told.into_iter().map(|told| told.map_err(producer_error_code)).collect())
+    let outcome = outcome.map_err(producer_error_code)?;
+    Ok(outcome.into_iter().map(|outcome| outcome.map_err(producer_error_code)).collect())
 }

@@ -13,7 +13,7 @@ use crate::conn::reply::Reply;
 pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
     let request: UnregisterControllerRequest = match cx.decode(&frame).await {
         Ok(request) => request,
-        Err(refusal) => return Reply::Close(refusal),
+        Err(error) => return Reply::Close(error),
     };
     let outcome = cx.decide(UnregisterController(BrokerId(request.controller_id))).await;
     let failure = outcome.err();

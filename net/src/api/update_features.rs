@@ -17,13 +17,16 @@ use crate::conn::reply::Reply;
 use crate::error_codes::Failure;
 
 pub(super) async fn handle(cx: &Cx, request: UpdateFeaturesRequest<'_>) -> Reply {
-    let update = |asked: FeatureUpdateKey<'_>| {
-        let direction = match (cx.version, asked.allow_downgrade) {
+    let update = |requested: FeatureUpdateKey<'_>| {
+        let direction = match (cx.version, requested.allow_downgrade) {
             (0, true) => Direction::SafeDowngrade,
             (0, false) => Direction::Upgrade,
-            _ => Direction::from_code(asked.upgrade_type),
+            _ => Direction::from_code(requested.upgrade_type),
         };
-        (asked.feature.to_owned(), FeatureUpdate { level: asked.max_version_level, direction })
+        (
+            requested.feature.to_owned(),
+            FeatureUpdate { level: requested.max_version_level, direction },
+        )
     };
     let change = UpdateFeatures {
         updates: request.feature_updates.iter().map(update).collect(),
@@ -32,8 +35,8 @@ pub(super) async fn handle(cx: &Cx, request: UpdateFeaturesRequest<'_>) -> Reply
     let failure = set_levels(cx, change).await.err();
     // As in Kafka, the per-feature results of v0–1 are returned only on success.
     let each = request.feature_updates.iter().filter(|_| failure.is_none() && cx.version < 2);
-    let each = each.map(|asked| UpdatableFeatureResult {
-        feature: asked.feature,
+    let each = each.map(|requested| UpdatableFeatureResult {
+        feature: requested.feature,
         error_code: ErrorCode::NONE.into(),
         error_message: None,
     });
@@ -52,16 +55,16 @@ async fn set_levels(cx: &Cx, change: UpdateFeatures) -> Result<(), Failure> {
         // cannot be undone, so validate all other updates first.
         decide(cx, UpdateFeatures { validate_only: true, ..change.clone() }).await?;
         let upgraded = change_voters(cx, None, VoterChange::Upgrade, Some(TIMEOUT)).await;
-        upgraded.map_err(told)?;
+        upgraded.map_err(with_failure_prefix)?;
     }
     decide(cx, change).await
 }
 
 async fn decide(cx: &Cx, change: UpdateFeatures) -> Result<(), Failure> {
-    cx.change(change).await?.map_err(|refusal| told(refusal.into()))
+    cx.change(change).await?.map_err(|error| with_failure_prefix(error.into()))
 }
 
-fn told(mut failure: Failure) -> Failure {
+fn with_failure_prefix(mut failure: Failure) -> Failure {
     failure.message = failure.message.map(|text| format!("{FAILED}{text}").into());
     failure
 }

@@ -19,8 +19,8 @@ use crate::controller::voters::endpoint;
 pub(super) async fn handle(cx: &Cx, request: UpdateRaftVoterRequest<'_>) -> Reply {
     let known = known_leader(cx).await;
     let now = known.as_ref().map_or(LeaderEpoch(-1), |leader| leader.known.epoch);
-    let asked = LeaderEpoch(request.current_leader_epoch);
-    let code = match asked.cmp(&now) {
+    let requested = LeaderEpoch(request.current_leader_epoch);
+    let code = match requested.cmp(&now) {
         std::cmp::Ordering::Less => ErrorCode::FENCED_LEADER_EPOCH,
         std::cmp::Ordering::Greater => ErrorCode::UNKNOWN_LEADER_EPOCH,
         std::cmp::Ordering::Equal => update(cx, &request).await,

@@ -1,9 +1,9 @@
-//! Vote (52), v0–2: a candidate asks this controller for its vote or pre-vote.
+//! Vote (52), v0–2: a candidate requests this controller's vote or pre-vote.
 //!
 //! A vote is written to disk before the response is sent.
 
 use engine::ids::{BrokerId, LeaderEpoch, Offset};
-use replication::quorum::{ReplicaKey, Request, VoteRequest as Asked};
+use replication::quorum::{ReplicaKey, Request, VoteRequest as QuorumVoteRequest};
 use wire::error_code::ErrorCode;
 use wire::msg::vote::{NodeEndpoint, PartitionResult, TopicResult, VoteRequest, VoteResponse};
 
@@ -18,40 +18,42 @@ pub(super) async fn handle(cx: &Cx, request: VoteRequest<'_>) -> Reply {
     let reject = |code: ErrorCode| {
         cx.reply(&VoteResponse { error_code: code.into(), ..VoteResponse::default() })
     };
-    let asked = match check(cx, request.cluster_id, partition) {
-        Ok(asked) => asked,
+    let requested = match check(cx, request.cluster_id, partition) {
+        Ok(requested) => requested,
         Err(code) => return reject(code),
     };
-    let candidate =
-        ReplicaKey { id: BrokerId(asked.replica_id), directory: asked.replica_directory_id };
+    let candidate = ReplicaKey {
+        id: BrokerId(requested.replica_id),
+        directory: requested.replica_directory_id,
+    };
     let receiver = (request.voter_id >= 0).then_some(ReplicaKey {
         id: BrokerId(request.voter_id),
-        directory: asked.voter_directory_id,
+        directory: requested.voter_directory_id,
     });
-    let vote = Request::Vote(Asked {
+    let vote = Request::Vote(QuorumVoteRequest {
         candidate,
-        epoch: LeaderEpoch(asked.replica_epoch),
-        last_epoch: LeaderEpoch(asked.last_offset_epoch),
-        log_end: Offset(asked.last_offset),
-        pre_vote: asked.pre_vote,
+        epoch: LeaderEpoch(requested.replica_epoch),
+        last_epoch: LeaderEpoch(requested.last_offset_epoch),
+        log_end: Offset(requested.last_offset),
+        pre_vote: requested.pre_vote,
         receiver,
     });
-    let said = match ask(cx, vote).await {
-        Ok(said) => said,
+    let status = match ask(cx, vote).await {
+        Ok(status) => status,
         Err(code) => return reject(code),
     };
     let result = PartitionResult {
         partition_index: 0,
-        error_code: said.code.into(),
-        leader_id: said.leader_id(),
-        leader_epoch: said.epoch(),
-        vote_granted: said.answer.vote.is_some_and(|vote| vote.granted),
+        error_code: status.code.into(),
+        leader_id: status.leader_id(),
+        leader_epoch: status.epoch(),
+        vote_granted: status.answer.vote.is_some_and(|vote| vote.granted),
     };
     let topic = TopicResult { topic_name: METADATA_TOPIC, partitions: vec![result].into() };
     cx.reply(&VoteResponse {
         error_code: ErrorCode::NONE.into(),
         topics: vec![topic].into(),
-        node_endpoints: said
+        node_endpoints: status
             .endpoint(cx.version >= ENDPOINTS)
             .map(|(node_id, host, port)| NodeEndpoint { node_id, host, port })
             .into_iter()

@@ -1,20 +1,20 @@
-//! Memory budgets of one core for requests and responses. Tickets are granted first come, first
-//! served.
+//! Memory budgets of one core for requests and responses. Reservations ("tickets") are granted
+//! first come, first served.
 //!
 //! A [`Budget`] is a number of bytes. A task requests a [`Ticket`] for the full size it needs, and
 //! waits in a queue. Dropping a ticket, even one that still waits, returns its bytes. The queue is
 //! strictly ordered, so small frames cannot starve a large one.
 //!
-//! A core has one budget per kind of memory, so that a task stuck with one kind blocks nobody from
-//! another:
+//! A core has one budget per kind of memory, so that a task stuck holding one kind does not block
+//! tasks that need another:
 //!
 //! ```text
 //! filling    buffers that small frames arrive in          ┐
 //! probing    the first 64 KiB of larger ones              ├ super::read::Memory
 //! large      frames above 64 KiB, until they are served   │
 //! serving    small frames while they are served           ┘
-//! working    what requests become in memory, and answers until they are sent (small, large)
-//! pinned     caches that records of unsent answers keep (small, large)
+//! working    decoded requests, and responses until they are sent (small, large)
+//! pinned     cache memory held by the records of unsent responses (small, large)
 //! ```
 //!
 //! A task that holds one kind of memory and waits for another must acquire them in this order, top
@@ -39,7 +39,7 @@ pub(crate) struct Budget {
     line: RefCell<VecDeque<Waiting>>,
 }
 
-/// Bytes taken from a budget; returned on drop.
+/// A reservation of bytes from a budget. Dropping it returns the bytes.
 #[derive(Debug)]
 pub(crate) struct Ticket {
     budget: Rc<Budget>,
@@ -48,11 +48,11 @@ pub(crate) struct Ticket {
 
 /// The budget for cache memory that unsent responses pin on one core.
 ///
-/// While memory is plentiful, a response may take up to a quarter of the free part, within its
-/// connection's limit, so many readers share and none takes the rest. When memory is short,
-/// responses queue and get one batch each. Small responses have a reserve, so a consumer of a quiet
-/// topic never waits behind consumers of busy ones. A client that does not read its response while
-/// others wait for the memory is disconnected ([`super::watch`]).
+/// While memory is plentiful, a response may reserve up to a quarter of the free part, within its
+/// connection's limit, so that no consumer uses it all. When memory is short, responses queue and
+/// get one batch each. Small responses have their own reserve, so a consumer of a quiet topic never
+/// waits behind consumers of busy ones. A client that does not read its response while others wait
+/// for the memory is disconnected ([`super::watch`]).
 #[derive(Debug)]
 pub(crate) struct Pinned {
     large: Rc<Budget>,
@@ -87,13 +87,13 @@ struct Waiting {
 #[derive(Debug)]
 enum State {
     Waiting(Waker),
-    /// The bytes are counted as used already.
+    /// The reservation is granted and counts as used, although the waiting task has not collected it yet.
     Granted,
 }
 
 impl Budget {
-    /// A budget of `total` bytes. A larger ticket is granted once all others are returned, so a
-    /// frame above the budget is served alone rather than rejected.
+    /// A budget of `total` bytes. A reservation larger than `total` is granted once all others are
+    /// released, so an oversized request is served alone rather than rejected.
     pub(crate) fn new(total: usize) -> Rc<Self> {
         assert!(total > 0, "a budget must not be empty");
         Rc::new(Self {
@@ -104,12 +104,12 @@ impl Budget {
         })
     }
 
-    /// Queues for `bytes`.
+    /// Joins the queue to reserve `bytes`.
     pub(crate) fn acquire(self: &Rc<Self>, bytes: usize) -> BudgetWait {
         BudgetWait { budget: Rc::clone(self), bytes, turn: None }
     }
 
-    /// A ticket without waiting; `None` if the bytes are not free or others are queued.
+    /// Reserves `bytes` without waiting; `None` if they are not free or other tasks are queued.
     pub(crate) fn try_acquire(self: &Rc<Self>, bytes: usize) -> Option<Ticket> {
         (self.line.borrow().is_empty() && self.fits(bytes)).then(|| {
             self.take(bytes);
@@ -140,7 +140,7 @@ impl Budget {
         self.grant();
     }
 
-    /// Grants tickets from the head of the queue while bytes are free.
+    /// Grants the waiting reservations, in order, for as long as enough bytes are free.
     fn grant(&self) {
         let mut woken = SmallVec::<[Waker; 4]>::new();
         for waiting in self.line.borrow_mut().iter_mut() {
@@ -157,7 +157,7 @@ impl Budget {
 }
 
 impl Pinned {
-    /// `total` bytes, of which one connection may have `by_connection`.
+    /// A budget of `total` bytes, of which one connection may reserve `by_connection`.
     pub(crate) fn new(total: usize, by_connection: usize) -> Self {
         let small = (total / PINNED_RESERVE).max(1);
         Self {
@@ -172,8 +172,8 @@ impl Pinned {
         self.by_connection
     }
 
-    /// A ticket for a response of up to `bytes_max`. It is smaller when memory runs low, and `None`
-    /// when memory is exhausted.
+    /// Reserves memory for a response of up to `bytes_max`, without waiting. Reserves less when
+    /// memory runs low, and returns `None` when it is exhausted.
     pub(crate) fn try_acquire(&self, bytes_max: usize) -> Option<Ticket> {
         let free = self.large.total.saturating_sub(self.large.used());
         let share = (free / PINNED_SHARE).max(PRESSED_BYTES);
@@ -225,8 +225,8 @@ impl Ticket {
         self.bytes
     }
 
-    /// Changes the ticket to `bytes`. Growing does not wait: the memory is already in use, and
-    /// later tickets wait for it.
+    /// Changes the reservation to `bytes`. Growing never waits, because the memory is already in
+    /// use; later reservations wait longer instead.
     pub(crate) fn resize(&mut self, bytes: usize) {
         self.budget.take(bytes);
         self.budget.give_back(std::mem::replace(&mut self.bytes, bytes));
@@ -287,24 +287,25 @@ impl Drop for BudgetWait {
     }
 }
 
-/// Turns are handed out in rising order and appended, so the line is sorted by them.
+/// The queue position of the waiter numbered `turn`. Waiters are appended with rising numbers, so
+/// the queue is sorted.
 fn index_of(line: &VecDeque<Waiting>, turn: u64) -> usize {
     line.binary_search_by_key(&turn, |waiting| waiting.turn)
         .expect("in line until taken or dropped")
 }
 
-/// What a response may take while memory is short, unless its first batch is larger: the default of
-/// `message.max.bytes`.
+/// The size limit of a response while memory is short, unless its first batch is larger. Equals the
+/// default of `message.max.bytes`.
 pub(crate) const PRESSED_BYTES: usize = 1 << 20;
-/// Responses up to this size use the reserve. A consumer of a quiet topic gets such responses.
+/// Responses up to this size, typical for a quiet topic, use the memory set aside for small responses.
 const SMALL_RESPONSE: usize = 64 << 10;
-/// Requests that need up to this much use the reserve: about a hundred partitions.
+/// Requests that need up to this much (about 100 partitions) use the memory set aside for small requests.
 const SMALL_WORK: usize = 64 << 10;
 /// The reserve for small requests is the total divided by this.
 const WORKING_RESERVE: usize = 2;
 /// The reserve for small responses is the total divided by this.
 const PINNED_RESERVE: usize = 8;
-/// One response may take the free memory divided by this.
+/// One response may reserve at most the free memory divided by this.
 const PINNED_SHARE: usize = 4;
 
 #[cfg(test)]

@@ -21,7 +21,7 @@ pub(crate) enum CloseReason {
     /// The peer stopped sending in the middle of a request.
     #[error("stopped sending in the middle of a request")]
     StalledFrame,
-    /// No buffer became free for its request.
+    /// The connection timed out waiting for a buffer to receive its request in.
     #[error("timed out waiting for a buffer for its request: too many connections send at once")]
     NoMemory,
     /// The peer did not read its response.
@@ -48,7 +48,7 @@ pub(crate) enum CloseReason {
     /// A handler panicked.
     #[error("a handler panicked: {0}")]
     Panicked(String),
-    /// This core cannot use the socket.
+    /// The socket could not be registered with the core that was to serve it.
     #[error("the socket could not be taken over: {0}")]
     Adoption(io::Error),
     /// The node is shutting down.
@@ -59,11 +59,11 @@ pub(crate) enum CloseReason {
 /// How severely a close is logged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Severity {
-    /// Part of normal life.
+    /// An ordinary close, logged at debug level.
     Quiet,
     /// Worth a warning, subject to a rate limit.
     Notable,
-    /// A defect of this program.
+    /// A bug in the broker, logged as an error.
     Defect,
 }
 

@@ -1,9 +1,9 @@
 //! The task of one connection: receives requests, starts them, and sends their responses.
 //!
 //! Three things progress independently and are polled together: the receive (which owns the reader
-//! while it waits), the next request that has arrived but may not start yet, and the lane of
-//! running requests. Whichever is ready first decides the next step. A peer that closes its sending
-//! side still gets its responses.
+//! while it waits), the next request that has arrived but may not start yet, and the queue of
+//! running requests (`Lane`). Whichever is ready first decides the next step. A peer that closes its
+//! sending side still gets its responses.
 
 use std::future::{Future, poll_fn};
 use std::pin::{Pin, pin};
@@ -23,15 +23,15 @@ use super::socket::Socket;
 use super::watch::Watch;
 use super::{Conn, ConnCore, Handover, write};
 
-/// How a connection left its task.
+/// Why a connection's task ended.
 pub(super) enum Ending {
-    /// It is closed.
+    /// The connection is closed.
     Closed(CloseReason),
-    /// It moves to another core.
+    /// The connection moves to another core.
     Moved(CoreId, Box<Handover>),
 }
 
-/// Serves the connection to its end.
+/// Serves the connection until it closes or moves to another core.
 pub(super) async fn run<S: Service>(
     service: &Rc<S>,
     conn: &Rc<Conn>,
@@ -91,7 +91,7 @@ struct Flow<'a, S: Service, F> {
     /// A request that has arrived but may not start yet.
     next: Option<S::Request>,
     lane: Lane<F>,
-    /// Nothing more will be received, for this reason.
+    /// Set, with the reason, once nothing more will be received.
     ended: Option<CloseReason>,
     /// The bytes after the last request are invalid, so nothing more is parsed.
     deaf: bool,
@@ -103,13 +103,13 @@ struct Flow<'a, S: Service, F> {
 
 /// What the task does next.
 enum Event {
-    /// A response is ready at the head of the lane. `can_pass` lets other connections go first; it
-    /// is set if the response is small (it holds memory) and its request has not waited for
-    /// anything.
-    Answer { can_pass: bool },
+    /// The oldest request's response is ready. `can_pass` allows serving other connections before
+    /// sending it. It is set if the request completed without waiting and the response is small, so
+    /// that the delay holds little memory.
+    Respond { can_pass: bool },
     /// Nothing is left to do.
     End(CloseReason),
-    /// The connection is better served elsewhere, and nothing is in flight.
+    /// The connection should move to this core, and no request is in flight.
     Move(CoreId),
     /// More data arrived after requests were started; yield to other tasks first.
     Turn,
@@ -129,14 +129,14 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
         loop {
             let event = poll_fn(|cx| self.poll(cx, filling.as_mut(), &start, &fill)).await;
             match event {
-                Event::Answer { can_pass } => {
+                Event::Respond { can_pass } => {
                     if can_pass {
-                        // Serve other connections first, so that the responses go out back to back.
-                        // A client with many connections on one thread is then woken once, and
-                        // waking it costs more than serving a small request.
+                        // Serve other connections first, so that their responses and this one go out back to
+                        // back. A client with many connections on one thread then wakes up once for all of
+                        // them. Waking a client costs more than serving a small request.
                         self.core.rt.pass().await;
                     }
-                    self.answer().await?;
+                    self.send_responses().await?;
                 }
                 Event::End(reason) => return Err(reason),
                 Event::Move(to) => return Ok(to),
@@ -168,12 +168,12 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
         let mut has_begun = false;
         loop {
             has_begun |= self.start(cx, start);
-            let answer = self.lane.poll(cx).is_ready();
+            let has_response = self.lane.poll(cx).is_ready();
             watch.set_in_flight(self.lane.len());
-            if answer {
+            if has_response {
                 let is_small =
                     matches!(self.lane.head(), Some(Reply::Send(it)) if it.len() <= SMALL_BYTES);
-                return Poll::Ready(Event::Answer { can_pass: was_idle && is_small });
+                return Poll::Ready(Event::Respond { can_pass: was_idle && is_small });
             }
             let was_receiving = filling.is_some();
             match self.receive(cx, filling.as_mut(), fill) {
@@ -195,8 +195,8 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
             self.conn.watch.calm();
             self.lane.push(next.order(), start(next));
         }
-        // End a long poll early if a request behind it holds memory, or the peer could hold it
-        // indefinitely.
+        // End a running long poll early if the next request must not wait for it. Otherwise a
+        // client could use the long poll to hold that request's memory indefinitely.
         if self.next.as_ref().is_some_and(Request::hurries) {
             self.conn.watch.hurry();
         }
@@ -230,7 +230,7 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
             if timer.as_mut().poll(cx).is_pending() {
                 return true;
             }
-            // The timer may be older than the latest throttle, so set a new one.
+            // The throttle may have been extended since the timer was set, so set a new timer.
             self.unmuting = None;
         }
         self.unmuting = None;
@@ -259,7 +259,7 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
             .ok()
     }
 
-    /// Advances the receive. Ready when the state has changed.
+    /// Polls the socket for more request bytes. Ready when the connection's state has changed.
     fn receive<G>(
         &mut self,
         cx: &mut Context<'_>,
@@ -326,7 +326,7 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
     }
 
     /// Sends every response that is ready.
-    async fn answer(&mut self) -> Result<(), CloseReason> {
+    async fn send_responses(&mut self) -> Result<(), CloseReason> {
         let mut responses = SmallVec::<[Response; 8]>::new();
         let mut bytes = 0;
         let mut close = None;
@@ -338,12 +338,12 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
                     bytes += response.len();
                     responses.push(response);
                 }
-                Some(Reply::Last(response, refusal)) => {
+                Some(Reply::Last(response, error)) => {
                     bytes += response.len();
                     responses.push(response);
-                    close = Some(CloseReason::Refused(refusal));
+                    close = Some(CloseReason::Refused(error));
                 }
-                Some(Reply::Close(refusal)) => close = Some(CloseReason::Refused(refusal)),
+                Some(Reply::Close(error)) => close = Some(CloseReason::Refused(error)),
                 Some(Reply::Panicked(message)) => close = Some(CloseReason::Panicked(message)),
             }
         }
@@ -358,8 +358,8 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
             let mut send = pin!(write::send(stream, &responses, &conn.watch, parked));
             poll_fn(|cx| {
                 let sent = send.as_mut().poll(cx);
-                // A peer that reads its responses slowly must not stall its later requests: one of
-                // them may hold a partition that others wait for.
+                // Keep running later requests while the client is slow to read this response: one
+                // of them may hold a partition that other clients wait for.
                 if sent.is_pending() {
                     let _ = lane.poll(cx);
                 }
@@ -399,7 +399,8 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
 const IN_FLIGHT_MAX: usize = 32;
 /// The largest response that is held back while other connections are served.
 const SMALL_BYTES: usize = 4096;
-/// Sending a larger response takes the kernel longer than a core takes to poll its rings.
+/// Before a response above this size is sent, pending disk reads are submitted, because the send
+/// would delay them noticeably.
 const LARGE_BYTES: usize = 64 << 10;
 /// Responses are sent once this many bytes are ready, before more are gathered.
 const RESPONSE_BYTES: usize = 1 << 20;
@@ -427,7 +428,7 @@ mod tests {
     type Job = Pin<Box<dyn Future<Output = Reply>>>;
 
     /// A job that responds with one byte once the gate is open.
-    fn answer(rt: &engine::rt::Rt, gate: &Rc<Cell<bool>>) -> Job {
+    fn gated_job(rt: &engine::rt::Rt, gate: &Rc<Cell<bool>>) -> Job {
         let (rt, gate) = (rt.clone(), Rc::clone(gate));
         Box::pin(async move {
             while !gate.get() {
@@ -495,15 +496,15 @@ mod tests {
         let produce = || frame(ApiKey::Produce, 9, 1, &ProduceRequest::default());
         let ordered = frame(ApiKey::Metadata, 9, 2, &MetadataRequest::default());
         let large = padded(produce(), 100_000);
-        // Each case gives the used part of the buffer and how much of the large frame is in it. If
-        // little room is left and a large frame came before, the next one gets its own buffer at
-        // once.
+        // Each case gives the bytes used in the receive buffer, and how many of them belong to the
+        // large frame. If little room is left and the connection has sent a large frame before, the
+        // next large frame gets its own buffer at once.
         for (used, begun) in [(13_000, 1000), (55_000, 5000), (60_000, 500), (60_000, 3000)] {
             let shell = Shell::start(15, 1, &[]);
             let core = Rc::clone(&shell.cores[0]);
             let addr = SocketAddr::new(shell.addr.ip(), 9093);
             let gate = Rc::new(Cell::new(true));
-            let jobs = (0..5).map(|_| answer(&core.rt, &gate)).collect();
+            let jobs = (0..5).map(|_| gated_job(&core.rt, &gate)).collect();
             core.rt.spawn("flow", serve(Rc::clone(&core), addr, jobs)).detach();
             let (pending, ordered, large) =
                 (padded(produce(), used), ordered.clone(), large.clone());
@@ -542,7 +543,7 @@ mod tests {
                 let core = Rc::clone(&shell.cores[0]);
                 let addr = SocketAddr::new(shell.addr.ip(), 9093);
                 let gate = Rc::new(Cell::new(false));
-                let jobs = (0..5).map(|_| answer(&core.rt, &gate)).collect();
+                let jobs = (0..5).map(|_| gated_job(&core.rt, &gate)).collect();
                 core.rt.spawn("flow", serve(Rc::clone(&core), addr, jobs)).detach();
                 let all = [first, next, next, next, next].map(Vec::as_slice).concat();
                 shell.run(Duration::from_secs(60), move |rt, _| async move {
@@ -599,7 +600,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_go_on_while_an_answer_is_not_taken() {
+    fn requests_keep_running_while_a_response_is_unread() {
         let shell = Shell::start(14, 1, &[]);
         let core = Rc::clone(&shell.cores[0]);
         let addr = SocketAddr::new(shell.addr.ip(), 9093);

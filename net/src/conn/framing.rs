@@ -48,8 +48,8 @@ impl Prefix {
 }
 
 impl BadPrefix {
-    /// Recognizes another protocol by its first bytes. Each of these reads as a length above 352
-    /// MiB. Only lengths over the limit get here, so a valid frame is never mistaken for one.
+    /// Recognizes another protocol by its first four bytes. Read as a length, each of these prefixes is above
+    /// 352 MiB. Only lengths over the limit get here, so a valid frame is never mistaken for one.
     fn recognise(prefix: &[u8; 4]) -> Option<Self> {
         match prefix {
             [0x16, 0x03, 0x00..=0x04, _] => Some(Self::Tls),

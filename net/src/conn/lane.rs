@@ -31,7 +31,7 @@ pub(crate) enum Order {
     Ordered,
 }
 
-/// Requests in arrival order; `F` is the future of one.
+/// The in-flight requests of one connection, in arrival order. `F` is the future that serves a request.
 pub(crate) struct Lane<F> {
     slots: VecDeque<(Order, Slot<F>)>,
     /// The last request in the lane must get its response before another starts.
@@ -61,7 +61,7 @@ impl<F: Future<Output = Reply>> Lane<F> {
         self.slots.is_empty()
     }
 
-    /// Requests in the lane.
+    /// The number of in-flight requests.
     pub(crate) fn len(&self) -> usize {
         self.slots.len()
     }
@@ -92,7 +92,7 @@ impl<F: Future<Output = Reply>> Lane<F> {
         self.slots.push_back((order, Slot::Running(future)));
     }
 
-    /// Polls every request, in order. Ready when the response at the head can be sent.
+    /// Polls every request, in order. Ready when the response to the oldest request can be sent.
     pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         for (_, slot) in &mut self.slots {
             let Slot::Running(future) = slot else { continue };
@@ -106,7 +106,7 @@ impl<F: Future<Output = Reply>> Lane<F> {
         if self.head().is_some() { Poll::Ready(()) } else { Poll::Pending }
     }
 
-    /// The response at the head, if it is ready, without removing it.
+    /// The response to the oldest request, if it is ready, without removing it.
     pub(crate) fn head(&self) -> Option<&Reply> {
         match self.slots.front() {
             Some((_, Slot::Done(reply))) => Some(reply),
@@ -114,7 +114,7 @@ impl<F: Future<Output = Reply>> Lane<F> {
         }
     }
 
-    /// Removes and returns the response at the head, if it is ready.
+    /// Removes and returns the response to the oldest request, if it is ready.
     pub(crate) fn pop(&mut self) -> Option<Reply> {
         self.head()?;
         let Some((_, Slot::Done(reply))) = self.slots.pop_front() else {
@@ -132,7 +132,7 @@ impl<F: Future<Output = Reply>> Lane<F> {
         self.spare.shrink_to_fit();
     }
 
-    /// Finishes the remaining requests and drops their answers.
+    /// Runs the remaining requests to completion and discards their responses.
     pub(crate) async fn drain(mut self) {
         while !self.is_empty() {
             poll_fn(|cx| self.poll(cx)).await;
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_leave_in_order() {
+    fn responses_are_sent_in_request_order() {
         let gate = Rc::new(Cell::new(false));
         let mut lane = Lane::new(8);
         lane.push(Order::Pipelined, when(&gate));

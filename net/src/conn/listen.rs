@@ -113,8 +113,8 @@ fn admit<S: Service>(service: &Rc<S>, listener: usize, stream: StreamHandoff, pe
     }
 }
 
-/// How much too early a connection is for its IP address's `connection_creation_rate` quota, if at
-/// all.
+/// If `ip` has exceeded its `connection_creation_rate` quota, the time until it may connect again.
+/// Otherwise charges the connection to the quota and returns `None`.
 fn too_early(core: &Core, ip: IpAddr) -> Option<Duration> {
     let (now, config) = (core.rt.now(), &core.node.config);
     let accounts = &core.node.accounts;

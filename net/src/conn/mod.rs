@@ -63,15 +63,15 @@ pub(crate) struct Conn {
     pub(crate) made: Instant,
     /// Whether the connection is on a listener of `controller.listener.names`.
     pub(crate) for_controllers: bool,
-    /// Whether a follower fetches over this connection. Its next fetch then ends the current long
-    /// poll, because it reports the synced offset.
+    /// Whether a follower fetches over this connection. If so, a pipelined fetch ends the current
+    /// long poll, because the leader must learn the synced offset in that fetch at once.
     pub(crate) of_replica: Cell<bool>,
     /// When the client's throttle ends. No further request is served until then.
     muted: Cell<Option<Instant>>,
     pub(crate) last_grant: RefCell<LastGrant>,
     /// The quotas that apply to the client.
     pub(crate) limits: RefCell<Option<Rc<Limits>>>,
-    /// The client id of the latest request; most connections have one for life.
+    /// The client id of the latest request. Cached, because it rarely changes on a connection.
     client_id: RefCell<Rc<str>>,
 }
 

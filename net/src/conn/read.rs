@@ -4,8 +4,8 @@
 //! idle         256 bytes inside the connection; a frame that fits is copied out of them, and once
 //!              more comes than fits, the next buffer is a pooled one
 //! small        a pooled buffer of 4 to 64 KiB, many frames per receive; each frame is a slice of it
-//! large        a frame above 64 KiB: its first 64 KiB, then proof that more comes, then a ticket
-//!              for its full size from the core's budget, then a buffer of that size
+//! large        a frame above 64 KiB: its first 64 KiB, then one more byte, then a reservation
+//!              of its full size from the core's budget, then a buffer of that size
 //! ```
 //!
 //! A length prefix alone reserves nothing: a peer holds memory in proportion to what it has sent,
@@ -27,27 +27,27 @@ use super::watch::{Activity, Kinds, Watch};
 
 /// Where the memory for frames comes from, on one core.
 pub(crate) struct Memory {
-    /// The buffers themselves.
+    /// The pool of receive buffers.
     pub(crate) pool: FramePool,
-    /// Bytes of buffers that connections fill with small frames.
+    /// Budget for the buffers that small frames (up to 64 KiB) are received in.
     pub(crate) filling: Rc<Budget>,
-    /// Bytes of small frames whose requests are being served.
+    /// Budget for small frames while their requests are served.
     pub(crate) serving: Rc<Budget>,
-    /// Bytes of buffers for the first 64 KiB of larger frames. Separate from `filling`, so that
-    /// queued large frames cannot block small ones.
+    /// Budget for the buffers that receive the first 64 KiB of larger frames. Separate from
+    /// `filling`, so that queued large frames cannot block small ones.
     pub(crate) probing: Rc<Budget>,
-    /// Bytes of frames above [`SMALL_MAX`], from their ticket until their request is served.
+    /// Budget for frames above [`SMALL_MAX`], held until their request has been served.
     pub(crate) large: Rc<Budget>,
     /// `socket.request.max.bytes`.
     pub(crate) frame_bytes_max: usize,
 }
 
-/// One frame without its length prefix, and what it holds of the core's memory.
+/// One request as received, without its length prefix, and the memory reserved for it.
 #[derive(Debug)]
 pub(crate) struct Frame {
-    /// Header and body; once the request is read, the body.
+    /// Header and body; only the body once the header has been decoded.
     pub(crate) bytes: Slice,
-    /// `None` for a small frame that has not requested its ticket yet.
+    /// The memory reservation; `None` for a small frame that has not reserved its memory yet.
     pub(crate) ticket: Option<Ticket>,
 }
 
@@ -66,18 +66,18 @@ pub(crate) struct Reader {
     memory: Rc<Memory>,
     inline: [u8; INLINE],
     inline_len: usize,
-    /// The last receive filled the inline buffer, so much more may be waiting.
+    /// The last receive filled the connection's 256-byte inline buffer, so much more may be waiting.
     crowded: bool,
     buf: Option<Filling>,
-    /// Size of the next buffer for small frames; follows the traffic.
+    /// Size of the next buffer for small frames; adapts to the traffic.
     next_size: usize,
-    /// The peer has completed a large frame before.
+    /// The peer has sent a complete large frame before, so the next one may get its full buffer at once.
     proven: bool,
     /// Largest frame that the peer may send now.
     frame_bytes_max: Rc<Cell<usize>>,
 }
 
-/// A buffer, how much of it is filled, and its ticket.
+/// A receive buffer, how much of it is filled, and its memory reservation.
 struct Filling {
     bytes: FrameBuf,
     len: usize,
@@ -156,15 +156,16 @@ impl Reader {
         }
     }
 
-    /// Whether a receive is useful now and needs no more memory. It is not while a whole frame is
-    /// pending: that request would stay unseen until more bytes arrive, and the peer may be waiting
-    /// for its response first.
+    /// Whether to receive more bytes now, into the current buffer. False while a complete frame is
+    /// buffered: its request would not start until more bytes arrive, and the client may be waiting
+    /// for the response before it sends any.
     pub(crate) fn has_room(&self) -> bool {
         if self.missing() == Some(0) {
             return false;
         }
         match &self.buf {
-            // Buffers come in powers of two, but a large one holds only its own frame.
+            // The buffer may have spare capacity (sizes are powers of two), but a large one holds
+            // only one frame.
             Some(buf) if buf.kind == Kind::Large => true,
             Some(buf) => buf.len < buf.bytes.len(),
             None => self.inline_len < INLINE,
@@ -202,8 +203,8 @@ impl Reader {
         (self.stream, unread)
     }
 
-    /// Receives at least one byte, first acquiring memory if the current frame needs it. Returns
-    /// the reader and whether bytes arrived; false means that the watch interrupted the wait.
+    /// Receives at least one byte, first reserving memory if the current frame needs it. Returns
+    /// the reader and whether bytes arrived; false means that `Watch::interrupt` ended the wait.
     pub(crate) async fn fill(mut self, watch: Rc<Watch>) -> (Self, Result<bool, ReadEnd>) {
         let outcome = self.fill_in_place(&watch).await;
         watch.enter(Activity::Paused);
@@ -275,8 +276,8 @@ impl Reader {
         }
     }
 
-    /// Makes room for at least one byte. If it had to receive a byte as proof that the peer is
-    /// still sending, it returns that byte.
+    /// Makes room for at least one byte. Before reserving a large buffer, it receives one more byte
+    /// to check that the peer is still sending; it then returns that byte.
     async fn make_room(&mut self, watch: &Watch) -> Result<Option<u8>, ReadEnd> {
         let held = self.pending().len();
         let whole = self.missing().map_or(PREFIX, |missing| held + missing);
@@ -327,8 +328,8 @@ impl Reader {
     }
 
     /// Moves the received bytes into a buffer for small frames; the first frame is `whole` bytes
-    /// long. The ticket goes over to the new buffer: the old memory belongs to the frames cut from
-    /// it, which are charged for it while they are served.
+    /// long. The memory reservation moves to the new buffer. The old buffer is now used only by the
+    /// frames sliced from it, and those have their own reservations while they are served.
     async fn make_room_small(&mut self, whole: usize, watch: &Watch) {
         let least = whole.max(SMALL_MIN).next_power_of_two();
         let held =
@@ -377,8 +378,7 @@ const PREFIX: usize = size_of::<i32>();
 const INLINE: usize = 256;
 /// Smallest pooled buffer: a page.
 const SMALL_MIN: usize = 4 << 10;
-/// Largest buffer for small frames, and what a larger frame gets without a ticket.
+/// Largest buffer for small frames. A larger frame gets this much before its full size is reserved.
 const SMALL_MAX: usize = 64 << 10;
-/// If more bytes than this are missing, the socket is told to wake the task only when they have all
-/// arrived.
+/// If a frame lacks more bytes than this, the socket wakes the task only when all of them have arrived.
 const HINT_MIN: usize = 64 << 10;

@@ -34,10 +34,10 @@ pub(crate) enum RequestError {
     #[error("sent a {api} of {len} bytes; at most {max} are allowed")]
     TooLong { api: &'static str, len: usize, max: usize },
     /// An API that this listener does not serve.
-    #[error("asked for API key {0}, which this listener does not serve")]
+    #[error("sent a request with API key {0}, which this listener does not serve")]
     UnknownApi(i16),
     /// A version outside the advertised range.
-    #[error("asked for {api} version {version}; served are {min} to {max}")]
+    #[error("sent {api} version {version}; the supported versions are {min} to {max}")]
     UnsupportedVersion { api: &'static str, version: i16, min: i16, max: i16 },
     /// The client sent a request before it authenticated.
     #[error(
@@ -51,12 +51,12 @@ pub(crate) enum RequestError {
     )]
     Expired,
     /// The client chose a SASL mechanism that the listener does not offer.
-    #[error("asked to log in by {asked:?}; this listener offers {offered}{}", if .asked == "GSSAPI" { KERBEROS } else { "" })]
-    UnknownMechanism { asked: String, offered: String },
+    #[error("requested SASL mechanism {requested:?}; this listener offers {offered}{}", if .requested == "GSSAPI" { KERBEROS } else { "" })]
+    UnknownMechanism { requested: String, offered: String },
     /// Authentication failed.
     #[error("could not log in as {user:?} by {mechanism}: {why}")]
     LoginFailed { user: String, mechanism: &'static str, why: String },
-    /// A Produce with acks=0 failed, and closing is the only way to say so.
+    /// A Produce with acks=0 failed. It gets no response, so only closing the connection notifies the client.
     #[error("sent a Produce with acks=0 that failed: {0}")]
     Unacknowledged(String),
     /// A request could not be forwarded to the controller on another node.
@@ -67,18 +67,19 @@ pub(crate) enum RequestError {
     Unencodable(#[from] wire::error::EncodeError),
 }
 
-/// A response frame: the encoded head, and the slices that belong between its pieces.
+/// An encoded response, and the record bytes to insert into it when it is sent.
 #[derive(Debug, Default)]
 pub(crate) struct Response {
     encoded: Encoded,
     records: Records,
-    /// Bytes of the core's working memory.
+    /// The reservation of working memory for the response, released once it is sent.
     claimed: Option<Ticket>,
-    /// Bytes of cache that the records keep from being reused.
+    /// The reservation for the cache memory that the response's records occupy until it is sent.
     _pinned: Option<Ticket>,
 }
 
-/// Record bytes of one response. A token of the encoded head names one run of slices.
+/// The record bytes of one response, as runs of cache slices. The encoded response has a
+/// placeholder (a token) where each run belongs.
 #[derive(Debug, Default)]
 pub(crate) struct Records {
     slices: SmallVec<[Slice; 2]>,
@@ -88,21 +89,21 @@ pub(crate) struct Records {
 
 impl Reply {
     /// The same response, after which the connection is closed.
-    pub(crate) fn and_close(self, refusal: RequestError) -> Self {
+    pub(crate) fn and_close(self, error: RequestError) -> Self {
         match self {
-            Self::Send(response) => Self::Last(response, refusal),
+            Self::Send(response) => Self::Last(response, error),
             other => other,
         }
     }
 }
 
 impl Response {
-    /// The frame in `encoded`, whose splices name runs of `records`.
+    /// A response from its encoded fields, and the `records` that their placeholders refer to.
     pub(crate) fn new(encoded: Encoded, records: Records) -> Self {
         Self { encoded, records, claimed: None, _pinned: None }
     }
 
-    /// Charges memory to the response until it is sent. The request's ticket is resized to what the
+    /// Keeps these memory reservations until the response is sent. `claimed` is resized to what the
     /// response uses.
     pub(crate) fn charged(mut self, claimed: Option<Ticket>, pinned: Option<Ticket>) -> Self {
         self.claimed = claimed.map(|mut ticket| {
@@ -127,7 +128,8 @@ impl Response {
         self.encoded.len()
     }
 
-    /// The frame's bytes in order, without copying any. Counts long slices as sent.
+    /// The response's bytes in order, without copying any. Each call counts the long slices as sent
+    /// once more, which decides when they switch to zero-copy sends (`Slice::lend`).
     pub(crate) fn pieces(&self) -> impl Iterator<Item = Outgoing<'_>> {
         self.encoded.pieces().flat_map(|piece| {
             let (head, run) = match piece {
@@ -142,14 +144,15 @@ impl Response {
         })
     }
 
-    /// The spent buffers, for the next response.
+    /// Returns the buffers of a sent response, for reuse.
     pub(crate) fn into_spent(self) -> Encoded {
         self.encoded
     }
 }
 
 impl Records {
-    /// Adds a run of slices and returns its token and length in bytes.
+    /// Adds a run of record slices. Returns the token that stands for it in the encoded response,
+    /// and its length in bytes.
     pub(crate) fn push(&mut self, run: impl IntoIterator<Item = Slice>) -> (u32, u32) {
         let start = self.slices.len();
         self.slices.extend(run);

@@ -1,4 +1,5 @@
-//! What a connection needs from the floor that serves its requests. Both traits are resolved at compile time.
+//! The interface between a connection and the API layer that serves its requests. Both traits are
+//! resolved at compile time.
 
 use std::rc::Rc;
 use std::task::{Context, Poll};
@@ -23,8 +24,8 @@ pub(crate) trait Request: 'static {
     /// Which other requests of the connection may run concurrently with this one.
     fn order(&self) -> Order;
 
-    /// Whether to end earlier long polls so that this request can start. A small long poll waits
-    /// instead: otherwise a client that pipelines them would fetch without pause.
+    /// Whether earlier long polls on the connection must end so that this request can start. False
+    /// for a small consumer Fetch: otherwise a consumer that pipelines fetches would never wait.
     fn hurries(&self) -> bool;
 
     /// Whether the request holds much memory. It is then not delayed by a quota, because others

@@ -19,8 +19,8 @@ pub(crate) struct ConnectionSlots {
     pub(super) pace: Pace,
     by_listener: RefCell<BTreeMap<usize, usize>>,
     by_ip: RefCell<BTreeMap<IpAddr, usize>>,
-    /// The messages of two cores may arrive in another order than they were sent, so a count may be
-    /// below zero for a moment.
+    /// Open connections per core. A count may be negative for a moment, because messages from two
+    /// cores can arrive out of order.
     by_core: RefCell<Vec<isize>>,
 }
 
@@ -32,10 +32,10 @@ pub(super) struct Limits {
     pub(super) ip: usize,
 }
 
-/// Spaces new connections out, after a burst of one second's worth.
+/// Limits the rate of new connections, allowing a burst of one second's worth.
 #[derive(Debug, Default)]
 pub(super) struct Pace {
-    /// The time at which the connections so far would have arrived at the allowed rate.
+    /// When the connections counted so far would have finished arriving, had they come at the allowed rate.
     due: Cell<Option<Instant>>,
 }
 

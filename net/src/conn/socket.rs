@@ -30,7 +30,7 @@ pub(crate) enum Socket {
 pub(crate) struct Secured {
     stream: Stream,
     session: RefCell<TlsSession>,
-    /// How much to receive at a time. It follows the traffic, so that many idle connections use
+    /// How many bytes to receive at a time. It adapts to the traffic, so that idle connections use
     /// little memory.
     chunk: Cell<usize>,
 }
@@ -266,11 +266,11 @@ async fn shake(
 
 /// Sends the pending TLS messages.
 async fn send_tls_output(stream: &Stream, tls: &mut Connection) -> io::Result<()> {
-    let mut said = Vec::new();
+    let mut output = Vec::new();
     while tls.wants_write() {
-        tls.write_tls(&mut said)?;
+        tls.write_tls(&mut output)?;
     }
-    if said.is_empty() { Ok(()) } else { stream.send(&[&said]).await }
+    if output.is_empty() { Ok(()) } else { stream.send(&[&output]).await }
 }
 
 impl TlsSession {

@@ -28,7 +28,7 @@ pub(crate) struct ConnCore {
     pub(crate) pinned_by_replicas: Pinned,
     /// Buffers for responses.
     pub(crate) writers: Writers,
-    /// The connections of this core, for its sweep.
+    /// The timeout state of each connection of this core, which `sweep` checks every second.
     pub(crate) watches: RefCell<Slab<Rc<Watch>>>,
     /// Core 0's count of all connections.
     pub(crate) slots: ConnectionSlots,
@@ -84,7 +84,8 @@ fn part(bytes: usize, cores: usize) -> usize {
 
 /// Beyond this many cores the shares stop shrinking, so more cores use more memory.
 const PARTS_MAX: usize = 16;
-/// Over all cores: frame buffers kept for reuse, enough for a few producers' pipelines of 1 MiB.
+/// Receive buffers kept for reuse, summed over all cores: enough for a few producers that pipeline
+/// requests of 1 MiB.
 const FRAMES_KEPT: usize = 16 << 20;
 /// Over all cores: buffers for small frames being received, enough for 8192 partial requests of a
 /// page each.

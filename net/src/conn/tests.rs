@@ -21,34 +21,34 @@ fn hello(correlation_id: i32) -> Vec<u8> {
     frame(ApiKey::ApiVersions, 3, correlation_id, &request)
 }
 
-fn correlation_id(answer: &[u8]) -> i32 {
-    Cursor::new(answer).i32().expect("an answer has a header")
+fn correlation_id(response: &[u8]) -> i32 {
+    Cursor::new(response).i32().expect("an answer has a header")
 }
 
 /// Checks that an ordinary client on its own connection is served now.
 async fn is_served(rt: &Rt, addr: SocketAddr) {
     let client = Client::connect(rt, addr).await;
     client.send(&hello(7)).await.expect("sent");
-    let answer = client.recv_frame().await.expect("answered");
-    assert_eq!(correlation_id(&answer), 7);
+    let response = client.recv_frame().await.expect("answered");
+    assert_eq!(correlation_id(&response), 7);
 }
 
 #[test]
-fn answers_many_requests_of_one_receive_in_order() {
+fn requests_received_together_get_responses_in_order() {
     let shell = Shell::start(1, 2, &[]);
     shell.run(MINUTE, |rt, addr| async move {
         let client = Client::connect(&rt, addr).await;
         let all: Vec<u8> = (0..500).flat_map(hello).collect();
         client.send(&all).await.expect("sent");
         for id in 0..500 {
-            let answer = client.recv_frame().await.expect("answered");
-            assert_eq!(correlation_id(&answer), id);
+            let response = client.recv_frame().await.expect("answered");
+            assert_eq!(correlation_id(&response), id);
         }
     });
 }
 
 #[test]
-fn answers_to_what_came_together_leave_together() {
+fn responses_to_requests_received_together_are_sent_together() {
     let shell = Shell::start(3, 1, &[]);
     let client = shell.run(MINUTE, |rt, addr| async move { Client::connect(&rt, addr).await });
     let (sends, polls) = (shell.world.sends(), shell.world.polls());
@@ -63,8 +63,8 @@ fn answers_to_what_came_together_leave_together() {
             client.recv_frame().await.expect("answered");
         }
     });
-    // One send is the client's, and one responds to the requests in the inline buffer. The
-    // remaining requests are served 32 at a time.
+    // Expected sends: one by the client, one for the responses to the requests that fit into the
+    // inline buffer, and one for every 32 of the remaining requests.
     let (sends, polls) = (shell.world.sends() - sends, shell.world.polls() - polls);
     assert!(sends <= 5 && polls < 20, "{sends} sends, {polls} turns of tasks");
 }
@@ -83,15 +83,15 @@ fn takes_a_request_byte_by_byte() {
 }
 
 #[test]
-fn an_unknown_version_of_api_versions_is_answered_in_version_0() {
+fn an_unknown_version_of_api_versions_gets_a_version_0_response() {
     let shell = Shell::start(3, 1, &[]);
     shell.run(MINUTE, |rt, addr| async move {
         let client = Client::connect(&rt, addr).await;
         let mut bytes = hello(1);
         bytes[6..8].copy_from_slice(&99i16.to_be_bytes());
         client.send(&bytes).await.expect("sent");
-        let answer = client.recv_frame().await.expect("answered");
-        let mut cur = Cursor::new(&answer);
+        let received = client.recv_frame().await.expect("answered");
+        let mut cur = Cursor::new(&received);
         assert_eq!(cur.i32(), Ok(1));
         let response = ApiVersionsResponse::decode(&mut cur, 0).expect("version 0");
         assert_eq!(ErrorCode(response.error_code), ErrorCode::UNSUPPORTED_VERSION);
@@ -131,7 +131,7 @@ fn closes_on_what_is_no_request() {
 }
 
 #[test]
-fn what_came_before_nonsense_is_answered() {
+fn requests_before_invalid_bytes_get_their_responses() {
     let shell = Shell::start(5, 1, &[]);
     shell.run(MINUTE, |rt, addr| async move {
         let client = Client::connect(&rt, addr).await;
@@ -207,20 +207,20 @@ fn stalled_large_frames_lose_their_memory_to_others() {
     let shell =
         Shell::start(8, 1, &["cores.memory.bytes=67108864", "queued.max.request.bytes=16777216"]);
     shell.run(10 * MINUTE, |rt, addr| async move {
-        // Stall more frames than the probing budget holds, each just after its first 64 KiB.
+        // Stall more large frames than there are 64 KiB starter buffers, each just after its first 64 KiB.
         let stalled = join_all((0..200).map(|_| Client::connect(&rt, addr))).await;
         let start = [&(4i32 << 20).to_be_bytes()[..], &vec![0; 70_000]].concat();
         join_all(stalled.iter().map(|client| client.send(&start))).await;
         is_served(&rt, addr).await;
-        // A large request sent in full still gets through. It is malformed, so it is read and then
-        // closed.
+        // A large request sent in full is still read. It is malformed, so the node then closes the
+        // connection.
         let honest = Client::connect(&rt, addr).await;
         let mut large = hello(1);
         large.resize(4 + (1 << 20), 0);
         large[..4].copy_from_slice(&(1i32 << 20).to_be_bytes());
         honest.send(&large).await.expect("sent");
-        let answer = honest.recv_frame().await.expect("answered after the stalled ones are gone");
-        assert_eq!(correlation_id(&answer), 1);
+        let response = honest.recv_frame().await.expect("answered after the stalled ones are gone");
+        assert_eq!(correlation_id(&response), 1);
     });
 }
 
@@ -255,8 +255,8 @@ fn large_and_small_frames_may_be_cut_anywhere() {
                 rt.sleep(Duration::from_millis(20)).await;
                 client.send(tail).await.expect("sent");
                 for id in 1..=5 {
-                    let answer = client.recv_frame().await.expect("answered");
-                    assert_eq!(correlation_id(&answer), id, "cut at {split}");
+                    let response = client.recv_frame().await.expect("answered");
+                    assert_eq!(correlation_id(&response), id, "cut at {split}");
                 }
             }
         });
@@ -282,8 +282,8 @@ fn who_trickles_gives_way_to_others() {
                 let _ = client.send(&[0]).await;
             }
         }
-        let answer = honest.recv_frame().await.expect("answered");
-        assert_eq!(correlation_id(&answer), 9);
+        let response = honest.recv_frame().await.expect("answered");
+        assert_eq!(correlation_id(&response), 9);
     });
 }
 
@@ -361,7 +361,7 @@ fn a_client_that_never_logs_in_is_closed() {
 }
 
 #[test]
-fn draining_answers_what_has_come_and_closes() {
+fn draining_responds_to_received_requests_and_closes() {
     let shell = Shell::start(11, 2, &[]);
     let client = shell.run(MINUTE, |rt, addr| async move {
         let client = Client::connect(&rt, addr).await;

@@ -1,6 +1,6 @@
 //! Tracks which cores own the partitions that a connection uses, to decide whether it should move.
 //!
-//! A request for partitions of another core costs a hop each way. When most of a connection's
+//! A request for partitions of another core costs a message each way. When most of a connection's
 //! traffic belongs to one other core, the connection moves there while nothing is in flight. Each
 //! move doubles the number of requests observed before the next, so a connection with shifting
 //! traffic settles down.

@@ -18,21 +18,23 @@ use super::close::CloseReason;
 /// What the receiving side of a connection waits for. Each state has its own timeout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Activity {
-    /// For its own handlers, or for the peer to read its responses. It receives nothing meanwhile.
+    /// Waits for the connection's handlers, or for the peer to read its responses. Receives nothing
+    /// meanwhile.
     Paused,
-    /// For a request to begin.
+    /// Waits for a request to begin.
     Idle,
-    /// For the rest of a frame, holding no memory beside the connection's own.
+    /// Waits for the rest of a frame that fits into the connection's inline buffer, and holds no
+    /// shared memory.
     Inline,
-    /// For the rest of a small frame, in a pooled buffer.
+    /// Waits for the rest of a small frame, in a pooled buffer.
     Filling,
-    /// For the first 64 KiB of a large frame, or the byte behind them.
+    /// Waits for the first 64 KiB of a large frame, or the byte after them.
     Probing,
-    /// For the rest of a large frame, holding a ticket of its full size.
+    /// Waits for the rest of a large frame, with memory reserved for its full size.
     Large,
-    /// Queued for memory, holding none of the kind that others wait for.
+    /// Waits for memory, and holds none that other connections could be waiting for.
     InLine,
-    /// Queued for a larger buffer, while holding a small one.
+    /// Waits for a larger buffer, while holding a small one.
     InLineHolding,
 }
 
@@ -73,7 +75,7 @@ pub(crate) struct Kinds {
     pub(crate) filling: bool,
     /// Buffers for the first 64 KiB of large frames.
     pub(crate) probing: bool,
-    /// Large frames' tickets.
+    /// Memory reserved for whole large frames.
     pub(crate) large: bool,
     /// Working memory of requests and responses.
     pub(crate) working: bool,
@@ -102,8 +104,8 @@ impl Kinds {
             || (self.pinned && those.pinned)
     }
 
-    /// The memory that a receive may hold while stalled in this activity. A queued receive may have
-    /// been granted memory that it has not collected yet.
+    /// The kinds of memory that a connection may hold while it is stalled in `activity`. One that
+    /// waits for memory counts too: it may have been granted memory that it has not collected yet.
     fn of(activity: Activity) -> Self {
         let none = Self::default();
         match activity {
@@ -118,7 +120,7 @@ impl Kinds {
     }
 }
 
-/// The shared state of a connection's task and its core's sweep.
+/// The timeout state of one connection, shared by its task and the core's periodic timeout check (`sweep`).
 #[derive(Debug)]
 pub(crate) struct Watch {
     activity: Cell<Activity>,
@@ -137,7 +139,7 @@ pub(crate) struct Watch {
     requests_in_flight: Cell<usize>,
     /// The peer has disconnected, so tasks that only wait on its behalf may stop.
     gone: Cell<bool>,
-    /// Makes an idle receive return the reader.
+    /// Cancels a receive that waits on an idle connection, so that the task gets the reader back.
     interrupted: Cell<bool>,
     verdict: RefCell<Option<CloseReason>>,
     task: RefCell<Option<Waker>>,
@@ -180,7 +182,7 @@ impl Watch {
         }
     }
 
-    /// Bytes have arrived.
+    /// Records that `bytes` have arrived, which counts as progress.
     pub(crate) fn received(&self, bytes: usize) {
         self.quiet_ticks.set(0);
         self.window_bytes.set(self.window_bytes.get().saturating_add(bytes));
@@ -213,11 +215,11 @@ impl Watch {
         self.window_ticks.set(0);
     }
 
-    /// How many requests the lane holds now.
+    /// Records how many of the connection's requests are in flight.
     pub(crate) fn set_in_flight(&self, requests: usize) {
         self.requests_in_flight.set(requests);
         if requests == 0 {
-            // No memory is held behind responses any more.
+            // With no request in flight, the connection holds no memory that others could be waiting for.
             self.wanted_ticks.set(0);
         }
     }
@@ -237,7 +239,7 @@ impl Watch {
         self.hurried.get()
     }
 
-    /// The peer is gone.
+    /// Records that the peer has disconnected.
     pub(crate) fn set_gone(&self) {
         self.gone.set(true);
     }
@@ -247,13 +249,13 @@ impl Watch {
         self.gone.get()
     }
 
-    /// Makes an idle receive hand the reader back.
+    /// Cancels a receive that waits on an idle connection, so that the task gets the reader back.
     pub(crate) fn interrupt(&self) {
         self.interrupted.set(true);
         self.wake();
     }
 
-    /// Ends the connection, now.
+    /// Makes the connection's task close the connection at once.
     pub(crate) fn kill(&self, reason: CloseReason) {
         self.verdict.borrow_mut().get_or_insert(reason);
         self.wake();
@@ -311,7 +313,7 @@ impl Watch {
     /// Called once per tick: checks the connection's timeouts.
     pub(crate) fn tick(&self, timeouts: Timeouts, wanted: Kinds) {
         if let Some(sending) = self.sending.get() {
-            // Nothing is received meanwhile.
+            // Nothing is received while a response is being sent, so only the send timeout applies.
             return self.judge_sending(sending, timeouts, wanted);
         }
         let behind_polls = Kinds { pinned: false, ..wanted };
@@ -356,8 +358,8 @@ impl Watch {
         }
     }
 
-    /// Closes a connection whose current frame arrives too slowly. While others wait for its
-    /// memory, the frame must complete or deliver `least` bytes per request progress timeout.
+    /// Closes a connection whose current frame arrives too slowly. While other connections wait for
+    /// its memory, the frame must complete or deliver `least` bytes per request progress timeout.
     /// Otherwise it must deliver [`CALM_WINDOW_BYTES`] per idle timeout.
     fn judge_frame(&self, timeouts: Timeouts, least: Option<usize>) {
         let (least, window) = match least {
@@ -375,10 +377,10 @@ impl Watch {
         }
     }
 
-    /// Closes a connection whose peer does not read its responses, and sooner if others wait for
-    /// memory that it holds. In that case the peer must read everything within the timeout that
-    /// otherwise applies to one piece, or a slow reader could hold large responses and later
-    /// requests for hours.
+    /// Closes a connection whose peer does not read its responses, and sooner if other connections
+    /// wait for memory that it holds. In that case the peer must read everything within the timeout
+    /// that otherwise applies to each 256 KiB. Without that, a slow reader could hold large
+    /// responses and later requests in memory for hours.
     fn judge_sending(&self, sending: Sending, timeouts: Timeouts, wanted: Kinds) {
         let quiet_ticks = sending.quiet_ticks.saturating_add(1);
         self.sending.set(Some(Sending { quiet_ticks, ..sending }));
@@ -394,7 +396,7 @@ impl Watch {
     }
 }
 
-/// The sweep's period.
+/// How often `sweep` checks the timeouts of all connections.
 pub(crate) const TICK: Duration = Duration::from_secs(1);
 /// Ticks after which an idle connection gives its buffer back.
 const REST_TICKS: u32 = 2;
@@ -432,7 +434,8 @@ mod tests {
         watch.killed()
     }
 
-    /// Simulates a frame that delivers `bytes` per tick, and returns the sweep's decision.
+    /// Simulates a frame that delivers `bytes` per tick. Returns whether the connection is closed
+    /// as too slow.
     fn trickle(activity: Activity, bytes: usize, ticks: u32, pressure: Kinds) -> bool {
         let watch = Watch::new();
         for _ in 0..ticks {
@@ -446,7 +449,7 @@ mod tests {
     }
 
     #[test]
-    fn every_activity_has_its_patience() {
+    fn every_activity_has_its_timeout() {
         assert!(after(Activity::Idle, 599, TIGHT).is_none());
         assert!(matches!(after(Activity::Idle, 600, CALM), Some(CloseReason::Idle)));
         assert!(after(Activity::Inline, 599, TIGHT).is_none());
@@ -564,7 +567,7 @@ mod tests {
             assert!(trickled(keeps, Activity::Paused, keeps, 30));
         }
         assert!(!trickled(large, Activity::Paused, working, 1000), "others want other memory");
-        // Memory of a stalled receive behind the responses counts too.
+        // Memory held by a partly received request also counts while the responses before it are being sent.
         assert!(trickled(CALM, Activity::Large, large, 30));
         assert!(trickled(CALM, Activity::InLine, large, 30));
         assert!(!trickled(CALM, Activity::Idle, large, 1000));

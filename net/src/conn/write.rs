@@ -8,8 +8,8 @@ use super::reply::Response;
 use super::socket::Socket;
 use super::watch::{Kinds, Watch};
 
-/// Sends the responses in order. `parked` is the memory that later requests hold meanwhile. The
-/// sweep closes a peer that does not read a piece of [`PIECE_BYTES`] in time.
+/// Sends the responses in order. `parked` is the memory that later requests hold meanwhile. The connection is
+/// closed if the peer does not read each [`PIECE_BYTES`] within the response progress timeout.
 pub(crate) async fn send(
     stream: &Socket,
     responses: &[Response],

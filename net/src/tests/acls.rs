@@ -42,19 +42,19 @@ fn a_denied_topic_stays_while_others_are_deleted() {
         let names = ["mine-1", "theirs", "mine-2"];
         let topics = names.map(|name| DeleteTopicState { name: Some(name), ..Default::default() });
         let request = DeleteTopicsRequest { topics: (&topics).into(), ..Default::default() };
-        let told = client.ask(ApiKey::DeleteTopics, 6, &request, |cur| {
+        let outcome = client.ask(ApiKey::DeleteTopics, 6, &request, |cur| {
             let response = DeleteTopicsResponse::decode(cur, 6).expect("a response");
-            let told = response.responses.iter();
-            let mut told: Vec<_> = told
+            let outcome = response.responses.iter();
+            let mut outcome: Vec<_> = outcome
                 .map(|it| (it.name.unwrap_or_default().to_owned(), ErrorCode(it.error_code)))
                 .collect();
-            told.sort();
-            told
+            outcome.sort();
+            outcome
         });
         let denied = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
         let expected =
             [("mine-1", ErrorCode::NONE), ("mine-2", ErrorCode::NONE), ("theirs", denied)];
         let expected = expected.map(|(name, code)| (name.to_owned(), code));
-        assert_eq!(told.await.expect("answered"), expected);
+        assert_eq!(outcome.await.expect("answered"), expected);
     });
 }

@@ -1,4 +1,4 @@
-//! What can be set while the node runs, as clients see it.
+//! Tests of dynamic configs and feature levels, through the client APIs.
 
 use replication::features::GROUP_VERSION;
 use wire::api_key::ApiKey;
@@ -43,13 +43,13 @@ async fn alter(
     };
     let request =
         IncrementalAlterConfigsRequest { resources: vec![resource].into(), validate_only };
-    let answer = client.ask(ApiKey::IncrementalAlterConfigs, 1, &request, |cur| {
+    let received = client.ask(ApiKey::IncrementalAlterConfigs, 1, &request, |cur| {
         let response = IncrementalAlterConfigsResponse::decode(cur, 1).expect("a response");
-        let told = response.responses.first().expect("one resource");
-        assert_eq!(told.resource_type, kind);
-        (ErrorCode(told.error_code), told.error_message.unwrap_or_default().to_owned())
+        let outcome = response.responses.first().expect("one resource");
+        assert_eq!(outcome.resource_type, kind);
+        (ErrorCode(outcome.error_code), outcome.error_message.unwrap_or_default().to_owned())
     });
-    answer.await.expect("answered")
+    received.await.expect("answered")
 }
 
 /// Name, value and source of every key.
@@ -67,13 +67,13 @@ async fn describe(
         resources: vec![resource].into(),
         ..DescribeConfigsRequest::default()
     };
-    let answer = client.ask(ApiKey::DescribeConfigs, 4, &request, |cur| {
+    let received = client.ask(ApiKey::DescribeConfigs, 4, &request, |cur| {
         let response = DescribeConfigsResponse::decode(cur, 4).expect("a response");
-        let told = response.results.first().expect("one resource");
-        if told.error_code != 0 {
-            return Err(ErrorCode(told.error_code));
+        let outcome = response.results.first().expect("one resource");
+        if outcome.error_code != 0 {
+            return Err(ErrorCode(outcome.error_code));
         }
-        let configs = told.configs.iter().map(|config| {
+        let configs = outcome.configs.iter().map(|config| {
             (
                 config.name.to_owned(),
                 config.value.unwrap_or("null").to_owned(),
@@ -82,12 +82,12 @@ async fn describe(
         });
         Ok(configs.collect())
     });
-    answer.await.expect("answered")
+    received.await.expect("answered")
 }
 
 async fn list(client: &mut Client, kinds: &[i8]) -> Result<Vec<(i8, String)>, ErrorCode> {
     let request = ListConfigResourcesRequest { resource_types: kinds.to_vec().into() };
-    let answer = client.ask(ApiKey::ListConfigResources, 1, &request, |cur| {
+    let received = client.ask(ApiKey::ListConfigResources, 1, &request, |cur| {
         let response = ListConfigResourcesResponse::decode(cur, 1).expect("a response");
         if response.error_code != 0 {
             return Err(ErrorCode(response.error_code));
@@ -95,7 +95,7 @@ async fn list(client: &mut Client, kinds: &[i8]) -> Result<Vec<(i8, String)>, Er
         let found = response.config_resources.iter();
         Ok(found.map(|one| (one.resource_type, one.resource_name.to_owned())).collect())
     });
-    answer.await.expect("answered")
+    received.await.expect("answered")
 }
 
 /// Sets the level of a feature; `kind` is the upgrade type: 1 up, 2 safely down.
@@ -116,14 +116,14 @@ async fn update(
         feature_updates: vec![update].into(),
         ..UpdateFeaturesRequest::default()
     };
-    let answer = client.ask(ApiKey::UpdateFeatures, version, &request, |cur| {
+    let received = client.ask(ApiKey::UpdateFeatures, version, &request, |cur| {
         let response = UpdateFeaturesResponse::decode(cur, version).expect("a response");
-        let told = response.results.iter().count();
-        assert_eq!(told, usize::from(version < 2 && response.error_code == 0));
+        let outcome = response.results.iter().count();
+        assert_eq!(outcome, usize::from(version < 2 && response.error_code == 0));
         let text = response.error_message.unwrap_or_default().to_owned();
         (ErrorCode(response.error_code), text)
     });
-    answer.await.expect("answered")
+    received.await.expect("answered")
 }
 
 #[test]
@@ -186,8 +186,8 @@ fn levels_of_loggers_change() {
                 "Null value not supported for : root",
             ),
         ] {
-            let told = alter(&mut client, (LOGGER, name), operation, false).await;
-            assert_eq!(told, (code, text.to_owned()));
+            let outcome = alter(&mut client, (LOGGER, name), operation, false).await;
+            assert_eq!(outcome, (code, text.to_owned()));
         }
     });
 }
@@ -234,7 +234,7 @@ fn feature_levels_are_kept_over_a_restart() {
     node.boot();
     node.run(|rt, addr| async move {
         let mut client = Client::connect(&rt, addr).await;
-        // It is at level 1, so this is a step up.
+        // The downgrade to level 1 survived the restart, so a "downgrade" to level 2 is invalid.
         assert_eq!(
             update(&mut client, "transaction.version", 2, 2, 2).await.0,
             ErrorCode::INVALID_UPDATE_VERSION
@@ -245,7 +245,7 @@ fn feature_levels_are_kept_over_a_restart() {
 
 /// Kafka 4.3.1 responds the same way at each level.
 #[test]
-fn consumer_groups_are_served_as_their_feature_says() {
+fn consumer_groups_are_served_according_to_their_feature_level() {
     async fn beat(client: &mut Client, group: &str, epoch: i32) -> ErrorCode {
         let topics = ["t"];
         let request = ConsumerGroupHeartbeatRequest {
@@ -257,23 +257,23 @@ fn consumer_groups_are_served_as_their_feature_says() {
             topic_partitions: Some(Vec::new().into()),
             ..ConsumerGroupHeartbeatRequest::default()
         };
-        let answer = client.ask(ApiKey::ConsumerGroupHeartbeat, 1, &request, |cur| {
+        let received = client.ask(ApiKey::ConsumerGroupHeartbeat, 1, &request, |cur| {
             let response = ConsumerGroupHeartbeatResponse::decode(cur, 1).expect("a response");
             assert_eq!(response.error_message, None);
             ErrorCode(response.error_code)
         });
-        answer.await.expect("answered")
+        received.await.expect("answered")
     }
     async fn described(client: &mut Client) -> Vec<ErrorCode> {
         let request = ConsumerGroupDescribeRequest {
             group_ids: vec!["g", "h", ""].into(),
             ..Default::default()
         };
-        let answer = client.ask(ApiKey::ConsumerGroupDescribe, 1, &request, |cur| {
+        let received = client.ask(ApiKey::ConsumerGroupDescribe, 1, &request, |cur| {
             let response = ConsumerGroupDescribeResponse::decode(cur, 1).expect("a response");
             response.groups.iter().map(|group| ErrorCode(group.error_code)).collect()
         });
-        answer.await.expect("answered")
+        received.await.expect("answered")
     }
     let node = Whole::start(5, 1, &[]);
     node.run(|rt, addr| async move {
@@ -284,7 +284,7 @@ fn consumer_groups_are_served_as_their_feature_says() {
 
         assert_eq!(update(&mut client, GROUP_VERSION, 2, 0, 2).await.0, ErrorCode::NONE);
         let off = ErrorCode::UNSUPPORTED_VERSION;
-        // The same error comes even if the request has other faults too.
+        // The disabled feature is reported first, even if the request has other errors too.
         for (group, epoch) in [("g", 0), ("h", 0), ("", 5)] {
             assert_eq!(beat(&mut client, group, epoch).await, off, "{group:?}");
         }
@@ -298,9 +298,9 @@ fn consumer_groups_are_served_as_their_feature_says() {
     });
 }
 
-/// A name of the maximal length leaves no room for the message about it.
+/// An error message that quotes a name of the maximum string length must be truncated to fit the response.
 #[test]
-fn what_an_answer_quotes_is_cut() {
+fn an_overlong_error_message_is_truncated() {
     let node = Whole::start(4, 1, &[]);
     node.run(|rt, addr| async move {
         let mut client = Client::connect(&rt, addr).await;
@@ -315,11 +315,11 @@ fn what_an_answer_quotes_is_cut() {
             feature_updates: vec![update].into(),
             ..UpdateFeaturesRequest::default()
         };
-        let answer = client.ask(ApiKey::UpdateFeatures, 2, &request, |cur| {
+        let received = client.ask(ApiKey::UpdateFeatures, 2, &request, |cur| {
             let response = UpdateFeaturesResponse::decode(cur, 2).expect("a response");
             (ErrorCode(response.error_code), response.error_message.unwrap_or_default().len())
         });
-        let (code, len) = answer.await.expect("answered");
+        let (code, len) = received.await.expect("answered");
         assert_eq!(code, ErrorCode::INVALID_UPDATE_VERSION);
         assert!((1000..4000).contains(&len), "{len} bytes");
     });

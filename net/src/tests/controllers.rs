@@ -1,4 +1,4 @@
-//! The controller's listener, as brokers of other processes use it.
+//! Tests of the controller listener, with the requests that remote brokers send.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -69,7 +69,7 @@ async fn follow(client: &mut Client, epoch: i32, from: i64, last: i32, known: i6
         topics: vec![topic].into(),
         ..FetchRequest::default()
     };
-    let answer = client.ask(ApiKey::Fetch, 18, &request, |cur| {
+    let received = client.ask(ApiKey::Fetch, 18, &request, |cur| {
         let response = FetchResponse::decode(cur, 18).expect("a response");
         assert_eq!(response.error_code, 0);
         let topic = response.responses.first().expect("one topic");
@@ -84,10 +84,10 @@ async fn follow(client: &mut Client, epoch: i32, from: i64, last: i32, known: i6
             diverging: data.diverging_epoch.end_offset,
         }
     });
-    answer.await.expect("answered")
+    received.await.expect("answered")
 }
 
-/// A fake broker as the controller sees it: a port, and requests.
+/// A fake broker: it has a port for the controller to probe, and sends a broker's requests.
 pub(super) struct Remote {
     client: Client,
     pub(super) epoch: i64,
@@ -146,11 +146,11 @@ impl Remote {
             log_dirs: vec![Uuid([directory; 16])].into(),
             ..BrokerRegistrationRequest::default()
         };
-        let answer = client.ask(ApiKey::BrokerRegistration, 4, &request, |cur| {
+        let received = client.ask(ApiKey::BrokerRegistration, 4, &request, |cur| {
             let response = BrokerRegistrationResponse::decode(cur, 4).expect("a response");
             (ErrorCode(response.error_code), response.broker_epoch)
         });
-        let (code, epoch) = answer.await.expect("answered");
+        let (code, epoch) = received.await.expect("answered");
         assert_eq!(code, ErrorCode::NONE);
         Self { client, epoch, listener }
     }
@@ -163,33 +163,33 @@ impl Remote {
             current_metadata_offset: applied,
             ..BrokerHeartbeatRequest::default()
         };
-        let answer = self.client.ask(ApiKey::BrokerHeartbeat, 2, &request, |cur| {
+        let received = self.client.ask(ApiKey::BrokerHeartbeat, 2, &request, |cur| {
             let response = BrokerHeartbeatResponse::decode(cur, 2).expect("a response");
             assert_eq!(response.error_code, 0);
             !response.is_fenced
         });
-        answer.await.expect("answered")
+        received.await.expect("answered")
     }
 }
 
 /// The ids of the unfenced brokers.
 async fn serving(client: &mut Client) -> Vec<i32> {
     let request = DescribeClusterRequest { endpoint_type: 1, ..Default::default() };
-    let answer = client.ask(ApiKey::DescribeCluster, 1, &request, |cur| {
+    let received = client.ask(ApiKey::DescribeCluster, 1, &request, |cur| {
         let response = DescribeClusterResponse::decode(cur, 1).expect("a response");
         response.brokers.iter().map(|broker| broker.broker_id).collect()
     });
-    answer.await.expect("answered")
+    received.await.expect("answered")
 }
 
 /// The ids of the brokers that Metadata responses list.
 async fn named(client: &mut Client) -> Vec<i32> {
     let request = MetadataRequest { topics: Some(Vec::new().into()), ..Default::default() };
-    let answer = client.ask(ApiKey::Metadata, 12, &request, |cur| {
+    let received = client.ask(ApiKey::Metadata, 12, &request, |cur| {
         let response = MetadataResponse::decode(cur, 12).expect("a response");
         response.brokers.iter().map(|broker| broker.node_id).collect()
     });
-    answer.await.expect("answered")
+    received.await.expect("answered")
 }
 
 #[test]
@@ -200,11 +200,11 @@ fn each_listener_serves_and_names_its_own_requests() {
         for addr in [addr, controller] {
             let mut client = Client::connect(&rt, addr).await;
             let request = ApiVersionsRequest::default();
-            let answer = client.ask(ApiKey::ApiVersions, 0, &request, |cur| {
+            let received = client.ask(ApiKey::ApiVersions, 0, &request, |cur| {
                 let response = ApiVersionsResponse::decode(cur, 0).expect("a response");
                 response.api_keys.iter().map(|api| api.api_key).collect::<Vec<_>>()
             });
-            served.push(answer.await.expect("answered"));
+            served.push(received.await.expect("answered"));
         }
         let has = |api: ApiKey| [&served[0], &served[1]].map(|all| all.contains(&api.key()));
         assert_eq!(has(ApiKey::Produce), [true, false]);
@@ -212,25 +212,25 @@ fn each_listener_serves_and_names_its_own_requests() {
         assert_eq!(has(ApiKey::CreateTopics), [true, true]);
         let mut client = Client::connect(&rt, addr).await;
         let beat = BrokerHeartbeatRequest::default();
-        let answer = client.ask(ApiKey::BrokerHeartbeat, 2, &beat, |_| ()).await;
-        assert!(answer.is_none(), "a client's listener closes on it");
+        let received = client.ask(ApiKey::BrokerHeartbeat, 2, &beat, |_| ()).await;
+        assert!(received.is_none(), "a client's listener closes on it");
     });
 }
 
 #[test]
-fn a_replica_learns_the_epoch_reads_all_and_is_told_at_once_what_is_new() {
+fn a_replica_learns_the_epoch_reads_the_log_and_receives_changes_at_once() {
     let (node, controller) = node(&[]);
     node.run(move |rt, addr| async move {
         let mut replica = Client::connect(&rt, controller).await;
-        let told = follow(&mut replica, 0, 0, 0, -1).await;
-        assert_eq!(ErrorCode(told.code), ErrorCode::FENCED_LEADER_EPOCH);
-        let epoch = told.epoch;
+        let outcome = follow(&mut replica, 0, 0, 0, -1).await;
+        assert_eq!(ErrorCode(outcome.code), ErrorCode::FENCED_LEADER_EPOCH);
+        let epoch = outcome.epoch;
         let log = follow(&mut replica, epoch, 0, 0, -1).await;
         assert!(!log.bytes.is_empty() && log.high_watermark > 0);
         // The fetch waits, and returns the next change as soon as it is committed.
         let ends = log.high_watermark;
         let mut client = Client::connect(&rt, addr).await;
-        let (asked, changed) = futures_util::future::join(
+        let (requested, changed) = futures_util::future::join(
             async {
                 let found = follow(&mut replica, epoch, ends, epoch, ends).await;
                 (found, rt.now())
@@ -242,7 +242,7 @@ fn a_replica_learns_the_epoch_reads_all_and_is_told_at_once_what_is_new() {
             },
         )
         .await;
-        let (found, at) = asked;
+        let (found, at) = requested;
         assert!(!found.bytes.is_empty() && found.high_watermark > ends, "{found:?}");
         assert!(at.since(changed) < Duration::from_millis(50) || at <= changed);
         // A replica that is ahead of this log must truncate.
@@ -345,18 +345,18 @@ fn a_forwarded_request_is_served_as_its_clients() {
                 client_host_address: &[10, 0, 0, 1],
             };
             let mut broker = Client::connect(&rt, controller).await;
-            let answer = broker.ask(ApiKey::Envelope, 0, &request, |cur| {
+            let received = broker.ask(ApiKey::Envelope, 0, &request, |cur| {
                 let response = EnvelopeResponse::decode(cur, 0).expect("a response");
                 (ErrorCode(response.error_code), response.response_data.map(<[u8]>::to_vec))
             });
-            answer.await.expect("answered")
+            received.await.expect("answered")
         };
-        let refused = forward(b"?").await;
-        assert_eq!(refused, (ErrorCode::PRINCIPAL_DESERIALIZATION_FAILURE, None));
-        let (code, answer) = forward(b"\0\0\x05User\x06alice\0\0").await;
+        let rejected = forward(b"?").await;
+        assert_eq!(rejected, (ErrorCode::PRINCIPAL_DESERIALIZATION_FAILURE, None));
+        let (code, received) = forward(b"\0\0\x05User\x06alice\0\0").await;
         assert_eq!(code, ErrorCode::NONE);
-        let answer = answer.expect("an answer");
-        let mut cur = wire::cursor::Cursor::new(&answer);
+        let received = received.expect("an answer");
+        let mut cur = wire::cursor::Cursor::new(&received);
         let header = ResponseHeader::decode(&mut cur, ApiKey::DeleteTopics, 5).expect("a header");
         assert_eq!(header.correlation_id, 77);
         let response = DeleteTopicsResponse::decode(&mut cur, 5).expect("a response");
@@ -399,7 +399,7 @@ fn a_replica_that_is_far_behind_gets_a_snapshot_in_parts() {
                 topics,
                 ..Default::default()
             };
-            let answer = replica.ask(ApiKey::FetchSnapshot, 1, &request, |cur| {
+            let received = replica.ask(ApiKey::FetchSnapshot, 1, &request, |cur| {
                 let response = FetchSnapshotResponse::decode(cur, 1).expect("a response");
                 let topic = response.topics.first().expect("one topic");
                 let part = topic.partitions.first().expect("one partition");
@@ -407,7 +407,7 @@ fn a_replica_that_is_far_behind_gets_a_snapshot_in_parts() {
                 let Records::Inline(bytes) = part.unaligned_records else { panic!("inline") };
                 (usize::try_from(part.size).expect("a length"), bytes.to_vec())
             });
-            let (all, bytes) = answer.await.expect("answered");
+            let (all, bytes) = received.await.expect("answered");
             assert!((1..=333).contains(&bytes.len()));
             size = all;
             whole.extend(bytes);
@@ -415,7 +415,7 @@ fn a_replica_that_is_far_behind_gets_a_snapshot_in_parts() {
         let id = SnapshotId { end: Offset(end_offset), epoch: snapshot_epoch };
         let read = snapshot::decode(id, &whole).expect("whole");
         assert!(read.image.topics().named("a").is_some());
-        // From the snapshot's end, the log itself is served.
+        // A fetch from the snapshot's end offset returns log records again.
         let log = follow(&mut replica, epoch, end_offset, snapshot_epoch, -1).await;
         assert_eq!(log.snapshot, (-1, -1), "{log:?}");
     });

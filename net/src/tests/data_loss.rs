@@ -58,7 +58,7 @@ impl Cluster {
             Self { world, machines, handles: BTreeMap::new(), settings, errors: Rc::default() };
         (0..4).for_each(|node| cluster.boot(node));
         cluster.client(1, async move |mut client| {
-            // One partition for each broker, so that `t` goes to a second log directory if there is one.
+            // Give each broker a partition first, so that `t` goes to its second log directory if it has one.
             assert_eq!(client.create("u", 3, &[]).await, ErrorCode::NONE);
             create(&mut client, &[1, 2, 3], &[("min.insync.replicas", min_isr)]).await;
         });
@@ -145,7 +145,7 @@ impl Cluster {
     /// Writes four batches of one size.
     fn filled(self) -> Self {
         (0..4).for_each(|_| assert_eq!(self.produce(1, "record"), ErrorCode::NONE));
-        // The followers learn the high watermark.
+        // Wait until the followers have learned the high watermark.
         self.world.run_for(SECOND);
         self
     }
@@ -237,7 +237,8 @@ fn a_clean_shutdown_counts_only_for_a_whole_log() {
         cluster.boot(1);
         cluster.world.run_for(SOON);
         assert_eq!(state().leader, None);
-        // The lost directory keeps an Apache Kafka controller from electing the last leader.
+        // The replica's directory is reported as LOST. That keeps an Apache Kafka controller, too,
+        // from electing this last known leader.
         assert_eq!(state().directory_of(BrokerId(1)), Some(directory::LOST));
         cluster.boot(2);
         cluster.boot(3);
@@ -357,8 +358,8 @@ fn a_controlled_shutdown_outlasts_a_controller_that_is_away() {
     cluster.handles[&1].stop();
     cluster.world.run_for(Duration::from_secs(6));
     cluster.boot(0);
-    // The new controller has never reached the broker, so otherwise only the session timeout would
-    // fence it.
+    // The restarted controller has never reached the broker, so it cannot detect its exit. Only a
+    // completed controlled shutdown fences the broker before the session timeout.
     cluster.expect(Duration::from_secs(4), |it| has_left(it, 1));
 }
 
@@ -386,7 +387,7 @@ fn a_broker_that_cannot_report_a_failed_directory_stops() {
 fn preferred_elections_go_on_at_once_after_a_full_batch() {
     let mut node = Whole::new(1, 1, &["leader.imbalance.check.interval.seconds=30"]);
     let preferred = node.probe(async |core| {
-        // Two brokers that exist at the controller only, so that no log is opened.
+        // Register two brokers that do not run, so that their replicas exist only in the metadata.
         let link = ControllerLink::of(&core.controller);
         let mut beats = Vec::new();
         for id in [2, 3] {
@@ -445,7 +446,7 @@ fn preferred_elections_go_on_at_once_after_a_full_batch() {
 }
 
 const SEGMENT: &str = "/data/t-0/00000000000000000000.log";
-/// A node stops if its metadata log cannot grow, so `t` gets the second disk.
+/// Two log directories, so that `t` is on another disk than the metadata log, whose failure stops the node.
 const TWO_DISKS: &str = "log.dirs=/data,/b";
 const SECOND: Duration = Duration::from_secs(1);
 const SOON: Duration = Duration::from_secs(10);

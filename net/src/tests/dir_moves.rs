@@ -26,18 +26,18 @@ async fn alter(client: &mut Client, topic: &str, partitions: &[i32], path: &str)
         vec![AlterReplicaLogDirTopic { name: topic, partitions: partitions.to_vec().into() }];
     let dirs = vec![AlterReplicaLogDir { path, topics: topics.into() }];
     let request = AlterReplicaLogDirsRequest { dirs: dirs.into(), ..Default::default() };
-    let asked = client.ask(ApiKey::AlterReplicaLogDirs, 2, &request, |cur| {
+    let requested = client.ask(ApiKey::AlterReplicaLogDirs, 2, &request, |cur| {
         let response = AlterReplicaLogDirsResponse::decode(cur, 2).expect("a response");
         let results = response.results.iter().flat_map(|topic| topic.partitions.to_vec());
         results.map(|result| ErrorCode(result.error_code)).collect()
     });
-    asked.await.expect("answered")
+    requested.await.expect("answered")
 }
 
 /// For every replica: directory, topic, partition, lag, and whether it is a future replica.
 async fn replicas(client: &mut Client) -> Vec<(String, String, i32, i64, bool)> {
     let request = DescribeLogDirsRequest { topics: None, with_damage: false };
-    let asked = client.ask(ApiKey::DescribeLogDirs, 4, &request, |cur| {
+    let requested = client.ask(ApiKey::DescribeLogDirs, 4, &request, |cur| {
         let response = DescribeLogDirsResponse::decode(cur, 4).expect("a response");
         let mut found = Vec::new();
         for dir in &response.results {
@@ -50,7 +50,7 @@ async fn replicas(client: &mut Client) -> Vec<(String, String, i32, i64, bool)> 
         }
         found
     });
-    asked.await.expect("answered")
+    requested.await.expect("answered")
 }
 
 /// The directories of the partitions of `t`. None may have a future replica.
@@ -69,11 +69,11 @@ async fn throttle(client: &mut Client, rate: &str) {
         AlterConfigsResource { resource_type: 4, resource_name: "1", configs: vec![config].into() };
     let request =
         IncrementalAlterConfigsRequest { resources: vec![resource].into(), validate_only: false };
-    let asked = client.ask(ApiKey::IncrementalAlterConfigs, 1, &request, |cur| {
+    let requested = client.ask(ApiKey::IncrementalAlterConfigs, 1, &request, |cur| {
         let response = IncrementalAlterConfigsResponse::decode(cur, 1).expect("a response");
         ErrorCode(response.responses.first().expect("one").error_code)
     });
-    assert_eq!(asked.await.expect("answered"), ErrorCode::NONE);
+    assert_eq!(requested.await.expect("answered"), ErrorCode::NONE);
 }
 
 /// A node with two log directories and records in the two partitions of `t`.
@@ -147,7 +147,7 @@ fn partitions_change_places_and_the_controller_knows() {
 }
 
 #[test]
-fn a_move_is_told_gone_on_with_after_a_restart_and_called_off() {
+fn a_move_is_reported_resumed_after_a_restart_and_cancelled() {
     let mut node = two(2);
     let slow = |node: &Whole| {
         node.run(|rt, addr| async move {
@@ -169,11 +169,11 @@ fn a_move_is_told_gone_on_with_after_a_restart_and_called_off() {
             found.filter(|(.., is_future)| *is_future).collect::<Vec<_>>()
         })
     };
-    let told = copies(&node);
-    assert_eq!(told.len(), 1, "{told:?}");
-    let (dir, _, partition, lag, _) = &told[0];
+    let outcome = copies(&node);
+    assert_eq!(outcome.len(), 1, "{outcome:?}");
+    let (dir, _, partition, lag, _) = &outcome[0];
     assert_eq!((dir, *partition), (&there, 0));
-    assert!((1..=3).contains(lag), "{told:?}");
+    assert!((1..=3).contains(lag), "{outcome:?}");
 
     node.crash(Crash::PowerLoss);
     node.boot();
@@ -196,7 +196,7 @@ fn a_move_is_told_gone_on_with_after_a_restart_and_called_off() {
 }
 
 #[test]
-fn what_cannot_be_moved_is_refused_in_kafkas_words() {
+fn invalid_moves_are_rejected_with_kafkas_error_codes() {
     let node = two(3);
     node.run(|rt, addr| async move {
         let mut client = Client::connect(&rt, addr).await;

@@ -18,7 +18,8 @@ use crate::api::ApiCore;
 use crate::node::boot::{self, Handle, Probe};
 use crate::testing::{Client, Lines};
 
-/// Two brokers of one core that know each other by name, with `t-0` on both. The leader is also the controller.
+/// Two single-core brokers that address each other by host name, with `t-0` on both. The leader is
+/// also the controller.
 struct Pair {
     world: World,
     leader: NodeId,
@@ -27,7 +28,7 @@ struct Pair {
     _handles: [Handle; 2],
 }
 
-/// The leader's state, as of a moment ago.
+/// A recent sample of the leader's state.
 #[derive(Clone, Copy, Default)]
 struct Observed {
     fetch_sessions: usize,
@@ -62,7 +63,7 @@ impl Pair {
             [start(&world, leader, settings, Some(probe)), start(&world, follower, settings, None)];
         let pair = Self { world, leader, follower, observed, _handles: handles };
         let created = pair.client(Duration::from_secs(5), async |mut client| {
-            // A broker with two directories puts this in its first, and then `t-0` in its second.
+            // A broker with two log directories puts `u` in the first, so `t-0` goes to the second.
             assert_eq!(client.create("u", 2, &[]).await, ErrorCode::NONE);
             create(&mut client, &[1, 2], &[("min.insync.replicas", "2")]).await
         });
@@ -81,7 +82,8 @@ impl Pair {
         self.world.block_on(limit, async move { task(Client::connect(&rt, addr).await).await })
     }
 
-    /// How many of 20 records, a quarter of a second apart, are acknowledged long before a long poll would end.
+    /// Produces 20 records, 250 ms apart. Returns how many were acknowledged well before the
+    /// follower's long poll would have timed out.
     fn prompt_acks(&self) -> usize {
         let write = async |mut client: Client| super::produce(&mut client, "t", 0, &["x"]).await.0;
         let is_prompt = |_: &i32| {
@@ -175,7 +177,8 @@ fn nodes_log_in_again_without_losing_a_connection() {
         ]);
         let before = pair.observed().logins;
         assert_eq!(pair.prompt_acks(), 20);
-        // These are the logins of the replica fetcher, the metadata fetcher and the heartbeats.
+        // The replica fetcher, the metadata fetcher and the heartbeat connection all
+        // re-authenticate repeatedly.
         assert!(pair.observed().logins >= before + 9);
     });
     assert_eq!(expired.take(), [""; 0]);

@@ -121,11 +121,11 @@ async fn serve(rt: Rt, stream: Stream, log: Rc<RefCell<Log>>) {
             ApiKey::Fetch => {
                 let request = FetchRequest::decode(&mut cur, header.api_version).expect("a fetch");
                 let topic_id = request.topics.first().map(|topic| topic.topic_id);
-                let told = log.borrow_mut().answer(&request);
-                if told.as_ref().is_none_or(|told| told.2.is_empty()) {
+                let outcome = log.borrow_mut().answer(&request);
+                if outcome.as_ref().is_none_or(|outcome| outcome.2.is_empty()) {
                     rt.sleep(Duration::from_millis(20)).await;
                 }
-                let responses = told.as_ref().map(|(code, (epoch, end_offset), records)| {
+                let responses = outcome.as_ref().map(|(code, (epoch, end_offset), records)| {
                     let data = PartitionData {
                         partition_index: 0,
                         error_code: (*code).into(),
@@ -186,7 +186,8 @@ async fn fill(stream: &Stream, bytes: &mut [u8]) -> bool {
     true
 }
 
-/// A node that follows `t-0` from the test's leader, which has three records; and the leader's machine.
+/// Starts a node that follows `t-0` from a fake leader with three records. Also returns that
+/// leader's log and simulated machine.
 fn following() -> (Whole, Rc<RefCell<Log>>, NodeId) {
     let mut node = Whole::new(1, 2, &[]);
     let leader = node.world.add_node(1);
@@ -317,7 +318,7 @@ fn acks_wait_for_no_long_poll_after_a_connection_broke_during_a_sync() {
 }
 
 #[test]
-fn a_follower_with_a_full_disk_says_so_and_catches_up_later() {
+fn a_follower_with_a_full_disk_logs_it_and_catches_up_later() {
     let lines = Lines::of("no space");
     tracing::subscriber::with_default(lines.clone(), || {
         let world = World::new(73, SimOptions::default());
@@ -332,13 +333,13 @@ fn a_follower_with_a_full_disk_says_so_and_catches_up_later() {
         };
         let data = Path::new("/data");
         world.set_disk(follower, data, |disk| disk.total_bytes = 0);
-        // The follower may have room that it reserved before.
+        // The first writes may still succeed, in disk space that the follower had preallocated.
         let stalled = (0..100).map(|_| write()).find(|code| *code != Some(ErrorCode::NONE));
         assert_eq!(stalled, Some(None), "two replicas have to have what is acknowledged");
-        let said = lines.take();
-        assert!(said.iter().any(|line| line.contains("for t-0; free space")), "{said:?}");
+        let logged = lines.take();
+        assert!(logged.iter().any(|line| line.contains("for t-0; free space")), "{logged:?}");
         world.set_disk(follower, data, |disk| *disk = DiskOptions::default());
-        // It has left the ISR, and returns after a backoff.
+        // The follower has left the ISR, and rejoins after a backoff.
         world.run_for(Duration::from_secs(5));
         assert_eq!(write(), Some(ErrorCode::NONE));
     });

@@ -80,8 +80,8 @@ async fn commit_all(client: &Client, commits: &[(&str, i64)]) {
         }
         client.send(&frames).await.expect("sent");
         for (group, _) in some {
-            let answer = client.recv_frame().await.expect("answered");
-            let mut cur = Cursor::new(&answer);
+            let received = client.recv_frame().await.expect("answered");
+            let mut cur = Cursor::new(&received);
             ResponseHeader::decode(&mut cur, ApiKey::OffsetCommit, 8).expect("a header");
             let response = OffsetCommitResponse::decode(&mut cur, 8).expect("a response");
             let topic = response.topics.first().expect("one topic");
@@ -96,7 +96,7 @@ pub(super) async fn committed(client: &mut Client, group: &str) -> Result<i64, E
     // Null topics means all topics.
     let group = OffsetFetchRequestGroup { group_id: group, topics: None, ..Default::default() };
     let request = OffsetFetchRequest { groups: vec![group].into(), ..Default::default() };
-    let told = client.ask(ApiKey::OffsetFetch, 8, &request, |cur| {
+    let outcome = client.ask(ApiKey::OffsetFetch, 8, &request, |cur| {
         let response = OffsetFetchResponse::decode(cur, 8).expect("a response");
         let group = response.groups.first().expect("one group");
         let topic = group.topics.first();
@@ -106,13 +106,13 @@ pub(super) async fn committed(client: &mut Client, group: &str) -> Result<i64, E
             code => Err(code),
         }
     });
-    told.await.expect("answered")
+    outcome.await.expect("answered")
 }
 
 /// All groups, sorted.
 pub(super) async fn listed(client: &mut Client) -> Result<Vec<String>, ErrorCode> {
     let request = ListGroupsRequest::default();
-    let told = client.ask(ApiKey::ListGroups, 4, &request, |cur| {
+    let outcome = client.ask(ApiKey::ListGroups, 4, &request, |cur| {
         let response = ListGroupsResponse::decode(cur, 4).expect("a response");
         let mut groups: Vec<_> =
             response.groups.iter().map(|group| group.group_id.to_owned()).collect();
@@ -122,7 +122,7 @@ pub(super) async fn listed(client: &mut Client) -> Result<Vec<String>, ErrorCode
             code => Err(code),
         }
     });
-    told.await.expect("answered")
+    outcome.await.expect("answered")
 }
 
 #[test]
@@ -211,8 +211,8 @@ fn groups_that_could_not_be_read_are_read_again() {
     let settings = ["offsets.topic.num.partitions=1", "offsets.topic.segment.bytes=1048576"];
     let (mut node, groups) = crowded(2, &settings);
     node.stop();
-    // Startup reads only the last segment. Loading groups reads several parts of this one at a
-    // time.
+    // Inject read errors into the first segment. Startup reads only the last one, so only the
+    // loading of groups meets them, with several reads at a time.
     let first = Path::new("/data/__consumer_offsets-0/00000000000000000000.log");
     for _ in 0..12 {
         node.world.fail_next(node.node, first, DiskOp::Read, libc::EIO);
@@ -223,23 +223,24 @@ fn groups_that_could_not_be_read_are_read_again() {
         rt.sleep(Duration::from_millis(100)).await;
         assert_eq!(committed(&mut client, &groups[0]).await, Err(ErrorCode::NOT_COORDINATOR));
         assert_eq!(listed(&mut client).await, Ok(Vec::new()), "other groups could be listed");
-        // Each attempt meets one of the errors at least, and the next one comes after a longer pause.
-        let mut told = Err(ErrorCode::NONE);
+        // Each attempt to load the groups uses up at least one injected error, and the backoff
+        // grows each time.
+        let mut outcome = Err(ErrorCode::NONE);
         for _ in 0..50 {
             rt.sleep(Duration::from_secs(10)).await;
-            told = committed(&mut client, &groups[0]).await;
-            if told.is_ok() {
+            outcome = committed(&mut client, &groups[0]).await;
+            if outcome.is_ok() {
                 break;
             }
         }
-        assert_eq!(told, Ok(8));
+        assert_eq!(outcome, Ok(8));
         assert!(listed(&mut client).await.as_ref() == Ok(&groups), "some are missing");
         commit(&client, &groups[..1], 9).await;
     });
 }
 
 #[test]
-fn what_is_told_of_groups_outlives_a_power_loss() {
+fn group_state_returned_to_clients_survives_a_power_loss() {
     let mut node = Whole::start(3, 2, &[]);
     node.run(|rt, addr| async move {
         let mut client = Client::connect(&rt, addr).await;
@@ -250,14 +251,14 @@ fn what_is_told_of_groups_outlives_a_power_loss() {
     node.world.set_disk(node.node, Path::new("/data"), |disk| {
         (disk.latency_min, disk.latency_max) = (Duration::from_secs(1), Duration::from_secs(1));
     });
-    let told = node.run(|rt, addr| async move {
+    let outcome = node.run(|rt, addr| async move {
         let client = Client::connect(&rt, addr).await;
-        // The response takes seconds, and is not awaited.
+        // The commit's response takes seconds, so do not wait for it.
         rt.spawn("commit", async move { commit(&client, &["new".to_owned()], 1).await }).detach();
         rt.sleep(Duration::from_millis(100)).await;
         listed(&mut Client::connect(&rt, addr).await).await
     });
-    assert_eq!(told, Ok(vec!["new".to_owned(), "old".to_owned()]));
+    assert_eq!(outcome, Ok(vec!["new".to_owned(), "old".to_owned()]));
     node.crash(Crash::PowerLoss);
     node.world.set_disk(node.node, Path::new("/data"), |disk| *disk = DiskOptions::default());
     node.boot();
@@ -266,7 +267,7 @@ fn what_is_told_of_groups_outlives_a_power_loss() {
         while listed(&mut client).await == Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS) {
             rt.sleep(Duration::from_millis(10)).await;
         }
-        assert_eq!(listed(&mut client).await, told);
+        assert_eq!(listed(&mut client).await, outcome);
     });
 }
 
@@ -284,14 +285,14 @@ async fn served_groups(core: &ApiCore) -> Rc<Partition> {
     }
 }
 
-/// Commits an offset and waits for its record, not for its response.
-async fn commit_unanswered(core: &ApiCore, offset: i64) {
+/// Commits an offset and waits until its record is appended, but not for the response.
+async fn commit_without_response(core: &ApiCore, offset: i64) {
     let offsets = vec![NewOffset { topic: "t".into(), offset, ..NewOffset::default() }];
     let request =
         CommitRequest { group: "g".into(), generation: -1, offsets, ..CommitRequest::default() };
     let host = core.coordinator.groups.host(0).expect("it serves");
-    let answer = host.ask(|shard, now, ticket| shard.commit(now, ticket, &request));
-    assert!(answer.now_or_never().is_none(), "the other replica does not have it");
+    let response = host.ask(|shard, now, ticket| shard.commit(now, ticket, &request));
+    assert!(response.now_or_never().is_none(), "the other replica does not have it");
     core.rt.sleep(Duration::from_secs(1)).await;
 }
 
@@ -309,7 +310,7 @@ fn with_one_group_partition(seed: u64) -> Whole {
     node
 }
 
-/// The ack limit of a leader whose only follower has everything below `end`.
+/// The limit on acknowledgements of a leader whose only follower has all records below `end`.
 fn others_have(end: Offset) -> AckLimit {
     AckLimit { high_watermark: end, shortage: None }
 }
@@ -328,7 +329,7 @@ fn a_new_coordinator_serves_what_all_replicas_have() {
         };
         lead(1);
         served_groups(&core).await;
-        commit_unanswered(&core, 9).await;
+        commit_without_response(&core, 9).await;
         lead(2);
         core.rt.sleep(Duration::from_secs(1)).await;
         let before = core.coordinator.groups.host(0).err();
@@ -355,10 +356,10 @@ fn groups_stay_when_a_replica_falls_behind() {
         };
         lead(others_have(Offset::ZERO));
         served_groups(&core).await;
-        commit_unanswered(&core, 9).await;
+        commit_without_response(&core, 9).await;
         let log_end = partition.offsets().log_end;
         partition.set_ack_limit(epoch, others_have(log_end));
-        // Before anybody has seen that.
+        // The ISR shrinks below the minimum before the coordinator has noticed that its record is committed.
         let shortage = Some(Shortage { isr: 1, min: 2 });
         lead(AckLimit { shortage, ..others_have(log_end) });
         core.rt.sleep(Duration::from_secs(1)).await;
@@ -369,7 +370,7 @@ fn groups_stay_when_a_replica_falls_behind() {
 }
 
 #[test]
-fn members_are_told_what_is_wrong_with_their_heartbeats() {
+fn invalid_heartbeats_get_specific_errors() {
     Whole::start(7, 1, &[]).run(|rt, addr| async move {
         let mut client = Client::connect(&rt, addr).await;
         find_coordinator(&mut client, "g").await;
@@ -391,17 +392,17 @@ fn members_are_told_what_is_wrong_with_their_heartbeats() {
                 "SubscribedTopicRegex `a(` is not a valid regular expression: unclosed group.",
             ),
         ] {
-            let told = client.ask(ApiKey::ConsumerGroupHeartbeat, 1, &request, |cur| {
+            let outcome = client.ask(ApiKey::ConsumerGroupHeartbeat, 1, &request, |cur| {
                 let response = ConsumerGroupHeartbeatResponse::decode(cur, 1).expect("a response");
                 response.error_message.map(str::to_owned)
             });
-            assert_eq!(told.await, Some(Some(text.to_owned())));
+            assert_eq!(outcome.await, Some(Some(text.to_owned())));
         }
     });
 }
 
 #[test]
-fn groups_that_are_not_there_are_told_as_kafka_tells_them() {
+fn unknown_groups_get_the_same_responses_as_in_kafka() {
     Whole::start(8, 1, &[]).run(|rt, addr| async move {
         let mut client = Client::connect(&rt, addr).await;
         find_coordinator(&mut client, "g").await;
@@ -424,12 +425,12 @@ fn groups_that_are_not_there_are_told_as_kafka_tells_them() {
         for (version, expected) in
             [(5, (ErrorCode::NONE, true)), (6, (ErrorCode::GROUP_ID_NOT_FOUND, false))]
         {
-            let told = client.ask(ApiKey::DescribeGroups, version, &request, |cur| {
+            let outcome = client.ask(ApiKey::DescribeGroups, version, &request, |cur| {
                 let response = DescribeGroupsResponse::decode(cur, version).expect("a response");
                 let group = response.groups.first().expect("one group");
                 (ErrorCode(group.error_code), group.authorized_operations != i32::MIN)
             });
-            assert_eq!(told.await.expect("answered"), expected, "version {version}");
+            assert_eq!(outcome.await.expect("answered"), expected, "version {version}");
         }
 
         let request = FindCoordinatorRequest { key: "g", ..Default::default() };

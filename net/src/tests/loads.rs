@@ -11,7 +11,7 @@ use wire::error_code::ErrorCode;
 use super::produce;
 use crate::testing::{Client, Whole};
 
-/// The saved cores of the partitions of the topic with four partitions.
+/// The owner core of each partition of the four-partition topic, read from the `odradek-cores` file.
 fn cores(node: &Whole) -> Vec<CoreId> {
     node.on_node(|rt| async move {
         let file = rt.read_file(Path::new("/data/odradek-cores"), 1 << 20).await;
@@ -42,7 +42,7 @@ fn a_start_parts_the_busiest_partitions() {
     assert_eq!((before[0], before[1]), (before[2], before[3]), "they alternate");
     node.stop();
     node.boot();
-    // Creating a topic saves the map.
+    // Creating a topic writes the assignment of partitions to cores to disk.
     node.run(|rt, addr| async move {
         let mut client = Client::connect(&rt, addr).await;
         assert_eq!(client.create("later", 1, &[]).await, ErrorCode::NONE);

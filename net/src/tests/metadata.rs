@@ -17,12 +17,12 @@ async fn metadata(client: &mut Client, topic_id: Uuid, name: Option<&str>) -> Fe
         allow_auto_topic_creation: true,
         ..MetadataRequest::default()
     };
-    let answer = client.ask(ApiKey::Metadata, 12, &request, |cur| {
+    let received = client.ask(ApiKey::Metadata, 12, &request, |cur| {
         let response = MetadataResponse::decode(cur, 12).expect("a response");
         let topic = response.topics.first().expect("one topic");
         (ErrorCode(topic.error_code), topic.topic_id, topic.name.map(str::to_owned))
     });
-    answer.await.expect("answered")
+    received.await.expect("answered")
 }
 
 #[test]

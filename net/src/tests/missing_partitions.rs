@@ -30,7 +30,7 @@ fn on_disk<T: 'static, F: Future<Output = std::io::Result<T>> + 'static>(
     changed.expect("in time").expect("the disk is well")
 }
 
-/// Which partitions of `t` accept records. None may come back empty.
+/// For each partition of `t`, whether it accepts records. Fails if one has been recreated empty.
 fn producible(node: &Whole, partitions: i32) -> Vec<bool> {
     node.run(move |rt, addr| async move {
         let mut client = Client::connect(&rt, addr).await;
@@ -107,7 +107,8 @@ fn partitions_of_a_log_directory_that_is_gone_wait_for_it() {
     });
     assert!(held.contains(&true) && held.contains(&false), "{held:?}");
     for _ in 0..2 {
-        // An empty disk, or none, is mounted there now. The node treats it as a new one.
+        // The log directory is now empty, as if its disk were replaced or unmounted. The node
+        // treats it as new.
         node.boot();
         assert_eq!(producible(&node, 6), held);
         node.stop();
@@ -121,7 +122,7 @@ fn partitions_of_a_log_directory_that_is_gone_wait_for_it() {
 }
 
 #[test]
-fn a_partition_that_is_there_twice_is_refused() {
+fn a_partition_that_exists_twice_is_rejected() {
     let mut node = filled(2, &["log.dirs=/a,/b"]);
     on_disk(&node, async |rt| {
         for root in ["/a", "/b"] {
@@ -160,53 +161,53 @@ fn a_topic_that_is_deleted_while_it_is_offline_is_not_in_the_way_of_the_next() {
 
 /// The result of producing a record to each partition of `t`.
 async fn outcomes(client: &mut Client, partitions: i32) -> Vec<ErrorCode> {
-    let mut told = Vec::new();
+    let mut outcome = Vec::new();
     for partition in 0..partitions {
-        told.push(produce(client, "t", partition, &["x"]).await.0);
+        outcome.push(produce(client, "t", partition, &["x"]).await.0);
     }
-    told
+    outcome
 }
 
 /// Error code and number of partitions of every log directory.
 async fn directories(client: &mut Client) -> Vec<(String, ErrorCode, usize)> {
     let request = DescribeLogDirsRequest { topics: None, with_damage: false };
-    let asked = client.ask(ApiKey::DescribeLogDirs, 4, &request, |cur| {
+    let requested = client.ask(ApiKey::DescribeLogDirs, 4, &request, |cur| {
         let response = DescribeLogDirsResponse::decode(cur, 4).expect("a response");
-        let told = response.results.iter().map(|dir| {
+        let outcome = response.results.iter().map(|dir| {
             let partitions = dir.topics.iter().map(|topic| topic.partitions.iter().count()).sum();
             (dir.log_dir.to_owned(), ErrorCode(dir.error_code), partitions)
         });
-        told.collect()
+        outcome.collect()
     });
-    asked.await.expect("answered")
+    requested.await.expect("answered")
 }
 
 /// For each partition of `t`, whether its only replica is offline.
 pub(super) async fn offline_partitions(client: &mut Client) -> Vec<bool> {
     let topic = MetadataRequestTopic { name: Some("t"), ..MetadataRequestTopic::default() };
     let request = MetadataRequest { topics: Some(vec![topic].into()), ..Default::default() };
-    let asked = client.ask(ApiKey::Metadata, 12, &request, |cur| {
+    let requested = client.ask(ApiKey::Metadata, 12, &request, |cur| {
         let response = MetadataResponse::decode(cur, 12).expect("a response");
         let topic = response.topics.first().expect("one topic");
         let partitions = topic.partitions.iter();
         let offline = partitions.map(|it| (it.partition_index, !it.offline_replicas.is_empty()));
         offline.collect::<BTreeMap<_, _>>()
     });
-    let told = asked.await.expect("answered");
+    let outcome = requested.await.expect("answered");
     let topics = DescribeTopicPartitionsRequest {
         topics: vec![TopicRequest { name: "t" }].into(),
         response_partition_limit: 100,
         cursor: None,
     };
-    let asked = client.ask(ApiKey::DescribeTopicPartitions, 0, &topics, |cur| {
+    let requested = client.ask(ApiKey::DescribeTopicPartitions, 0, &topics, |cur| {
         let response = DescribeTopicPartitionsResponse::decode(cur, 0).expect("a response");
         let topic = response.topics.first().expect("one topic");
         let partitions = topic.partitions.iter();
         let offline = partitions.map(|it| (it.partition_index, !it.offline_replicas.is_empty()));
         offline.collect::<BTreeMap<_, _>>()
     });
-    assert_eq!(asked.await.expect("answered"), told);
-    told.into_values().collect()
+    assert_eq!(requested.await.expect("answered"), outcome);
+    outcome.into_values().collect()
 }
 
 #[test]
@@ -237,17 +238,17 @@ fn a_log_directory_that_fails_takes_nothing_with_it() {
             .iter()
             .map(|on_b| if *on_b { ErrorCode::KAFKA_STORAGE_ERROR } else { ErrorCode::NONE })
             .collect();
-        let told = expected.clone();
+        let result = expected.clone();
         node.run(|rt, addr| async move {
             let mut client = Client::connect(&rt, addr).await;
-            assert_eq!(outcomes(&mut client, 6).await, told, "the logs have failed");
+            assert_eq!(outcomes(&mut client, 6).await, result, "the logs have failed");
             rt.sleep(Duration::from_secs(5)).await;
-            assert_eq!(outcomes(&mut client, 6).await, told, "the directory has failed");
-            let kept = told.iter().filter(|code| **code == ErrorCode::NONE).count();
+            assert_eq!(outcomes(&mut client, 6).await, result, "the directory has failed");
+            let kept = result.iter().filter(|code| **code == ErrorCode::NONE).count();
             let described = directories(&mut client).await;
             assert_eq!(described[0], ("/a".to_owned(), ErrorCode::NONE, kept));
             assert_eq!(described[1], ("/b".to_owned(), ErrorCode::KAFKA_STORAGE_ERROR, 0));
-            let offline: Vec<bool> = told.iter().map(|code| *code != ErrorCode::NONE).collect();
+            let offline: Vec<bool> = result.iter().map(|code| *code != ErrorCode::NONE).collect();
             assert_eq!(offline_partitions(&mut client).await, offline);
             // New partitions go to a disk that works.
             assert_eq!(client.create("u", 4, &[]).await, ErrorCode::NONE);

@@ -1,4 +1,4 @@
-//! Tests that a slow disk delays no change of leaders and ISRs.
+//! Tests that a slow disk does not delay leader and ISR changes.
 
 use std::net::SocketAddr;
 use std::path::Path;

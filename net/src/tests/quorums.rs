@@ -108,7 +108,7 @@ impl Controllers {
             let since = rt.now();
             loop {
                 for (node, addr) in addrs.iter().enumerate() {
-                    if said_to_lead(&rt, *addr).await == Some(node) {
+                    if reported_leader(&rt, *addr).await == Some(node) {
                         return (node, rt.now().since(since));
                     }
                 }
@@ -119,15 +119,15 @@ impl Controllers {
 }
 
 /// The leader according to this controller.
-async fn said_to_lead(rt: &Rt, addr: SocketAddr) -> Option<usize> {
+async fn reported_leader(rt: &Rt, addr: SocketAddr) -> Option<usize> {
     let stream = rt.connect(addr).await.ok()?;
     drop(stream);
     let mut client = Client::connect(rt, addr).await;
     let request = DescribeClusterRequest { endpoint_type: 2, ..DescribeClusterRequest::default() };
-    let answer = client.ask(ApiKey::DescribeCluster, 1, &request, |cur| {
+    let response = client.ask(ApiKey::DescribeCluster, 1, &request, |cur| {
         DescribeClusterResponse::decode(cur, 1).expect("a response").controller_id
     });
-    answer.await.and_then(|id| usize::try_from(id - 1).ok())
+    response.await.and_then(|id| usize::try_from(id - 1).ok())
 }
 
 #[test]
@@ -185,8 +185,8 @@ fn a_leader_that_was_cut_off_follows_the_next() {
     for other in controllers.nodes.iter().filter(|node| **node != cut_off) {
         controllers.world.cut(cut_off, *other);
     }
-    // The leader writes a no-op record now and then, and has lost leadership when the first one
-    // reaches its slow disk.
+    // Slow down the isolated leader's disk, so that it has lost leadership by the time its next
+    // periodic no-op record is written.
     let set_latency = |latency| {
         controllers.world.set_disk(cut_off, Path::new("/data"), |disk| {
             (disk.latency_min, disk.latency_max) = (latency, latency);
@@ -200,13 +200,13 @@ fn a_leader_that_was_cut_off_follows_the_next() {
     let ended = &controllers.outcomes[first];
     assert!(ended.borrow().is_none(), "it has ended: {ended:?}");
     let (next, _) = controllers.leader();
-    let told =
-        controllers.run(move |rt, addrs| async move { said_to_lead(&rt, addrs[first]).await });
-    assert_eq!(told, Some(next));
+    let outcome =
+        controllers.run(move |rt, addrs| async move { reported_leader(&rt, addrs[first]).await });
+    assert_eq!(outcome, Some(next));
 }
 
 #[test]
-fn a_node_that_waits_for_the_others_stops_when_it_is_asked() {
+fn a_node_that_waits_for_a_quorum_can_be_shut_down() {
     let world = World::new(4, SimOptions::default());
     let node = world.add_node(1);
     let ip = world.ip(node);
@@ -222,10 +222,10 @@ fn a_node_that_waits_for_the_others_stops_when_it_is_asked() {
         .expect("valid");
     let (mut starts, handle) = boot::core_starts(config, 1, |_| ());
     let outcome = Outcome::default();
-    let (start, told) = (starts.remove(0), Rc::clone(&outcome));
+    let (start, result) = (starts.remove(0), Rc::clone(&outcome));
     world.start_core(node, CoreId(0), move |rt| async move {
         let ended = boot::run(rt, start).await;
-        *told.borrow_mut() = Some(ended);
+        *result.borrow_mut() = Some(ended);
     });
     world.run_for(Duration::from_secs(5));
     assert!(outcome.borrow().is_none(), "it waits: {outcome:?}");

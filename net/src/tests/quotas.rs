@@ -48,12 +48,12 @@ async fn write(client: &mut Client, bytes: usize, acks: i16) -> i32 {
         client.send(&frame(ApiKey::Produce, 9, 0, &request)).await.expect("sent");
         return 0;
     }
-    let told = client.ask(ApiKey::Produce, 9, &request, |cur| {
+    let outcome = client.ask(ApiKey::Produce, 9, &request, |cur| {
         let response = ProduceResponse::decode(cur, 9).expect("a response");
         assert_eq!(response.responses.first().expect("t").partition_responses.len(), 1);
         response.throttle_time_ms
     });
-    told.await.expect("answered")
+    outcome.await.expect("answered")
 }
 
 /// Fetches the whole topic, and returns its size and the throttle time in milliseconds.
@@ -62,7 +62,7 @@ async fn read(client: &mut Client) -> (usize, i32) {
     let part = FetchPartition { partition_max_bytes, ..FetchPartition::default() };
     let topic = FetchTopic { topic: "t", partitions: vec![part].into(), ..Default::default() };
     let request = FetchRequest { topics: vec![topic].into(), ..FetchRequest::default() };
-    let told = client.ask(ApiKey::Fetch, 12, &request, |cur| {
+    let outcome = client.ask(ApiKey::Fetch, 12, &request, |cur| {
         let response = FetchResponse::decode(cur, 12).expect("a response");
         let topic = response.responses.first().expect("t");
         let Some(Records::Inline(bytes)) = topic.partitions.first().expect("0").records else {
@@ -70,15 +70,15 @@ async fn read(client: &mut Client) -> (usize, i32) {
         };
         (bytes.len(), response.throttle_time_ms)
     });
-    told.await.expect("answered")
+    outcome.await.expect("answered")
 }
 
 /// How long the next response takes.
 async fn silence(rt: &Rt, client: &mut Client) -> Duration {
-    let asked = rt.now();
+    let requested = rt.now();
     let request = ApiVersionsRequest::default();
     client.ask(ApiKey::ApiVersions, 2, &request, |_| ()).await.expect("answered");
-    rt.now().since(asked)
+    rt.now().since(requested)
 }
 
 fn is_near(is: Duration, millis: u64) -> bool {
@@ -87,7 +87,7 @@ fn is_near(is: Duration, millis: u64) -> bool {
 }
 
 #[test]
-fn a_producer_waits_as_long_as_it_is_told_and_others_do_not() {
+fn a_producer_waits_for_its_throttle_time_and_others_do_not() {
     let mut node = Whole::start(51, 2, &["quota.window.num=2"]);
     node.run(|rt, addr| async move {
         let mut client = Client::connect(&rt, addr).await;
@@ -101,8 +101,8 @@ fn a_producer_waits_as_long_as_it_is_told_and_others_do_not() {
     node.run(|rt, addr| async move {
         let mut client = Client::connect(&rt, addr).await;
         assert_eq!(write(&mut client, 50_000, 1).await, 0, "a second's worth may come at once");
-        let told = write(&mut client, 150_000, 1).await;
-        assert!((990..1100).contains(&told), "{told}");
+        let outcome = write(&mut client, 150_000, 1).await;
+        assert!((990..1100).contains(&outcome), "{outcome}");
         let waited = silence(&rt, &mut client).await;
         assert!(is_near(waited, 1000), "{waited:?}");
         // The user's other connections have the same quota.
@@ -126,8 +126,8 @@ fn what_a_wait_does_not_make_good_stays_owed() {
         limit(&mut client, &[("client-id", None)], "producer_byte_rate", 10_000.0).await;
         assert_eq!(write(&mut client, 300_000, 1).await, 20_000);
         assert!(is_near(silence(&rt, &mut client).await, 20_000));
-        let told = write(&mut client, 1, 1).await;
-        assert!((9_000..11_000).contains(&told), "{told}");
+        let outcome = write(&mut client, 1, 1).await;
+        assert!((9_000..11_000).contains(&outcome), "{outcome}");
     });
 }
 
@@ -142,17 +142,17 @@ fn a_consumer_gets_a_quotas_worth_and_waits() {
         }
         let test = [("user", None), ("client-id", Some("test"))];
         limit(&mut client, &test, "consumer_byte_rate", 120_000.0).await;
-        let (bytes, told) = read(&mut client).await;
-        assert!((100_000..=120_000).contains(&bytes) && told == 0, "{bytes} {told}");
-        let (bytes, told) = read(&mut client).await;
-        assert!((100_000..=120_000).contains(&bytes) && told > 0, "{bytes} {told}");
+        let (bytes, outcome) = read(&mut client).await;
+        assert!((100_000..=120_000).contains(&bytes) && outcome == 0, "{bytes} {outcome}");
+        let (bytes, outcome) = read(&mut client).await;
+        assert!((100_000..=120_000).contains(&bytes) && outcome > 0, "{bytes} {outcome}");
         let waited = silence(&rt, &mut client).await;
-        assert!(is_near(waited, u64::try_from(told).expect("above 0")), "{waited:?} {told}");
+        assert!(is_near(waited, u64::try_from(outcome).expect("above 0")), "{waited:?} {outcome}");
     });
 }
 
 #[test]
-fn who_changes_too_much_is_refused_or_waits() {
+fn a_client_over_its_mutation_quota_is_rejected_or_throttled() {
     let node = Whole::start(54, 1, &[]);
     node.run(|rt, addr| async move {
         let mut client = Client::connect(&rt, addr).await;
@@ -161,12 +161,12 @@ fn who_changes_too_much_is_refused_or_waits() {
         // As in Kafka, one change may exceed the remaining quota.
         assert_eq!(create(&mut client, 6, "a", 30).await, (0, 19_000));
         let mut other = Client::connect(&rt, addr).await;
-        let (code, told) = create(&mut other, 6, "b", 1).await;
+        let (code, outcome) = create(&mut other, 6, "b", 1).await;
         assert_eq!(ErrorCode(code), ErrorCode::THROTTLING_QUOTA_EXCEEDED);
-        assert!((18_000..=19_000).contains(&told), "{told}");
+        assert!((18_000..=19_000).contains(&outcome), "{outcome}");
         assert!(is_near(silence(&rt, &mut client).await, 19_000));
-        let (code, told) = create(&mut client, 5, "b", 2).await;
-        assert!(code == 0 && told > 1000, "older clients only wait: {code} {told}");
+        let (code, outcome) = create(&mut client, 5, "b", 2).await;
+        assert!(code == 0 && outcome > 1000, "older clients only wait: {code} {outcome}");
         rt.sleep(Duration::from_secs(20)).await;
         // A topic that already exists costs no quota.
         assert_eq!(create(&mut client, 6, "b", 30).await, (36, 0));
@@ -175,10 +175,10 @@ fn who_changes_too_much_is_refused_or_waits() {
             topics: vec![topic].into(),
             ..CreatePartitionsRequest::default()
         };
-        let told = client.ask(ApiKey::CreatePartitions, 3, &request, |cur| {
+        let outcome = client.ask(ApiKey::CreatePartitions, 3, &request, |cur| {
             CreatePartitionsResponse::decode(cur, 3).expect("a response").throttle_time_ms
         });
-        assert!(told.await.expect("answered") > 10_000);
+        assert!(outcome.await.expect("answered") > 10_000);
     });
 }
 
@@ -190,11 +190,11 @@ async fn create(client: &mut Client, version: i16, name: &str, partitions: i32) 
         ..CreatableTopic::default()
     };
     let request = CreateTopicsRequest { topics: vec![topic].into(), ..Default::default() };
-    let told = client.ask(ApiKey::CreateTopics, version, &request, |cur| {
+    let outcome = client.ask(ApiKey::CreateTopics, version, &request, |cur| {
         let response = CreateTopicsResponse::decode(cur, version).expect("a response");
         (response.topics.first().expect("one topic").error_code, response.throttle_time_ms)
     });
-    told.await.expect("answered")
+    outcome.await.expect("answered")
 }
 
 #[test]
@@ -207,10 +207,10 @@ fn an_address_that_connects_too_often_is_sent_away() {
             let mut client = Client::connect(&rt, addr).await;
             silence(&rt, &mut client).await;
         }
-        let asked = rt.now();
+        let requested = rt.now();
         let client = Client::connect(&rt, addr).await;
         assert!(client.is_closed().await);
-        assert!(rt.now().since(asked) <= Duration::from_secs(1));
+        assert!(rt.now().since(requested) <= Duration::from_secs(1));
         rt.sleep(Duration::from_secs(2)).await;
         let mut client = Client::connect(&rt, addr).await;
         silence(&rt, &mut client).await;

@@ -178,7 +178,7 @@ impl Replica {
 
     async fn fetch_within(&mut self, from: i64, last_epoch: i32, wait_ms: i32) -> FetchResult {
         let request = self.request(from, last_epoch, wait_ms);
-        let told = self.client.ask(ApiKey::Fetch, 17, &request, |cur| {
+        let outcome = self.client.ask(ApiKey::Fetch, 17, &request, |cur| {
             let response = FetchResponse::decode(cur, 17).expect("a response");
             let topic = response.responses.first().expect("one topic");
             let data = topic.partitions.first().expect("one partition");
@@ -186,7 +186,7 @@ impl Replica {
             let end = (data.diverging_epoch.epoch, data.diverging_epoch.end_offset);
             FetchResult(ErrorCode(data.error_code), data.high_watermark, bytes.len(), end)
         });
-        told.await.expect("answered")
+        outcome.await.expect("answered")
     }
 }
 
@@ -217,7 +217,7 @@ pub(super) async fn replica(rt: &Rt, addr: SocketAddr, epoch: i64, topic: Uuid) 
 }
 
 #[test]
-fn a_record_is_acknowledged_when_the_replica_asks_for_the_next() {
+fn a_record_is_acknowledged_when_the_follower_fetches_the_next() {
     let (node, epoch, topic) = led_here(1, &[], &[]);
     node.run(|rt, addr| async move {
         let mut client = Client::connect(&rt, addr).await;
@@ -303,11 +303,11 @@ fn records_are_deleted_when_the_replica_has_deleted_them_too() {
 }
 
 #[test]
-fn who_is_no_replica_or_has_other_records_is_told() {
+fn non_replicas_and_diverged_followers_are_notified() {
     let (node, epoch, topic) = led_here(2, &[], &[]);
     node.run(|rt, addr| async move {
         let mut replica = replica(&rt, addr, epoch, topic).await;
-        let code = |told: FetchResult| told.0;
+        let code = |outcome: FetchResult| outcome.0;
         replica.id = 3;
         assert_eq!(code(replica.fetch(0, -1).await), ErrorCode::UNKNOWN_LEADER_EPOCH);
         (replica.id, replica.epoch) = (2, epoch - 1);
@@ -386,7 +386,7 @@ fn a_leader_is_not_throttled_by_a_list_that_names_its_follower() {
 }
 
 #[test]
-fn the_latest_offset_is_told_once_it_cannot_go_back() {
+fn the_latest_offset_is_returned_once_it_cannot_decrease() {
     let mut node = Whole::start(4, 1, &[]);
     node.run(|rt, addr| async move {
         create(&mut Client::connect(&rt, addr).await, &[1], &[]).await;
@@ -402,9 +402,9 @@ fn the_latest_offset_is_told_once_it_cannot_go_back() {
         };
         let latest = async || {
             let (query, up_to) = (OffsetQuery::Latest, ReadBound::HighWatermark);
-            let asked =
+            let requested =
                 ListOffset { key, epoch: LeaderEpoch::NONE, query, up_to, from_followers: false };
-            let found = core.call(core.id(), ListOffsets(vec![asked])).await.expect("answered");
+            let found = core.call(core.id(), ListOffsets(vec![requested])).await.expect("answered");
             found[0].map(|found| found.expect("there is an end").offset)
         };
         lead(1);
@@ -422,8 +422,8 @@ fn the_latest_offset_is_told_once_it_cannot_go_back() {
         [of_its_own, of_another, latest().await]
     });
     node.boot();
-    let told = [Ok(Offset(0)), Err(ErrorCode::OFFSET_NOT_AVAILABLE), Ok(Offset(1))];
-    assert_eq!(node.taken(&found), told);
+    let outcome = [Ok(Offset(0)), Err(ErrorCode::OFFSET_NOT_AVAILABLE), Ok(Offset(1))];
+    assert_eq!(node.taken(&found), outcome);
 }
 
 async fn reassign(client: &mut Client, brokers: &[i32]) {
@@ -447,7 +447,8 @@ async fn reassign(client: &mut Client, brokers: &[i32]) {
 #[test]
 fn a_reassignment_brings_partitions_and_takes_them_away() {
     let (mut node, ..) = led_here(5, &[], &[]);
-    // What is on the disk at a start must not be missed later.
+    // Restart first: a partition that was on disk at startup must not count as missing when it is
+    // reassigned away and back.
     node.stop();
     let addr = node.addr;
     let joined = node.probe(move |core| join_other(core, addr));

@@ -29,24 +29,24 @@ async fn list_offsets(
     partitions: &[i32],
     timestamp: i64,
 ) -> Vec<(ErrorCode, i64)> {
-    let asked = partitions.iter().map(|&partition_index| ListOffsetsPartition {
+    let requested = partitions.iter().map(|&partition_index| ListOffsetsPartition {
         partition_index,
         timestamp,
         ..ListOffsetsPartition::default()
     });
-    let topic = ListOffsetsTopic { name: "t", partitions: asked.collect() };
+    let topic = ListOffsetsTopic { name: "t", partitions: requested.collect() };
     let request =
         ListOffsetsRequest { replica_id: -1, topics: vec![topic].into(), ..Default::default() };
-    let answer = client.ask(ApiKey::ListOffsets, 7, &request, |cur| {
+    let received = client.ask(ApiKey::ListOffsets, 7, &request, |cur| {
         let response = ListOffsetsResponse::decode(cur, 7).expect("a response");
         let topic = response.topics.first().expect("one topic");
         topic.partitions.iter().map(|it| (ErrorCode(it.error_code), it.offset)).collect()
     });
-    answer.await.expect("answered")
+    received.await.expect("answered")
 }
 
 #[test]
-fn a_partition_that_is_asked_for_twice_is_not_answered() {
+fn a_partition_that_is_requested_twice_is_rejected() {
     Whole::start(1, 2, &[]).run(|rt, addr| async move {
         let mut client = Client::connect(&rt, addr).await;
         assert_eq!(client.create("t", 2, &[]).await, ErrorCode::NONE);
@@ -101,7 +101,7 @@ fn a_producer_that_goes_on_names_its_id_and_its_epoch() {
 }
 
 #[test]
-fn the_quorums_level_is_told_with_the_others() {
+fn kraft_version_is_reported_with_the_other_features() {
     Whole::start(1, 1, &[]).run(|rt, addr| async move {
         let mut client = Client::connect(&rt, addr).await;
         let request =
@@ -138,9 +138,9 @@ fn an_administrators_client_may_write_to_internal_topics() {
             let header = RequestHeader { api, api_version, correlation_id: 1, client_id };
             let frame = header.frame(&request).expect("of this version").into_bytes();
             client.send(&frame).await.expect("sent");
-            let answer = client.recv_frame().await.expect("answered");
+            let received = client.recv_frame().await.expect("answered");
             // Skip the header: correlation id and tagged fields.
-            let mut cur = wire::cursor::Cursor::new(&answer[5..]);
+            let mut cur = wire::cursor::Cursor::new(&received[5..]);
             let response = ProduceResponse::decode(&mut cur, 9).expect("a response");
             let topic = response.responses.first().expect("one topic");
             let partition = topic.partition_responses.first().expect("one partition");
@@ -190,7 +190,7 @@ fn led_elsewhere(topic_id: Uuid) -> Image {
 }
 
 #[test]
-fn who_produces_to_another_brokers_partition_is_told_where_it_is() {
+fn a_produce_to_another_brokers_partition_returns_the_leader() {
     let shell = Shell::start(1, 1, &[]);
     let topic_id = Uuid([7; 16]);
     let (image, config) = (Arc::new(led_elsewhere(topic_id)), shell.cores[0].config());
@@ -200,7 +200,7 @@ fn who_produces_to_another_brokers_partition_is_told_where_it_is() {
         let records = batch(&["a"]);
         for (version, expected) in [(9, None), (10, Some(())), (13, Some(()))] {
             let request = request("t", topic_id, &records);
-            let answer = client.ask(ApiKey::Produce, version, &request, |cur| {
+            let received = client.ask(ApiKey::Produce, version, &request, |cur| {
                 let response = ProduceResponse::decode(cur, version).expect("a response");
                 let topic = response.responses.first().expect("one topic");
                 let partition = topic.partition_responses.first().expect("one partition");
@@ -210,11 +210,11 @@ fn who_produces_to_another_brokers_partition_is_told_where_it_is() {
                 let endpoint = endpoint.map(|it| (it.node_id, it.host.to_owned(), it.port));
                 (leader.leader_id, leader.leader_epoch, endpoint)
             });
-            let told = match expected {
+            let outcome = match expected {
                 None => (-1, -1, None),
                 Some(()) => (2, 5, Some((2, "elsewhere".to_owned(), 1234))),
             };
-            assert_eq!(answer.await, Some(told), "version {version}");
+            assert_eq!(received.await, Some(outcome), "version {version}");
         }
     });
 }

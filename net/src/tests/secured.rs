@@ -24,7 +24,7 @@ const LOGIN: &str = "listener.name.inside.plain.sasl.jaas.config=\
      org.apache.kafka.common.security.plain.PlainLoginModule required username=\"node\" \
      password=\"theirs\" user_node=\"theirs\";";
 
-/// Starts a node with an open listener for the test's client and closed ones for other nodes.
+/// Starts a node with a plaintext listener for the test's client, and TLS and SASL listeners for other nodes.
 fn start(world: &World, node: NodeId, id: i32, settings: &[String]) -> Handle {
     let ip = world.ip(node);
     let builder = Config::builder()
@@ -36,7 +36,7 @@ fn start(world: &World, node: NodeId, id: i32, settings: &[String]) -> Handle {
         .set(&format!("ssl.keystore.location={STORES}/server.pem"))
         .set(&format!("ssl.truststore.location={STORES}/ca.pem"))
         .set("ssl.client.auth=required")
-        // The certificate is for localhost.
+        // Turn off host name verification, because the certificate is only valid for localhost.
         .set("ssl.endpoint.identification.algorithm=")
         .set("sasl.enabled.mechanisms=PLAIN")
         .set("sasl.mechanism.inter.broker.protocol=PLAIN")

@@ -1,5 +1,5 @@
-//! Tests an idempotent producer's batch that arrives after the cause for rejecting the previous one
-//! is gone.
+//! Tests that an idempotent producer's batches stay in order when one is rejected for a temporary
+//! reason, and the next arrives after that reason is gone.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -58,7 +58,8 @@ fn a_topic_that_appears_does_not_begin_with_the_second_batch() {
                 assert_eq!(send(&mut client, producer, sequence).await.0, RETRY);
             }
             assert_eq!(send(&mut client, 8, 0).await, (ErrorCode::NONE, 0), "another producer");
-            // The producer may have written to a deleted topic of this name.
+            // A first batch with a sequence other than 0 is rejected three times before it is
+            // accepted. The producer may have got that far on a deleted topic of the same name.
             for _ in 0..if first == 0 { 0 } else { 3 } {
                 assert_eq!(send(&mut client, producer, first).await.0, RETRY);
             }

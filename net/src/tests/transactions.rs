@@ -41,12 +41,12 @@ async fn init(client: &mut Client, id: &str) -> Producer {
         ..InitProducerIdRequest::default()
     };
     loop {
-        let told = client.ask(ApiKey::InitProducerId, 5, &request, |cur| {
-            let told = InitProducerIdResponse::decode(cur, 5).expect("a response");
-            let producer = Producer { id: told.producer_id, epoch: told.producer_epoch };
-            (ErrorCode(told.error_code), producer)
+        let outcome = client.ask(ApiKey::InitProducerId, 5, &request, |cur| {
+            let outcome = InitProducerIdResponse::decode(cur, 5).expect("a response");
+            let producer = Producer { id: outcome.producer_id, epoch: outcome.producer_epoch };
+            (ErrorCode(outcome.error_code), producer)
         });
-        match told.await.expect("answered") {
+        match outcome.await.expect("answered") {
             (ErrorCode::NONE, producer) => return producer,
             (code, _) => assert!(
                 [ErrorCode::CONCURRENT_TRANSACTIONS, ErrorCode::COORDINATOR_LOAD_IN_PROGRESS]
@@ -95,12 +95,12 @@ async fn produce(
     let topic = TopicProduceData { name: "t", partition_data, ..TopicProduceData::default() };
     let (acks, timeout_ms, topic_data) = (-1, 30_000, vec![topic].into());
     let request = ProduceRequest { acks, timeout_ms, topic_data, transactional_id };
-    let told = client.ask(ApiKey::Produce, version, &request, |cur| {
+    let outcome = client.ask(ApiKey::Produce, version, &request, |cur| {
         let response = ProduceResponse::decode(cur, version).expect("a response");
         let topic = response.responses.first().expect("one topic");
         topic.partition_responses.iter().map(|it| ErrorCode(it.error_code)).collect()
     });
-    told.await.expect("answered")
+    outcome.await.expect("answered")
 }
 
 fn ending(id: &str, producer: Producer, committed: bool) -> EndTxnRequest<'_> {
@@ -120,12 +120,12 @@ async fn end(
     committed: bool,
 ) -> (ErrorCode, Producer) {
     let request = ending(id, producer, committed);
-    let told = client.ask(ApiKey::EndTxn, version, &request, |cur| {
-        let told = EndTxnResponse::decode(cur, version).expect("a response");
-        let producer = Producer { id: told.producer_id, epoch: told.producer_epoch };
-        (ErrorCode(told.error_code), producer)
+    let outcome = client.ask(ApiKey::EndTxn, version, &request, |cur| {
+        let outcome = EndTxnResponse::decode(cur, version).expect("a response");
+        let producer = Producer { id: outcome.producer_id, epoch: outcome.producer_epoch };
+        (ErrorCode(outcome.error_code), producer)
     });
-    told.await.expect("answered")
+    outcome.await.expect("answered")
 }
 
 async fn add(client: &mut Client, id: &str, producer: Producer, partition: i32) -> ErrorCode {
@@ -137,12 +137,12 @@ async fn add(client: &mut Client, id: &str, producer: Producer, partition: i32) 
         v3_and_below_topics: vec![topic].into(),
         ..AddPartitionsToTxnRequest::default()
     };
-    let told = client.ask(ApiKey::AddPartitionsToTxn, 3, &request, |cur| {
+    let outcome = client.ask(ApiKey::AddPartitionsToTxn, 3, &request, |cur| {
         let response = AddPartitionsToTxnResponse::decode(cur, 3).expect("a response");
         let topic = response.results_by_topic_v3_and_below.first().expect("one topic");
         ErrorCode(topic.results_by_partition.first().expect("one partition").partition_error_code)
     });
-    told.await.expect("answered")
+    outcome.await.expect("answered")
 }
 
 /// The last stable offset of a partition of `t`, the high watermark, and aborted transactions before it.
@@ -152,14 +152,14 @@ async fn stable(client: &mut Client, partition: i32) -> (i64, i64, usize) {
     let topic = FetchTopic { topic: "t", partitions: vec![part].into(), ..FetchTopic::default() };
     let topics = vec![topic].into();
     let request = FetchRequest { isolation_level: 1, topics, ..FetchRequest::default() };
-    let told = client.ask(ApiKey::Fetch, 12, &request, |cur| {
+    let outcome = client.ask(ApiKey::Fetch, 12, &request, |cur| {
         let response = FetchResponse::decode(cur, 12).expect("a response");
         let topic = response.responses.first().expect("one topic");
         let data = topic.partitions.first().expect("one partition");
         let aborted = data.aborted_transactions.as_ref().map_or(0, |aborted| aborted.len());
         (data.last_stable_offset, data.high_watermark, aborted)
     });
-    told.await.expect("answered")
+    outcome.await.expect("answered")
 }
 
 #[test]
@@ -198,8 +198,8 @@ fn older_clients_add_partitions_themselves() {
         for (version, absent) in
             [(10, ErrorCode::INVALID_TXN_STATE), (11, ErrorCode::TRANSACTION_ABORTABLE)]
         {
-            let told = write(&mut client, version, "id", producer, 0, &[0, 1]).await;
-            assert_eq!(told, [ErrorCode::NONE, absent], "version {version}");
+            let outcome = write(&mut client, version, "id", producer, 0, &[0, 1]).await;
+            assert_eq!(outcome, [ErrorCode::NONE, absent], "version {version}");
         }
         assert_eq!(end(&mut client, 3, "id", producer, true).await.0, ErrorCode::NONE);
         assert_eq!(end(&mut client, 3, "id", producer, true).await.0, ErrorCode::NONE, "again");
@@ -220,7 +220,7 @@ fn a_crash_at_any_moment_leaves_a_transaction_whole() {
     let (mut committed, mut aborted) = (0, 0);
     for seed in 0..30 {
         let mut node = Whole::start(seed, 2, &[]);
-        let told = node.run(move |rt, addr| async move {
+        let outcome = node.run(move |rt, addr| async move {
             let mut client = Client::connect(&rt, addr).await;
             assert_eq!(client.create("t", PARTITIONS, &[]).await, ErrorCode::NONE);
             let producer = init(&mut client, "id").await;
@@ -229,16 +229,16 @@ fn a_crash_at_any_moment_leaves_a_transaction_whole() {
             assert!(written.iter().all(|code| *code == ErrorCode::NONE), "{written:?}");
             let bytes = frame(ApiKey::EndTxn, 5, 99, &ending("id", producer, true));
             client.send(&bytes).await.expect("sent");
-            let answer = std::pin::pin!(client.recv_frame());
+            let response = std::pin::pin!(client.recv_frame());
             let moment = rt.sleep(Duration::from_micros(seed * 150));
-            let either = futures_util::future::select(answer, moment).await;
+            let either = futures_util::future::select(response, moment).await;
             matches!(either, futures_util::future::Either::Left(_))
         });
         node.crash(Crash::PowerLoss);
         node.boot();
         let ends = node.run(move |rt, addr| async move {
             let mut client = Client::connect(&rt, addr).await;
-            // This returns once the previous transaction has ended.
+            // InitProducerId returns only once the previous transaction has ended.
             init(&mut client, "id").await;
             let mut ends = Vec::new();
             for partition in 0..PARTITIONS {
@@ -249,7 +249,7 @@ fn a_crash_at_any_moment_leaves_a_transaction_whole() {
         let (stable_to, high, count) = ends[0];
         assert!(ends.iter().all(|end| *end == ends[0]), "seed {seed}: torn, {ends:?}");
         assert_eq!((stable_to, high), (high, high), "seed {seed}: ended");
-        assert!(!told || count == 0, "seed {seed}: its producer was told that it is committed");
+        assert!(!outcome || count == 0, "seed {seed}: its producer was told that it is committed");
         if count == 0 { committed += 1 } else { aborted += 1 }
     }
     assert!(committed > 0 && aborted > 0, "{committed} committed, {aborted} aborted");

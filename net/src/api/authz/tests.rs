@@ -82,7 +82,7 @@ async fn configs_are_denied(client: &mut Client) {
 }
 
 #[test]
-fn each_topic_is_asked_for_by_itself() {
+fn each_topic_is_authorized_separately() {
     let node = Whole::start(21, 1, &[]);
     node.run(|rt, addr| async move {
         let mut client = Client::connect(&rt, addr).await;

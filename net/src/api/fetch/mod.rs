@@ -1,12 +1,12 @@
 //! Fetch (1), v4–18: records from the cores that own their partitions.
 //!
 //! ```text
-//! plan: from the request, or the session ── look: what is there, on every owner, no I/O
+//! plan: from the request, or the session ── locate: find records on each owner core, no I/O
 //!        ┌───────────────────────────────────────▶ │
 //!        │ less than min_bytes                     │ enough, an error, or no time left
-//!        └─ wait: on the owners, for what is missing, the deadline, or the client to go
+//!        └─ wait: for the missing bytes, the deadline, or a disconnect
 //!                                                  ▼
-//!      answer ◀── say: what is news to the session ◀── read: what each partition was granted
+//!    response ◀── session: omit unchanged partitions ◀── read: each partition up to its limit
 //! ```
 //!
 //! The byte budget is handed out in request order, within the per-partition and total limits. The
@@ -45,22 +45,22 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
     }
     let request = match plan::Request::read(cx, &frame).await {
         Ok(request) => request,
-        Err(refusal) => return Reply::Close(refusal),
+        Err(error) => return Reply::Close(error),
     };
     drop(frame);
     match Plan::make(cx, request).await {
         Ok(mut plan) => {
             let (found, memory) = plan.fetch(cx).await;
-            plan.answer(cx, found, memory).await
+            plan.build_response(cx, found, memory).await
         }
         Err(code) => response::error_response(cx, code),
     }
 }
 
 impl Plan {
-    /// Waits until enough records are available, then reads them. The cache memory that the read
-    /// pins is reserved first: `max_bytes` at once if that is free, or else the bytes found, after
-    /// waiting in the queue.
+    /// Waits until enough records are available, then reads them. Before the read it reserves the
+    /// cache memory that the response will hold: up to `max_bytes` if memory is free now, or else
+    /// only the size of the records found, for which it may have to wait.
     async fn fetch(&mut self, cx: &Cx) -> (Fetched, Option<Ticket>) {
         let deadline = cx.core.rt.now() + self.max_wait;
         loop {

@@ -27,8 +27,8 @@ impl Serve<ApiCore> for FetchCall {
         let now = core.rt.now();
         let is_named = |part: &FetchPart| {
             let partition = core.partitions.open(part.key);
-            // The throttled replicas list names the sending brokers, as `kafka-reassign-partitions
-            // --throttle` writes it.
+            // `leader.replication.throttled.replicas` lists the brokers that send, so look up this broker's
+            // id, not the follower's. That is how `kafka-reassign-partitions --throttle` writes it.
             partition.is_ok_and(|it| throttle.names(&it.config(), part.key.partition, core.node.id))
         };
         let has_to_wait = !throttle.wait(now).is_zero();
@@ -44,8 +44,8 @@ impl Serve<ApiCore> for FetchCall {
     }
 }
 
-/// Checks what is available, and reads it if the call's step asks for that. Partitions for which
-/// `waits` is true are throttled and count as empty.
+/// Looks up the available records, and reads them too if `call.step` requires it. Partitions for
+/// which `waits` is true are throttled and count as empty.
 async fn serve(core: &Rc<ApiCore>, call: FetchCall, waits: impl Fn(&FetchPart) -> bool) -> Fetched {
     let look = |part: &FetchPart| {
         let mut found = locate_and_track_follower(core, part, &call)?;
@@ -128,7 +128,8 @@ fn locate_and_track_follower(
     }
     if call.from_followers && !partition.is_leader() && part.want.from > partition.offsets().log_end
     {
-        // This follower cannot tell whether the offset is beyond the leader's log end too.
+        // A consumer fetches beyond this follower's log end. The leader may have that offset, so
+        // return a retriable error instead of OFFSET_OUT_OF_RANGE.
         return Err(ErrorCode::OFFSET_NOT_AVAILABLE);
     }
     if let Some(rack) = &call.rack {
@@ -142,7 +143,8 @@ fn locate_and_track_follower(
     Ok(found)
 }
 
-/// The reader's leader epoch, to check against the partition's. A planted bug skips the check.
+/// The leader epoch to validate: the one that the client sent. If a test has switched on the
+/// deliberate bug `OldEpochsTaken`, returns no epoch, which skips the validation.
 pub(super) fn compared(core: &Core, known: LeaderEpoch) -> LeaderEpoch {
     match core.rt.planted(Plant::OldEpochsTaken) {
         true => LeaderEpoch::NONE,
@@ -212,7 +214,8 @@ pub(super) fn grants<'a>(
     grants.collect()
 }
 
-/// Bytes that a read with these grants returns at most, except for a first batch above its limit.
+/// The most bytes that a read within the per-partition limits in `grants` returns, not counting a
+/// first batch that exceeds its limit.
 pub(super) fn granted_bytes<'a>(
     seen: impl IntoIterator<Item = (FetchPart, &'a Result<Found, ErrorCode>)>,
     grants: &[Grant],

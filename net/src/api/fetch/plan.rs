@@ -30,12 +30,12 @@ use crate::conn::reply::RequestError;
 use crate::core::deadlines::millis;
 use crate::error_codes::Coded;
 
-/// The parts of a request that outlive its buffer.
+/// The fields of a Fetch request, copied so that its buffer can be freed during the long poll.
 pub(super) struct Request {
     session_id: i32,
     session_epoch: i32,
     by_id: bool,
-    asked: Parts<RequestedPartition>,
+    requested: Parts<RequestedPartition>,
     forgotten: Vec<(TopicRef, i32)>,
     terms: Terms,
     /// Whether the request has a follower's or the debugging replica id, and its principal has
@@ -71,18 +71,18 @@ pub(super) struct Plan {
 
 /// One partition of the request, and the core that owns it.
 pub(super) struct Slot {
-    pub(super) asked: RequestedPartition,
+    pub(super) requested: RequestedPartition,
     pub(super) place: Result<(CoreId, FetchPart), ErrorCode>,
 }
 
 /// How the request uses a fetch session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum SessionUse {
-    /// It uses no session.
+    /// The request uses no session.
     None,
-    /// It asks to open a new session.
+    /// The request opens a new session.
     Open { by_id: bool },
-    /// It continues session `id`; `epoch` is the session epoch in the request.
+    /// The request continues session `id`; `epoch` is the session epoch in the request.
     Goes { id: i32, epoch: i32 },
 }
 
@@ -101,7 +101,8 @@ impl Request {
             DEBUGGING_REPLICA => cx.is_node(),
             _ => false,
         };
-        // This flag exempts the connection from quotas, so a replica id alone must not set it.
+        // `of_replica` exempts the connection from quotas, so it needs CLUSTER_ACTION as well as a
+        // replica id.
         cx.conn.of_replica.set(is_node && replica.is_some());
         let limits = [
             size(request.max_bytes),
@@ -130,7 +131,7 @@ impl Request {
             session_id: request.session_id,
             session_epoch: request.session_epoch,
             by_id,
-            asked: asked(&request.topics, by_id),
+            requested: requested_partitions(&request.topics, by_id),
             forgotten: forgotten(&request.forgotten_topics_data, by_id),
             terms,
             is_node,
@@ -145,11 +146,14 @@ fn rack(cx: &Cx, replica: Option<FetchingReplica>, rack: &str) -> Option<Arc<str
     (selects && replica.is_none() && !rack.is_empty()).then(|| Arc::from(rack))
 }
 
-fn asked(topics: &List<'_, FetchTopic<'_>>, by_id: bool) -> Parts<RequestedPartition> {
-    let mut asked = Parts::new();
+fn requested_partitions(
+    topics: &List<'_, FetchTopic<'_>>,
+    by_id: bool,
+) -> Parts<RequestedPartition> {
+    let mut requested = Parts::new();
     for topic in topics {
         let named = topic_ref(topic.topic, topic.topic_id, by_id);
-        asked.extend(topic.partitions.iter().map(|partition| RequestedPartition {
+        requested.extend(topic.partitions.iter().map(|partition| RequestedPartition {
             topic: named.clone(),
             partition: partition.partition,
             want: Want {
@@ -162,7 +166,7 @@ fn asked(topics: &List<'_, FetchTopic<'_>>, by_id: bool) -> Parts<RequestedParti
             },
         }));
     }
-    asked
+    requested
 }
 
 fn forgotten(topics: &List<'_, ForgottenTopic<'_>>, by_id: bool) -> Vec<(TopicRef, i32)> {
@@ -181,31 +185,32 @@ fn topic_ref(name: &str, id: Uuid, by_id: bool) -> TopicRef {
 impl Plan {
     /// Determines the partitions to fetch. For an incremental fetch they come from the session.
     pub(super) async fn make(cx: &Cx, request: Request) -> Result<Self, ErrorCode> {
-        let Request { session_id, session_epoch, by_id, asked, forgotten, terms, is_node } =
+        let Request { session_id, session_epoch, by_id, requested, forgotten, terms, is_node } =
             request;
-        let (asked, session) = match session_epoch {
+        let (requested, session) = match session_epoch {
             OPENS | ENDS => {
                 // A full fetch request closes the session that it names.
                 drop(session::ask(&cx.core, session_id, SessionCall::Close(session_id)).await);
                 let opens = session_epoch == OPENS;
-                (asked, if opens { SessionUse::Open { by_id } } else { SessionUse::None })
+                (requested, if opens { SessionUse::Open { by_id } } else { SessionUse::None })
             }
             epoch => {
                 let id = session_id;
-                let resuming = Resuming { id, epoch, by_id, changed: asked.into_vec(), forgotten };
+                let resuming =
+                    Resuming { id, epoch, by_id, changed: requested.into_vec(), forgotten };
                 match session::ask(&cx.core, id, SessionCall::Resume(resuming)).await {
-                    Ok(SessionResponse::Resumed(Resumed::Goes(asked))) => {
+                    Ok(SessionResponse::Resumed(Resumed::Goes(requested))) => {
                         // Reserve memory for the session's partitions, which the request does not
                         // list.
-                        cx.claim(asked.len()).await;
-                        (asked.into(), SessionUse::Goes { id, epoch })
+                        cx.claim(requested.len()).await;
+                        (requested.into(), SessionUse::Goes { id, epoch })
                     }
                     Ok(_) => (Parts::new(), SessionUse::None),
                     Err(error) => return Err(error.code()),
                 }
             }
         };
-        let slots = slots(cx, asked, terms.replica.is_some(), is_node);
+        let slots = slots(cx, requested, terms.replica.is_some(), is_node);
         let Terms { bound, replica, rack, from_followers, min_bytes, max_bytes, max_wait } = terms;
         Ok(Self {
             slots,
@@ -220,7 +225,7 @@ impl Plan {
         })
     }
 
-    /// The partitions that are on this node, each with its slot and owner core.
+    /// The requested partitions that are on this node, each with its index in `slots` and its owner core.
     pub(super) fn parts(&self) -> impl Iterator<Item = (usize, CoreId, &FetchPart)> {
         self.slots.iter().enumerate().filter_map(|(slot, entry)| match &entry.place {
             Ok((core, part)) => Some((slot, *core, part)),
@@ -228,9 +233,9 @@ impl Plan {
         })
     }
 
-    /// Looks up the available records. If one core owns all partitions it also reads them, provided
-    /// that there are `min_bytes` or the wait is `over`. `may_read` is the byte limit for that
-    /// read; `None` forbids it.
+    /// Looks up the available records. If one core owns all partitions, that core also reads them,
+    /// provided that `min_bytes` are available or the long poll has ended (`over`). `may_read` is
+    /// the byte limit for that read; `None` forbids it.
     pub(super) async fn locate(&self, cx: &Cx, over: bool, may_read: Option<usize>) -> Fetched {
         let min_bytes = if over { 0 } else { self.min_bytes };
         let mut scatter = Scatter::new();
@@ -246,10 +251,10 @@ impl Plan {
         self.ask(cx, scatter, |parts| self.call(parts, step.clone())).await
     }
 
-    /// Reads the records found, within the limits, unless `look` already did. Without a memory
-    /// `charge` it queues for one, past the request's deadline if necessary: a request that left
-    /// the queue would come back at its end, again and again. It returns no records only if the
-    /// client has gone or the node is shutting down.
+    /// Reads the records found, within the limits, unless `locate` already did. If no memory is
+    /// reserved yet (`charge`), it waits for memory, even past the request's deadline: otherwise
+    /// the client's retry would join the end of the queue, and might never be served. The wait ends
+    /// without records only if the client has disconnected or the node is shutting down.
     pub(super) async fn read(
         &self,
         cx: &Cx,
@@ -312,7 +317,8 @@ impl Plan {
         FetchCall { parts, bound: self.bound, replica: self.replica, rack, from_followers, step }
     }
 
-    /// Calls the owner cores. Slots that were not sent to a core keep their error, or are empty.
+    /// Sends each owner core its partitions and collects the results. A partition that was sent to
+    /// no core gets its earlier error, or an empty result.
     async fn ask<P>(
         &self,
         cx: &Cx,
@@ -343,28 +349,28 @@ fn pinned(cx: &Cx, replica: Option<FetchingReplica>) -> &Pinned {
 /// debugging replica id may have either.
 fn slots(
     cx: &Cx,
-    asked: Parts<RequestedPartition>,
+    requested: Parts<RequestedPartition>,
     is_replica: bool,
     is_node: bool,
 ) -> Parts<Slot> {
     let mut last: Option<(TopicRef, Result<_, ErrorCode>)> = None;
-    let slots = asked.into_iter().map(|asked| {
+    let slots = requested.into_iter().map(|requested| {
         let id = match &last {
-            Some((topic, id)) if *topic == asked.topic => *id,
+            Some((topic, id)) if *topic == requested.topic => *id,
             _ => {
-                let id = match &asked.topic {
+                let id = match &requested.topic {
                     topic if is_node => replicated_topic(cx, topic),
                     _ if is_replica => Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED),
                     TopicRef::Name(name) => cx.topic_id(name, Uuid::ZERO, i16::MAX),
                     TopicRef::Id(id) => cx.topic_id("", *id, i16::MIN),
                 };
-                last = Some((asked.topic.clone(), id));
+                last = Some((requested.topic.clone(), id));
                 id
             }
         };
-        let place = id.and_then(|id| cx.home(id, asked.partition));
-        let place = place.map(|(key, home)| (home.core, FetchPart { key, want: asked.want }));
-        Slot { asked, place }
+        let place = id.and_then(|id| cx.home(id, requested.partition));
+        let place = place.map(|(key, home)| (home.core, FetchPart { key, want: requested.want }));
+        Slot { requested, place }
     });
     slots.collect()
 }
@@ -378,8 +384,8 @@ fn replicated_topic(cx: &Cx, topic: &TopicRef) -> Result<TopicId, ErrorCode> {
     known.map(|topic| topic.id).ok_or(unknown)
 }
 
-/// Upper limit on a long poll, and so on how long it holds its memory. Clients typically ask for
-/// half a second, and never for more than their request timeout.
+/// Upper limit on a long poll, and so on how long it holds its memory. Clients typically request
+/// half a second, and never more than their request timeout.
 pub(super) const MAX_WAIT: Duration = Duration::from_secs(300);
 /// Special session epochs: 0 opens a session, −1 closes it.
 const OPENS: i32 = 0;

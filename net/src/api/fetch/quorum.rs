@@ -34,22 +34,22 @@ struct ReplicaFetch {
 pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
     let request: FetchRequest<'_> = match cx.decode(&frame).await {
         Ok(request) => request,
-        Err(refusal) => return Reply::Close(refusal),
+        Err(error) => return Reply::Close(error),
     };
-    let asked = match asked(cx, &request) {
-        Ok(asked) => asked,
+    let requested = match parse_fetch(cx, &request) {
+        Ok(requested) => requested,
         Err(code) => return error_response(cx, code),
     };
     drop(request);
     drop(frame);
-    let deadline = cx.core.rt.now() + asked.max_wait;
+    let deadline = cx.core.rt.now() + requested.max_wait;
     loop {
         let over = cx.core.rt.now() >= deadline || cx.is_hurried();
-        let Ok(Some(read)) = cx.call(CONTROLLER, asked.read.clone()).await else {
+        let Ok(Some(read)) = cx.call(CONTROLLER, requested.read.clone()).await else {
             // The node is starting or shutting down.
             return error_response(cx, ErrorCode::BROKER_NOT_AVAILABLE);
         };
-        if over || is_news(&read, asked.high_watermark) {
+        if over || is_news(&read, requested.high_watermark) {
             return build_response(cx, read);
         }
         let news = pin!(cx.call(CONTROLLER, AwaitMetadataLog(read.turn)));
@@ -58,7 +58,7 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
     }
 }
 
-fn asked(cx: &Cx, request: &FetchRequest<'_>) -> Result<ReplicaFetch, ErrorCode> {
+fn parse_fetch(cx: &Cx, request: &FetchRequest<'_>) -> Result<ReplicaFetch, ErrorCode> {
     if request.cluster_id.is_some_and(|id| id != cx.core.node.cluster_id) {
         return Err(ErrorCode::INCONSISTENT_CLUSTER_ID);
     }
@@ -68,26 +68,27 @@ fn asked(cx: &Cx, request: &FetchRequest<'_>) -> Result<ReplicaFetch, ErrorCode>
         false => topic.topic == METADATA_TOPIC,
     });
     let partitions = topic.map(|topic| topic.partitions).unwrap_or_default();
-    let asked = partitions.first().filter(|asked| partitions.len() == 1 && asked.partition == 0);
-    let asked = asked.ok_or(ErrorCode::INVALID_REQUEST)?;
+    let requested =
+        partitions.first().filter(|requested| partitions.len() == 1 && requested.partition == 0);
+    let requested = requested.ok_or(ErrorCode::INVALID_REQUEST)?;
     let id = match cx.version >= BY_STATE {
         true => request.replica_state.replica_id,
         false => request.replica_id,
     };
-    let key = ReplicaKey { id: BrokerId(id), directory: asked.replica_directory_id };
+    let key = ReplicaKey { id: BrokerId(id), directory: requested.replica_directory_id };
     // Use the request's total limit: Kafka's replicas send 0 as the partition's limit.
     let max_bytes = usize::try_from(request.max_bytes).unwrap_or(0).clamp(1, BYTES_MAX);
     let max_wait = u64::try_from(request.max_wait_ms).unwrap_or(0);
     Ok(ReplicaFetch {
         read: ReadMetadataLog {
             replica: (id >= 0).then_some(key),
-            epoch: LeaderEpoch(asked.current_leader_epoch),
-            from: Offset(asked.fetch_offset),
-            last_epoch: LeaderEpoch(asked.last_fetched_epoch),
+            epoch: LeaderEpoch(requested.current_leader_epoch),
+            from: Offset(requested.fetch_offset),
+            last_epoch: LeaderEpoch(requested.last_fetched_epoch),
             max_bytes,
             listener: Arc::from(cx.listener().name.as_str()),
         },
-        high_watermark: Offset(asked.high_watermark),
+        high_watermark: Offset(requested.high_watermark),
         max_wait: Duration::from_millis(max_wait).min(MAX_WAIT),
     })
 }
@@ -151,14 +152,14 @@ fn build_response(cx: &Cx, read: MetadataLogRead) -> Reply {
 
 /// Name of the metadata log.
 pub(in crate::api) const METADATA_TOPIC: &str = "__cluster_metadata";
-/// Version from which on topics are named by id.
+/// The first version that identifies topics by id.
 const BY_ID: i16 = 13;
 /// The first version that sends the replica id in `replica_state`.
 const BY_STATE: i16 = 15;
 /// The first version whose response contains the leader's endpoint.
 const ENDPOINTS: i16 = 17;
-/// Upper limit on the records in one response, however many bytes a replica asks for. At least the
-/// default of `controller.quorum.fetch.max.bytes`.
+/// Upper limit on the records in one response, however many bytes a replica requests. Must be at
+/// least the default of `controller.quorum.fetch.max.bytes`.
 const BYTES_MAX: usize = 8 << 20;
-/// Upper limit on a long poll. Replicas normally ask for half a second.
+/// Upper limit on a long poll. Replicas normally request half a second.
 const MAX_WAIT: Duration = Duration::from_secs(30);

@@ -32,7 +32,7 @@ pub(super) fn error_response(cx: &Cx, code: ErrorCode) -> Reply {
 
 impl Plan {
     /// Builds the response. In a fetch session, unchanged partitions are omitted.
-    pub(super) async fn answer(
+    pub(super) async fn build_response(
         &self,
         cx: &Cx,
         found: Fetched,
@@ -44,7 +44,7 @@ impl Plan {
             Err(code) => return error_response(cx, code),
         };
         let image = cx.image();
-        let mut answer = Assembly {
+        let mut assembly = Assembly {
             cx,
             image: &image,
             read_committed: self.bound == ReadBound::LastStable,
@@ -58,10 +58,10 @@ impl Plan {
             if news.as_ref().is_some_and(|news| !news[at]) {
                 continue;
             }
-            partitions.push(answer.partition(slot, found));
+            partitions.push(assembly.partition(slot, found));
             match ends.last_mut() {
-                Some((topic, end)) if **topic == slot.asked.topic => *end = partitions.len(),
-                _ => ends.push((&slot.asked.topic, partitions.len())),
+                Some((topic, end)) if **topic == slot.requested.topic => *end = partitions.len(),
+                _ => ends.push((&slot.requested.topic, partitions.len())),
             }
         }
         let mut start = 0;
@@ -70,8 +70,8 @@ impl Plan {
             topic_response(topic, own)
         });
         let responses: Parts<_> = responses.collect();
-        let node_endpoints = answer.endpoints();
-        let mut records = std::mem::take(&mut answer.records);
+        let node_endpoints = assembly.endpoints();
+        let mut records = std::mem::take(&mut assembly.records);
         let response = FetchResponse {
             throttle_time_ms: cx.throttle_ms_for(|| records.len()),
             error_code: ErrorCode::NONE.into(),
@@ -87,8 +87,8 @@ impl Plan {
         cx.reply_with(&response, records, pinned)
     }
 
-    /// Opens or updates the fetch session. Returns its id and, for each slot, whether the response
-    /// must include it. `None` means all slots.
+    /// Opens or updates the fetch session. Returns its id and, for each partition, whether the
+    /// response must include it. `None` means all partitions.
     async fn in_session(
         &self,
         cx: &Cx,
@@ -99,7 +99,7 @@ impl Plan {
             SessionUse::Open { by_id } => {
                 let slots = self.slots.iter().zip(found);
                 let parts =
-                    slots.map(|(slot, found)| (slot.asked.clone(), status_of(found))).collect();
+                    slots.map(|(slot, found)| (slot.requested.clone(), status_of(found))).collect();
                 let of_replica = self.replica.is_some();
                 let opening = Opening { of_replica, by_id, parts };
                 let mut sessions = cx.core.sessions.borrow_mut();
@@ -134,8 +134,8 @@ impl Plan {
 fn status_of(found: &Result<Found, ErrorCode>) -> PartitionStatus {
     match found {
         Ok(found) => {
-            // A follower that has to truncate ignores the offsets, so the next response must repeat
-            // them.
+            // A follower that has to truncate ignores the high watermark and log start offset in
+            // this response, so the session must send them again in the next one.
             let offsets = found.offsets.as_ref().filter(|_| found.diverging.is_none());
             PartitionStatus {
                 high_watermark: offsets.map_or(-1, |offsets| offsets.high_watermark.0),
@@ -177,7 +177,7 @@ struct Assembly<'a> {
 
 impl<'a> Assembly<'a> {
     fn partition(&mut self, slot: &Slot, found: Result<Found, ErrorCode>) -> PartitionData<'a> {
-        let partition_index = slot.asked.partition;
+        let partition_index = slot.requested.partition;
         let blank = PartitionData {
             partition_index,
             records: Some(primitives::Records::Inline(&[])),
@@ -247,11 +247,11 @@ impl<'a> Assembly<'a> {
 
 fn registered<'a>(image: &'a Image, slot: &Slot) -> Option<&'a Arc<Partition>> {
     let topics = image.topics();
-    let topic: &Arc<Topic> = match &slot.asked.topic {
+    let topic: &Arc<Topic> = match &slot.requested.topic {
         TopicRef::Name(name) => topics.named(name)?,
         TopicRef::Id(id) => topics.get(engine::ids::TopicId(*id))?,
     };
-    topic.partition(engine::ids::PartitionId(slot.asked.partition))
+    topic.partition(engine::ids::PartitionId(slot.requested.partition))
 }
 
 /// The first version in which consumers understand `current_leader` in the response.

@@ -1,4 +1,4 @@
-//! Fetches against a whole node.
+//! Tests of Fetch against a complete simulated node.
 
 use std::time::Duration;
 
@@ -49,10 +49,10 @@ fn of<'a>(topic: &'a str, parts: Vec<FetchPartition>) -> FetchRequest<'a> {
 }
 
 /// Top-level error, session, and per partition: index, error, bytes.
-type Told = (ErrorCode, i32, Vec<(i32, ErrorCode, usize)>);
+type FetchSummary = (ErrorCode, i32, Vec<(i32, ErrorCode, usize)>);
 
-async fn fetch(client: &mut Client, request: &FetchRequest<'_>) -> Told {
-    let told = client.ask(ApiKey::Fetch, 12, request, |cur| {
+async fn fetch(client: &mut Client, request: &FetchRequest<'_>) -> FetchSummary {
+    let outcome = client.ask(ApiKey::Fetch, 12, request, |cur| {
         let response = FetchResponse::decode(cur, 12).expect("a response");
         let mut partitions = Vec::new();
         for topic in &response.responses {
@@ -63,7 +63,7 @@ async fn fetch(client: &mut Client, request: &FetchRequest<'_>) -> Told {
         }
         (ErrorCode(response.error_code), response.session_id, partitions)
     });
-    told.await.expect("answered")
+    outcome.await.expect("answered")
 }
 
 #[test]
@@ -80,19 +80,22 @@ fn bytes_are_divided_in_the_order_of_the_request() {
             max_bytes,
             ..of("t", [2, 0, 3, 1].map(|partition| part(partition, 0)).into())
         };
-        let (.., told) = fetch(&mut client, &all(1 << 20)).await;
-        let one = told[0].2 / 2;
+        let (.., outcome) = fetch(&mut client, &all(1 << 20)).await;
+        let one = outcome[0].2 / 2;
         assert!(one > 1000);
         assert_eq!(
-            told.iter().map(|told| (told.0, told.2)).collect::<Vec<_>>(),
+            outcome.iter().map(|outcome| (outcome.0, outcome.2)).collect::<Vec<_>>(),
             [(2, 2 * one), (0, 2 * one), (3, 2 * one), (1, 2 * one)]
         );
         let limit = i32::try_from(3 * one).expect("small");
-        let (.., told) = fetch(&mut client, &all(limit)).await;
-        assert_eq!(told.iter().map(|told| told.2).collect::<Vec<_>>(), [2 * one, one, 0, 0]);
+        let (.., outcome) = fetch(&mut client, &all(limit)).await;
+        assert_eq!(
+            outcome.iter().map(|outcome| outcome.2).collect::<Vec<_>>(),
+            [2 * one, one, 0, 0]
+        );
         // The first batch is returned even if it exceeds the limit.
-        let (.., told) = fetch(&mut client, &all(1)).await;
-        assert_eq!(told.iter().map(|told| told.2).collect::<Vec<_>>(), [one, 0, 0, 0]);
+        let (.., outcome) = fetch(&mut client, &all(1)).await;
+        assert_eq!(outcome.iter().map(|outcome| outcome.2).collect::<Vec<_>>(), [one, 0, 0, 0]);
     });
 }
 
@@ -116,17 +119,18 @@ fn a_long_poll_ends_with_enough_data_wherever_it_comes() {
                 produce(&mut producer, partition, 1000).await;
             }
         });
-        let (.., told) = fetch(&mut client, &request).await;
+        let (.., outcome) = fetch(&mut client, &request).await;
         let waited = rt.now().since(started);
         assert!(waited >= Duration::from_secs(3) && waited < Duration::from_secs(5), "{waited:?}");
-        let with_data: Vec<_> = told.iter().filter(|told| told.2 > 0).map(|told| told.0).collect();
+        let with_data: Vec<_> =
+            outcome.iter().filter(|outcome| outcome.2 > 0).map(|outcome| outcome.0).collect();
         assert_eq!(with_data, [0, 3, 5]);
         feeding.await.expect("fed");
         // Without new records, the fetch returns at its deadline.
         let request = FetchRequest { max_wait_ms: 500, ..of("t", vec![part(0, 1)]) };
         let started = rt.now();
-        let (.., told) = fetch(&mut client, &request).await;
-        assert_eq!(told, [(0, ErrorCode::NONE, 0)]);
+        let (.., outcome) = fetch(&mut client, &request).await;
+        assert_eq!(outcome, [(0, ErrorCode::NONE, 0)]);
         assert!(rt.now().since(started) >= Duration::from_millis(500));
     });
 }
@@ -147,16 +151,16 @@ fn errors_of_owners_do_not_wait() {
             (part(9, 0), -1, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
             (replica, 1, ErrorCode::NOT_LEADER_OR_FOLLOWER),
         ];
-        for (asked, replica_id, code) in cases {
-            let index = asked.partition;
+        for (requested, replica_id, code) in cases {
+            let index = requested.partition;
             let (max_wait_ms, started) = (60_000, rt.now());
-            let request = FetchRequest { max_wait_ms, replica_id, ..of("t", vec![asked]) };
-            let (.., told) = fetch(&mut client, &request).await;
-            assert_eq!(told, [(index, code, 0)]);
+            let request = FetchRequest { max_wait_ms, replica_id, ..of("t", vec![requested]) };
+            let (.., outcome) = fetch(&mut client, &request).await;
+            assert_eq!(outcome, [(index, code, 0)]);
             assert!(rt.now().since(started) < Duration::from_secs(1));
         }
-        let (.., told) = fetch(&mut client, &of("nope", vec![part(0, 0)])).await;
-        assert_eq!(told, [(0, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, 0)]);
+        let (.., outcome) = fetch(&mut client, &of("nope", vec![part(0, 0)])).await;
+        assert_eq!(outcome, [(0, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, 0)]);
     });
 }
 
@@ -168,9 +172,9 @@ fn a_session_goes_on_over_connections() {
         assert_eq!(client.create("t", 3, &[]).await, ErrorCode::NONE);
         let parts = (0..3).map(|partition| part(partition, 0)).collect();
         let opening = FetchRequest { session_epoch: 0, ..of("t", parts) };
-        let (_, session_id, told) = fetch(&mut client, &opening).await;
+        let (_, session_id, outcome) = fetch(&mut client, &opening).await;
         assert!(session_id > 0);
-        assert_eq!(told.len(), 3);
+        assert_eq!(outcome.len(), 3);
         let within = |session_epoch| FetchRequest {
             session_id,
             session_epoch,
@@ -180,18 +184,18 @@ fn a_session_goes_on_over_connections() {
         for epoch in 1..4 {
             // Each request uses a new connection, and so another core.
             let mut client = Client::connect(&rt, addr).await;
-            let told = fetch(&mut client, &within(epoch)).await;
-            assert_eq!(told, (ErrorCode::NONE, session_id, Vec::new()), "nothing is new");
+            let outcome = fetch(&mut client, &within(epoch)).await;
+            assert_eq!(outcome, (ErrorCode::NONE, session_id, Vec::new()), "nothing is new");
         }
         produce(&mut client, 1, 10).await;
-        let (_, id, told) = fetch(&mut client, &within(4)).await;
-        assert_eq!((id, told.len(), told[0].0), (session_id, 1, 1));
+        let (_, id, outcome) = fetch(&mut client, &within(4)).await;
+        assert_eq!((id, outcome.len(), outcome[0].0), (session_id, 1, 1));
         let (code, ..) = fetch(&mut client, &within(4)).await;
         assert_eq!(code, ErrorCode::INVALID_FETCH_SESSION_EPOCH);
         // A full fetch request closes the session.
         let ending = FetchRequest { session_id, session_epoch: -1, ..of("t", vec![part(0, 0)]) };
-        let (_, id, told) = fetch(&mut client, &ending).await;
-        assert_eq!((id, told.len()), (0, 1));
+        let (_, id, outcome) = fetch(&mut client, &ending).await;
+        assert_eq!((id, outcome.len()), (0, 1));
         let (code, id, _) = fetch(&mut client, &within(5)).await;
         assert_eq!((code, id), (ErrorCode::FETCH_SESSION_ID_NOT_FOUND, 0));
     });
@@ -214,24 +218,24 @@ fn who_does_not_read_starves_nobody() {
             reader.send(&frame(ApiKey::Fetch, 12, 1, &all).repeat(3)).await.expect("sent");
             readers.push(reader);
         }
-        // A consumer of small records is not held up by those fetches, and a client that reads its
-        // responses is served in turn.
+        // The unread fetch responses must not delay a consumer of small records, nor starve a
+        // client that does read its responses.
         for turn in 0..10 {
             let started = rt.now();
             produce(&mut client, 1, 100).await;
-            let (.., told) = fetch(&mut client, &of("t", vec![part(1, turn)])).await;
-            assert!(told[0].2 > 0 && rt.now().since(started) < Duration::from_secs(1));
+            let (.., outcome) = fetch(&mut client, &of("t", vec![part(1, turn)])).await;
+            assert!(outcome[0].2 > 0 && rt.now().since(started) < Duration::from_secs(1));
             rt.sleep(Duration::from_millis(100)).await;
         }
         let mut reader = Client::connect(&rt, addr).await;
         let started = rt.now();
-        let (.., told) = fetch(&mut reader, &all).await;
-        assert!(told[0].2 > 900_000 && rt.now().since(started) < Duration::from_secs(25));
+        let (.., outcome) = fetch(&mut reader, &all).await;
+        assert!(outcome[0].2 > 900_000 && rt.now().since(started) < Duration::from_secs(25));
     });
 }
 
 #[test]
-fn what_a_connection_keeps_of_the_caches_is_one_answer() {
+fn a_connection_pins_cache_memory_for_one_response_at_a_time() {
     let node = Whole::start(7, 1, &[]);
     node.run(|rt, addr| async move {
         let mut client = Client::connect(&rt, addr).await;
@@ -242,13 +246,14 @@ fn what_a_connection_keeps_of_the_caches_is_one_answer() {
         let started = rt.now();
         let both = [frame(ApiKey::Fetch, 12, 1, &waits), frame(ApiKey::Fetch, 12, 2, &goes)];
         client.send(&both.concat()).await.expect("sent");
-        // If both fetches ran concurrently, both would hold records once the first one's arrive.
+        // If both fetches ran concurrently, the connection would hold two responses in memory once
+        // this record arrives.
         let mut producer = Client::connect(&rt, addr).await;
         rt.sleep(Duration::from_secs(1)).await;
         produce(&mut producer, 0, 1000).await;
         for id in [1, 2] {
-            let answer = client.recv_frame().await.expect("answered");
-            assert_eq!(answer[..4], i32::to_be_bytes(id));
+            let response = client.recv_frame().await.expect("answered");
+            assert_eq!(response[..4], i32::to_be_bytes(id));
         }
         assert!(rt.now().since(started) < Duration::from_secs(3));
     });
@@ -279,8 +284,8 @@ fn a_long_poll_ends_for_the_request_behind_it() {
             rt.sleep(Duration::from_secs(1)).await;
             client.send(&padded_metadata(2, len)).await.expect("sent");
             for id in [1, 2] {
-                let answer = client.recv_frame().await.expect("answered");
-                assert_eq!(answer[..4], i32::to_be_bytes(id), "behind {len} bytes");
+                let response = client.recv_frame().await.expect("answered");
+                assert_eq!(response[..4], i32::to_be_bytes(id), "behind {len} bytes");
             }
             let waited = rt.now().since(started);
             assert!(waited >= Duration::from_secs(1), "it waits while nothing is behind it");
@@ -296,8 +301,8 @@ fn a_long_poll_does_not_last_for_ever() {
         let mut client = Client::connect(&rt, addr).await;
         assert_eq!(client.create("t", 1, &[]).await, ErrorCode::NONE);
         let started = rt.now();
-        let (.., told) = fetch(&mut client, &endless()).await;
-        assert_eq!(told, [(0, ErrorCode::NONE, 0)]);
+        let (.., outcome) = fetch(&mut client, &endless()).await;
+        assert_eq!(outcome, [(0, ErrorCode::NONE, 0)]);
         let waited = rt.now().since(started);
         assert!(waited >= MAX_WAIT && waited < MAX_WAIT * 2, "{waited:?}");
     });
@@ -330,14 +335,14 @@ fn long_polls_cost_nothing_while_they_wait() {
     node.world.run_for(Duration::from_secs(1));
     let waiting = turns();
     assert!(waiting < idle + POLLS as u64, "{waiting} turns, {idle} without long polls");
-    let answers = node.run(|rt, addr| async move {
+    let responses = node.run(|rt, addr| async move {
         let mut producer = Client::connect(&rt, addr).await;
         produce(&mut producer, 3, 10).await;
         join_all(polls).await
     });
-    for answer in answers {
-        let (.., told) = answer.expect("no panic");
-        assert!(told[3].2 > 0, "it waited for this");
+    for response in responses {
+        let (.., outcome) = response.expect("no panic");
+        assert!(outcome[3].2 > 0, "it waited for this");
     }
 }
 
@@ -365,8 +370,8 @@ fn long_polls_give_their_memory_up_to_others() {
         fetch(&mut client, &of("t", vec![part(0, 0)])).await;
         assert!(rt.now().since(started) < Duration::from_millis(100));
         // A large request waits for memory, and the long polls end early meanwhile.
-        let (.., told) = fetch(&mut client, &many(0)).await;
-        assert_eq!(told.len(), 30_000);
+        let (.., outcome) = fetch(&mut client, &many(0)).await;
+        assert_eq!(outcome.len(), 30_000);
         assert!(rt.now().since(started) < Duration::from_secs(30));
         drop(greedy);
     });
@@ -379,8 +384,8 @@ fn more_partitions_than_can_be_are_not_fetched() {
         let mut client = Client::connect(&rt, addr).await;
         assert_eq!(client.create("t", 1, &[]).await, ErrorCode::NONE);
         let many = |count| of("t", (0..count).map(|index| part(index, 0)).collect());
-        let (.., told) = fetch(&mut client, &many(40_000)).await;
-        assert_eq!(told.len(), 40_000);
+        let (.., outcome) = fetch(&mut client, &many(40_000)).await;
+        assert_eq!(outcome.len(), 40_000);
         client.send(&frame(ApiKey::Fetch, 12, 1, &many(60_000))).await.expect("sent");
         assert!(client.is_closed().await);
     });

@@ -33,7 +33,8 @@ impl Plan {
         let waits = self.waits(found).into_iter().map(|(core, wait)| cx.call(core, wait));
         let mut waits: FuturesUnordered<_> = waits.collect();
         let news = async {
-            // With no core to wait on, only the deadline or `hurried` ends the wait.
+            // With no core to wait on, only the deadline or an early end of the long poll
+            // (`hurried`) ends the wait.
             if waits.next().await.is_none() {
                 std::future::pending::<()>().await;
             }
@@ -46,17 +47,17 @@ impl Plan {
     fn waits(&self, found: &[Result<Found, ErrorCode>]) -> Vec<(CoreId, FetchWait)> {
         let mut have = 0;
         let mut cores: Vec<(CoreId, Vec<WaitPart>)> = Vec::new();
-        for (slot, core, asked) in self.parts() {
+        for (slot, core, requested) in self.parts() {
             let Ok(found) = &found[slot] else { continue };
-            let seen = found.available.min(asked.want.max_bytes);
+            let seen = found.available.min(requested.want.max_bytes);
             have += seen;
             let part = WaitPart {
-                key: asked.key,
-                epoch: asked.want.epoch,
-                end: found.end(self.bound).max(asked.want.from),
-                // No room is left once a partition reaches its limit: then only its state is
-                // watched.
-                room: asked.want.max_bytes - seen,
+                key: requested.key,
+                epoch: requested.want.epoch,
+                end: found.end(self.bound).max(requested.want.from),
+                // `room` is 0 for a partition that has reached its byte limit: it is then watched
+                // only for state changes, not for new records.
+                room: requested.want.max_bytes - seen,
             };
             match cores.iter_mut().find(|(known, _)| *known == core) {
                 Some((_, parts)) => parts.push(part),
@@ -94,7 +95,7 @@ impl Serve<ApiCore> for FetchWait {
                 return;
             }
             let counted = bytes.min(part.room);
-            // The number of available bytes is an estimate, and a better one may be smaller.
+            // `counted` is an estimate and may be lower than the previous one, so the subtraction saturates.
             left = left.saturating_sub(counted.saturating_sub(grown[slot]));
             grown[slot] = grown[slot].max(counted);
             if left == 0 {

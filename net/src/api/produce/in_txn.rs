@@ -23,7 +23,7 @@ use crate::calls::{Failure, Parts};
 /// The outcome of the transaction check for one partition; `None` if it needs no check.
 type Checked = Result<Option<TxnCheck>, Failure>;
 
-/// Appends the parts of one request, in the order in which the producer has sent its requests.
+/// Appends the batches of one request, after those of the producer's earlier requests.
 pub(super) async fn append_all(
     core: &Rc<ApiCore>,
     txn: &ProducingTxn,
@@ -57,8 +57,8 @@ fn producer(part: &ProducePart) -> Option<Producer> {
     batch.attributes.is_transactional().then_some(producer)
 }
 
-/// Asks the coordinator to confirm the transaction for the partitions that have none of its records
-/// yet.
+/// Has the transaction coordinator verify the transaction, for the partitions that have none of its
+/// records yet.
 async fn check(
     core: &Rc<ApiCore>,
     txn: &ProducingTxn,
@@ -68,7 +68,7 @@ async fn check(
     let Some(first) = producers.iter().flatten().next().copied() else {
         return parts.iter().map(|_| Ok(None)).collect();
     };
-    let (mut asked, mut slots) = (Vec::new(), Vec::new());
+    let (mut requested, mut slots) = (Vec::new(), Vec::new());
     let mut checks = Vec::with_capacity(parts.len());
     for (slot, (part, producer)) in parts.iter().zip(producers).enumerate() {
         checks.push(match producer {
@@ -76,12 +76,12 @@ async fn check(
             Some(other) if *other != first => {
                 Err(Failure::bare(ErrorCode::INVALID_PRODUCER_ID_MAPPING))
             }
-            // Fail now if the partition is not open: if it opened during the call, it would skip
-            // the check.
+            // Fail now if the partition is not open. If it opened while we wait for the
+            // coordinator, the batch would be appended without verification.
             Some(_) => writable(core, part.key).map(|partition| {
                 let (id, epoch) = (first.id.into(), first.epoch.into());
                 let check = partition.check_txn(id, epoch, txn.protocol == Protocol::V2)?;
-                asked.push((partition.topic().to_owned(), partition.partition().0));
+                requested.push((partition.topic().to_owned(), partition.partition().0));
                 slots.push(slot);
                 Some(check)
             }),
@@ -89,13 +89,13 @@ async fn check(
     }
     let verifies = core.node.config.transaction_partition_verification_enable;
     let is_unguarded = core.rt.planted(Plant::UnguardedTransactions);
-    if asked.is_empty() || is_unguarded || txn.protocol == Protocol::V1 && !verifies {
+    if requested.is_empty() || is_unguarded || txn.protocol == Protocol::V1 && !verifies {
         return checks;
     }
-    let told = txns::confirm(core, txn, first, asked).await;
+    let outcome = txns::confirm(core, txn, first, requested).await;
     for (at, slot) in slots.into_iter().enumerate() {
-        let told = told.as_ref().map_err(|code| *code).and_then(|told| told[at]);
-        if let Err(code) = told {
+        let outcome = outcome.as_ref().map_err(|code| *code).and_then(|outcome| outcome[at]);
+        if let Err(code) = outcome {
             checks[slot] = Err(Failure::bare(producer_error_code(code, txn.protocol)));
         }
     }

@@ -124,8 +124,8 @@ fn credential(cx: &Cx, hash: Hash, user: &str) -> Credential {
         stored_key: credential.stored_key.clone(),
         server_key: credential.server_key.clone(),
     };
-    // The decoy's secret is the same on every node and across restarts, and unknown to
-    // unauthenticated clients.
+    // The decoy credential is derived from a secret that is the same on every node and across restarts, and
+    // that unauthenticated clients do not know. So a client cannot tell it from a real credential.
     let model = image.scram().iter().find(|(mechanism, ..)| *mechanism == id);
     let model = model.map(|(_, _, credential)| own(credential));
     let secret = model.as_ref().map_or(cx.core.node.cluster_id.as_bytes(), |it| &it.server_key);

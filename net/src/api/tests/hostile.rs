@@ -78,17 +78,17 @@ async fn attack(rt: &Rt, client: &Client, row: &Row, version: i16, body: &[u8]) 
     if !sent || client.send(&question).await.is_err() {
         return false;
     }
-    let answers = Box::pin(async {
-        while let Some(answer) = client.recv_frame().await {
-            if answer[..4] == 8_i32.to_be_bytes() {
+    let responses = Box::pin(async {
+        while let Some(response) = client.recv_frame().await {
+            if response[..4] == 8_i32.to_be_bytes() {
                 return true;
             }
         }
         false
     });
-    match select(answers, rt.sleep(Duration::from_secs(30))).await {
+    match select(responses, rt.sleep(Duration::from_secs(30))).await {
         Either::Left((open, _)) => open,
-        // A Fetch may ask to wait for weeks, and a joining member waits for the rest of its group.
+        // A timeout is fine for these APIs: a Fetch may long-poll, and a joining member waits for its group.
         Either::Right(_) => {
             let waits = [ApiKey::Fetch, ApiKey::JoinGroup, ApiKey::SyncGroup];
             assert!(waits.contains(&row.key), "silence after {}", row.key.name());

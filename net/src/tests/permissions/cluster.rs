@@ -219,7 +219,8 @@ pub(super) async fn log_in(rt: &Rt, addr: SocketAddr, user: &str) -> Client {
     client
 }
 
-/// The node id of the coordinator of group (0) or transactional id (1) `t`. The broker creates its topic.
+/// The node id of the coordinator of `t`, a group for `key_type` 0 and a transactional id for 1.
+/// The broker creates the coordinator's internal topic if needed.
 pub(super) async fn find_coordinator(rt: &Rt, client: &mut Client, key_type: i8) -> i32 {
     let request = FindCoordinatorRequest { key: "t", key_type, ..Default::default() };
     let mut last = ErrorCode::NONE;

@@ -1,5 +1,5 @@
-//! The permissions that Kafka demands, written down apart from the API table. Where Odradek accepts
-//! CLUSTER_ACTION as well, a comment says so.
+//! The permissions that Kafka demands, listed independently of the API table so that a test can
+//! compare the two. Comments mark where Odradek also accepts CLUSTER_ACTION.
 
 use wire::api_key::ApiKey as Api;
 use wire::error_code::ErrorCode;
@@ -21,7 +21,8 @@ pub(super) struct Need {
     pub(super) code: ErrorCode,
 }
 
-/// A form of a request, and all that it needs in the order of Kafka's checks.
+/// The field values of one variant of a request, and the permissions it needs, in the order of
+/// Kafka's checks.
 pub(super) type Case = (Fields, Vec<Need>);
 
 /// How a request arrives.
@@ -59,7 +60,7 @@ pub(super) const FORWARDED: &[Api] = &[
     Api::UnregisterController,
 ];
 
-/// The forms of a request that differ in what they need.
+/// The variants of a request that need different permissions.
 pub(super) fn cases(api: Api, version: i16, route: Route) -> Vec<Case> {
     let one = |fields: Fields, need: Need| (fields, vec![need]);
     let follower = Need { any_of: vec![NODE], code: ErrorCode::TOPIC_AUTHORIZATION_FAILED };
@@ -70,7 +71,7 @@ pub(super) fn cases(api: Api, version: i16, route: Route) -> Vec<Case> {
         Api::Fetch if route == Route::Broker => vec![
             one(&[("replica_id", Number(-1))], need(Read, Topic)),
             one(&[("replica_id", Number(7)), ("replica_state", Present)], follower),
-            // Kafka demands READ.
+            // Kafka demands READ of the debugging replica id; Odradek also accepts CLUSTER_ACTION.
             one(
                 &[("replica_id", Number(-2)), ("replica_state", Present)],
                 need(Read, Topic).or(NODE),
@@ -78,7 +79,7 @@ pub(super) fn cases(api: Api, version: i16, route: Route) -> Vec<Case> {
         ],
         Api::ListOffsets => vec![
             one(&[("replica_id", Number(-1))], need(Describe, Topic)),
-            // Kafka demands DESCRIBE for both.
+            // Kafka demands DESCRIBE of these two replica ids; Odradek also accepts CLUSTER_ACTION.
             one(&[("replica_id", Number(7))], need(Describe, Topic).or(NODE)),
             one(&[("replica_id", Number(-2))], need(Describe, Topic).or(NODE)),
         ],
@@ -90,7 +91,7 @@ pub(super) fn cases(api: Api, version: i16, route: Route) -> Vec<Case> {
             let by_id = (version >= 12).then(|| one(&[("name", Null)], need(Describe, Topic)));
             by_id.into_iter().chain([one(&[("topic_id", Null)], need(Describe, Topic))]).collect()
         }
-        // The group must exist, and go on existing.
+        // The group must still exist for later requests, so name a partition without a committed offset.
         Api::OffsetDelete => vec![(
             &[("group_id", Text("kept")), ("partition_index", Number(1))],
             vec![need(Delete, Group), need(Read, Topic)],
@@ -144,7 +145,7 @@ fn needs(api: Api, version: i16, route: Route) -> Vec<Need> {
             vec![need(Describe, Group)]
         }
         Api::DeleteGroups => vec![need(Delete, Group)],
-        // Kafka demands CREATE of brokers too.
+        // Kafka demands CREATE even of brokers; Odradek also accepts CLUSTER_ACTION.
         Api::CreateTopics if route == Route::Controller => {
             vec![need(Create, Topic).or((Create, Cluster)).or(NODE)]
         }
@@ -159,7 +160,7 @@ fn needs(api: Api, version: i16, route: Route) -> Vec<Need> {
         Api::EndTxn => vec![transaction],
         Api::DescribeTransactions => vec![need(Describe, TransactionalId)],
         Api::WriteTxnMarkers => vec![need(ClusterAction, Cluster).or((Alter, Cluster))],
-        // Kafka demands ALTER.
+        // Kafka demands ALTER; Odradek also accepts CLUSTER_ACTION.
         Api::DescribeCluster if route != Route::Broker => vec![need(Alter, Cluster).or(NODE)],
         _ => on_cluster(api).map(|operation| need(operation, Cluster)).into_iter().collect(),
     }
@@ -193,8 +194,8 @@ fn on_cluster(api: Api) -> Option<Operation> {
         | Api::RemoveRaftVoter => Alter,
         Api::DescribeClientQuotas | Api::ListConfigResources => DescribeConfigs,
         Api::AlterClientQuotas => AlterConfigs,
-        // All other APIs are between nodes. So a new API fails the test unless it is listed or
-        // equally strict.
+        // All other APIs are between nodes. A new API therefore fails the test unless it is listed
+        // above or requires CLUSTER_ACTION.
         _ => ClusterAction,
     })
 }

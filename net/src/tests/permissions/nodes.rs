@@ -52,7 +52,8 @@ fn nodes_with_only_cluster_action_restart_together_and_commit_transactions() {
     }
 }
 
-/// Brokers forward requests, create internal topics, allocate producer ids, replicate, add partitions to the
+/// Commits a transaction that makes the brokers send requests to other nodes: they forward
+/// requests, create internal topics, allocate producer ids, replicate, add partitions to the
 /// transaction and write its markers.
 async fn commit_a_transaction(rt: &Rt, brokers: Vec<SocketAddr>) {
     let mut clients = Vec::new();
@@ -88,7 +89,7 @@ async fn commit_a_transaction(rt: &Rt, brokers: Vec<SocketAddr>) {
                 code => assert_eq!(code, ErrorCode::NOT_LEADER_OR_FOLLOWER),
             }
         }
-        // Each addition to the transaction is complete before the next.
+        // Wait, so that one partition is added to the transaction before the next write adds another.
         rt.sleep(Duration::from_millis(200)).await;
     }
     assert_eq!(leaders.len(), PARTITIONS as usize);

@@ -1,4 +1,5 @@
-//! A plain request of any API and version, written from its schema, and the error codes of any response.
+//! Builds a minimal request of any API and version from its schema, and extracts the error codes of
+//! any response.
 
 use wire::api_key::ApiKey;
 use wire::cursor::Cursor;
@@ -19,7 +20,7 @@ pub(super) type Fields = &'static [(&'static str, Value)];
 pub(super) enum Value {
     Number(i64),
     Text(&'static str),
-    /// Null; for an id, zero.
+    /// A null value, or the zero UUID for an id field.
     Null,
     /// Includes a tagged field, which is otherwise left out.
     Present,

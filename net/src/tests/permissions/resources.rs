@@ -1,4 +1,5 @@
-//! Rules beside the permission of an API: hidden topics, internal topics, tokens, quotas and key stores.
+//! Tests of authorization rules beyond each API's own permission: hidden topics, internal topics,
+//! tokens, quotas and key stores.
 
 use std::time::Duration;
 
@@ -59,13 +60,13 @@ fn a_pattern_matches_only_topics_that_the_member_may_describe() {
             ..Default::default()
         };
         for _ in 0..20 {
-            let told = alice.ask(ApiKey::ConsumerGroupHeartbeat, 1, &request, |cur| {
+            let outcome = alice.ask(ApiKey::ConsumerGroupHeartbeat, 1, &request, |cur| {
                 let response = ConsumerGroupHeartbeatResponse::decode(cur, 1).expect("a response");
                 assert_eq!(ErrorCode(response.error_code), ErrorCode::NONE);
                 let topics = response.assignment.map(|it| it.topic_partitions).unwrap_or_default();
                 (response.member_epoch, topics.iter().map(|it| it.partitions.len()).sum::<usize>())
             });
-            match told.await.expect("a response") {
+            match outcome.await.expect("a response") {
                 (epoch, 0) => request.member_epoch = epoch,
                 (_, partitions) => return partitions,
             }

@@ -1,4 +1,5 @@
-//! Every API in every version, at both types of listener and in an Envelope, against what Kafka demands.
+//! Sends every version of every API to both kinds of listener and in an Envelope, and compares the
+//! permissions required with Kafka's.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -26,7 +27,7 @@ const DENIALS: [ErrorCode; 7] = [
     ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
     ErrorCode::DELEGATION_TOKEN_AUTHORIZATION_FAILED,
     ErrorCode::DELEGATION_TOKEN_REQUEST_NOT_ALLOWED,
-    // The ACLs are not loaded.
+    // Returned while the ACLs are not loaded yet.
     ErrorCode::UNKNOWN_SERVER_ERROR,
 ];
 
@@ -66,8 +67,8 @@ impl User {
     }
 }
 
-/// Users with the denial that each must get: one without rights, those with exactly enough, and for each need
-/// one that has all rights but that.
+/// The users to test, each with its expected denial: one without permissions, those with exactly
+/// enough, and for each required permission one that lacks only that.
 fn users(needs: &[Need]) -> Vec<(User, Option<ErrorCode>)> {
     let mut users = vec![(User::Only(Vec::new()), needs.first().map(|need| need.code))];
     for (at, need) in needs.iter().enumerate() {
@@ -122,8 +123,8 @@ async fn walk(rt: &Rt, route: Route, addr: SocketAddr, topic_id: Uuid) -> Vec<St
     for (request, needs) in requests(route) {
         let request = Request { topic_id, ..request };
         if route == Route::Envelope && !FORWARDED.contains(&request.key) {
-            let refused = request.forward(&mut broker, "admin", false).await.err();
-            assert_eq!(refused, Some(ErrorCode::INVALID_REQUEST), "{request:?} in an Envelope");
+            let rejected = request.forward(&mut broker, "admin", false).await.err();
+            assert_eq!(rejected, Some(ErrorCode::INVALID_REQUEST), "{request:?} in an Envelope");
             continue;
         }
         for (user, denial) in users(&needs) {
@@ -238,7 +239,7 @@ fn until_the_acls_are_loaded_only_super_users_and_nodes_are_served() {
     let stranger = User::AllBut(vec![NODE]);
     for roles in [[BOTH; 3], [CONTROLLER, CONTROLLER, BOTH]] {
         let mut cluster = Cluster::new(&roles, &[stranger.name()]);
-        // With this an image without ACLs allows everything.
+        // With this setting, a node that authorized requests before loading its ACLs would allow everything.
         cluster.settings.push("allow.everyone.if.no.acl.found=true".to_owned());
         cluster.start_all();
         let node = allow("node", NODE.0, NODE.1);

@@ -24,7 +24,7 @@ impl Controllers {
         ElectionState::decode(&String::from_utf8_lossy(&bytes)).expect("whole").epoch
     }
 
-    /// Names in the log directory that contain `part`.
+    /// The number of files in the node's log directory whose name contains `part`.
     fn count_files(&self, node: usize, part: &'static str) -> usize {
         self.on_disk(node, |rt| async move {
             let listed = rt.list_dir(Path::new("/data")).await.expect("listable");
@@ -103,7 +103,8 @@ async fn apply(rt: Rt, damage: Damage) {
     rt.replace_file(&path, &bytes).await.expect("written");
 }
 
-/// Only the leader and the damaged voter had the last change, and the leader returns last.
+/// Commits a change on only the leader and one voter, damages that voter's log, and restarts the
+/// leader last. The change must survive.
 fn survives(damage: Damage, is_dynamic: bool) {
     let case = format!("{damage:?}, dynamic: {is_dynamic}");
     let mut controllers = Controllers::start_with(7, 3, WITH_SNAPSHOTS);
@@ -120,7 +121,7 @@ fn survives(damage: Damage, is_dynamic: bool) {
     [damaged, lagging].into_iter().for_each(|node| controllers.boot(node));
     controllers.world.run_for(Duration::from_secs(8));
     let leaders = controllers.run(move |rt, addrs| async move {
-        [said_to_lead(&rt, addrs[damaged]).await, said_to_lead(&rt, addrs[lagging]).await]
+        [reported_leader(&rt, addrs[damaged]).await, reported_leader(&rt, addrs[lagging]).await]
     });
     assert!(leaders.iter().all(|it| it.is_none_or(|it| it == leader)), "{case}: {leaders:?}");
     assert_eq!(
@@ -132,7 +133,7 @@ fn survives(damage: Damage, is_dynamic: bool) {
     let is_kept =
         matches!(damage, Damage::NoDirectory | Damage::Junk(STATE) | Damage::Removed(STATE));
     assert_eq!(controllers.count_files(damaged, "-stray"), usize::from(!is_kept), "{case}");
-    // The no-vote mark survives a restart.
+    // The `no-vote` file, which keeps the damaged voter from voting, must survive a restart.
     controllers.kill(damaged);
     [damaged, leader].into_iter().for_each(|node| controllers.boot(node));
     controllers.settled();
@@ -142,7 +143,8 @@ fn survives(damage: Damage, is_dynamic: bool) {
         "{case}: {:?}",
         controllers.outcomes
     );
-    // The repaired voter is needed for the majority now, and a heartbeat fails without the registration.
+    // Without the leader, the majority needs the repaired voter. The heartbeat below succeeds only
+    // if the broker's registration survived.
     controllers.kill(leader);
     let [next, ..] = controllers.settled();
     controllers.run(move |rt, addrs| async move {
@@ -216,7 +218,7 @@ fn a_loss_of_power_is_no_damage() {
 }
 
 #[test]
-fn a_lone_controller_says_what_a_cut_has_lost_and_how_to_go_on() {
+fn a_single_controller_reports_what_truncation_lost_and_how_to_recover() {
     let mut controllers = Controllers::start_with(5, 1, &["odradek.journal.bytes=0"]);
     controllers.world.run_for(Duration::from_millis(2_200));
     controllers.kill(0);
@@ -243,7 +245,7 @@ fn a_leader_whose_log_fails_hands_over_and_stops() {
     let [leader, other, _] = controllers.settled();
     let (before, dir) = (controllers.epoch(other), Path::new(DIR));
     controllers.world.fail_next(controllers.nodes[leader], dir, DiskOp::Write, libc::EIO);
-    // The next write is half a second away at most.
+    // The leader's next write, which fails, comes within half a second.
     controllers.world.run_for(Duration::from_millis(1_500));
     assert_eq!(controllers.epoch(other), before + 1);
     assert!(matches!(*controllers.outcomes[leader].borrow(), Some(Err(_))));
@@ -268,20 +270,21 @@ fn a_former_leader_is_found_at_its_new_address() {
 #[test]
 fn a_voter_whose_connections_are_refused_unseats_nobody() {
     let controllers = Controllers::start(9, 3);
-    let [leader, refused, other] = controllers.settled();
+    let [leader, rejected, other] = controllers.settled();
     let before = controllers.epoch(leader);
     let nodes = &controllers.nodes;
     for to in [leader, other] {
-        controllers.world.refuse(nodes[refused], nodes[to]);
-        controllers.world.reset_connections(nodes[refused], nodes[to]);
+        controllers.world.refuse(nodes[rejected], nodes[to]);
+        controllers.world.reset_connections(nodes[rejected], nodes[to]);
         controllers.world.run_for(Duration::from_secs(10));
-        assert_eq!([leader, refused].map(|node| controllers.epoch(node)), [before; 2]);
+        assert_eq!([leader, rejected].map(|node| controllers.epoch(node)), [before; 2]);
     }
 }
 
 const DIR: &str = "/data/__cluster_metadata-0";
 const STATE: &str = "quorum-state";
-/// Settings with which the log starts after a snapshot, and no journal repairs its end.
+/// Settings that make the log start after a snapshot, and turn off the journal, which would repair
+/// a damaged log end.
 const WITH_SNAPSHOTS: &[&str] = &[
     "metadata.log.max.record.bytes.between.snapshots=700",
     "metadata.max.retention.bytes=1",

@@ -57,7 +57,7 @@ struct Session {
 
 #[derive(Clone, Debug)]
 struct Cached {
-    asked: RequestedPartition,
+    requested: RequestedPartition,
     /// The value last sent to the client. −1 forces the partition into the next response.
     high_watermark: i64,
     log_start: i64,
@@ -117,8 +117,8 @@ impl Sessions {
             next_place: 0,
             weight: 0,
         };
-        for (asked, said) in parts {
-            session.put(asked, Some(said));
+        for (requested, status) in parts {
+            session.put(requested, Some(status));
         }
         self.by_id.insert(id, session);
         self.note(id, now);
@@ -144,8 +144,8 @@ impl Sessions {
             self.close(id);
             return Err(SessionError::NotFound);
         }
-        for asked in changed {
-            session.put(asked, None);
+        for requested in changed {
+            session.put(requested, None);
         }
         for place in &forgotten {
             session.forget(place);
@@ -155,7 +155,7 @@ impl Sessions {
             return Ok(Resumed::Ended);
         }
         session.epoch = next_epoch(session.epoch);
-        let parts = session.order.values().map(|cached| cached.asked.clone()).collect();
+        let parts = session.order.values().map(|cached| cached.requested.clone()).collect();
         self.note(id, now);
         Ok(Resumed::Goes(parts))
     }
@@ -166,15 +166,17 @@ impl Sessions {
         &mut self,
         id: i32,
         epoch: i32,
-        said: &[PartitionStatus],
+        status: &[PartitionStatus],
     ) -> Result<Vec<bool>, SessionError> {
         let session = self.by_id.get_mut(&id).ok_or(SessionError::NotFound)?;
-        if session.epoch != next_epoch(epoch) || session.order.len() != said.len() {
+        if session.epoch != next_epoch(epoch) || session.order.len() != status.len() {
             return Err(SessionError::Epoch { current: session.epoch });
         }
         let places: Vec<u64> = session.order.keys().copied().collect();
-        let news =
-            places.into_iter().zip(said).map(|(place, said)| session.update_status(place, *said));
+        let news = places
+            .into_iter()
+            .zip(status)
+            .map(|(place, status)| session.update_status(place, *status));
         Ok(news.collect())
     }
 
@@ -243,18 +245,18 @@ impl Session {
     }
 
     /// Adds a partition, or changes its parameters.
-    fn put(&mut self, asked: RequestedPartition, said: Option<PartitionStatus>) {
-        let key = (asked.topic.clone(), asked.partition);
+    fn put(&mut self, requested: RequestedPartition, status: Option<PartitionStatus>) {
+        let key = (requested.topic.clone(), requested.partition);
         if let Some(place) = self.places.get(&key) {
             let cached = self.order.get_mut(place).expect("every entry of `places` is in `order`");
-            cached.asked.want = asked.want;
+            cached.requested.want = requested.want;
             return;
         }
-        let (high_watermark, log_start) = match said {
-            Some(said) if !said.failed => (said.high_watermark, said.log_start),
+        let (high_watermark, log_start) = match status {
+            Some(status) if !status.failed => (status.high_watermark, status.log_start),
             _ => (-1, -1),
         };
-        self.append(key, Cached { asked, high_watermark, log_start });
+        self.append(key, Cached { requested, high_watermark, log_start });
     }
 
     fn append(&mut self, key: (TopicRef, i32), cached: Cached) {
@@ -269,21 +271,21 @@ impl Session {
         }
     }
 
-    /// Records the result `said` for the partition at `place`. Returns whether the response must
-    /// include the partition.
-    fn update_status(&mut self, place: u64, said: PartitionStatus) -> bool {
+    /// Records the fetch result of the partition at position `place` in the session. Returns
+    /// whether the response must include the partition.
+    fn update_status(&mut self, place: u64, status: PartitionStatus) -> bool {
         let cached = self.order.get_mut(&place).expect("the caller listed the places");
-        let news = said.records
-            || said.urgent
-            || said.failed
-            || cached.high_watermark != said.high_watermark
-            || cached.log_start != said.log_start;
+        let news = status.records
+            || status.urgent
+            || status.failed
+            || cached.high_watermark != status.high_watermark
+            || cached.log_start != status.log_start;
         // After an error, −1 makes the next response include the partition again.
-        cached.high_watermark = if said.failed { -1 } else { said.high_watermark };
-        cached.log_start = said.log_start;
-        if said.records {
+        cached.high_watermark = if status.failed { -1 } else { status.high_watermark };
+        cached.log_start = status.log_start;
+        if status.records {
             let cached = self.order.remove(&place).expect("it was there just now");
-            let key = (cached.asked.topic.clone(), cached.asked.partition);
+            let key = (cached.requested.topic.clone(), cached.requested.partition);
             self.append(key, cached);
         }
         news

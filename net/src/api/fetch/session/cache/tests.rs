@@ -5,7 +5,7 @@ use engine::ids::{LeaderEpoch, Offset};
 use super::*;
 use crate::calls::fetch::Want;
 
-fn asked(topic: &str, partition: i32) -> RequestedPartition {
+fn requested(topic: &str, partition: i32) -> RequestedPartition {
     let topic = TopicRef::Name(Arc::from(topic));
     let (epoch, last_epoch) = (LeaderEpoch::NONE, LeaderEpoch::NONE);
     let want = Want {
@@ -24,7 +24,8 @@ fn status_of(high_watermark: i64) -> PartitionStatus {
 }
 
 fn of(partitions: i32) -> Opening {
-    let parts = (0..partitions).map(|partition| (asked("t", partition), status_of(0))).collect();
+    let parts =
+        (0..partitions).map(|partition| (requested("t", partition), status_of(0))).collect();
     Opening { of_replica: false, by_id: false, parts }
 }
 
@@ -36,7 +37,7 @@ fn at(seconds: u64) -> Instant {
     Instant::ZERO + Duration::from_secs(seconds)
 }
 
-/// Sessions of core 1 of 3, and a source of ids.
+/// An empty session cache for core 1 of a node with 3 cores, and a generator of session ids.
 fn sessions(slots_of_node: usize) -> (Sessions, impl FnMut() -> u64) {
     let mut next = 0;
     let random = move || {
@@ -60,11 +61,14 @@ fn an_id_names_its_core() {
 }
 
 #[test]
-fn only_news_is_said_again() {
+fn only_changed_partitions_are_sent_again() {
     let (mut sessions, random) = sessions(3);
     let id = sessions.open(at(0), of(3), random).expect("room");
     let goes = sessions.resume(at(1), request(id, 1));
-    assert_eq!(goes, Ok(Resumed::Goes(vec![asked("t", 0), asked("t", 1), asked("t", 2)])));
+    assert_eq!(
+        goes,
+        Ok(Resumed::Goes(vec![requested("t", 0), requested("t", 1), requested("t", 2)]))
+    );
     let records = PartitionStatus { records: true, ..status_of(7) };
     assert_eq!(
         sessions.settle(id, 1, &[records, status_of(0), status_of(5)]),
@@ -72,7 +76,10 @@ fn only_news_is_said_again() {
     );
     // A partition that returned records is served last.
     let goes = sessions.resume(at(2), request(id, 2));
-    assert_eq!(goes, Ok(Resumed::Goes(vec![asked("t", 1), asked("t", 2), asked("t", 0)])));
+    assert_eq!(
+        goes,
+        Ok(Resumed::Goes(vec![requested("t", 1), requested("t", 2), requested("t", 0)]))
+    );
     assert_eq!(
         sessions.settle(id, 2, &[status_of(0), status_of(5), status_of(7)]),
         Ok(vec![false; 3])
@@ -80,7 +87,7 @@ fn only_news_is_said_again() {
 }
 
 #[test]
-fn after_an_error_a_partition_is_said_again() {
+fn after_an_error_a_partition_is_sent_again() {
     let (mut sessions, random) = sessions(3);
     let id = sessions.open(at(0), of(1), random).expect("room");
     let failed = PartitionStatus { failed: true, urgent: true, ..status_of(-1) };
@@ -96,15 +103,15 @@ fn after_an_error_a_partition_is_said_again() {
 fn requests_change_what_is_read() {
     let (mut sessions, random) = sessions(3);
     let id = sessions.open(at(0), of(2), random).expect("room");
-    let mut moved = asked("t", 1);
+    let mut moved = requested("t", 1);
     moved.want.from = Offset(9);
-    let forgotten = vec![(asked("t", 0).topic, 0)];
-    let changed = vec![moved.clone(), asked("u", 5)];
+    let forgotten = vec![(requested("t", 0).topic, 0)];
+    let changed = vec![moved.clone(), requested("u", 5)];
     let resumed = sessions.resume(at(1), Resuming { changed, forgotten, ..request(id, 1) });
-    assert_eq!(resumed, Ok(Resumed::Goes(vec![moved, asked("u", 5)])));
+    assert_eq!(resumed, Ok(Resumed::Goes(vec![moved, requested("u", 5)])));
     // A newly added partition is always included in the response.
     assert_eq!(sessions.settle(id, 1, &[status_of(0), status_of(0)]), Ok(vec![false, true]));
-    let forgotten = vec![(asked("t", 0).topic, 1), (asked("u", 0).topic, 5)];
+    let forgotten = vec![(requested("t", 0).topic, 1), (requested("u", 0).topic, 5)];
     let resumed = sessions.resume(at(2), Resuming { forgotten, ..request(id, 2) });
     assert_eq!(resumed, Ok(Resumed::Ended));
     assert_eq!(sessions.resume(at(3), request(id, 3)), Err(SessionError::NotFound));
@@ -112,7 +119,7 @@ fn requests_change_what_is_read() {
 }
 
 #[test]
-fn requests_out_of_step_are_refused() {
+fn requests_that_do_not_match_their_session_are_rejected() {
     let (mut sessions, random) = sessions(3);
     let id = sessions.open(at(0), of(1), random).expect("room");
     assert_eq!(sessions.resume(at(1), request(id + 3, 1)), Err(SessionError::NotFound));
@@ -165,7 +172,7 @@ fn partitions_are_bounded() {
     let most = i32::try_from(PARTITIONS_MAX).expect("fits");
     let id = sessions.open(at(0), of(most), &mut random).expect("room");
     assert_eq!(sessions.open(at(0), of(1), &mut random), None);
-    let changed = vec![asked("u", 0)];
+    let changed = vec![requested("u", 0)];
     let resumed = sessions.resume(at(1), Resuming { changed, ..request(id, 1) });
     assert_eq!(resumed, Err(SessionError::NotFound), "it goes on without a session");
     assert_eq!(sessions.partitions, 0);
