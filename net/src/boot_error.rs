@@ -15,8 +15,8 @@ pub enum ExitCode {
     Failed = 1,
     /// The command line or the configuration is wrong.
     Usage = 2,
-    /// A data directory cannot be used: locked, foreign, damaged, of another cluster or node, or
-    /// written by a newer release.
+    /// A data directory cannot be used: it is locked or damaged, holds another program's files, belongs to
+    /// another cluster or node, or was written by a newer release.
     Data = 3,
     /// An address cannot be listened on.
     Bind = 4,
@@ -31,21 +31,21 @@ pub enum BootError {
     /// A log directory cannot be used.
     #[error(transparent)]
     Dir(#[from] DirError),
-    /// Directories that do not belong together, or not to this node.
+    /// The log directories do not belong to the same cluster, or do not belong to this node.
     #[error("{0}")]
     Mismatch(String),
     /// A listener cannot be bound.
     #[error("cannot listen on {listener}: {reason}")]
     Bind {
-        /// As configured.
+        /// The listener, as configured.
         listener: String,
         /// The operating system's error message.
         reason: String,
     },
     /// A listener's OAuth signing keys cannot be loaded.
-    #[error("the listener {listener} cannot check tokens: {reason}")]
+    #[error("the listener {listener} cannot load its OAuth signing keys: {reason}")]
     TokenKeys {
-        /// Which.
+        /// The listener's name.
         listener: String,
         /// Why the keys cannot be loaded.
         reason: String,
@@ -53,7 +53,7 @@ pub enum BootError {
     /// A listener's certificates cannot be loaded.
     #[error("the listener {listener} has no TLS: {reason}")]
     Tls {
-        /// Its name.
+        /// The listener's name.
         listener: String,
         /// What is wrong with a key or trust store.
         reason: String,
@@ -71,7 +71,7 @@ pub enum BootError {
     #[error("cannot join the cluster: {0}")]
     Cluster(String),
     /// A shutdown was requested while the node waited for the cluster.
-    #[error("stopped before it served")]
+    #[error("the node was stopped during startup")]
     Stopped,
     /// The cluster has a feature level that this release does not support.
     #[error(transparent)]
@@ -127,7 +127,8 @@ pub enum AdoptError {
     /// The metadata could not be written.
     #[error("the metadata was not changed: {0}")]
     Metadata(String),
-    /// The partitions were adopted, but this one exposes records that had been deleted.
+    /// The partitions were adopted, but this one's log start offset could not be restored, so consumers can
+    /// read records that had been deleted.
     #[error(
         "{partition} was adopted, but does not start at {start} as it did: {message}; delete the \
          records below with DeleteRecords"

@@ -262,14 +262,14 @@ impl Coded for Refusal {
 /// Converts an error code from a remote controller back into a `Refusal`.
 pub(crate) fn rejection_of(code: ErrorCode) -> Refusal {
     let kind = REJECTIONS.iter().copied().find(|kind| {
-        let refusal = Refusal { kind: *kind, message: None };
-        refusal.code() == code
+        let rejection = Refusal { kind: *kind, message: None };
+        rejection.code() == code
     });
     let message = kind.is_none().then(|| code.message().to_owned());
     Refusal { kind: kind.unwrap_or(ErrorKind::UnknownServerError), message }
 }
 
-/// The error kinds that `refusal_of` can recover from an error code.
+/// The error kinds that `rejection_of` can recover from an error code.
 const REJECTIONS: &[ErrorKind] = &[
     ErrorKind::UnknownTopicOrPartition,
     ErrorKind::NotLeaderOrFollower,
@@ -292,9 +292,9 @@ const REJECTIONS: &[ErrorKind] = &[
 ];
 
 impl From<Refusal> for Failure {
-    fn from(refusal: Refusal) -> Self {
-        let code = refusal.code();
-        match refusal.message {
+    fn from(rejection: Refusal) -> Self {
+        let code = rejection.code();
+        match rejection.message {
             Some(message) => Self::new(code, message),
             None => Self::bare(code),
         }
@@ -311,8 +311,8 @@ impl Coded for SessionError {
     }
 }
 
-/// Adapts an error code to the Fetch version. Clients up to v5 do not know KAFKA_STORAGE_ERROR and
-/// would give up, although looking for another leader helps.
+/// Adapts an error code to the Fetch version. Clients up to v5 do not know KAFKA_STORAGE_ERROR and would
+/// treat it as fatal, when they should look for the new leader.
 pub(crate) fn fetch_error_code(code: ErrorCode, version: i16) -> ErrorCode {
     match code {
         ErrorCode::KAFKA_STORAGE_ERROR if version <= 5 => ErrorCode::NOT_LEADER_OR_FOLLOWER,
@@ -342,7 +342,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn old_fetches_are_told_what_they_know() {
+    fn old_fetch_versions_get_error_codes_that_they_know() {
         let storage = ErrorCode::KAFKA_STORAGE_ERROR;
         assert_eq!(fetch_error_code(storage, 5), ErrorCode::NOT_LEADER_OR_FOLLOWER);
         assert_eq!(fetch_error_code(storage, 6), storage);

@@ -1,4 +1,4 @@
-//! The shell: sockets, cores and Kafka APIs around the engine.
+//! The broker's I/O layer (the shell): sockets, cores and Kafka APIs around the storage engine.
 //!
 //! ```text
 //! side (signals) ──▶ core 0: listen, metadata ─┐            every core: connections ─ handlers

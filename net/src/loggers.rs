@@ -63,7 +63,7 @@ impl Severity {
 /// The logger from which all others inherit.
 pub const ROOT: &str = "root";
 
-/// The modules that write lines, in order, and `root`.
+/// The logger names: `root`, and the modules that write log lines, in order.
 const LOGGERS: &[&str] = &[
     "coordinator",
     "coordinator.group",

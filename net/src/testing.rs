@@ -145,7 +145,7 @@ impl Client {
         self.stream.send(&[bytes]).await
     }
 
-    /// The next frame, without its length; `None` when the node has closed.
+    /// The next frame, without its length prefix; `None` once the node has closed the connection.
     pub(crate) async fn recv_frame(&self) -> Option<Vec<u8>> {
         let mut prefix = [0; 4];
         self.recv_exact(&mut prefix).await?;
@@ -206,8 +206,8 @@ impl Client {
         let id = self.next_id;
         self.next_id += 1;
         self.send(&frame(api, version, id, request)).await.ok()?;
-        let answer = self.recv_frame().await?;
-        let mut cur = Cursor::new(&answer);
+        let response = self.recv_frame().await?;
+        let mut cur = Cursor::new(&response);
         let header = ResponseHeader::decode(&mut cur, api, version).expect("a header");
         assert_eq!(header.correlation_id, id);
         Some(read(&mut cur))
@@ -314,11 +314,11 @@ impl Whole {
         let config = builder.build().expect("a test sets what is valid");
         self.ready = Arc::default();
         let ready = Arc::clone(&self.ready);
-        let tell = move |is: Ready| *ready.lock().expect("one thread") = Some(is);
+        let on_ready = move |is: Ready| *ready.lock().expect("one thread") = Some(is);
         let probe = self.probe.take();
         let loggers = Arc::clone(&self.loggers) as Arc<dyn Loggers>;
         let (starts, handle) =
-            boot::core_starts_probed(config, self.cores, Some(loggers), tell, probe);
+            boot::core_starts_probed(config, self.cores, Some(loggers), on_ready, probe);
         self.handle = Some(handle);
         self.outcomes.borrow_mut().clear();
         for (core, start) in (0..).map(CoreId).zip(starts) {

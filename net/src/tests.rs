@@ -1,4 +1,4 @@
-//! A whole node, driven by its clients.
+//! Tests of a whole node, driven by client requests.
 
 mod acls;
 mod configs;
@@ -76,13 +76,13 @@ async fn produce_batch(
         topic_data: vec![topic].into(),
         ..ProduceRequest::default()
     };
-    let answer = client.ask(ApiKey::Produce, 9, &request, |cur| {
+    let pending = client.ask(ApiKey::Produce, 9, &request, |cur| {
         let response = ProduceResponse::decode(cur, 9).expect("a response");
         let topic = response.responses.first().expect("one topic");
         let partition = topic.partition_responses.first().expect("one partition");
         (ErrorCode(partition.error_code), partition.base_offset)
     });
-    answer.await.expect("answered")
+    pending.await.expect("answered")
 }
 
 async fn fetch(
@@ -116,14 +116,14 @@ async fn fetch_in(
         topics: vec![topic].into(),
         ..FetchRequest::default()
     };
-    let answer = client.ask(ApiKey::Fetch, version, &request, |cur| {
+    let pending = client.ask(ApiKey::Fetch, version, &request, |cur| {
         let response = FetchResponse::decode(cur, version).expect("a response");
         let topic = response.responses.first().expect("one topic");
         let data = topic.partitions.first().expect("one partition");
         let Some(Records::Inline(bytes)) = data.records else { panic!("records come inline") };
         (ErrorCode(data.error_code), data.high_watermark, bytes.to_vec())
     });
-    answer.await.expect("answered")
+    pending.await.expect("answered")
 }
 
 #[test]
@@ -180,13 +180,13 @@ fn zstd_needs_a_produce_that_knows_it() {
                 TopicProduceData { name: topic, partition_data, ..TopicProduceData::default() };
             let (acks, timeout_ms, topic_data) = (-1, 30_000, vec![topic].into());
             let request = ProduceRequest { acks, timeout_ms, topic_data, transactional_id: None };
-            let told = client.ask(ApiKey::Produce, version, &request, |cur| {
+            let result = client.ask(ApiKey::Produce, version, &request, |cur| {
                 let response = ProduceResponse::decode(cur, version).expect("a response");
                 let topic = response.responses.first().expect("one topic");
-                let told = topic.partition_responses.first().expect("one partition").error_code;
-                ErrorCode(told)
+                let result = topic.partition_responses.first().expect("one partition").error_code;
+                ErrorCode(result)
             });
-            assert_eq!(told.await, Some(code), "version {version}");
+            assert_eq!(result.await, Some(code), "version {version}");
         }
         // Old clients get the stored format too, because there is no down-conversion.
         let (code, high, bytes) = fetch_in(&mut client, 4, "t", 0, 0, 0).await;
@@ -219,7 +219,7 @@ async fn stays_in_step(rt: Rt, addr: SocketAddr, partition: i32) {
             topics: vec![topic].into(),
             ..FetchRequest::default()
         };
-        let told = client.ask(ApiKey::Fetch, 12, &request, |cur| {
+        let result = client.ask(ApiKey::Fetch, 12, &request, |cur| {
             let response = FetchResponse::decode(cur, 12).expect("a response");
             let topic = response.responses.first().expect("news of the partition");
             let data = topic.partitions.first().expect("one partition");
@@ -227,7 +227,7 @@ async fn stays_in_step(rt: Rt, addr: SocketAddr, partition: i32) {
             let first = BatchHeader::decode(bytes).expect("a batch").base_offset.0;
             (ErrorCode(response.error_code), response.session_id, first)
         });
-        let (code, id, first) = told.await.expect("answered");
+        let (code, id, first) = result.await.expect("answered");
         assert_eq!((code, first), (ErrorCode::NONE, 2 * turn));
         assert!(id != 0 && (session_id == 0 || session_id == id));
         (session_id, session_epoch) = (id, session_epoch + 1);
@@ -276,10 +276,10 @@ fn a_connection_that_moves_loses_and_reorders_nothing() {
 /// Sends bursts of requests on one connection, each split at a random position.
 async fn pipelined(rt: &Rt, client: &Client, partition: i32) {
     let bytes = batch(&["x"]);
-    let (mut asked, mut answered) = (0, 0);
-    while answered < 1000 {
+    let (mut sent, mut received) = (0, 0);
+    while received < 1000 {
         let burst = i32::try_from(rt.random_u64() % 12 + 1).expect("small");
-        let frames = (asked..asked + burst).map(|id| {
+        let frames = (sent..sent + burst).map(|id| {
             let records = Some(Records::Inline(&bytes));
             let data = PartitionProduceData { index: partition, records };
             let partition_data = vec![data].into();
@@ -290,23 +290,23 @@ async fn pipelined(rt: &Rt, client: &Client, partition: i32) {
             frame(ApiKey::Produce, 9, id, &request)
         });
         let frames = frames.collect::<Vec<_>>().concat();
-        asked += burst;
+        sent += burst;
         let (head, tail) = frames.split_at((rt.random_u64() % frames.len() as u64) as usize);
         client.send(head).await.expect("sent");
         rt.sleep(Duration::from_micros(rt.random_u64() % 1500)).await;
         client.send(tail).await.expect("sent");
         // Leave some responses unread until the next burst.
         let left = i32::try_from(rt.random_u64() % 3).expect("small");
-        while answered < asked - left {
-            let answer = client.recv_frame().await.expect("answered");
-            let mut cur = Cursor::new(&answer);
+        while received < sent - left {
+            let received_frame = client.recv_frame().await.expect("answered");
+            let mut cur = Cursor::new(&received_frame);
             let header = ResponseHeader::decode(&mut cur, ApiKey::Produce, 9).expect("a header");
-            assert_eq!(header.correlation_id, answered);
+            assert_eq!(header.correlation_id, received);
             let response = ProduceResponse::decode(&mut cur, 9).expect("a response");
             let topic = response.responses.first().expect("one topic");
-            let told = topic.partition_responses.first().expect("one partition");
-            assert_eq!((told.error_code, told.base_offset), (0, i64::from(answered)));
-            answered += 1;
+            let result = topic.partition_responses.first().expect("one partition");
+            assert_eq!((result.error_code, result.base_offset), (0, i64::from(received)));
+            received += 1;
         }
     }
 }

@@ -1,7 +1,7 @@
-//! Tracks which replicas of one core cannot serve, and reports them to core 0. Core 0 asks the
-//! controller to remove them from leadership and the ISR: see [`super::directories`].
+//! Tracks which replicas of one core cannot serve, and reports them to core 0. Core 0 has the
+//! controller remove them from leadership and the ISR: see [`super::directories`].
 //!
-//! | cause | the replica returns |
+//! | cause | the replica serves again |
 //! |---|---|
 //! | its log could not be opened | when a [retry](super::reopen) opens it |
 //! | the disk rejected an append | after a backoff, once the disk has room |
@@ -27,8 +27,9 @@ use crate::calls::broker::{Impairment, ReportImpaired};
 use crate::core::Floor;
 use crate::core::partitions::{Owned, Reopen};
 
-/// Makes a replica of this core give up leadership and the ISR while its log stays open, or lets it return. It does
-/// not fetch meanwhile. The last in-sync replica goes on leading, because no other could.
+/// Marks a replica of this core as damaged, or clears the mark. A damaged replica gives up leadership, leaves
+/// the ISR and stops fetching, but its log stays open. The last in-sync replica keeps leading, because no
+/// other could.
 pub(crate) fn set_damaged(core: &Rc<BrokerCore>, key: PartitionKey, damaged: bool) {
     let mut all = core.availability.damaged.borrow_mut();
     let has_changed = match damaged {
@@ -52,7 +53,8 @@ pub(super) fn forget(core: &Rc<BrokerCore>, key: PartitionKey) {
 
 fn impairment(state: &Availability, key: PartitionKey, owned: &Owned) -> Option<Impairment> {
     match owned {
-        // Its directory may not exist yet. Keep the assignment, which says where to create it.
+        // The disk was full, so the partition's directory may not exist yet. `Degraded` lets the last ISR
+        // member keep its directory assignment, which says where to create the log.
         Owned::Offline { reopen: Reopen::WithRoom, .. } => Some(Impairment::Degraded),
         Owned::Offline { .. } => Some(Impairment::Offline),
         Owned::Open(log) if matches!(log.failure(), Some(LogError::Failed { .. })) => {
@@ -71,7 +73,8 @@ fn impairment(state: &Availability, key: PartitionKey, owned: &Owned) -> Option<
     }
 }
 
-/// Watches the replicas of this core until the node stops. It polls two counters, so that appends pay nothing.
+/// Watches for failed replicas on this core until the node stops. It polls the counters of failed logs and
+/// rejected appends, so that the append path needs no extra work.
 pub(crate) async fn watch(core: Rc<BrokerCore>) {
     let mut failures = (0, 0);
     while !core.is_draining() {
@@ -137,5 +140,5 @@ async fn retry_unwritable(core: &BrokerCore) -> bool {
 
 /// The polling interval. A failed replica should give up leadership within a second.
 const POLL: Duration = Duration::from_millis(250);
-/// Free space required before a replica returns. With less, it would soon fail again.
+/// Free disk space required before a replica accepts appends again. With less, it would soon fail again.
 const ROOM_MIN: u64 = 64 << 20;

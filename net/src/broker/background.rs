@@ -16,8 +16,8 @@ use crate::core::deadlines::millis;
 
 /// Rolls segments, applies retention and expires producers in every partition of the core, forever.
 pub(crate) async fn housekeep(core: Rc<BrokerCore>) {
-    // As in Kafka, the first retention check does not wait for the interval: a disk may be full,
-    // and a broker that is restarted often would never delete.
+    // As in Kafka, the first retention check does not wait for the interval: a disk may be full, and a broker
+    // that is restarted often would never delete old segments.
     let mut due = core.rt.now() + check_interval(&core).min(FIRST_CHECK);
     let forget_every = millis(core.config().producer_id_expiration_check_interval_ms);
     let mut forget_at = core.rt.now() + forget_every;
@@ -150,9 +150,10 @@ fn check_interval(core: &Core) -> Duration {
 
 /// Minimum time between two searches for a log to compact.
 const LEAST: Duration = Duration::from_millis(10);
-/// Delay of the first retention check after startup: long enough to correct a wrong setting.
+/// Delay of the first retention check after startup: long enough for an operator to correct a wrong retention
+/// setting before it deletes data.
 const FIRST_CHECK: Duration = Duration::from_secs(30);
 /// How often to retry opening partitions that failed for lack of resources.
 const OPEN_AGAIN: Duration = Duration::from_secs(5);
-/// How late a delayed delete, or a change of the interval, may be noticed.
+/// How often to check for delayed segment deletions that are due, and for a changed retention check interval.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

@@ -36,8 +36,8 @@ impl Serve<BrokerCore> for GatherPositions {
     }
 }
 
-/// Writes Kafka's offset checkpoint files and measures the traffic, both at intervals, until the
-/// other end of `stopped` is dropped: sealing the directories waits for this task to end.
+/// Periodically writes Kafka's offset checkpoint files and measures the partitions' traffic, until the sender
+/// of `stopped` is dropped. Shutdown waits for this task before it writes the clean shutdown markers.
 pub(crate) async fn keep(core: Rc<BrokerCore>, stopped: flume::Receiver<()>) {
     let mut written = Vec::new();
     let mut meter = Meter::new(&core);
@@ -98,9 +98,9 @@ pub(crate) async fn seal(core: &Rc<BrokerCore>, broker_epoch: i64) -> Result<(),
 async fn collect(core: &Rc<BrokerCore>, last: bool) -> Result<Vec<DirPositions>, String> {
     let mut merged = vec![DirPositions::default(); core.dirs.len()];
     let calls = core.mesh.cores().map(|id| core.call(id, GatherPositions { last }));
-    for answer in join_all(calls).await {
-        let answer = answer.map_err(|error| error.to_string())?;
-        for (all, found) in merged.iter_mut().zip(answer) {
+    for response in join_all(calls).await {
+        let response = response.map_err(|error| error.to_string())?;
+        for (all, found) in merged.iter_mut().zip(response) {
             let found = found?;
             all.positions.extend(found.positions);
             all.unopened |= found.unopened;
@@ -110,5 +110,5 @@ async fn collect(core: &Rc<BrokerCore>, last: bool) -> Result<Vec<DirPositions>,
     Ok(merged)
 }
 
-/// As often as Kafka writes its recovery points.
+/// How often the offset checkpoint files are written: as often as Kafka writes its recovery points.
 const INTERVAL: Duration = Duration::from_secs(60);

@@ -51,9 +51,9 @@ pub(crate) async fn check(core: &Rc<BrokerCore>, seen: &mut u64) {
             let reason = format!("{} has failed: {error}", log_dir.path().display()).into();
             let cores: Vec<CoreId> = core.mesh.cores().collect();
             let failed = FailDirectory { dir, reason };
-            let told = cores.into_iter().map(|id| core.call(id, failed.clone()));
+            let notified = cores.into_iter().map(|id| core.call(id, failed.clone()));
             // A core that does not respond has stopped.
-            drop(join_all(told).await);
+            drop(join_all(notified).await);
         }
     }
 }
@@ -68,9 +68,9 @@ async fn probe(core: &Rc<BrokerCore>, dir: usize) -> io::Result<()> {
     }
 }
 
-/// Stops the node if, after `log.dir.failure.timeout.ms`, it still leads a partition of the failed
-/// directory that another replica could lead. The controller detects a stopped broker even if it
-/// cannot be notified.
+/// Stops the node if, after `log.dir.failure.timeout.ms`, it still leads a partition of the failed directory
+/// that another replica could lead. Even a controller that this broker cannot reach notices a stopped broker,
+/// and moves its leaderships.
 async fn stop_unless_replaced(broker: Rc<Broker>, dir: usize) {
     let (core, me) = (&broker.core, broker.core.node.id);
     let timeout_ms = core.node.config.log_dir_failure_timeout_ms;

@@ -5,7 +5,7 @@
 //! including Apache Kafka's, then removes it from leadership and the ISR, and does not elect it
 //! until it is assigned back.
 //!
-//! The queue holds partitions, not requests: what to send is worked out from the newest metadata each time. So it
+//! The queue holds partitions, not requests: each request is built from the newest metadata. So the queue
 //! has one entry for each replica at most, and a request that arrives late is corrected like any other change.
 
 use std::collections::BTreeMap;
@@ -97,11 +97,13 @@ impl Broker {
         let impairment = self.assignments.impaired.borrow().get(&key).map(|(_, it)| *it);
         let impairment = impairment.filter(|_| !self.core.rt.planted(Plant::UnreportedFailure));
         if impairment.is_some_and(|it| steps_back(it, partition, me)) {
-            // Apache Kafka's controller lets a leader add a lost replica to the ISR again.
+            // Apache Kafka's controller lets a leader add a replica in the lost directory back to the ISR. If
+            // that has happened, send the assignment again.
             let is_back = partition.isr.contains(&me) && partition.leader.is_some();
             return (assigned != LOST || is_back).then_some(LOST);
         }
-        // Older controllers elect by the directory that a replica had before the request, so they need a second one.
+        // Older controllers base an election on the directory that a replica had before the request. So while
+        // the partition has no leader and this replica could lead, send the assignment again.
         let is_electable = partition.leader.is_none()
             && image.brokers().is_active(me)
             && (partition.isr.contains(&me) || partition.elr.contains(&me));
@@ -109,14 +111,16 @@ impl Broker {
     }
 }
 
-/// Whether a replica in this state is to be assigned to the lost directory.
+/// Whether an impaired replica should be assigned to Kafka's lost directory id, which removes it from
+/// leadership and the ISR.
 fn steps_back(impairment: Impairment, partition: &Partition, me: BrokerId) -> bool {
     let is_other = |id: &BrokerId| *id != me;
     match impairment {
         Impairment::Offline => partition.replicas.iter().any(is_other),
         // The last in-sync replica serves what it can.
         Impairment::Degraded => partition.isr.iter().any(is_other),
-        // Kafka's controllers do not compare logs, and would elect it as the last known leader.
+        // This replica has lost records. Kafka's controllers do not compare logs, and would elect it as the
+        // last known leader.
         Impairment::Short => {
             let stays = |id: &BrokerId| is_other(id) && !partition.removing.contains(id);
             partition.leader.is_none() && partition.replicas.iter().any(stays)

@@ -20,7 +20,8 @@ use wire::primitives::Uuid;
 
 use crate::dirs::Dirs;
 
-/// The epoch that all directories agree on. `registered` is this broker in the metadata.
+/// The broker epoch in the epoch files, if all directories agree on it. `registered` is this broker's
+/// registration in the metadata.
 pub(super) async fn read(rt: &Rt, dirs: &Dirs, registered: Option<&Broker>) -> Option<i64> {
     let mut agreed = None;
     for dir in &dirs.contents {

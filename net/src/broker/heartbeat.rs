@@ -48,9 +48,9 @@ impl Broker {
         failed.filter_map(|dir| dir.contents().meta.directory_id).collect()
     }
 
-    /// Estimates the session timeout, which the controller's setting decides. A broker with a long
-    /// heartbeat interval may have left its own timeout at the default, so assume two intervals at
-    /// least.
+    /// Estimates the session timeout; the real value is the controller's setting. A broker with a long
+    /// heartbeat interval may have left its own `broker.session.timeout.ms` at the default, so assume at
+    /// least two heartbeat intervals.
     fn session(&self) -> Duration {
         let config = &self.core.node.config;
         millis(config.broker_session_timeout_ms.max(2 * config.broker_heartbeat_interval_ms))
@@ -60,9 +60,9 @@ impl Broker {
     /// for all cores.
     async fn renew_session(&self, session_end: &mut Instant) -> Result<(), Failure> {
         let (core, sent) = (&self.core, self.core.rt.now());
-        let reply = pin!(self.send_heartbeat(false));
-        let reply = match select(core.rt.sleep_until(*session_end), reply).await {
-            Either::Left(((), reply)) => {
+        let response = pin!(self.send_heartbeat(false));
+        let response = match select(core.rt.sleep_until(*session_end), response).await {
+            Either::Left(((), response)) => {
                 if !core.node.session_has_expired.swap(true, Ordering::Relaxed) {
                     tracing::warn!(
                         "no controller has accepted a heartbeat within \
@@ -70,11 +70,11 @@ impl Broker {
                          return NOT_LEADER_OR_FOLLOWER until one does"
                     );
                 }
-                reply.await
+                response.await
             }
-            Either::Right((reply, _)) => reply,
+            Either::Right((response, _)) => response,
         };
-        reply?;
+        response?;
         *session_end = sent + self.session();
         core.node.session_has_expired.store(false, Ordering::Relaxed);
         Ok(())
@@ -96,10 +96,10 @@ impl Broker {
         let config = &self.core.node.config;
         let deadline = self.core.rt.now() + millis(config.odradek_drain_timeout_ms);
         for tries in 1.. {
-            let reply = self.send_heartbeat(true).await;
+            let response = self.send_heartbeat(true).await;
             // Leadership changes must be applied before the next heartbeat reports them.
             self.replica.waiting.settled().await;
-            match reply {
+            match response {
                 Ok(HeartbeatReply { should_shut_down: true, .. }) => break,
                 Ok(_) if tries > LEAVE_TRIES && self.core.rt.now() >= deadline => {
                     tracing::warn!(
@@ -107,7 +107,7 @@ impl Broker {
                     );
                     break;
                 }
-                // One heartbeat starts the shutdown; other brokers may take their time.
+                // The controlled shutdown has begun, but the controller may be waiting for other brokers.
                 Ok(_) => self.core.rt.sleep(LEAVE_PAUSE).await,
                 // The controllers may be electing a new leader.
                 Err(_)
@@ -131,21 +131,21 @@ impl Broker {
 
 /// Sends heartbeats until the broker shuts down.
 pub(super) async fn run(broker: Rc<Broker>) {
-    let (mut told, mut clock) = (None, ClockCheck::default());
+    let (mut logged, mut clock) = (None, ClockCheck::default());
     let mut session_end = broker.core.rt.now() + broker.session();
     loop {
         let interval = broker.core.node.config.broker_heartbeat_interval_ms;
         // Retry quickly, because the session expires soon after a lost heartbeat.
-        let pause = if told.is_some() { AGAIN } else { millis(interval) };
+        let pause = if logged.is_some() { AGAIN } else { millis(interval) };
         select(broker.core.rt.sleep(pause), pin!(broker.heartbeat_due.1.recv_async())).await;
         if broker.core.is_draining() || broker.is_leaving.get() {
             return;
         }
         let failed = broker.renew_session(&mut session_end).await.err();
-        if let Some(failure) = failed.as_ref().filter(|failure| told.as_ref() != Some(*failure)) {
+        if let Some(failure) = failed.as_ref().filter(|failure| logged.as_ref() != Some(*failure)) {
             tracing::warn!("failed to send a heartbeat to the controller, will retry: {failure}");
         }
-        told = failed;
+        logged = failed;
         let applied = broker.replica.committed(|loader| loader.image().provenance());
         if let Some(ahead_ms) = clock.check(applied, broker.core.rt.wall_ms()) {
             tracing::warn!(

@@ -1,4 +1,4 @@
-//! Assigns each partition of this node its home: an owner core and a log directory.
+//! Assigns each partition of this node an owner core and a log directory (together a `Home`).
 //!
 //! Owner cores come from [`CoreMap`], which is saved in the metadata directory and stable across
 //! restarts. If that file is damaged or of a newer format, a new map is built and a warning is
@@ -32,7 +32,8 @@ pub(crate) struct Homes {
     /// Indices of failed directories, which get no new partitions.
     failed: BTreeSet<usize>,
     contents: Vec<Arc<DirContents>>,
-    /// Partitions found on disk at start and not claimed yet, by name.
+    /// The directory index of each partition that was found on disk at startup and is not yet matched to a
+    /// topic in the metadata.
     found: BTreeMap<(String, i32), usize>,
     /// The log directory of every partition that has been placed.
     settled: BTreeMap<PartitionKey, Holder>,
@@ -144,8 +145,8 @@ impl Homes {
         }
     }
 
-    /// Unclaimed partitions on disk, of the topics that `of` accepts: `(index in log.dirs, topic,
-    /// partition)`.
+    /// The partitions on disk that are not yet matched to the metadata, for the topic names that `of`
+    /// accepts: `(index in log.dirs, topic, partition)`.
     pub(crate) fn found(&self, of: impl Fn(&str) -> bool) -> Vec<(usize, String, i32)> {
         let found = self.found.iter().filter(|((topic, _), _)| of(topic));
         found.map(|((topic, partition), dir)| (*dir, topic.clone(), *partition)).collect()
@@ -174,8 +175,8 @@ impl Homes {
         self.failed.insert(dir);
     }
 
-    /// Records that a directory was offline at startup. It is not in the list, so it gets the index
-    /// after the last.
+    /// Records that a directory was offline at startup. It is not in `self.dirs`, so it is recorded as failed
+    /// under the first unused index.
     pub(crate) fn fail_unlisted(&mut self) {
         self.fail(self.dirs.len());
     }
@@ -185,8 +186,8 @@ impl Homes {
         self.found.remove(&(topic.to_owned(), partition));
     }
 
-    /// Forgets partitions that were deleted while this node was down, and returns the directories
-    /// that no topic owns: `(index in log.dirs, topic, partition)`.
+    /// Drops the state of partitions that were deleted while this node was down, and returns the partition
+    /// directories that belong to no topic: `(index in log.dirs, topic, partition)`.
     pub(crate) fn forget(&mut self) -> Vec<(usize, String, i32)> {
         let settled = &self.settled;
         self.map.retain(|key| settled.contains_key(&key));
@@ -200,7 +201,7 @@ impl Homes {
         loads.iter().for_each(|(key, load)| self.map.note_load(*key, *load));
     }
 
-    /// The path and contents of the file that stores the map.
+    /// The path and contents of the file that stores the map of partitions to cores.
     pub(crate) fn file(&self) -> (PathBuf, Vec<u8>) {
         (self.file.clone(), self.map.encode())
     }
@@ -243,9 +244,9 @@ impl Homes {
         Holder::Dir(dir)
     }
 
-    /// Whether a partition whose directory is gone is recreated empty: its disk was replaced, and
-    /// another broker has its records. Not while a directory has failed, because that may come back
-    /// with the records.
+    /// Whether a partition whose log directory is gone may be recreated empty: its disk was replaced, and
+    /// another broker has its records. False while any directory has failed, because that directory may come
+    /// back with the records.
     fn is_replaced(&self, topic: &Topic, partition: PartitionId) -> bool {
         let can_refill = topic.partition(partition).is_some_and(|it| it.can_refill(self.broker));
         self.failed.is_empty() && can_refill
@@ -254,7 +255,8 @@ impl Homes {
     /// Whether the partition's only copy may be in a directory that was offline at startup,
     /// although the controller has no directory assignment for it.
     fn may_be_offline(&self, topic: &Topic, partition: PartitionId) -> bool {
-        // The metadata log stays in `found` until startup ends. Later partitions are new.
+        // `found` is non-empty exactly during startup, because the metadata log stays in it until then.
+        // Partitions that appear later are new, so they cannot be in an offline directory.
         let is_starting = !self.found.is_empty();
         let can_refill = topic.partition(partition).is_some_and(|it| it.can_refill(self.broker));
         is_starting && self.failed.contains(&self.dirs.len()) && !can_refill
@@ -277,7 +279,7 @@ impl Homes {
     }
 }
 
-/// An Odradek file that Kafka ignores.
+/// The file that stores the map of partitions to cores. Kafka ignores it.
 const FILE: &str = "odradek-cores";
 /// Maximum number of preferred directories to remember: far more than one reassignment needs.
 const PREFERRED_MAX: usize = 100_000;

@@ -22,8 +22,8 @@ use crate::core::Serve;
 use crate::core::partitions::{Owned, Reopen};
 
 impl Broker {
-    /// The log end reports for the next heartbeat. Triggers another heartbeat at once if they do
-    /// not all fit.
+    /// The log end offsets of leaderless partitions, which the next heartbeat reports for leader election.
+    /// Triggers another heartbeat at once if they do not all fit.
     pub(super) async fn log_ends(&self) -> Vec<LogEnd> {
         let mut by_core: BTreeMap<CoreId, Vec<PartitionKey>> = BTreeMap::new();
         for key in self.leaderless.borrow_mut().next_batch() {
@@ -35,7 +35,8 @@ impl Broker {
             self.heartbeat_soon();
         }
         let calls = by_core.into_iter().map(|(id, keys)| self.core.call(id, GatherLogEnds(keys)));
-        // A busy core must not cost the broker its session; the next heartbeat has its reports.
+        // Do not let a busy core delay the heartbeat until the session expires. The next heartbeat carries
+        // that core's reports.
         let gathered = pin!(join_all(calls));
         let mut ends: Vec<LogEnd> = match select(gathered, self.core.rt.sleep(GATHER_TIMEOUT)).await
         {
@@ -96,7 +97,8 @@ pub(super) fn judge(
     registered: &image::Partition,
 ) -> bool {
     let me = core.node.id;
-    // Registering removes a broker from every ISR with a leader, so this replica is new.
+    // Registration has removed this broker from the ISR of every partition that has a leader. So a replica
+    // that is in the ISR now was created since, and cannot have lost records.
     if is_in_sync(registered, me) || core.rt.planted(Plant::CleanAfterLoss) {
         return false;
     }
@@ -116,8 +118,8 @@ pub(super) fn judge(
     } else if log.was_cut() || core.repairs.withholds(key) {
         Integrity::Cut
     } else if is_eligible(registered, me) {
-        // The controller took the shutdown for clean. That proves the log's end only together with a
-        // checkpoint, and one bad disk can destroy both the records and the checkpoint.
+        // The controller considers the last shutdown clean. But only a checkpoint can confirm that the log
+        // still ends where it did, and one bad disk can destroy both the records and the checkpoint.
         match log.is_end_confirmed() || registered.replicas.len() == 1 {
             true => Integrity::Whole,
             false => Integrity::Cut,
@@ -131,7 +133,7 @@ pub(super) fn judge(
     integrity != Integrity::Whole
 }
 
-/// Drops the startup assessment of a replica once it is back in the ISR.
+/// Drops the result of a replica's completeness check at startup once the replica is back in the ISR.
 pub(super) fn forget_if_in_sync(
     core: &BrokerCore,
     key: PartitionKey,

@@ -48,7 +48,8 @@ impl Broker {
             tracing::warn!(
                 "a log is incomplete or cannot be opened, so this broker withdraws its claim of a clean shutdown"
             );
-            // The controller treats a registration with the same incarnation id as a retry.
+            // Use a new incarnation id, or the controller would treat this registration as a retry of the
+            // first.
             self.incarnation.set(random_id(&core.rt));
             self.enter(dirs, -1).await?;
             self.publish(|| ()).await;
@@ -91,7 +92,7 @@ impl Broker {
         let image = self.replica.image();
         let registered = self.own(&image).map(|broker| broker.epoch);
         let noted = epoch_file::read(&self.core.rt, dirs, self.own(&image)).await;
-        // A plain restart must not wait for a broker that hangs.
+        // Skip these checks on a normal restart, so that it never waits for another broker that hangs.
         if noted.is_none() || noted != registered {
             unsupported::check_groups(&self.core, &image).await?;
             if registered.is_some_and(|epoch| epoch != clean_shutdown_epoch(stops(dirs), noted)) {
@@ -108,7 +109,7 @@ impl Broker {
         unsupported::check_metadata(&image)
     }
 
-    /// This broker's last registration.
+    /// This broker's last registration in `image`.
     fn own<'a>(&self, image: &'a Image) -> Option<&'a image::Broker> {
         Some(image.brokers().get(self.core.node.id)?)
     }
@@ -127,13 +128,14 @@ impl Broker {
         let deadline = self.core.rt.now() + METADATA_TIMEOUT;
         loop {
             // Send assignments first, so that replicas that cannot serve are not elected.
-            let reply = match self.send_assignments().await {
+            let response = match self.send_assignments().await {
                 Ok(()) => self.send_heartbeat(false).await,
                 Err(failure) => Err(failure),
             };
-            let why = match reply {
-                Ok(reply) if !reply.is_fenced => return Ok(()),
-                // The logs are open by now, so continue and let the node shut down cleanly.
+            let why = match response {
+                Ok(response) if !response.is_fenced => return Ok(()),
+                // A shutdown was requested. The logs are open by now, so return normally and let the node
+                // close them cleanly.
                 _ if self.core.gives_up() => return Ok(()),
                 Ok(_) => "this broker stays fenced".to_owned(),
                 // The controllers may be electing a new leader.
@@ -182,8 +184,8 @@ impl Broker {
             // The metadata came from other nodes, so it says nothing about these directories.
             false => epoch_file::read(&self.core.rt, dirs, self.own(&published.image)).await,
         };
-        // After a crash, a log may have lost its tail undetectably. That matters only if another
-        // replica could be made to truncate the records that this one lacks.
+        // After a crash, a log may have lost its last records without any sign of it. That matters only for
+        // replicated partitions: if this replica were elected, the others would truncate those records.
         let mut own = published.image.topics().partitions_of(self.core.node.id);
         let is_replicated = own.any(|(.., partition)| partition.replicas.len() > 1)
             && !self.core.rt.planted(Plant::CleanAfterLoss);
@@ -253,7 +255,7 @@ mod tests {
     use super::clean_shutdown_epoch;
 
     #[test]
-    fn who_may_have_lost_records_does_not_call_its_stop_clean() {
+    fn a_broker_that_may_have_lost_records_claims_no_clean_shutdown() {
         let epoch =
             |stops: &[Option<i64>], synced| clean_shutdown_epoch(stops.iter().copied(), synced);
         assert_eq!(epoch(&[Some(7), Some(7)], None), 7, "stopped in order");

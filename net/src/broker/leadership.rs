@@ -26,7 +26,8 @@ pub(crate) struct Access {
     pub(crate) read_epoch: LeaderEpoch,
     /// Whether a follower may serve the request too.
     pub(crate) from_followers: bool,
-    /// Whether the sender is a follower. Followers' fetches show a leader that it is not cut off.
+    /// Whether the sender is a follower. Its fetches must be served, because they show the leader that it is
+    /// still in contact with its followers.
     pub(crate) is_replica: bool,
 }
 
@@ -67,9 +68,9 @@ pub(crate) fn open(
     Ok(partition)
 }
 
-/// Fails if this leader has lost both its session with the controller and a follower in the ISR. A
-/// leader that has lost only the controllers keeps serving. An append needs only this check, as it
-/// checks the leader role itself.
+/// Fails if this leader has lost both its session with the controller and contact with a follower in the ISR,
+/// so that it has probably been replaced. A leader that has lost only the controllers keeps serving. Produce
+/// needs only this check, because the append itself checks the leader role.
 #[inline]
 pub(crate) fn check_not_cut_off(core: &BrokerCore, key: PartitionKey) -> Result<(), ErrorCode> {
     match core.isr.is_cut_off(core, key) {
@@ -78,10 +79,10 @@ pub(crate) fn check_not_cut_off(core: &BrokerCore, key: PartitionKey) -> Result<
     }
 }
 
-/// Whether this leader may be stale, given that a client has read records of a later leader epoch.
-/// Either there is a new leader, or the records came from a deleted topic or another cluster, and
-/// the client must reset its position. If this broker keeps its session for a whole session timeout
-/// after the first such request, it is the latter.
+/// Whether this leader may be stale, given that a client has read records of a later leader epoch. Either
+/// there is a new leader, or the records came from a deleted topic or another cluster and the client must
+/// reset its position. A new leader is ruled out once this broker has kept its session for a whole session
+/// timeout after the first such request.
 #[cold]
 fn may_have_missed_an_epoch(core: &BrokerCore, key: PartitionKey) -> bool {
     let has_other_replicas = core.isr.leader_epoch(key).is_some();

@@ -1,7 +1,7 @@
 //! Measures the traffic of each partition, which guides the assignment of partitions to cores.
 //!
-//! New partitions go to cores with less load. A start balances the cores, because moving costs
-//! nothing while no core owns anything.
+//! New partitions go to cores with less load. Existing ones are rebalanced only at startup, when a move
+//! costs nothing because no partition is open yet.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -44,7 +44,8 @@ impl Meter {
         Self { since: core.rt.now(), ..Self::default() }
     }
 
-    /// Reports the traffic since the last call to the map of cores.
+    /// Measures each partition's traffic since the last call, and records it in the map of partitions to
+    /// cores.
     pub(crate) async fn read(&mut self, core: &Rc<BrokerCore>) {
         let Some(broker) = core.broker.get() else { return };
         let calls = core.mesh.cores().map(|id| core.call(id, MeasureLoads));

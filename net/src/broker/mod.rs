@@ -57,9 +57,9 @@ pub(crate) struct Broker {
     epoch: Cell<i64>,
     /// Partitions that could not be opened.
     offline: Cell<usize>,
-    /// Whether recovery has contradicted the clean shutdown that the registration claimed.
+    /// Whether log recovery found an incomplete log, although the registration claimed a clean shutdown.
     has_incomplete_log: Cell<bool>,
-    /// Whether the log directories are a copy from before this broker's last registration.
+    /// Whether the log directories were restored from a copy made before this broker's last registration.
     is_old_copy: Cell<bool>,
     /// Whether the controlled shutdown has begun. An ordinary heartbeat would unfence the broker again.
     is_leaving: Cell<bool>,

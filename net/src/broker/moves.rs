@@ -77,7 +77,7 @@ async fn settle(core: &Rc<BrokerCore>, key: PartitionKey, partition: &Partition)
     let here = partition.log_dir();
     let Some(dir) = core.dirs.iter().position(|dir| Rc::ptr_eq(dir, &here)) else { return };
     if core.partitions.home(key).is_none() {
-        // Deleted meanwhile.
+        // The partition was deleted meanwhile.
         return;
     }
     core.partitions.settle(key, Home { core: core.id(), holder: Holder::Dir(dir) });
@@ -131,7 +131,7 @@ fn rate(core: &Core) -> f64 {
     all as f64 / core.node.cores.max(1) as f64
 }
 
-/// Marks the task as running until it ends, also by a panic.
+/// A guard that marks the core's move task as running until the task ends or panics.
 struct Running(Rc<BrokerCore>);
 
 impl Drop for Running {
@@ -140,5 +140,5 @@ impl Drop for Running {
     }
 }
 
-/// How late a change of the throttle may be noticed.
+/// How often a running move checks whether its throttle has changed.
 const POLL_INTERVAL: std::time::Duration = std::time::Duration::from_millis(100);

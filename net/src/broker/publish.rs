@@ -188,7 +188,7 @@ struct OpenedLog {
 
 /// A partition could not be opened; the reason has been logged.
 struct Offline {
-    /// The partition is undamaged, but of an unsupported kind (tiered).
+    /// The partition's files are undamaged, but its topic uses tiered storage, which is not supported.
     is_untouched: bool,
 }
 
@@ -248,9 +248,9 @@ async fn open_log(
     let mut opened = Partition::open_one_of_many(&core.engine, spec()).await;
     let can_refill = topic.partition(key.partition).is_some_and(|it| it.can_refill(core.node.id));
     let is_stray = match &opened {
-        // An earlier topic of this name, whose deletion never reached this directory.
+        // The directory belongs to an earlier topic of the same name, and was never deleted.
         Err(OpenError::OtherTopic { .. }) => true,
-        // Its topic id cannot be read, and the leader has the records.
+        // The topic id in `partition.metadata` is unreadable. The records can be fetched from the leader.
         Err(OpenError::Unreadable { path, .. }) => {
             can_refill && path.ends_with("partition.metadata")
         }
@@ -262,11 +262,11 @@ async fn open_log(
             Err(error) => return Err(reject(core, key, &topic, &error.to_string(), Reopen::Later)),
         }
     }
-    // The log was reassigned away and back, or removed by hand.
+    // The log is missing: the partition was reassigned away and back, or its files were removed by hand.
     if let Err(OpenError::Missing { path, .. }) = &opened
         && can_refill
     {
-        tracing::warn!("{} is gone, and is fetched again from its leader", path.display());
+        tracing::warn!("{} is missing; fetching it again from the leader", path.display());
         core.dirs[dir].contents().forget(key.topic, key.partition);
         opened = Partition::open_one_of_many(&core.engine, spec()).await;
     }
@@ -296,8 +296,8 @@ async fn check_tail(
     Ok(())
 }
 
-/// Starts serving a partition, unless it is new and its log directory failed to make it durable
-/// (see `kept`). Returns whether its log may be incomplete.
+/// Starts serving a partition, unless it is new and its creation could not be synced to disk (see `kept`).
+/// Returns whether its log may be incomplete.
 fn serve_log(
     core: &Rc<BrokerCore>,
     key: PartitionKey,
@@ -446,8 +446,8 @@ async fn discard(
     }
 }
 
-/// Why a partition of a tiered topic is not served. Without its remote part it would seem to start later,
-/// and Apache Kafka deletes remote records before a partition's start.
+/// Why a partition of a tiered topic is not served. Without its remote segments the log start offset would
+/// seem higher, and Apache Kafka deletes remote records below the log start offset.
 const TIERED: &str = "the topic has remote.storage.enable=true, and tiered storage is not built yet; \
     its files stay as they are, for Apache Kafka to serve them again";
 /// Partitions opened at a time on one core: enough to keep the disk busy with recovery.

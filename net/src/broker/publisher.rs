@@ -33,8 +33,8 @@ pub(super) async fn run(broker: Rc<Broker>, wanted: flume::Receiver<()>) {
             broker.replica.stop_node(BootError::Cluster(why));
             break;
         }
-        let answers = broker.replica.waiting.take();
-        broker.publish(|| answers.into_iter().for_each(|finish| finish(Ok(())))).await;
+        let callbacks = broker.replica.waiting.take();
+        broker.publish(|| callbacks.into_iter().for_each(|finish| finish(Ok(())))).await;
         broker.replica.snapshot_if_due().await;
     }
     drop(ending);
@@ -51,13 +51,13 @@ impl Drop for Ending {
 }
 
 impl Broker {
-    /// Publishes the committed metadata to every core; calls `answer` when all have it, and removes
-    /// deleted partitions from the disks after that.
-    pub(super) async fn publish(&self, answer: impl FnOnce()) {
+    /// Publishes the committed metadata to every core, calls `respond` when all have it, and then removes
+    /// deleted partitions from the disks.
+    pub(super) async fn publish(&self, respond: impl FnOnce()) {
         let before = self.core.image();
         let image = self.replica.image();
         if before.provenance() == image.provenance() {
-            return answer();
+            return respond();
         }
         if before.provenance().epoch != image.provenance().epoch {
             // A new controller elects a replica from the ELR only after a heartbeat from its
@@ -68,15 +68,15 @@ impl Broker {
         if let Some(without) = without_replaced(&before, &image) {
             self.put_into_effect(without, &mut pending, || ()).await;
         }
-        self.put_into_effect(image, &mut pending, answer).await;
+        self.put_into_effect(image, &mut pending, respond).await;
     }
 
-    /// Takes all cores from their current image to `image`.
+    /// Moves all cores from their current metadata image to `image`.
     async fn put_into_effect(
         &self,
         image: Image,
         pending: &mut Pending<'_>,
-        answer: impl FnOnce(),
+        respond: impl FnOnce(),
     ) {
         let delta = image::delta(&self.core.image(), &image);
         let Settled { placed, left } = self.homes.borrow_mut().settle(&delta);
@@ -93,7 +93,7 @@ impl Broker {
             pending.during(self.prepare(&change)).await;
         }
         self.apply(&pending.rebased(&change)).await;
-        answer();
+        respond();
         if removes {
             pending.during(self.remove(&change)).await;
         }
@@ -194,8 +194,8 @@ impl Broker {
     }
 }
 
-/// `before` without the topics whose names belong to other topics in `after`; `None` if there are
-/// no such topics. An old topic's partitions must be deleted before new ones can use their
+/// The image `before` without the topics that were deleted and recreated under the same name in `after`;
+/// `None` if there are none. An old topic's partitions must be deleted before the new ones can use their
 /// directories.
 fn without_replaced(before: &Image, after: &Image) -> Option<Image> {
     let delta = image::delta(before, after);
@@ -211,8 +211,8 @@ fn without_replaced(before: &Image, after: &Image) -> Option<Image> {
     Some(without)
 }
 
-/// An image that is being published. New leaders and ISRs overtake it while it waits for a disk; otherwise a
-/// failover would wait until a large topic is created or deleted.
+/// A metadata image that is being published. While it waits for a disk, newer leader and ISR changes are
+/// published ahead of it; otherwise a failover would wait until a large topic is created or deleted.
 struct Pending<'a> {
     broker: &'a Broker,
     image: Image,
@@ -234,8 +234,8 @@ impl<'a> Pending<'a> {
                 continue;
             }
             (given, self.is_overtaken) = (Some(newest.provenance()), true);
-            // Merge through the pending image: a replica that it is about to delete must not rejoin
-            // the ISR.
+            // Apply the newest leaders to the pending image first, and take them from there: a replica that
+            // the pending image deletes must not rejoin the ISR.
             let image = broker.core.image().with_leaders_of(&self.image.with_leaders_of(&newest));
             let published = Published { image: Arc::new(image), config: broker.core.config() };
             broker.apply(&self.change_to(published)).await;

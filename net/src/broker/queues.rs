@@ -13,7 +13,7 @@ use crate::calls::broker::Impairment;
 
 /// The queue of [directory assignments](super::directories), and what the cores have reported.
 pub(super) struct Assignments {
-    /// Partitions whose assignment may be wrong.
+    /// Partitions whose directory assignment at the controller may be out of date.
     pub(super) queue: RefCell<BTreeSet<PartitionKey>>,
     pub(super) impaired: RefCell<BTreeMap<PartitionKey, (CoreId, Impairment)>>,
     /// Signals that the queue has grown. Holds one signal at most.
@@ -36,12 +36,12 @@ impl Assignments {
 #[derive(Default)]
 pub(super) struct Leaderless {
     keys: BTreeSet<PartitionKey>,
-    /// The last partition in the previous heartbeat, if not all fitted.
+    /// If the previous heartbeat could not report all partitions: the last one that it reported.
     pub(super) resume_after: Option<PartitionKey>,
 }
 
 impl Leaderless {
-    /// Records a partition's new state. Returns whether it must be reported.
+    /// Records a partition's new state. Returns whether its log end must be reported to the controller.
     pub(super) fn update(&mut self, key: PartitionKey, now: Option<&image::Partition>) -> bool {
         let is_leaderless = now.is_some_and(|it| it.leader.is_none() && it.replicas.len() > 1);
         match is_leaderless {

@@ -19,7 +19,7 @@ impl Broker {
         let config = &core.node.config;
         let timeout = config.initial_broker_registration_timeout_ms;
         let deadline = core.rt.now() + millis(timeout);
-        let mut told = None;
+        let mut logged = None;
         loop {
             let failure = match link.register(request.clone()).await {
                 Ok(epoch) => return Ok(epoch),
@@ -34,17 +34,17 @@ impl Broker {
             if is_final(&failure) || core.rt.now() >= deadline {
                 return Err(BootError::Cluster(self.explained(&failure)));
             }
-            if told.as_ref() != Some(&failure) {
+            if logged.as_ref() != Some(&failure) {
                 tracing::warn!("waiting to be registered: {}", self.explained(&failure));
-                told = Some(failure);
+                logged = Some(failure);
             }
             core.rt.sleep(AGAIN).await;
         }
     }
 
-    /// Whether this node's controller became active before the broker started, so that a rejection
-    /// is final. A node that learns during startup that it is the last voter has to elect itself
-    /// first.
+    /// Whether this node's controller became active before the broker started, so that a rejected
+    /// registration is final. This is false on a node that learns only during startup that it is the last
+    /// voter, because it has to elect itself first.
     pub(super) fn has_own_controller(&self) -> bool {
         self.core.node.decides_alone() && self.core.controller.active.get().is_some()
     }

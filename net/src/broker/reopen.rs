@@ -54,8 +54,8 @@ fn due(core: &BrokerCore) -> Vec<PartitionKey> {
             Reopen::Never => false,
             Reopen::WithRoom => true,
             Reopen::Later => core.availability.is_due(key, now),
-            // Do not check whether the log is back: an operator may be halfway through restoring
-            // it.
+            // Retry only once another replica can supply the records. Do not check whether the files have
+            // reappeared: an operator may be halfway through restoring them.
             Reopen::Empty => {
                 image.topics().partition(key.topic, key.partition)?.can_refill(core.node.id)
             }

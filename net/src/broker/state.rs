@@ -1,4 +1,4 @@
-//! What one core holds of the broker: the state of its replicas beyond their logs.
+//! The broker's state on one core: everything about its replicas other than their logs.
 
 use std::cell::{OnceCell, RefCell};
 use std::collections::BTreeMap;
@@ -54,7 +54,8 @@ pub(crate) struct BrokerCore {
     coordinators: OnceCell<Weak<dyn Coordinators>>,
 }
 
-/// The coordinators of a core, which lie on a higher floor. The broker notifies them of changes.
+/// How the broker notifies a core's coordinators of changes. A trait, because they are in a higher layer,
+/// which this module may not import.
 pub(crate) trait Coordinators {
     /// New metadata is about to take effect.
     fn metadata_changed(&self, published: &Published);
@@ -99,7 +100,7 @@ impl BrokerCore {
         }
     }
 
-    /// Puts new metadata into effect on every floor of this core.
+    /// Puts new metadata into effect in every layer of this core.
     pub(super) fn publish(&self, published: Published) {
         self.notify_coordinators(|it| it.metadata_changed(&published));
         self.departed.published(self.rt.now(), &self.image(), &published.image);

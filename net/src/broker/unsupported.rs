@@ -32,17 +32,17 @@ pub(super) fn check_metadata(image: &Image) -> Result<(), String> {
 /// could become their coordinator.
 pub(super) async fn check_groups(core: &BrokerCore, image: &Image) -> Result<(), String> {
     let others = image.brokers().iter().filter(|it| it.is_active() && it.id != core.node.id);
-    let asking = others.map(async |broker| {
+    let requests = others.map(async |broker| {
         groups_of(core, broker).await.unwrap_or_else(|error| {
             tracing::warn!(
                 broker = broker.id.0,
-                "this broker joins without knowing whether another coordinates share groups or streams \
-                 groups, which are not served: {error}"
+                "failed to check another broker for share groups and streams groups, which are not \
+                 supported; joining the cluster anyway: {error}"
             );
             Vec::new()
         })
     });
-    let groups: BTreeSet<String> = join_all(asking).await.into_iter().flatten().collect();
+    let groups: BTreeSet<String> = join_all(requests).await.into_iter().flatten().collect();
     if groups.is_empty() {
         return Ok(());
     }
@@ -62,9 +62,9 @@ async fn groups_of(core: &BrokerCore, broker: &image::Broker) -> Result<Vec<Stri
     let found = found.ok_or_else(|| format!("it has no listener {listener}"))?;
     let endpoint = Endpoint { host: found.host.to_string(), port: found.port };
     let request = ListGroupsRequest { types_filter: (&TYPES).into(), ..Default::default() };
-    let answer = core.peers.brokers.ask(&endpoint, &request, TIMEOUT).await;
-    let answer = answer.map_err(|error| error.to_string())?;
-    let listed = answer.read::<ListGroupsResponse<'_>>().map_err(|error| error.to_string())?;
+    let response = core.peers.brokers.ask(&endpoint, &request, TIMEOUT).await;
+    let response = response.map_err(|error| error.to_string())?;
+    let listed = response.read::<ListGroupsResponse<'_>>().map_err(|error| error.to_string())?;
     if listed.error_code != 0 {
         return Err(format!("it responded with {}", ErrorCode(listed.error_code).name()));
     }

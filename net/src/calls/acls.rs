@@ -9,10 +9,10 @@ pub(crate) struct GetAclState;
 pub(crate) enum AclState {
     /// The metadata log has not been read yet.
     Unread,
-    /// The metadata in this node's own log. The quorum may have newer ACLs.
+    /// The ACLs come from this node's own copy of the metadata log. The quorum may have newer ones.
     InLog {
         image: Box<Image>,
-        /// Whether the log was set aside or gone, and is being fetched again.
+        /// Whether the metadata log was damaged or missing, and is being fetched again.
         is_log_lost: bool,
     },
     /// Every core has the ACLs that were committed when the node reached the quorum.

@@ -66,9 +66,9 @@ pub(crate) struct Opened {
 pub(crate) enum Impairment {
     /// Its log has failed, or could not be opened.
     Offline,
-    /// It is damaged or cannot append, but is still better than having no leader.
+    /// The replica is damaged or cannot append, but as a leader it is still better than none.
     Degraded,
-    /// It has lost committed records from its end.
+    /// Committed records are missing from the end of the log.
     Short,
 }
 
@@ -78,13 +78,13 @@ pub(crate) struct ReportImpaired {
     pub(crate) impaired: Vec<(PartitionKey, Impairment)>,
 }
 
-/// Requests the log end reports of these leaderless partitions.
+/// Requests the log end offsets of these leaderless partitions, for the controller's leader election.
 pub(crate) struct GatherLogEnds(pub(crate) Vec<PartitionKey>);
 
 /// To core 0: partitions whose log directory is gone. The response has the index of a new one for each.
 pub(crate) struct ChooseNewDirectories(pub(crate) Vec<PartitionKey>);
 
-/// See [`ChooseNewDirectories`].
+/// The index of the new log directory for each partition of a [`ChooseNewDirectories`].
 pub(crate) type Placed = Vec<(PartitionKey, usize)>;
 
 /// Applies a metadata change on one core.

@@ -43,7 +43,7 @@ pub(crate) struct Identity {
     pub(crate) software: Option<(String, String)>,
     /// The connection's slot in the connection limits.
     pub(crate) slot: ConnectionSlot,
-    /// How often it moved to another core; each move makes the next one harder.
+    /// How often the connection has moved to another core. Each move raises the threshold for the next.
     pub(crate) moves: u32,
     /// The broker that sends its heartbeats over this connection, if any.
     pub(crate) broker: Option<BrokerOf>,

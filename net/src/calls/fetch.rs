@@ -29,8 +29,8 @@ pub(crate) struct FetchingReplica {
     pub(crate) id: BrokerId,
     /// The follower's broker epoch; −1 if it sent none.
     pub(crate) epoch: i64,
-    /// Whether the follower's offsets are still to be recorded; false when its request is checked
-    /// again.
+    /// Whether the leader still has to record the follower's offsets; false when the same request is checked
+    /// again after a wait.
     pub(crate) is_news: bool,
 }
 
@@ -39,7 +39,7 @@ pub(crate) struct FetchingReplica {
 pub(crate) enum FetchStep {
     /// Check how many bytes are available, without reading them.
     Look,
-    /// The call has all partitions of the request: check them, and read if there are enough bytes.
+    /// Used when one core owns all partitions of the request: check them, and read if there are enough bytes.
     LookAndRead(FetchLimits),
     /// Read up to the granted bytes from each partition.
     Read(Parts<Grant>),
@@ -78,7 +78,7 @@ pub(crate) struct Want {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Grant {
     pub(crate) max_bytes: usize,
-    /// Whether the first batch may be larger.
+    /// Whether the first batch is returned even if it exceeds the limit.
     pub(crate) at_least_one: bool,
 }
 
@@ -95,7 +95,7 @@ pub(crate) type Fetched = Parts<Result<Found, ErrorCode>>;
 #[derive(Debug, Default)]
 pub(crate) struct Found {
     pub(crate) slices: SmallVec<[Slice; 4]>,
-    /// Bytes of the slices.
+    /// The total size of the record slices.
     pub(crate) bytes: usize,
     /// Bytes available to read, as found by the check.
     pub(crate) available: usize,
@@ -113,7 +113,7 @@ impl Found {
         self.diverging.is_none() && self.preferred_read_replica.is_none()
     }
 
-    /// The end of what a reader may see.
+    /// The offset up to which a reader with this bound may read.
     pub(crate) fn end(&self, bound: ReadBound) -> Offset {
         let offsets = self.offsets.as_ref().expect("the partition was checked");
         match bound {

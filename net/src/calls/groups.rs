@@ -53,7 +53,7 @@ pub(crate) type PartOutcomes = Result<Vec<Result<(), ErrorCode>>, ErrorCode>;
 /// ConsumerGroupHeartbeat: a member reports its subscription and its current partitions.
 pub(crate) struct ConsumerGroupBeat {
     pub(crate) shard: i32,
-    /// Boxed, or every message between cores would take its size.
+    /// Boxed, or every message between cores would be as large as this struct.
     pub(crate) beat: Box<ConsumerHeartbeat>,
 }
 

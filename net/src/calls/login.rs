@@ -24,7 +24,7 @@ pub(crate) enum Exchange {
     /// No exchange is in progress.
     #[default]
     None,
-    /// SaslHandshake has named the mechanism.
+    /// The client has chosen this mechanism in SaslHandshake.
     Chosen(Mechanism),
     /// The client must prove that it knows this user's password. With a delegation token, `user` is
     /// the token id.
@@ -44,7 +44,7 @@ pub(crate) enum Exchange {
 pub(crate) struct Delegated {
     /// The owner's name.
     pub(crate) owner: String,
-    /// Unix milliseconds.
+    /// When the token expires, in Unix milliseconds.
     pub(crate) expires_ms: i64,
 }
 
@@ -91,7 +91,7 @@ impl Login {
     }
 }
 
-/// Minimum time between two authentications. A client that is faster is broken.
+/// Minimum time between two authentications on a connection. Only a faulty client re-authenticates sooner.
 const BETWEEN_LOGINS: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
@@ -99,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn strangers_may_ask_for_versions_and_log_in() {
+    fn unauthenticated_clients_may_request_versions_and_log_in() {
         let at = Instant::from_nanos;
         let mut login = Login::default();
         for api in [ApiKey::ApiVersions, ApiKey::SaslHandshake, ApiKey::SaslAuthenticate] {

@@ -65,7 +65,7 @@ pub(crate) struct DescribeLogDirs {
     pub(crate) with_damage: bool,
 }
 
-/// Partitions to scrub; those with `true` discard their damaged records instead.
+/// Partitions to scrub. For those marked `true`, the damaged records are discarded instead.
 pub(crate) struct ScrubPartitions(pub(crate) Vec<(PartitionKey, bool)>);
 
 /// The outcome for each partition, in order.

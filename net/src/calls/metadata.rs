@@ -70,7 +70,7 @@ pub(crate) type ProducerIds = Decided<Result<ProducerIdBlock, Refusal>>;
 
 /// A client's request, to be forwarded unchanged to the controller on another node.
 pub(crate) struct Forward {
-    /// Header and body.
+    /// The request's header and body.
     pub(crate) request: Vec<u8>,
     /// The client's principal, serialized as Kafka does.
     pub(crate) principal: Vec<u8>,

@@ -77,7 +77,7 @@ pub(crate) type Parts<T> = SmallVec<[T; 1]>;
 pub(crate) trait Call: Sized + 'static {
     /// The type of the response.
     type Answer: 'static;
-    /// Whether serving is cancelled when the caller is gone. Only for calls that do nothing but
+    /// Whether serving is cancelled when the caller drops its future. Only for calls that do nothing but
     /// wait.
     const CANCELLABLE: bool;
 

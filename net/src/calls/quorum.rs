@@ -38,7 +38,7 @@ pub(crate) struct MetadataLogRead {
     /// The log's change counter at the time of this read; see [`AwaitMetadataLog`].
     pub(crate) turn: u64,
     pub(crate) leader: KnownLeader,
-    /// Unknown until the epoch's first record is committed.
+    /// The high watermark; `None` until the leader's first record of this epoch is committed.
     pub(crate) high_watermark: Option<Offset>,
     pub(crate) log_start: Offset,
     pub(crate) found: Result<MetadataFound, ErrorCode>,

@@ -26,9 +26,10 @@ pub(crate) struct RequestedPartition {
 pub(crate) struct PartitionStatus {
     pub(crate) high_watermark: i64,
     pub(crate) log_start: i64,
-    /// Whether it carries records.
+    /// Whether the response has records for the partition.
     pub(crate) records: bool,
-    /// Whether it must be sent even if nothing changed: an error, or a diverging epoch.
+    /// Whether the partition must be in the response even if its offsets are unchanged: it has an error, or a
+    /// diverging epoch.
     pub(crate) urgent: bool,
     pub(crate) failed: bool,
 }
@@ -39,7 +40,7 @@ pub(crate) enum SessionError {
     /// The session was evicted, or never existed.
     #[error("no such fetch session")]
     NotFound,
-    /// A request was lost or came twice.
+    /// The request has the wrong session epoch: an earlier request was lost, or this one is a duplicate.
     #[error("the fetch session is at epoch {current}")]
     Epoch { current: i32 },
     /// The client changed between topic names and topic ids.
@@ -68,7 +69,7 @@ pub(crate) struct Resuming {
 /// The partitions that an incremental Fetch request covers.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Resumed {
-    /// These partitions, in this order.
+    /// The session continues with these partitions, in this order.
     Goes(Vec<RequestedPartition>),
     /// The request removed the last partition, which ends the session.
     Ended,

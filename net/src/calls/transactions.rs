@@ -45,7 +45,7 @@ pub(crate) struct EndTxn {
     pub(crate) protocol: Protocol,
 }
 
-/// Offsets that a group commits with a transaction.
+/// TxnOffsetCommit: offsets that a group commits as part of a transaction.
 pub(crate) struct CommitTxnOffsets {
     /// The group's partition of `__consumer_offsets`.
     pub(crate) shard: i32,
@@ -59,7 +59,7 @@ pub(crate) struct CommitTxnOffsets {
 pub(crate) struct ProducingTxn {
     pub(crate) id: String,
     pub(crate) protocol: Protocol,
-    /// The client knows TRANSACTION_ABORTABLE.
+    /// Whether the client's request version supports the error TRANSACTION_ABORTABLE.
     pub(crate) knows_abortable: bool,
 }
 
@@ -73,7 +73,7 @@ pub(crate) type TxnDescriptions = Vec<Result<TxnDescription, ErrorCode>>;
 pub(crate) struct TxnDescription {
     pub(crate) state: TxnState,
     pub(crate) timeout_ms: i32,
-    /// Unix ms; −1 for none.
+    /// When the transaction began, in Unix milliseconds; −1 if there is none.
     pub(crate) start_ms: i64,
     pub(crate) producer: Producer,
     /// The partitions in which the transaction has not ended yet.

@@ -17,7 +17,7 @@ use crate::quorum::MetadataReplica;
 
 /// Keeps this controller's entry in the voter set up to date, until the node stops.
 pub(super) async fn run(replica: Rc<MetadataReplica>) {
-    let (mut told, mut last) = (None, None);
+    let (mut reported_in, mut last) = (None, None);
     while !replica.core.is_draining() {
         replica.core.rt.sleep(INTERVAL).await;
         let Some(leader) = replica.active_controller() else { continue };
@@ -26,11 +26,11 @@ pub(super) async fn run(replica: Rc<MetadataReplica>) {
         let outcome = match place {
             Place::Fine => continue,
             // A static voter reports its endpoints once to each leader.
-            Place::Differs if told == Some(epoch) => continue,
+            Place::Differs if reported_in == Some(epoch) => continue,
             Place::Differs => {
                 let outcome = update_voter(&replica, &leader).await;
                 if outcome == Ok(ErrorCode::NONE) {
-                    told = Some(epoch);
+                    reported_in = Some(epoch);
                 }
                 outcome
             }
@@ -75,9 +75,8 @@ fn is_to_vote(replica: &MetadataReplica) -> bool {
         || config.voters().iter().any(|voter| voter.id == config.node_id)
 }
 
-/// Whether joining now would leave exactly two voters. That is worse than one, because the quorum
-/// stops when either does. So a lone voter gets two more in direct succession, once both are
-/// registered.
+/// Whether joining now would leave exactly two voters. That is worse than one, because the quorum stops when
+/// either does. So a single voter is joined by others only once three controllers are registered.
 fn would_be_second(replica: &MetadataReplica) -> bool {
     replica.voters() == 1
         && replica.committed(|loader| loader.image().controllers().iter().count()) < 3
@@ -104,8 +103,8 @@ async fn update_voter(
             max_supported_version: own.kraft_version.max,
         },
     };
-    let answer = replica.core.peers.controllers.ask(leader, &request, TIMEOUT).await?;
-    Ok(ErrorCode(answer.read::<UpdateRaftVoterResponse<'_>>()?.error_code))
+    let response = replica.core.peers.controllers.ask(leader, &request, TIMEOUT).await?;
+    Ok(ErrorCode(response.read::<UpdateRaftVoterResponse<'_>>()?.error_code))
 }
 
 /// Removes the stale voter that has this node's id and the directory id of a lost disk.
@@ -119,8 +118,8 @@ async fn remove(
         voter_id: former.id.0,
         voter_directory_id: former.directory,
     };
-    let answer = replica.core.peers.controllers.ask(leader, &request, TIMEOUT).await?;
-    Ok(ErrorCode(answer.read::<RemoveRaftVoterResponse<'_>>()?.error_code))
+    let response = replica.core.peers.controllers.ask(leader, &request, TIMEOUT).await?;
+    Ok(ErrorCode(response.read::<RemoveRaftVoterResponse<'_>>()?.error_code))
 }
 
 async fn join(replica: &MetadataReplica, leader: &Endpoint) -> Result<ErrorCode, PeerError> {
@@ -133,12 +132,12 @@ async fn join(replica: &MetadataReplica, leader: &Endpoint) -> Result<ErrorCode,
         voter_id: replica.core.node.id.0,
         voter_directory_id: directory,
         listeners: listeners.collect(),
-        // Do not wait for the commit: it needs this node's help, and this node waits for the
-        // response.
+        // The leader must respond before the commit: the commit needs this node's acknowledgement as the new
+        // voter, and this node is waiting for the response.
         ack_when_committed: false,
     };
-    let answer = replica.core.peers.controllers.ask(leader, &request, TIMEOUT).await?;
-    Ok(ErrorCode(answer.read::<AddRaftVoterResponse<'_>>()?.error_code))
+    let response = replica.core.peers.controllers.ask(leader, &request, TIMEOUT).await?;
+    Ok(ErrorCode(response.read::<AddRaftVoterResponse<'_>>()?.error_code))
 }
 
 const INTERVAL: Duration = Duration::from_millis(500);

@@ -35,14 +35,16 @@ pub(crate) async fn check(
     if !config.roles().controller {
         return Ok(follows);
     }
-    // A damaged log cannot tell whether there are other voters, and the settings need not name them.
+    // Find out whether there are other voters without reading the log, which may be damaged. The settings are
+    // the last resort, because they need not list the voters.
     let has_lost = matches!(files.blank_mark().await?, Some(BlankMark::Lost(_)));
     let recorded = synced_end.newest().map(|recorded| recorded.has_other_voters);
     let has_others = has_lost || recorded.unwrap_or(!config.is_only_controller());
     let scan = if has_others { Scan::Everything } else { Scan::Needed };
     let replayed = match replay(&files, synced, scan).await {
         Ok(Some(replayed)) => replayed,
-        // Opening the log checks again after the journal's replay, and sets aside damaged data.
+        // The log can be fetched from the other voters. It is checked again when it is opened, after the
+        // journal is replayed, and damaged data is set aside then.
         Ok(None) | Err(BootError::DamagedMetadata(_)) if has_others => return Ok(follows),
         // The node was once the only voter, and is now configured to join a cluster.
         Ok(None) if !config.is_only_controller() => return Ok(follows),
@@ -95,8 +97,8 @@ async fn replay(
     Replayed::from_files(files, synced, scan).await.map(Some)
 }
 
-/// Rejects a missing metadata log if the synced-end file shows that there was one. On a controller
-/// without partitions, that file is the only evidence.
+/// Rejects a missing metadata log if `odradek-metadata-end` shows that there was one. On a controller without
+/// partitions, that file is the only evidence.
 fn reject_second_cluster(files: &MetaFiles, synced_end: &SyncedEndFile) -> Result<(), BootError> {
     let Some(synced) = synced_end.newest() else { return Ok(()) };
     Err(BootError::DamagedMetadata(format!(
@@ -108,21 +110,21 @@ fn reject_second_cluster(files: &MetaFiles, synced_end: &SyncedEndFile) -> Resul
     )))
 }
 
-/// Checks the configured voters against the stored ones. Until the log names the voters, all
+/// Checks the configured voters against the stored ones. Until the voter set is in the metadata log, all
 /// controllers need the same list, because two lists would allow two majorities.
 fn check_voters(config: &Config, replayed: &Replayed) -> Result<(), BootError> {
     let known: Vec<i32> = replayed.quorum.voters().iter().map(|id| id.0).collect();
-    let mut told: Vec<i32> = config.voters().iter().map(|voter| voter.id).collect();
-    told.sort_unstable();
-    if known.is_empty() || replayed.quorum.names_voters() || told == known {
+    let mut configured: Vec<i32> = config.voters().iter().map(|voter| voter.id).collect();
+    configured.sort_unstable();
+    if known.is_empty() || replayed.quorum.names_voters() || configured == known {
         return Ok(());
     }
-    if told.is_empty() {
+    if configured.is_empty() {
         let is_alone = known[..] == [config.node_id];
         return if is_alone { Ok(()) } else { Err(unnamed(&known)) };
     }
     Err(BootError::Mismatch(format!(
-        "controller.quorum.voters names {told:?}, but the quorum of this log directory has the voters \
+        "controller.quorum.voters names {configured:?}, but the quorum of this log directory has the voters \
          {known:?}; name these on every controller. Voters are added and removed while the cluster runs, once \
          kraft.version is 1 (kafka-features upgrade --feature kraft.version=1)"
     )))
@@ -179,7 +181,7 @@ async fn check_alone(
     let mut bits = || rt.random_u64();
     let mut turn = Turn { now, random: Random::new(&mut bits) };
     let registered = controller.register_broker(&mut turn, &request).outcome;
-    registered.map_err(|refusal| BootError::Metadata(refusal.to_string()))?;
+    registered.map_err(|rejection| BootError::Metadata(rejection.to_string()))?;
     let synced = found.synced(METADATA_TOPIC, PartitionId(0));
     Ok(Checked { replayed, kraft_version, is_alone: true, synced })
 }

@@ -49,7 +49,8 @@ impl FastFencing {
         self.lately.borrow_mut().push((now, broker));
     }
 
-    /// How many brokers began to refuse connections just now, not counting those that are back.
+    /// How many brokers began to refuse connections within `TOGETHER`, not counting those that have since
+    /// been unfenced in a new broker epoch.
     fn together(&self, now: Duration, unfenced: &[BrokerOf]) -> usize {
         let mut lately = self.lately.borrow_mut();
         let is_back =
@@ -192,8 +193,8 @@ pub(crate) async fn reach(replica: Rc<MetadataReplica>, lost: Rc<FastFencing>) {
         let others = image.brokers().iter().filter(|broker| broker.id != core.node.id);
         others.map(|broker| BrokerOf { id: broker.id, epoch: broker.epoch }).collect::<Vec<_>>()
     };
-    // A broker opens its port when it is unfenced, so that resets the backoff, which grows during a
-    // long recovery.
+    // Reset the backoff when a broker is unfenced, because it opens its port then. The backoff may have grown
+    // during its log recovery.
     let watched = |image: &Image| {
         (others(image), image.brokers().iter().map(|broker| broker.fenced).collect::<Vec<_>>())
     };
@@ -258,7 +259,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_serves_again_is_not_gone_with_others() {
+    fn a_restarted_broker_does_not_count_as_failing_with_others() {
         let broker = |id, epoch| BrokerOf { id: BrokerId(id), epoch };
         let (lost, now) = (FastFencing::default(), Duration::from_secs(5));
         lost.note(now, broker(2, 7));

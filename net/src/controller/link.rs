@@ -94,5 +94,5 @@ where
     }
 }
 
-/// The core that runs the controller.
+/// The core on which the controller runs.
 pub(crate) const CONTROLLER: CoreId = CoreId(0);

@@ -2,10 +2,10 @@
 //! quorum, on core 0.
 //!
 //! ```text
-//! propose(decide) ─▶ queue ─▶ controller: decide on the image as it will be ─▶ append
+//! propose(decide) ─▶ queue ─▶ controller: decide on the uncommitted image ───▶ append
 //!      ▲                                                                         │ one sync
-//!      ├── answer ◀─────────────────────────────────────────────────────────── commit
-//!      └── answer ◀── in effect on every core ◀── broker ◀──────────────────────┘
+//!      ├── response ◀───────────────────────────────────────────────────────── commit
+//!      └── response ◀── applied on every core ◀── broker ◀───────────────────────┘
 //! ```
 //!
 //! A single proposer task takes all queued requests as one round: each decision sees the earlier
@@ -56,8 +56,8 @@ pub(crate) struct ActiveController {
     replica: Rc<MetadataReplica>,
     /// The quorum epoch in which this controller became active. It writes in no other epoch.
     epoch: LeaderEpoch,
-    /// The controller's state; `None` while it is unknown whether its last proposal is in the log,
-    /// or after that failed.
+    /// The controller's state machine; `None` while it is unknown whether its last proposal is in the log, or
+    /// after that proposal failed.
     state: RefCell<Option<Controller>>,
     queue: Queue,
     /// Held while records are decided and written.
@@ -101,8 +101,8 @@ impl ActiveController {
         Ok(active)
     }
 
-    /// Starts the controller's periodic tasks. Call it only after this node's own broker has
-    /// joined, because that sends no heartbeats while it recovers its logs.
+    /// Starts the controller's periodic tasks. Call it only after this node's own broker has joined: the
+    /// broker sends no heartbeats while it recovers its logs, and would be fenced.
     pub(crate) fn start_timers(self: &Rc<Self>) {
         let rt = &self.core.rt;
         rt.spawn("preferred-elections", upkeep::balance(Rc::clone(self))).detach();
@@ -117,8 +117,8 @@ impl ActiveController {
         if let Some(controller) = &mut *self.state.borrow_mut() {
             let now = monotonic(&self.core);
             controller.keep_own_broker(now);
-            if let Some((node, heard)) = self.replica.last_heard() {
-                controller.shorten_session(now, node, heard);
+            if let Some((node, last_contact)) = self.replica.last_heard() {
+                controller.shorten_session(now, node, last_contact);
             }
         }
         self.start_timers();
@@ -144,12 +144,15 @@ impl ActiveController {
     }
 
     /// Reads the controller's state, which includes uncommitted changes.
-    pub(crate) fn read<T>(&self, look: impl FnOnce(&Controller) -> T) -> Result<T, ProposeError> {
-        self.state.borrow().as_ref().map(look).ok_or(ProposeError::NotController)
+    pub(crate) fn read<T>(
+        &self,
+        inspect: impl FnOnce(&Controller) -> T,
+    ) -> Result<T, ProposeError> {
+        self.state.borrow().as_ref().map(inspect).ok_or(ProposeError::NotController)
     }
 
-    /// Creates the controller's state from the committed metadata. The decision holds its first
-    /// records.
+    /// Creates the controller's state from the committed metadata. The returned decision holds the first
+    /// records that the controller must write.
     fn activate(&self, bootstrap: &[MetadataRecord]) -> Result<Decision<()>, FeatureError> {
         let options = ControllerOptions {
             node: self.core.node.id,
@@ -179,7 +182,7 @@ impl ActiveController {
         controller.as_mut().map(|controller| decide(controller, &mut turn))
     }
 
-    /// Commits a decision outside of the proposer's rounds.
+    /// Commits a decision directly, without going through the proposer task's queue.
     async fn write(&self, decision: Decision<()>) -> Result<(), ProposeError> {
         let proposal = self.replica.append(self.epoch, decision).await?;
         self.replica.commit(proposal).await

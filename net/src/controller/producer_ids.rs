@@ -12,7 +12,7 @@ use super::ControllerCore;
 use super::link::ControllerLink;
 use crate::calls::Failure;
 
-/// The rest of a core's block of ids.
+/// The unused part of this core's block of producer ids.
 #[derive(Debug, Default)]
 pub(crate) struct ProducerIds {
     next: Cell<i64>,

@@ -64,12 +64,13 @@ impl ActiveController {
     /// Reads the controller's state, and returns the result once all of that state is committed.
     pub(crate) async fn read_committed<T>(
         &self,
-        look: impl FnOnce(&Controller) -> T,
+        inspect: impl FnOnce(&Controller) -> T,
     ) -> Result<T, ProposeError> {
         let (seen, proposal) = {
-            // Within a round the controller is ahead of the log.
+            // Wait for the current round to end: during one, the controller's state has changes that are not
+            // appended yet.
             let _turn = self.writing.lock().await;
-            (self.read(look)?, self.replica.appended(self.epoch)?)
+            (self.read(inspect)?, self.replica.appended(self.epoch)?)
         };
         self.replica.await_commit(proposal).await.map(|()| seen)
     }
@@ -79,7 +80,7 @@ impl ActiveController {
         answer: RespondWhen,
         decide: impl FnOnce(&mut Controller, &mut Turn<'_>) -> Decision<T> + 'static,
     ) -> Result<T, ProposeError> {
-        let (done, answered) = flume::bounded(1);
+        let (done, completion) = flume::bounded(1);
         let outcome = Rc::new(RefCell::new(None));
         let decided = Rc::clone(&outcome);
         let decide: Decide = Box::new(move |controller, turn| {
@@ -87,15 +88,15 @@ impl ActiveController {
         });
         let finish: Finish = Box::new(move |committed| {
             let outcome = || outcome.take().expect("a decision has an outcome");
-            // The caller may be gone.
+            // The caller may have stopped waiting.
             drop(done.send(committed.map(|()| outcome())));
         });
         let gone = |_| ProposeError::NotController;
         let queue = self.queue.0.borrow().clone().ok_or(ProposeError::NotController)?;
         queue.send_async(Job { decide, finish, answer }).await.map_err(gone)?;
         drop(queue);
-        // A job is dropped undecided when an earlier job of its round fails.
-        answered.recv_async().await.map_err(|_| ProposeError::NotController)?
+        // If an earlier job of the same round fails, this job is dropped without a decision.
+        completion.recv_async().await.map_err(|_| ProposeError::NotController)?
     }
 
     /// Decides, appends and commits one round. Then it responds to the callers, or leaves that to
@@ -138,7 +139,7 @@ impl ActiveController {
                 }
             }
         }
-        // Commit everything appended: a decision that failed halfway has left batches too.
+        // Commit everything that was appended, including the batches of a decision that failed halfway.
         let committed = match self.replica.appended(self.epoch) {
             Ok(all) => self.replica.commit(all).await,
             Err(error) => Err(error),
@@ -202,7 +203,7 @@ impl ActiveController {
     }
 }
 
-/// Runs rounds for ever.
+/// The proposer task: takes queued requests and commits them in rounds, forever.
 pub(crate) async fn run(active: Rc<ActiveController>, jobs: flume::Receiver<Job>) {
     let ending = Ending { active: Rc::clone(&active), jobs };
     while let Ok(first) = ending.jobs.recv_async().await {

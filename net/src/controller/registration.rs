@@ -46,7 +46,7 @@ async fn register(
     replica: &MetadataReplica,
     own: &RegisterController,
 ) -> Result<ErrorCode, PeerError> {
-    // The active controller registers itself.
+    // If this node is the active controller, it registers itself without a request.
     let Some(endpoint) = replica.active_controller() else { return Ok(ErrorCode::NONE) };
     let listeners = own.endpoints.iter().map(|endpoint| Listener {
         name: &endpoint.name,
@@ -66,9 +66,9 @@ async fn register(
         listeners: listeners.collect(),
         features: features.collect(),
     };
-    let answer = replica.core.peers.controllers.ask(&endpoint, &request, TIMEOUT).await?;
-    let answer = answer.read::<ControllerRegistrationResponse<'_>>()?;
-    Ok(ErrorCode(answer.error_code))
+    let response = replica.core.peers.controllers.ask(&endpoint, &request, TIMEOUT).await?;
+    let response = response.read::<ControllerRegistrationResponse<'_>>()?;
+    Ok(ErrorCode(response.error_code))
 }
 
 const INTERVAL: Duration = Duration::from_secs(1);

@@ -99,9 +99,9 @@ async fn exchange<'q, Q: Message<'q>, T>(
         let why = match controller {
             None => "no active controller is known".to_owned(),
             Some(endpoint) => {
-                let answer = peers.ask(&endpoint, request, timeouts.each).await;
-                match answer.and_then(|answer| read(&answer)) {
-                    Ok((code, said)) if code == ErrorCode::NONE.0 => return Ok(said),
+                let frame = peers.ask(&endpoint, request, timeouts.each).await;
+                match frame.and_then(|frame| read(&frame)) {
+                    Ok((code, response)) if code == ErrorCode::NONE.0 => return Ok(response),
                     Ok((code, _)) if code == ErrorCode::NOT_CONTROLLER.0 => {
                         format!("{endpoint} is not the active controller any more")
                     }
@@ -141,9 +141,9 @@ impl RemoteCall for RegisterBroker {
             previous_broker_epoch: call.previous_epoch,
             ..BrokerRegistrationRequest::default()
         };
-        let read = |answer: &PeerResponse| {
-            let said = answer.read::<BrokerRegistrationResponse>()?;
-            Ok((said.error_code, said.broker_epoch))
+        let read = |frame: &PeerResponse| {
+            let response = frame.read::<BrokerRegistrationResponse>()?;
+            Ok((response.error_code, response.broker_epoch))
         };
         exchange(core, &core.peers.heartbeats, SHORT, &request, read).await.map(Ok)
     }
@@ -161,14 +161,14 @@ impl RemoteCall for Heartbeat {
             cordoned_log_dirs: call.cordoned_directories.as_ref().map(Into::into),
             log_ends: call.log_ends.as_ref().map(|logs| logs.iter().map(log_end).collect()),
         };
-        let read = |answer: &PeerResponse| {
-            let said = answer.read::<BrokerHeartbeatResponse>()?;
+        let read = |frame: &PeerResponse| {
+            let response = frame.read::<BrokerHeartbeatResponse>()?;
             let reply = HeartbeatReply {
-                is_caught_up: said.is_caught_up,
-                is_fenced: said.is_fenced,
-                should_shut_down: said.should_shut_down,
+                is_caught_up: response.is_caught_up,
+                is_fenced: response.is_fenced,
+                should_shut_down: response.should_shut_down,
             };
-            Ok((said.error_code, reply))
+            Ok((response.error_code, reply))
         };
         exchange(core, &core.peers.heartbeats, SHORT, &request, read).await.map(Ok)
     }
@@ -189,8 +189,8 @@ impl RemoteCall for AlterPartition {
     async fn ask(core: &Rc<ControllerCore>, call: &Self) -> IsrsAltered {
         let mut topics: BTreeMap<TopicId, Vec<alter_partition::PartitionData<'_>>> =
             BTreeMap::new();
-        for asked in &call.partitions {
-            topics.entry(asked.topic).or_default().push(new_isr(asked));
+        for change in &call.partitions {
+            topics.entry(change.topic).or_default().push(new_isr(change));
         }
         let topics = topics.into_iter().map(|(id, partitions)| alter_partition::TopicData {
             topic_id: id.0,
@@ -201,31 +201,31 @@ impl RemoteCall for AlterPartition {
             broker_epoch: call.epoch,
             topics: topics.collect(),
         };
-        let read = |answer: &PeerResponse| {
-            let said = answer.read::<AlterPartitionResponse<'_>>()?;
-            let topics = said.topics.iter();
+        let read = |frame: &PeerResponse| {
+            let response = frame.read::<AlterPartitionResponse<'_>>()?;
+            let topics = response.topics.iter();
             let outcomes = topics.flat_map(|topic| {
                 let id = TopicId(topic.topic_id);
                 topic.partitions.to_vec().into_iter().map(move |part| (id, part))
             });
             let outcomes = outcomes.map(|(topic, part)| outcome(core, topic, &part));
-            Ok((said.error_code, outcomes.collect()))
+            Ok((response.error_code, outcomes.collect()))
         };
         exchange(core, &core.peers.controllers, SHORT, &request, read).await.map(Ok)
     }
 }
 
-fn new_isr(asked: &AlterIsr) -> alter_partition::PartitionData<'static> {
-    let members = asked
+fn new_isr(change: &AlterIsr) -> alter_partition::PartitionData<'static> {
+    let members = change
         .isr
         .iter()
         .map(|(id, epoch)| alter_partition::BrokerState { broker_id: id.0, broker_epoch: *epoch });
     alter_partition::PartitionData {
-        partition_index: asked.partition.0,
-        leader_epoch: asked.leader_epoch.0,
+        partition_index: change.partition.0,
+        leader_epoch: change.leader_epoch.0,
         new_isr_with_epochs: members.collect(),
-        leader_recovery_state: asked.recovery as i8,
-        partition_epoch: asked.partition_epoch,
+        leader_recovery_state: change.recovery as i8,
+        partition_epoch: change.partition_epoch,
         ..alter_partition::PartitionData::default()
     }
 }
@@ -275,10 +275,10 @@ impl RemoteCall for AssignDirectories {
             broker_epoch: call.epoch,
             directories: directories.collect(),
         };
-        let read = |answer: &PeerResponse| {
-            let said = answer.read::<AssignReplicasToDirsResponse<'_>>()?;
+        let read = |frame: &PeerResponse| {
+            let response = frame.read::<AssignReplicasToDirsResponse<'_>>()?;
             let mut outcomes = Vec::new();
-            for dir in said.directories.iter() {
+            for dir in response.directories.iter() {
                 for topic in dir.topics.iter() {
                     outcomes.extend(topic.partitions.iter().map(|part| AssignOutcome {
                         topic: TopicId(topic.topic_id),
@@ -291,7 +291,7 @@ impl RemoteCall for AssignDirectories {
                     }));
                 }
             }
-            Ok((said.error_code, outcomes))
+            Ok((response.error_code, outcomes))
         };
         exchange(core, &core.peers.controllers, SHORT, &request, read).await.map(Ok)
     }
@@ -301,10 +301,10 @@ impl RemoteCall for AllocateProducerIds {
     async fn ask(core: &Rc<ControllerCore>, call: &Self) -> ProducerIds {
         let request =
             AllocateProducerIdsRequest { broker_id: call.broker.0, broker_epoch: call.epoch };
-        let read = |answer: &PeerResponse| {
-            let said = answer.read::<AllocateProducerIdsResponse>()?;
-            let first = ProducerId(said.producer_id_start);
-            Ok((said.error_code, ProducerIdBlock { first, len: said.producer_id_len }))
+        let read = |frame: &PeerResponse| {
+            let response = frame.read::<AllocateProducerIdsResponse>()?;
+            let first = ProducerId(response.producer_id_start);
+            Ok((response.error_code, ProducerIdBlock { first, len: response.producer_id_len }))
         };
         exchange(core, &core.peers.controllers, SHORT, &request, read).await.map(Ok)
     }
@@ -319,9 +319,9 @@ impl RemoteCall for CreateTopics {
             validate_only: call.validate_only,
             ..CreateTopicsRequest::default()
         };
-        let read = |answer: &PeerResponse| {
-            let said = answer.read::<CreateTopicsResponse<'_>>()?;
-            let outcomes = said.topics.iter().map(|topic| TopicOutcome {
+        let read = |frame: &PeerResponse| {
+            let response = frame.read::<CreateTopicsResponse<'_>>()?;
+            let outcomes = response.topics.iter().map(|topic| TopicOutcome {
                 name: topic.name.to_owned(),
                 result: match topic.error_code {
                     0 => Ok(CreatedTopic {
@@ -334,7 +334,8 @@ impl RemoteCall for CreateTopics {
                 },
             });
             let outcomes: Vec<_> = outcomes.collect();
-            let other = said.topics.iter().any(|it| it.error_code == ErrorCode::NOT_CONTROLLER.0);
+            let other =
+                response.topics.iter().any(|it| it.error_code == ErrorCode::NOT_CONTROLLER.0);
             Ok((if other { ErrorCode::NOT_CONTROLLER.0 } else { 0 }, outcomes))
         };
         let outcomes = exchange(core, &core.peers.controllers, LONG, &request, read).await?;
@@ -376,9 +377,9 @@ impl Serve<ControllerCore> for Forward {
             request_principal: Some(&call.principal),
             client_host_address: &call.host,
         };
-        let read = |answer: &PeerResponse| {
-            let said = answer.read::<EnvelopeResponse<'_>>()?;
-            Ok((said.error_code, said.response_data.unwrap_or_default().to_vec()))
+        let read = |frame: &PeerResponse| {
+            let response = frame.read::<EnvelopeResponse<'_>>()?;
+            Ok((response.error_code, response.response_data.unwrap_or_default().to_vec()))
         };
         exchange(&core, &core.peers.controllers, LONG, &request, read).await
     }

@@ -102,7 +102,7 @@ decided! { propose_only:
     };
 }
 
-/// A read appends no record, but sees all earlier requests.
+/// Listing appends no record, but its result reflects all earlier requests.
 impl Serve<ControllerCore> for ListReassignments {
     async fn serve(core: Rc<ControllerCore>, Self(partitions): Self) -> Reassignments {
         let active = core.active.get().ok_or(ProposeError::NotController)?;
@@ -123,7 +123,7 @@ impl Serve<ControllerCore> for DescribeQuorum {
                 let named = known.endpoints.iter();
                 let named = named.map(|it| endpoint(&it.name, &it.host, it.port)).collect();
                 match described.nodes.iter_mut().find(|(id, _)| *id == known.id) {
-                    // The voter set has only the ids of static voters.
+                    // For a static voter, the voter set has only the id and no endpoints.
                     Some((_, endpoints)) if endpoints.is_empty() => *endpoints = named,
                     Some(_) => {}
                     None => described.nodes.push((known.id, named)),

@@ -1,4 +1,4 @@
-//! What one core holds of the controller.
+//! The controller's state on one core.
 
 use std::ops::Deref;
 use std::rc::Rc;
@@ -9,12 +9,12 @@ use crate::core::{Core, Floor, Role};
 use crate::peer::PeerCore;
 use crate::quorum::QuorumCore;
 
-/// A core with the node's controller, and with the producer ids that a controller gave to it.
+/// A core, with the node's controller and the core's block of producer ids.
 pub(crate) struct ControllerCore {
     base: Rc<Core>,
     pub(super) peers: Rc<PeerCore>,
     pub(super) quorum: Rc<QuorumCore>,
-    /// Only core 0 has it, while this node leads the quorum.
+    /// The active controller. Only core 0 has it, and only while this node leads the quorum.
     pub(crate) active: Role<ActiveController>,
     pub(crate) producer_ids: ProducerIds,
 }

@@ -48,7 +48,7 @@ fn topics(count: usize) -> CreateTopics {
 }
 
 #[test]
-fn what_no_batch_holds_is_refused_alone() {
+fn a_change_too_large_for_a_batch_fails_alone() {
     let mut node = Whole::new(1, 1, &[]);
     let found = node.probe(|core| async move {
         let active = core.controller.active.get().expect("core 0");
@@ -86,10 +86,10 @@ fn a_panic_of_the_controller_costs_its_request() {
         let after = topics(2);
         let after =
             active.propose(move |controller, turn| controller.create_topics(turn, &after)).await;
-        let told = |outcomes: Vec<replication::controller::create::TopicOutcome>| {
+        let summarize = |outcomes: Vec<replication::controller::create::TopicOutcome>| {
             outcomes.iter().map(|outcome| outcome.result.is_ok()).collect::<Vec<_>>()
         };
-        (before.map(told), panicked, after.map(told))
+        (before.map(summarize), panicked, after.map(summarize))
     });
     node.boot();
     let (before, panicked, after) = node.taken(&found);
@@ -120,7 +120,8 @@ fn a_proposal_succeeds_only_if_it_is_committed_in_its_epoch() {
     assert_eq!(node.taken(&found), [Ok(()), deposed.clone(), deposed]);
 }
 
-/// Panics on drop, which the proposer does not catch: it drops an outcome that nobody waits for.
+/// Panics when dropped. That makes the proposer task itself panic, when it drops an outcome that no caller
+/// waits for.
 struct Bomb;
 
 impl Drop for Bomb {
@@ -205,23 +206,23 @@ fn partitions(node: &Whole) -> Vec<String> {
 }
 
 #[test]
-fn a_slow_data_disk_delays_who_needs_it_alone() {
+fn a_slow_data_disk_delays_only_requests_that_need_it() {
     let mut node = on_two_disks(4);
     node.boot();
     slow_down(&node);
     let (created, took, id, id_took) = node.run(|rt, addr| async move {
         let start = rt.now();
-        let (creating, asking) = (rt.clone(), rt.clone());
+        let (creating, requesting) = (rt.clone(), rt.clone());
         let creating = async move {
             let code = create(&creating, addr, "t", 2).await;
             (code, since(&creating, start))
         };
-        let asking = async move {
-            asking.sleep(SLOW / 2).await;
-            let code = producer_id(&asking, addr).await;
-            (code, since(&asking, start))
+        let requesting = async move {
+            requesting.sleep(SLOW / 2).await;
+            let code = producer_id(&requesting, addr).await;
+            (code, since(&requesting, start))
         };
-        let ((created, took), (id, id_took)) = join(creating, asking).await;
+        let ((created, took), (id, id_took)) = join(creating, requesting).await;
         (created, took, id, id_took)
     });
     assert_eq!((created, id), (ErrorCode::NONE, ErrorCode::NONE));
@@ -230,7 +231,7 @@ fn a_slow_data_disk_delays_who_needs_it_alone() {
 }
 
 #[test]
-fn a_deletion_is_answered_before_the_disk_is_done() {
+fn a_deletion_returns_before_its_files_are_removed() {
     for crash in [None, Some(Crash::Kill), Some(Crash::PowerLoss)] {
         let mut node = on_two_disks(5);
         node.boot();
@@ -269,7 +270,7 @@ fn a_topic_deleted_and_made_again_in_one_publication_is_served() {
     slow_down(&node);
     let codes = node.run(|rt, addr| async move {
         let after = |delay: Duration| rt.sleep(delay);
-        // The publisher is busy with this one, while both changes of `t` are committed.
+        // Keep the publisher busy with topic `u` while both changes of topic `t` are committed.
         let busy = create(&rt, addr, "u", 2);
         let deleted = async {
             after(SLOW / 4).await;
@@ -389,11 +390,11 @@ fn a_topic_that_is_shown_is_there_on_every_core() {
         let mut quick = Vec::new();
         for mut client in clients.drain(..) {
             let in_time = rt.sleep(Duration::from_millis(100));
-            let answers = {
-                let asked = pin!(shows(&mut client));
-                matches!(select(asked, in_time).await, Either::Left(_))
+            let responds = {
+                let pending = pin!(shows(&mut client));
+                matches!(select(pending, in_time).await, Either::Left(_))
             };
-            if answers {
+            if responds {
                 quick.push(client);
             }
         }
@@ -413,10 +414,10 @@ fn a_topic_that_is_shown_is_there_on_every_core() {
 /// Whether Metadata has any topic.
 async fn shows(client: &mut Client) -> bool {
     let request = MetadataRequest { topics: None, ..MetadataRequest::default() };
-    let asked = client.ask(ApiKey::Metadata, 12, &request, |cur| {
+    let pending = client.ask(ApiKey::Metadata, 12, &request, |cur| {
         !MetadataResponse::decode(cur, 12).expect("a response").topics.is_empty()
     });
-    asked.await.expect("answered")
+    pending.await.expect("answered")
 }
 
 /// The error code that ListOffsets returns for each partition of the topic.
@@ -433,12 +434,12 @@ async fn latest(client: &mut Client, partitions: i32) -> Vec<ErrorCode> {
         topics: vec![topic].into(),
         ..ListOffsetsRequest::default()
     };
-    let asked = client.ask(ApiKey::ListOffsets, 7, &request, |cur| {
+    let pending = client.ask(ApiKey::ListOffsets, 7, &request, |cur| {
         let response = ListOffsetsResponse::decode(cur, 7).expect("a response");
         let topic = response.topics.first().expect("the topic");
         topic.partitions.iter().map(|part| ErrorCode(part.error_code)).collect()
     });
-    asked.await.expect("answered")
+    pending.await.expect("answered")
 }
 
 /// The latency of every operation on a slow disk.

@@ -26,7 +26,8 @@ pub(crate) async fn elect_leaderless(active: Rc<ActiveController>) {
     elect_every(&active, UNCLEAN_INTERVAL, Controller::elect_leaderless).await;
 }
 
-/// Elects in batches, so that other requests get their turn in between, until `elect` has no more to do.
+/// Runs elections at every interval until `elect` has no more to do, in batches, so that other requests are
+/// served in between.
 async fn elect_every(
     active: &ActiveController,
     interval: Duration,

@@ -51,8 +51,8 @@ impl Serve<ControllerCore> for ChangeVoters {
 }
 
 impl ActiveController {
-    /// Writes the change into the log, between the controller's own records. Returns none if there was nothing
-    /// to write.
+    /// Writes a voter change to the metadata log, between the controller's own records. Returns `None` if
+    /// there was nothing to write.
     async fn change_voters(&self, change: VoterChange) -> Result<Option<Proposal>, Failure> {
         let _turn = self.writing.lock().await;
         let written = self.replica.change_voters(self.epoch, change).await.map_err(to_failure)?;
@@ -94,9 +94,9 @@ impl ActiveController {
             client_software_name: "odradek",
             client_software_version: env!("CARGO_PKG_VERSION"),
         };
-        let answer = self.core.peers.controllers.ask(endpoint, &request, TIMEOUT).await?;
-        let answer = answer.read::<ApiVersionsResponse<'_>>()?;
-        let known = answer.supported_features.iter().find(|it| it.name == "kraft.version");
+        let response = self.core.peers.controllers.ask(endpoint, &request, TIMEOUT).await?;
+        let response = response.read::<ApiVersionsResponse<'_>>()?;
+        let known = response.supported_features.iter().find(|it| it.name == "kraft.version");
         // A node that does not list the feature supports only level 0.
         Ok(known.map_or(LevelRange { min: 0, max: 0 }, |known| LevelRange {
             min: known.min_version,
@@ -106,8 +106,8 @@ impl ActiveController {
 }
 
 /// Maps a rejected voter change to Kafka's error code.
-pub(crate) fn to_failure(refusal: VoterRefusal) -> Failure {
-    let code = match refusal {
+pub(crate) fn to_failure(rejection: VoterRefusal) -> Failure {
+    let code = match rejection {
         VoterRefusal::NotLeader => ErrorCode::NOT_LEADER_OR_FOLLOWER,
         VoterRefusal::Busy | VoterRefusal::Behind => ErrorCode::REQUEST_TIMED_OUT,
         VoterRefusal::StaticVoters => ErrorCode::UNSUPPORTED_VERSION,
@@ -116,7 +116,7 @@ pub(crate) fn to_failure(refusal: VoterRefusal) -> Failure {
         VoterRefusal::Silent(_) => ErrorCode::INVALID_UPDATE_VERSION,
         _ => ErrorCode::INVALID_REQUEST,
     };
-    Failure::new(code, refusal.to_string())
+    Failure::new(code, rejection.to_string())
 }
 
 /// Builds a voter's endpoint from the fields of a request.

@@ -29,8 +29,8 @@ impl Hosted for Shard {
     ///
     /// Topics that the member may not describe are left out, as in Kafka: a client that is assigned one
     /// cannot look up its name, and then consumes nothing at all.
-    async fn fulfill(host: Rc<Host<Self>>, question: Resolve) {
-        let Resolve { group, patterns, user, client_host } = question;
+    async fn fulfill(host: Rc<Host<Self>>, query: Resolve) {
+        let Resolve { group, patterns, user, client_host } = query;
         let image = host.outside.image();
         let (authorizer, principal) = (host.outside.authorizer(), Principal::user(&user));
         let ip = client_host.trim_start_matches('/').parse();

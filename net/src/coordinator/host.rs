@@ -19,18 +19,18 @@ use wire::primitives::Uuid;
 
 use crate::calls::no_host::NoHost;
 
-/// A coordinator, and what it needs beyond its log.
+/// A coordinator state machine, with what its host needs to load it and to serve its queries.
 pub(crate) trait Hosted: Coordinator + Sized + 'static {
     /// What it coordinates, as named in log messages.
     const WHAT: &'static str;
-    /// The outside state that the host uses to serve the coordinator's queries.
+    /// State outside the coordinator, which the host needs to serve the coordinator's queries.
     type Outside;
 
-    /// Reads the log from its start to its end, and waits until that is below the high watermark.
+    /// Replays the log from start to end, and waits until the high watermark has reached that end.
     ///
     /// # Errors
-    /// If a record cannot be read or decoded. Serving without it could contradict what clients were
-    /// promised.
+    /// If a record cannot be read or decoded. Serving without it could contradict earlier responses to
+    /// clients.
     fn load(host: &Host<Self>) -> impl Future<Output = Result<(), String>>;
 
     /// Expires state that has been unused for a long time.
@@ -42,7 +42,7 @@ pub(crate) trait Hosted: Coordinator + Sized + 'static {
     }
 
     /// Serves a query from the coordinator, and passes the result back to it.
-    fn fulfill(host: Rc<Host<Self>>, question: Self::Ask) -> impl Future<Output = ()> + 'static;
+    fn fulfill(host: Rc<Host<Self>>, query: Self::Ask) -> impl Future<Output = ()> + 'static;
 }
 
 /// The settings of a host.
@@ -50,14 +50,14 @@ pub(super) struct HostSettings {
     pub(super) compression: Compression,
     /// Bytes that are read at a time when the log is loaded.
     pub(super) load_bytes: usize,
-    /// How long a client may wait for a record.
+    /// How long a request may wait for its record to be committed.
     pub(super) commit_timeout: Duration,
     pub(super) expire_every: Duration,
     /// Whether another broker has probably taken over, which makes this one's state stale.
     pub(super) is_cut_off: Box<dyn Fn() -> bool>,
 }
 
-/// Hosts the coordinator of one partition; see the module's description.
+/// Runs the coordinator of one partition: provides its timers and its log, and tracks waiting requests.
 pub(crate) struct Host<S: Hosted = group::Shard> {
     me: Weak<Self>,
     pub(super) rt: Rt,
@@ -77,9 +77,9 @@ pub(crate) struct Host<S: Hosted = group::Shard> {
     pub(super) appends: RefCell<VecDeque<Append>>,
     /// Wakes the writer task. Holds one signal at most.
     to_write: flume::Sender<()>,
-    to_look: flume::Sender<()>,
+    wake_timer: flume::Sender<()>,
     /// When the timer task wakes next.
-    looks_at: Cell<Option<Instant>>,
+    wakes_at: Cell<Option<Instant>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -109,7 +109,7 @@ impl<S: Hosted> Host<S> {
         outside: S::Outside,
     ) -> Rc<Self> {
         let (to_write, write) = flume::bounded(1);
-        let (to_look, look) = flume::bounded(1);
+        let (wake_timer, wakeup) = flume::bounded(1);
         let host = Rc::new_cyclic(|me| Self {
             me: Weak::clone(me),
             rt: rt.clone(),
@@ -124,37 +124,38 @@ impl<S: Hosted> Host<S> {
             readers: RefCell::default(),
             appends: RefCell::default(),
             to_write,
-            to_look,
-            looks_at: Cell::new(None),
+            wake_timer,
+            wakes_at: Cell::new(None),
         });
-        rt.spawn(S::WHAT, Rc::clone(&host).live(write, look)).detach();
+        rt.spawn(S::WHAT, Rc::clone(&host).live(write, wakeup)).detach();
         host
     }
 
-    async fn live(self: Rc<Self>, write: flume::Receiver<()>, look: flume::Receiver<()>) {
-        self.load_at_last(&look).await;
+    async fn live(self: Rc<Self>, write: flume::Receiver<()>, wakeup: flume::Receiver<()>) {
+        self.load_at_last(&wakeup).await;
         if self.is_gone() {
             return;
         }
         self.state.set(State::Serving);
         self.with(|shard, now| shard.loaded(now));
         self.rt.spawn("coordinator-writer", Rc::clone(&self).write(write)).detach();
-        self.keep_time(look).await;
+        self.keep_time(wakeup).await;
     }
 
     /// Loads the log, retrying until it succeeds or the host ends. A read error may be temporary,
     /// and no other broker can serve the partition meanwhile.
-    async fn load_at_last(&self, look: &flume::Receiver<()>) {
-        let (mut backoff, mut told) = (Backoff::new(LOAD_AGAIN_MIN, LOAD_AGAIN_MAX), String::new());
+    async fn load_at_last(&self, wakeup: &flume::Receiver<()>) {
+        let (mut backoff, mut logged) =
+            (Backoff::new(LOAD_AGAIN_MIN, LOAD_AGAIN_MAX), String::new());
         while let Err(reason) = S::load(self).await {
             if self.is_gone() {
                 return;
             }
-            if reason != told {
+            if reason != logged {
                 let partition = &*self.partition.name();
                 let what = S::WHAT;
                 tracing::error!(partition, "failed to load {what}, will retry: {reason}");
-                told = reason;
+                logged = reason;
             }
             if self.partition.failure().is_some() {
                 return self.end();
@@ -162,7 +163,7 @@ impl<S: Hosted> Host<S> {
             self.state.set(State::Unreadable);
             // Drop the partial state, so that the next attempt starts empty.
             self.with(|shard, _| shard.unload());
-            let ended = std::pin::pin!(look.recv_async());
+            let ended = std::pin::pin!(wakeup.recv_async());
             select(self.rt.sleep(backoff.pause()), ended).await;
             if self.is_gone() {
                 return;
@@ -172,16 +173,16 @@ impl<S: Hosted> Host<S> {
     }
 
     /// Runs the coordinator's timers.
-    async fn keep_time(&self, look: flume::Receiver<()>) {
+    async fn keep_time(&self, wakeup: flume::Receiver<()>) {
         let expire_every = self.settings.expire_every;
         let mut expire_at = self.rt.now() + expire_every;
         while self.state.get() == State::Serving {
             let next = next_deadline(&*self.shard.borrow());
             let next = next.map_or(expire_at, |next| next.min(expire_at));
-            self.looks_at.set(Some(next));
+            self.wakes_at.set(Some(next));
             let sleep = self.rt.sleep_until(next);
-            let asked = std::pin::pin!(look.recv_async());
-            if let Either::Right(_) = select(sleep, asked).await {
+            let woken = std::pin::pin!(wakeup.recv_async());
+            if let Either::Right(_) = select(sleep, woken).await {
                 continue;
             }
             if self.rt.now() >= expire_at {
@@ -197,11 +198,11 @@ impl<S: Hosted> Host<S> {
         self.state.set(State::Gone);
         self.appends.borrow_mut().clear();
         self.with(|shard, _| shard.unload());
-        // Clients whose requests never reached the shard.
+        // Fail the requests that are still waiting because they never reached the coordinator.
         self.waiting.borrow_mut().clear();
         self.readers.borrow_mut().clear();
         let _ = self.to_write.try_send(());
-        let _ = self.to_look.try_send(());
+        let _ = self.wake_timer.try_send(());
     }
 
     pub(crate) fn is_gone(&self) -> bool {
@@ -237,7 +238,7 @@ impl<S: Hosted> Host<S> {
         &self.partition
     }
 
-    /// How long a client may wait for a record.
+    /// How long a request may wait for its record to be committed.
     pub(crate) fn commit_timeout(&self) -> Duration {
         self.settings.commit_timeout
     }
@@ -252,10 +253,10 @@ impl<S: Hosted> Host<S> {
         self.stop_if_broken();
         self.take_effects();
         if let Some(next) = next
-            && self.looks_at.get().is_some_and(|looks_at| next < looks_at)
+            && self.wakes_at.get().is_some_and(|wakes_at| next < wakes_at)
         {
             // If the channel is full, the timer task is about to wake anyway.
-            let _ = self.to_look.try_send(());
+            let _ = self.wake_timer.try_send(());
         }
         result
     }
@@ -268,28 +269,28 @@ impl<S: Hosted> Host<S> {
     ) -> Result<S::Answer, NoHost> {
         let ticket = Ticket(self.next_ticket.get());
         self.next_ticket.set(ticket.0 + 1);
-        let (sender, answer) = oneshot::channel();
+        let (sender, response) = oneshot::channel();
         self.waiting.borrow_mut().insert(ticket, sender);
         let waits = Waits { host: self, ticket };
         self.with(|shard, now| call(shard, now, ticket));
-        let answer = answer.await;
+        let response = response.await;
         drop(waits);
-        answer.map_err(|_| NoHost::Elsewhere)
+        response.map_err(|_| NoHost::Elsewhere)
     }
 
     /// Reads the coordinator's state, and returns the result once that state is durable. If a
     /// failed write rolls the state back, the read is repeated.
     pub(crate) async fn read<T>(&self, read: impl Fn(&S) -> T) -> Result<T, NoHost> {
         for _ in 0..READS_MAX {
-            let (told, unsettled) = {
+            let (result, unsettled) = {
                 let shard = self.shard.borrow();
                 (read(&shard), shard.unsettled())
             };
-            let Some(last) = unsettled else { return Ok(told) };
+            let Some(last) = unsettled else { return Ok(result) };
             let (sender, settled) = oneshot::channel();
             self.readers.borrow_mut().push_back((last, sender));
             match settled.await {
-                Ok(AppendsOutcome::Kept) => return Ok(told),
+                Ok(AppendsOutcome::Kept) => return Ok(result),
                 Ok(AppendsOutcome::TakenBack) => {}
                 Err(_) => break,
             }
@@ -334,10 +335,10 @@ impl<S: Hosted> Host<S> {
             let effect = self.shard.borrow_mut().poll_effect();
             match effect {
                 None => return,
-                Some(Effect::Answer(ticket, answer)) => {
+                Some(Effect::Answer(ticket, response)) => {
                     let waiting = self.waiting.borrow_mut().remove(&ticket);
                     if let Some(waiting) = waiting {
-                        let _ = waiting.send(answer);
+                        let _ = waiting.send(response);
                     }
                 }
                 Some(Effect::Append(append)) if !self.is_gone() => {
@@ -345,9 +346,9 @@ impl<S: Hosted> Host<S> {
                     let _ = self.to_write.try_send(());
                 }
                 Some(Effect::Append(_)) => {}
-                Some(Effect::Ask(question)) => {
+                Some(Effect::Ask(query)) => {
                     if let Some(me) = self.me.upgrade() {
-                        self.rt.spawn("coordinator-question", S::fulfill(me, question)).detach();
+                        self.rt.spawn("coordinator-question", S::fulfill(me, query)).detach();
                     }
                 }
             }
@@ -355,7 +356,7 @@ impl<S: Hosted> Host<S> {
     }
 }
 
-/// The shard's next deadline on the runtime's clock.
+/// The coordinator's next deadline on the runtime's clock.
 fn next_deadline(shard: &impl Coordinator) -> Option<Instant> {
     shard.next_deadline().map(|at| Instant::ZERO + at)
 }
@@ -365,8 +366,7 @@ const LOAD_AGAIN_MIN: Duration = Duration::from_millis(500);
 /// The longest backoff between loads, so that a long log is not read constantly.
 const LOAD_AGAIN_MAX: Duration = Duration::from_secs(60);
 
-/// Maximum attempts of a read while writes fail. After that, the client is told that this broker is
-/// not the coordinator.
+/// Maximum attempts of a read while writes fail. After that, the client gets NOT_COORDINATOR.
 const READS_MAX: usize = 8;
 
 /// A waiting request's entry in the host; removed on drop.

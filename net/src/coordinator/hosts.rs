@@ -20,14 +20,14 @@ impl<S: Hosted> Default for Hosts<S> {
 }
 
 impl<S: Hosted> Hosts<S> {
-    /// The host of a partition, if it serves.
+    /// The host of a partition, if it is ready to serve requests.
     pub(super) fn serving(&self, partition: i32) -> Result<Rc<Host<S>>, NoHost> {
         let host = self.0.borrow().get(&partition).cloned();
         let host = host.ok_or(NoHost::Elsewhere)?;
         host.check_serving().map(|()| host)
     }
 
-    /// All of them, in order of partition.
+    /// All hosts, in order of partition.
     pub(super) fn all(&self) -> Vec<Rc<Host<S>>> {
         self.0.borrow().values().cloned().collect()
     }

@@ -21,8 +21,8 @@ pub(super) async fn load(host: &Host<Shard>) -> Result<(), String> {
     let piece_bytes = host.settings.load_bytes;
     let end = host.partition.log_end_in(host.epoch);
     records::each_batch(&host.rt, &host.partition, piece_bytes, take).await?;
-    // The log's tail may exist only on this broker. If it were served and then lost, offsets would
-    // go back.
+    // The last records may exist only on this broker. If they were served and then lost, clients would see
+    // committed offsets move backwards.
     committed(&host.partition, end).await?;
     let partition = &*host.partition.name();
     let (groups, unserved) = host.with(|shard, _| (shard.len(), shard.unserved()));

@@ -5,7 +5,7 @@
 //!             lead                 log read to its end            lost, failed, deleted, stopped
 //! partition ───────▶ Host: loading ──────────────────▶ serving ─────────────────────────────▶ gone
 //!                            ▲  └─ unreadable ─┐
-//!                            └──── a while ────┘
+//!                            └──── backoff ────┘
 //! ```
 //!
 //! The logic is in the state machines of the crate `coordinator`. A host gives each one its timers
@@ -53,7 +53,7 @@ pub(crate) struct Groups {
     memory: Rc<Memory>,
     topics: Rc<Topics>,
     hosts: Hosts<Shard>,
-    /// Rebalances counted by hosts that have ended.
+    /// The total number of rebalances on hosts that have since stopped.
     rebalances: Cell<u64>,
 }
 
@@ -70,7 +70,7 @@ impl Groups {
         self.topics.set(published);
     }
 
-    /// The host of a partition of `__consumer_offsets`, if it serves.
+    /// The host of a partition of `__consumer_offsets`, if it is ready to serve requests.
     pub(crate) fn host(&self, partition: i32) -> Result<Rc<Host>, NoHost> {
         self.hosts.serving(partition)
     }
@@ -155,14 +155,15 @@ fn host_settings(core: &Rc<CoordinatorCore>, partition: &Partition) -> HostSetti
     }
 }
 
-/// A coordinator is cut off when the leader of its partition is.
+/// Returns a check of whether this broker has lost both its controller session and a follower of the
+/// partition, so that another broker has probably become the coordinator.
 fn cut_off_check(core: &Rc<CoordinatorCore>, partition: &Partition) -> Box<dyn Fn() -> bool> {
     let key = PartitionKey { topic: partition.topic_id(), partition: partition.partition() };
     let core = Rc::downgrade(&core.broker);
     Box::new(move || core.upgrade().is_some_and(|core| core.isr.is_cut_off(&core, key)))
 }
 
-/// The bug that a simulation has planted in groups.
+/// The deliberate bug that a simulation test has switched on in the group coordinator, if any.
 fn planted(rt: &Rt) -> Option<Plant> {
     let all = [Plant::StaleCommits, Plant::EarlyHandover, Plant::ForgottenGenerations];
     all.into_iter().find(|plant| rt.planted(*plant))

@@ -25,8 +25,8 @@ pub(crate) fn new_topic(
     image: &Image,
     uptime: Duration,
 ) -> Option<NewTopic> {
-    // The replication factor is permanent, so prefer to wait. While it exceeds the number of
-    // brokers, the controller rejects the topic and the client retries.
+    // The topic keeps its replication factor for good, so wait for enough brokers rather than lower it. While
+    // the factor exceeds the number of brokers, the controller rejects the topic and the client retries.
     let replicas = |key: &str, wanted: i16| {
         let waits = config.origin(key).is_some() || uptime < WAIT_FOR_BROKERS;
         if waits && !config.is_only_controller() { wanted } else { wanted.min(brokers(image)) }
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_are_where_kafka_looks_for_them() {
+    fn groups_map_to_the_same_partitions_as_in_kafka() {
         // Expected values are `Math.abs(group.hashCode()) % 50` in Java. The hash of
         // "polygenelubricants" is `i32::MIN`, whose absolute value Kafka defines as 0.
         let known = [

@@ -18,8 +18,8 @@ use crate::core::deadlines::millis;
 pub(crate) struct Topics {
     image: RefCell<Arc<Image>>,
     config: RefCell<Config>,
-    /// The timings of groups without their own configuration; `None` until the first metadata
-    /// arrives.
+    /// The session timeout, heartbeat interval and assignment interval of groups without their own
+    /// configuration; `None` until the first metadata arrives.
     timings: Cell<Option<GroupTimings>>,
 }
 

@@ -1,7 +1,7 @@
 //! Writes a coordinator's records to its partition.
 //!
 //! ```text
-//! appends ──▶ writer ──▶ log        what has come since its last turn goes together in a batch
+//! appends ──▶ writer ──▶ log        all appends that are waiting go into one batch
 //!               └─ batches ──▶ settler: acknowledged, in order ──▶ Coordinator::appended
 //! ```
 //!
@@ -31,13 +31,13 @@ const BATCHES_MAX: usize = 8;
 
 /// The result of a batch.
 enum Done {
-    /// The batch was appended in memory, and ends here.
+    /// The batch was appended in memory, and ends at this position in the log.
     Appended(AppendEnd),
-    /// The batch is not in the log; later state may build on it.
-    Refused(AppendFailure),
+    /// The batch is not in the log, although the coordinator's later state may depend on it.
+    Rejected(AppendFailure),
 }
 
-/// A batch on its way to the settler.
+/// A written batch whose outcome the `settle` task has yet to report to the coordinator.
 struct Batch {
     ids: Vec<AppendId>,
     done: Done,
@@ -66,12 +66,12 @@ impl<S: Hosted> Host<S> {
                     Err(reason) => return self.give_up(&reason),
                 };
                 let alone = in_txn.is_some();
-                let refused = matches!(done, Done::Refused(_)) && !alone;
+                let is_rejected = matches!(done, Done::Rejected(_)) && !alone;
                 if batches.send_async(Batch { ids, done, alone }).await.is_err() {
                     return;
                 }
                 // After a rejection, write nothing until the coordinator has rolled back its state.
-                if refused && settled.recv_async().await.is_err() {
+                if is_rejected && settled.recv_async().await.is_err() {
                     return;
                 }
             }
@@ -89,8 +89,8 @@ impl<S: Hosted> Host<S> {
                     Ok(()) => Ok(()),
                     Err(reason) => return self.give_up(&reason),
                 },
-                Done::Refused(error) if alone => Err(error),
-                Done::Refused(error) => {
+                Done::Rejected(error) if alone => Err(error),
+                Done::Rejected(error) => {
                     ids.extend(self.appends.borrow_mut().drain(..).map(|append| append.id));
                     Err(error)
                 }
@@ -207,7 +207,7 @@ impl<S: Hosted> Host<S> {
             Err(error @ (AppendError::NotLeader | AppendError::OtherEpoch { .. })) => {
                 Err(error.to_string())
             }
-            Err(error) => Ok(Done::Refused(append_failure(&error))),
+            Err(error) => Ok(Done::Rejected(append_failure(&error))),
         }
     }
 }

@@ -107,7 +107,8 @@ impl Authorizer {
         Self { rules, ..Self::default() }
     }
 
-    /// Stores the image that the node replayed from its own metadata log.
+    /// Stores the image that the node replayed from its own metadata log, whose ACLs apply until the current
+    /// ones are loaded.
     pub(crate) fn set_replayed(&self, image: &Image, is_log_lost: bool) {
         self.replayed.replace(Some(image.clone()));
         self.is_log_lost.set(is_log_lost);
@@ -142,7 +143,7 @@ impl Authorizer {
         kind: ResourceKind,
         name: &str,
     ) -> bool {
-        matches!(acls.decide(&question(requester, operation, kind, name)), Verdict::Allowed)
+        matches!(acls.decide(&access(requester, operation, kind, name)), Verdict::Allowed)
     }
 
     /// Whether the ACLs do not matter for this principal.
@@ -157,7 +158,7 @@ impl Authorizer {
         }
     }
 
-    /// Calls `decide`, unless `last` is this very permission and the ACLs have not changed since.
+    /// Calls `decide`, unless `last` already caches this permission and the ACLs have not changed since.
     pub(crate) fn remembering(
         &self,
         last: &mut LastGrant,
@@ -198,7 +199,7 @@ impl Authorizer {
         if rules.super_users.contains(requester.principal) {
             return true;
         }
-        match acls.decide(&question(requester, operation, kind, name)) {
+        match acls.decide(&access(requester, operation, kind, name)) {
             Verdict::Allowed => true,
             Verdict::Denied | Verdict::Silent => false,
             Verdict::Unruled => rules.open,
@@ -216,11 +217,11 @@ impl Authorizer {
         let Some(rules) = &self.rules else { return true };
         rules.super_users.contains(requester.principal)
             || rules.open
-            || acls.allow_any(&question(requester, operation, kind, ""))
+            || acls.allow_any(&access(requester, operation, kind, ""))
     }
 }
 
-fn question<'a>(
+fn access<'a>(
     requester: Requester<'a>,
     operation: Operation,
     kind: ResourceKind,
@@ -246,21 +247,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_grant_is_remembered_for_the_same_question_until_the_acls_change() {
+    fn a_granted_permission_is_cached_until_the_acls_change() {
         let class = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
         let authorizer = Authorizer::new(&Config::builder().set(class).build().expect("valid"));
         let mut last = LastGrant::default();
-        let mut ask = |question, verdict| authorizer.remembering(&mut last, question, || verdict);
+        let mut allows = |access, verdict| authorizer.remembering(&mut last, access, || verdict);
         let write = (Operation::Write, ResourceKind::Topic, "t");
-        assert!(!ask(write, false));
-        assert!(ask(write, true), "a denial is not remembered");
-        assert!(!ask((Operation::Read, ResourceKind::Topic, "t"), false));
-        assert!(!ask((Operation::Write, ResourceKind::Group, "t"), false));
-        assert!(!ask((Operation::Write, ResourceKind::Topic, "u"), false));
+        assert!(!allows(write, false));
+        assert!(allows(write, true), "a denial is not remembered");
+        assert!(!allows((Operation::Read, ResourceKind::Topic, "t"), false));
+        assert!(!allows((Operation::Write, ResourceKind::Group, "t"), false));
+        assert!(!allows((Operation::Write, ResourceKind::Topic, "u"), false));
         let image = Image::default();
         authorizer.published(&image, &image);
-        assert!(ask(write, false), "the ACLs are the same");
+        assert!(allows(write, false), "the ACLs are the same");
         authorizer.published(&image, &Image::default());
-        assert!(!ask(write, false));
+        assert!(!allows(write, false));
     }
 }

@@ -63,15 +63,15 @@ impl Expiry {
     }
 }
 
-/// The system's clock, by which peers judge certificates too.
+/// The system's wall clock time, which is also what peers check certificates against.
 pub(super) fn unix_seconds() -> i64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     i64::try_from(now.as_secs()).unwrap_or(i64::MAX)
 }
 
 const DAY_S: i64 = 24 * 3600;
-/// How many days before expiry the warnings start: enough for a renewal that needs a ticket and
-/// spans a holiday.
+/// How many days before expiry the warnings start: enough for a renewal that needs approval and is delayed by
+/// a holiday.
 const WARNING_DAYS: i64 = 14;
 
 #[cfg(test)]

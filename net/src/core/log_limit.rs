@@ -17,7 +17,7 @@ pub(crate) struct LogLimit {
 /// The kinds of line that are limited.
 #[derive(Debug, Default)]
 pub(crate) struct LogLimits {
-    /// Connections closed for what the peer did.
+    /// Connections that were closed because the peer misbehaved.
     pub(crate) rejections: LogLimit,
     /// Connections that were not accepted.
     pub(crate) limits: LogLimit,

@@ -59,8 +59,8 @@ impl Requests {
 
     /// The counts of each API, in the order of the table, without unused ones.
     pub(crate) fn snapshots(&self) -> Vec<(&'static str, Snapshot)> {
-        let asked = self.apis.iter().zip(&self.by_api).filter(|(_, api)| api.requests.get() > 0);
-        asked.map(|(key, api)| (key.name(), api.snapshot())).collect()
+        let used = self.apis.iter().zip(&self.by_api).filter(|(_, api)| api.requests.get() > 0);
+        used.map(|(key, api)| (key.name(), api.snapshot())).collect()
     }
 
     /// The count of each error, by API and code.

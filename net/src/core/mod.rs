@@ -1,8 +1,8 @@
 //! One core of the node: everything its tasks share, passed to them explicitly.
 //!
-//! [`Core`] holds only what every floor needs. Each higher folder keeps its own state in a struct in its
+//! [`Core`] holds only what every layer needs. Each higher layer (a folder) has a state struct in its
 //! `state.rs` (`BrokerCore`, `ApiCore` and so on). That struct dereferences to the [`Core`], and has a field
-//! for each lower floor that the folder uses, so no floor can reach the state of a higher one.
+//! for each lower layer that it uses, so no layer can reach the state of a higher one.
 
 pub(crate) mod authorizer;
 pub(crate) mod certificates;
@@ -116,8 +116,8 @@ impl Core {
     }
 
     /// Passes the current metadata image to a closure, without cloning it.
-    pub(crate) fn with_image<T>(&self, look: impl FnOnce(&Image) -> T) -> T {
-        look(&self.published.borrow().image)
+    pub(crate) fn with_image<T>(&self, inspect: impl FnOnce(&Image) -> T) -> T {
+        inspect(&self.published.borrow().image)
     }
 
     /// Image and configuration as published last.
@@ -130,7 +130,7 @@ impl Core {
         self.published.borrow().config.clone()
     }
 
-    /// Swaps the metadata.
+    /// Replaces this core's metadata image and configuration.
     pub(crate) fn set_published(&self, published: Published) {
         self.engine.set_producer_limits(producer_limits(&published.config));
         self.partitions.published(&published.image);
@@ -156,7 +156,7 @@ impl Core {
         self.stopping.is_draining.get()
     }
 
-    /// Makes [`Self::is_draining`] true. It wakes nobody.
+    /// Makes [`Self::is_draining`] true. It wakes no waiting task.
     pub(crate) fn set_draining(&self) {
         self.stopping.is_draining.set(true);
     }
@@ -181,15 +181,16 @@ fn attach(rt: &Rt, node: &Node, contents: &Arc<DirContents>) -> Rc<LogDir> {
 
 /// Divides a core's cache and its share of the open files.
 fn engine_limits(rt: &Rt, cache: u64, cores: usize) -> EngineLimits {
-    // Consumers of old records need a few windows each, so a small cache gives them a larger share.
+    // Consumers of old records need a few read buffers each, so they get a larger share of a small cache.
     let cold = (cache / 8).max(COLD_BYTES_MIN.min(cache / 4));
-    // Active and closed segments have a quarter each; connections have the rest.
+    // Active segments get a quarter of the open file limit, and so do closed segments. Connections get the
+    // rest.
     let files = size(rt.open_files_max() / 4) / cores;
     EngineLimits {
         tail_bytes: size(cache - cold),
         cold_bytes: size(cold),
-        // Journaled bytes stay in memory until written to their segments, so scale this with the
-        // tail cache.
+        // Bytes in the journal stay in memory until they are written to their segments, so scale this limit
+        // with the cache for recent records.
         dirty_bytes: size((cache - cold) / 2).max(EngineLimits::default().dirty_bytes),
         shelf: ShelfLimits { segments: files.min(1_000), ..ShelfLimits::default() },
         open_files: files,
@@ -200,5 +201,5 @@ pub(crate) fn size(bytes: u64) -> usize {
     usize::try_from(bytes).unwrap_or(usize::MAX)
 }
 
-/// The minimum cache for consumers of old records. Each needs a few windows of 256 KiB.
+/// The minimum cache for consumers of old records. Each needs a few read buffers of 256 KiB.
 const COLD_BYTES_MIN: u64 = 8 << 20;

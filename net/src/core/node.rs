@@ -38,14 +38,14 @@ pub(crate) struct Node {
     pub(crate) session_has_expired: AtomicBool,
     /// The number of cores.
     pub(crate) cores: usize,
-    /// In the order of `listeners`, as bound.
+    /// The bound listeners, in the order of the `listeners` setting.
     pub(crate) listeners: Vec<Listening>,
     /// The listeners of `controller.listener.names`. Their indices follow those of
     /// [`Self::listeners`].
     pub(crate) controller_listeners: Vec<Listening>,
     /// The process's log levels; `None` if they cannot be changed.
     pub(crate) loggers: Option<Arc<dyn Loggers>>,
-    /// In the order of `log.dirs`.
+    /// The contents of each log directory, in the order of `log.dirs`.
     pub(crate) dirs: Vec<Arc<DirContents>>,
     /// Index of the directory with the metadata log.
     pub(crate) metadata_dir: usize,
@@ -102,12 +102,12 @@ impl Node {
         self.decides_alone.load(Ordering::Relaxed)
     }
 
-    /// See [`Self::session_has_expired`].
+    /// Whether this broker's session with the controller has expired; see [`Self::session_has_expired`].
     pub(crate) fn has_expired_session(&self) -> bool {
         self.session_has_expired.load(Ordering::Relaxed)
     }
 
-    /// The listener with this index, which connections store.
+    /// The listener with this index. A connection stores only the index of its listener.
     pub(crate) fn listening(&self, index: usize) -> &Listening {
         self.listeners
             .get(index)

@@ -1,5 +1,5 @@
-//! The partitions of this node: which core owns each (every core knows), and the ones this core
-//! owns.
+//! The partitions of this node. Every core knows the owner core of each partition, and holds the state of
+//! those that it owns.
 
 use std::cell::{Cell, RefCell};
 use std::rc::{Rc, Weak};
@@ -18,9 +18,9 @@ use crate::calls::broker::Home;
 /// A partition that this core owns.
 #[derive(Clone)]
 pub(crate) enum Owned {
-    /// Open; its role says whether it serves.
+    /// The log is open. Whether it serves clients depends on its leader or follower role.
     Open(Rc<Partition>),
-    /// It could not be opened; its files are as they were.
+    /// The log could not be opened. Its files are unchanged.
     Offline {
         /// Why the partition is offline.
         reason: Arc<str>,
@@ -37,7 +37,7 @@ pub(crate) enum Reopen {
     WithRoom,
     /// After a backoff: the error may pass, or the operator may correct it.
     Later,
-    /// The log is gone. It is created empty once another replica can give it its records.
+    /// The log's files are gone. It is recreated empty once its records can be fetched from another replica.
     Empty,
 }
 
@@ -127,8 +127,8 @@ impl Partitions {
         picked
     }
 
-    /// Gives newly opened partitions the next producer id of `image`: ids from there on are newer
-    /// than the partition's opening.
+    /// Passes the next unallocated producer id of `image` to newly opened partitions. They then know that a
+    /// producer with this id or a higher one started after they were opened.
     pub(crate) fn published(&self, image: &Image) {
         let first_new = image.next_producer_id().unwrap_or(ProducerId(0));
         for partition in self.opened.take().iter().filter_map(Weak::upgrade) {
@@ -136,8 +136,8 @@ impl Partitions {
         }
     }
 
-    /// Records that a client sent a newer leader epoch than the partition has. Returns how long
-    /// clients have been doing so without a pause above `pause_max`.
+    /// Records that a client sent a newer leader epoch than the partition has. Returns for how long such
+    /// requests have been arriving with no gap longer than `pause_max`.
     pub(crate) fn note_doubt(
         &self,
         key: PartitionKey,

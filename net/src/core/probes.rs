@@ -19,11 +19,11 @@ pub(crate) struct Probes(Mutex<BTreeMap<BrokerId, Probed>>);
 struct Probed {
     /// The last probe's result is valid until this time.
     valid_until: Instant,
-    /// When the probes so far would have ended at a rate of one per [`SPACING`].
+    /// The rate limiter's state: each probe moves this time forward by [`SPACING`].
     paced_until: Instant,
     /// A channel that disconnects when the running probe ends, and that probe's deadline.
     running: Option<(flume::Receiver<()>, Instant)>,
-    /// A broker epoch that some core has seen end. Other cores' metadata may still lag.
+    /// A broker epoch that one core has seen fenced or replaced. Other cores' metadata may not show that yet.
     ended_epoch: Option<i64>,
 }
 
@@ -81,5 +81,6 @@ impl Probes {
 /// The time between two probes of a broker under load, and so the longest that a request waits for
 /// one to begin.
 const SPACING: Duration = Duration::from_millis(20);
-/// Probes that may follow each other at once, so that a tool's few requests in a row do not wait.
+/// How many probes may run back to back without `SPACING`, so that a few requests in a row from an admin tool
+/// do not wait.
 const BURST: u32 = 10;

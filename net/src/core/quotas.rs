@@ -130,7 +130,7 @@ impl Limit {
 /// The accounts of a node.
 #[derive(Debug, Default)]
 pub(crate) struct Accounts {
-    /// The lock is held only briefly.
+    /// The accounts by quota and client. The lock is held only briefly.
     accounts: Mutex<BTreeMap<Holder, Arc<Account>>>,
 }
 

@@ -77,8 +77,8 @@ impl ReplicaThrottle {
 
 /// The value that stands for no limit.
 const NO_LIMIT: u64 = i64::MAX as u64;
-/// How far replication may run ahead of its rate. A leader holds an empty response for up to
-/// `replica.fetch.wait.max.ms`, and that time would otherwise go unused.
+/// How far replication may burst above its rate. A leader delays an empty response for up to
+/// `replica.fetch.wait.max.ms`, and without a burst the bandwidth of that time would be lost.
 const AHEAD: Duration = Duration::from_secs(1);
 
 #[cfg(test)]

@@ -1,10 +1,10 @@
-//! A slot for a node-wide role that core 0 runs.
+//! A slot for a component that exists once per node and runs on core 0, such as the broker or the controller.
 
 use std::cell::RefCell;
 use std::rc::{Rc, Weak};
 
-/// A weak reference to a role that may have started. The role holds the core, so a strong one would
-/// form a cycle, and leak nodes that a simulation drops.
+/// A weak reference to such a component, once it has started. The component holds the core, so a strong
+/// reference would form a cycle, and leak the nodes that a simulation drops.
 pub(crate) struct Role<T>(RefCell<Weak<T>>);
 
 impl<T> Role<T> {

@@ -21,13 +21,14 @@ use crate::mesh::{self, CallError, Host, Mesh};
 
 /// A call that a core can serve.
 ///
-/// `F` is the [`Floor`] whose state serving needs.
+/// `F` is the state of the layer ([`Floor`]) that serves the call.
 pub(crate) trait Serve<F>: Call {
     /// Does the work, on the core that received the call.
     fn serve(core: Rc<F>, call: Self) -> impl Future<Output = Self::Answer> + 'static;
 }
 
-/// The state of one folder on a core. It can make the calls that this folder serves.
+/// The state of one layer (a folder such as `broker`) on a core. It can send the calls that this layer
+/// serves.
 pub(crate) trait Floor: Deref<Target = Rc<Core>> + Sized + 'static {
     /// Sends a call to core `to`; a call to this core is served in place. The message is sent
     /// before the first poll, so calls are served in the order in which they are made.
@@ -39,9 +40,9 @@ pub(crate) trait Floor: Deref<Target = Rc<Core>> + Sized + 'static {
         if to == self.id() {
             return Either::Left(C::serve(Rc::clone(self), call).map(Ok));
         }
-        let answer = mesh::ask::<Core>(self, to, call.into_request(), C::CANCELLABLE);
+        let pending = mesh::ask::<Core>(self, to, call.into_request(), C::CANCELLABLE);
         let in_kind = |reply| C::answer(reply).expect("a reply has the type of its call");
-        Either::Right(answer.map(move |reply| reply.map(in_kind)))
+        Either::Right(pending.map(move |reply| reply.map(in_kind)))
     }
 }
 

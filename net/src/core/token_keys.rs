@@ -51,7 +51,7 @@ impl TokenKeys {
                 match Security::load(&settings) {
                     Ok(security) => security,
                     Err(error) if url.starts_with("https:") => return Err(error.to_string()),
-                    // Only a redirect would need TLS.
+                    // A plain HTTP URL needs TLS only if it redirects, so ignore the error.
                     Err(_) => Security::default(),
                 }
             }
@@ -209,8 +209,8 @@ mod tests {
             for count in 1.. {
                 let (mut stream, _) = listener.accept().expect("a client");
                 let _ = stream.read(&mut [0; 4096]).expect("a request");
-                let answer = format!("HTTP/1.1 200 OK\r\n\r\n{}", jwks(count));
-                stream.write_all(answer.as_bytes()).expect("sent");
+                let response = format!("HTTP/1.1 200 OK\r\n\r\n{}", jwks(count));
+                stream.write_all(response.as_bytes()).expect("sent");
             }
         });
         let keys = TokenKeys::load("L", &settings(KeysAt::Url { url, trusted: None }), at(1));
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn who_cannot_be_reached_may_be_later_and_a_file_must_be_there() {
+    fn an_unreachable_provider_is_retried_but_a_missing_file_is_an_error() {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let url = format!("http://{}/keys", listener.local_addr().expect("bound"));
         drop(listener);

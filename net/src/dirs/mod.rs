@@ -26,14 +26,14 @@ use wire::primitives::Uuid;
 use self::offline::Offline;
 use crate::boot_error::BootError;
 
-/// The directories of a node, locked for as long as this lives.
+/// The log directories of a node. They stay locked until this is dropped.
 pub(crate) struct Dirs {
     pub(crate) cluster_id: String,
-    /// In the order of `log.dirs`, without those that are offline.
+    /// The contents of each directory, in the order of `log.dirs`, without those that are offline.
     pub(crate) contents: Vec<Arc<DirContents>>,
     /// Index of the directory that holds the metadata log, or will.
     pub(crate) metadata: usize,
-    /// A directory of `log.dirs` is offline. Partitions that are in none of the others may be there.
+    /// Whether a directory of `log.dirs` is offline. Partitions that are in none of the others may be there.
     pub(crate) has_offline: bool,
     _locks: Vec<FileLock>,
 }
@@ -48,7 +48,7 @@ impl Dirs {
 /// The directories as they were found, without any change yet.
 pub(crate) struct Found {
     cluster_id: Option<String>,
-    /// In the order of `log.dirs`.
+    /// The directories, in the order of `log.dirs`.
     roots: Vec<Root>,
     metadata: usize,
     offline: Offline,
@@ -65,8 +65,8 @@ struct Root {
 }
 
 impl Found {
-    /// Inspects every configured directory, and locks those that can be locked without leaving a
-    /// trace.
+    /// Inspects every configured directory, and locks those that already have a lock file, so that nothing is
+    /// created.
     pub(crate) async fn inspect(rt: &Rt, config: &Config) -> Result<Self, BootError> {
         let (mut inspected, mut offline) = (Vec::new(), Offline::default());
         // Only a node with peers can refetch the records of a damaged journal.
@@ -86,7 +86,8 @@ impl Found {
             roots.extend(offline.unless_failed(&root.path, read)?.map(|()| root));
         }
         let metadata = metadata_root(&roots)?;
-        // An offline directory may hold the metadata log, and a second one would forget votes or the whole cluster.
+        // Do not create a metadata log while a directory is offline. That directory may hold the real one,
+        // and a new log would lose this node's votes or the whole cluster's metadata.
         if metadata.is_none() {
             offline.reject()?;
         }
@@ -158,7 +159,7 @@ impl Found {
         })
     }
 
-    /// Locks every directory, formats new ones, and begins a run with `cores` cores on all.
+    /// Locks every directory, formats new ones, and prepares all of them for use by `cores` cores.
     pub(crate) async fn take(
         mut self,
         rt: &Rt,
@@ -218,7 +219,7 @@ impl Root {
         self.contents.iter().flat_map(|contents| &contents.partitions)
     }
 
-    /// Locks the directory if that leaves no trace, and reads it if it is formatted.
+    /// Locks the directory if it already has a lock file, and reads it if it is formatted.
     async fn read(&mut self, rt: &Rt) -> Result<(), BootError> {
         self.lock = DirContents::lock_again(rt, &self.path).await?;
         if let DirState::Formatted(_) = self.state {
@@ -227,7 +228,7 @@ impl Root {
         Ok(())
     }
 
-    /// Begins a run on the directory, which is locked and formatted.
+    /// Prepares a locked and formatted directory for use by this process.
     async fn begin(&mut self, rt: &Rt, journals: usize) -> Result<(), BootError> {
         let mut dir = match self.contents.take() {
             Some(contents) => contents,
@@ -365,7 +366,7 @@ pub(crate) fn random_id(rt: &Rt) -> Uuid {
     loop {
         let mut bytes = [0; 16];
         rt.fill_random(&mut bytes);
-        // Version 4, variant 1, as Java's.
+        // Set the bits of UUID version 4, variant 1, as Java does.
         bytes[6] = bytes[6] & 0x0f | 0x40;
         bytes[8] = bytes[8] & 0x3f | 0x80;
         let id = Uuid(bytes);
@@ -384,11 +385,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn paths_are_told_from_the_root_on() {
-        let told = |path: &str| absolute(Path::new(path)).display().to_string();
+    fn paths_are_made_absolute() {
+        let shown = |path: &str| absolute(Path::new(path)).display().to_string();
         let here = std::env::current_dir().expect("tests run somewhere").display().to_string();
-        assert_eq!(told("./rel/"), format!("{here}/rel"));
-        assert_eq!(told("rel"), format!("{here}/rel"));
-        assert_eq!(told("/a/./b//"), "/a/b");
+        assert_eq!(shown("./rel/"), format!("{here}/rel"));
+        assert_eq!(shown("rel"), format!("{here}/rel"));
+        assert_eq!(shown("/a/./b//"), "/a/b");
     }
 }

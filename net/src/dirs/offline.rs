@@ -31,7 +31,7 @@ impl Offline {
         }
     }
 
-    /// The first error, for a start that needs every directory.
+    /// Fails with the first directory's error, if any. For a startup that needs every directory.
     pub(super) fn reject(&mut self) -> Result<(), DirError> {
         self.0.drain(..).next().map_or(Ok(()), |(_, error)| Err(error))
     }

@@ -1,6 +1,6 @@
 //! A pool of tasks that serve the requests of other cores.
 //!
-//! A request is polled once when it leaves its lane, which preserves the lane's order. Most finish
+//! A request is polled once as soon as it is received, which preserves the order of requests. Most finish
 //! there; one that must wait continues in a task. Tasks and their memory are reused for later
 //! requests of the same type, so a busy core does not allocate for them.
 
@@ -78,7 +78,7 @@ impl CallTasks {
     }
 }
 
-/// Serves a call: the first poll happens here, in the order of the lane.
+/// Serves a call. The first poll happens here, so calls start in the order in which they arrived.
 pub(super) fn serve<H: Host, F>(host: &Rc<H>, from: CoreId, ticket: Ticket, call: F)
 where
     F: Future<Output = Served<H>> + 'static,

@@ -9,7 +9,7 @@
 //! This module does not know what the messages contain: a [`Host`] names their types and handles
 //! them. `calls` lists them, and `core` serves them.
 //!
-//! The lane between two cores is first in, first out, and a request is polled when it leaves the
+//! The channel (lane) between two cores is first in, first out, and a request is polled when it leaves the
 //! lane: this is what fixes the order of one partition's appends. One client request sends one
 //! request per core it involves, never one per partition.
 //!
@@ -36,7 +36,7 @@ use slab::Slab;
 
 use call_task::CallTasks;
 
-/// A core, as its end of the mesh sees it.
+/// What the mesh needs from a core: the types of its messages, and its end of the mesh.
 pub(crate) trait Host: Sized + 'static {
     /// A request between cores; each gets exactly one response.
     type Request: Send + 'static;
@@ -49,7 +49,8 @@ pub(crate) trait Host: Sized + 'static {
     fn mesh(&self) -> &Mesh<Self>;
 }
 
-/// Handles what arrives at a core. It is not the [`Host`], which must not know the floors that serve.
+/// Handles the messages that arrive at a core. It is separate from the [`Host`], which must not depend on the
+/// higher layers that serve requests.
 pub(crate) trait Receiver<H: Host> {
     /// Handles a request from core `from`, by passing a future for it to [`serve`].
     fn take_request(&self, from: CoreId, ticket: Ticket, request: H::Request);
@@ -68,7 +69,7 @@ pub(crate) enum Msg<H: Host> {
         ticket: Ticket,
         reply: Served<H>,
     },
-    /// The caller is gone: a request that only waits may stop.
+    /// The caller has stopped waiting, so a cancellable request may be aborted.
     Cancel {
         ticket: Ticket,
     },
@@ -113,10 +114,10 @@ pub(crate) struct Mesh<H: Host> {
     tasks: CallTasks,
 }
 
-/// Messages for one core that did not fit into its lane.
+/// Outgoing messages for one core that did not fit into the channel to it.
 struct Lane<H: Host> {
     late: VecDeque<Msg<H>>,
-    /// A task is moving `late` into the lane; nothing may overtake it.
+    /// Whether a task is sending the messages in `late`. New messages must then queue behind them.
     flushing: bool,
 }
 
@@ -158,14 +159,14 @@ impl<H: Host> Mesh<H> {
         (0..cores).map(CoreId)
     }
 
-    /// The numbers of queued messages: incoming ones not yet processed, and outgoing ones that did
-    /// not fit into their lanes.
+    /// The numbers of queued messages: incoming ones not yet processed, and outgoing ones that did not fit
+    /// into their channels.
     pub(crate) fn queued(&self) -> (usize, usize) {
         let late = self.lanes.borrow().iter().map(|lane| lane.late.len()).sum();
         (self.port.queued(), late)
     }
 
-    /// Calls of other cores that wait here for something to happen.
+    /// The number of cancellable calls from other cores, such as long polls, that are waiting on this core.
     pub(crate) fn calls_held(&self) -> usize {
         self.abortable.borrow().len()
     }
@@ -219,7 +220,7 @@ impl<H: Host> Mesh<H> {
         }
     }
 
-    /// Sends in order and without waiting. If the lane is full, a task sends the message later.
+    /// Sends a message in order and without waiting. If the channel is full, a task sends it later.
     fn send(host: &Rc<H>, to: CoreId, msg: Msg<H>) {
         let mesh = host.mesh();
         let closed = {
@@ -261,7 +262,7 @@ impl<H: Host> Mesh<H> {
     }
 }
 
-/// Sends the messages that did not fit into the lane, in order, until none is left.
+/// Sends the messages that did not fit into the channel to core `to`, in order, until none is left.
 async fn flush<H: Host>(host: Rc<H>, to: CoreId) {
     let mesh = host.mesh();
     loop {
@@ -360,7 +361,7 @@ fn take<H: Host>(host: &Rc<H>, receiver: &impl Receiver<H>, from: CoreId, msg: M
     }
 }
 
-/// Serves one request: the first poll happens here, in the order of the lane.
+/// Serves one request. The first poll happens here, so requests start in the order in which they arrived.
 pub(crate) fn serve<H: Host>(
     host: &Rc<H>,
     from: CoreId,

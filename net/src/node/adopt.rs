@@ -30,7 +30,7 @@ use crate::coordinator::open_txns::{self, Logged};
 use crate::dirs::{Dirs, random_id};
 use crate::node::boot::{AdoptError, Roles};
 
-/// The topics to adopt: whole topics, and all or none of them.
+/// The topics to adopt. Each is adopted with all its partitions, and either all topics are adopted or none.
 #[derive(Clone, Debug, Default)]
 pub struct Adoption {
     /// The topics, with unique names and ids.
@@ -82,14 +82,17 @@ pub(crate) async fn run(
     dirs: &Dirs,
     adoption: Adoption,
 ) -> Result<(), AdoptError> {
-    let refused = |error: &dyn std::fmt::Display| AdoptError::Refused(error.to_string());
+    let rejected = |error: &dyn std::fmt::Display| AdoptError::Refused(error.to_string());
     let request = place(dirs, &adoption);
     let check = request.clone();
     let controller = core.controller.active.get().ok_or_else(|| {
-        refused(&"the controllers of this node's cluster are other nodes; adopt partitions on a node that is a controller")
+        rejected(
+            &"the controllers of this node's cluster are other nodes; adopt partitions on a node \
+              that is a controller",
+        )
     })?;
     let checked = controller.read(|controller| controller.check_adoption(&check));
-    checked.map_err(|error| refused(&error))?.map_err(|refusal| refused(&refusal))?;
+    checked.map_err(|error| rejected(&error))?.map_err(|rejection| rejected(&rejection))?;
     let mut copied = Vec::new();
     for (topic, target) in adoption.topics.iter().zip(&request.topics) {
         for (index, (adopted, place)) in topic.partitions.iter().zip(&target.partitions).enumerate()
@@ -109,7 +112,7 @@ pub(crate) async fn run(
     let adopted =
         controller.propose(move |controller, turn| controller.adopt_topics(turn, &request)).await;
     let adopted = adopted.map_err(|error| AdoptError::Metadata(error.to_string()))?;
-    adopted.map_err(|refusal| refused(&refusal))?;
+    adopted.map_err(|rejection| rejected(&rejection))?;
     match roles.broker.partitions().1.saturating_sub(offline) {
         0 => {
             let topics = adoption.topics.iter().map(|topic| topic.name.clone()).collect();
@@ -138,7 +141,7 @@ async fn keep_starts(core: &Rc<ApiCore>, adoption: &Adoption) -> Result<(), Adop
             }
         }
     }
-    // Run them concurrently, so that one checkpoint covers many.
+    // Move the log start offsets concurrently, so that one checkpoint covers many partitions.
     join_all(kept).await.into_iter().collect()
 }
 
@@ -167,7 +170,7 @@ fn root_of(dirs: &Dirs, id: Uuid) -> &Path {
     &holder.unwrap_or(dirs.metadata_dir()).path
 }
 
-/// Copies a partition's directory to a stray name that no broker opens, and returns that path.
+/// Copies a partition's directory under a `-stray` name, which no broker opens, and returns that path.
 async fn copy_partition(
     rt: &Rt,
     from: &Path,

@@ -1,4 +1,4 @@
-//! Passes each message from another core to the floor that serves it.
+//! Passes each message from another core to the layer that serves it.
 
 use std::rc::Rc;
 

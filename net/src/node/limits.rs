@@ -1,7 +1,7 @@
 //! Reads the memory and CPU limits that control groups, such as a container's, put on this process.
 //!
-//! Linux has two versions of control groups. In version 2 one tree serves all controllers; in
-//! version 1 each controller has its own. A process is bound by the limits of its own group and of
+//! Linux has two versions of control groups. In version 2 one tree has all resources; in
+//! version 1 each resource has its own. A process is bound by the limits of its own group and of
 //! all its ancestors. All paths are relative to a root, which tests replace.
 
 use std::fs;
@@ -67,7 +67,7 @@ pub(crate) fn fit_memory(config: &Config, root: &Path) -> Config {
                 bytes,
                 limit_bytes,
                 limited_by,
-                "the memory budget is half of what this process may use; cores.memory.bytes sets another"
+                "the memory budget is half of what this process may use; set cores.memory.bytes to change it"
             );
             return config.with_memory_budget(bytes);
         }
@@ -77,11 +77,11 @@ pub(crate) fn fit_memory(config: &Config, root: &Path) -> Config {
 
 /// Raises the memory for unsent responses, if the machine has enough and nothing was configured.
 /// With the default budget split over many cores, each could send a client only small responses.
-pub(crate) fn widen_answers(config: &Config, cores: usize, root: &Path) -> Config {
+pub(crate) fn raise_response_memory(config: &Config, cores: usize, root: &Path) -> Config {
     let keys = ["cores.memory.bytes", "odradek.fetch.pinned.bytes"];
     let is_configured = keys.iter().any(|key| config.origin(key).is_some());
-    let spare = memory(root).map_or(0, |limit| limit.bytes / ANSWERS_PART);
-    let wanted = ANSWERS_OF_CORE.saturating_mul(cores as u64).min(spare);
+    let spare = memory(root).map_or(0, |limit| limit.bytes / RESPONSE_MEMORY_DIVISOR);
+    let wanted = RESPONSE_BYTES_PER_CORE.saturating_mul(cores as u64).min(spare);
     match !is_configured && wanted > config.cores_memory_bytes / 4 {
         true => config.with_fetch_budget(wanted),
         false => config.clone(),
@@ -90,9 +90,9 @@ pub(crate) fn widen_answers(config: &Config, cores: usize, root: &Path) -> Confi
 
 /// Memory for unsent responses per core. It allows one response of 15 MiB, which helps distant
 /// clients and large fetches. Only clients that read their responses slowly use it up.
-const ANSWERS_OF_CORE: u64 = 64 << 20;
+const RESPONSE_BYTES_PER_CORE: u64 = 64 << 20;
 /// All cores together get at most the memory limit divided by this for unsent responses.
-const ANSWERS_PART: u64 = 32;
+const RESPONSE_MEMORY_DIVISOR: u64 = 32;
 
 /// Memory that a node divides among its cores.
 #[derive(Debug, PartialEq, Eq)]
@@ -136,10 +136,11 @@ fn machine_memory(root: &Path) -> Option<MemoryLimit> {
     Some(MemoryLimit { bytes: kib * 1024, set_by })
 }
 
-/// The control groups that limit this process for one controller: its own group and its ancestors.
+/// The control groups that limit this process for one cgroup controller, such as `memory`: its own group and
+/// its ancestors.
 ///
-/// A container sees its own group as the top of the tree, whatever `/proc/self/cgroup` says of the
-/// path: groups that are not there limit nothing.
+/// A container sees its own group as the top of the tree, whatever path `/proc/self/cgroup` shows. So some of
+/// these directories may not exist, and those set no limit.
 fn groups(root: &Path, controller: &str) -> Vec<PathBuf> {
     let text = fs::read_to_string(root.join("proc/self/cgroup")).unwrap_or_default();
     let top = root.join("sys/fs/cgroup");
@@ -170,7 +171,7 @@ fn quota_of(group: &Path) -> Option<f64> {
     Some(quota as f64 / number(&group.join("cpu.cfs_period_us"))? as f64)
 }
 
-/// What a file holds, if that is a number: `max` stands for no limit.
+/// The number in a file; `None` for anything else, such as `max`, which means no limit.
 fn number(path: &Path) -> Option<u64> {
     fs::read_to_string(path).ok()?.trim().parse().ok()
 }
@@ -206,26 +207,27 @@ mod tests {
         let two = ("proc/self/cgroup", "0::/pods/broker\n");
         let outer = ("sys/fs/cgroup/pods/memory.max", "268435456\n");
         let own = ("sys/fs/cgroup/pods/broker/memory.max", "536870912\n");
-        let told = |path: &str| Some(path.to_owned());
-        assert_eq!(budget_mib(&[two, outer, own], &[]), (128, told(outer.0)));
-        assert_eq!(budget_mib(&[two, own], &[]), (256, told(own.0)));
-        // In a container of its own control group namespace.
+        let set_by = |path: &str| Some(path.to_owned());
+        assert_eq!(budget_mib(&[two, outer, own], &[]), (128, set_by(outer.0)));
+        assert_eq!(budget_mib(&[two, own], &[]), (256, set_by(own.0)));
+        // A container with its own cgroup namespace.
         let alone = ("proc/self/cgroup", "0::/\n");
         let top = ("sys/fs/cgroup/memory.max", "209715200\n");
-        assert_eq!(budget_mib(&[alone, top], &[]), (100, told(top.0)));
-        // Version 1, where the path is the host's and the tree the container's.
+        assert_eq!(budget_mib(&[alone, top], &[]), (100, set_by(top.0)));
+        // Cgroup version 1: `/proc/self/cgroup` shows the host's path, but the mounted tree is the
+        // container's.
         let one = ("proc/self/cgroup", "5:memory:/docker/4711\n4:cpu,cpuacct:/docker/4711\n");
         let limit = ("sys/fs/cgroup/memory/memory.limit_in_bytes", "134217728\n");
-        assert_eq!(budget_mib(&[one, limit], &[]), (64, told(limit.0)));
+        assert_eq!(budget_mib(&[one, limit], &[]), (64, set_by(limit.0)));
     }
 
     #[test]
-    fn answers_have_more_memory_on_a_large_machine() {
+    fn responses_get_more_memory_on_a_large_machine() {
         let root = machine(&[]);
         let pinned = |cores: usize, sets: &[&str]| {
             let builder = sets.iter().fold(Config::builder(), |builder, set| builder.set(set));
             let config = builder.build().expect("valid");
-            widen_answers(&config, cores, root.path()).core_memory(cores).pinned >> 20
+            raise_response_memory(&config, cores, root.path()).core_memory(cores).pinned >> 20
         };
         assert_eq!((pinned(1, &[]), pinned(4, &[])), (96, 64));
         assert_eq!(pinned(16, &[]), 32, "a 32nd of 16 GiB over all");

@@ -28,23 +28,23 @@ pub enum PlacementError {
         cpu: usize,
         /// The configured NUMA node.
         node: i32,
-        /// The node's CPUs.
+        /// The NUMA node's CPUs.
         own: String,
     },
-    /// More cores than the node has CPUs left.
+    /// More cores are configured than the NUMA node has CPUs available.
     #[error("cores.count = {count}: NUMA node {node} has CPUs {own} for them; lower it")]
     TooMany {
         /// The configured number of cores.
         count: u32,
         /// The configured NUMA node.
         node: i32,
-        /// CPUs of the node that the process may use, without those for interrupts.
+        /// The NUMA node's CPUs that the process may use, without those reserved for interrupts.
         own: String,
     },
 }
 
-/// The CPU of each core; empty leaves the threads to the scheduler. A pinned core's memory is on
-/// its CPU's NUMA node, because the core touches it first.
+/// The CPU to pin each core to; empty if the threads are not pinned. A pinned core's memory is on its CPU's
+/// NUMA node, because Linux allocates a page where it is first touched.
 pub(crate) fn cpus_of_cores(config: &Config, root: &Path) -> Result<Vec<usize>, PlacementError> {
     let node = config.cores_numa_node;
     let named = config.cpus();
@@ -135,7 +135,7 @@ fn send(list: &str, root: &Path) -> io::Result<Sent> {
     let mut sent = Sent::default();
     for entry in fs::read_dir(root.join("proc/irq"))? {
         let affinity = entry?.path().join("smp_affinity_list");
-        // The file must exist: it belongs to an interrupt.
+        // Do not create the file: only the entries that are interrupts have one.
         let written =
             fs::OpenOptions::new().write(true).truncate(true).open(&affinity).and_then(|file| {
                 use io::Write as _;
@@ -189,7 +189,7 @@ mod tests {
         assert_eq!(placed(&["cores.numa.node=1", "cores.count=2"]), Ok(vec![4, 5]));
         assert_eq!(placed(&["cores.numa.node=0", "cores.interrupts.cpus=0,4"]), Ok(vec![1, 2, 3]));
         assert_eq!(placed(&["cores.numa.node=1", "cores.cpus=7,5"]), Ok(vec![7, 5]));
-        for (sets, told) in [
+        for (sets, expected) in [
             (
                 ["cores.numa.node=2", "cores.count=0"],
                 "cores.numa.node = 2: the machine has NUMA nodes 0-1",
@@ -197,8 +197,8 @@ mod tests {
             (["cores.numa.node=1", "cores.cpus=4,3"], "CPU 3 is not of NUMA node 1, which has 4-7"),
             (["cores.numa.node=1", "cores.count=4"], "cores.count = 4: NUMA node 1 has CPUs 4-6"),
         ] {
-            let error = placed(&sets).expect_err(told).to_string();
-            assert!(error.contains(told), "{error}");
+            let error = placed(&sets).expect_err(expected).to_string();
+            assert!(error.contains(expected), "{error}");
         }
     }
 

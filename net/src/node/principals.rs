@@ -27,7 +27,7 @@ pub(super) fn warn_of_mistakes(config: &Config, image: &Image) {
     }
 }
 
-/// One line for each name, those of `super.users` first.
+/// One warning for each suspicious name, starting with those in `super.users`.
 fn mistakes<'a>(config: &Config, acls: impl Iterator<Item = &'a Acl>) -> Vec<String> {
     let listeners = config.listeners().iter().chain(config.controller_listeners());
     let tls = listeners.filter_map(|listener| config.tls(&listener.name));
@@ -59,7 +59,7 @@ fn mistakes<'a>(config: &Config, acls: impl Iterator<Item = &'a Acl>) -> Vec<Str
 
 const MAPPED: &str = "ssl.principal.mapping.rules work as in Kafka, where a subject has a \
                       backslash before = and # in a value, and a replacement loses its backslashes";
-/// A cluster may have thousands of ACLs from one faulty script.
+/// Maximum number of warnings, because one faulty script may have created thousands of ACLs.
 const WARNINGS_MAX: usize = 20;
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use config::Config;
 use config::listener::{Listener, ListenerSecurity};
 use replication::image::Image;
 
-/// Logs cores, memory and limits, each limit that may hurt with its remedy.
+/// Logs the cores, memory and resource limits, with advice for each limit that is too low.
 pub(crate) fn starting(config: &Config, cores: usize, cpus: &[usize], available: usize) {
     let memory = config.core_memory(cores);
     tracing::info!(
@@ -23,7 +23,7 @@ pub(crate) fn starting(config: &Config, cores: usize, cpus: &[usize], available:
         tracing::warn!(
             cores,
             cpus = available,
-            "more cores than CPUs: they will take turns; lower cores.count"
+            "more cores than CPUs, so cores must share CPUs; lower cores.count"
         );
     }
     let files = engine::rt::real::raise_open_files();
@@ -31,7 +31,7 @@ pub(crate) fn starting(config: &Config, cores: usize, cpus: &[usize], available:
         tracing::warn!(
             limit = files,
             wanted = FILES_WANTED,
-            "few open files are allowed: every connection needs a file descriptor, and \
+            "the open file limit is low: every connection needs a file descriptor, and \
              partitions may use only a quarter of the limit, so many partitions will be slow; \
              raise the hard limit with `ulimit -Hn`, LimitNOFILE= in the systemd unit, or \
              --ulimit nofile="
@@ -40,14 +40,14 @@ pub(crate) fn starting(config: &Config, cores: usize, cpus: &[usize], available:
     let is_public = |listener: &&Listener| {
         let is_own = |ip: IpAddr| ip.is_loopback();
         let is_local = listener.host == "localhost" || listener.host.parse().is_ok_and(is_own);
-        let asks_who = |listener: &Listener| match listener.security {
+        let authenticates = |listener: &Listener| match listener.security {
             ListenerSecurity::Plaintext => false,
             ListenerSecurity::Ssl => {
                 config.tls(&listener.name).is_some_and(|tls| tls.client_auth == "required")
             }
             _ => true,
         };
-        !asks_who(listener) && !is_local
+        !authenticates(listener) && !is_local
     };
     let anybody_may_all = config.authorizer_class_name.is_empty()
         || config.super_users.split(';').any(|user| user.trim() == "User:ANONYMOUS");

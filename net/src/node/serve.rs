@@ -74,7 +74,7 @@ pub fn serve(
     let available = thread::available_parallelism().map_or(1, usize::from);
     let cpus = placement::cpus_of_cores(config, Path::new("/"))?;
     let cores = if cpus.is_empty() { config.core_count(available) } else { pinned(config, &cpus) };
-    let config = &limits::widen_answers(config, cores, Path::new("/"));
+    let config = &limits::raise_response_memory(config, cores, Path::new("/"));
     report::starting(config, cores, &cpus, available);
     // Bind the admin port before anything is written, like the Kafka listeners.
     let admin = admin::bind(config, monitor::certificates(config)?).map_err(ServeError::Admin)?;
@@ -116,8 +116,8 @@ fn run_cores(config: &Config, starts: Vec<CoreStart>, cpus: &[usize]) -> Result<
     drop(outcome);
     while let Some(exit) = running.next_exit() {
         if let Err(message) = exit.result {
-            // Return now: the others would wait for this core forever. Acknowledged data is on
-            // disk.
+            // Return without waiting for the other cores, which would wait for the panicked one forever.
+            // Acknowledged data is already on disk.
             return Err(ServeError::Core { core: exit.core.0, message });
         }
     }

@@ -31,19 +31,19 @@ pub(crate) fn start(handle: Handle, admin: Option<Port>) -> io::Result<()> {
 async fn watch(handle: Handle, mut signals: Signals) {
     let mut stopping = Stopping::default();
     loop {
-        let asked = signals.next().await;
+        let received = signals.next().await;
         match stopping.on_signal(Instant::now()) {
             Step::CleanShutdown => {
-                tracing::info!(signal = asked.name(), "stopping; a second signal stops at once");
+                tracing::info!(signal = received.name(), "stopping; a second signal stops at once");
                 handle.stop();
             }
             Step::Nothing => {}
             Step::EndAtOnce => {
                 tracing::warn!(
-                    signal = asked.name(),
+                    signal = received.name(),
                     "stopped at once; the next start recovers the logs"
                 );
-                std::process::exit(128 + asked.number());
+                std::process::exit(128 + received.number());
             }
         }
     }
@@ -76,15 +76,15 @@ impl Stopping {
     }
 }
 
-/// Signals within this time are one request to stop: `timeout` and some service managers signal the
-/// process, and then the process group that it is in.
+/// Signals within this time count as one shutdown request: `timeout` and some service managers signal the
+/// process, and then its process group.
 const ONE_REQUEST: Duration = Duration::from_millis(500);
 
 /// The signals that stop a node.
 struct Signals {
     terminate: Signal,
     interrupt: Signal,
-    /// `None` where the process was started to outlive its terminal, as `nohup` does.
+    /// SIGHUP; `None` if the process was started with that signal ignored, as by `nohup`.
     hangup: Option<Signal>,
 }
 

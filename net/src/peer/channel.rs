@@ -48,7 +48,7 @@ pub(crate) struct Channel {
     /// Held while a request is sent.
     sending: Mutex<()>,
     inbound: Mutex<Inbound>,
-    /// Responses that arrived during a login, to requests from before it.
+    /// Responses to earlier requests that arrived during a re-authentication.
     early: RefCell<VecDeque<PeerResponse>>,
     pub(super) login: Cell<Login>,
     broken: Cell<bool>,
@@ -169,8 +169,8 @@ impl Channel {
             channel.send_bytes(&bytes, sent).await?;
             channel.receive().await
         };
-        let answer = within(rt, super::until(rt, deadline), greet).await.ok_or_else(silent)??;
-        let versions = answer.read::<ApiVersionsResponse<'_>>()?;
+        let response = within(rt, super::until(rt, deadline), greet).await.ok_or_else(silent)??;
+        let versions = response.read::<ApiVersionsResponse<'_>>()?;
         let learnt = channel.client.borrow_mut().learn(&versions);
         learnt.map_err(|error| channel.failed(error))?;
         within(rt, super::until(rt, deadline), channel.log_in()).await.ok_or_else(silent)??;
@@ -218,7 +218,8 @@ impl Channel {
         self.in_time(timeout, exchange).await
     }
 
-    /// One step of a login. Responses to earlier requests are kept for [`Self::receive`].
+    /// Sends one SASL request and returns its response. Responses to earlier requests are kept for
+    /// [`Self::receive`].
     pub(super) async fn exchange<'q, Q: Message<'q>>(
         &self,
         request: &Q,
@@ -283,7 +284,7 @@ impl Channel {
         self.send_bytes(&bytes, sent).await
     }
 
-    /// Makes sure that the other side will accept a request now.
+    /// Checks that the connection is usable, and re-authenticates if that is due.
     async fn prepare(&self) -> Result<(), PeerError> {
         if self.is_broken() {
             return Err(self.closed("after an error"));

@@ -44,8 +44,8 @@ pub(super) async fn connect(
     Ok(Socket::Tls(Rc::new(secured.map_err(|why| unreachable(why, false))?)))
 }
 
-/// Returns the first connection that succeeds. The next address is tried as soon as an attempt
-/// fails or has had its head start.
+/// Returns the first connection that succeeds. The next address is tried as soon as an attempt fails, or
+/// after `ADDRESS_TIME`.
 async fn first_to_accept(rt: &Rt, addresses: &[SocketAddr]) -> io::Result<Stream> {
     let mut untried = addresses.iter().take(ADDRESSES_MAX).peekable();
     let mut attempts = FuturesUnordered::new();
@@ -80,8 +80,8 @@ fn significance(error: &io::Error) -> u8 {
     }
 }
 
-/// The head start of each address. Its attempt continues afterwards, because the host may just be
-/// far away.
+/// How long to wait for one address before also trying the next. The first attempt continues, because the
+/// host may just be far away.
 const ADDRESS_TIME: Duration = Duration::from_millis(100);
 /// Maximum number of addresses, and so of sockets, that one call tries.
 const ADDRESSES_MAX: usize = 16;

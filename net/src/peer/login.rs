@@ -23,8 +23,8 @@ pub(super) enum Login {
 }
 
 impl Channel {
-    /// Logs in again if the session is about to end. An idle connection needs no timer for that: a broker
-    /// accepts a login after the end too.
+    /// Re-authenticates if the SASL session is about to expire. An idle connection needs no timer for that,
+    /// because a broker also accepts re-authentication after the session has expired.
     pub(super) async fn renew_login(&self) -> Result<(), PeerError> {
         match self.login.get() {
             Login::Limited { due, earliest } if self.rt.now() >= due => {
@@ -46,7 +46,7 @@ impl Channel {
         if response.read::<SaslHandshakeResponse<'_>>()?.error_code != ErrorCode::NONE.0 {
             return Err(rejected(format!("it does not offer {mechanism}")));
         }
-        // The session begins later than this, so it also ends later than computed here.
+        // The broker starts the session after this moment, so the expiry computed from it is never too late.
         let began = self.rt.now();
         let (mut exchange, message) = Exchange::begin(&login);
         let (mut next, mut lifetime_ms) = (Some(message), 0);
@@ -73,10 +73,10 @@ impl Channel {
 
 /// Timeout of each round trip of a login.
 const LOGIN_STEP: Duration = Duration::from_secs(10);
-/// The share of a session's lifetime after which it is renewed. The rest lets the last request
-/// arrive.
+/// The percentage of a session's lifetime after which it is renewed. The remainder leaves time for the last
+/// request to arrive.
 const RENEWAL_PERCENT: u32 = 80;
-/// Brokers reject more frequent logins on one connection.
+/// Minimum time between two authentications on one connection. Brokers reject more frequent ones.
 const BETWEEN_LOGINS: Duration = Duration::from_secs(1);
-/// Keeps a lifetime from the wire within the range of the clock.
+/// Caps the session lifetime that a broker sends, so that adding it to the clock cannot overflow.
 const LIFETIME_MAX: Duration = Duration::from_secs(365 * 24 * 3600);

@@ -2,7 +2,7 @@
 //!
 //! | what | for |
 //! |---|---|
-//! | [`Channel`] | one connection with one owner: requests in a row, large answers without another copy |
+//! | [`Channel`] | one connection with one owner: pipelined requests, and large responses without a copy |
 //! | [`Peers`] | small requests to any node, over a few connections that are kept |
 //!
 //! Versions are negotiated with ApiVersions. Every wait has a timeout, every length from the wire
@@ -74,8 +74,8 @@ impl Peers {
     ) -> Result<PeerResponse, PeerError> {
         let deadline = self.rt.now() + timeout;
         let lent = self.take(endpoint, deadline).await?;
-        let answer = lent.channel.ask(request, until(&self.rt, deadline)).await;
-        match &answer {
+        let response = lent.channel.ask(request, until(&self.rt, deadline)).await;
+        match &response {
             Ok(_) => lent.give_back(),
             // The peer's process may have exited, so drop its idle connections too.
             Err(PeerError::Closed { .. }) => {
@@ -85,7 +85,7 @@ impl Peers {
             }
             Err(_) => {}
         }
-        answer
+        response
     }
 
     /// Opens a connection outside the pool, for large or long-running requests.
@@ -160,7 +160,8 @@ impl Peers {
     }
 }
 
-/// A slot among the busy connections; released on drop unless a connection has taken it.
+/// Reserves one of a node's `CONNECTIONS_MAX` connections while connecting. Dropping it releases the
+/// reservation, unless the connection was established.
 struct BusySlot<'a> {
     peers: &'a Peers,
     endpoint: &'a Endpoint,

@@ -1,7 +1,7 @@
 //! Checks that leaders are alive before a Metadata response sends clients to them.
 //!
 //! A client whose broker dies requests metadata from another one at once, before the controller has
-//! noticed, which takes it about 60 ms. If it got the dead leader again, librdkafka would retry
+//! noticed, which takes about 60 ms. If the response named the dead leader, librdkafka would retry
 //! only after a second or two. So the leaders are probed, and if one is dead the response waits for
 //! the metadata with the new leader.
 

@@ -29,15 +29,15 @@ fn requests_share_what_connections_there_are() {
         let peers = Peers::new(&rt, "1", &Arc::default());
         let to = endpoint(addr);
         for _ in 0..5 {
-            let answer = peers.ask(&to, &GREETING, TIMEOUT).await.expect("answered");
-            let versions = answer.read::<ApiVersionsResponse<'_>>().expect("what was asked for");
+            let response = peers.ask(&to, &GREETING, TIMEOUT).await.expect("answered");
+            let versions = response.read::<ApiVersionsResponse<'_>>().expect("what was asked for");
             assert!(!versions.api_keys.is_empty());
         }
         let unknown = peers.ask(&to, &VoteRequest::default(), TIMEOUT).await.err();
         assert!(matches!(unknown, Some(PeerError::Protocol { .. })), "{unknown:?}");
-        let asked = (0..40).map(|_| peers.ask(&to, &GREETING, TIMEOUT));
-        let answered = futures_util::future::join_all(asked).await;
-        assert!(answered.iter().all(Result::is_ok));
+        let requests = (0..40).map(|_| peers.ask(&to, &GREETING, TIMEOUT));
+        let responses = futures_util::future::join_all(requests).await;
+        assert!(responses.iter().all(Result::is_ok));
         let known = peers.known.borrow();
         (known[&to].idle.len(), known[&to].busy)
     });
@@ -54,16 +54,16 @@ fn a_channel_has_several_requests_on_their_way() {
             channel.send_in(version, &GREETING).await.expect("sent");
         }
         for version in [4, 3, 0] {
-            let answer = channel.receive().await.expect("answered");
-            assert_eq!(answer.version(), version);
-            answer.read::<ApiVersionsResponse<'_>>().expect("in this version");
+            let response = channel.receive().await.expect("answered");
+            assert_eq!(response.version(), version);
+            response.read::<ApiVersionsResponse<'_>>().expect("in this version");
         }
         assert_eq!((channel.in_flight(), channel.is_broken()), (0, false));
     });
 }
 
 /// The error that a client gets from a server that handles each connection with the given function.
-fn against<F: Future<Output = ()> + 'static>(answer: fn(Rt, Stream) -> F) -> PeerError {
+fn against<F: Future<Output = ()> + 'static>(handle: fn(Rt, Stream) -> F) -> PeerError {
     let world = World::new(3, SimOptions::default());
     let node = world.add_node(1);
     let addr = SocketAddr::new(world.ip(node), 9092);
@@ -71,23 +71,23 @@ fn against<F: Future<Output = ()> + 'static>(answer: fn(Rt, Stream) -> F) -> Pee
         let listener = rt.listen(addr, 16).await.expect("the port is free");
         while let Ok((handoff, _)) = listener.accept().await {
             let stream = Stream::adopt(&rt, handoff).expect("usable");
-            answer(rt.clone(), stream).await;
+            handle(rt.clone(), stream).await;
         }
     });
     world.run_for(Duration::from_secs(1));
     let rt = world.client_rt();
-    let asked = async move {
+    let requests = async move {
         let peers = Peers::new(&rt, "1", &Arc::default());
         let began = rt.now();
-        let answer = peers.ask(&endpoint(addr), &GREETING, TIMEOUT).await;
+        let response = peers.ask(&endpoint(addr), &GREETING, TIMEOUT).await;
         assert!(rt.now().since(began) <= TIMEOUT + Duration::from_millis(1));
-        answer.map(drop).expect_err("no answer")
+        response.map(drop).expect_err("no answer")
     };
-    world.block_on(Duration::from_secs(60), asked).expect("it ends")
+    world.block_on(Duration::from_secs(60), requests).expect("it ends")
 }
 
 #[test]
-fn who_misbehaves_is_given_up() {
+fn a_misbehaving_peer_fails_the_request() {
     let silent = against(|rt, stream| async move {
         rt.sleep(Duration::from_secs(99)).await;
         drop(stream);
@@ -112,23 +112,23 @@ fn who_misbehaves_is_given_up() {
 }
 
 #[test]
-fn a_port_that_refuses_is_told_from_one_that_is_silent() {
+fn a_refused_connection_is_distinguished_from_a_timeout() {
     let world = World::new(4, SimOptions::default());
     let node = world.add_node(1);
     let addr = SocketAddr::new(world.ip(node), 9092);
     let rt = world.client_rt();
-    let asked = async move {
+    let requests = async move {
         let peers = Peers::new(&rt, "1", &Arc::default());
-        let ask = async || peers.ask(&endpoint(addr), &GREETING, TIMEOUT).await.map(drop);
+        let send = async || peers.ask(&endpoint(addr), &GREETING, TIMEOUT).await.map(drop);
         let began = rt.now();
         for _ in 0..4 {
-            let error = ask().await.expect_err("nobody listens");
+            let error = send().await.expect_err("nobody listens");
             assert!(matches!(error, PeerError::Unreachable { refused: true, .. }), "{error}");
         }
         // 20, 40 and 80 ms between the attempts.
         assert!(rt.now().since(began) >= Duration::from_millis(140));
     };
-    world.block_on(Duration::from_secs(60), asked).expect("it ends");
+    world.block_on(Duration::from_secs(60), requests).expect("it ends");
 }
 
 #[test]
@@ -153,7 +153,7 @@ fn a_silent_address_does_not_hide_the_others() {
 
 #[test]
 fn a_channel_logs_in_again_before_its_session_ends() {
-    // The short session ends before a broker accepts the next login.
+    // The 500 ms session expires before the minimum time between two authentications has passed.
     for (session_ms, logins) in [(3_000, 5), (500, 11)] {
         let session = format!("connections.max.reauth.ms={session_ms}");
         let settings = [

@@ -70,7 +70,7 @@ impl MetadataReplica {
         }
     }
 
-    /// Picks the endpoint of a controller that this node connects to.
+    /// Picks, from a controller's endpoints, the one that this node connects to.
     pub(crate) fn listener_among(&self, endpoints: &[VoterEndpoint]) -> Option<Endpoint> {
         let name = self.core.node.config.controller_listener_name();
         let named = endpoints.iter().find(|it| it.name.eq_ignore_ascii_case(name));

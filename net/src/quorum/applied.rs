@@ -7,12 +7,12 @@ use crate::calls::metadata::ProposeError;
 /// The callback that responds to one waiting request.
 pub(crate) type Finish = Box<dyn FnOnce(Result<(), ProposeError>)>;
 /// The callbacks of the requests that wait for one publishing step.
-pub(crate) type Answers = Vec<Finish>;
+pub(crate) type Callbacks = Vec<Finish>;
 
 /// The waiting requests: at most one entry for each request in flight.
 pub(crate) struct EffectWaiters {
     /// `None` once the publisher has stopped.
-    answers: RefCell<Option<Answers>>,
+    callbacks: RefCell<Option<Callbacks>>,
     /// Wakes the publisher. Holds one signal at most.
     wake: flume::Sender<()>,
 }
@@ -21,14 +21,14 @@ impl EffectWaiters {
     /// An empty list, and the receiver that wakes the publisher.
     pub(super) fn new() -> (Self, flume::Receiver<()>) {
         let (wake, wanted) = flume::bounded(1);
-        (Self { answers: RefCell::new(Some(Vec::new())), wake }, wanted)
+        (Self { callbacks: RefCell::new(Some(Vec::new())), wake }, wanted)
     }
 
     /// Wakes the publisher to apply everything committed so far, and then to call these callbacks.
-    pub(crate) fn want(&self, answers: Answers) {
+    pub(crate) fn want(&self, callbacks: Callbacks) {
         // Without a publisher the callbacks are dropped, which fails their requests.
-        if let Some(waiting) = &mut *self.answers.borrow_mut() {
-            waiting.extend(answers);
+        if let Some(waiting) = &mut *self.callbacks.borrow_mut() {
+            waiting.extend(callbacks);
         }
         // If the channel is full, the publisher is about to run anyway.
         let _ = self.wake.try_send(());
@@ -36,19 +36,19 @@ impl EffectWaiters {
 
     /// Resolves when everything committed so far has been applied, or the publisher has stopped.
     pub(crate) async fn settled(&self) {
-        let (done, answered) = flume::bounded(1);
+        let (done, completion) = flume::bounded(1);
         self.want(vec![Box::new(move |outcome| drop(done.send(outcome)))]);
         // A dropped callback ends the wait too.
-        drop(answered.recv_async().await);
+        drop(completion.recv_async().await);
     }
 
     /// Takes the waiting callbacks for one publishing step.
-    pub(crate) fn take(&self) -> Answers {
-        self.answers.borrow_mut().as_mut().map(std::mem::take).unwrap_or_default()
+    pub(crate) fn take(&self) -> Callbacks {
+        self.callbacks.borrow_mut().as_mut().map(std::mem::take).unwrap_or_default()
     }
 
     /// Fails all waiting requests, and all later ones.
     pub(crate) fn close(&self) {
-        drop(self.answers.borrow_mut().take());
+        drop(self.callbacks.borrow_mut().take());
     }
 }

@@ -44,7 +44,8 @@ impl MetadataReplica {
             self.core.rt.yield_now().await;
         }
         self.progress.note();
-        // Own proposals need neither step: they were checked, and their callers wake the publisher.
+        // Check the feature levels and wake the publisher only for records read from the log. This node's own
+        // proposals were checked already, and their callers wake the publisher.
         if news {
             features::check(self.image().features()).map_err(|error| error.to_string())?;
             self.waiting.want(Vec::new());
@@ -108,7 +109,7 @@ impl MetadataReplica {
 }
 
 impl MetadataReplica {
-    /// Waits until `part` of the committed metadata differs from what it `was`.
+    /// Waits until `part` of the committed metadata is no longer equal to `was`.
     pub(crate) async fn differs<T: PartialEq>(&self, was: &T, part: impl Fn(&Image) -> T) {
         loop {
             let turn = self.progress.turn();

@@ -34,8 +34,8 @@ impl MetadataReplica {
         for DecidedBatch { place, records: count, bytes } in decided {
             let len = bytes.len();
             let appended = self.log.append(bytes).await;
-            // Leadership may have ended during the append. The next leader then decides the batch's
-            // fate.
+            // Leadership may have ended during the append. Whether the batch is committed then depends on the
+            // next leader.
             self.check_leads(epoch)?;
             let end = appended.map_err(ProposeError::Log)?.last.plus(1);
             let info = BatchInfo { base: place.base, epoch: epoch.0, timestamp_ms };
@@ -69,7 +69,7 @@ impl MetadataReplica {
         self.await_commit(proposal).await
     }
 
-    /// As [`Self::commit`] for records that are synced. It writes nothing, so it may be dropped at any time.
+    /// As [`Self::commit`], for records that are already synced. It writes nothing, so it is cancel-safe.
     pub(crate) async fn await_commit(&self, proposal: Proposal) -> Result<(), ProposeError> {
         loop {
             let turn = self.progress.turn();
@@ -81,8 +81,7 @@ impl MetadataReplica {
         }
     }
 
-    /// Whether the proposal may be reported as committed. That stays true after its leader has
-    /// resigned.
+    /// Whether the proposal may be reported as committed. Once true, this stays true after this node resigns.
     pub(crate) fn is_committed(&self, proposal: Proposal) -> bool {
         let Proposal { epoch, end } = proposal;
         let is_committed =

@@ -1,9 +1,9 @@
 //! Handles damage to the metadata log that is found at startup.
 //!
-//! | who | what happens |
+//! | node | what happens |
 //! |---|---|
-//! | a node that can fetch from a voter | sets the directory aside and begins with an empty log. A controller is marked blank first |
-//! | the same, if only `quorum-state` is lost | keeps its log. A controller is marked blank until it knows the others' epochs |
+//! | one that can fetch from a voter | sets the log aside and starts empty. A controller first stops voting |
+//! | the same, if only `quorum-state` is lost | keeps its log. Before voting it learns the others' epochs |
 //! | the same, if the damage lies before the newest snapshot | keeps its log and its vote. It sets an older snapshot aside, and serves the newest instead of the log below it |
 //! | the only voter | changes nothing, and does not start |
 //!
@@ -23,7 +23,7 @@ use super::synced_end::{SyncedEnd, SyncedEndFile};
 use crate::boot_error::BootError;
 use crate::dirs::random_id;
 
-/// Fails unless the log has all that this node has recorded as synced.
+/// Fails if the log ends before the position that this node has recorded as synced.
 pub(crate) fn check_end(replayed: &Replayed, file: &SyncedEndFile) -> Result<(), BootError> {
     let (end, epoch) = (replayed.end(), LeaderEpoch(replayed.quorum.last_epoch));
     let Some(synced) = file.newest().filter(|synced| !synced.is_reached_by(end, epoch)) else {
@@ -36,7 +36,7 @@ pub(crate) fn check_end(replayed: &Replayed, file: &SyncedEndFile) -> Result<(),
     )))
 }
 
-/// Adds the remedy for the quorum's only voter to a damage error.
+/// Adds repair instructions for the quorum's only voter to an error about damaged metadata.
 pub(crate) fn with_remedy(error: BootError, file: &SyncedEndFile) -> BootError {
     let BootError::DamagedMetadata(what) = error else { return error };
     BootError::DamagedMetadata(format!(
@@ -79,7 +79,7 @@ pub(super) async fn set_old_snapshots_aside(files: &MetaFiles) -> Result<(), Boo
     Ok(())
 }
 
-/// Durably marks this controller as having no vote.
+/// Durably marks that this controller must not vote until it has recovered from `loss`.
 pub(super) async fn mark(files: &MetaFiles, loss: Loss) -> Result<(), BootError> {
     let loss = match files.blank_mark().await? {
         None | Some(BlankMark::Lost(Loss::Votes)) => loss,

@@ -10,8 +10,9 @@ use super::MetadataReplica;
 use super::follow::FollowError;
 
 impl MetadataReplica {
-    /// Stops this node because the quorum's state is ahead of the disk, or the log accepts no more
-    /// records. It resigns first, because its broker may need another controller for its shutdown.
+    /// Stops this node because a change of the quorum's state could not be written to disk, or the log
+    /// accepts no more records. It resigns first, because its broker may need another controller for its
+    /// controlled shutdown.
     pub(super) fn break_down(self: &Rc<Self>, reason: &str) {
         if self.is_broken.replace(true) {
             return;
@@ -24,7 +25,7 @@ impl MetadataReplica {
             );
             self.follower_state.error.replace(Some(FollowError::Defect(reason.to_owned())));
         }
-        // A resignation needs no write.
+        // Resigning needs no disk write, so it works with a failed log.
         for effect in self.handle(Event::Shutdown) {
             if let Effect::Send { to, request } = effect {
                 self.send(to, request);

@@ -21,8 +21,9 @@ use crate::dirs::METADATA_TOPIC;
 use crate::peer::Channel;
 
 impl MetadataReplica {
-    /// Fetches and stores the snapshot, and restarts the log at its end. The file is written first:
-    /// a start that finds the log ending before its snapshot also restarts the log.
+    /// Fetches and stores the snapshot, then empties the log and restarts it at the snapshot's end. The
+    /// snapshot is written first: after a crash in between, startup finds the log ending before the snapshot,
+    /// and restarts the log itself.
     pub(super) async fn restart_from_snapshot(
         self: &Rc<Self>,
         channel: &Channel,
@@ -84,12 +85,12 @@ impl MetadataReplica {
                 max_bytes: config.controller_quorum_fetch_snapshot_max_bytes as i32,
                 topics: vec![topic].into(),
             };
-            let answer = channel.ask(&request, timeout).await?;
-            let response = answer.read::<FetchSnapshotResponse<'_>>()?;
-            let refused =
+            let frame = channel.ask(&request, timeout).await?;
+            let response = frame.read::<FetchSnapshotResponse<'_>>()?;
+            let rejected =
                 |code| FollowError::Refused { endpoint: channel.endpoint().clone(), code };
             let part = response.topics.first().and_then(|topic| topic.partitions.first());
-            let part = part.ok_or_else(|| refused(ErrorCode(response.error_code)))?;
+            let part = part.ok_or_else(|| rejected(ErrorCode(response.error_code)))?;
             let error = match response.error_code {
                 0 => part.error_code,
                 error => error,
@@ -97,7 +98,7 @@ impl MetadataReplica {
             let piece = part.unaligned_records.inline().unwrap_or_default();
             let size = usize::try_from(part.size).unwrap_or(usize::MAX);
             if error != 0 || piece.is_empty() || size > SNAPSHOT_MAX {
-                return Err(refused(ErrorCode(error)));
+                return Err(rejected(ErrorCode(error)));
             }
             bytes.extend_from_slice(piece);
             // The leader is alive, so a long download must not lead to an election.

@@ -23,7 +23,7 @@ pub(crate) struct MetaFiles {
     pub(crate) dir: PathBuf,
 }
 
-/// Why a controller has no vote.
+/// Why a controller must not vote yet: it may have lost votes that it cast, or records that it acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum BlankMark {
     /// A static voter began with an empty log.
@@ -57,7 +57,7 @@ impl MetaFiles {
         Ok(true)
     }
 
-    /// Why this controller has no vote yet; `None` if it has one.
+    /// Why this controller must not vote yet; `None` if it may vote.
     pub(crate) async fn blank_mark(&self) -> Result<Option<BlankMark>, BootError> {
         let mark = read_if_there(&self.rt, &self.blank_mark_path(), SMALL_FILE_MAX).await?;
         Ok(mark.map(|bytes| match &bytes[..] {
@@ -67,7 +67,7 @@ impl MetaFiles {
         }))
     }
 
-    /// Durably sets or removes the mark that this controller has no vote.
+    /// Durably sets or removes the marker file that keeps this controller from voting.
     pub(crate) async fn set_blank_mark(&self, mark: Option<BlankMark>) -> io::Result<()> {
         let path = self.blank_mark_path();
         // Earlier releases read one byte at most.
@@ -218,7 +218,8 @@ fn with_checksum(json: &str) -> String {
     format!("{fields}{CHECKSUM_FIELD}{}}}", crc32c(fields.as_bytes()))
 }
 
-/// True also for a file without a checksum, as Kafka and earlier releases write it.
+/// Whether the checksum matches. Also true for a file without a checksum, as Kafka and earlier releases write
+/// it.
 fn checksum_holds(text: &str) -> bool {
     let checked = text.split_once(CHECKSUM_FIELD);
     checked.is_none_or(|(fields, _)| text.trim_end() == with_checksum(&format!("{fields}}}")))
@@ -246,7 +247,7 @@ const CHECKSUM_FIELD: &str = r#","odradekCrc":"#;
 const SMALL_FILE_MAX: usize = 64 << 10;
 /// Maximum size of a snapshot: enough for a few million partitions.
 pub(crate) const SNAPSHOT_MAX: usize = 2 << 30;
-/// A file in the log directory, which Kafka ignores.
+/// The marker file that keeps this controller from voting. It is in the log directory, and Kafka ignores it.
 const BLANK: &str = "odradek-no-vote";
 
 #[cfg(test)]

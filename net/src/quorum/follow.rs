@@ -3,7 +3,7 @@
 //! ```text
 //! Fetch ─▶ the leader, or bootstrap servers in turn until one names it
 //!   records ─▶ append ─▶ durable ─▶ what is committed ─▶ image
-//!   other records than ours ─▶ truncate        a snapshot instead ─▶ [`snapshot`](super::fetch_snapshot)
+//!   diverging epoch ─▶ truncate        a snapshot instead ─▶ [`snapshot`](super::fetch_snapshot)
 //! ```
 
 use std::cell::{Cell, RefCell};
@@ -43,7 +43,7 @@ pub(super) struct FollowerState {
     committed: Cell<i64>,
     /// The controller that responded last, and when.
     pub(super) heard: Cell<Option<(BrokerId, Duration)>>,
-    /// The newest epoch whose leader was seen to be gone.
+    /// The newest epoch whose leader's process is known to have exited.
     gone: Cell<Option<LeaderEpoch>>,
     /// The last candidate that requested a vote without being a voter.
     pub(super) stranger: Cell<Option<BrokerId>>,
@@ -123,14 +123,15 @@ impl MetadataReplica {
             if self.core.gives_up() {
                 return Err(BootError::Stopped);
             }
-            let trouble = self.follower_state.error.borrow().clone();
-            match trouble {
-                Some(trouble @ FollowError::OtherCluster { .. }) => {
-                    return Err(BootError::Mismatch(trouble.to_string()));
+            let failure = self.follower_state.error.borrow().clone();
+            match failure {
+                Some(failure @ FollowError::OtherCluster { .. }) => {
+                    return Err(BootError::Mismatch(failure.to_string()));
                 }
                 Some(FollowError::Defect(reason)) => return Err(BootError::Metadata(reason)),
-                trouble if self.core.rt.now() >= deadline => {
-                    let last = trouble.map_or("it is slow".to_owned(), |last| last.to_string());
+                failure if self.core.rt.now() >= deadline => {
+                    let last =
+                        failure.map_or("still catching up".to_owned(), |last| last.to_string());
                     return Err(BootError::Cluster(format!(
                         "the metadata could not be fetched from a controller within {timeout} \
                          ms: {last}"
@@ -151,8 +152,8 @@ async fn run(replica: Rc<MetadataReplica>) {
         format!("raft-client-{}", config.node_id),
         &replica.core.node.to_controllers,
     );
-    let (channel, asked, doubts) = (None, 0, false);
-    let mut follower = Follower { replica, peers, channel, asked, doubts };
+    let (channel, fallbacks, doubts) = (None, 0, false);
+    let mut follower = Follower { replica, peers, channel, fallbacks, doubts };
     let mut backoff = Backoff::new(least, PAUSE_MAX);
     loop {
         follower.replica.others_lead().await;
@@ -185,8 +186,8 @@ async fn run(replica: Rc<MetadataReplica>) {
                 );
                 return replica.fail();
             }
-            Err(trouble) if before.as_ref() != Some(&trouble) => {
-                tracing::warn!("failed to fetch the metadata log, will retry: {trouble}");
+            Err(failure) if before.as_ref() != Some(&failure) => {
+                tracing::warn!("failed to fetch the metadata log, will retry: {failure}");
             }
             Err(_) => {}
         }
@@ -197,10 +198,10 @@ async fn run(replica: Rc<MetadataReplica>) {
             Either::Right(_) => true,
         };
         // Back off further only after trying every controller: the next may be the new leader.
-        let has_asked_all = follower.asked.is_multiple_of(replica.controllers().len().max(1));
+        let has_tried_all = follower.fallbacks.is_multiple_of(replica.controllers().len().max(1));
         if !follower.doubts {
             backoff.reset();
-        } else if has_asked_all {
+        } else if has_tried_all {
             backoff.grow();
         }
         follower.channel = None;
@@ -220,7 +221,8 @@ impl MetadataReplica {
         }
     }
 
-    /// The replica id in this node's fetches: -1 while the leader must not count them.
+    /// The replica id in this node's Fetch requests: -1 while the leader must not count this node towards a
+    /// majority.
     pub(super) fn fetches_as(&self) -> i32 {
         if self.quorum.borrow().may_be_counted() { self.core.node.id.0 } else { -1 }
     }
@@ -230,7 +232,7 @@ impl MetadataReplica {
         self.quorum.borrow().known() == Known { epoch, leader: Some(leader) }
     }
 
-    /// As [`MetadataReplica::handle_event`], for who has the turn.
+    /// As [`MetadataReplica::handle_event`], for a caller that already holds the `turn` lock.
     pub(super) async fn handle_event_locked(
         self: &Rc<Self>,
         event: Event,
@@ -281,8 +283,9 @@ struct Follower {
     replica: Rc<MetadataReplica>,
     peers: Peers,
     channel: Option<Rc<Channel>>,
-    /// How many times a fallback controller was tried; selects the next one in turn.
-    asked: usize,
+    /// How often another controller was tried because the leader was unknown or silent. Selects the next one,
+    /// round robin.
+    fallbacks: usize,
     /// The known leader did not respond.
     doubts: bool,
 }
@@ -298,8 +301,9 @@ impl Follower {
             return Ok(Round::News);
         };
         let channel = channel?;
-        let (epoch, asked) = {
-            // Take the lock: a leader that has just resigned updates its log end under it.
+        let (epoch, wanted) = {
+            // Take the `turn` lock, because a leader that has just resigned holds it while it updates its log
+            // end.
             let _turn = replica.turn.lock().await;
             let quorum = replica.quorum.borrow();
             let (end, last_epoch) = quorum.log_end();
@@ -317,7 +321,7 @@ impl Follower {
             };
             (quorum.epoch(), part)
         };
-        let parts = [asked];
+        let parts = [wanted];
         let topic =
             FetchTopic { topic: METADATA_TOPIC, topic_id: Uuid::ONE, partitions: (&parts).into() };
         let node = &replica.core.node;
@@ -334,11 +338,11 @@ impl Follower {
         let timeout = millis(node.config.controller_quorum_request_timeout_ms + i64::from(WAIT_MS));
         // Do not wait for a response from a former leader.
         let known = replica.quorum.borrow().known();
-        let Some(answer) = replica.unless_moved(known, channel.ask(&request, timeout)).await else {
+        let Some(frame) = replica.unless_moved(known, channel.ask(&request, timeout)).await else {
             self.channel = None;
             return Ok(Round::News);
         };
-        self.take(&endpoint, epoch, &channel, answer?).await
+        self.take(&endpoint, epoch, &channel, frame?).await
     }
 
     /// Handles a controller that does not respond. If it is the leader and its port refuses
@@ -362,8 +366,8 @@ impl Follower {
         self.leader_gone(leader, known.epoch).await;
     }
 
-    /// Handles a controller that knows no leader in this epoch. If it was the leader itself, its
-    /// process has restarted before this node saw a refused connection.
+    /// Handles a controller that reports no leader in this epoch. If that controller was the leader, its
+    /// process has restarted too quickly for this node to see a refused connection.
     async fn not_led_by(&self, endpoint: &Endpoint) {
         let known = self.replica.quorum.borrow().known();
         if let Some(leader) = known.leader
@@ -378,8 +382,8 @@ impl Follower {
         if self.replica.follower_state.gone.replace(Some(epoch)) != Some(epoch) {
             tracing::info!(controller = leader.0, "the active controller's process has ended");
         }
-        if let Err(trouble) = self.report(Event::LeaderGone { leader, epoch }).await {
-            tracing::error!("{trouble}");
+        if let Err(failure) = self.report(Event::LeaderGone { leader, epoch }).await {
+            tracing::error!("{failure}");
         }
     }
 
@@ -390,8 +394,8 @@ impl Follower {
             return Some(leader);
         }
         let servers = self.replica.controllers();
-        let server = servers.get(self.asked % servers.len().max(1)).cloned();
-        self.asked += 1;
+        let server = servers.get(self.fallbacks % servers.len().max(1)).cloned();
+        self.fallbacks += 1;
         server
     }
 
@@ -415,21 +419,21 @@ impl Follower {
         endpoint: &Endpoint,
         epoch: LeaderEpoch,
         channel: &Channel,
-        answer: PeerResponse,
+        frame: PeerResponse,
     ) -> Result<Round, FollowError> {
-        let refused = |code| FollowError::Refused { endpoint: endpoint.clone(), code };
+        let rejected = |code| FollowError::Refused { endpoint: endpoint.clone(), code };
         let replica = &self.replica;
-        let response = answer.read::<FetchResponse<'_>>()?;
+        let response = frame.read::<FetchResponse<'_>>()?;
         match ErrorCode(response.error_code) {
             ErrorCode::NONE => {}
             ErrorCode::INCONSISTENT_CLUSTER_ID => {
                 let cluster_id = replica.core.node.cluster_id.clone();
                 return Err(FollowError::OtherCluster { endpoint: endpoint.clone(), cluster_id });
             }
-            code => return Err(refused(code)),
+            code => return Err(rejected(code)),
         }
         let part = response.responses.first().and_then(|topic| topic.partitions.first());
-        let part = part.ok_or_else(|| refused(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION))?;
+        let part = part.ok_or_else(|| rejected(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION))?;
         let known = &part.current_leader;
         if let Some(node) = response.node_endpoints.iter().find(|it| it.node_id == known.leader_id)
         {
@@ -465,10 +469,10 @@ impl Follower {
             ErrorCode::NONE | ErrorCode::NOT_LEADER_OR_FOLLOWER => {
                 return Err(FollowError::NoLeader { endpoint: endpoint.clone() });
             }
-            code => return Err(refused(code)),
+            code => return Err(rejected(code)),
         }
         self.doubts = false;
-        self.follow(follows.expect("checked"), epoch, channel, &answer, &part).await?;
+        self.follow(follows.expect("checked"), epoch, channel, &frame, &part).await?;
         Ok(Round::Followed)
     }
 
@@ -479,7 +483,7 @@ impl Follower {
         leader: BrokerId,
         epoch: LeaderEpoch,
         channel: &Channel,
-        answer: &PeerResponse,
+        frame: &PeerResponse,
         part: &PartitionData<'_>,
     ) -> Result<(), FollowError> {
         let partition = self.replica.log.partition();
@@ -498,7 +502,7 @@ impl Follower {
         if leaves.epoch >= 0 {
             let leaves =
                 EpochEnd { epoch: LeaderEpoch(leaves.epoch), end: Offset(leaves.end_offset) };
-            // Check before truncating: this may be the last copy of those records.
+            // Never truncate committed records: this node may have the last copy of them.
             let end = partition.common_end(leaves).max(partition.offsets().log_start);
             if !self.replica.quorum.borrow().may_truncate(end) {
                 return Err(FollowError::Defect(format!(
@@ -519,7 +523,7 @@ impl Follower {
         let high_watermark = Offset(part.high_watermark.max(0));
         let log_start = self.replica.log.wanted_start();
         let log = LeaderLog { epoch, high_watermark, log_start };
-        let end = partition.append_as_follower(answer.keep(whole), log).await.map_err(defect)?;
+        let end = partition.append_as_follower(frame.keep(whole), log).await.map_err(defect)?;
         if !whole.is_empty() {
             if self.replica.log.on_disk().await.is_none() {
                 let failure = partition.failure().map(|error| error.to_string());
@@ -566,7 +570,7 @@ fn scan_batches(
                 return Ok((&records[..end], control));
             }
             Some(Err(error)) => return Err(FollowError::Damaged(error.to_string())),
-            // No checksum covers these two fields.
+            // The batch's checksum covers neither its base offset nor its leader epoch, so check both.
             Some(Ok(batch)) if batch.base_offset != next || batch.leader_epoch > epoch => {
                 return Err(FollowError::Damaged(format!(
                     "a batch has offset {} and epoch {}, where offset {next} and at most epoch {epoch} must follow",

@@ -1,6 +1,6 @@
 //! Writes a new cluster's initial files, as `kafka-storage format --standalone` does:
 //! `bootstrap.checkpoint` in every log directory, and last the 0-0 checkpoint of the metadata log.
-//! Files from an earlier format are kept: Kafka's may hold an older feature level, or credentials.
+//! Existing files are kept: those that Kafka formatted may hold an older feature level, or credentials.
 
 use std::path::Path;
 

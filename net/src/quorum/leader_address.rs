@@ -14,6 +14,7 @@ pub(super) struct LeaderAddresses(pub(super) RefCell<BTreeMap<BrokerId, LeaderAd
 pub(super) struct LeaderAddress {
     pub(super) epoch: LeaderEpoch,
     pub(super) endpoint: Endpoint,
-    /// Whether it is from the leader's own BeginQuorumEpoch. Another node may know only an older one.
+    /// Whether the address came from the leader's own BeginQuorumEpoch. An address that another node reports
+    /// may be outdated.
     pub(super) is_first_hand: bool,
 }

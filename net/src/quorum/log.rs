@@ -32,13 +32,14 @@ pub(crate) struct MetaLog {
     wanted_start: Cell<Offset>,
     /// The epoch of the snapshot after which the log starts.
     base_epoch: Cell<LeaderEpoch>,
-    /// Startup found damage below this offset, which is the end of a snapshot.
-    pub(super) sound_from: Offset,
+    /// If startup found damage in the log below a snapshot: that snapshot's end offset. The log is intact
+    /// from there on.
+    pub(super) intact_from: Offset,
 }
 
 impl MetaLog {
-    /// Wraps a log that has no role yet. Only a controller has `synced_end`, because no node relies
-    /// on a broker's copy.
+    /// Wraps a log that is neither leader nor follower yet. Only a controller has `synced_end`, because no
+    /// other node relies on a broker's copy of the log.
     pub(super) fn new(
         files: MetaFiles,
         partition: Rc<Partition>,
@@ -47,10 +48,10 @@ impl MetaLog {
         partition.become_follower(FollowerSpec { epoch: LeaderEpoch::NONE });
         let wanted_start = Cell::new(partition.offsets().log_start);
         let (base_epoch, synced_end) = (Cell::new(LeaderEpoch(0)), synced_end.map(Mutex::new));
-        Self { files, partition, synced_end, wanted_start, base_epoch, sound_from: Offset::ZERO }
+        Self { files, partition, synced_end, wanted_start, base_epoch, intact_from: Offset::ZERO }
     }
 
-    /// Must be called before the log is truncated to `end`.
+    /// Lowers the recorded synced offset to `end`. Must be called before the log is truncated to `end`.
     pub(super) async fn prepare_cut(&self, end: Offset) -> Result<(), String> {
         let Some(file) = &self.synced_end else { return Ok(()) };
         let mut file = file.lock().await;
@@ -186,7 +187,8 @@ impl MetaLog {
     /// Durably moves the log start offset to the end of a snapshot, and deletes the segments below
     /// it.
     pub(crate) async fn start_at(&self, snapshot: SnapshotId) -> Result<(), String> {
-        // The log may be empty afterwards, or after a truncation. With an older epoch every fetch would diverge.
+        // Remember the snapshot's epoch, because the log may be empty after this or after a truncation. A
+        // Fetch with an older last epoch would always get a diverging epoch in response.
         self.base_epoch.set(LeaderEpoch(snapshot.epoch));
         let start = snapshot.end;
         if !self.partition.is_leader() {

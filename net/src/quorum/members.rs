@@ -28,7 +28,7 @@ impl MetadataReplica {
         self.quorum.borrow().own_voter()
     }
 
-    /// How this node's entry in the voter set compares with what it should be.
+    /// Whether this node's entry in the voter set is correct, outdated or missing.
     pub(crate) fn place(&self) -> Place {
         self.quorum.borrow().place()
     }

@@ -3,9 +3,9 @@
 //!
 //! ```text
 //! leader    controller: append ─▶ on disk here, and at a majority of the voters ─▶ committed ─▶ image
-//! follower  fetch ─▶ append ─▶ on disk ─▶ what the leader says is committed ──────────────────▶ image
+//! follower  fetch ─▶ append ─▶ on disk ─▶ below the leader's high watermark ──────────────────▶ image
 //!                                                                                               │
-//!                             who waits is answered ◀─ every core has it ◀─ broker: put into effect
+//!                             responses to requests ◀─ every core has it ◀─ broker: put into effect
 //! ```
 
 mod addresses;
@@ -97,9 +97,9 @@ pub(crate) struct MetadataReplica {
     follower_state: FollowerState,
     /// The number of requests to other voters that are in flight.
     sending: Cell<usize>,
-    /// Whether the mark on disk says that this voter has no vote yet.
+    /// Whether the marker file that keeps this voter from voting is on disk.
     is_marked_blank: Cell<bool>,
-    /// An effect of the quorum has failed; see [`Self::execute`].
+    /// Whether an effect of the quorum's state machine has failed; see [`Self::execute`].
     is_broken: Cell<bool>,
     /// Carries the error that stops the node, for example when an essential metadata task has
     /// ended.
@@ -140,7 +140,7 @@ impl MetadataReplica {
         let now = monotonic(core);
         let (quorum, effects) = Quorum::join(now, config, options(core), replayed.quorum.clone())?;
         let is_alone = quorum.is_only_voter();
-        // With other voters, only the snapshot is known to be committed until a leader says more.
+        // With other voters, only the snapshot counts as committed until a leader reports a high watermark.
         let (newest, end) = (replayed.snapshot_end, replayed.end());
         let (loader, applied, bytes) = match is_alone {
             true => (replayed.loader, end, replayed.bytes_since),
@@ -186,8 +186,8 @@ impl MetadataReplica {
     }
 
     /// Passes the committed metadata to a closure.
-    pub(crate) fn committed<T>(&self, look: impl FnOnce(&Loader) -> T) -> T {
-        look(&self.loader.borrow())
+    pub(crate) fn committed<T>(&self, inspect: impl FnOnce(&Loader) -> T) -> T {
+        inspect(&self.loader.borrow())
     }
 
     /// The log end offset.
@@ -224,7 +224,7 @@ impl MetadataReplica {
 
     /// Stops the node with this error.
     pub(crate) fn stop_node(&self, why: BootError) {
-        // The first reason counts.
+        // Only the first error is kept.
         drop(self.failed.0.try_send(why));
     }
 
@@ -307,13 +307,13 @@ impl MetadataReplica {
         let has_resigned = || matches!(self.quorum.borrow().state(), State::Resigned);
         let had_resigned = has_resigned();
         let effects = self.handle(event);
-        let answer = self.execute(effects).await;
+        let response = self.execute(effects).await;
         // Wake the fetch loop, which pauses during a resignation. No leader contacts a removed
         // voter, so it must find one itself.
         if had_resigned && !has_resigned() {
             self.progress.note();
         }
-        answer
+        response
     }
 
     fn handle(&self, event: Event) -> Vec<Effect> {
@@ -327,9 +327,9 @@ impl MetadataReplica {
         effects
     }
 
-    /// Carries out effects. If one fails, the quorum's state is ahead of the disk: it may hold a
-    /// vote that was never synced, or a leadership whose first record is missing. So a node with
-    /// other voters stops, and they continue without it.
+    /// Carries out the effects of the quorum's state machine. If one fails, the state in memory is ahead of
+    /// the disk: it may hold a vote that was never synced, or a leadership whose first record is missing. So
+    /// a node with other voters stops, and they continue without it.
     async fn execute(self: &Rc<Self>, effects: Vec<Effect>) -> Result<Option<Answer>, String> {
         self.check_intact()?;
         let outcome = self.execute_in_order(effects).await;
@@ -353,7 +353,7 @@ impl MetadataReplica {
         effects: Vec<Effect>,
     ) -> Result<Option<Answer>, String> {
         let mut effects = VecDeque::from(effects);
-        let mut answered = None;
+        let mut response = None;
         while let Some(effect) = effects.pop_front() {
             self.check_intact()?;
             match effect {
@@ -381,10 +381,10 @@ impl MetadataReplica {
                     self.log.follow(epoch).await;
                     self.progress.note();
                 }
-                // Wake the fetch loop, which asks the other controllers for the leader.
+                // Wake the fetch loop, which finds the leader through the other controllers.
                 Effect::FindLeader => self.progress.note(),
                 Effect::Send { to, request } => self.send(to, request),
-                Effect::Answer { answer, .. } => answered = Some(answer),
+                Effect::Answer { answer, .. } => response = Some(answer),
                 Effect::SetTimer { timer, at } => self.clock.set(timer, at),
                 effect => {
                     return Err(format!(
@@ -394,11 +394,11 @@ impl MetadataReplica {
             }
         }
         self.mark_blank().await?;
-        Ok(answered)
+        Ok(response)
     }
 
-    /// Updates the mark on disk that this voter has no vote yet. An empty log shows that by itself;
-    /// from the first append on, the mark is needed.
+    /// Writes or removes the marker file that keeps this voter from voting until it has caught up. While the
+    /// log is empty no marker is needed, because an empty log means the same.
     async fn mark_blank(&self) -> Result<(), String> {
         let is_marked = self.is_marked_blank.get();
         let wanted = {
@@ -443,7 +443,8 @@ impl MetadataReplica {
         self.leads.set(epoch);
         self.note_committed();
         if epoch.is_none() {
-            // Drop own proposals: if they are committed later, they are read from the log.
+            // Drop this node's uncommitted proposals: if they are committed later, they are read from the
+            // log.
             self.uncommitted.clear();
         }
         self.progress.note();
@@ -455,16 +456,17 @@ impl MetadataReplica {
         }
     }
 
-    /// Reports a former leader's log end to the quorum's state machine, which may not have seen all
-    /// of the controller's appends. With that log, this node follows the next leader or runs for
-    /// election again.
+    /// After this node has stopped leading, reports its log end to the quorum's state machine, which may not
+    /// have seen all of the controller's appends. The node needs that log end to follow the next leader or to
+    /// run for election again.
     async fn level(&self) {
         let epoch = self.quorum.borrow().epoch();
         self.log.follow(epoch).await;
         // If the log has failed, its end no longer matters.
         let Some(end) = self.log.on_disk().await else { return };
-        // A leader's last record is of its own epoch, also if a snapshot has replaced it. With a lower epoch
-        // this node would vote for a candidate that lacks committed records.
+        // Take the last epoch from the state machine: a leader's last record has its own epoch, even if a
+        // snapshot has replaced that record. With a lower epoch this node would vote for a candidate that
+        // lacks committed records.
         let (_, last_epoch) = self.quorum.borrow().log_end();
         self.handle(Event::Restarted { end, last_epoch });
         self.record_synced().await;
@@ -493,7 +495,7 @@ fn options(core: &Core) -> QuorumOptions {
     }
 }
 
-/// Lets the log roll and index its segments, for ever.
+/// Periodically rolls and indexes the metadata log's segments, forever.
 async fn housekeep(replica: Rc<MetadataReplica>) {
     loop {
         replica.core.rt.sleep(HOUSEKEEPING).await;

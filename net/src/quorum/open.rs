@@ -48,7 +48,7 @@ pub(super) async fn open(
         tracing::warn!(
             "{what}; nothing is lost: other nodes get the snapshot instead of the log below offset {end}"
         );
-        log.sound_from = end;
+        log.intact_from = end;
     }
     if !is_alone {
         damage::set_old_snapshots_aside(&log.files).await?;
@@ -151,8 +151,8 @@ impl Opening<'_> {
         damage::check_end(replayed, &self.synced_end)
     }
 
-    /// Reconciles the replay of the files with the recovered log, and replays again if they end
-    /// differently.
+    /// Compares the replay of the files with the log after recovery, and replays again if their end offsets
+    /// differ.
     async fn replay_open(
         &self,
         partition: &Rc<Partition>,

@@ -22,7 +22,7 @@ use crate::boot_error::BootError;
 
 /// The result of the startup check of the metadata.
 pub(crate) struct Checked {
-    /// None for a new cluster.
+    /// The replayed metadata; `None` for a new cluster, or if the log must be replayed when it is opened.
     pub(crate) replayed: Option<Replayed>,
     /// Level of `kraft.version`.
     pub(crate) kraft_version: i16,
@@ -35,8 +35,8 @@ pub(crate) struct Checked {
 /// How much of the files is checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Scan {
-    /// The newest snapshot and the log after it. For the only voter, which can repair nothing and
-    /// starts if it can.
+    /// The newest snapshot and the log after it. For the only voter, which has no peer to repair from, and so
+    /// checks only what it needs to start.
     Needed,
     /// The newest snapshot and the log after it, with the stricter checks of a node that can
     /// refetch the log.
@@ -53,8 +53,8 @@ pub(crate) type Removed = BTreeMap<String, BTreeSet<TopicId>>;
 #[derive(Clone)]
 pub(crate) struct Replayed {
     pub(crate) loader: Loader,
-    /// The state at the newest snapshot: all that is known to be committed without asking the
-    /// leader.
+    /// The state at the newest snapshot: all that is known to be committed before the leader reports its high
+    /// watermark.
     pub(crate) committed: Loader,
     /// The recovered quorum state. Its log end is the replay's position.
     pub(crate) quorum: Recovered,
@@ -93,7 +93,7 @@ impl Replayed {
         let segments = files.segments().await?;
         let begin = replayed.end();
         let first = segments.first().map_or(Offset::ZERO, |(base, _)| Offset(*base));
-        // Check only the start: a log that begins after the snapshot's end must be repaired.
+        // Check only the log's start here: if it begins after the snapshot's end, records are missing.
         replayed.check_range(files, first, begin.max(first))?;
         let needed = segments.partition_point(|(base, _)| *base <= begin.0).saturating_sub(1);
         let skip = if scan == Scan::Everything { 0 } else { needed };
@@ -312,7 +312,8 @@ impl Reader {
         }
     }
 
-    /// Why a batch does not continue the log. Its checksum covers neither its offset nor its epoch.
+    /// Why a batch does not follow on from the previous one, if it does not. The batch's checksum covers
+    /// neither its offset nor its epoch.
     fn fault_of(&self, batch: &BatchView<'_>, replayed: &Replayed) -> Option<String> {
         let (offset, epoch) = (batch.base_offset, batch.leader_epoch);
         let follows = || Some(format!("offset {offset} of epoch {epoch} follows"));

@@ -30,7 +30,7 @@ impl MetadataReplica {
         self.report_vote(&request);
         let replica = Rc::clone(self);
         self.sending.set(self.sending.get() + 1);
-        let asking = async move {
+        let sending = async move {
             let (peers, node) = (&replica.core.peers.heartbeats, &replica.core.node);
             let voter = Voter { peers, endpoint: &endpoint, node, id: to };
             let mut answer = voter.ask(&request).await;
@@ -50,7 +50,7 @@ impl MetadataReplica {
             }
             replica.sending.set(replica.sending.get() - 1);
         };
-        self.core.rt.spawn("voter", asking).detach();
+        self.core.rt.spawn("voter", sending).detach();
     }
 
     /// Reports to the simulator that this node casts the vote in `request`.
@@ -77,7 +77,7 @@ impl Voter<'_> {
     /// whole.
     async fn ask(self, request: &Request) -> Result<Option<Answer>, PeerError> {
         match request {
-            Request::Vote(asked) => self.vote(asked).await,
+            Request::Vote(vote_request) => self.vote(vote_request).await,
             Request::BeginEpoch { leader, epoch, receiver } => {
                 self.begin_epoch(*leader, *epoch, receiver.as_ref()).await
             }
@@ -90,17 +90,17 @@ impl Voter<'_> {
 
     async fn vote(
         self,
-        asked: &replication::quorum::VoteRequest,
+        vote_request: &replication::quorum::VoteRequest,
     ) -> Result<Option<Answer>, PeerError> {
         let partition = vote::PartitionData {
             partition_index: 0,
-            replica_epoch: asked.epoch.0,
-            replica_id: asked.candidate.id.0,
-            replica_directory_id: asked.candidate.directory,
-            voter_directory_id: asked.receiver.map(|it| it.directory).unwrap_or_default(),
-            last_offset_epoch: asked.last_epoch.0,
-            last_offset: asked.log_end.0,
-            pre_vote: asked.pre_vote,
+            replica_epoch: vote_request.epoch.0,
+            replica_id: vote_request.candidate.id.0,
+            replica_directory_id: vote_request.candidate.directory,
+            voter_directory_id: vote_request.receiver.map(|it| it.directory).unwrap_or_default(),
+            last_offset_epoch: vote_request.last_epoch.0,
+            last_offset: vote_request.log_end.0,
+            pre_vote: vote_request.pre_vote,
         };
         let topic = vote::TopicData { topic_name: TOPIC, partitions: vec![partition].into() };
         let request = VoteRequest {
@@ -108,12 +108,12 @@ impl Voter<'_> {
             voter_id: self.id.0,
             topics: vec![topic].into(),
         };
-        let answer = self.peers.ask(self.endpoint, &request, TIMEOUT).await?;
-        let answer = answer.read::<vote::VoteResponse<'_>>()?;
-        let said = answer.topics.first().and_then(|topic| topic.partitions.first());
-        Ok(said.map(|said| Answer {
-            vote: Some(Vote { pre_vote: asked.pre_vote, granted: said.vote_granted }),
-            ..to_response(said.error_code, said.leader_id, said.leader_epoch)
+        let response = self.peers.ask(self.endpoint, &request, TIMEOUT).await?;
+        let response = response.read::<vote::VoteResponse<'_>>()?;
+        let part = response.topics.first().and_then(|topic| topic.partitions.first());
+        Ok(part.map(|part| Answer {
+            vote: Some(Vote { pre_vote: vote_request.pre_vote, granted: part.vote_granted }),
+            ..to_response(part.error_code, part.leader_id, part.leader_epoch)
         }))
     }
 
@@ -141,10 +141,10 @@ impl Voter<'_> {
             topics: vec![topic].into(),
             leader_endpoints: endpoints.collect(),
         };
-        let answer = self.peers.ask(self.endpoint, &request, TIMEOUT).await?;
-        let answer = answer.read::<begin::BeginQuorumEpochResponse<'_>>()?;
-        let said = answer.topics.first().and_then(|topic| topic.partitions.first());
-        Ok(said.map(|said| to_response(said.error_code, said.leader_id, said.leader_epoch)))
+        let response = self.peers.ask(self.endpoint, &request, TIMEOUT).await?;
+        let response = response.read::<begin::BeginQuorumEpochResponse<'_>>()?;
+        let part = response.topics.first().and_then(|topic| topic.partitions.first());
+        Ok(part.map(|part| to_response(part.error_code, part.leader_id, part.leader_epoch)))
     }
 
     async fn end_epoch(
@@ -165,8 +165,8 @@ impl Voter<'_> {
             preferred_candidates: successors.iter().map(candidate).collect(),
         };
         let topic = end::TopicData { topic_name: TOPIC, partitions: vec![partition].into() };
-        // A Kafka voter stops if it learns of a leader whose address is neither in this request nor
-        // in its voter set.
+        // Include this leader's endpoints: an Apache Kafka voter shuts down if it learns of a leader whose
+        // address is neither in this request nor in its voter set.
         let endpoints = self.node.controller_listeners.iter().map(|own| end::LeaderEndpoint {
             name: &own.name,
             host: &own.advertised_host,
@@ -177,10 +177,10 @@ impl Voter<'_> {
             topics: vec![topic].into(),
             leader_endpoints: endpoints.collect(),
         };
-        let answer = self.peers.ask(self.endpoint, &request, TIMEOUT).await?;
-        let answer = answer.read::<end::EndQuorumEpochResponse<'_>>()?;
-        let said = answer.topics.first().and_then(|topic| topic.partitions.first());
-        Ok(said.map(|said| to_response(said.error_code, said.leader_id, said.leader_epoch)))
+        let response = self.peers.ask(self.endpoint, &request, TIMEOUT).await?;
+        let response = response.read::<end::EndQuorumEpochResponse<'_>>()?;
+        let part = response.topics.first().and_then(|topic| topic.partitions.first());
+        Ok(part.map(|part| to_response(part.error_code, part.leader_id, part.leader_epoch)))
     }
 }
 

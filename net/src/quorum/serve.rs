@@ -25,9 +25,9 @@ use crate::core::Serve;
 use crate::peer::Endpoint;
 
 impl Serve<QuorumCore> for ReadMetadataLog {
-    async fn serve(core: Rc<QuorumCore>, asked: Self) -> Option<MetadataLogRead> {
+    async fn serve(core: Rc<QuorumCore>, request: Self) -> Option<MetadataLogRead> {
         let replica = core.replica.get()?;
-        Some(replica.read_for(&asked).await)
+        Some(replica.read_for(&request).await)
     }
 }
 
@@ -47,9 +47,9 @@ impl Serve<QuorumCore> for VoterRequest {
         let replica = core.replica.get()?;
         let mut candidate = None;
         match &request {
-            Request::Vote(asked) => {
-                replica.warn_of_unknown_candidate(asked.candidate.id);
-                candidate = Some(asked.candidate.id);
+            Request::Vote(vote_request) => {
+                replica.warn_of_unknown_candidate(vote_request.candidate.id);
+                candidate = Some(vote_request.candidate.id);
             }
             &Request::BeginEpoch { leader, epoch, .. } => {
                 if let Some(endpoint) = replica.listener_among(&leader_endpoints) {
@@ -61,13 +61,13 @@ impl Serve<QuorumCore> for VoterRequest {
         }
         // The request id is irrelevant, because the same call returns the response.
         let received = Event::Received { id: RequestId(0), request: request.clone() };
-        let answer = replica.note(received).await?;
-        if answer.vote.is_some_and(|vote| vote.granted) {
+        let response = replica.note(received).await?;
+        if response.vote.is_some_and(|vote| vote.granted) {
             replica.report_vote(&request);
         }
-        let code = answer.fault.map_or(ErrorCode::NONE, code_of);
+        let code = response.fault.map_or(ErrorCode::NONE, code_of);
         let leader = replica.known_leader(&listener, candidate);
-        Some((Answer { known: leader.known, ..answer }, code, leader))
+        Some((Answer { known: leader.known, ..response }, code, leader))
     }
 }
 
@@ -78,14 +78,14 @@ impl Serve<QuorumCore> for DescribeLeader {
 }
 
 impl Serve<QuorumCore> for ReadSnapshot {
-    async fn serve(core: Rc<QuorumCore>, asked: Self) -> Option<SnapshotRead> {
+    async fn serve(core: Rc<QuorumCore>, request: Self) -> Option<SnapshotRead> {
         let replica = core.replica.get()?;
-        let found = replica.read_snapshot(&asked).await;
-        if let Some(key) = asked.replica.filter(|_| found.is_ok()) {
-            replica.note(Event::FetchedSnapshot { replica: key, epoch: asked.epoch }).await;
+        let found = replica.read_snapshot(&request).await;
+        if let Some(key) = request.replica.filter(|_| found.is_ok()) {
+            replica.note(Event::FetchedSnapshot { replica: key, epoch: request.epoch }).await;
         }
-        let found = replica.check_fetch(asked.epoch).and(found);
-        let leader = replica.known_leader(&asked.listener, asked.replica.map(|key| key.id));
+        let found = replica.check_fetch(request.epoch).and(found);
+        let leader = replica.known_leader(&request.listener, request.replica.map(|key| key.id));
         Some(SnapshotRead { leader, found })
     }
 }
@@ -96,9 +96,9 @@ impl MetadataReplica {
         self.quorum.borrow().leader()
     }
 
-    /// The leader, and its address on `listener`. The leader is omitted if its address is unknown,
-    /// or if it is the `follower` itself, which may have led before it lost its disk: either would
-    /// stop a Kafka node.
+    /// The leader, and its address on `listener`. The leader is omitted if its address is unknown, or if it
+    /// is the `follower` itself, which may have led before it lost its disk. An Apache Kafka node would shut
+    /// down on receiving either.
     fn known_leader(&self, listener: &str, follower: Option<BrokerId>) -> KnownLeader {
         let known = self.quorum.borrow().known();
         let leader = known.leader.filter(|id| Some(*id) != follower || *id == self.core.node.id);
@@ -125,7 +125,7 @@ impl MetadataReplica {
         Some((address.host.as_str().into(), address.port))
     }
 
-    /// Whether this node serves replicas in `epoch`.
+    /// Checks that this node leads in `epoch`, and so may serve fetches.
     fn check_fetch(&self, epoch: LeaderEpoch) -> Result<(), ErrorCode> {
         if self.is_broken.get() {
             return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
@@ -133,14 +133,14 @@ impl MetadataReplica {
         self.quorum.borrow().check_fetch(epoch).map_err(code_of)
     }
 
-    async fn read_for(self: &Rc<Self>, asked: &ReadMetadataLog) -> MetadataLogRead {
+    async fn read_for(self: &Rc<Self>, request: &ReadMetadataLog) -> MetadataLogRead {
         let turn = self.progress.turn();
-        let found = self.find(asked).await;
-        // Leadership may have ended during the read. A Kafka node stops on a success without a
-        // leader.
-        let found = self.check_fetch(asked.epoch).and(found);
-        let replica = asked.replica.map(|key| key.id);
-        let leader = self.known_leader(&asked.listener, replica);
+        let found = self.find(request).await;
+        // Check again, because leadership may have ended during the read. An Apache Kafka node shuts down on
+        // a successful response that names no leader.
+        let found = self.check_fetch(request.epoch).and(found);
+        let replica = request.replica.map(|key| key.id);
+        let leader = self.known_leader(&request.listener, replica);
         let high_watermark = match self.core.rt.planted(Plant::InheritedWatermark) {
             true => self.quorum.borrow().high_watermark(),
             false => self.quorum.borrow().leader_high_watermark(),
@@ -148,7 +148,7 @@ impl MetadataReplica {
         self.core.rt.report(|| {
             Fact::ServedMetadata(MetadataFetch {
                 replica,
-                position: (asked.last_epoch, asked.from),
+                position: (request.last_epoch, request.from),
                 is_success: found.is_ok(),
                 known: leader.known,
                 has_address: leader.endpoint.is_some(),
@@ -163,18 +163,19 @@ impl MetadataReplica {
         MetadataLogRead { turn, leader, high_watermark, log_start, found }
     }
 
-    async fn find(self: &Rc<Self>, asked: &ReadMetadataLog) -> Result<MetadataFound, ErrorCode> {
-        self.check_fetch(asked.epoch)?;
-        if asked.from < Offset::ZERO || asked.last_epoch > asked.epoch {
+    async fn find(self: &Rc<Self>, request: &ReadMetadataLog) -> Result<MetadataFound, ErrorCode> {
+        self.check_fetch(request.epoch)?;
+        if request.from < Offset::ZERO || request.last_epoch > request.epoch {
             return Err(ErrorCode::INVALID_REQUEST);
         }
-        if let Some(snapshot) = self.snapshot_for(asked.from, asked.last_epoch).await? {
-            return Ok(offer(snapshot, asked.last_epoch));
+        if let Some(snapshot) = self.snapshot_for(request.from, request.last_epoch).await? {
+            return Ok(offer(snapshot, request.last_epoch));
         }
         let log = self.log.partition();
-        if asked.from > Offset::ZERO {
-            // An unknown position belongs to an epoch whose first record is about to be appended.
-            let parted = log.leaves(asked.from, Some(asked.last_epoch));
+        if request.from > Offset::ZERO {
+            // The lookup fails for an epoch whose first record is about to be appended, so the replica should
+            // retry.
+            let parted = log.leaves(request.from, Some(request.last_epoch));
             if let Some(end) = parted.map_err(|_| ErrorCode::BROKER_NOT_AVAILABLE)? {
                 return Ok(MetadataFound::Diverging(end));
             }
@@ -182,8 +183,8 @@ impl MetadataReplica {
         // A lone voter serves only committed records; no other node needs the rest.
         let is_alone = self.quorum.borrow().voters().voters.len() <= 1;
         let spec = ReadSpec {
-            from: asked.from,
-            max_bytes: asked.max_bytes,
+            from: request.from,
+            max_bytes: request.max_bytes,
             at_least_one: true,
             up_to: if is_alone { ReadBound::HighWatermark } else { ReadBound::LogEnd },
         };
@@ -191,7 +192,7 @@ impl MetadataReplica {
             Ok(read) => read,
             Err(ReadError::Log(error)) => {
                 let what =
-                    format!("the metadata log cannot be read at offset {} ({error})", asked.from);
+                    format!("the metadata log cannot be read at offset {} ({error})", request.from);
                 self.resign_over(&what).await;
                 return Err(ErrorCode::BROKER_NOT_AVAILABLE);
             }
@@ -200,18 +201,18 @@ impl MetadataReplica {
         };
         // A gap means a missing segment that the newest snapshot covers, so offer that snapshot.
         let first = read.slices.first().and_then(|slice| BatchHeader::decode(slice).ok());
-        if first.is_some_and(|first| first.base_offset > asked.from) {
-            let newest = self.stored_snapshots().await?.pop().filter(|id| id.end > asked.from);
+        if first.is_some_and(|first| first.base_offset > request.from) {
+            let newest = self.stored_snapshots().await?.pop().filter(|id| id.end > request.from);
             return newest
-                .map(|id| offer(id, asked.last_epoch))
+                .map(|id| offer(id, request.last_epoch))
                 .ok_or(ErrorCode::BROKER_NOT_AVAILABLE);
         }
-        if let Some(replica) = asked.replica {
+        if let Some(replica) = request.replica {
             let end = match self.core.rt.planted(Plant::MinorityMetadata) {
                 true => log.offsets().log_end,
-                false => asked.from,
+                false => request.from,
             };
-            self.note(Event::Fetched { replica, epoch: asked.epoch, end }).await;
+            self.note(Event::Fetched { replica, epoch: request.epoch, end }).await;
         }
         Ok(MetadataFound::Records(read.slices.into_iter().collect()))
     }
@@ -222,7 +223,7 @@ impl MetadataReplica {
         from: Offset,
         last_epoch: LeaderEpoch,
     ) -> Result<Option<SnapshotId>, ErrorCode> {
-        let start = self.log.partition().offsets().log_start.max(self.log.sound_from);
+        let start = self.log.partition().offsets().log_start.max(self.log.intact_from);
         if from > start {
             return Ok(None);
         }
@@ -242,35 +243,35 @@ impl MetadataReplica {
 
     async fn read_snapshot(
         self: &Rc<Self>,
-        asked: &ReadSnapshot,
+        request: &ReadSnapshot,
     ) -> Result<(u64, Vec<u8>), ErrorCode> {
-        self.check_fetch(asked.epoch)?;
-        // Check the snapshot first. A Kafka node stores a damaged one, and then stops at every
-        // start.
-        if asked.position == 0
+        self.check_fetch(request.epoch)?;
+        // Verify the snapshot before sending its first part. An Apache Kafka node would store a damaged one,
+        // and then fail at every start.
+        if request.position == 0
             && let Err(BootError::DamagedMetadata(what)) =
-                self.log.files.check_snapshot(asked.id).await
+                self.log.files.check_snapshot(request.id).await
         {
             self.resign_over(&what).await;
             return Err(ErrorCode::SNAPSHOT_NOT_FOUND);
         }
-        let path = self.log.files.dir.join(asked.id.to_string());
+        let path = self.log.files.dir.join(request.id.to_string());
         let missing = |_| ErrorCode::SNAPSHOT_NOT_FOUND;
         let file = self.log.files.rt.open(&path, OpenMode::Read).await.map_err(missing)?;
         let size = file.len().await.map_err(missing)?;
-        if asked.id == SnapshotId::EMPTY_LOG {
+        if request.id == SnapshotId::EMPTY_LOG {
             return Err(ErrorCode::SNAPSHOT_NOT_FOUND);
         }
-        if asked.position >= size {
+        if request.position >= size {
             return Err(ErrorCode::POSITION_OUT_OF_RANGE);
         }
         // Files are read in whole blocks.
-        let skipped = asked.position % BLOCK;
-        let wanted = usize::try_from(size - asked.position).unwrap_or(usize::MAX);
-        let wanted = wanted.min(asked.max_bytes.max(1));
+        let skipped = request.position % BLOCK;
+        let wanted = usize::try_from(size - request.position).unwrap_or(usize::MAX);
+        let wanted = wanted.min(request.max_bytes.max(1));
         let ahead = usize::try_from(skipped).expect("less than a block");
         let len = (ahead + wanted).next_multiple_of(BLOCK as usize);
-        let read = file.read_at(asked.position - skipped, len).await.map_err(|error| {
+        let read = file.read_at(request.position - skipped, len).await.map_err(|error| {
             tracing::warn!("failed to read the metadata snapshot {}: {error}", path.display());
             ErrorCode::BROKER_NOT_AVAILABLE
         })?;
@@ -281,17 +282,18 @@ impl MetadataReplica {
     }
 
     pub(super) async fn note(self: &Rc<Self>, event: Event) -> Option<Answer> {
-        let told = self.handle_event(event).await;
-        told.inspect_err(|reason| {
-            tracing::error!("failed to handle an event of the metadata quorum: {reason}")
-        })
-        .ok()?
+        let handled = self.handle_event(event).await;
+        handled
+            .inspect_err(|reason| {
+                tracing::error!("failed to handle an event of the metadata quorum: {reason}")
+            })
+            .ok()?
     }
 }
 
-/// The response for a replica that needs this snapshot, and whose last record is from `last_epoch`.
-/// Its records from a later epoch than the snapshot's were never committed, and must be truncated
-/// first: a Kafka node stops on a snapshot that is not ahead of its log.
+/// The response for a replica that needs this snapshot, and whose last record is from `last_epoch`. Its
+/// records from a later epoch than the snapshot's were never committed, and must be truncated first: an
+/// Apache Kafka node shuts down on a snapshot that is not ahead of its log.
 fn offer(snapshot: SnapshotId, last_epoch: LeaderEpoch) -> MetadataFound {
     let epoch = LeaderEpoch(snapshot.epoch);
     match last_epoch > epoch {

@@ -10,7 +10,7 @@ use replication::quorum::snapshot::{self, SinceSnapshot, SnapshotId, SnapshotPol
 
 use super::{MetadataReplica, monotonic};
 
-/// Committed batches since the newest snapshot.
+/// Tracks what was committed since the newest snapshot, to decide when the next one is due.
 #[derive(Debug)]
 pub(crate) struct Snapshots {
     newest: Offset,

@@ -1,4 +1,4 @@
-//! What one core holds of the metadata quorum.
+//! The metadata quorum's state on one core.
 
 use std::ops::Deref;
 use std::rc::Rc;
@@ -11,7 +11,7 @@ use crate::peer::PeerCore;
 pub(crate) struct QuorumCore {
     base: Rc<Core>,
     pub(crate) peers: Rc<PeerCore>,
-    /// Only core 0 has it.
+    /// The node's replica of the metadata log. Only core 0 has it.
     pub(crate) replica: Role<MetadataReplica>,
 }
 

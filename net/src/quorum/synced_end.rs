@@ -29,8 +29,8 @@ pub(crate) struct SyncedEnd {
     pub(crate) end: Offset,
     /// The epoch of the last record. `None` while the log is being truncated to `end`.
     pub(crate) epoch: Option<LeaderEpoch>,
-    /// Whether the log can be refetched from another voter. A damaged log could not show that
-    /// itself.
+    /// Whether the log can be refetched from another voter. It is stored here because a damaged log may no
+    /// longer show the voter set.
     pub(crate) has_other_voters: bool,
 }
 
@@ -53,7 +53,8 @@ impl SyncedEnd {
         match self.epoch {
             None => end >= self.end,
             Some(synced) if end == self.end => epoch == synced,
-            // Kafka or an earlier release may have truncated the log since, for a later leader.
+            // A shorter log with a later epoch is fine too: Apache Kafka or an earlier release may have
+            // truncated it for a new leader, without updating this file.
             Some(synced) => end > self.end || epoch > synced,
         }
     }
@@ -103,7 +104,7 @@ impl SyncedEndFile {
         self.newest
     }
 
-    /// Whether a newer record may be missing.
+    /// Whether the file is damaged, so that its newest record may be lost.
     pub(crate) fn is_damaged(&self) -> bool {
         self.is_damaged
     }
@@ -120,14 +121,14 @@ impl SyncedEndFile {
         {
             let path = self.path.display();
             tracing::warn!(
-                "cannot write {path}: {error}; until that works again, a start does not notice a metadata log \
-                 that was cut short"
+                "cannot write {path}: {error}; until that works again, a restart cannot detect records \
+                 missing from the end of the metadata log"
             );
         }
     }
 
-    /// Must succeed before the log is truncated to `end`, or the next start mistakes the truncation
-    /// for damage.
+    /// Lowers the recorded offset to `end`. This must succeed before the log is truncated to `end`, or the
+    /// next start mistakes the truncation for damage.
     pub(crate) async fn retreat(&mut self, end: Offset) -> io::Result<()> {
         match self.newest {
             Some(newest) => {
@@ -163,7 +164,7 @@ impl SyncedEndFile {
 
     pub(crate) async fn close(&mut self) {
         if let Some(file) = self.open.take() {
-            // Every write was durable when it returned.
+            // Ignore an error from closing: every write was already durable when it returned.
             drop(file.close().await);
         }
     }
@@ -177,7 +178,7 @@ const NAME: &str = "odradek-metadata-end";
 const VERSION: u8 = 1;
 /// The unit of direct I/O.
 const BLOCK_BYTES: usize = 4096;
-/// The smallest sector of a disk.
+/// The distance between two copies of the record: the smallest disk sector.
 const COPY_BYTES: usize = 512;
 /// The read limit: far above the file's two blocks, so that a file that has grown reads as damaged.
 const FILE_BYTES_MAX: usize = 1 << 20;

@@ -9,7 +9,7 @@ use engine::ids::{LeaderEpoch, Offset};
 use replication::image::BatchInfo;
 use replication::record::MetadataRecord;
 
-/// The log up to `end`, as the leader of `epoch` wrote it.
+/// A proposed change, identified by its end offset in the log and the epoch in which it was appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use]
 pub(crate) struct Proposal {

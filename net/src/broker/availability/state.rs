@@ -16,10 +16,10 @@ pub(crate) struct Availability {
     pub(crate) unwritable: RefCell<BTreeSet<PartitionKey>>,
     /// The retry backoffs of unwritable logs, and of logs that could not be opened.
     backoffs: RefCell<BTreeMap<PartitionKey, Retry>>,
-    /// Each log's assessment at startup, kept until the replica is back in the ISR. No entry means
+    /// Whether each log was complete at startup; kept until the replica is back in the ISR. No entry means
     /// [`Integrity::Crashed`].
     pub(crate) integrity: RefCell<BTreeMap<PartitionKey, Integrity>>,
-    /// Whether the last report named any replica.
+    /// Whether the last report to core 0 listed any impaired replica.
     pub(crate) has_impaired: Cell<bool>,
     /// Signals that core 0 needs a new report. Holds one signal at most.
     pub(crate) changed: (flume::Sender<()>, flume::Receiver<()>),

@@ -25,7 +25,7 @@ async fn alter(core: &Rc<BrokerCore>, key: PartitionKey, dir: usize) -> Result<(
         offline @ Unserved::Offline(_) => offline.code(),
     })?;
     let target = &core.dirs[dir];
-    // A directory that is offline might hold a copy of this very partition.
+    // Do not start a move while a directory is offline: it might hold another copy of this partition.
     let lost = core.dirs.iter().any(|dir| dir.failure().is_some());
     if lost && !Rc::ptr_eq(&partition.log_dir(), target) {
         return Err(ErrorCode::KAFKA_STORAGE_ERROR);

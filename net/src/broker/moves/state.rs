@@ -9,7 +9,7 @@ use replication::cores::PartitionKey;
 /// One core's moves.
 #[derive(Default)]
 pub(crate) struct Moves {
-    /// At most one for each partition of the core, besides cancelled ones.
+    /// The queued moves: at most one for each partition of the core, not counting cancelled moves.
     pub(crate) queue: RefCell<VecDeque<(PartitionKey, Move)>>,
     pub(crate) running: Cell<bool>,
 }

@@ -35,8 +35,8 @@ pub(in crate::broker) fn note_opened(
     }
 }
 
-/// Called when `source` has sent records that this replica lacks. A leader then gives up leadership
-/// if the ISR allows it.
+/// Called when broker `source` has supplied records that are damaged in this replica. A leader then gives up
+/// leadership if the ISR allows it.
 pub(super) fn found_source(
     core: &Rc<BrokerCore>,
     key: PartitionKey,
@@ -65,7 +65,8 @@ pub(super) async fn after_attempt(
     let state = core.image().topics().partition(key.topic, key.partition).cloned();
     let Some(state) = state else { return set_damaged(core, key, false) };
     let damage = uncommitted_damage(partition);
-    // Only a replica that had every committed record can prove that these were not committed.
+    // Only a replica that had every committed record can prove, by lacking the damaged records, that they
+    // were never committed.
     let witnesses = state.isr.iter().chain(&state.elr).chain(&state.last_known_elr);
     let witnesses: Vec<_> = witnesses.filter(|id| **id != core.node.id).collect();
     let behind = witnesses.iter().filter(|id| replicas.is_behind(***id)).count();
@@ -81,7 +82,7 @@ pub(super) async fn after_attempt(
         {
             let (name, from) = (partition.name(), partition.offsets().log_end);
             if let Err(error) = partition.truncate_damaged(state.leader_epoch, end).await {
-                return tracing::warn!(partition = &*name, %error, "cannot truncate at the damage");
+                return tracing::warn!(partition = &*name, %error, "failed to truncate the damaged log");
             }
             tracing::warn!(
                 partition = &*name,
@@ -102,6 +103,6 @@ fn uncommitted_damage(partition: &Partition) -> Option<Offset> {
     partition.damaged_ranges().iter().map(|range| range.start).find(|at| *at >= high_watermark)
 }
 
-/// How long a damaged replica is withheld from elections. If no other is reachable, it is better
-/// than none.
+/// How long a damaged replica is withheld from elections. After that, a damaged leader is better than no
+/// leader.
 const WITHHELD_MAX: Duration = Duration::from_secs(10);

@@ -1,8 +1,8 @@
 //! Repairs this core's damaged replicas from the other brokers, one replica at a time.
 //!
 //! ```text
-//! damage found ──▶ examine ──▶ fetch from the other replicas ──▶ whole: done
-//!      ▲                         │ a leader steps back first
+//! damage found ──▶ examine ──▶ fetch from the other replicas ──▶ intact: done
+//!      ▲                         │ a leader gives up leadership first
 //!      └──── backoff ◀── no replica has the range: it is reported, and not served
 //! ```
 //!
@@ -40,7 +40,8 @@ async fn run(core: Rc<BrokerCore>) {
     let throttle = Throttle::new(&core.rt, f64::MAX);
     let repairs = &core.repairs;
     while !core.is_draining() {
-        // Damage that recovery finds is signalled before its partition is served.
+        // Wait for partitions that are being opened: recovery signals damage before the partition is listed
+        // as open.
         drop(core.partitions.change_lock.lock().await);
         let due = due(&core);
         for (key, partition) in &due {
@@ -79,7 +80,8 @@ fn due(core: &BrokerCore) -> Vec<(PartitionKey, Rc<Partition>)> {
         if partition.needs_repair() {
             unfinished.entry(*key).or_insert_with(|| Unfinished::new(now));
         }
-        // New damage must not wait for the backoff of old damage: reads fail until it is examined.
+        // Newly found damage must not wait for the backoff of an earlier repair, because reads fail until the
+        // damage is examined.
         unfinished.get(key).is_some_and(|repair| {
             repair.retry_at <= now || repair.error.is_none() && partition.is_suspect()
         })
@@ -176,7 +178,7 @@ fn log_beyond_repair(partition: &Partition, ranges: &[Range<Offset>], replicas: 
 fn log_discarded(partition: &Partition, ranges: &[Range<Offset>]) {
     if !ranges.is_empty() {
         let (partition, offsets) = (&*partition.name(), format_ranges(ranges));
-        tracing::error!(partition, offsets, "gave up damaged records as an operator requested");
+        tracing::error!(partition, offsets, "discarded damaged records as an operator requested");
     }
 }
 

@@ -49,13 +49,13 @@ pub(super) struct Replicas<'a> {
     core: &'a Rc<BrokerCore>,
     key: PartitionKey,
     partition: &'a Partition,
-    /// Followers in the ISR first, to spare the leader.
+    /// The other replicas in the order to try: followers in the ISR first, to keep load off the leader.
     others: Vec<Replica>,
 }
 
 impl<'a> Replicas<'a> {
-    /// `None` while this core's metadata lacks the partition: logs are opened before the metadata that
-    /// names them is published. Without its replicas, lost records would seem never to have existed.
+    /// `None` while this core's metadata lacks the partition, because logs are opened before their metadata
+    /// is published. A repair without the list of replicas would conclude that lost records never existed.
     pub(super) fn of(
         core: &'a Rc<BrokerCore>,
         key: PartitionKey,
@@ -91,7 +91,7 @@ impl<'a> Replicas<'a> {
         self.others.iter().any(|it| it.id == id && *it.last.borrow() == Response::Behind)
     }
 
-    /// Why the repair got no further, as the end of a sentence.
+    /// Why the repair could not continue, worded as the end of a log message.
     pub(super) fn why_not(&self) -> String {
         let reasons = self.others.iter().map(|replica| {
             let why = match &*replica.last.borrow() {
@@ -177,9 +177,9 @@ impl<'a> Replicas<'a> {
                     ReplicaState { replica_id: DEBUGGING_REPLICA, replica_epoch: -1 }
             }
         }
-        let answer =
+        let frame =
             channel.ask(&request, RESPONSE_TIMEOUT).await.map_err(|error| failed(&error))?;
-        let response: FetchResponse<'_> = answer.read().map_err(|error| failed(&error))?;
+        let response: FetchResponse<'_> = frame.read().map_err(|error| failed(&error))?;
         let data = response.responses.first().and_then(|topic| topic.partitions.first());
         Ok(match data {
             Some(data) => match data.records {
@@ -227,7 +227,7 @@ impl OtherReplicas for Replicas<'_> {
     }
 }
 
-/// Short, because the core's other repairs wait meanwhile.
+/// The connection timeout is short, because the core's other repairs wait meanwhile.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The version from which `replica_state` holds the replica id.

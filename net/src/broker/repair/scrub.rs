@@ -80,7 +80,7 @@ async fn by_request(core: Rc<BrokerCore>, throttles: Vec<Rc<Throttle>>) {
     }
 }
 
-/// Runs a scrub, which may take days, and lets it follow changes of the rate.
+/// Runs a scrub, which may take days, and updates its throttle whenever the configured rate changes.
 async fn at_current_rate<T>(core: &Core, throttle: &Throttle, scrub: impl Future<Output = T>) -> T {
     let mut scrub = pin!(scrub);
     loop {
@@ -97,5 +97,5 @@ fn rate(core: &Core) -> f64 {
 }
 
 const AFTER_START: Duration = Duration::from_secs(1);
-/// How late a change of the interval is noticed.
+/// How often to check whether `odradek.scrub.interval.ms` has changed.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);

@@ -36,7 +36,7 @@ pub(crate) struct Unfinished {
     /// The ranges that were last logged as beyond repair.
     pub(crate) logged: Vec<Range<Offset>>,
     pub(crate) error: Option<String>,
-    /// An operator has asked to discard the records that cannot be repaired.
+    /// Whether an operator has requested discarding the records that cannot be repaired.
     pub(crate) discards: bool,
     /// Whether this replica has given up leadership for this damage. It does so only once, or
     /// leadership would rotate forever if all replicas are damaged.
@@ -106,6 +106,6 @@ impl Unfinished {
 
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
-/// Failures are logged once the backoff reaches this, after three seconds of attempts. Until then
-/// the other brokers may just be starting.
+/// Failed repairs are logged once their backoff reaches this value, after three seconds of attempts. Until
+/// then the other brokers may just be starting.
 pub(crate) const LOGGED_FROM: Duration = Duration::from_millis(3_200);

@@ -37,8 +37,8 @@ impl IsrTable {
         Self { by_partition, outbox: RefCell::default(), proposed, to_propose }
     }
 
-    /// Becomes the partition's leader, or updates an existing leadership, according to
-    /// `registered`.
+    /// Becomes the partition's leader, or updates an existing leadership, from the partition's state in the
+    /// metadata (`registered`).
     pub(crate) fn lead(
         &self,
         core: &BrokerCore,
@@ -103,8 +103,9 @@ impl IsrTable {
     #[cold]
     fn has_silent_member(&self, core: &Core, key: PartitionKey) -> bool {
         let config = &core.node.config;
-        // Less than a session, because the last fetch usually comes after the last heartbeat. More than a long
-        // poll, because an idle follower sends nothing during one.
+        // How long a follower must be silent. Shorter than the session timeout, because its last fetch
+        // usually comes after this broker's last heartbeat. Longer than a long poll, because an idle follower
+        // sends nothing during one.
         let silence =
             (config.broker_session_timeout_ms / 2).max(2 * config.replica_fetch_wait_max_ms);
         let since = monotonic(core.rt.now()).saturating_sub(millis(silence));
@@ -150,7 +151,7 @@ impl IsrTable {
         self.handle_event(core, part.key, partition, image, Event::Fetched(fetch));
     }
 
-    /// Ticks every ISR, after time has passed or brokers have changed.
+    /// Lets every ISR check its followers again, after time has passed or the brokers' state has changed.
     pub(crate) fn tick(&self, core: &BrokerCore) {
         let image = core.image();
         let mut keys: Vec<_> = self.by_partition.borrow().keys().copied().collect();

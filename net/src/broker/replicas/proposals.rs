@@ -15,7 +15,8 @@ use crate::broker::BrokerCore;
 use crate::calls::Failure;
 use crate::controller::link::ControllerLink;
 
-/// Ticks one core's ISRs and sends their changes, forever.
+/// Periodically checks one core's ISRs for lagging followers, and sends ISR changes to the controller. Runs
+/// forever.
 pub(crate) async fn run(core: Rc<BrokerCore>) {
     let sets = &core.isr;
     let every = (lag_max(&core) / 2).max(TICK_MIN);
@@ -54,8 +55,8 @@ async fn send(core: &Rc<BrokerCore>, partitions: Vec<AlterIsr>) {
         );
     }
     let outcomes = outcomes.unwrap_or_default();
-    let asked = core.isr.outbox.borrow_mut().answered();
-    for change in asked {
+    let proposed = core.isr.outbox.borrow_mut().answered();
+    for change in proposed {
         let of_it = |outcome: &&AlterIsrOutcome| {
             (outcome.topic, outcome.partition) == (change.topic, change.partition)
         };
@@ -63,24 +64,24 @@ async fn send(core: &Rc<BrokerCore>, partitions: Vec<AlterIsr>) {
     }
 }
 
-fn apply_outcome(core: &Rc<BrokerCore>, asked: &AlterIsr, outcome: Option<&AlterIsrOutcome>) {
-    let key = PartitionKey { topic: asked.topic, partition: asked.partition };
+fn apply_outcome(core: &Rc<BrokerCore>, proposed: &AlterIsr, outcome: Option<&AlterIsrOutcome>) {
+    let key = PartitionKey { topic: proposed.topic, partition: proposed.partition };
     // Ignore the outcome of a change proposed in an earlier leader epoch.
-    if core.isr.leader_epoch(key) != Some(asked.leader_epoch) {
+    if core.isr.leader_epoch(key) != Some(proposed.leader_epoch) {
         return;
     }
     let Ok(partition) = core.partitions.open(key) else { return };
     let answer = match outcome.map(|outcome| &outcome.result) {
         // Without an outcome, it is unknown whether the controller applied the change.
         None => Answer::Lost,
-        Some(Err(refusal)) => Answer::Refused(Failure::from(refusal.clone()).code.into()),
+        Some(Err(rejection)) => Answer::Refused(Failure::from(rejection.clone()).code.into()),
         Some(Ok(now)) => Answer::Committed {
             leader_epoch: now.leader_epoch,
             partition_epoch: now.partition_epoch,
             isr: &now.isr,
         },
     };
-    let event = Event::Answered { partition_epoch: asked.partition_epoch, answer };
+    let event = Event::Answered { partition_epoch: proposed.partition_epoch, answer };
     core.isr.handle_event(core, key, &partition, &core.image(), event);
 }
 

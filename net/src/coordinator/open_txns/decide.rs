@@ -3,11 +3,11 @@
 //!
 //! | `__transaction_state` says | the transaction ends |
 //! |---|---|
-//! | PrepareCommit | committed: its producer was told so |
+//! | PrepareCommit | committed: its producer has already got a successful response |
 //! | PrepareAbort | aborted |
 //! | Ongoing | aborted, in a new epoch: a producer that comes back later cannot go on with it |
 //! | anything else, or nothing | aborted in its own epoch, as `kafka-transactions --abort` does |
-//! | Ongoing, in two phases (KIP-939) | not here: another system decides |
+//! | Ongoing, in two phases (KIP-939) | it stays open: an external transaction manager decides |
 
 use std::collections::BTreeMap;
 
@@ -30,7 +30,7 @@ pub(crate) struct Marker {
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Endings {
     pub(crate) markers: Vec<Marker>,
-    /// Open transactions that stay open.
+    /// Transactions that get no marker, and so stay open.
     pub(crate) left: Vec<Open>,
 }
 
@@ -103,7 +103,7 @@ mod tests {
 
     use super::*;
 
-    /// CompleteCommit.
+    /// The state CompleteCommit.
     const OVER: i8 = 4;
 
     fn key(partition: i32) -> PartitionKey {
@@ -140,12 +140,12 @@ mod tests {
     }
 
     /// The markers as (partition, producer id, epoch, coordinator epoch, committed).
-    fn told(endings: &Endings) -> Vec<(i32, i64, i16, i32, bool)> {
-        let told = endings.markers.iter().map(|it| {
+    fn marker_rows(endings: &Endings) -> Vec<(i32, i64, i16, i32, bool)> {
+        let marker_rows = endings.markers.iter().map(|it| {
             let (id, epoch) = (it.producer_id.0, it.producer_epoch.0);
             (it.key.partition.0, id, epoch, it.coordinator_epoch, it.commit)
         });
-        told.collect()
+        marker_rows.collect()
     }
 
     #[test]
@@ -159,15 +159,15 @@ mod tests {
         let endings = decide(all, vec![open(0, 1), open(1, 1), open(0, 2), open(1, 3)]);
         let expected =
             [(0, 1, 7, 4, true), (1, 1, 7, 4, true), (0, 2, 7, 4, false), (1, 3, 8, 4, false)];
-        assert_eq!(told(&endings), expected);
+        assert_eq!(marker_rows(&endings), expected);
         assert!(endings.left.is_empty());
     }
 
     #[test]
-    fn hanging_transactions_are_aborted_where_nothing_can_say_otherwise() {
+    fn hanging_transactions_without_a_logged_outcome_are_aborted() {
         let over = || vec![logged(1, OVER, &[])];
         let endings = decide(over(), vec![open(0, 1), open(0, 5)]);
-        assert_eq!(told(&endings), [(0, 1, 7, 0, false), (0, 5, 7, 0, false)]);
+        assert_eq!(marker_rows(&endings), [(0, 1, 7, 0, false), (0, 5, 7, 0, false)]);
     }
 
     #[test]

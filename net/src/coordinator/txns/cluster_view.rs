@@ -24,8 +24,8 @@ impl Cluster for ClusterView {
         let core = self.0.upgrade()?;
         let id = core.broker.controller.producer_ids.take();
         if id.is_none() {
-            // Request more ids here: an abort after a timeout may need one, and has no client
-            // request to do so.
+            // Request a new block of ids here: aborting a timed-out transaction may need a new producer id,
+            // and there is no client request that would fetch the block.
             drop(core.broker.controller.request_producer_ids());
         }
         id

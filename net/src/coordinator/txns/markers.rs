@@ -56,9 +56,9 @@ pub(super) async fn send(
         let call = core.call(id, MarkPartitions(parts));
         async move { (slots, call.await) }
     });
-    for (slots, answer) in join_all(calls).await {
-        for ((at, nth), told) in slots.into_iter().zip(answer.into_iter().flatten()) {
-            outcomes[at][nth] = outcome(told);
+    for (slots, response) in join_all(calls).await {
+        for ((at, nth), result) in slots.into_iter().zip(response.into_iter().flatten()) {
+            outcomes[at][nth] = outcome(result);
         }
     }
     Some(outcomes)
@@ -73,8 +73,8 @@ fn end_of(marker: &Marker) -> TxnEnd {
     }
 }
 
-pub(super) fn outcome(told: Result<(), ErrorCode>) -> MarkerOutcome {
-    match told {
+pub(super) fn outcome(result: Result<(), ErrorCode>) -> MarkerOutcome {
+    match result {
         Ok(()) => MarkerOutcome::Written,
         Err(
             ErrorCode::INVALID_PRODUCER_EPOCH

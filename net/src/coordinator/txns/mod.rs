@@ -4,10 +4,10 @@
 //! | file | |
 //! |---|---|
 //! | `cluster_view` | what a coordinator knows of the cluster |
-//! | `load` | its state from its partition |
-//! | `markers` | the ends of transactions, on their way to the partitions' leaders |
-//! | `remote` | coordinators and partitions of other brokers |
-//! | `turns` | appends of one producer wait for each other while the coordinator is asked |
+//! | `load` | loads a coordinator's state from its partition |
+//! | `markers` | sends transaction markers to the partitions' leaders |
+//! | `remote` | requests to coordinators and partition leaders on other brokers |
+//! | `turns` | keeps a producer's appends in order while the coordinator verifies its transaction |
 
 mod cluster_view;
 mod load;
@@ -52,7 +52,7 @@ impl Transactions {
         Self { memory, hosts: Hosts::default(), turns: Turns::default() }
     }
 
-    /// The host of a partition of `__transaction_state`, if it serves.
+    /// The host of a partition of `__transaction_state`, if it is ready to serve requests.
     pub(crate) fn host(&self, partition: i32) -> Result<Rc<Host<Shard>>, NoHost> {
         self.hosts.serving(partition)
     }
@@ -126,11 +126,11 @@ impl Hosted for Shard {
 
     async fn fulfill(host: Rc<Host<Self>>, request: WriteMarkers) {
         let id = request.id;
-        let answer = match host.outside.upgrade() {
+        let response = match host.outside.upgrade() {
             Some(core) => markers::send(&core, request).await,
             None => None,
         };
-        host.with(|shard, now| shard.markers_answered(now, id, answer.as_deref()));
+        host.with(|shard, now| shard.markers_answered(now, id, response.as_deref()));
     }
 }
 
@@ -144,7 +144,7 @@ fn settings(config: &Config, partition: &Partition, plant: Option<Plant>) -> Rc<
     })
 }
 
-/// The bug that a simulation has planted in transactions.
+/// The deliberate bug that a simulation test has switched on in the transaction coordinator, if any.
 fn planted(rt: &Rt) -> Option<Plant> {
     rt.planted(Plant::UnfencedProducers).then_some(Plant::UnfencedProducers)
 }

@@ -39,15 +39,15 @@ pub(super) async fn write_markers(
         coordinator_epoch: marker.coordinator_epoch,
         transaction_version: i8::try_from(marker.transaction_version).unwrap_or(i8::MAX),
     });
-    let question = WriteTxnMarkersRequest { markers: markers.collect() };
-    let answer = ask(core, BrokerId(request.broker), &question, MARKERS_MAX).await?;
-    let told = read::<WriteTxnMarkersResponse<'_>>(&answer)?;
-    Some(request.markers.iter().map(|marker| outcomes(marker, &told)).collect())
+    let message = WriteTxnMarkersRequest { markers: markers.collect() };
+    let frame = send_request(core, BrokerId(request.broker), &message, MARKERS_MAX).await?;
+    let response = read::<WriteTxnMarkersResponse<'_>>(&frame)?;
+    Some(request.markers.iter().map(|marker| outcomes(marker, &response)).collect())
 }
 
 /// The outcome of a marker in each of its partitions.
-fn outcomes(marker: &Marker, told: &WriteTxnMarkersResponse<'_>) -> Vec<MarkerOutcome> {
-    let about = told.markers.iter().find(|about| about.producer_id == marker.producer.id);
+fn outcomes(marker: &Marker, response: &WriteTxnMarkersResponse<'_>) -> Vec<MarkerOutcome> {
+    let about = response.markers.iter().find(|about| about.producer_id == marker.producer.id);
     let code = |topic: &str, partition: i32| {
         let topic = about.as_ref()?.topics.iter().find(|about| about.name == topic)?;
         let partition = topic.partitions.iter().find(|about| about.partition_index == partition)?;
@@ -78,17 +78,17 @@ pub(crate) async fn add_partitions(
         verify_only,
         topics: topics(partitions, |name, partitions| AddPartitionsToTxnTopic { name, partitions }),
     };
-    let question = AddPartitionsToTxnRequest {
+    let message = AddPartitionsToTxnRequest {
         transactions: vec![transaction].into(),
         ..AddPartitionsToTxnRequest::default()
     };
     let unavailable = ErrorCode::COORDINATOR_NOT_AVAILABLE;
-    let answer = ask(core, broker, &question, ADD_MAX).await.ok_or(unavailable)?;
-    let told = read::<AddPartitionsToTxnResponse<'_>>(&answer).ok_or(unavailable)?;
-    if told.error_code != ErrorCode::NONE.0 {
-        return Err(ErrorCode(told.error_code));
+    let frame = send_request(core, broker, &message, ADD_MAX).await.ok_or(unavailable)?;
+    let response = read::<AddPartitionsToTxnResponse<'_>>(&frame).ok_or(unavailable)?;
+    if response.error_code != ErrorCode::NONE.0 {
+        return Err(ErrorCode(response.error_code));
     }
-    let about = told.results_by_transaction.iter().find(|about| about.transactional_id == id);
+    let about = response.results_by_transaction.iter().find(|about| about.transactional_id == id);
     let about = about.ok_or(unavailable)?;
     let code = |(topic, partition): &(String, i32)| {
         let topic = about.topic_results.iter().find(|about| about.name == topic);
@@ -114,22 +114,22 @@ fn topics<'a, N: AsRef<str>, T>(
         .collect()
 }
 
-async fn ask<'q, Q: Message<'q>>(
+async fn send_request<'q, Q: Message<'q>>(
     core: &CoordinatorCore,
     broker: BrokerId,
-    question: &Q,
-    patience: Duration,
+    message: &Q,
+    timeout: Duration,
 ) -> Option<PeerResponse> {
     let Some(endpoint) = core.broker.peers.broker_endpoint(broker) else {
-        tracing::debug!(broker = broker.0, "the broker has no address for other brokers");
+        tracing::debug!(broker = broker.0, "the broker has no inter-broker listener");
         return None;
     };
-    let answer = core.broker.peers.brokers.ask(&endpoint, question, patience).await;
-    answer.inspect_err(log_failure).ok()
+    let frame = core.broker.peers.brokers.ask(&endpoint, message, timeout).await;
+    frame.inspect_err(log_failure).ok()
 }
 
-fn read<'a, R: Message<'a>>(answer: &'a PeerResponse) -> Option<R> {
-    answer.read::<R>().inspect_err(log_failure).ok()
+fn read<'a, R: Message<'a>>(frame: &'a PeerResponse) -> Option<R> {
+    frame.read::<R>().inspect_err(log_failure).ok()
 }
 
 /// Logs only at debug level: the request is retried, and other code reports a lost broker.

@@ -9,7 +9,7 @@ use std::rc::Rc;
 
 use futures_channel::oneshot;
 
-/// For each producer id, the last turn in its queue and a signal for when that turn ends.
+/// For each producer id, the last position in its queue, and a signal for when that append is done.
 type Last = BTreeMap<i64, (u64, oneshot::Receiver<()>)>;
 
 /// The queues of all producers.
@@ -41,10 +41,10 @@ impl Turns {
 }
 
 impl Turn {
-    /// Resolves when all earlier turns have ended.
+    /// Resolves when all earlier appends of this producer are done.
     pub(crate) async fn come(&mut self) {
         if let Some(before) = &mut self.before {
-            // The earlier turn signals its end by being dropped.
+            // The previous `Turn` signals that it is done by being dropped.
             let _ = before.await;
             self.before = None;
         }

@@ -13,7 +13,8 @@ use crate::quorum::MetadataReplica;
 /// have started.
 pub(super) fn mark_when_loaded(replica: &Rc<MetadataReplica>) {
     let core = &replica.core;
-    // A broker has published its own registration, and a lone voter its whole log.
+    // No need to wait: by now a broker has applied the metadata up to its own registration, and the only
+    // voter has applied its whole log.
     if core.node.config.roles().broker || core.node.decides_alone() || !core.authorizer.is_on() {
         return core.authorizer.set_loaded();
     }

@@ -24,14 +24,14 @@ pub(super) async fn cluster_id(
     let timeout = if is_voter { VOTER_MS } else { config.initial_broker_registration_timeout_ms };
     let deadline = rt.now() + millis(timeout);
     let peers = Peers::new(rt, config.node_id.to_string(), way);
-    let mut told = None;
+    let mut logged = None;
     let is_own = |server: &Endpoint| {
         let voters = config.voters().iter();
         voters.filter(|voter| voter.id == config.node_id).any(|own| own.address == *server)
     };
     let servers = config.bootstrap_servers().iter().filter(|server| !is_own(server));
     for server in servers.cycle() {
-        let why = match ask(&peers, server).await {
+        let why = match request_cluster_id(&peers, server).await {
             Ok(id) => return Ok(id),
             Err(why) => why,
         };
@@ -49,21 +49,22 @@ pub(super) async fn cluster_id(
                  cluster.id"
             )));
         }
-        if told.as_ref() != Some(&why) {
+        if logged.as_ref() != Some(&why) {
             tracing::warn!("waiting for a controller to report the cluster id: {why}");
-            told = Some(why);
+            logged = Some(why);
         }
         rt.sleep(AGAIN).await;
     }
     Err(BootError::Cluster("no controller is configured".to_owned()))
 }
 
-async fn ask(peers: &Peers, server: &Endpoint) -> Result<String, String> {
+async fn request_cluster_id(peers: &Peers, server: &Endpoint) -> Result<String, String> {
     let request = DescribeClusterRequest { endpoint_type: CONTROLLERS, ..Default::default() };
-    let answer = peers.ask(server, &request, TIMEOUT).await.map_err(|error| error.to_string())?;
-    let said = answer.read::<DescribeClusterResponse<'_>>().map_err(|error| error.to_string())?;
-    match ErrorCode(said.error_code) {
-        ErrorCode::NONE if !said.cluster_id.is_empty() => Ok(said.cluster_id.to_owned()),
+    let frame = peers.ask(server, &request, TIMEOUT).await.map_err(|error| error.to_string())?;
+    let response =
+        frame.read::<DescribeClusterResponse<'_>>().map_err(|error| error.to_string())?;
+    match ErrorCode(response.error_code) {
+        ErrorCode::NONE if !response.cluster_id.is_empty() => Ok(response.cluster_id.to_owned()),
         ErrorCode::MISMATCHED_ENDPOINT_TYPE => {
             Err(format!("{server} is a listener for clients, not for controllers"))
         }

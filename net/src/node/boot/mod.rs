@@ -1,7 +1,7 @@
 //! Startup and clean shutdown of a node.
 //!
 //! ```text
-//! core 0   bind ─ dirs: look ─ check ─ lock, format ─ Begin ─▶ all ─ metadata log ─ publish ─ ready ─ accept
+//! core 0   bind ─ dirs: read ─ check ─ lock, format ─ Begin ─▶ all ─ metadata log ─ publish ─ ready ─ accept
 //! others   wait for Begin ─ receive from the mesh ─ open their partitions ─ serve
 //! stop     stop listening ─ drain ─ leave the cluster ─ close partitions, metadata log ─ End ─▶ all
 //! ```
@@ -84,7 +84,7 @@ pub struct CoreStart {
 }
 
 enum Role {
-    /// Core 0.
+    /// What only core 0 starts with.
     First {
         config: Config,
         purpose: Purpose,
@@ -117,7 +117,7 @@ impl Purpose {
         }
     }
 
-    /// Returns when the node is asked to stop.
+    /// Returns when a shutdown is requested.
     async fn stop_requested(&self) {
         match self {
             Self::Serve { control, .. } if control.recv().await.is_some() => {}
@@ -126,7 +126,7 @@ impl Purpose {
     }
 }
 
-/// Runs on core 0 when the node serves.
+/// A test hook that runs on core 0 once the node serves.
 #[cfg(test)]
 pub(crate) type Probe = Box<dyn FnOnce(Rc<ApiCore>) + Send>;
 
@@ -260,7 +260,7 @@ async fn follow(rt: Rt, port: MeshPort<Msg<Core>>) -> Result<(), BootError> {
     Ok(())
 }
 
-/// The node-wide roles that core 0 runs.
+/// The components that exist once per node, and run on core 0.
 pub(crate) struct Roles {
     pub(crate) replica: Rc<MetadataReplica>,
     pub(crate) broker: Rc<Broker>,
@@ -385,7 +385,7 @@ async fn lead(
 fn unless_stopped<T>(outcome: Result<T, BootError>) -> Result<Option<T>, BootError> {
     match outcome {
         Err(BootError::Stopped) => {
-            tracing::info!("stopped before it served: no controller has responded");
+            tracing::info!("stopped during startup, before any controller responded");
             Ok(None)
         }
         outcome => outcome.map(Some),
@@ -462,8 +462,8 @@ async fn take_directories(
     let checked = check::check(rt, config, listening, &found).await?;
     let is_voter = config.roles().controller && !config.voters().is_empty();
     if !checked.is_alone && found.is_new() && (!is_voter || found.cluster_id().is_none()) {
-        let asking = pin!(cluster_id::cluster_id(rt, config, to_controllers, is_voter));
-        match select(asking, pin!(purpose.stop_requested())).await {
+        let requesting = pin!(cluster_id::cluster_id(rt, config, to_controllers, is_voter));
+        match select(requesting, pin!(purpose.stop_requested())).await {
             Either::Left((cluster_id, _)) => found.join(cluster_id?)?,
             Either::Right(_) => return Err(BootError::Stopped),
         }
@@ -499,7 +499,7 @@ fn readiness(core: &Core, roles: &Roles, listeners: &[Listener], took: Duration)
     Ready {
         cluster_id: core.node.cluster_id.clone(),
         listeners: own.iter().zip(listeners).map(bound).collect(),
-        // No core owns the admin port; `serve` fills this in.
+        // The admin port runs outside the cores; `serve` fills in its address.
         admin: None,
         partitions: roles.broker.partitions(),
         took,
@@ -523,14 +523,14 @@ async fn serve(
     if core.node.has_certificates() {
         core.rt.spawn("certificates", renew(Rc::clone(core))).detach();
     }
-    let asked = async {
+    let stop_requested = async {
         // The senders are dropped only if the signal thread is gone. Nothing can request a shutdown
         // then, so the node keeps running.
         if control.recv().await.is_none() {
             std::future::pending::<()>().await;
         }
     };
-    let served = match select(pin!(asked), pin!(roles.replica.failed())).await {
+    let served = match select(pin!(stop_requested), pin!(roles.replica.failed())).await {
         Either::Left(_) => Ok(()),
         Either::Right((why, _)) => {
             tracing::error!("stopping: {why}");
@@ -547,7 +547,7 @@ async fn serve(
 async fn renew(core: Rc<ApiCore>) {
     while !core.is_draining() {
         let (node, config, now) = (Arc::clone(&core.node), core.config(), core.rt.now());
-        // A panic in it was logged, and the old certificates stay.
+        // Ignore a panic during the reload: it was logged, and the old certificates stay in use.
         drop(core.rt.blocking(move || node.renew_certificates(&config, now)).await);
         core.rt.sleep(certificates::REFRESH).await;
     }
@@ -683,7 +683,7 @@ const BIND_RETRY: Duration = Duration::from_millis(10);
 const CONTROL_CAPACITY: usize = 4;
 /// The admin port sends one request at a time, but may abandon one after a timeout.
 const ADMIN_REQUESTS_CAPACITY: usize = 2;
-/// Capacity of a mesh lane: enough for the messages between two polls of a busy core.
+/// Capacity of the channel between two cores: enough for the messages between two polls of a busy core.
 const MESH_CAPACITY: usize = 1024;
 
 #[cfg(test)]

@@ -35,7 +35,8 @@ pub(super) async fn clean_shutdown(
     let left = match select(draining, pin!(core.rt.sleep(HANDOVER))).await {
         Either::Left((left, _)) => left,
         Either::Right(((), draining)) => {
-            // Requests may wait for a change of the metadata that no majority is left to commit.
+            // Requests may be waiting for a metadata change that cannot be committed, because too few voters
+            // are left. Resigning fails those requests.
             if leaves_first {
                 hand_over(core, roles).await;
             }

@@ -80,7 +80,7 @@ async fn put(rt: &Rt, path: &str, bytes: &[u8]) {
     rt.replace_file(path, bytes).await.expect("written");
 }
 
-/// What `kafka-storage format --release-version 4.1` leaves, as far as it matters.
+/// The relevant part of the bootstrap file that `kafka-storage format --release-version 4.1` writes.
 fn bootstrap_of_an_older_cluster() -> Vec<u8> {
     let level =
         FeatureLevelRecord { name: "metadata.version".to_owned(), feature_level: OLDER_LEVEL };
@@ -128,5 +128,5 @@ fn what_kafka_formatted_stays_as_it_is_and_is_read() {
 /// `meta.properties` of node 1 of some cluster.
 const META: &str = "#\ncluster.id=MkU3OEVBNTcwNTJENDM2Qk\ndirectory.id=6Jm3tDxNRq-K8c7G0V2lzw\n\
                     node.id=1\nversion=1\n";
-/// 4.1-IV0.
+/// The `metadata.version` level of 4.1-IV0.
 const OLDER_LEVEL: i16 = 26;

@@ -46,7 +46,7 @@ async fn report(core: &Rc<ApiCore>, counts: bool, serving: bool) -> Report {
         let call = core.call(id, GatherCounts { counts, lags_max });
         async move {
             match select(pin!(call), core.rt.sleep(RESPONSE_TIMEOUT)).await {
-                Either::Left((answer, _)) => answer.ok(),
+                Either::Left((response, _)) => response.ok(),
                 Either::Right(_) => None,
             }
         }
@@ -67,12 +67,12 @@ async fn report(core: &Rc<ApiCore>, counts: bool, serving: bool) -> Report {
 }
 
 impl Serve<ApiCore> for GatherCounts {
-    async fn serve(core: Rc<ApiCore>, asked: Self) -> CoreReport {
+    async fn serve(core: Rc<ApiCore>, request: Self) -> CoreReport {
         let offline = core.dirs.iter().filter_map(|dir| Some((dir, dir.failure()?)));
         let failed_dirs =
             offline.map(|(dir, why)| (dir.path().display().to_string(), why)).collect();
-        let counts = match asked.counts {
-            true => Some(Box::new(count(&core, asked.lags_max).await)),
+        let counts = match request.counts {
+            true => Some(Box::new(count(&core, request.lags_max).await)),
             false => None,
         };
         CoreReport { failed_dirs, counts }

@@ -25,7 +25,7 @@ pub(super) fn certificates(config: &Config) -> Result<Option<Arc<dyn Certificate
 
 impl Certificate for Certificates {
     fn current(&self) -> Arc<ServerConfig> {
-        // The inherent method, as in `refresh`.
+        // This calls the inherent method of the same name, so it does not recurse. `refresh` does the same.
         Self::current(self)
     }
 

@@ -19,7 +19,7 @@ fn report(whole: &Whole) -> Report {
     whole.ask(true).expect("the node answers")
 }
 
-async fn ask_for_a_stranger(client: &mut Client) {
+async fn request_unknown_topic(client: &mut Client) {
     let topic = MetadataRequestTopic { name: Some("stranger"), ..Default::default() };
     let request = MetadataRequest {
         topics: Some(vec![topic].into()),
@@ -30,12 +30,12 @@ async fn ask_for_a_stranger(client: &mut Client) {
 }
 
 #[test]
-fn a_node_tells_what_its_cores_count() {
+fn a_node_reports_the_counters_of_its_cores() {
     let whole = Whole::start(31, 2, &["log.retention.check.interval.ms=600000"]);
     whole.run(|rt, addr| async move {
         let mut client = Client::connect(&rt, addr).await;
         client.create("t", 3, &[]).await;
-        ask_for_a_stranger(&mut client).await;
+        request_unknown_topic(&mut client).await;
         for partition in [0, 1, 2, 2] {
             crate::tests::produce(&mut client, "t", partition, &["one", "two"]).await;
         }
@@ -59,10 +59,10 @@ fn a_node_tells_what_its_cores_count() {
     assert_eq!(scraped.get("odradek_controller_brokers"), 1.0);
     assert_eq!(scraped.get("odradek_controller_partitions_offline"), 0.0);
     // Every core reports its own load, and the cores add up to the requests sent.
-    let asked: f64 = (0..2)
+    let requests: f64 = (0..2)
         .map(|core| scraped.get(&format!("odradek_core_requests_total{{core=\"{core}\"}}")))
         .sum();
-    assert_eq!(asked, 6.0);
+    assert_eq!(requests, 6.0);
     // Every metric on the page is in the reference, with the same type.
     let known: BTreeMap<_, _> = families::all()
         .map(|metric| (metric.full_name(), families::type_of(metric.kind)))
@@ -90,7 +90,7 @@ fn topics_beyond_the_limit_are_added_up_and_those_shown_stay() {
     let records = |topic: &str| format!("odradek_topic_records_in_total{{topic=\"{topic}\"}}");
     let scraped = scrape(&report_with(&["m", "n"]));
     assert!(!scraped.series.contains_key(&records("other")));
-    // New topics with earlier names do not displace the topics already shown.
+    // New topics whose names sort earlier do not displace the topics that already have metrics.
     let scraped = scrape(&report_with(&["a", "b", "c"]));
     assert_eq!(scraped.get(&records("m")), 1.0);
     assert_eq!(scraped.get(&records("n")), 1.0);
@@ -109,7 +109,7 @@ fn a_node_is_ready_while_it_serves() {
 }
 
 #[test]
-fn a_node_that_starts_says_so() {
+fn a_starting_node_reports_that_it_is_starting() {
     let mut whole = Whole::new(34, 2, &[]);
     assert!(!whole.boot_for(1));
     let report = whole.ask(false).expect("the node answers before it serves");

@@ -33,9 +33,9 @@ impl FetcherTask {
     pub(super) async fn apply(
         &self,
         core: &Rc<BrokerCore>,
-        answer: &PeerResponse,
+        frame: &PeerResponse,
     ) -> Result<(), FetchError> {
-        let response: FetchResponse<'_> = answer.read()?;
+        let response: FetchResponse<'_> = frame.read()?;
         let session = match ErrorCode(response.error_code) {
             ErrorCode::NONE => Some(response.session_id),
             ErrorCode::FETCH_SESSION_ID_NOT_FOUND
@@ -57,7 +57,7 @@ impl FetcherTask {
                     (state.log(key), request.positions.get(&key))
                 {
                     let partition = Rc::clone(partition);
-                    let (sent, records) = (*sent, records_of(answer, &data));
+                    let (sent, records) = (*sent, records_of(frame, &data));
                     core.replication.bytes_fetched.add(records.len() as u64);
                     if self.is_in_sync && !records.is_empty() {
                         core.followed.pace.note_clients(now);
@@ -118,8 +118,8 @@ impl FetcherTask {
             let start = list_offset(core, channel, key, &partition, epoch, EARLIEST).await?;
             let end = list_offset(core, channel, key, &partition, epoch, LATEST).await?;
             let applied = match (start, end) {
-                // The partition moved to this leader's other fetcher meanwhile, which fixed the
-                // log.
+                // The partition has moved meanwhile to the other fetcher for this leader, which has already
+                // reset the log.
                 _ if partition.offsets().log_end != from => Ok(FetchOutcome::Done),
                 (Ok(start), Ok(end)) => match partition.fit_range(epoch, start..end).await {
                     // Without a backoff the next fetch would get the same error at once, again and again.
@@ -163,8 +163,8 @@ async fn list_offset(
         topics: vec![topic].into(),
         ..ListOffsetsRequest::default()
     };
-    let answer = channel.ask(&request, RESPONSE_TIMEOUT).await?;
-    let response: ListOffsetsResponse<'_> = answer.read()?;
+    let frame = channel.ask(&request, RESPONSE_TIMEOUT).await?;
+    let response: ListOffsetsResponse<'_> = frame.read()?;
     let found = response.topics.first().and_then(|topic| topic.partitions.first());
     Ok(match found {
         Some(found) if found.error_code == ErrorCode::NONE.0 => Ok(Offset(found.offset)),
@@ -173,9 +173,9 @@ async fn list_offset(
     })
 }
 
-fn records_of(answer: &PeerResponse, data: &PartitionData<'_>) -> Slice {
+fn records_of(frame: &PeerResponse, data: &PartitionData<'_>) -> Slice {
     match data.records {
-        Some(Records::Inline(bytes)) => answer.keep(bytes),
+        Some(Records::Inline(bytes)) => frame.keep(bytes),
         _ => Slice::empty(),
     }
 }
@@ -199,8 +199,7 @@ async fn apply_partition(
             EpochEnd { epoch: LeaderEpoch(end.epoch), end: Offset(end.end_offset) },
         );
         if (from, partition.last_epoch()) != (sent.from, sent.last_epoch) {
-            // The response is about an earlier state of this log, which another response has
-            // changed.
+            // Ignore the response: another response has changed this log since the request was sent.
             return Ok(FetchOutcome::Done);
         }
         if let Err(reason) = truncations.check(partition.common_end(end)) {

@@ -1,5 +1,5 @@
-//! Closes the fetch session of a connection that is no longer needed. A leader has few slots, and would keep an
-//! abandoned session for two minutes.
+//! Closes the fetch session of a connection that is no longer needed. A leader's fetch session cache is
+//! limited, and would keep an abandoned session for two minutes.
 
 use std::pin::pin;
 use std::rc::Rc;
@@ -25,7 +25,7 @@ pub(super) fn close_in_background(core: &Rc<Core>, channel: Channel, closing: Cl
 
 async fn close_session(core: &Core, channel: Channel, closing: Closing) -> Result<(), FetchError> {
     let Closing { mut session, in_flight } = closing;
-    // A response that is still to come may open a session.
+    // Read the responses still in flight first, because one of them may open a session.
     for request in in_flight {
         let frame = channel.receive().await?;
         let response: FetchResponse<'_> = frame.read()?;

@@ -59,12 +59,13 @@ impl FetcherTask {
                 continue;
             }
             if core.image().brokers().get(self.leader).is_none() {
-                // The image that has the leader is published once all new partitions are open.
+                // The leader is not in this core's metadata yet. That image is published once all new
+                // partitions are open.
                 core.rt.sleep(METADATA_POLL).await;
                 continue;
             }
             let began = core.rt.now();
-            if let Err(trouble) = self.connect_and_fetch(&core).await {
+            if let Err(error) = self.connect_and_fetch(&core).await {
                 let effects = self.handle(core.rt.now(), Event::ConnectionFailed { began });
                 let leader = self.leader.0;
                 if effects.warn
@@ -73,7 +74,7 @@ impl FetcherTask {
                     tracing::warn!(
                         leader,
                         suppressed,
-                        "failed to fetch from the leader, will retry: {trouble}"
+                        "failed to fetch from the leader, will retry: {error}"
                     );
                 }
                 if let Some(pause) = effects.reconnect_after {
@@ -98,7 +99,7 @@ impl FetcherTask {
                 Action::Send(request) => connection.channel.send(&request).await?,
                 Action::Wait { until, expects_response } => {
                     match self.wait(core, &mut connection, until, expects_response).await? {
-                        Wakeup::Response(answer) => self.apply(core, &answer).await?,
+                        Wakeup::Response(response) => self.apply(core, &response).await?,
                         Wakeup::Change => drop(self.handle(core.rt.now(), Event::Woken)),
                         Wakeup::Timer => {
                             if self.handle(core.rt.now(), Event::TimerFired).timed_out {
@@ -194,7 +195,7 @@ impl FetcherTask {
     }
 }
 
-/// How often the task checks whether the metadata has its leader.
+/// How often the task checks whether the leader has appeared in this core's metadata.
 const METADATA_POLL: Duration = Duration::from_millis(5);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Bytes of buffers kept for reuse by later responses.

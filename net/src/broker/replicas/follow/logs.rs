@@ -13,7 +13,7 @@ use wire::plant::Plant;
 use crate::core::Core;
 use crate::core::replica_throttle::{ReplicaThrottle, Side};
 
-/// An open log. A partition that was opened again is another log.
+/// An open log, compared by identity: a reopened partition counts as a different log.
 #[derive(Clone)]
 pub(super) struct Log(pub(super) Rc<Partition>);
 
@@ -26,7 +26,7 @@ impl PartialEq for Log {
 /// The logs and the follower throttle at one moment.
 pub(super) struct LogView<'a> {
     core: &'a Core,
-    /// The throttle and its wait, if its rate is exceeded.
+    /// The follower throttle and how long it requires waiting; `None` unless its rate is exceeded.
     throttle: Option<(ReplicaThrottle, Duration)>,
 }
 
@@ -72,7 +72,7 @@ impl Logs<Log> for LogView<'_> {
     }
 }
 
-/// Resolves when the wait has ended.
+/// Resolves when the log is synced, or its new role is in effect.
 pub(super) async fn await_sync(wait: SyncWait<Log>) -> SyncId {
     let SyncWait { id, log: Log(partition), synced } = wait;
     partition.settled().await;

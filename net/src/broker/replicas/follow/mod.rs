@@ -6,7 +6,7 @@
 //! ```text
 //!  roles ──▶ Followed ──▶ Fetcher: what is wanted ──▶ request ──▶ leader
 //!                            ▲                                      │
-//!                            └── synced ◀── log ◀── records, or: go back
+//!                            └── synced ◀── log ◀── records, or: truncate
 //! ```
 //!
 //! A leader treats the fetch offset as synced, so a follower normally fetches again only after its
@@ -74,7 +74,7 @@ struct FetcherTask {
 }
 
 impl Followed {
-    /// Follows the leader that `registered` names, if any.
+    /// Starts fetching a partition from its leader in the metadata (`registered`), if it has one.
     pub(crate) fn follow(
         &self,
         core: &Rc<BrokerCore>,
@@ -123,7 +123,8 @@ impl FetcherTask {
         fetcher
     }
 
-    /// Passes an event to the state machine. The caller carries out every effect but the wakeup.
+    /// Passes an event to the state machine, and wakes the fetcher task if needed. The caller carries out the
+    /// other effects.
     fn handle(&self, now: Instant, event: Event<Log>) -> Effects {
         let effects = self.state.borrow_mut().handle(now, event);
         if effects.wake {

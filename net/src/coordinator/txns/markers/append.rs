@@ -20,7 +20,7 @@ use crate::coordinator::CoordinatorCore;
 use crate::core::{Core, Serve};
 use crate::error_codes::Coded;
 
-/// The owner's side.
+/// Runs on the core that owns the partitions.
 impl Serve<CoordinatorCore> for MarkPartitions {
     async fn serve(core: Rc<CoordinatorCore>, Self(parts): Self) -> PartitionsMarked {
         join_all(parts.into_iter().map(|part| mark(&core, part))).await
@@ -69,9 +69,9 @@ async fn mark_offsets(
     // A transaction coordinator expects partition leader errors, not group coordinator errors.
     let elsewhere = |_| ErrorCode::NOT_LEADER_OR_FOLLOWER;
     let host = core.groups.host(partition.partition().0).map_err(elsewhere)?;
-    let told = host.ask(|shard, _, ticket| shard.end_txn(ticket, end)).await;
-    match told.map_err(elsewhere)? {
-        Answer::Parts(told) => told.map(drop).map_err(|error| error.code()),
+    let result = host.ask(|shard, _, ticket| shard.end_txn(ticket, end)).await;
+    match result.map_err(elsewhere)? {
+        Answer::Parts(result) => result.map(drop).map_err(|error| error.code()),
         _ => unreachable!("ending a transaction gets a Parts response"),
     }
 }

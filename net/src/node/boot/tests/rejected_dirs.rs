@@ -67,7 +67,7 @@ struct Case {
     words: &'static [&'static str],
 }
 
-fn assert_refused(case: &Case) {
+fn assert_rejected(case: &Case) {
     let mut node = if case.used { Whole::start(1, 2, &[]) } else { Whole::new(1, 2, &[]) };
     if case.used {
         assert!(node.stop().iter().all(Result::is_ok));
@@ -87,13 +87,13 @@ fn assert_refused(case: &Case) {
     drop(held);
 }
 
-/// `name: [settings], used or new, |rt| what was done; words;`
-macro_rules! refused {
+/// Declares one test per case: `name: [settings], used or new, |rt| change to the disk; expected words;`
+macro_rules! rejected {
     ($($name:ident: $settings:expr, $used:expr, |$rt:ident| $mischief:block $words:expr;)*) => {
         $(#[test]
         fn $name() {
             let mischief: Mischief = |$rt| async move { $mischief.into() }.boxed_local();
-            assert_refused(&Case { settings: $settings, used: $used, mischief, words: $words });
+            assert_rejected(&Case { settings: $settings, used: $used, mischief, words: $words });
         })*
     };
 }
@@ -102,8 +102,8 @@ const USED: bool = true;
 const NEW: bool = false;
 const TWO: &[&str] = &["log.dirs=/more,/data"];
 
-refused! {
-    a_directory_of_somebody_else: TWO, NEW, |rt| { put(&rt, "/data/photos.txt", b"x").await; }
+rejected! {
+    a_directory_with_unrelated_files: TWO, NEW, |rt| { put(&rt, "/data/photos.txt", b"x").await; }
         &["photos.txt"];
     a_strange_directory: TWO, USED, |rt| { put(&rt, "/data/photos/a.jpg", b"x").await; }
         &["photos"];
@@ -119,7 +119,7 @@ refused! {
     a_damaged_journal: TWO, USED, |rt| {
         put(&rt, "/data/odradek-core-7.journal", &[0xff; 16_384]).await;
     } &["odradek-core-7.journal", "damaged"];
-    somebody_elses_lock: TWO, USED, |rt| {
+    a_directory_locked_by_another_process: TWO, USED, |rt| {
         rt.lock_file(Path::new("/data/.lock")).expect("free")
     } &["/data"];
     two_metadata_logs: TWO, USED, |rt| {
