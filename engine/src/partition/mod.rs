@@ -110,8 +110,8 @@ pub struct Partition {
     moving: RefCell<Option<Rc<Relocation>>>,
     /// The log start offset that has been persisted, and so survives a crash.
     noted_start: Cell<i64>,
-    /// How often a new log start offset was undone before it took effect. Concurrent DeleteRecords requests
-    /// use it to notice that they must persist theirs again.
+    /// Counts the failed attempts to raise the log start offset. Each resets the offset that checkpoints
+    /// record, so a concurrent DeleteRecords cannot rely on the checkpoint that it has just waited for.
     start_withdrawals: Cell<u64>,
     /// The high watermark reached under `odradek.durability=write-cache`. Records below it may not be synced.
     acked_unsynced: Cell<i64>,

@@ -244,7 +244,7 @@ async fn run(running: Running) {
         let serves = ledger.requested.get();
         let result = dir.write_checkpoint().await;
         if let Err(error) = &result {
-            tracing::warn!(%error, "failed to write the core's log checkpoint");
+            tracing::warn!(%error, "failed to write a checkpoint of the logs, so recovery after a crash would take longer");
         }
         *ledger.failure.borrow_mut() = result.err();
         ledger.ended.set(serves);

@@ -126,7 +126,7 @@ impl Log {
                 return Err(damaged("a batch is cut short"));
             };
             if !stored_checksum_holds(batch, &header) {
-                return Err(damaged("checksum does not hold"));
+                return Err(damaged("checksum does not match"));
             }
             let base = header.base_offset.0;
             if base < next.unwrap_or(segment.base) || base >= end || header.next_offset().0 > end {

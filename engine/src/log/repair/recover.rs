@@ -79,8 +79,8 @@ async fn is_torn(reader: &mut RawReader<'_>, bytes: Range<u64>) -> Result<bool, 
     Ok(false)
 }
 
-/// Whether a batch that jumps ahead of offset `next` or of `epoch` is damaged in that field,
-/// because the batch `after` it continues as if there were no jump.
+/// Whether the base offset or leader epoch in `header` is damaged: it is higher than the expected
+/// `next` or `epoch`, but the following batch, `after`, continues from the expected values.
 pub(in crate::log) fn is_contradicted(
     header: &BatchHeader,
     after: &BatchHeader,

@@ -124,7 +124,7 @@ impl<'a> Walk<'a> {
         let covered = position + sum.covers_from() as u64..end;
         self.reader.visit(covered, |bytes| sum.add(bytes)).await?;
         if sum.finish() != header.crc {
-            return Ok(Err("checksum does not hold".to_owned()));
+            return Ok(Err("checksum does not match".to_owned()));
         }
         if !self.is_in_place(position, &header).await? {
             return Ok(Err("a batch has a wrong offset or leader epoch".to_owned()));

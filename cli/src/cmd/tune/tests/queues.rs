@@ -1,4 +1,4 @@
-//! What the script does to the queues of made-up cards.
+//! Runs the script of `tune --script` on a made-up `/sys`, and checks the network cards' queues.
 
 use std::process::{Command, Output};
 
