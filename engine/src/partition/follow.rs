@@ -66,11 +66,15 @@ impl Partition {
         let appended = self.append_replicated(&records, leader.epoch).await;
         drop(appends);
         self.readers[ReadBound::LogEnd as usize].wake_below(self.log.log_end());
-        if appended?.is_some_and(|gapped_end| gapped_end >= leader.high_watermark) {
+        if appended?.is_some_and(|gapped_end| gapped_end >= leader.high_watermark)
+            || self.owes_checkpoint.get()
+        {
             // Recovery doubts a log's last batch if it follows a gap, because no checksum covers its
             // offset. This batch may stay the last committed one, so a checkpoint must confirm it
             // before the leader learns that we have it.
+            self.owes_checkpoint.set(true);
             self.log_dir().checkpoint().await?;
+            self.owes_checkpoint.set(false);
         }
         self.learn(leader)?;
         if self.log.log_end() < leader.high_watermark.0 {
@@ -93,7 +97,7 @@ impl Partition {
         (first.base_offset < log_end && log_end <= first.last_offset()).then_some(first.base_offset)
     }
 
-    /// Returns the end offset of the last batch that follows a gap, such as compaction leaves.
+    /// Returns the end offset of the last batch that follows a gap which recovery would doubt.
     async fn append_replicated(
         self: &Rc<Self>,
         records: &Slice,
@@ -152,7 +156,7 @@ impl Partition {
             let range = batch.source_range().expect("a replica's batches are stored as they came");
             let view = BatchView::decode(&records[range]).expect("validated");
             self.log.replayed(&view);
-            if view.base_offset > expected {
+            if view.base_offset > expected && self.log.doubts_gap(expected.0, view.base_offset.0) {
                 gapped_end = Some(view.next_offset());
             }
             count += u64::try_from(view.records_count).unwrap_or(0);

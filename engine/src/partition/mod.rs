@@ -113,6 +113,8 @@ pub struct Partition {
     /// Counts the failed attempts to raise the log start offset. Each resets the offset that checkpoints
     /// record, so a concurrent DeleteRecords cannot rely on the checkpoint that it has just waited for.
     start_withdrawals: Cell<u64>,
+    /// A follower has copied a gap in the offsets, and has failed to write a checkpoint after it.
+    owes_checkpoint: Cell<bool>,
     /// The high watermark reached under `odradek.durability=write-cache`. Records below it may not be synced.
     acked_unsynced: Cell<i64>,
     /// Whether a task is raising the log start offset to the leader's.
@@ -245,6 +247,7 @@ impl Partition {
             moving: RefCell::default(),
             noted_start: Cell::new(log.log_start()),
             start_withdrawals: Cell::new(0),
+            owes_checkpoint: Cell::new(false),
             durable: Waiters::default(),
             acked_unsynced: Cell::new(0),
             moves_start: Cell::new(false),

@@ -6,7 +6,7 @@ use super::Recovery;
 use crate::error::{LogError, OpenError};
 use crate::log::FileKind;
 use crate::log::relearn::replay;
-use crate::log::repair::recover::{Stop, is_contradicted, skip_hole};
+use crate::log::repair::recover::{Stop, is_contradicted, is_doubtful_gap, skip_hole};
 use crate::log::scan::{End, Found, Scanner};
 use crate::log::segment::{Indexes, Segment, TimestampOffset};
 use crate::log::truncate::remove_if_there;
@@ -128,10 +128,7 @@ impl Recovery<'_> {
                     let start = self.spec.entries.iter().map(|entry| entry.log_start).max();
                     let is_compacted = self.spec.config.cleanup_policy.compact
                         || self.spec.cleaned_through.is_some();
-                    // A follower may copy a gap from a compacted log. It then writes a checkpoint, so
-                    // the batch is not reread here, but earlier releases did not. So in a compacted
-                    // log, reject only a gap that one flipped bit explains.
-                    let is_suspect = !is_compacted || (base ^ self.next).count_ones() == 1;
+                    let is_suspect = is_doubtful_gap(is_compacted, self.next, base);
                     self.spec.ours && is_suspect && base > self.next.max(start.unwrap_or(0))
                 }
             }),

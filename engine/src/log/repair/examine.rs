@@ -4,6 +4,7 @@ use std::io;
 use std::path::Path;
 use std::rc::Rc;
 
+use super::super::aside;
 use super::super::open::indexes_from_files;
 use super::super::recovery::adopt_indexes;
 use super::super::relearn::load_snapshot;
@@ -19,7 +20,7 @@ use super::walk::{Step, Walk};
 use crate::error::LogError;
 use crate::ids::Offset;
 use crate::producer::txn_index::{AbortedTxn, TxnIndex};
-use crate::rt::OpenMode;
+use crate::rt::{File, OpenMode};
 
 /// A segment as it was when its examination began.
 struct Subject {
@@ -102,6 +103,22 @@ impl Log {
             && !segment.has_moved(&self.site.cx, FileKind::Log, &path).await
     }
 
+    /// Writes a deleted segment file again from its open descriptor, which may be the only copy of
+    /// the records.
+    async fn restore_unlinked(&self, segment: &Segment, file: &File) -> Result<(), LogError> {
+        let (rt, path) = (&self.site.cx.rt, segment.path(FileKind::Log));
+        let restored = async {
+            let name = FileKind::Log.name(segment.base);
+            let copy = aside::copy(&self.site, file, 0, segment.size(), &name).await?;
+            rt.rename(&copy, &path).await?;
+            rt.sync_dir(&self.site.path()).await
+        };
+        restored.await.map_err(|error| LogError::io("restore", &path, &error))?;
+        self.site.report_file(&path);
+        segment.close_file_unless_pinned();
+        Ok(())
+    }
+
     /// A snapshot of the active segment, which is synced up to that point. Appends continue
     /// meanwhile.
     async fn active_subject(&self, segment: &Rc<Segment>) -> Result<Subject, LogError> {
@@ -133,8 +150,11 @@ impl Log {
         self.check_open()?;
         let end = self.segments.next_base(segment).filter(|_| self.segments.contains(segment));
         let end = end.ok_or(LogError::Retry)?;
-        // Open the file anew: an open descriptor would hide that it was deleted or replaced.
-        segment.close_file_unless_pinned();
+        if let Some(file) = segment.open_file().filter(|_| !segment.is_pinned())
+            && self.is_unlinked(segment).await
+        {
+            self.restore_unlinked(segment, &file).await?;
+        }
         if let Err(LogError::Io { kind: io::ErrorKind::NotFound, .. }) = segment.file(cx).await {
             self.create_lost_file(segment).await?;
         }

@@ -1,5 +1,6 @@
 //! Gets the batches of a range of offsets from other replicas, and checks that they belong into this log.
 
+use std::collections::VecDeque;
 use std::ops::{Range, RangeInclusive};
 
 use futures_util::future::LocalBoxFuture;
@@ -85,14 +86,20 @@ impl Wanted {
         let end = self.offsets.end;
         let empty = || Piece { bytes: Vec::new(), batches: Vec::new(), first: end, next: end };
         let (mut best, mut all_responded) = (may_be_empty.then(empty), true);
-        for replica in 0..replicas.count() {
-            let mut fetched = self.fetch(replicas, replica, self.offsets.start).await;
-            if may_be_empty && fetched == Fetched::Deleted {
-                fetched = self.fetch_from_log_start(replicas, replica).await;
-            }
+        // Each replica, and whether it has deleted the start of the range. Those are searched last.
+        let mut queue: VecDeque<_> =
+            (0..replicas.count()).map(|replica| (replica, false)).collect();
+        while let Some((replica, has_deleted)) = queue.pop_front() {
+            let fetched = match has_deleted {
+                true => self.fetch_from_log_start(replicas, replica).await,
+                false => self.fetch(replicas, replica, self.offsets.start).await,
+            };
             let piece = match fetched {
                 Fetched::Batches(bytes) => self.piece(bytes, false),
-                Fetched::Deleted if may_be_empty => continue,
+                Fetched::Deleted if may_be_empty => {
+                    queue.extend((!has_deleted).then_some((replica, true)));
+                    continue;
+                }
                 Fetched::Deleted | Fetched::Unavailable => None,
             };
             match piece {

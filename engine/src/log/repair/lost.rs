@@ -51,7 +51,10 @@ pub(in crate::log) async fn create_lost_segments(
     lost.iter().copied().chain(emptied).for_each(|base| marks.insert(base));
     // Save the marks first: without one, the next start would take an empty file for a segment that
     // Kafka's compaction has emptied.
-    marks.save(&site.cx.rt, &spec.path).await?;
+    let saved = marks.save(&site.cx.rt, &spec.path).await;
+    if !lost.is_empty() {
+        saved?;
+    }
     for &base in &lost {
         let path = FileKind::Log.path(&spec.path, base);
         let created = site.cx.rt.open(&path, OpenMode::Create).await;
@@ -165,13 +168,13 @@ impl Bases {
             start => start.unwrap_or(lowest_base),
         };
         let start = start.max(start_min);
-        // Without its index, the segment's base offset is unknown. The log start offset may lie inside
+        // Without its index and checksums, the segment's base offset is unknown. The log start offset may lie inside
         // a batch, so take the lowest base offset that the segment can have had.
         let lowest_possible = (first - i64::from(i32::MAX)).max(deleted_end.unwrap_or(0));
         let from = match start < first {
-            true => {
-                (orphans.range(..=start).next_back().copied()).unwrap_or(lowest_possible.min(start))
-            }
+            true => (orphans.range(..=start).next_back().copied())
+                .or(self.sidecars.range(lowest_possible.min(start)..=start).next_back().copied())
+                .unwrap_or(lowest_possible.min(start)),
             false => first,
         };
         let later = orphans.iter().copied().filter(|base| (from + 1..last).contains(base));
@@ -205,6 +208,7 @@ mod tests {
         assert_eq!(lost(Some(10), &[]), [0]);
         assert_eq!(lost(None, &[(10, "index")]), [10]);
         assert_eq!(lost(Some(15), &[(10, "index")]), [10]);
+        assert_eq!(lost(Some(15), &[(10, "blocks.odradek")]), [10]);
     }
 
     #[test]

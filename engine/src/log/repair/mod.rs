@@ -194,6 +194,11 @@ impl Log {
         if segment.size() == 0 { self.marks.contains(segment.base) } else { !self.may_lack(offset) }
     }
 
+    /// Whether recovery would set a last batch at `base` aside, if it expected offset `next`.
+    pub(crate) fn doubts_gap(&self, next: i64, base: i64) -> bool {
+        recover::is_doubtful_gap(self.config().cleanup_policy.compact, next, base)
+    }
+
     /// Whether compaction may have removed the records at `offset`.
     fn may_lack(&self, offset: i64) -> bool {
         self.config().cleanup_policy.compact

@@ -93,6 +93,15 @@ pub(in crate::log) fn is_contradicted(
             || (epoch..header.leader_epoch.0).contains(&after.leader_epoch.0))
 }
 
+/// Whether recovery takes a last batch at `base` for damaged, if it expected offset `next`.
+///
+/// A follower may copy a gap from a compacted log. It then writes a checkpoint, so the batch is not
+/// reread, but earlier releases did not. So in a compacted log, only a gap that one flipped bit
+/// explains is doubtful.
+pub(in crate::log) fn is_doubtful_gap(is_compacted: bool, next: i64, base: i64) -> bool {
+    !is_compacted || (base ^ next).count_ones() == 1
+}
+
 /// Recovers the leader epochs that began after the `old` ones and before `read_from`, where
 /// recovery began to read. Only the core's checkpoint is certain to have them. A leader without
 /// them would make its followers truncate endlessly.

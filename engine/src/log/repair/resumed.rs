@@ -14,8 +14,8 @@ use super::walk::{Step, Walk};
 use crate::error::LogError;
 
 impl Log {
-    /// Whether the segment's block checksums may be saved. If not, they end before the doubtful
-    /// block from now on, and the segment is examined.
+    /// Whether the segment's block checksums may be saved. If the bytes are damaged, the
+    /// checksums end before them from now on, and the segment is examined.
     pub(in crate::log) async fn may_save_checksums(&self, segment: &Segment) -> bool {
         let Some(bytes) = segment.health.resumed() else { return true };
         // The checksum of the active segment's incomplete block is recomputed at every start.
@@ -23,7 +23,8 @@ impl Log {
         if is_active && segment.size() < bytes.start + BLOCK_BYTES {
             return true;
         }
-        let is_intact = self.are_intact(segment, &bytes).await.unwrap_or(false);
+        // After an I/O error, the next attempt to save verifies again.
+        let Ok(is_intact) = self.are_intact(segment, &bytes).await else { return false };
         segment.health.forget_resumed();
         if !is_intact {
             segment.end_sidecar(bytes.start);

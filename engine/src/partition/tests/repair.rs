@@ -346,14 +346,14 @@ fn a_checksum_that_was_recomputed_from_damaged_bytes_does_not_outlive_a_restart(
 }
 
 #[test]
-fn a_scrub_finds_and_repairs_a_segment_that_was_deleted_while_it_was_open() {
+fn a_scrub_restores_a_segment_that_was_deleted_while_it_was_open_without_another_replica() {
     for base in [19, 38] {
         let (world, node, log) = filled(config, true);
         on(&world, node, async move |rt| {
             let partition = Kit::start(&rt).await.lead(config(), 1).await;
             assert!(whole_log(&partition).await == log);
             rt.remove_file(&file(base, "log")).await.expect("there");
-            repair(&rt, &partition, &Copies::intact(&log)).await;
+            repair(&rt, &partition, &Copies::of(&log, &[])).await;
             let repaired = rt.read_file(&file(base, "log"), 1 << 20).await.expect("it is back");
             let expected = log.chunks(19 * size() as usize).nth(base as usize / 19);
             assert!(Some(&repaired[..]) == expected && !partition.needs_repair(), "{base}");
