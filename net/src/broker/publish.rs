@@ -245,6 +245,39 @@ async fn open_log(
         log_dir: Rc::clone(&core.dirs[dir]),
         config: Rc::clone(&config),
     };
+    let opened = match open_or_replace(core, key, &topic, spec).await {
+        Ok(opened) => opened,
+        Err(error) => return Err(reject(core, key, &topic, &error.to_string(), Reopen::Later)),
+    };
+    match opened {
+        Ok((partition, is_new)) => {
+            if let Err(error) = check_tail(&partition, &topic, key).await {
+                partition.give_up();
+                return Err(reject(core, key, &topic, &error.to_string(), Reopen::Never));
+            }
+            Ok(OpenedLog { topic, partition, new_in: is_new.then_some(dir) })
+        }
+        Err(error) => Err(reject(core, key, &topic, &error.to_string(), reopen_after(&error))),
+    }
+}
+
+/// Opens a log. If its directory is missing or is not this topic's, opens an empty one where that is
+/// safe.
+///
+/// # Errors
+/// Fails if a directory cannot be set aside.
+async fn open_or_replace(
+    core: &Core,
+    key: PartitionKey,
+    topic: &Topic,
+    spec: impl Fn() -> PartitionSpec,
+) -> Result<Result<(Rc<Partition>, bool), OpenError>, LogError> {
+    let dir = spec().log_dir;
+    // The only replica keeps such records, because they may be the only copy.
+    let is_replicated = topic.partition(key.partition).is_some_and(|it| it.replicas.len() > 1);
+    if is_replicated && dir.is_unidentified(&topic.name, topic.id, key.partition.0).await {
+        dir.set_aside(&topic.name, key.partition.0).await?;
+    }
     let mut opened = Partition::open_one_of_many(&core.engine, spec()).await;
     let can_refill = topic.partition(key.partition).is_some_and(|it| it.can_refill(core.node.id));
     let is_stray = match &opened {
@@ -257,29 +290,18 @@ async fn open_log(
         _ => false,
     };
     if is_stray {
-        match core.dirs[dir].set_aside(&topic.name, key.partition.0).await {
-            Ok(_) => opened = Partition::open_one_of_many(&core.engine, spec()).await,
-            Err(error) => return Err(reject(core, key, &topic, &error.to_string(), Reopen::Later)),
-        }
+        dir.set_aside(&topic.name, key.partition.0).await?;
+        opened = Partition::open_one_of_many(&core.engine, spec()).await;
     }
     // The log is missing: the partition was reassigned away and back, or its files were removed by hand.
     if let Err(OpenError::Missing { path, .. }) = &opened
         && can_refill
     {
         tracing::warn!("{} is missing; fetching it again from the leader", path.display());
-        core.dirs[dir].contents().forget(key.topic, key.partition);
+        dir.contents().forget(key.topic, key.partition);
         opened = Partition::open_one_of_many(&core.engine, spec()).await;
     }
-    match opened {
-        Ok((partition, is_new)) => {
-            if let Err(error) = check_tail(&partition, &topic, key).await {
-                partition.give_up();
-                return Err(reject(core, key, &topic, &error.to_string(), Reopen::Never));
-            }
-            Ok(OpenedLog { topic, partition, new_in: is_new.then_some(dir) })
-        }
-        Err(error) => Err(reject(core, key, &topic, &error.to_string(), reopen_after(&error))),
-    }
+    Ok(opened)
 }
 
 /// Checks the end of a log for damage before an election or a follower relies on it.

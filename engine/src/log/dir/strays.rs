@@ -5,10 +5,29 @@ use std::path::PathBuf;
 use wire::primitives::Uuid;
 
 use super::super::names::stray_dir;
+use super::super::open::METADATA_FILE;
 use super::LogDir;
 use crate::error::LogError;
+use crate::ids::TopicId;
+use crate::rt::DirEntry;
 
 impl LogDir {
+    /// Whether the partition's directory has records, but nothing shows that they are of topic `id`:
+    /// `partition.metadata` is missing, and no checkpoint lists the log. They may be those of a deleted
+    /// topic with the same name. A directory that Apache Kafka used last has no checkpoints to ask.
+    pub async fn is_unidentified(&self, topic: &str, id: TopicId, partition: i32) -> bool {
+        let was_there = self.is_ours() && self.contents().holds(topic, partition);
+        if !was_there || self.contents().entries_of(id, partition).next().is_some() {
+            return false;
+        }
+        let files = self.rt.list_dir(&self.partition_path(topic, partition)).await;
+        files.is_ok_and(|files| {
+            let is_segment = |file: &DirEntry| file.name.to_string_lossy().ends_with(".log");
+            files.iter().all(|file| file.name != METADATA_FILE)
+                && files.iter().any(|file| is_segment(file) && file.len > 0)
+        })
+    }
+
     /// Renames a stray partition's directory as Kafka does, which frees its name without deleting anything.
     /// Returns the new path.
     ///
