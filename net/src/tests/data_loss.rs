@@ -17,7 +17,9 @@ use replication::controller::heartbeat::Heartbeat;
 use replication::controller::reassign::{AlterReassignments, Reassign};
 use replication::cores::PartitionKey;
 use replication::image::{Partition, directory};
+use wire::api_key::ApiKey;
 use wire::error_code::ErrorCode;
+use wire::msg::delete_topics::{DeleteTopicState, DeleteTopicsRequest};
 use wire::primitives::Uuid;
 
 use super::replicas::create;
@@ -161,6 +163,12 @@ impl Cluster {
         });
     }
 
+    /// The bytes of the first four batches in a broker's file.
+    fn segment(&self, node: usize) -> Vec<u8> {
+        let bytes = self.on_disk(node, async |rt| rt.read_file(Path::new(SEGMENT), 64 << 20).await);
+        bytes[..4 * super::batch(&["record"]).len()].to_vec()
+    }
+
     fn expect(&self, within: Duration, so: impl Fn(&Partition) -> bool) {
         assert!(self.world.run_until(within, || so(&state())), "{:?}", state());
     }
@@ -261,6 +269,44 @@ fn a_clean_shutdown_does_not_count_for_a_log_that_lost_its_checkpoints_too() {
     cluster.boot(2);
     cluster.boot(3);
     cluster.expect_all_records();
+}
+
+#[test]
+fn a_directory_of_a_deleted_topic_is_not_taken_for_the_new_topic_of_that_name() {
+    let mut cluster = Cluster::start(&[]).filled();
+    cluster.kill(3);
+    cluster.expect(SOON, |it| has_left(it, 3));
+    cluster.client(1, async |mut client| {
+        let topic = DeleteTopicState { name: Some("t"), ..DeleteTopicState::default() };
+        let request = DeleteTopicsRequest { topics: vec![topic].into(), ..Default::default() };
+        client.ask(ApiKey::DeleteTopics, 6, &request, |_| ()).await;
+    });
+    cluster.world.run_for(SECOND);
+    cluster.client(1, async |mut client| create(&mut client, &[1, 2, 3], &[]).await);
+    cluster.world.run_for(SECOND);
+    (0..4).for_each(|_| assert_eq!(cluster.produce(1, "newer!"), ErrorCode::NONE));
+    cluster.on_disk(3, async |rt| rt.remove_file(Path::new("/data/t-0/partition.metadata")).await);
+    cluster.boot(3);
+    cluster.expect_all_records();
+    assert!(cluster.segment(3) == cluster.segment(1));
+}
+
+#[test]
+fn a_follower_fetches_a_last_batch_again_whose_leader_epoch_is_damaged() {
+    let mut cluster = Cluster::start(&[]);
+    (0..3).for_each(|_| assert_eq!(cluster.produce(1, "record"), ErrorCode::NONE));
+    cluster.kill(3);
+    cluster.expect(SOON, |it| has_left(it, 3));
+    assert_eq!(cluster.produce(1, "record"), ErrorCode::NONE);
+    cluster.kill(1);
+    cluster.expect(SOON, |it| it.leader == Some(BrokerId(2)) && it.leader_epoch.0 == 1);
+    let epoch_of_last = 2 * super::batch(&["record"]).len() as u64 + 15;
+    let flipped = cluster.world.flip_bit(cluster.machines[3], Path::new(SEGMENT), epoch_of_last, 0);
+    flipped.expect("there");
+    cluster.boot(1);
+    cluster.boot(3);
+    cluster.expect_all_records();
+    assert!(cluster.segment(3) == cluster.segment(1));
 }
 
 #[test]

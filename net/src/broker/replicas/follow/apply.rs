@@ -194,28 +194,12 @@ async fn apply_partition(
     }
     let end = &data.diverging_epoch;
     if end.end_offset >= 0 {
-        let (from, end) = (
-            partition.offsets().log_end,
-            EpochEnd { epoch: LeaderEpoch(end.epoch), end: Offset(end.end_offset) },
-        );
-        if (from, partition.last_epoch()) != (sent.from, sent.last_epoch) {
+        let end = EpochEnd { epoch: LeaderEpoch(end.epoch), end: Offset(end.end_offset) };
+        if (partition.offsets().log_end, partition.last_epoch()) != (sent.from, sent.last_epoch) {
             // Ignore the response: another response has changed this log since the request was sent.
             return Ok(FetchOutcome::Done);
         }
-        if let Err(reason) = truncations.check(partition.common_end(end)) {
-            return Err(reason.to_string());
-        }
-        return match partition.truncate_by_epoch(sent.epoch, end).await {
-            Ok(to) => {
-                let partition = &*partition.name();
-                tracing::info!(
-                    partition,
-                    "truncated from {from} to {to}, where the log diverges from the leader's"
-                );
-                Ok(FetchOutcome::Truncated(to))
-            }
-            Err(error) => failed(&error),
-        };
+        return truncate(&partition, sent.epoch, truncations, end).await;
     }
     let leader = LeaderLog {
         epoch: sent.epoch,
@@ -229,6 +213,37 @@ async fn apply_partition(
     match partition.append_as_follower(records, leader).await {
         Ok(to) if to < high_watermark => Ok(FetchOutcome::Behind { from, to, high_watermark }),
         Ok(_) => Ok(FetchOutcome::Done),
+        Err(error @ FollowError::OldEpoch { found, .. }) => {
+            // The leader's log is still in epoch `found` after our records of a newer epoch. So their
+            // epoch is damaged, which no checksum shows and the leader cannot see.
+            let end = EpochEnd { epoch: found, end: partition.offsets().log_end };
+            match partition.common_end(end) < end.end {
+                true => truncate(&partition, sent.epoch, truncations, end).await,
+                false => failed(&error),
+            }
+        }
+        Err(error) => failed(&error),
+    }
+}
+
+/// Truncates the log where it diverges from that of the leader of `epoch`.
+async fn truncate(
+    partition: &Rc<Partition>,
+    epoch: LeaderEpoch,
+    truncations: Truncations,
+    end: EpochEnd,
+) -> Applied {
+    let from = partition.offsets().log_end;
+    truncations.check(partition.common_end(end)).map_err(|reason| reason.to_string())?;
+    match partition.truncate_by_epoch(epoch, end).await {
+        Ok(to) => {
+            let partition = &*partition.name();
+            tracing::info!(
+                partition,
+                "truncated from {from} to {to}, where the log diverges from the leader's"
+            );
+            Ok(FetchOutcome::Truncated(to))
+        }
         Err(error) => failed(&error),
     }
 }
