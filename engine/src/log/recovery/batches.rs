@@ -50,6 +50,7 @@ impl Recovery<'_> {
             let next = next
                 .await
                 .map_err(|error| LogError::io("read", &segment.path(FileKind::Log), &error))?;
+            let is_zeros = matches!(next, Err(End::Zeros));
             let why = match next {
                 Ok(found) if self.jumps_wrongly(segment, &found, &mut scanner).await? => {
                     "a batch has a wrong offset or leader epoch".to_owned()
@@ -70,7 +71,7 @@ impl Recovery<'_> {
                 }
                 Err(end) => end.to_string(),
             };
-            if !self.skip_hole(segment, len, &why).await? {
+            if !self.skip_hole(segment, len, &why, is_zeros).await? {
                 return Ok((seen, why));
             }
             seen = segment.size();
@@ -90,11 +91,17 @@ impl Recovery<'_> {
         segment: &Segment,
         len: u64,
         why: &str,
+        is_zeros: bool,
     ) -> Result<bool, LogError> {
         if self.is_lost_at(segment, segment.size()) {
             return Ok(false);
         }
-        let successor = self.successor.filter(|_| self.spec.ours || self.spec.had_clean_shutdown);
+        // Apache Kafka rolls without a sync, so in a log that may be Kafka's, invalid bytes end the log.
+        // Zeros do not, because they may be preallocated. The gap after them shows a loss, except in a
+        // compacted log: there they must become a hole, or the log would seem complete.
+        let hides_loss = is_zeros && self.spec.config.cleanup_policy.compact;
+        let goes_on = self.spec.ours || self.spec.had_clean_shutdown || hides_loss;
+        let successor = self.successor.filter(|_| goes_on);
         let is_synced = self.spec.had_clean_shutdown || successor.is_some();
         let stop = Stop { len, next: self.next, successor, is_synced, why };
         let Some(next) = skip_hole(self.site, segment, stop).await? else { return Ok(false) };

@@ -361,6 +361,24 @@ fn a_scrub_restores_a_segment_that_was_deleted_while_it_was_open_without_another
     }
 }
 
+#[test]
+fn zeros_in_a_closed_compacted_segment_are_damage_also_without_a_checkpoint() {
+    let (world, node, _) = filled(config, false);
+    on(&world, node, async |rt| {
+        let segment = rt.open(&file(19, "log"), OpenMode::ReadWrite).await.expect("there");
+        for len in [16 * size(), 19 * size()] {
+            segment.truncate(len).await.expect("resized");
+        }
+        let checkpoint = std::path::Path::new(ROOT).join("odradek-core-0.checkpoint");
+        rt.remove_file(&checkpoint).await.expect("there");
+        let mut config = config();
+        config.cleanup_policy.compact = true;
+        let partition = Kit::start(&rt).await.lead(config, 1).await;
+        partition.examine(&unthrottled(&rt)).await.expect("examined");
+        assert_eq!(ranges(&partition), [(35, 38)]);
+    });
+}
+
 /// Removes a segment with all its side files.
 async fn remove_segment(rt: &Rt, base: i64) {
     for entry in rt.list_dir(&partition_dir()).await.expect("listed") {
