@@ -32,7 +32,9 @@ impl Serve<ControllerCore> for ChangeVoters {
         let what = match &change {
             VoterChange::Add(key, _) => format!("controller {} becomes a voter", key.id.0),
             VoterChange::Remove(key) => format!("controller {} is no longer a voter", key.id.0),
-            VoterChange::Update(key, _) => format!("controller {} has new endpoints", key.id.0),
+            VoterChange::Update(key, _) => {
+                format!("controller {} has moved to new endpoints", key.id.0)
+            }
             _ => "the voter set is stored in the metadata log from now on".to_owned(),
         };
         let Some(proposal) = active.change_voters(change).await? else { return Ok(()) };
