@@ -165,7 +165,8 @@ impl Recovery<'_> {
         if header.last_offset_delta < 0 || header.next_offset().0 <= base {
             return Err(format!("impossible last offset of batch {base}"));
         }
-        let is_new = self.epochs.assign(epoch, base) && self.spec.ours;
+        // Ask the directory: the log's checkpoint may be damaged too.
+        let is_new = self.epochs.assign(epoch, base) && self.spec.dir.is_ours();
         self.report.unconfirmed_epoch = is_new.then_some((epoch, base));
         self.next = header.next_offset().0;
         if base >= self.producers_from {

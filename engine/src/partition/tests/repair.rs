@@ -469,14 +469,20 @@ fn a_retry_of_a_batch_that_was_in_a_hole_is_a_duplicate_after_the_repair() {
 
 #[test]
 fn a_last_batch_with_an_epoch_of_the_future_is_set_aside() {
-    let (world, node, _) = filled(config, false);
-    flip(&world, node, BATCHES - 1, 13);
-    on(&world, node, async |rt| {
-        let partition = Kit::start(&rt).await.open(config()).await.expect("opens");
-        partition.cut_future_epoch(LeaderEpoch(3)).await.expect("cut");
-        assert_eq!(partition.offsets().log_end.0, BATCHES - 1);
-        assert_eq!(partition.last_epoch(), Some(LeaderEpoch(0)));
-    });
+    for has_checkpoint in [true, false] {
+        let (world, node, _) = filled(config, false);
+        flip(&world, node, BATCHES - 1, 13);
+        on(&world, node, async move |rt| {
+            if !has_checkpoint {
+                let checkpoint = std::path::Path::new(ROOT).join("odradek-core-0.checkpoint");
+                rt.remove_file(&checkpoint).await.expect("there");
+            }
+            let partition = Kit::start(&rt).await.open(config()).await.expect("opens");
+            partition.cut_future_epoch(LeaderEpoch(3)).await.expect("cut");
+            assert_eq!(partition.offsets().log_end.0, BATCHES - 1, "{has_checkpoint}");
+            assert_eq!(partition.last_epoch(), Some(LeaderEpoch(0)));
+        });
+    }
 }
 
 #[test]
