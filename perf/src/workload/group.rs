@@ -96,7 +96,7 @@ impl Group {
         );
         ensure!(
             self.measure != Measured::Commit || self.commit.is_some(),
-            "set `commit`: the load measures commits, so it needs a commit interval"
+            "set `commit`: the load measures commits, so it must say how often to commit"
         );
         ensure!(self.commits_in_flight > 0, "commits-in-flight is 0: it must be at least 1");
         Ok(())
