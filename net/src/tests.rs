@@ -64,6 +64,16 @@ async fn produce_batch(
     partition: i32,
     bytes: &[u8],
 ) -> (ErrorCode, i64) {
+    produce_with_acks(client, topic, partition, bytes, -1).await
+}
+
+async fn produce_with_acks(
+    client: &mut Client,
+    topic: &str,
+    partition: i32,
+    bytes: &[u8],
+    acks: i16,
+) -> (ErrorCode, i64) {
     let data = PartitionProduceData { index: partition, records: Some(Records::Inline(bytes)) };
     let topic = TopicProduceData {
         name: topic,
@@ -71,7 +81,7 @@ async fn produce_batch(
         ..TopicProduceData::default()
     };
     let request = ProduceRequest {
-        acks: -1,
+        acks,
         timeout_ms: 30_000,
         topic_data: vec![topic].into(),
         ..ProduceRequest::default()

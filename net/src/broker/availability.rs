@@ -21,7 +21,6 @@ use futures_util::future::{Either, select};
 use replication::controller::recovery::Integrity;
 use replication::cores::PartitionKey;
 
-use self::state::Availability;
 use super::BrokerCore;
 use crate::calls::broker::{Impairment, ReportImpaired};
 use crate::core::Floor;
@@ -29,7 +28,7 @@ use crate::core::partitions::{Owned, Reopen};
 
 /// Marks a replica of this core as damaged, or clears the mark. A damaged replica gives up leadership, leaves
 /// the ISR and stops fetching, but its log stays open. The last in-sync replica keeps leading, because no
-/// other could.
+/// other could, unless it is also withheld from elections.
 pub(crate) fn set_damaged(core: &Rc<BrokerCore>, key: PartitionKey, damaged: bool) {
     let mut all = core.availability.damaged.borrow_mut();
     let has_changed = match damaged {
@@ -39,6 +38,10 @@ pub(crate) fn set_damaged(core: &Rc<BrokerCore>, key: PartitionKey, damaged: boo
     if has_changed {
         core.availability.note_change();
     }
+}
+
+pub(super) fn is_damaged(core: &BrokerCore, key: PartitionKey) -> bool {
+    core.availability.damaged.borrow().contains(&key)
 }
 
 /// Drops the state of a deleted replica.
@@ -51,7 +54,8 @@ pub(super) fn forget(core: &Rc<BrokerCore>, key: PartitionKey) {
     state.note_change();
 }
 
-fn impairment(state: &Availability, key: PartitionKey, owned: &Owned) -> Option<Impairment> {
+fn impairment(core: &BrokerCore, key: PartitionKey, owned: &Owned) -> Option<Impairment> {
+    let state = &core.availability;
     match owned {
         // The disk was full, so the partition's directory may not exist yet. `Degraded` lets the last ISR
         // member keep its directory assignment, which says where to create the log.
@@ -60,10 +64,12 @@ fn impairment(state: &Availability, key: PartitionKey, owned: &Owned) -> Option<
         Owned::Open(log) if matches!(log.failure(), Some(LogError::Failed { .. })) => {
             Some(Impairment::Offline)
         }
+        Owned::Open(_) if is_damaged(core, key) && core.repairs.withholds(key) => {
+            Some(Impairment::Offline)
+        }
         Owned::Open(_) => {
             let is_short = state.integrity.borrow().get(&key) == Some(&Integrity::Lost);
-            let is_degraded =
-                state.damaged.borrow().contains(&key) || state.unwritable.borrow().contains(&key);
+            let is_degraded = is_damaged(core, key) || state.unwritable.borrow().contains(&key);
             match (is_short, is_degraded) {
                 (true, _) => Some(Impairment::Short),
                 (false, true) => Some(Impairment::Degraded),
@@ -94,7 +100,7 @@ pub(crate) async fn watch(core: Rc<BrokerCore>) {
 /// Reports this core's impaired replicas to core 0, unless there are none and were none last time.
 pub(super) async fn report(core: &Rc<BrokerCore>) {
     let state = &core.availability;
-    let impaired = core.partitions.select(|key, owned| impairment(state, key, owned));
+    let impaired = core.partitions.select(|key, owned| impairment(core, key, owned));
     if !state.has_impaired.replace(!impaired.is_empty()) && impaired.is_empty() {
         return;
     }

@@ -64,7 +64,7 @@ pub(crate) struct Opened {
 /// Why a replica cannot serve fully.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Impairment {
-    /// Its log has failed, or could not be opened.
+    /// Its log has failed, could not be opened, or must be truncated before it leads again.
     Offline,
     /// The replica is damaged or cannot append, but as a leader it is still better than none.
     Degraded,

@@ -310,6 +310,33 @@ fn a_follower_fetches_a_last_batch_again_whose_leader_epoch_is_damaged() {
 }
 
 #[test]
+fn the_last_replica_in_sync_truncates_damaged_records_that_were_never_committed() {
+    // After a clean shutdown a follower is an eligible leader. After a crash it is not.
+    for take_down in [Cluster::stop, Cluster::kill] {
+        let mut cluster = Cluster::start(&[]).filled();
+        for node in [3, 2] {
+            take_down(&cluster, node);
+            cluster.expect(SOON, |it| has_left(it, node as i32));
+        }
+        let record = super::batch(&["record"]);
+        let in_fifth_batch = 5 * record.len() as u64 - 2;
+        let (code, _) = cluster.client(1, async move |mut client| {
+            super::produce_with_acks(&mut client, "t", 0, &record, 1).await
+        });
+        assert_eq!(code, ErrorCode::NONE);
+        cluster.stop(1);
+        let machine = cluster.machines[1];
+        cluster.world.flip_bit(machine, Path::new(SEGMENT), in_fifth_batch, 0).expect("there");
+        cluster.boot(1);
+        cluster.expect(3 * SOON, |it| it.leader == Some(BrokerId(1)));
+        [2, 3].into_iter().for_each(|node| cluster.boot(node));
+        cluster.expect(3 * SOON, |it| it.isr.len() == 3);
+        cluster.expect_all_records();
+        assert!(cluster.segment(1) == cluster.segment(2));
+    }
+}
+
+#[test]
 fn a_whole_replica_leads_alone_after_a_clean_shutdown() {
     let mut cluster = Cluster::start(&[]).filled();
     [3, 2, 1].into_iter().for_each(|node| cluster.stop(node));

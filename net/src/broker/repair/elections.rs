@@ -7,6 +7,8 @@
 //! Damage above the high watermark is special: no other replica may have those records, and then no follower
 //! could get past them. After a crash of all replicas such a log would also seem the most complete. So its end is
 //! withheld from the election until it is repaired, truncated at the damage, or known to be damaged everywhere.
+//! A leader with such damage resigns even as the last member of the ISR, because only a log without a leader
+//! can be truncated safely: the new leader epoch fails the produce requests that wait for those offsets.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -18,7 +20,7 @@ use replication::image;
 
 use super::replicas::{Replicas, Response};
 use crate::broker::BrokerCore;
-use crate::broker::availability::set_damaged;
+use crate::broker::availability::{is_damaged, set_damaged};
 
 /// Withholds a newly opened replica from elections if it may have damage above the high watermark.
 pub(in crate::broker) fn note_opened(
@@ -64,37 +66,81 @@ pub(super) async fn after_attempt(
 ) {
     let state = core.image().topics().partition(key.topic, key.partition).cloned();
     let Some(state) = state else { return set_damaged(core, key, false) };
-    let damage = uncommitted_damage(partition);
-    // Only a replica that had every committed record can prove, by lacking the damaged records, that they
-    // were never committed.
-    let witnesses = state.isr.iter().chain(&state.elr).chain(&state.last_known_elr);
-    let witnesses: Vec<_> = witnesses.filter(|id| **id != core.node.id).collect();
-    let behind = witnesses.iter().filter(|id| replicas.is_behind(***id)).count();
-    let is_everywhere = replicas.any_responded(&Response::Damaged);
-    let is_only_here = behind > 0 && !is_everywhere;
-    // Give up leadership: as a follower, it truncates the records that the next leader lacks.
-    set_damaged(core, key, damage.is_some() && is_only_here && partition.is_leader());
-    let Some(until) = core.repairs.withheld.borrow().get(&key).copied() else { return };
+    let (me, others) = (core.node.id, Others::of(core, &state, replicas));
+    if partition.is_leader() && others.lack_them() && uncommitted_damage(partition).is_some() {
+        // Give up leadership: as a follower, it truncates the records that the next leader lacks.
+        if state.isr == [me] {
+            core.repairs.withheld.borrow_mut().insert(key, core.rt.now() + WITHHELD_MAX);
+            core.availability.note_change();
+        }
+        return set_damaged(core, key, true);
+    }
+    // After resigning, this replica may be the only eligible leader. It must not be elected again before it
+    // is truncated.
+    let has_resigned = is_damaged(core, key) && state.leader.is_none_or(|leader| leader == me);
+    set_damaged(core, key, has_resigned && core.repairs.withholds(key));
+    if !stays_withheld(core, key, partition, &state, others).await {
+        core.repairs.withheld.borrow_mut().remove(&key);
+        set_damaged(core, key, false);
+    }
+}
+
+/// What the other replicas responded about records that are damaged in this one.
+#[derive(Clone, Copy)]
+struct Others {
+    /// The replicas that had every committed record. Only they can prove, by lacking the damaged records,
+    /// that those were never committed.
+    witnesses: usize,
+    /// The witnesses that lack the records.
+    behind: usize,
+    are_damaged: bool,
+}
+
+impl Others {
+    fn of(core: &BrokerCore, state: &image::Partition, replicas: &Replicas<'_>) -> Self {
+        let witnesses = state.isr.iter().chain(&state.elr).chain(&state.last_known_elr);
+        let witnesses = witnesses.filter(|id| **id != core.node.id);
+        Self {
+            witnesses: witnesses.clone().count(),
+            behind: witnesses.filter(|id| replicas.is_behind(**id)).count(),
+            are_damaged: replicas.any_responded(&Response::Damaged),
+        }
+    }
+
+    fn lack_them(self) -> bool {
+        self.behind > 0 && !self.are_damaged
+    }
+}
+
+/// Truncates a withheld replica at its damage if the records were never committed. Returns whether it is
+/// still withheld from elections.
+async fn stays_withheld(
+    core: &BrokerCore,
+    key: PartitionKey,
+    partition: &Rc<Partition>,
+    state: &image::Partition,
+    others: Others,
+) -> bool {
+    let Some(until) = core.repairs.withheld.borrow().get(&key).copied() else { return false };
     let is_late = core.rt.now() >= until;
-    match damage.filter(|_| !state.isr.contains(&core.node.id)) {
-        Some(end)
-            if is_only_here && state.leader.is_none() && (behind == witnesses.len() || is_late) =>
-        {
+    let is_proven = others.lack_them() && (others.behind == others.witnesses || is_late);
+    match uncommitted_damage(partition).filter(|_| !state.isr.contains(&core.node.id)) {
+        Some(end) if is_proven && state.leader.is_none() => {
             let (name, from) = (partition.name(), partition.offsets().log_end);
             if let Err(error) = partition.truncate_damaged(state.leader_epoch, end).await {
-                return tracing::warn!(partition = &*name, %error, "failed to truncate the damaged log");
+                tracing::warn!(partition = &*name, %error, "failed to truncate the damaged log");
+                return true;
             }
             tracing::warn!(
                 partition = &*name,
                 "truncated from offset {from} to the damage at {end}, which the other in-sync replicas cannot \
                  supply; the bytes are set aside, and the most complete replica is elected"
             );
+            false
         }
-        Some(_) if !is_everywhere && !is_late => return,
-        None if partition.is_suspect() && !is_late => return,
-        Some(_) | None => {}
+        Some(_) => !others.are_damaged && !is_late,
+        None => partition.is_suspect() && !is_late,
     }
-    core.repairs.withheld.borrow_mut().remove(&key);
 }
 
 /// The start of the first damaged range that lies above the high watermark.
