@@ -1,5 +1,7 @@
 //! The command line, shared by `odradek perf` and the standalone `odradek-perf`.
 
+mod scale;
+
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -7,6 +9,7 @@ use anyhow::{Context, Result, bail, ensure};
 use clap::{Args, Subcommand};
 use security::client::Options;
 
+pub use self::scale::ScaleArgs;
 use crate::access::Access;
 use crate::catch_up;
 use crate::compare::{CompareOptions, Compared, Comparison, Contestant, compare};
@@ -38,6 +41,8 @@ pub enum Command {
     Table(TableArgs),
     /// Find the highest rate at which latency stays under a bound.
     Saturate(SaturateArgs),
+    /// Measure how the cost of a request changes with the number of Odradek's cores.
+    Scale(ScaleArgs),
     /// Measure how long brokers take to create many partitions, to stop and to start with them.
     Partitions(PartitionsArgs),
     /// Measure three controllers with many partitions: creation, failover, restart, fencing a
@@ -274,6 +279,7 @@ pub fn execute(command: Command) -> Result<()> {
         Command::Compare(args) => compare_all(&args),
         Command::Table(args) => print_table(&args),
         Command::Saturate(args) => saturate(&args),
+        Command::Scale(args) => scale::run(&args),
         Command::Partitions(args) => {
             print!("{}", partitions::measure(&args.brokers.options(1, false)?, &args.count)?);
             Ok(())

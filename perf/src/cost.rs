@@ -142,6 +142,20 @@ impl Cost {
     }
 }
 
+/// The CPU seconds that a process has used; `None` if it has exited. Unlike the ticks in `/proc`,
+/// this is exact enough for a load of a few requests.
+#[allow(unsafe_code)]
+pub(crate) fn process_cpu_s(pid: u32) -> Option<f64> {
+    let (pid, mut clock) = (pid.try_into().ok()?, 0);
+    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
+    // SAFETY: both pointers refer to values that outlive the calls.
+    let is_read = unsafe {
+        libc::clock_getcpuclockid(pid, &raw mut clock) == 0
+            && libc::clock_gettime(clock, &raw mut time) == 0
+    };
+    is_read.then(|| time.tv_sec as f64 + time.tv_nsec as f64 / 1e9)
+}
+
 /// The CPU seconds used by the kernel's io_uring workers of the calling thread.
 pub(crate) fn ring_workers_s() -> Result<f64> {
     let name = format!("iou-wrk-{}", gettid().as_raw_nonzero());

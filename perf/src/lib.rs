@@ -1,7 +1,8 @@
 //! A load harness for anything that speaks Kafka's protocol.
 //!
-//! It treats the broker as a black box. Of this project's crates it uses only `wire` for the
-//! protocol's schemas and `security` for TLS and SASL. `README.md` explains how to use it.
+//! It treats the broker as a black box, except that `scale` reads Odradek's metrics. Of this project's
+//! crates it uses only `wire` for the protocol's schemas and `security` for TLS and SASL. `README.md`
+//! explains how to use it.
 //!
 //! ```text
 //! workload ─ setup ─▶ loads on threads ─ intervals ─▶ measure ─▶ result ─▶ report
@@ -39,6 +40,7 @@ mod report;
 mod result;
 mod run;
 pub mod saturate;
+mod scale;
 mod setup;
 mod stamp;
 pub mod start;
@@ -56,5 +58,6 @@ pub use machine::Machine;
 pub use measure::{Curve, Percentiles, Second};
 pub use result::{Direction, Efficiency, Life, LoadResult, RunResult};
 pub use run::{RunOptions, run};
+pub use scale::{Costs, Point, Scaled, Scaling};
 pub use verify::Tally;
 pub use workload::Workload;

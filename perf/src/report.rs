@@ -2,5 +2,6 @@
 
 pub(crate) mod html;
 pub(crate) mod markdown;
+pub(crate) mod scale;
 mod svg;
 pub(crate) mod table;

@@ -48,6 +48,17 @@ pub struct RunOptions {
     pub progress: bool,
 }
 
+/// The moments of a run at which a caller can take samples of its own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Moment {
+    /// The topic is ready. The loads start when the caller returns.
+    Ready,
+    /// The measurement window starts. The loads do not wait for the caller.
+    WindowStart,
+    /// The measurement window ends.
+    WindowEnd,
+}
+
 /// Runs a workload against a broker. If the prefilled records must be read from disk and not from a cache,
 /// `restart` is called before the page cache is dropped: it restarts the brokers if possible, and returns
 /// their new processes.
@@ -55,6 +66,16 @@ pub fn run(
     workload: &Workload,
     options: &RunOptions,
     restart: &mut dyn FnMut() -> Result<Vec<u32>>,
+) -> Result<RunResult> {
+    run_observed(workload, options, restart, &mut |_| {})
+}
+
+/// Like [`run`], and calls `observe` at each [`Moment`].
+pub(crate) fn run_observed(
+    workload: &Workload,
+    options: &RunOptions,
+    restart: &mut dyn FnMut() -> Result<Vec<u32>>,
+    observe: &mut dyn FnMut(Moment),
 ) -> Result<RunResult> {
     workload.check()?;
     open_files::check(workload.connections())?;
@@ -68,7 +89,7 @@ pub fn run(
     progress.say(&format!("{name}: {} partitions", workload.topic.partitions));
     let topic = control.create_topic(&name, &workload.topic)?;
     let mut session = Session { workload, options, clock, run, topic, lanes: Lanes::default() };
-    let outcome = session.go(&mut control, restart, &mut progress);
+    let outcome = session.go(&mut control, restart, observe, &mut progress);
     progress.end();
     if !options.keep {
         // Use a new connection, because a broker restart may have closed the old one.
@@ -94,6 +115,7 @@ impl Session<'_> {
         &mut self,
         control: &mut Control,
         restart: &mut dyn FnMut() -> Result<Vec<u32>>,
+        observe: &mut dyn FnMut(Moment),
         progress: &mut Progress,
     ) -> Result<RunResult> {
         let mut result = RunResult {
@@ -135,7 +157,9 @@ impl Session<'_> {
             }
         }
         let bounds = bounds(control, &self.topic)?;
-        let (seen, outcomes) = self.measure(control, &bounds, lanes_used, &pids, progress)?;
+        observe(Moment::Ready);
+        let (seen, outcomes) =
+            self.measure(control, &bounds, lanes_used, &pids, observe, progress)?;
         self.report(seen, outcomes, &mut result)?;
         let limit = self.workload.truth.read_back.0;
         let wrote = !self.workload.produce.is_empty() || !self.workload.topic.prefill.is_empty();
@@ -192,6 +216,7 @@ impl Session<'_> {
         bounds: &Bounds,
         lanes_used: u32,
         pids: &[u32],
+        observe: &mut dyn FnMut(Moment),
         progress: &mut Progress,
     ) -> Result<(Seen, Vec<Outcome>)> {
         let workload = self.workload;
@@ -211,7 +236,7 @@ impl Session<'_> {
             Window { begin_ns, start_ns, end_ns, give_up_ns: end_ns + workload.drain.ns() }
         });
         let watch = Watch { workload, clock: self.clock, pids, threads: &threads, opening };
-        let seen = watch.run(&receiver, window, progress)?;
+        let seen = watch.run(&receiver, window, observe, progress)?;
         let outcomes = threads.join()?;
         if let Some(why) = &seen.unsettled {
             let mut met = Errors::default();

@@ -22,6 +22,7 @@ use crate::load::fetch::{Fetch, FetchPlan, Group, Place, Slot};
 use crate::load::link::Link;
 use crate::load::member::Settling;
 use crate::load::produce::{RawPlan, RawProduce, Sender};
+use crate::load::session::Session;
 use crate::load::template::{BatchTemplate, FetchTemplate, ProduceTemplate};
 use crate::load::worker::Part;
 use crate::load::{Load, share};
@@ -190,6 +191,7 @@ impl Setup<'_> {
         let version = self.control.versions().of::<FetchRequest<'_>>()?;
         let plan = Arc::new(FetchPlan {
             spec: spec.clone(),
+            topic: self.topic.clone(),
             version,
             run: self.run,
             number,
@@ -247,7 +249,11 @@ impl Setup<'_> {
                 let next = if spec.from == From::Start { start } else { end };
                 Place::new(partition, start, next, end)
             });
-            Ok(Group { template, places: places.collect() })
+            Ok(Group {
+                template,
+                session: spec.session.then(Session::default),
+                places: places.collect(),
+            })
         };
         partitions.chunks(size).map(group).collect()
     }

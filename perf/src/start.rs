@@ -1,10 +1,10 @@
 //! Brokers that the harness starts itself, each on a free port and in a fresh directory.
 
+mod cleanup;
 mod kafka;
 mod node;
 mod tls;
 
-use std::fs;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use rustix::process::Signal;
 
+use self::cleanup::Scratch;
 pub(crate) use self::node::{CLUSTER, CONTROLLER_ID};
 use self::node::{Node, Role};
 pub(crate) use self::tls::Tls;
@@ -65,12 +66,13 @@ impl Places {
 /// A running broker or cluster. Dropping it kills its processes and removes its data.
 #[derive(Debug)]
 pub(crate) struct Broker {
-    /// The controller of a cluster comes first.
+    /// The controller of a cluster comes first. This field precedes `home`, so that the processes
+    /// are gone before their data is removed.
     nodes: Vec<Node>,
     /// The bootstrap address, `HOST:PORT`; for a cluster, those of all brokers.
     pub(crate) address: String,
     spec: StartSpec,
-    home: PathBuf,
+    home: Scratch,
     places: Places,
     /// The security settings for clients.
     pub(crate) access: Access,
@@ -141,15 +143,31 @@ impl Broker {
         settings: &[String],
         places: &Places,
     ) -> Result<Self> {
+        Self::start_each(spec, brokers, settings, places, &|_| Vec::new())
+    }
+
+    /// Like [`Self::start`], with further settings for each node. `own` receives the index of a
+    /// broker, or `None` for a cluster's controller.
+    pub(crate) fn start_each(
+        spec: &StartSpec,
+        brokers: u32,
+        settings: &[String],
+        places: &Places,
+        own: &dyn Fn(Option<usize>) -> Vec<String>,
+    ) -> Result<Self> {
         let mut broker = Self::prepare(spec, settings, places)?;
         let started = Instant::now();
-        let start = |role| Node::start(role, &broker.spec, &broker.home, &broker.places);
+        let start = |role, index| {
+            let mut spec = broker.spec.clone();
+            spec.settings.extend(own(index));
+            Node::start(role, spec, broker.home.path(), places)
+        };
         let nodes = match brokers {
-            0 | 1 => vec![start(Role::Alone)?],
+            0 | 1 => vec![start(Role::Alone, Some(0))?],
             count => {
-                let controller = start(Role::Controller)?;
-                let role = |id| Role::Broker(id, controller.address.clone());
-                let others = (1..=count as usize).map(|id| start(role(id)));
+                let controller = start(Role::Controller, None)?;
+                let role = |index| Role::Broker(index + 1, controller.address.clone());
+                let others = (0..count as usize).map(|index| start(role(index), Some(index)));
                 let others = others.collect::<Result<Vec<_>>>()?;
                 std::iter::once(controller).chain(others).collect()
             }
@@ -171,7 +189,7 @@ impl Broker {
         let all = [free_address()?, free_address()?, free_address()?];
         for place in 0..all.len() {
             let role = Role::Voter(place, all.to_vec());
-            quorum.nodes.push(Node::start(role, &quorum.spec, &quorum.home, places)?);
+            quorum.nodes.push(Node::start(role, quorum.spec.clone(), quorum.home.path(), places)?);
         }
         quorum.address = all.join(",");
         Ok(quorum)
@@ -182,7 +200,7 @@ impl Broker {
         let name = spec.label.split(':').next().unwrap_or("broker");
         let name = format!("{name}-{}-{}", std::process::id(), free_port()?);
         let home = places.home.join(name);
-        fs::create_dir_all(&home).with_context(|| home.display().to_string())?;
+        let home = Scratch::create(&home).with_context(|| home.display().to_string())?;
         let mut spec = spec.clone();
         spec.settings = spec.broker_settings();
         spec.settings.extend_from_slice(settings);
@@ -193,13 +211,13 @@ impl Broker {
     }
 
     /// Sends a signal to one node and waits for it to exit. Controllers have the lowest indexes.
-    pub(crate) fn end_node(&mut self, place: usize, signal: Signal) -> Result<()> {
+    pub(crate) fn end_node(&self, place: usize, signal: Signal) -> Result<()> {
         self.nodes[place].end(signal)
     }
 
     /// Starts one node again, and does not wait for it.
     pub(crate) fn start_node(&mut self, place: usize) -> Result<()> {
-        self.nodes[place].start_again(&self.spec, &self.places)
+        self.nodes[place].start_again(&self.places)
     }
 
     /// The process id of one node.
@@ -216,6 +234,11 @@ impl Broker {
         self.brokers().map(Node::pid).collect()
     }
 
+    /// The addresses of the brokers' admin listeners.
+    pub(crate) fn admin_addresses(&self) -> Result<Vec<String>> {
+        self.brokers().map(Node::admin_address).collect()
+    }
+
     /// Shuts all nodes down cleanly and restarts them on the same data.
     pub(crate) fn restart(&mut self) -> Result<()> {
         self.stop()?;
@@ -223,40 +246,32 @@ impl Broker {
     }
 
     /// Shuts all nodes down cleanly, the controller last, and returns how long that took.
-    pub(crate) fn stop(&mut self) -> Result<Duration> {
+    pub(crate) fn stop(&self) -> Result<Duration> {
         let asked = Instant::now();
-        self.nodes.iter_mut().rev().try_for_each(|node| node.end(Signal::TERM))?;
+        self.nodes.iter().rev().try_for_each(|node| node.end(Signal::TERM))?;
         Ok(asked.elapsed())
     }
 
     /// Kills all nodes and restarts them on the same data.
     pub(crate) fn crash(&mut self) -> Result<()> {
-        self.nodes.iter_mut().rev().try_for_each(|node| node.end(Signal::KILL))?;
+        self.nodes.iter().rev().try_for_each(|node| node.end(Signal::KILL))?;
         self.start_again()
     }
 
     /// Restarts the stopped nodes on the same data, and waits until they are ready.
     pub(crate) fn start_again(&mut self) -> Result<()> {
         let started = Instant::now();
-        let (spec, places) = (&self.spec, &self.places);
-        self.nodes.iter_mut().try_for_each(|node| node.start_again(spec, places))?;
+        self.nodes.iter_mut().try_for_each(|node| node.start_again(&self.places))?;
         self.wait_ready(started)
     }
 
     fn wait_ready(&mut self, started: Instant) -> Result<()> {
         let count = self.brokers().count();
-        for node in self.nodes.iter_mut().filter(|node| node.is_broker()) {
+        for node in self.brokers() {
             node.wait_ready(count, &self.spec.label, &self.access)?;
         }
         self.start_s = started.elapsed().as_secs_f64();
         Ok(())
-    }
-}
-
-impl Drop for Broker {
-    fn drop(&mut self) {
-        self.nodes.clear();
-        let _ = fs::remove_dir_all(&self.home);
     }
 }
 
@@ -314,6 +329,8 @@ const TOPIC_KEYS: &[&str] = &[
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     #[test]

@@ -250,6 +250,9 @@ pub struct Consume {
     /// Whether to fetch with `read_committed` isolation.
     #[serde(default)]
     pub committed: bool,
+    /// Whether to use fetch sessions (KIP-227), as Java's consumer does.
+    #[serde(default)]
+    pub session: bool,
     /// The read rate limit in bytes per second on each connection; 0 for no limit.
     #[serde(default)]
     pub throttle: Bytes,

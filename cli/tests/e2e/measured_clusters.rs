@@ -37,3 +37,24 @@ fn three_brokers_are_measured() {
     let row = perf("records checked", &load);
     assert!(row.contains("100 %"), "{row}");
 }
+
+#[test]
+fn the_cost_of_a_request_is_counted_on_two_cores() {
+    let home = home();
+    let json = home.path().join("scale.json");
+    let mut command = Command::new(binary());
+    command.args(["perf", "scale", "--quick", "--counts", "--cores", "2", "--load", "tail"]);
+    command.arg("--json").arg(&json).arg("--data").arg(home.path().join("data"));
+    let table = process::run(command, b"", Duration::from_secs(180)).expect_success();
+    assert!(table.contains("Only the counts can be trusted"), "{table}");
+    let json = std::fs::read(json).expect("the report is written");
+    let scaling: perf::Scaling = serde_json::from_slice(&json).expect("JSON of the result");
+    let point = &scaling.loads[0].points[0];
+    let costs = point.per_request;
+    // Half of the partitions belong to another core than the connection does.
+    for count in [costs.messages, costs.syncs] {
+        assert!(count.is_some_and(|count| count > 0.0), "{table}");
+    }
+    assert!(costs.wakeups.is_some() && costs.cpu_us.is_some(), "{table}");
+    assert!(point.run.loads[1].seen.is_some_and(|seen| seen.records > 0), "{table}");
+}

@@ -14,10 +14,11 @@ use wire::primitives::Records;
 use wire::schema;
 
 use super::link::Flight;
-use super::template::FetchTemplate;
+use super::session::Session;
+use super::template::{FetchFrame, FetchTemplate};
 use super::{Books, Cx, Load};
 use crate::batch::next_batch;
-use crate::control::{check, code_name};
+use crate::control::{TopicView, check, code_name};
 use crate::verify::{Checker, Tally};
 use crate::workload::Consume;
 
@@ -25,6 +26,7 @@ use crate::workload::Consume;
 #[derive(Debug)]
 pub(crate) struct FetchPlan {
     pub(crate) spec: Consume,
+    pub(crate) topic: TopicView,
     pub(crate) version: i16,
     pub(crate) run: u32,
     /// This load's index among the consuming loads.
@@ -51,6 +53,8 @@ pub(crate) struct Place {
 #[derive(Debug)]
 pub(crate) struct Group {
     pub(crate) template: FetchTemplate,
+    /// If the load uses sessions, this builds the requests instead of the template.
+    pub(crate) session: Option<Session>,
     pub(crate) places: Vec<Place>,
 }
 
@@ -93,11 +97,19 @@ impl Fetch {
 
     fn send(&mut self, cx: &mut Cx<'_>, number: usize, now: u64) {
         let slot = &mut self.slots[number];
-        let Some(group) = slot.groups.get(slot.turn) else { return };
+        let Some(group) = slot.groups.get_mut(slot.turn) else { return };
         let link = cx.link(slot.link);
         let correlation = link.launch(now, number as u32, slot.turn as u64);
-        let offsets = group.places.iter().map(|place| place.next);
-        group.template.send(correlation, offsets, &mut link.output);
+        let places = group.places.iter();
+        if let Some(session) = &mut group.session {
+            let FetchPlan { spec: load, topic, version, .. } = &*self.plan;
+            let frame = FetchFrame { load, topic, version: *version, partitions: places.len() };
+            let changes = session.changes(places.map(|place| (place.partition, place.next)));
+            let request = frame.encode(&changes, session.header(), correlation);
+            link.output.push(&request.expect("the template has the same fields, and was encoded"));
+        } else {
+            group.template.send(correlation, places.map(|place| place.next), &mut link.output);
+        }
         slot.turn = (slot.turn + 1) % slot.groups.len();
     }
 
@@ -203,7 +215,11 @@ impl Load for Fetch {
         ResponseHeader::decode(&mut cursor, FetchRequest::API, self.plan.version)?;
         let answer: FetchResponse<'_> =
             schema::decode(&mut cursor, self.plan.version).context("Fetch")?;
-        check(answer.error_code, "Fetch")?;
+        let code = match &mut group.session {
+            Some(session) => session.responded(answer.error_code, answer.session_id),
+            None => answer.error_code,
+        };
+        check(code, "Fetch")?;
         // An end-to-end load checks every response anyway, so it needs no samples.
         let sampled = !self.plan.spec.end_to_end && self.answers.is_multiple_of(SAMPLED_ONE_IN);
         let mut sample = sampled.then(|| Checker::starting_anywhere(self.plan.run));

@@ -14,6 +14,7 @@ pub(crate) mod fetch;
 pub(crate) mod link;
 pub(crate) mod member;
 pub(crate) mod produce;
+pub(crate) mod session;
 pub(crate) mod template;
 pub(crate) mod threads;
 pub(crate) mod transact;

@@ -76,6 +76,16 @@ pub(crate) struct FetchTemplate {
     offsets_at: Vec<usize>,
 }
 
+/// What all Fetch requests for one list of partitions have in common.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct FetchFrame<'a> {
+    pub(crate) load: &'a Consume,
+    pub(crate) topic: &'a TopicView,
+    pub(crate) version: i16,
+    /// The length of the list. A request in a session names fewer.
+    pub(crate) partitions: usize,
+}
+
 impl BatchTemplate {
     /// Builds a load's batch from records with random values. The first record has room for the
     /// stamp.
@@ -200,32 +210,10 @@ impl FetchTemplate {
         partitions: &[u32],
         version: i16,
     ) -> Result<Self> {
-        let fetch = i32::try_from(load.fetch.0).unwrap_or(i32::MAX);
-        let asked: Vec<_> = partitions
-            .iter()
-            .enumerate()
-            .map(|(i, &partition)| FetchPartition {
-                partition: partition as i32,
-                fetch_offset: OFFSET_MARK | i as i64,
-                partition_max_bytes: fetch,
-                ..Default::default()
-            })
-            .collect();
-        let topics = [FetchTopic {
-            topic: if version >= FIRST_BY_ID { "" } else { &topic.name },
-            topic_id: if version >= FIRST_BY_ID { topic.id } else { Uuid::ZERO },
-            partitions: (&asked).into(),
-        }];
-        let all = load.fetch.0.saturating_mul(partitions.len() as u64).min(FETCH_ALL_MAX);
-        let request = FetchRequest {
-            max_wait_ms: i32::try_from(load.max_wait.0.as_millis()).unwrap_or(i32::MAX),
-            min_bytes: 1,
-            isolation_level: i8::from(load.committed),
-            max_bytes: i32::try_from(all.max(load.fetch.0)).unwrap_or(i32::MAX),
-            topics: (&topics).into(),
-            ..Default::default()
-        };
-        let own = encode_frame(&request, version, 0)?.head;
+        let marks = partitions.iter().zip(0..).map(|(&partition, i)| (partition, OFFSET_MARK | i));
+        let marks: Vec<_> = marks.collect();
+        let frame = FetchFrame { load, topic, version, partitions: partitions.len() };
+        let own = frame.encode(&marks, NO_SESSION, 0)?;
         let mut offsets_at = Vec::with_capacity(partitions.len());
         let mut from = 0;
         for i in 0..partitions.len() {
@@ -250,6 +238,45 @@ impl FetchTemplate {
         for (place, offset) in self.offsets_at.iter().zip(offsets) {
             output.patch(at + place, &offset.to_be_bytes());
         }
+    }
+}
+
+impl FetchFrame<'_> {
+    /// Encodes a request that names these partitions and offsets, with a session's id and epoch.
+    pub(crate) fn encode(
+        self,
+        offsets: &[(u32, i64)],
+        (session_id, session_epoch): (i32, i32),
+        correlation: i32,
+    ) -> Result<Vec<u8>> {
+        let Self { load, topic, version, partitions } = self;
+        let asked: Vec<_> = offsets
+            .iter()
+            .map(|&(partition, fetch_offset)| FetchPartition {
+                partition: partition as i32,
+                fetch_offset,
+                partition_max_bytes: i32::try_from(load.fetch.0).unwrap_or(i32::MAX),
+                ..Default::default()
+            })
+            .collect();
+        let topic = FetchTopic {
+            topic: if version >= FIRST_BY_ID { "" } else { &topic.name },
+            topic_id: if version >= FIRST_BY_ID { topic.id } else { Uuid::ZERO },
+            partitions: (&asked).into(),
+        };
+        let topics = if asked.is_empty() { Vec::new() } else { vec![topic] };
+        let all = load.fetch.0.saturating_mul(partitions as u64).min(FETCH_ALL_MAX);
+        let request = FetchRequest {
+            max_wait_ms: i32::try_from(load.max_wait.0.as_millis()).unwrap_or(i32::MAX),
+            min_bytes: 1,
+            isolation_level: i8::from(load.committed),
+            max_bytes: i32::try_from(all.max(load.fetch.0)).unwrap_or(i32::MAX),
+            session_id,
+            session_epoch,
+            topics: (&topics).into(),
+            ..Default::default()
+        };
+        Ok(encode_frame(&request, version, correlation)?.head)
     }
 }
 
@@ -285,5 +312,7 @@ const PRODUCER_BYTES: usize = 14;
 const _: () = assert!(BASE_SEQUENCE_AT + 4 == PRODUCER_AT + PRODUCER_BYTES);
 /// A placeholder offset whose eight bytes occur in no other field of a request.
 const OFFSET_MARK: i64 = 0x7a5b_3c1d_0000_0000;
+/// The session id and epoch of a Fetch that uses no session.
+const NO_SESSION: (i32, i32) = (0, -1);
 /// The limit on a whole Fetch response: 50 MiB, as in Kafka's consumer.
 const FETCH_ALL_MAX: u64 = 50 << 20;

@@ -11,6 +11,7 @@ use crate::compare::{Compared, Comparison, Spread};
 use crate::figure::{Figure, main_load};
 use crate::goals::{self, Judgement, Outcome};
 use crate::limit;
+use crate::machine::Machine;
 use crate::measure::Second;
 use crate::result::RunResult;
 use crate::units::{digits, nanos};
@@ -21,25 +22,9 @@ pub(crate) fn page(comparison: &Comparison) -> String {
         [one] => format!("{one} under load"),
         several => several.join(" against "),
     };
-    let mut out = format!(
-        "<!doctype html><html lang=en><meta charset=utf-8>\
-         <meta name=viewport content=\"width=device-width, initial-scale=1\">\
-         <title>{0}</title><style>{STYLE}</style><body><main><h1>{0}</h1>",
-        escape(&title)
-    );
-    let _ = write!(
-        out,
-        "<p>{}<br>{}</p><pre class=command>{}</pre>",
-        escape(&comparison.machine.line()),
-        date(comparison.at),
-        escape(&comparison.command)
-    );
+    let mut out = open(&title, &comparison.machine, comparison.at, &comparison.command);
     out += &legend(comparison);
-    let faults: Vec<String> = comparison.workloads.iter().flat_map(Compared::faults).collect();
-    if !faults.is_empty() {
-        let items: String = faults.iter().map(|f| format!("<li>{}</li>", escape(f))).collect();
-        let _ = write!(out, "<section class=faults><h2>Faults</h2><ul>{items}</ul></section>");
-    }
+    out += &faults(&comparison.workloads.iter().flat_map(Compared::faults).collect::<Vec<_>>());
     if let Some(judged) = goals::judge(comparison) {
         out += &goal_table(&judged);
     }
@@ -52,7 +37,33 @@ pub(crate) fn page(comparison: &Comparison) -> String {
         let _ =
             write!(out, "<section><h2>Limits of the machine</h2>{}</section>", cells(&head, &rows));
     }
-    out + "</main></body></html>\n"
+    out + CLOSE
+}
+
+/// The beginning of a page, which says where, when and how it was measured.
+pub(super) fn open(title: &str, machine: &Machine, at: u64, command: &str) -> String {
+    format!(
+        "<!doctype html><html lang=en><meta charset=utf-8>\
+         <meta name=viewport content=\"width=device-width, initial-scale=1\">\
+         <title>{0}</title><style>{STYLE}</style><body><main><h1>{0}</h1>\
+         <p>{1}<br>{2}</p><pre class=command>{3}</pre>",
+        escape(title),
+        escape(&machine.line()),
+        date(at),
+        escape(command)
+    )
+}
+
+/// The end of a page.
+pub(super) const CLOSE: &str = "</main></body></html>\n";
+
+/// The section of faults; empty if there are none.
+pub(super) fn faults(faults: &[String]) -> String {
+    if faults.is_empty() {
+        return String::new();
+    }
+    let items: String = faults.iter().map(|f| format!("<li>{}</li>", escape(f))).collect();
+    format!("<section class=faults><h2>Faults</h2><ul>{items}</ul></section>")
 }
 
 fn legend(comparison: &Comparison) -> String {
@@ -188,7 +199,7 @@ fn figure_table(comparison: &Comparison, compared: &Compared) -> String {
     cells(&head, &rows)
 }
 
-fn cells(head: &[String], rows: &[Vec<String>]) -> String {
+pub(super) fn cells(head: &[String], rows: &[Vec<String>]) -> String {
     let head: String = head.iter().map(|cell| format!("<th>{}", escape(cell))).collect();
     let row = |row: &Vec<String>| {
         let cells: String = row.iter().map(|cell| format!("<td>{}", escape(cell))).collect();
@@ -230,6 +241,10 @@ font-size:12px}svg .title{font-weight:600;font-size:14px}.grid{stroke:var(--grid
 .line{fill:none;stroke-width:2.5;stroke-linejoin:round}.whisker{stroke:var(--fg);stroke-width:1.5}\
 .line.c0{stroke:var(--c0)}.line.c1{stroke:var(--c1)}.line.c2{stroke:var(--c2)}.line.c3{stroke:var(--c3)}\
 .bar.c0{fill:var(--c0)}.bar.c1{fill:var(--c1)}.bar.c2{fill:var(--c2)}.bar.c3{fill:var(--c3)}\
+.curve{color:var(--c0)}.curve.faint{color:var(--soft)}.curve .line{stroke:currentColor}\
+.curve circle{fill:currentColor}.ideal{fill:none;stroke:var(--c1);stroke-width:1.5;stroke-dasharray:5 4}\
+svg .point{paint-order:stroke;stroke:var(--card);stroke-width:4}\
+.note{border-left:3px solid var(--c1);padding-left:8px;font-size:.9rem;margin:.5rem 0}\
 .key{display:inline-block;width:.8em;height:.8em;border-radius:2px;margin:0 .4em 0 .8em}\
 .key.c0{background:var(--c0)}.key.c1{background:var(--c1)}.key.c2{background:var(--c2)}\
 .key.c3{background:var(--c3)}.legend{position:sticky;top:0;background:var(--bg);padding:6px 0}\
@@ -256,7 +271,10 @@ mod tests {
     #[test]
     fn a_page_holds_all_it_needs() {
         let page = page(&comparison(&[("odradek", 5), ("kafka", 1)]));
-        assert!(page.contains("perf compare &lt;x&gt;") && page.contains("≥ 4"), "{page}");
+        assert!(
+            page.contains("perf compare &lt;x&gt;") && page.contains("≥ 4"),
+            "{page}"
+        );
         assert_eq!(page.matches("<polyline").count(), 6);
         assert_eq!(page.matches("<svg").count(), page.matches("</svg>").count());
         for foreign in ["http://", "https://", "<script", "src=", "href="] {

@@ -72,6 +72,85 @@ pub(crate) fn lines(x: &Axis<'_>, y: &Axis<'_>, lines: &[Line]) -> String {
     out + "</svg>"
 }
 
+/// One line over counts that grow by factors, with the value written at each point.
+pub(crate) struct Curve<'a> {
+    pub(crate) title: &'a str,
+    pub(crate) x_title: &'a str,
+    /// Ascending in x, which is at least 1.
+    pub(crate) points: Vec<(u32, f64)>,
+    /// A dashed line to compare with; may be empty.
+    pub(crate) ideal: Vec<(u32, f64)>,
+    /// Formats a value.
+    pub(crate) name: &'a dyn Fn(f64) -> String,
+    /// Whether it is drawn in grey.
+    pub(crate) is_faint: bool,
+}
+
+/// Draws a curve. Its x axis is logarithmic, and its y axis starts at 0, so that flat means flat.
+pub(crate) fn curve(curve: &Curve<'_>) -> String {
+    let mut out = open(curve.title);
+    let log = |x: u32| f64::from(x).log2();
+    let Some((first, last)) = extent(curve.points.iter().map(|(x, _)| log(*x))) else {
+        return out + &text("tick", "middle", (WIDTH / 2.0, HEIGHT / 2.0), "no data") + "</svg>";
+    };
+    let most = curve.points.iter().chain(&curve.ideal).map(|(_, y)| *y).fold(0.0, f64::max);
+    let ticks = linear_ticks(if most > 0.0 { most } else { 1.0 });
+    let high = ticks.last().copied().unwrap_or(1.0);
+    let (left, right, bottom) = (LEFT + INSET, WIDTH - RIGHT - INSET, HEIGHT - BOTTOM);
+    let to_y = |y: f64| bottom - y / high * (bottom - TOP - INSET);
+    let place = |&(x, y): &(u32, f64)| {
+        let share = if last > first { (log(x) - first) / (last - first) } else { 0.5 };
+        (left + share * (right - left), to_y(y))
+    };
+    for tick in ticks {
+        let (y, end) = (to_y(tick), WIDTH - RIGHT);
+        let _ = write!(out, "<line class=grid x1={LEFT} x2={end} y1={y:.1} y2={y:.1} />");
+        out += &text("tick", "end", (LEFT - 6.0, y + 4.0), &(curve.name)(tick));
+    }
+    out += &text("tick", "end", (WIDTH - RIGHT, HEIGHT - 4.0), curve.x_title);
+    let line = |class: &str, points: &[(u32, f64)]| {
+        let path = points.iter().map(place).map(|(x, y)| format!("{x:.1},{y:.1}"));
+        format!("<polyline class={class} points=\"{}\" />", path.collect::<Vec<_>>().join(" "))
+    };
+    if !curve.ideal.is_empty() {
+        out += &line("ideal", &curve.ideal);
+    }
+    let class = if curve.is_faint { "curve faint" } else { "curve" };
+    let _ = write!(out, "<g class=\"{class}\">{}", line("line", &curve.points));
+    let places: Vec<_> = curve.points.iter().map(place).collect();
+    out + &dots(curve, &places) + "</g></svg>"
+}
+
+/// The dots of a curve at these places, each with its value above and its x on the axis.
+fn dots(curve: &Curve<'_>, places: &[(f64, f64)]) -> String {
+    let (mut out, mut free_below, mut free_above) = (String::new(), f64::MAX, f64::MAX);
+    // From the right, so that the largest count keeps its labels where they would overlap.
+    for (index, (&(x, y), point)) in places.iter().zip(&curve.points).enumerate().rev() {
+        let _ = write!(out, "<circle cx={x:.1} cy={y:.1} r=3.5 />");
+        // A value leans away from a line that climbs steeply through its place.
+        let climbs = |other: Option<&(f64, f64)>| {
+            f64::from(other.is_some_and(|other| y - other.1 > (x - other.0).abs() / 4.0))
+        };
+        let lean = climbs(places[..index].last()) - climbs(places.get(index + 1));
+        for (class, y, label, lean, free) in [
+            ("tick", HEIGHT - BOTTOM + 16.0, point.0.to_string(), 0.0, &mut free_below),
+            ("point", y - 9.0, (curve.name)(point.1), lean, &mut free_above),
+        ] {
+            let half = label.chars().count() as f64 * LETTER / 2.0;
+            let x = (x + lean * half * 0.7).max(LEFT + half).min(WIDTH - half);
+            if x + half <= *free {
+                *free = x - half;
+                out += &text(class, "middle", (x, y), &label);
+            }
+        }
+    }
+    out
+}
+
+fn text(class: &str, anchor: &str, (x, y): (f64, f64), text: &str) -> String {
+    format!("<text class={class} text-anchor={anchor} x={x:.1} y={y:.1}>{}</text>", escape(text))
+}
+
 /// A bar chart. Each bar has a whisker that shows the range over the rounds.
 pub(crate) fn bars(title: &str, bars: &[Bar]) -> String {
     let Some((_, most)) = extent(bars.iter().map(|bar| bar.max)) else { return String::new() };
@@ -173,6 +252,10 @@ const LEFT: f64 = 60.0;
 const RIGHT: f64 = 12.0;
 const TOP: f64 = 28.0;
 const BOTTOM: f64 = 36.0;
+/// Room around a curve for the labels of its points.
+const INSET: f64 = 18.0;
+/// The width of a digit.
+const LETTER: f64 = 7.5;
 const BAR: f64 = 28.0;
 const BAR_LEFT: f64 = 104.0;
 const BAR_RIGHT: f64 = 76.0;
@@ -186,6 +269,20 @@ mod tests {
         assert_eq!(linear_ticks(37.0), [0.0, 10.0, 20.0, 30.0, 40.0]);
         assert_eq!(log_ticks(30.0, 40_000.0), [10.0, 100.0, 1000.0, 10_000.0, 100_000.0]);
         assert_eq!(log_ticks(30.0, 60.0), [20.0, 50.0, 100.0]);
+    }
+
+    #[test]
+    fn a_curve_of_zeros_of_one_point_or_of_crowded_points_is_readable() {
+        let draw = |points: Vec<(u32, f64)>| {
+            let (name, ideal) = (&|y: f64| format!("{y}"), Vec::new());
+            curve(&Curve { title: "", x_title: "", points, ideal, name, is_faint: false })
+        };
+        for svg in [draw(vec![(1, 0.0), (2, 0.0)]), draw(vec![(8, 3.0)])] {
+            assert!(svg.contains("<circle") && !svg.contains("NaN"), "{svg}");
+        }
+        let crowded = draw(vec![(1, 11.0), (63, 22.0), (64, 33.0)]);
+        let shown = [">11<", ">22<", ">33<", ">63<", ">64<"].map(|label| crowded.contains(label));
+        assert_eq!(shown, [true, false, true, false, true]);
     }
 
     #[test]

@@ -238,7 +238,7 @@ fn percent_row(name: &str, shares: &[Option<f64>]) -> Vec<String> {
 }
 
 /// Steal time below this share is not reported.
-const STOLEN_MIN: f64 = 0.01;
+pub(super) const STOLEN_MIN: f64 = 0.01;
 
 /// The report of one workload in a comparison.
 pub(crate) fn compared(comparison: &Comparison, compared: &Compared) -> String {

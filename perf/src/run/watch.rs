@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 
+use super::Moment;
 use crate::clock::Clock;
 use crate::cost::{CpuTime, Sample};
 use crate::load::member::Settling;
@@ -90,6 +91,7 @@ impl Watch<'_> {
         mut self,
         receiver: &Receiver<Interval>,
         window: Window,
+        observe: &mut dyn FnMut(Moment),
         progress: &mut Progress,
     ) -> Result<Seen> {
         let workload = self.workload;
@@ -104,6 +106,7 @@ impl Watch<'_> {
             let edges = [seen.window.start_ns, seen.window.end_ns];
             if edge < 2 && now >= edges[edge] {
                 self.sample(&mut seen.samples, edge)?;
+                observe([Moment::WindowStart, Moment::WindowEnd][edge]);
                 edge += 1;
                 continue;
             }
@@ -115,6 +118,7 @@ impl Watch<'_> {
                     self.end_early(&mut seen);
                     if edge == 1 {
                         self.sample(&mut seen.samples, edge)?;
+                        observe(Moment::WindowEnd);
                     }
                     return Ok(seen);
                 }

@@ -3,20 +3,23 @@
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use rustix::process::{Pid, Signal, kill_process};
 
+use super::cleanup::Process;
 use super::{Places, Program, StartSpec, free_address, kafka};
 use crate::access::Access;
 use crate::control::Control;
 
 #[derive(Debug)]
 pub(super) struct Node {
-    child: Child,
+    process: Process,
+    /// The program, and the settings of this node.
+    spec: StartSpec,
     pub(super) address: String,
     home: PathBuf,
     role: Role,
@@ -61,12 +64,7 @@ impl Role {
 
 impl Node {
     /// Starts a node on a free port, in its own folder under `home`.
-    pub(super) fn start(
-        role: Role,
-        spec: &StartSpec,
-        home: &Path,
-        places: &Places,
-    ) -> Result<Self> {
+    pub(super) fn start(role: Role, spec: StartSpec, home: &Path, places: &Places) -> Result<Self> {
         let address = match &role {
             Role::Voter(place, all) => all[*place].clone(),
             _ => free_address()?,
@@ -78,13 +76,13 @@ impl Node {
             Role::Voter(place, _) => home.join(format!("controller-{place}")),
         };
         fs::create_dir_all(&home).with_context(|| home.display().to_string())?;
-        let child = launch(&role, spec, &home, &address, places)?;
-        Ok(Self { child, address, home, role })
+        let process = launch(&role, &spec, &home, &address, places)?;
+        Ok(Self { process, spec, address, home, role })
     }
 
     /// Restarts a stopped node on the same data and port.
-    pub(super) fn start_again(&mut self, spec: &StartSpec, places: &Places) -> Result<()> {
-        self.child = launch(&self.role, spec, &self.home, &self.address, places)?;
+    pub(super) fn start_again(&mut self, places: &Places) -> Result<()> {
+        self.process = launch(&self.role, &self.spec, &self.home, &self.address, places)?;
         Ok(())
     }
 
@@ -93,19 +91,31 @@ impl Node {
     }
 
     pub(super) fn pid(&self) -> u32 {
-        self.child.id()
+        self.process.child().id()
+    }
+
+    /// The address of Odradek's admin listener, which it prints just after it becomes ready.
+    pub(super) fn admin_address(&self) -> Result<String> {
+        let started = Instant::now();
+        loop {
+            let log = fs::read_to_string(self.home.join("log")).unwrap_or_default();
+            let mut lines = log.split_inclusive('\n').rev();
+            let found = lines.find_map(|line| line.strip_prefix(ADMIN_ON)?.strip_suffix('\n'));
+            if let Some(address) = found {
+                return Ok(address.to_owned());
+            }
+            if started.elapsed() > ADMIN_LIMIT {
+                bail!("no admin listener after {ADMIN_LIMIT:?}\n{}", self.log_tail());
+            }
+            thread::sleep(Duration::from_millis(5));
+        }
     }
 
     /// Waits until the node's metadata lists `brokers` brokers.
-    pub(super) fn wait_ready(
-        &mut self,
-        brokers: usize,
-        label: &str,
-        access: &Access,
-    ) -> Result<()> {
+    pub(super) fn wait_ready(&self, brokers: usize, label: &str, access: &Access) -> Result<()> {
         let started = Instant::now();
         loop {
-            if let Some(status) = self.child.try_wait()? {
+            if let Some(status) = self.process.child().try_wait()? {
                 bail!("{label} ended: {status}\n{}", self.log_tail());
             }
             // A node is ready when its metadata lists the brokers, not merely when it listens.
@@ -121,13 +131,13 @@ impl Node {
     }
 
     /// Sends a signal and waits for the process to exit.
-    pub(super) fn end(&mut self, signal: Signal) -> Result<()> {
-        let pid = i32::try_from(self.child.id()).ok().and_then(Pid::from_raw);
+    pub(super) fn end(&self, signal: Signal) -> Result<()> {
+        let pid = i32::try_from(self.pid()).ok().and_then(Pid::from_raw);
         kill_process(pid.context("the started process has no valid process id")?, signal)?;
         let asked = Instant::now();
-        while self.child.try_wait()?.is_none() {
+        while self.process.child().try_wait()?.is_none() {
             if asked.elapsed() > STOP_LIMIT {
-                self.child.kill()?;
+                self.process.child().kill()?;
             }
             thread::sleep(Duration::from_millis(10));
         }
@@ -141,20 +151,13 @@ impl Node {
     }
 }
 
-impl Drop for Node {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
-}
-
 fn launch(
     role: &Role,
     spec: &StartSpec,
     home: &Path,
     address: &str,
     places: &Places,
-) -> Result<Child> {
+) -> Result<Process> {
     let log = File::options().append(true).create(true).open(home.join("log"))?;
     let protocol = places.protocol();
     let mut settings = role.settings(address, protocol);
@@ -187,7 +190,7 @@ fn launch(
         }
     };
     command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-    command.spawn().with_context(|| format!("{:?}", command.get_program()))
+    Process::spawn(&mut command).with_context(|| format!("{:?}", command.get_program()))
 }
 
 /// The cluster id of every started cluster. One id is enough, because nodes find each other by
@@ -198,6 +201,8 @@ const CONTROLLER: &str = "CONTROLLER";
 pub(crate) const CONTROLLER_ID: usize = 1000;
 /// The startup timeout. A JVM needs seconds to start, and much longer on a busy machine.
 const START_LIMIT: Duration = Duration::from_secs(120);
+const ADMIN_LIMIT: Duration = Duration::from_secs(30);
+const ADMIN_ON: &str = "odradek admin on ";
 const STOP_LIMIT: Duration = Duration::from_secs(60);
 
 #[cfg(test)]

@@ -5,3 +5,4 @@ mod fake;
 mod groups;
 mod honesty;
 mod saturation;
+mod scale;

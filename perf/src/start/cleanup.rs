@@ -1,0 +1,142 @@
+//! The processes and directories of started brokers. They go away when they are dropped, and also
+//! when a signal ends the harness, which runs no destructors.
+
+// Unsafe code is needed because the standard library cannot handle signals.
+#![allow(unsafe_code)]
+
+use std::fs;
+use std::io::{self, Read};
+use std::os::fd::IntoRawFd;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command};
+use std::sync::atomic::{AtomicI32, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::thread;
+
+/// A child process that is killed on drop.
+#[derive(Debug)]
+pub(super) struct Process(Arc<Mutex<Child>>);
+
+/// A directory that is removed on drop.
+#[derive(Debug)]
+pub(super) struct Scratch(PathBuf);
+
+/// What a signal has to remove.
+struct Registry {
+    is_watching: bool,
+    processes: Vec<Weak<Mutex<Child>>>,
+    directories: Vec<PathBuf>,
+}
+
+static REGISTRY: Mutex<Registry> =
+    Mutex::new(Registry { is_watching: false, processes: Vec::new(), directories: Vec::new() });
+
+/// The pipe through which the signal handler wakes the thread that cleans up.
+static PIPE: AtomicI32 = AtomicI32::new(-1);
+
+impl Process {
+    pub(super) fn spawn(command: &mut Command) -> io::Result<Self> {
+        let mut registry = registry()?;
+        let child = Arc::new(Mutex::new(command.spawn()?));
+        registry.processes.retain(|process| process.strong_count() > 0);
+        registry.processes.push(Arc::downgrade(&child));
+        Ok(Self(child))
+    }
+
+    pub(super) fn child(&self) -> MutexGuard<'_, Child> {
+        lock(&self.0)
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        kill(&mut self.child());
+    }
+}
+
+impl Scratch {
+    pub(super) fn create(path: &Path) -> io::Result<Self> {
+        let mut registry = registry()?;
+        fs::create_dir_all(path)?;
+        registry.directories.push(path.to_owned());
+        Ok(Self(path.to_owned()))
+    }
+
+    pub(super) fn path(&self) -> &Path {
+        &self.0
+    }
+}
+
+impl Drop for Scratch {
+    fn drop(&mut self) {
+        let mut registry = lock(&REGISTRY);
+        let _ = fs::remove_dir_all(&self.0);
+        registry.directories.retain(|path| *path != self.0);
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn kill(child: &mut Child) {
+    let _ = child.kill();
+    let _ = child.wait();
+}
+
+/// The registry. Its first use begins to watch for signals.
+fn registry() -> io::Result<MutexGuard<'static, Registry>> {
+    let mut registry = lock(&REGISTRY);
+    if !registry.is_watching {
+        watch_signals()?;
+        registry.is_watching = true;
+    }
+    Ok(registry)
+}
+
+/// Uses a handler and not `sigwait`, because the brokers would inherit the blocked signals.
+fn watch_signals() -> io::Result<()> {
+    let (mut reader, writer) = io::pipe()?;
+    PIPE.store(writer.into_raw_fd(), Ordering::Release);
+    thread::Builder::new().name("cleanup".to_owned()).spawn(move || {
+        let mut signal = [0];
+        if reader.read_exact(&mut signal).is_ok() {
+            clean_up_and_exit(signal[0].into());
+        }
+    })?;
+    let handler = notify as extern "C" fn(libc::c_int) as libc::sighandler_t;
+    for signal in [libc::SIGINT, libc::SIGTERM, libc::SIGHUP, libc::SIGPIPE] {
+        // SAFETY: the handler only calls `write`, which is async-signal-safe.
+        unsafe {
+            // A signal that was ignored, as under `nohup`, stays ignored.
+            if libc::signal(signal, libc::SIG_IGN) != libc::SIG_IGN {
+                libc::signal(signal, handler);
+            }
+        }
+    }
+    Ok(())
+}
+
+extern "C" fn notify(signal: libc::c_int) {
+    let byte = signal as u8;
+    // SAFETY: the pipe is never closed, and the byte outlives the call.
+    unsafe { libc::write(PIPE.load(Ordering::Acquire), (&raw const byte).cast(), 1) };
+}
+
+fn clean_up_and_exit(signal: libc::c_int) -> ! {
+    // The locks are never released, so that the other threads start nothing more.
+    let registry = lock(&REGISTRY);
+    let processes: Vec<_> = registry.processes.iter().filter_map(Weak::upgrade).collect();
+    let mut children: Vec<_> = processes.iter().map(|process| lock(process)).collect();
+    children.iter_mut().for_each(|child| kill(child));
+    for directory in &registry.directories {
+        let _ = fs::remove_dir_all(directory);
+    }
+    // A shell stops its script only if the program died of the signal.
+    // SAFETY: restores the default action and raises the signal; no memory is involved.
+    unsafe {
+        libc::signal(signal, libc::SIG_DFL);
+        libc::raise(signal);
+    }
+    std::process::exit(128 + signal)
+}
