@@ -14,10 +14,14 @@ pub(crate) struct Goal {
 }
 
 /// The bound of a goal. It is a minimum if higher is better for the figure, otherwise a maximum.
+///
+/// Whatever its bound, a goal is also met within [`NEAR_LIMIT`] of the machine's limit.
 #[derive(Clone, Copy, Debug)]
 enum Bound {
     /// A bound on Odradek's figure divided by Kafka's.
     Ratio(f64),
+    /// A bound on Odradek's figure divided by the machine's limit.
+    Share(f64),
     /// A bound on the ratio to Kafka, or alternatively on the share of the machine's limit.
     RatioOrShare(f64, f64),
     /// A bound on Odradek's figure divided by its own in another workload.
@@ -28,50 +32,54 @@ enum Bound {
 
 /// All goals, in the table's order.
 pub(crate) const GOALS: &[Goal] = &[
-    goal("produce-1m", Figure::MegabytesPerS, 4.0),
-    goal("produce-1m", Figure::CpuPerGb, 1.0 / 7.0),
-    goal("produce-1m", Figure::P99, 1.0 / 4.0),
-    goal("produce-64k", Figure::RequestsPerS, 4.0),
-    goal("produce-64k", Figure::CpuPerRequest, 1.0 / 6.0),
-    goal("produce-16k", Figure::RequestsPerS, 5.0),
-    goal("produce-16k", Figure::CpuPerRequest, 1.0 / 6.0),
+    share("produce-1m", Figure::MegabytesPerS, 0.9),
+    goal("produce-1m", Figure::CpuPerGb, 1.0 / 4.0),
+    goal("produce-64k", Figure::RequestsPerS, 1.5),
+    goal("produce-64k", Figure::CpuPerRequest, 1.0 / 5.0),
+    goal("produce-16k", Figure::RequestsPerS, 3.0),
+    goal("produce-16k", Figure::CpuPerRequest, 1.0 / 5.0),
     goal("produce-4k-1", Figure::RequestsPerS, 3.0),
     goal("produce-4k-1", Figure::CpuPerRequest, 1.0 / 4.0),
     goal("produce-4k-10", Figure::RequestsPerS, 3.0),
     goal("produce-4k-10", Figure::CpuPerRequest, 1.0 / 4.0),
     goal("produce-4k-100", Figure::RequestsPerS, 3.0),
-    goal("produce-4k-100", Figure::CpuPerRequest, 1.0 / 4.0),
-    goal("produce-4k-1000", Figure::RequestsPerS, 3.0),
-    goal("produce-4k-1000", Figure::CpuPerRequest, 1.0 / 4.0),
+    goal("produce-4k-100", Figure::CpuPerRequest, 1.0 / 5.0),
+    goal("produce-4k-1000", Figure::RequestsPerS, 5.0),
+    goal("produce-4k-1000", Figure::CpuPerRequest, 1.0 / 8.0),
     within("produce-4k-1000", "produce-4k-1", Figure::CpuPerRequest, 1.5),
-    goal("produce-100b", Figure::RequestsPerS, 4.0),
-    goal("produce-100b", Figure::CpuPerRequest, 1.0 / 4.0),
+    goal("produce-100b", Figure::RequestsPerS, 8.0),
+    goal("produce-100b", Figure::CpuPerRequest, 1.0 / 12.0),
     goal("spread-100", Figure::RequestsPerS, 2.0),
     goal("spread-100", Figure::CpuPerRequest, 1.0 / 3.0),
     Goal { workload: "spread-100", figure: Figure::P999, bound: Bound::Itself(50e6) },
     within("first-writes", "spread-100", Figure::RequestsPerS, 0.5),
-    goal("fetch-hot", Figure::MegabytesPerS, 1.2),
-    goal("fetch-hot", Figure::CpuPerGb, 0.6),
+    goal("fetch-hot", Figure::MegabytesPerS, 3.0),
+    goal("fetch-hot", Figure::CpuPerGb, 1.0 / 4.0),
     goal("fetch-large", Figure::MegabytesPerS, 1.2),
-    Goal {
-        workload: "fetch-cold",
-        figure: Figure::MegabytesPerS,
-        bound: Bound::RatioOrShare(2.0, 0.9),
-    },
+    goal("fetch-cold", Figure::MegabytesPerS, 3.0),
+    goal("fetch-cold", Figure::CpuPerGb, 1.0 / 2.0),
     goal("end-to-end", Figure::P50, 1.0),
-    goal("end-to-end", Figure::P99, 1.0 / 5.0),
-    goal("end-to-end", Figure::P999, 1.0 / 5.0),
+    tail_latency("end-to-end", Figure::P99),
+    tail_latency("end-to-end", Figure::P999),
     goal("end-to-end", Figure::CpuPerRecord, 1.0 / 6.0),
-    goal("end-to-end-100", Figure::P99, 1.0 / 30.0),
+    tail_latency("end-to-end-100", Figure::P99),
+    tail_latency("end-to-end-100", Figure::P999),
     goal("end-to-end-100", Figure::CpuPerRecord, 1.0 / 8.0),
     goal("replicated-4k", Figure::RequestsPerS, 3.0),
+    share("replicated-4k", Figure::RequestsPerS, 0.6),
     goal("replicated-4k", Figure::CpuPerRequest, 1.0 / 3.0),
-    replicated("replicated-64k", Figure::MegabytesPerS),
+    Goal { workload: "replicated-4k", figure: Figure::CpuPerRequest, bound: Bound::Itself(61.0) },
+    goal("replicated-64k", Figure::MegabytesPerS, 1.0),
     goal("replicated-64k", Figure::CpuPerGb, 1.0 / 2.0),
-    replicated("replicated-1m", Figure::MegabytesPerS),
+    goal("replicated-1m", Figure::MegabytesPerS, 1.0),
     goal("replicated-1m", Figure::CpuPerGb, 1.0 / 2.0),
     goal("replicated-end-to-end", Figure::P99, 1.0 / 2.0),
+    goal("write-cache-1m", Figure::MegabytesPerS, 1.5),
+    goal("write-cache-64k", Figure::RequestsPerS, 2.0),
+    goal("write-cache-4k-100", Figure::RequestsPerS, 4.0),
     goal("produce-fsync", Figure::RequestsPerS, 8.0),
+    goal("produce-fsync-64k", Figure::RequestsPerS, 6.0),
+    goal("produce-fsync-4k-100", Figure::RequestsPerS, 20.0),
     within("compaction", "compaction-idle", Figure::P99, 1.2),
     goal("group-commit", Figure::RequestsPerS, 5.0),
     goal("group-commit-fsync", Figure::RequestsPerS, 5.0),
@@ -88,6 +96,9 @@ pub(crate) const GOALS: &[Goal] = &[
     goal(LIFE, Figure::CrashRestartS, 1.0 / 10.0),
 ];
 
+/// A figure that is at most this much worse than the machine's limit meets its goal.
+const NEAR_LIMIT: f64 = 0.1;
+
 /// The pseudo-workload that measures start and restart.
 pub(crate) const LIFE: &str = "start-and-restart";
 
@@ -99,10 +110,13 @@ const fn goal(workload: &'static str, figure: Figure, ratio: f64) -> Goal {
     Goal { workload, figure, bound: Bound::Ratio(ratio) }
 }
 
-/// A goal for a replicated load. It is also met by coming close to the disk's limit, because three brokers
-/// share one disk and Odradek syncs every write.
-const fn replicated(workload: &'static str, figure: Figure) -> Goal {
-    Goal { workload, figure, bound: Bound::RatioOrShare(1.0, 0.9) }
+const fn share(workload: &'static str, figure: Figure, share: f64) -> Goal {
+    Goal { workload, figure, bound: Bound::Share(share) }
+}
+
+/// A goal for a high percentile of latency, whose limit is that percentile of one synced write.
+const fn tail_latency(workload: &'static str, figure: Figure) -> Goal {
+    Goal { workload, figure, bound: Bound::RatioOrShare(1.0 / 5.0, 1.5) }
 }
 
 const fn within(workload: &'static str, against: &'static str, figure: Figure, ratio: f64) -> Goal {
@@ -126,6 +140,8 @@ pub(crate) struct Verdict {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
     Met,
+    /// The bound is missed, but the machine allows little more, so the goal counts as met.
+    AtLimit,
     Missed,
     /// A broker failed or returned wrong data, so the figures prove nothing.
     Faulty,
@@ -144,7 +160,7 @@ pub(crate) struct Judgement<'a> {
 impl Judgement<'_> {
     /// How many goals are met.
     pub(crate) fn met(&self) -> usize {
-        self.verdicts.iter().filter(|verdict| verdict.outcome == Outcome::Met).count()
+        self.verdicts.iter().filter(|verdict| verdict.outcome.is_met()).count()
     }
 }
 
@@ -221,24 +237,35 @@ impl Goal {
         let outcome = match self.is_met(ours, ratio, limit) {
             _ if loads.any(|load| !load.faults().is_empty()) => Outcome::Faulty,
             true => Outcome::Met,
+            false if self.is_at_limit(ours, limit) => Outcome::AtLimit,
             false => Outcome::Missed,
         };
         Verdict { goal: self, ours, other, ratio, limit, outcome }
     }
 
     fn is_met(self, value: Spread, ratio: Spread, limit: Option<f64>) -> bool {
-        let keeps = |value: f64, bound: f64| match self.figure.higher_is_better() {
-            true => value >= bound,
-            false => value <= bound,
-        };
+        let has_share = |share| limit.is_some_and(|limit| self.keeps(value.median / limit, share));
         match self.bound {
-            Bound::Ratio(bound) | Bound::Within(_, bound) => keeps(ratio.median, bound),
+            Bound::Ratio(bound) | Bound::Within(_, bound) => self.keeps(ratio.median, bound),
+            Bound::Share(share) => has_share(share),
             Bound::RatioOrShare(bound, share) => {
-                keeps(ratio.median, bound)
-                    || limit.is_some_and(|limit| keeps(value.median / limit, share))
+                self.keeps(ratio.median, bound) || has_share(share)
             }
-            Bound::Itself(bound) => keeps(value.median, bound),
+            Bound::Itself(bound) => self.keeps(value.median, bound),
         }
+    }
+
+    fn is_at_limit(self, value: Spread, limit: Option<f64>) -> bool {
+        limit.is_some_and(|limit| self.keeps(value.median / limit, self.near_limit()))
+    }
+
+    /// The share of the limit from which on a figure is at the limit.
+    fn near_limit(self) -> f64 {
+        if self.figure.higher_is_better() { 1.0 - NEAR_LIMIT } else { 1.0 + NEAR_LIMIT }
+    }
+
+    fn keeps(self, value: f64, bound: f64) -> bool {
+        if self.figure.higher_is_better() { value >= bound } else { value <= bound }
     }
 
     /// The reference workload, if the goal compares Odradek with itself.
@@ -250,33 +277,43 @@ impl Goal {
     }
 
     /// The bound on the ratio, and the bound on the share of the machine's limit.
-    pub(crate) fn bounds(self) -> (Option<f64>, Option<f64>) {
+    pub(crate) fn bounds(self) -> (Option<f64>, f64) {
         match self.bound {
-            Bound::Ratio(ratio) | Bound::Within(_, ratio) => (Some(ratio), None),
-            Bound::RatioOrShare(ratio, share) => (Some(ratio), Some(share)),
-            Bound::Itself(_) => (None, None),
+            Bound::Ratio(ratio) | Bound::Within(_, ratio) => (Some(ratio), self.near_limit()),
+            Bound::Share(share) => (None, share),
+            Bound::RatioOrShare(ratio, share) => (Some(ratio), share),
+            Bound::Itself(_) => (None, self.near_limit()),
         }
     }
 
     /// The bound, formatted for display.
     pub(crate) fn bound(self) -> String {
         let sign = if self.figure.higher_is_better() { "≥" } else { "≤" };
+        let show = |ratio: f64| match ratio < 0.5 {
+            true => format!("1/{}", (1.0 / ratio).round()),
+            false => ratio.to_string(),
+        };
         match self.bound {
             Bound::Itself(bound) => format!("{sign} {}", self.figure.show(bound)),
-            Bound::RatioOrShare(ratio, share) => format!("{sign} {ratio}, or {share} of the limit"),
-            Bound::Ratio(ratio) | Bound::Within(_, ratio) if ratio < 0.5 => {
-                format!("{sign} 1/{}", (1.0 / ratio).round())
+            Bound::Share(share) => format!("{sign} {share} × the limit"),
+            Bound::RatioOrShare(ratio, share) => {
+                format!("{sign} {}, or {share} × the limit", show(ratio))
             }
-            Bound::Ratio(ratio) | Bound::Within(_, ratio) => format!("{sign} {ratio}"),
+            Bound::Ratio(ratio) | Bound::Within(_, ratio) => format!("{sign} {}", show(ratio)),
         }
     }
 }
 
 impl Outcome {
+    pub(crate) fn is_met(self) -> bool {
+        matches!(self, Self::Met | Self::AtLimit)
+    }
+
     /// The outcome as shown in the table.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Met => "met",
+            Self::AtLimit => "met at the limit",
             Self::Missed => "not met",
             Self::Faulty => "faults",
         }
@@ -373,8 +410,8 @@ mod tests {
     #[test]
     fn goals_are_for_odradek_against_kafka_whoever_comes_first() {
         let of = |software, rates: [u64; 2]| compared("produce-64k", software, rates.map(rate));
-        let (ahead, behind) = (of(BOTH, [500, 100]), of([KAFKA, ODRADEK], [100, 300]));
-        for (comparison, ratio, met) in [(&ahead, 5.0, 1), (&behind, 3.0, 0)] {
+        let (ahead, behind) = (of(BOTH, [500, 100]), of([KAFKA, ODRADEK], [100, 140]));
+        for (comparison, ratio, met) in [(&ahead, 5.0, 1), (&behind, 1.4, 0)] {
             let judged = judge(comparison).expect("they are Odradek and Kafka");
             assert_eq!((judged.ours, judged.theirs), (ODRADEK, KAFKA));
             assert_eq!((judged.verdicts[0].ratio.median, judged.met()), (ratio, met));
@@ -446,13 +483,44 @@ mod tests {
     }
 
     #[test]
-    fn who_reads_as_fast_as_the_disk_need_not_be_twice_as_fast() {
+    fn who_reads_as_fast_as_the_disk_need_not_be_three_times_as_fast() {
         let mut comparison = compared("fetch-cold", BOTH, [950, 900].map(rate));
         assert_eq!(outcome(&comparison), Outcome::Missed);
-        for (mb_s, expected) in [(1_000.0, Outcome::Met), (1_100.0, Outcome::Missed)] {
+        for (mb_s, expected) in [(1_000.0, Outcome::AtLimit), (1_100.0, Outcome::Missed)] {
             let ceiling = Ceiling { mb_s: Some(mb_s), ..Ceiling::default() };
             comparison.workloads[0].ceiling = Some(ceiling);
             assert_eq!(outcome(&comparison), expected, "of {mb_s} MB/s");
+            assert_eq!(judge(&comparison).expect("as before").met(), usize::from(mb_s == 1_000.0));
+        }
+    }
+
+    #[test]
+    fn a_share_of_the_limit_is_not_met_by_being_faster_than_kafka() {
+        let mut comparison = compared("produce-1m", BOTH, [900, 10].map(rate));
+        for (mb_s, expected) in
+            [(None, Outcome::Missed), (Some(1_001.0), Outcome::Missed), (Some(999.0), Outcome::Met)]
+        {
+            comparison.workloads[0].ceiling = Some(Ceiling { mb_s, ..Ceiling::default() });
+            assert_eq!(outcome(&comparison), expected, "of {mb_s:?} MB/s");
+        }
+    }
+
+    #[test]
+    fn a_latency_near_the_limit_meets_its_goal() {
+        let load = |ns| {
+            let latency = Percentiles { count: 1, p50: ns, p99: ns, ..Percentiles::default() };
+            LoadResult { latency, ..LoadResult::default() }
+        };
+        for (ns, expected) in [
+            (109, [Outcome::AtLimit, Outcome::Met]),
+            (149, [Outcome::Missed, Outcome::Met]),
+            (151, [Outcome::Missed, Outcome::Missed]),
+        ] {
+            let mut comparison = compared("end-to-end", BOTH, [ns, 50].map(load));
+            let ceiling = Ceiling { p50_ns: Some(100), p99_ns: Some(100), ..Ceiling::default() };
+            comparison.workloads[0].ceiling = Some(ceiling);
+            let verdicts = judge(&comparison).expect("they are Odradek and Kafka").verdicts;
+            assert_eq!([verdicts[0].outcome, verdicts[1].outcome], expected, "{ns} ns");
         }
     }
 
@@ -462,10 +530,11 @@ mod tests {
             let found = GOALS.iter().find(|it| it.workload == workload && it.figure == figure);
             found.expect("a goal").bound()
         };
-        assert_eq!(bound("produce-1m", Figure::MegabytesPerS), "≥ 4");
-        assert_eq!(bound("produce-1m", Figure::CpuPerGb), "≤ 1/7");
-        assert_eq!(bound("fetch-hot", Figure::CpuPerGb), "≤ 0.6");
+        assert_eq!(bound("produce-1m", Figure::MegabytesPerS), "≥ 0.9 × the limit");
+        assert_eq!(bound("produce-1m", Figure::CpuPerGb), "≤ 1/4");
+        assert_eq!(bound("fetch-cold", Figure::CpuPerGb), "≤ 0.5");
         assert_eq!(bound("spread-100", Figure::P999), "≤ 50ms");
-        assert_eq!(bound("fetch-cold", Figure::MegabytesPerS), "≥ 2, or 0.9 of the limit");
+        assert_eq!(bound("fetch-cold", Figure::MegabytesPerS), "≥ 3");
+        assert_eq!(bound("end-to-end", Figure::P999), "≤ 1/5, or 1.5 × the limit");
     }
 }

@@ -274,6 +274,11 @@ impl Workload {
         !writes && !self.topic.prefill.is_empty() && self.consume.iter().all(once)
     }
 
+    /// Whether Odradek acknowledges the topic's records before it has synced them.
+    pub(crate) fn uses_write_cache(&self) -> bool {
+        self.brokers.values().flatten().any(|setting| setting == "odradek.durability=write-cache")
+    }
+
     /// Loads a built-in workload by name, or a workload file.
     pub fn load(name_or_path: &str) -> Result<Self> {
         let path = Path::new(name_or_path);

@@ -26,6 +26,10 @@ pub struct Ceiling {
     pub mb_s: Option<f64>,
     /// The lowest possible median latency, in nanoseconds.
     pub p50_ns: Option<u64>,
+    /// The 99th percentile of one synced write, in nanoseconds.
+    pub p99_ns: Option<u64>,
+    /// The 99.9th percentile of one synced write, in nanoseconds.
+    pub p999_ns: Option<u64>,
     /// The minimum CPU time.
     pub cpu: Option<CpuFloor>,
 }
@@ -95,7 +99,7 @@ impl Demand {
         }
         if let Some(load) = workload.produce.first() {
             load.depth.filter(|_| load.rate.is_none())?;
-            return Self::requests(load, load.acks == Acks::All);
+            return Self::requests(load, load.acks == Acks::All && !workload.uses_write_cache());
         }
         if let Some(load) = workload.consume.first() {
             let memory = if workload.topic.cold { Self::Read } else { Self::Memory };
@@ -166,6 +170,9 @@ pub(crate) fn ceiling(limits: &[Limit], workload: &Workload) -> Option<Ceiling> 
             on_its_way.push(best(&exchange.to_string())?);
             if let Some(commit) = commit {
                 on_its_way.push(shared_by(workload.nodes, commit.kept(limits)?));
+            } else if workload.uses_write_cache() {
+                // Only a bounded amount may be unsynced, so the disk has to keep up.
+                on_its_way.push(shared_by(workload.nodes, best("disk write, ")?));
             }
             bytes = Some(exchange.bytes as f64);
         }
@@ -176,6 +183,8 @@ pub(crate) fn ceiling(limits: &[Limit], workload: &Workload) -> Option<Ceiling> 
             return Some(Ceiling {
                 what: format!("{}; {}", sync.what, trip.what),
                 p50_ns: Some(sync.latency.p50 + trip.latency.p50),
+                p99_ns: Some(sync.latency.p99),
+                p999_ns: Some(sync.latency.p999),
                 cpu,
                 ..Ceiling::default()
             });
@@ -184,7 +193,7 @@ pub(crate) fn ceiling(limits: &[Limit], workload: &Workload) -> Option<Ceiling> 
     let lowest = on_its_way.into_iter().min_by(|a, b| a.mb_s.total_cmp(&b.mb_s))?;
     let requests_per_s = bytes.map(|bytes| lowest.mb_s * 1e6 / bytes);
     let mb_s = Some(lowest.mb_s);
-    Some(Ceiling { what: lowest.what, requests_per_s, mb_s, p50_ns: None, cpu })
+    Some(Ceiling { what: lowest.what, requests_per_s, mb_s, cpu, ..Ceiling::default() })
 }
 
 impl Ceiling {
@@ -195,6 +204,8 @@ impl Ceiling {
             Figure::RequestsPerS => self.requests_per_s,
             Figure::MegabytesPerS => self.mb_s,
             Figure::P50 => self.p50_ns.map(|ns| ns as f64),
+            Figure::P99 => self.p99_ns.map(|ns| ns as f64),
+            Figure::P999 => self.p999_ns.map(|ns| ns as f64),
             Figure::CpuPerRequest => cpu(|cpu| cpu.us_per_request),
             Figure::CpuPerRecord => cpu(|cpu| cpu.us_per_record),
             Figure::CpuPerGb => cpu(|cpu| cpu.s_per_gb),
@@ -217,7 +228,7 @@ mod tests {
     use crate::measure::Percentiles;
 
     fn limit(what: &str, mb_s: f64) -> Limit {
-        let latency = Percentiles { p50: 100, ..Percentiles::default() };
+        let latency = Percentiles { p50: 100, p99: 300, p999: 700, ..Percentiles::default() };
         Limit { what: what.to_owned(), mb_s, latency, ..Limit::default() }
     }
 
@@ -249,6 +260,9 @@ mod tests {
         let requests = written.requests_per_s.expect("it writes");
         assert!((requests * commit.bytes as f64 / 1e6 - 650.0).abs() < 0.01, "{requests}");
         assert_eq!(of(&limits, "end-to-end").p50_ns, Some(200));
+        let tails = [Figure::P99, Figure::P999].map(|tail| of(&limits, "end-to-end").of(tail));
+        assert_eq!(tails, [Some(300.0), Some(700.0)]);
+        assert_eq!(of(&limits, "write-cache-64k").what, "disk write, 1MiB × 8 deep");
         // No ceiling: this workload's request size and depth were not measured.
         assert_eq!(ceiling(&limits, &load("produce-1m")), None);
         // The limit is half the disk's bandwidth (each byte is written twice), unless appending to a growing

@@ -9,7 +9,7 @@ use super::svg::{Axis, Bar, Line, bars, escape, lines};
 use super::table;
 use crate::compare::{Compared, Comparison, Spread};
 use crate::figure::{Figure, main_load};
-use crate::goals::{self, Judgement, Outcome};
+use crate::goals::{self, Judgement};
 use crate::limit;
 use crate::machine::Machine;
 use crate::measure::Second;
@@ -96,7 +96,7 @@ fn goal_table(judged: &Judgement<'_>) -> String {
             v.name(),
             table::goal_ratio(v),
             v.goal.bound(),
-            if v.outcome == Outcome::Met { "yes" } else { "no" },
+            if v.outcome.is_met() { "yes" } else { "no" },
             v.outcome.name(),
             figure.show(v.ours.median),
             v.theirs().map_or(String::new(), |theirs| figure.show(theirs)),
@@ -272,7 +272,7 @@ mod tests {
     fn a_page_holds_all_it_needs() {
         let page = page(&comparison(&[("odradek", 5), ("kafka", 1)]));
         assert!(
-            page.contains("perf compare &lt;x&gt;") && page.contains("≥ 4"),
+            page.contains("perf compare &lt;x&gt;") && page.contains("≥ 0.9 × the limit"),
             "{page}"
         );
         assert_eq!(page.matches("<polyline").count(), 6);

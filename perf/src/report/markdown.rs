@@ -33,13 +33,20 @@ pub(crate) fn page(comparison: &Comparison, judged: &Judgement<'_>) -> String {
     let _ = write!(
         out,
         "\n{met} of {all} goals met. Ratios are figures of {ours} to those of {theirs}. A row of `against` compares \
-         two loads\nof {ours}. The limit is what a broker that costs nothing would reach on this machine. Single \
-         ratios of one\nround are a hint: machines, disks and hosts differ.\n",
+         two loads\nof {ours}. The limit is what a broker that costs nothing would reach on this machine. A goal \
+         also counts as met\nwithin a tenth of it. Single ratios of one round are a hint: machines, disks and hosts \
+         differ.\n",
         met = judged.met(),
         all = judged.verdicts.len(),
         ours = judged.ours,
         theirs = judged.theirs,
     );
+    // Without this, a load that could not run would just be missing from the table.
+    let failed = comparison.workloads.iter().filter(|load| load.failed.is_some());
+    let failed: Vec<_> = failed.map(|load| format!("`{}`", load.workload)).collect();
+    if !failed.is_empty() {
+        let _ = writeln!(out, "\nFailed to run: {}.", failed.join(", "));
+    }
     out
 }
 
@@ -49,6 +56,7 @@ fn row(load: &str, verdict: &Verdict) -> String {
     let load = if load.is_empty() { String::new() } else { format!("`{load}`") };
     let mark = match verdict.outcome {
         Outcome::Met => " ✓",
+        Outcome::AtLimit => " ✓ at the limit",
         Outcome::Missed => "",
         Outcome::Faulty => " (faulty)",
     };
@@ -78,7 +86,7 @@ mod tests {
             ..RunResult::default()
         };
         let names = vec!["odradek".to_owned(), "kafka".to_owned()];
-        let comparison = Comparison {
+        let mut comparison = Comparison {
             command: "odradek perf table".to_owned(),
             software: names.clone(),
             brokers: names,
@@ -89,10 +97,13 @@ mod tests {
             }],
             ..Comparison::default()
         };
+        let (workload, failed) = ("fetch-cold".to_owned(), Some("needs root".to_owned()));
+        comparison.workloads.push(Compared { workload, failed, ..Compared::default() });
         let judged = goals::judge(&comparison).expect("both brokers are there");
         let page = page(&comparison, &judged);
+        assert!(page.ends_with("Failed to run: `fetch-cold`.\n"), "{page}");
         let rows: Vec<&str> = page.lines().filter(|line| line.starts_with("| `")).collect();
-        assert_eq!(rows, ["| `produce-64k` | requests/s | 5 000 | 1 000 | 5 |  | ≥ 4 ✓ |"]);
+        assert_eq!(rows, ["| `produce-64k` | requests/s | 5 000 | 1 000 | 5 |  | ≥ 1.5 ✓ |"]);
         assert!(
             page.contains("`odradek perf table`") && page.contains("1 of 1 goals met"),
             "{page}"

@@ -297,7 +297,7 @@ pub(crate) fn goal_ratio(verdict: &Verdict) -> String {
 /// Odradek's figure as a share of the machine's limit, if that is known.
 pub(crate) fn goal_share(verdict: &Verdict) -> String {
     let share = verdict.limit.map(|limit| verdict.ours.median / limit);
-    share.map_or(String::new(), |share| beside(share, verdict.goal.bounds().1))
+    share.map_or(String::new(), |share| beside(share, Some(verdict.goal.bounds().1)))
 }
 
 /// Formats a ratio with enough digits to show on which side of its bound it is.
