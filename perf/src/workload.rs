@@ -250,6 +250,9 @@ pub struct Consume {
     /// Whether to fetch with `read_committed` isolation.
     #[serde(default)]
     pub committed: bool,
+    /// Whether to use fetch sessions (KIP-227), as Java's consumer does.
+    #[serde(default)]
+    pub session: bool,
     /// The read rate limit in bytes per second on each connection; 0 for no limit.
     #[serde(default)]
     pub throttle: Bytes,
@@ -269,6 +272,11 @@ impl Workload {
         let writes =
             !(self.produce.is_empty() && self.group.is_empty() && self.transact.is_empty());
         !writes && !self.topic.prefill.is_empty() && self.consume.iter().all(once)
+    }
+
+    /// Whether Odradek acknowledges the topic's records before it has synced them.
+    pub(crate) fn uses_write_cache(&self) -> bool {
+        self.brokers.values().flatten().any(|setting| setting == "odradek.durability=write-cache")
     }
 
     /// Loads a built-in workload by name, or a workload file.

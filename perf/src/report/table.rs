@@ -238,7 +238,7 @@ fn percent_row(name: &str, shares: &[Option<f64>]) -> Vec<String> {
 }
 
 /// Steal time below this share is not reported.
-const STOLEN_MIN: f64 = 0.01;
+pub(super) const STOLEN_MIN: f64 = 0.01;
 
 /// The report of one workload in a comparison.
 pub(crate) fn compared(comparison: &Comparison, compared: &Compared) -> String {
@@ -297,7 +297,7 @@ pub(crate) fn goal_ratio(verdict: &Verdict) -> String {
 /// Odradek's figure as a share of the machine's limit, if that is known.
 pub(crate) fn goal_share(verdict: &Verdict) -> String {
     let share = verdict.limit.map(|limit| verdict.ours.median / limit);
-    share.map_or(String::new(), |share| beside(share, verdict.goal.bounds().1))
+    share.map_or(String::new(), |share| beside(share, Some(verdict.goal.bounds().1)))
 }
 
 /// Formats a ratio with enough digits to show on which side of its bound it is.
