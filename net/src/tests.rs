@@ -3,6 +3,7 @@
 mod acls;
 mod configs;
 mod controllers;
+mod core_counts;
 mod data_loss;
 mod deposed;
 mod dir_moves;
@@ -10,6 +11,7 @@ mod fetchers;
 mod followers;
 mod groups;
 mod loads;
+mod many_cores;
 mod metadata;
 mod missing_partitions;
 mod offline_dirs;

@@ -9,7 +9,7 @@
 //! [`MeshPort::try_send`] and keeps what did not fit.
 
 use std::{
-    cell::RefCell,
+    cell::{Cell, RefCell},
     collections::VecDeque,
     fmt,
     future::poll_fn,
@@ -48,6 +48,8 @@ pub struct MeshPort<M: Send + 'static> {
     batch: RefCell<VecDeque<(CoreId, M)>>,
     /// For each receiving core, this core's tasks that wait for room in its mailbox.
     queues: RefCell<Vec<Queue>>,
+    messages: Cell<u64>,
+    wakeups: Cell<u64>,
 }
 
 struct Mailbox<M> {
@@ -87,6 +89,8 @@ pub fn mesh<M: Send + 'static>(cores: usize, capacity: usize) -> Vec<MeshPort<M>
             mailboxes: Arc::clone(&mailboxes),
             batch: RefCell::default(),
             queues: RefCell::new((0..cores).map(|_| Queue::default()).collect()),
+            messages: Cell::new(0),
+            wakeups: Cell::new(0),
         })
         .collect()
 }
@@ -173,13 +177,24 @@ impl<M: Send + 'static> MeshPort<M> {
         self.batch.borrow().len() + self.own().messages.len()
     }
 
+    /// The numbers of messages that this core has sent to others, and of those that had to wake their
+    /// receiver.
+    #[must_use]
+    pub fn sent(&self) -> (u64, u64) {
+        (self.messages.get(), self.wakeups.get())
+    }
+
     fn push(&self, to: CoreId, message: M) -> Result<(), TrySendError<M>> {
         let mailbox = &self.mailboxes[to.index()];
         if mailbox.closed.load(Ordering::Acquire) {
             return Err(TrySendError::Closed(message));
         }
         mailbox.messages.push((self.core, message)).map_err(|(_, m)| TrySendError::Full(m))?;
-        mailbox.wake_receiver();
+        let has_woken = mailbox.wake_receiver();
+        if to != self.core {
+            self.messages.set(self.messages.get() + 1);
+            self.wakeups.set(self.wakeups.get() + u64::from(has_woken));
+        }
         Ok(())
     }
 
@@ -201,11 +216,15 @@ impl<M> Mailbox<M> {
         }
     }
 
-    fn wake_receiver(&self) {
+    /// Returns whether the receiver had to be woken.
+    fn wake_receiver(&self) -> bool {
         fence(Ordering::SeqCst);
-        if self.asleep.load(Ordering::Relaxed) && self.asleep.swap(false, Ordering::Relaxed) {
+        let was_asleep =
+            self.asleep.load(Ordering::Relaxed) && self.asleep.swap(false, Ordering::Relaxed);
+        if was_asleep {
             self.receiver.wake();
         }
+        was_asleep
     }
 
     fn wake_senders(&self) {

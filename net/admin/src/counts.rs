@@ -24,6 +24,7 @@ pub struct Counts {
     pub cache: Snapshot,
     pub journal: Snapshot,
     pub core: Snapshot,
+    pub mesh: Snapshot,
     pub group: Snapshot,
     pub transactions: Snapshot,
     /// Request metrics, by API name.

@@ -88,9 +88,10 @@ fn page(
     page.table(&errors);
     one(&mut page, all().map(|counts| &counts.net));
     one(&mut page, all().map(|counts| &counts.replication));
-    let cores: Vec<_> =
-        counts.iter().map(|(core, counts)| (core.to_string(), &counts.core)).collect();
-    page.table(&cores.iter().map(|(core, load)| (vec![core.as_str()], *load)).collect::<Vec<_>>());
+    let cores: Vec<_> = counts.iter().map(|(core, counts)| (core.to_string(), *counts)).collect();
+    let by_core = || cores.iter().map(|(core, counts)| (vec![core.as_str()], *counts));
+    page.table(&by_core().map(|(core, counts)| (core, &counts.core)).collect::<Vec<_>>());
+    page.table(&by_core().map(|(core, counts)| (core, &counts.mesh)).collect::<Vec<_>>());
     one(&mut page, all().map(|counts| &counts.log));
     one(&mut page, all().map(|counts| &counts.journal));
     one(&mut page, all().map(|counts| &counts.cache));

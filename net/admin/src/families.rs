@@ -71,6 +71,14 @@ engine::metrics! {
 }
 
 engine::metrics! {
+    /// What one core sends to the others.
+    pub MeshMetrics by [core] {
+        messages: Counter "Messages that this core sent to other cores",
+        wakeups: Counter "Messages of this core that had to wake the receiving core, because it was waiting for one; that core may have had other work",
+    }
+}
+
+engine::metrics! {
     /// Usage of the commit journals.
     pub JournalMetrics {
         used_bytes: Gauge "Bytes of the commit journals in use, which may not be in the segment files yet",
@@ -207,6 +215,7 @@ const FAMILIES: &[(&str, &[Description])] = &[
     ("Connections and requests", NetMetrics::DESCRIPTIONS),
     ("Replication", ReplicationMetrics::DESCRIPTIONS),
     ("Cores", CoreMetrics::DESCRIPTIONS),
+    ("Messages between cores", MeshMetrics::DESCRIPTIONS),
     ("Logs", LogMetrics::DESCRIPTIONS),
     ("Commit journals", JournalMetrics::DESCRIPTIONS),
     ("Caches", CacheMetrics::DESCRIPTIONS),

@@ -166,6 +166,11 @@ impl<H: Host> Mesh<H> {
         (self.port.queued(), late)
     }
 
+    /// The numbers of messages that this core has sent, and of those that had to wake their receiver.
+    pub(crate) fn sent(&self) -> (u64, u64) {
+        self.port.sent()
+    }
+
     /// The number of cancellable calls from other cores, such as long polls, that are waiting on this core.
     pub(crate) fn calls_held(&self) -> usize {
         self.abortable.borrow().len()

@@ -7,7 +7,8 @@ use std::rc::Rc;
 
 use admin::counts::{CommittedCounts, CoreReport, Counts, PartitionCounts};
 use admin::families::{
-    CacheMetrics, CoreMetrics, GroupMetrics, JournalMetrics, ReplicationMetrics, TransactionMetrics,
+    CacheMetrics, CoreMetrics, GroupMetrics, JournalMetrics, MeshMetrics, ReplicationMetrics,
+    TransactionMetrics,
 };
 use admin::{Phase, RESPONSE_TIMEOUT, Report, ReportRequest};
 use coordinator::txn::TxnState;
@@ -102,6 +103,7 @@ async fn count(core: &ApiCore, lags_max: usize) -> Counts {
         cache: cache(core).snapshot(),
         journal: journal(core).snapshot(),
         core: load(core, held.len(), waiting).snapshot(),
+        mesh: mesh(core).snapshot(),
         group: groups(core).snapshot(),
         transactions: transactions(core).snapshot(),
         apis: core.requests.snapshots(),
@@ -264,6 +266,13 @@ fn load(core: &Core, partitions: usize, (acks, readers): (usize, usize)) -> Core
     metrics.deadlines.set(level(core.deadlines.waiting()));
     metrics.ack_waiters.set(level(acks));
     metrics.read_waiters.set(level(readers));
+    metrics
+}
+
+fn mesh(core: &Core) -> MeshMetrics {
+    let ((messages, wakeups), metrics) = (core.mesh.sent(), MeshMetrics::default());
+    metrics.messages.add(messages);
+    metrics.wakeups.add(wakeups);
     metrics
 }
 

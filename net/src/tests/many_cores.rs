@@ -1,0 +1,207 @@
+//! Fixtures for tests with many cores: a cluster whose mesh messages can be counted, and a consumer.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use config::Config;
+use engine::ids::CoreId;
+use engine::meter::Value;
+use engine::rt::Rt;
+use engine::rt::sim::{NodeId, SimOptions, World};
+use wire::api_key::ApiKey;
+use wire::error_code::ErrorCode;
+use wire::msg::create_topics::{
+    CreatableReplicaAssignment, CreatableTopic, CreateTopicsRequest, CreateTopicsResponse,
+};
+use wire::msg::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic};
+use wire::primitives::Records;
+
+use crate::node::boot::{self, Handle};
+use crate::testing::Client;
+
+/// Brokers with the topic `t` on all of them. The first is also the controller.
+pub(super) struct Brokers {
+    pub(super) world: World,
+    pub(super) nodes: Vec<NodeId>,
+    handles: Vec<Handle>,
+}
+
+impl Brokers {
+    /// Starts a broker for each entry of `cores`. They lead the partitions in turns.
+    pub(super) fn start(cores: &[usize], partitions: i32, settings: &[&str]) -> Self {
+        let world = World::new(1, SimOptions::default());
+        let nodes: Vec<_> = cores.iter().map(|cores| world.add_node(*cores)).collect();
+        let handles = nodes.iter().zip(cores).map(|(node, n)| start(&world, *node, *n, settings));
+        let handles = handles.collect();
+        let brokers = Self { world, nodes, handles };
+        let count = i32::try_from(cores.len()).expect("few");
+        brokers.run(async move |rt, addrs| {
+            create(&mut Client::connect(&rt, addrs[0]).await, partitions, count).await;
+            rt.sleep(Duration::from_secs(1)).await;
+        });
+        brokers
+    }
+
+    /// Runs a client, which gets the address of each broker.
+    pub(super) fn run<T: 'static>(
+        &self,
+        client: impl AsyncFnOnce(Rt, Vec<SocketAddr>) -> T + 'static,
+    ) -> T {
+        let addrs = self.nodes.iter().map(|node| SocketAddr::new(self.world.ip(*node), 9092));
+        let (rt, addrs) = (self.world.client_rt(), addrs.collect());
+        let task = async move { client(rt, addrs).await };
+        self.world.block_on(Duration::from_secs(600), task).expect("the client ends in time")
+    }
+
+    /// The sums of these metrics over all cores of all brokers.
+    pub(super) fn metrics<const N: usize>(&self, names: [&str; N]) -> [f64; N] {
+        let mut sums = [0.0; N];
+        for handle in &self.handles {
+            let report = handle.admin.ask(true).expect("the node runs");
+            assert!(self.world.run_until(Duration::from_secs(60), || !report.is_empty()));
+            for core in report.try_recv().expect("it is there").cores {
+                let counts = core.and_then(|core| core.counts).expect("every core responds");
+                for metric in [counts.mesh, counts.core].into_iter().flat_map(|it| it.metrics) {
+                    let Some(at) = names.iter().position(|name| *name == metric.full_name()) else {
+                        continue;
+                    };
+                    sums[at] += match metric.value {
+                        Value::Counter(count) => count as f64,
+                        Value::Gauge(level) => level as f64,
+                        other => panic!("{other:?} is no number"),
+                    };
+                }
+            }
+        }
+        sums
+    }
+}
+
+fn start(world: &World, node: NodeId, cores: usize, settings: &[&str]) -> Handle {
+    let (id, ip) = (node.0 + 1, world.ip(node));
+    let (roles, controller) = match id {
+        1 => ("broker,controller", format!(",CONTROLLER://{ip}:9093")),
+        _ => ("broker", String::new()),
+    };
+    let builder = Config::builder()
+        .set("log.dirs=/data")
+        .set("odradek.journal.bytes=0")
+        // Empty metadata records reach every core, and would blur the counts.
+        .set("metadata.max.idle.interval.ms=0")
+        .set(&format!("node.id={id}"))
+        .set(&format!("process.roles={roles}"))
+        .set(&format!("listeners=PLAINTEXT://{ip}:9092{controller}"))
+        .set("listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT")
+        .set("controller.listener.names=CONTROLLER")
+        .set(&format!("controller.quorum.voters=1@{}:9093", world.ip(NodeId(0))));
+    let config = settings.iter().fold(builder, |builder, set| builder.set(set)).build();
+    let (ready, is_ready) = flume::bounded(1);
+    let ready = move |_| ready.send(()).expect("the test waits");
+    let (starts, handle) =
+        boot::core_starts_probed(config.expect("valid"), cores, None, ready, None);
+    for (core, start) in (0..).map(CoreId).zip(starts) {
+        world.start_core(node, core, async move |rt| boot::run(rt, start).await.expect("runs"));
+    }
+    let has_started = world.run_until(Duration::from_secs(60), || !is_ready.is_empty());
+    assert!(has_started, "node {id}: {:?}", world.panics());
+    handle
+}
+
+async fn create(client: &mut Client, partitions: i32, brokers: i32) {
+    let assignments = (0..partitions).map(|partition_index| CreatableReplicaAssignment {
+        partition_index,
+        broker_ids: (0..brokers).map(|turn| (partition_index + turn) % brokers + 1).collect(),
+    });
+    let topic = CreatableTopic {
+        name: "t",
+        num_partitions: -1,
+        replication_factor: -1,
+        assignments: assignments.collect(),
+        ..CreatableTopic::default()
+    };
+    let request = CreateTopicsRequest { topics: vec![topic].into(), ..Default::default() };
+    let code = client.ask(ApiKey::CreateTopics, 7, &request, |cur| {
+        let response = CreateTopicsResponse::decode(cur, 7).expect("a response");
+        ErrorCode(response.topics.first().expect("one topic").error_code)
+    });
+    assert_eq!(code.await, Some(ErrorCode::NONE));
+}
+
+/// A consumer of `t` that reads everything up to the high watermark with each fetch.
+pub(super) struct Consumer {
+    pub(super) client: Client,
+    /// The fetch offset of each partition.
+    pub(super) offsets: Vec<i64>,
+    pub(super) max_wait_ms: i32,
+    pub(super) min_bytes: i32,
+    /// The id and the next epoch of the fetch session.
+    session: (i32, i32),
+    /// The partitions that the next request lists.
+    listed: Vec<i32>,
+}
+
+/// One partition of a Fetch response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Received {
+    pub(super) partition: i32,
+    pub(super) error: ErrorCode,
+    pub(super) high_watermark: i64,
+    pub(super) log_start: i64,
+    pub(super) has_records: bool,
+}
+
+impl Consumer {
+    /// With a session it fetches as the Java client does, and without one as librdkafka does.
+    pub(super) fn new(client: Client, partitions: i32, has_session: bool) -> Self {
+        let listed: Vec<_> = (0..partitions).collect();
+        let (offsets, session) = (vec![0; listed.len()], (0, if has_session { 0 } else { -1 }));
+        Self { client, offsets, max_wait_ms: 20_000, min_bytes: 1, session, listed }
+    }
+
+    pub(super) async fn fetch(&mut self) -> Vec<Received> {
+        let partitions = self.listed.iter().map(|&partition| FetchPartition {
+            partition,
+            current_leader_epoch: 0,
+            fetch_offset: self.offsets[partition as usize],
+            last_fetched_epoch: if self.offsets[partition as usize] > 0 { 0 } else { -1 },
+            partition_max_bytes: 1 << 20,
+            ..FetchPartition::default()
+        });
+        let topic =
+            FetchTopic { topic: "t", partitions: partitions.collect(), ..Default::default() };
+        let request = FetchRequest {
+            max_wait_ms: self.max_wait_ms,
+            min_bytes: self.min_bytes,
+            session_id: self.session.0,
+            session_epoch: self.session.1,
+            topics: vec![topic].into(),
+            ..FetchRequest::default()
+        };
+        let response = self.client.ask(ApiKey::Fetch, 12, &request, |cur| {
+            let response = FetchResponse::decode(cur, 12).expect("a response");
+            assert_eq!(ErrorCode(response.error_code), ErrorCode::NONE);
+            let mut received = Vec::new();
+            for topic in &response.responses {
+                received.extend(topic.partitions.iter().map(|data| Received {
+                    partition: data.partition_index,
+                    error: ErrorCode(data.error_code),
+                    high_watermark: data.high_watermark,
+                    log_start: data.log_start_offset,
+                    has_records: !matches!(data.records, None | Some(Records::Inline([]))),
+                }));
+            }
+            (response.session_id, received)
+        });
+        let (id, received) = response.await.expect("answered");
+        let advanced = || received.iter().filter(|it| it.has_records);
+        advanced().for_each(|it| self.offsets[it.partition as usize] = it.high_watermark);
+        if self.session.1 >= 0 {
+            assert!(id > 0, "the broker has room for a session");
+            self.session = (id, self.session.1 + 1);
+            self.listed = advanced().map(|it| it.partition).collect();
+        } else {
+            self.listed.rotate_left(1);
+        }
+        received
+    }
+}
