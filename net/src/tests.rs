@@ -7,6 +7,7 @@ mod core_counts;
 mod data_loss;
 mod deposed;
 mod dir_moves;
+mod fetch_watches;
 mod fetchers;
 mod followers;
 mod groups;

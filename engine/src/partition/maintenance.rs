@@ -31,11 +31,13 @@ impl Partition {
         self.check_open()?;
         let high_watermark = self.log.high_watermark.get();
         let start = self.log.log_start();
-        self.log.apply_retention(high_watermark, now_ms).await?;
+        let applied = self.log.apply_retention(high_watermark, now_ms).await;
+        // The log start offset may have moved before an error.
         if self.log.log_start() != start {
             self.changed();
             self.check_order();
         }
+        applied?;
         self.log.keep_epochs().await;
         self.log.rest_closed();
         Ok(())

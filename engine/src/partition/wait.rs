@@ -83,6 +83,12 @@ impl Partition {
         ReadableFuture { partition, from: from.0, up_to, changes, ticket: None }
     }
 
+    /// Makes every [`ReadableFuture`] resolve, because something outside the partition has changed that its
+    /// readers depend on.
+    pub fn wake_readers(&self) {
+        self.changed();
+    }
+
     /// Waits until this replica's [durable end](Partition::durable_end) passes `offset`, or until
     /// something other than an offset changes. Returns the durable end.
     pub async fn durable_past(&self, offset: Offset) -> Offset {

@@ -64,9 +64,10 @@ engine::metrics! {
         messages_late: Gauge "Messages to other cores that wait for room in their mailboxes",
         calls_waiting: Gauge "Calls to other cores that await a response",
         calls_held: Gauge "Calls from other cores that are parked on this core, waiting for an event",
+        fetch_watches: Gauge "Connections that watch partitions of this core, so that their long polls need not call it",
         deadlines: Gauge "Requests that wait with a deadline",
         ack_waiters: Gauge "Produce requests, by partition, that wait for their records to become durable",
-        read_waiters: Gauge "Fetch requests, by partition, that wait for new records",
+        read_waiters: Gauge "Fetch requests and fetch watches, by partition, that wait for new records",
     }
 }
 

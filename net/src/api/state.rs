@@ -6,6 +6,7 @@ use std::ops::Deref;
 use std::rc::Rc;
 
 use super::fetch::session::cache::Sessions;
+use super::fetch::watch::owner::Watches;
 use crate::broker::BrokerCore;
 use crate::conn::ConnCore;
 use crate::controller::ControllerCore;
@@ -23,8 +24,10 @@ pub(crate) struct ApiCore {
     pub(crate) controller: Rc<ControllerCore>,
     pub(crate) broker: Rc<BrokerCore>,
     pub(crate) coordinator: Rc<CoordinatorCore>,
-    /// The fetch sessions that this core opened.
+    /// The fetch sessions that this core holds.
     pub(crate) sessions: RefCell<Sessions>,
+    /// The watches that connections keep on this core's partitions.
+    pub(crate) fetch_watches: Watches,
 }
 
 impl ApiCore {
@@ -38,7 +41,17 @@ impl ApiCore {
         let coordinator = CoordinatorCore::new(&broker);
         let slots = base.node.config.max_incremental_fetch_session_cache_slots as usize;
         let sessions = RefCell::new(Sessions::new(base.id(), base.cores(), slots));
-        Rc::new(Self { base, conns, peers, quorum, controller, broker, coordinator, sessions })
+        Rc::new(Self {
+            base,
+            conns,
+            peers,
+            quorum,
+            controller,
+            broker,
+            coordinator,
+            sessions,
+            fetch_watches: Watches::default(),
+        })
     }
 }
 

@@ -74,6 +74,15 @@ pub(crate) struct Want {
     pub(crate) max_bytes: usize,
 }
 
+impl Want {
+    /// What a follower's fetch tells the leader: the offset below which it has everything on disk, and its
+    /// log start offset.
+    pub(crate) fn progress(&self) -> (Offset, Offset) {
+        let synced = if self.synced.0 < 0 { self.from } else { self.synced.min(self.from) };
+        (synced, self.log_start)
+    }
+}
+
 /// How many bytes may be read from one partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Grant {
@@ -115,12 +124,16 @@ impl Found {
 
     /// The offset up to which a reader with this bound may read.
     pub(crate) fn end(&self, bound: ReadBound) -> Offset {
-        let offsets = self.offsets.as_ref().expect("the partition was checked");
-        match bound {
-            ReadBound::LogEnd => offsets.log_end,
-            ReadBound::HighWatermark => offsets.high_watermark,
-            ReadBound::LastStable => offsets.last_stable,
-        }
+        end_of(self.offsets.as_ref().expect("the partition was checked"), bound)
+    }
+}
+
+/// The one of `offsets` up to which a reader with this bound may read.
+pub(crate) fn end_of(offsets: &Offsets, bound: ReadBound) -> Offset {
+    match bound {
+        ReadBound::LogEnd => offsets.log_end,
+        ReadBound::HighWatermark => offsets.high_watermark,
+        ReadBound::LastStable => offsets.last_stable,
     }
 }
 

@@ -10,6 +10,7 @@ pub(crate) mod connections;
 pub(crate) mod counts;
 mod failure;
 pub(crate) mod fetch;
+pub(crate) mod fetch_watch;
 pub(crate) mod groups;
 pub(crate) mod login;
 pub(crate) mod logs;
@@ -46,6 +47,7 @@ use self::broker::{
 use self::counts::GatherCounts;
 pub(crate) use self::failure::Failure;
 use self::fetch::{FetchCall, FetchWait};
+use self::fetch_watch::WatchedFetch;
 use self::groups::{
     CommitOffsets, ConsumerGroupBeat, DeleteGroups, DeleteOffsets, DescribeConsumerGroups,
     DescribeGroups, FetchOffsets, GroupHeartbeat, JoinGroup, LeaveGroup, ListGroups, SyncGroup,
@@ -111,6 +113,7 @@ macro_rules! every_call {
             ProduceCall -> produce::Produced;
             FetchCall -> fetch::Fetched;
             FetchWait -> (), cancellable;
+            WatchedFetch -> fetch_watch::FetchedAndWatched;
             SessionCall -> sessions::SessionOutcome;
             ListOffsets -> logs::FoundOffsets;
             FindEpochEnds -> logs::EpochEnds;

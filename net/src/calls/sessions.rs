@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use engine::rt::Instant;
 use wire::primitives::Uuid;
 
 use super::fetch::Want;
@@ -75,10 +76,38 @@ pub(crate) enum Resumed {
     Ended,
 }
 
+/// A partition of a session.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Cached {
+    pub(crate) requested: RequestedPartition,
+    /// The value last sent to the client. −1 forces the partition into the next response.
+    pub(crate) high_watermark: i64,
+    pub(crate) log_start: i64,
+}
+
+/// A session on its way to another core.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct MovedSession {
+    pub(crate) id: i32,
+    pub(crate) of_replica: bool,
+    pub(crate) by_id: bool,
+    pub(crate) created: Instant,
+    /// The session epoch that the next request must have.
+    pub(crate) epoch: i32,
+    /// In the order in which they are served.
+    pub(crate) parts: Vec<Cached>,
+}
+
 /// A call to a fetch session that another core holds.
 #[derive(Debug)]
 pub(crate) enum SessionCall {
     Close(i32),
+    /// Hands the session over to the calling core, if it is at `epoch` and has at most `room` partitions.
+    Take {
+        id: i32,
+        epoch: i32,
+        room: usize,
+    },
     Resume(Resuming),
     /// Records what the response at `epoch` reports, in the order of the resumed partitions.
     Settle {
@@ -92,6 +121,8 @@ pub(crate) enum SessionCall {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum SessionResponse {
     Closed,
+    /// `None` if the session stays where it is.
+    Taken(Option<Box<MovedSession>>),
     Resumed(Resumed),
     /// For each partition, whether the Fetch response must include it.
     Settled(Vec<bool>),

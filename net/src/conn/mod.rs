@@ -11,6 +11,7 @@
 
 pub(crate) mod budget;
 mod close;
+pub(crate) mod fetch_watches;
 mod flow;
 mod framing;
 mod lane;
@@ -36,6 +37,7 @@ use engine::ids::CoreId;
 use engine::rt::{Instant, Stream};
 
 use self::close::{CloseReason, Severity};
+use self::fetch_watches::FetchWatches;
 use self::flow::Ending;
 pub(crate) use self::lane::Order;
 use self::read::Reader;
@@ -66,6 +68,10 @@ pub(crate) struct Conn {
     /// Whether a follower fetches over this connection. If so, a pipelined fetch ends the current
     /// long poll, because the leader must learn the synced offset in that fetch at once.
     pub(crate) of_replica: Cell<bool>,
+    /// The watches that the last Fetch request has left for the next.
+    pub(crate) fetch_watches: Cell<Option<Box<FetchWatches>>>,
+    /// A fetch session for which this core had no room, and the core that holds it.
+    pub(crate) session_holder: Cell<Option<(i32, CoreId)>>,
     /// When the client's throttle ends. No further request is served until then.
     muted: Cell<Option<Instant>>,
     pub(crate) last_grant: RefCell<LastGrant>,
@@ -92,6 +98,8 @@ impl Conn {
             made: core.rt.now(),
             for_controllers: core.node.is_for_controllers(identity.listener),
             of_replica: Cell::new(false),
+            fetch_watches: Cell::new(None),
+            session_holder: Cell::new(None),
             host: host_of(identity.peer.ip()).into(),
             identity: RefCell::new(identity),
             watch: Rc::new(Watch::new()),

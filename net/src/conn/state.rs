@@ -8,6 +8,7 @@ use engine::buf::FramePool;
 use slab::Slab;
 
 use super::budget::{Budget, Pinned, Working};
+use super::fetch_watches::WatchViews;
 use super::read::Memory;
 use super::slots::ConnectionSlots;
 use super::watch::Watch;
@@ -30,6 +31,8 @@ pub(crate) struct ConnCore {
     pub(crate) writers: Writers,
     /// The timeout state of each connection of this core, which `sweep` checks every second.
     pub(crate) watches: RefCell<Slab<Rc<Watch>>>,
+    /// What this core's connections know from their fetch watches.
+    pub(crate) fetch_views: WatchViews,
     /// Core 0's count of all connections.
     pub(crate) slots: ConnectionSlots,
 }
@@ -55,6 +58,7 @@ impl ConnCore {
             pinned_by_replicas: Pinned::new(part(REPLICA_BYTES, node.cores), REPLICA_RESPONSE_MAX),
             writers: Writers::default(),
             watches: RefCell::default(),
+            fetch_views: WatchViews::default(),
             slots: ConnectionSlots::new(node.cores),
         })
     }

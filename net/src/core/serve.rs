@@ -15,6 +15,7 @@ use futures_util::future::Either;
 
 use super::Core;
 use crate::calls::connections::{BrokerHungUp, ConnectionClosed, ConnectionMoved, Handover};
+use crate::calls::fetch_watch::WatchNotice;
 use crate::calls::{Call, Reply, Request};
 use crate::core::node::Node;
 use crate::mesh::{self, CallError, Host, Mesh};
@@ -53,6 +54,7 @@ pub(crate) enum Notice {
     Closed(ConnectionClosed),
     Moved(ConnectionMoved),
     HungUp(BrokerHungUp),
+    FetchWatch(WatchNotice),
     /// The first message from core 0: the node's shared state.
     Begin(Arc<Node>),
 }

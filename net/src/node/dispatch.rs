@@ -5,6 +5,7 @@ use std::rc::Rc;
 use engine::ids::CoreId;
 use futures_util::FutureExt;
 
+use crate::api::fetch::watch;
 use crate::api::{ApiCore, ServingFloor};
 use crate::calls::connections::{BrokerHungUp, ConnectionClosed, ConnectionMoved};
 use crate::calls::{Call, Reply, Request, every_call};
@@ -31,6 +32,7 @@ impl Receiver<Core> for Dispatcher {
             Notice::Closed(ConnectionClosed(slot)) => core.conns.slots.free(from, &slot),
             Notice::Moved(ConnectionMoved(to)) => core.conns.slots.moved(from, to),
             Notice::HungUp(BrokerHungUp(broker)) => core.controller.broker_hung_up(broker),
+            Notice::FetchWatch(notice) => watch::take_notice(core, notice),
             Notice::Begin(_) => unreachable!("a core begins once"),
         }
     }

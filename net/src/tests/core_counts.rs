@@ -106,19 +106,19 @@ fn tail(brokers: &Brokers, has_session: bool) -> Cost {
     const RECORDS: i32 = 32;
     let deliveries = Rc::new(Cell::new(0));
     let count = Rc::clone(&deliveries);
-    let consuming = brokers.run(async move |rt, addrs| {
+    brokers.run(async move |rt, addrs| {
         let client = Client::connect(&rt, addrs[0]).await;
         let mut consumer = Consumer::new(client, PARTITIONS, has_session);
         // The first fetch reads what earlier loads wrote.
         consumer.fetch().await;
-        let consuming = rt.spawn("consumer", async move {
+        let consuming = async move {
             while count.get() < RECORDS + 1 {
                 let received = consumer.fetch().await;
                 count.set(count.get() + i32::from(received.iter().any(|it| it.has_records)));
             }
-        });
+        };
+        rt.spawn("consumer", consuming).detach();
         rt.sleep(Duration::from_millis(25)).await;
-        consuming
     });
     let write = |records| {
         async move |rt: Rt, addrs: Vec<SocketAddr>| {
@@ -132,9 +132,9 @@ fn tail(brokers: &Brokers, has_session: bool) -> Cost {
     };
     let cost = cost(brokers, RECORDS, write(RECORDS));
     assert_eq!(deliveries.get(), RECORDS, "each record ended a long poll");
+    // One more record ends the consumer, so that it is not counted with the next load.
     brokers.run(write(1));
-    brokers.run(async |_, _| consuming.await.expect("it ends"));
-    brokers.world.run_for(Duration::from_millis(25));
+    assert_eq!(deliveries.get(), RECORDS + 1);
     cost
 }
 
@@ -159,9 +159,8 @@ fn requests_cost_messages_only_for_cores_with_work() {
         burst.assert_at_most(&format!("burst, {cores} cores"), 2.1, 2.1);
         wide.assert_at_most(&format!("wide, {cores} cores"), each_core + 1.0, each_core + 1.0);
         assert!(wide.messages >= each_core - 3.0 && wide.wakeups >= 1.0, "the metrics count");
-        let most = 3.2 * each_core;
-        in_session.assert_at_most(&format!("tail in a session, {cores} cores"), most, most);
-        sessionless.assert_at_most(&format!("tail without a session, {cores} cores"), most, most);
+        in_session.assert_at_most(&format!("tail in a session, {cores} cores"), 6.0, 6.0);
+        sessionless.assert_at_most(&format!("tail without a session, {cores} cores"), 6.0, 6.0);
     }
 }
 
@@ -179,5 +178,5 @@ fn a_replicated_batch_costs_few_messages_between_brokers_of_different_sizes() {
     };
     // The first fetches of a connection visit all cores.
     brokers.run(write);
-    cost(&brokers, BATCHES, write).assert_at_most("replicated", 150.0, 150.0);
+    cost(&brokers, BATCHES, write).assert_at_most("replicated", 12.0, 12.0);
 }

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use admin::counts::Counts;
 use config::Config;
 use engine::ids::CoreId;
 use engine::meter::Value;
@@ -23,6 +24,7 @@ use crate::testing::Client;
 pub(super) struct Brokers {
     pub(super) world: World,
     pub(super) nodes: Vec<NodeId>,
+    cores: Vec<usize>,
     handles: Vec<Handle>,
 }
 
@@ -33,7 +35,7 @@ impl Brokers {
         let nodes: Vec<_> = cores.iter().map(|cores| world.add_node(*cores)).collect();
         let handles = nodes.iter().zip(cores).map(|(node, n)| start(&world, *node, *n, settings));
         let handles = handles.collect();
-        let brokers = Self { world, nodes, handles };
+        let brokers = Self { world, nodes, cores: cores.to_vec(), handles };
         let count = i32::try_from(cores.len()).expect("few");
         brokers.run(async move |rt, addrs| {
             create(&mut Client::connect(&rt, addrs[0]).await, partitions, count).await;
@@ -53,27 +55,41 @@ impl Brokers {
         self.world.block_on(Duration::from_secs(600), task).expect("the client ends in time")
     }
 
+    /// Stalls all cores of the broker at this index.
+    pub(super) fn pause(&self, broker: usize, time: Duration) {
+        for core in (0..).map(CoreId).take(self.cores[broker]) {
+            self.world.pause(self.nodes[broker], core, time);
+        }
+    }
+
     /// The sums of these metrics over all cores of all brokers.
     pub(super) fn metrics<const N: usize>(&self, names: [&str; N]) -> [f64; N] {
-        let mut sums = [0.0; N];
-        for handle in &self.handles {
+        let snapshots = self.counts().into_iter().flat_map(|it| [it.mesh, it.core, it.replication]);
+        let metrics: Vec<_> = snapshots.flat_map(|snapshot| snapshot.metrics).collect();
+        names.map(|name| {
+            let named = metrics.iter().filter(|metric| metric.full_name() == name);
+            let values = named.map(|metric| match &metric.value {
+                Value::Counter(count) => *count as f64,
+                Value::Gauge(level) => *level as f64,
+                other => panic!("{other:?} is no number"),
+            });
+            values.reduce(|sum, value| sum + value).expect("the metric exists")
+        })
+    }
+
+    /// The sum of the high watermarks of all replicas.
+    pub(super) fn committed_records(&self) -> i64 {
+        let partitions = self.counts().into_iter().flat_map(|counts| counts.partitions);
+        partitions.map(|partition| partition.high_watermark.0).sum()
+    }
+
+    fn counts(&self) -> Vec<Counts> {
+        let cores = self.handles.iter().flat_map(|handle| {
             let report = handle.admin.ask(true).expect("the node runs");
             assert!(self.world.run_until(Duration::from_secs(60), || !report.is_empty()));
-            for core in report.try_recv().expect("it is there").cores {
-                let counts = core.and_then(|core| core.counts).expect("every core responds");
-                for metric in [counts.mesh, counts.core].into_iter().flat_map(|it| it.metrics) {
-                    let Some(at) = names.iter().position(|name| *name == metric.full_name()) else {
-                        continue;
-                    };
-                    sums[at] += match metric.value {
-                        Value::Counter(count) => count as f64,
-                        Value::Gauge(level) => level as f64,
-                        other => panic!("{other:?} is no number"),
-                    };
-                }
-            }
-        }
-        sums
+            report.try_recv().expect("it is there").cores
+        });
+        cores.map(|core| *core.and_then(|core| core.counts).expect("every core responds")).collect()
     }
 }
 
@@ -130,10 +146,11 @@ async fn create(client: &mut Client, partitions: i32, brokers: i32) {
 /// A consumer of `t` that reads everything up to the high watermark with each fetch.
 pub(super) struct Consumer {
     pub(super) client: Client,
-    /// The fetch offset of each partition.
-    pub(super) offsets: Vec<i64>,
+    /// The fetch offset and the last fetched epoch of each partition.
+    offsets: Vec<(i64, i32)>,
     pub(super) max_wait_ms: i32,
     pub(super) min_bytes: i32,
+    pub(super) is_read_committed: bool,
     /// The id and the next epoch of the fetch session.
     session: (i32, i32),
     /// The partitions that the next request lists.
@@ -146,6 +163,7 @@ pub(super) struct Received {
     pub(super) partition: i32,
     pub(super) error: ErrorCode,
     pub(super) high_watermark: i64,
+    pub(super) last_stable: i64,
     pub(super) log_start: i64,
     pub(super) has_records: bool,
 }
@@ -154,16 +172,31 @@ impl Consumer {
     /// With a session it fetches as the Java client does, and without one as librdkafka does.
     pub(super) fn new(client: Client, partitions: i32, has_session: bool) -> Self {
         let listed: Vec<_> = (0..partitions).collect();
-        let (offsets, session) = (vec![0; listed.len()], (0, if has_session { 0 } else { -1 }));
-        Self { client, offsets, max_wait_ms: 20_000, min_bytes: 1, session, listed }
+        let (offsets, session) =
+            (vec![(0, -1); listed.len()], (0, if has_session { 0 } else { -1 }));
+        Self {
+            client,
+            offsets,
+            max_wait_ms: 20_000,
+            min_bytes: 1,
+            is_read_committed: false,
+            session,
+            listed,
+        }
+    }
+
+    /// Makes the next fetch read a partition from this offset, with no last fetched epoch.
+    pub(super) fn seek(&mut self, partition: i32, offset: i64) {
+        self.offsets[partition as usize] = (offset, -1);
+        self.listed = vec![partition];
     }
 
     pub(super) async fn fetch(&mut self) -> Vec<Received> {
         let partitions = self.listed.iter().map(|&partition| FetchPartition {
             partition,
             current_leader_epoch: 0,
-            fetch_offset: self.offsets[partition as usize],
-            last_fetched_epoch: if self.offsets[partition as usize] > 0 { 0 } else { -1 },
+            fetch_offset: self.offsets[partition as usize].0,
+            last_fetched_epoch: self.offsets[partition as usize].1,
             partition_max_bytes: 1 << 20,
             ..FetchPartition::default()
         });
@@ -172,6 +205,7 @@ impl Consumer {
         let request = FetchRequest {
             max_wait_ms: self.max_wait_ms,
             min_bytes: self.min_bytes,
+            isolation_level: self.is_read_committed.into(),
             session_id: self.session.0,
             session_epoch: self.session.1,
             topics: vec![topic].into(),
@@ -186,6 +220,7 @@ impl Consumer {
                     partition: data.partition_index,
                     error: ErrorCode(data.error_code),
                     high_watermark: data.high_watermark,
+                    last_stable: data.last_stable_offset,
                     log_start: data.log_start_offset,
                     has_records: !matches!(data.records, None | Some(Records::Inline([]))),
                 }));
@@ -194,7 +229,7 @@ impl Consumer {
         });
         let (id, received) = response.await.expect("answered");
         let advanced = || received.iter().filter(|it| it.has_records);
-        advanced().for_each(|it| self.offsets[it.partition as usize] = it.high_watermark);
+        advanced().for_each(|it| self.offsets[it.partition as usize] = (it.high_watermark, 0));
         if self.session.1 >= 0 {
             assert!(id > 0, "the broker has room for a session");
             self.session = (id, self.session.1 + 1);

@@ -269,7 +269,7 @@ fn what_a_replica_reads_ahead_counts_once_it_is_synced() {
     });
 }
 
-async fn delete_before(client: &mut Client, offset: i64, timeout_ms: i32) -> ErrorCode {
+pub(super) async fn delete_before(client: &mut Client, offset: i64, timeout_ms: i32) -> ErrorCode {
     let part = DeleteRecordsPartition { partition_index: 0, offset };
     let topic = DeleteRecordsTopic { name: "t", partitions: vec![part].into() };
     let request = DeleteRecordsRequest { topics: vec![topic].into(), timeout_ms };

@@ -24,7 +24,7 @@ use super::deposed::broker_and_controller;
 use crate::testing::{Client, Whole, frame};
 
 /// Initializes a producer for the transactional id.
-async fn init(client: &mut Client, id: &str) -> Producer {
+pub(super) async fn init(client: &mut Client, id: &str) -> Producer {
     let coordinator = FindCoordinatorRequest {
         key_type: 1,
         coordinator_keys: vec![id].into(),
@@ -58,7 +58,7 @@ async fn init(client: &mut Client, id: &str) -> Producer {
 }
 
 /// Writes one transactional record to each given partition of `t`, and returns the error codes.
-async fn write(
+pub(super) async fn write(
     client: &mut Client,
     version: i16,
     id: &str,
@@ -112,7 +112,7 @@ fn ending(id: &str, producer: Producer, committed: bool) -> EndTxnRequest<'_> {
     }
 }
 
-async fn end(
+pub(super) async fn end(
     client: &mut Client,
     version: i16,
     id: &str,

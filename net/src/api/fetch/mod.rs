@@ -13,7 +13,8 @@
 //! first batch of the first non-empty partition may exceed both, so that a reader always makes
 //! progress. If one core owns all partitions, checking for records and reading them take one call.
 //! A waiting fetch holds no records and no request buffer, only its plan, a registration with each
-//! partition, and one timer.
+//! partition, and one timer. On a node with several cores, a connection keeps those registrations
+//! between its long polls (`watch`), so that only cores with something new are called.
 //!
 //! Kafka leaves a connection's later requests in the socket during a long poll. Here a long poll
 //! returns early, with what it has, when a request that must not overtake it arrives, or when other
@@ -30,6 +31,7 @@ mod quorum;
 mod response;
 pub(crate) mod session;
 mod wait;
+pub(crate) mod watch;
 
 use self::plan::Plan;
 pub(super) use self::quorum::METADATA_TOPIC;
@@ -63,18 +65,24 @@ impl Plan {
     /// only the size of the records found, for which it may have to wait.
     async fn fetch(&mut self, cx: &Cx) -> (Fetched, Option<Ticket>) {
         let deadline = cx.core.rt.now() + self.max_wait;
+        let mut watches = if cx.core.cores() > 1 { self.take_watches(cx) } else { None };
         loop {
             let over = cx.core.rt.now() >= deadline || cx.is_hurried();
             let charge = self.pinned(cx).try_acquire(self.max_bytes);
-            let found = self.locate(cx, over, charge.as_ref().map(Ticket::bytes)).await;
+            let may_read = charge.as_ref().map(Ticket::bytes);
+            let found = match &mut watches {
+                None => self.locate(cx, over, may_read).await,
+                Some(watches) => Box::pin(self.locate_watched(cx, watches, over, may_read)).await,
+            };
             if over || self.is_enough(&found) {
+                cx.conn.fetch_watches.set(watches);
                 return self.read(cx, found, charge).await;
             }
             drop(charge);
             if let Some(replica) = &mut self.replica {
                 replica.is_news = false;
             }
-            self.wait(cx, &found, deadline).await;
+            self.wait(cx, &found, watches.as_deref(), deadline).await;
         }
     }
 }

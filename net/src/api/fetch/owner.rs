@@ -18,35 +18,49 @@ use crate::core::{Core, Serve};
 use crate::error_codes::Coded;
 
 impl Serve<ApiCore> for FetchCall {
-    async fn serve(core: Rc<ApiCore>, call: Self) -> Fetched {
-        let replica = call.replica;
-        let throttle = replica.and_then(|_| core.replica_throttle(Side::Leader));
-        let Some((replica, throttle)) = replica.zip(throttle) else {
-            return serve(&core, call, |_| false).await;
-        };
-        let now = core.rt.now();
-        let is_named = |part: &FetchPart| {
-            let partition = core.partitions.open(part.key);
-            // `leader.replication.throttled.replicas` lists the brokers that send, so look up this broker's
-            // id, not the follower's. That is how `kafka-reassign-partitions --throttle` writes it.
-            partition.is_ok_and(|it| throttle.names(&it.config(), part.key.partition, core.node.id))
-        };
-        let has_to_wait = !throttle.wait(now).is_zero();
-        let waits = |part: &FetchPart| {
-            has_to_wait && is_named(part) && !core.broker.isr.has_member(part.key, replica.id)
-        };
-        let parts = call.parts.clone();
-        let found = serve(&core, call, waits).await;
-        let read = parts.iter().zip(&found).filter(|(part, _)| is_named(part));
-        let bytes = read.map(|(_, found)| found.as_ref().map_or(0, |found| found.bytes)).sum();
-        throttle.charge(now, bytes);
-        found
+    fn serve(core: Rc<ApiCore>, call: Self) -> impl Future<Output = Fetched> + 'static {
+        serve_call(core, call, |_, _| ())
     }
+}
+
+/// Serves a call within the leader's replication throttle. `checked` gets the results before any read.
+pub(super) async fn serve_call(
+    core: Rc<ApiCore>,
+    call: FetchCall,
+    checked: impl FnOnce(&FetchCall, &Fetched),
+) -> Fetched {
+    let replica = call.replica;
+    let throttle = replica.and_then(|_| core.replica_throttle(Side::Leader));
+    let Some((replica, throttle)) = replica.zip(throttle) else {
+        return serve(&core, call, |_| false, checked).await;
+    };
+    let now = core.rt.now();
+    let is_named = |part: &FetchPart| {
+        let partition = core.partitions.open(part.key);
+        // `leader.replication.throttled.replicas` lists the brokers that send, so look up this broker's
+        // id, not the follower's. That is how `kafka-reassign-partitions --throttle` writes it.
+        partition.is_ok_and(|it| throttle.names(&it.config(), part.key.partition, core.node.id))
+    };
+    let has_to_wait = !throttle.wait(now).is_zero();
+    let waits = |part: &FetchPart| {
+        has_to_wait && is_named(part) && !core.broker.isr.has_member(part.key, replica.id)
+    };
+    let parts = call.parts.clone();
+    let found = serve(&core, call, waits, checked).await;
+    let read = parts.iter().zip(&found).filter(|(part, _)| is_named(part));
+    let bytes = read.map(|(_, found)| found.as_ref().map_or(0, |found| found.bytes)).sum();
+    throttle.charge(now, bytes);
+    found
 }
 
 /// Looks up the available records, and reads them too if `call.step` requires it. Partitions for
 /// which `waits` is true are throttled and count as empty.
-async fn serve(core: &Rc<ApiCore>, call: FetchCall, waits: impl Fn(&FetchPart) -> bool) -> Fetched {
+async fn serve(
+    core: &Rc<ApiCore>,
+    call: FetchCall,
+    waits: impl Fn(&FetchPart) -> bool,
+    checked: impl FnOnce(&FetchCall, &Fetched),
+) -> Fetched {
     let look = |part: &FetchPart| {
         let mut found = locate_and_track_follower(core, part, &call)?;
         if waits(part) {
@@ -55,6 +69,7 @@ async fn serve(core: &Rc<ApiCore>, call: FetchCall, waits: impl Fn(&FetchPart) -
         Ok(found)
     };
     let mut found: Fetched = call.parts.iter().map(look).collect();
+    checked(&call, &found);
     let grants = match &call.step {
         FetchStep::Look => return found,
         FetchStep::LookAndRead(limits) => {
@@ -92,7 +107,7 @@ async fn serve(core: &Rc<ApiCore>, call: FetchCall, waits: impl Fn(&FetchPart) -
 
 /// Looks up the available records without any I/O. A follower's fetch also updates its position on
 /// the leader, which may advance the high watermark.
-fn locate_and_track_follower(
+pub(super) fn locate_and_track_follower(
     core: &ApiCore,
     part: &FetchPart,
     call: &FetchCall,

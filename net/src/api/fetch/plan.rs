@@ -82,8 +82,9 @@ pub(super) enum SessionUse {
     None,
     /// The request opens a new session.
     Open { by_id: bool },
-    /// The request continues session `id`; `epoch` is the session epoch in the request.
-    Goes { id: i32, epoch: i32 },
+    /// The request continues session `id`; `epoch` is the session epoch in the request. Core `holder` has
+    /// the session.
+    Goes { id: i32, epoch: i32, holder: CoreId },
 }
 
 impl Request {
@@ -190,7 +191,7 @@ impl Plan {
         let (requested, session) = match session_epoch {
             OPENS | ENDS => {
                 // A full fetch request closes the session that it names.
-                drop(session::ask(&cx.core, session_id, SessionCall::Close(session_id)).await);
+                session::close(&cx.core, session_id).await;
                 let opens = session_epoch == OPENS;
                 (requested, if opens { SessionUse::Open { by_id } } else { SessionUse::None })
             }
@@ -198,12 +199,13 @@ impl Plan {
                 let id = session_id;
                 let resuming =
                     Resuming { id, epoch, by_id, changed: requested.into_vec(), forgotten };
-                match session::ask(&cx.core, id, SessionCall::Resume(resuming)).await {
+                let holder = session::holder(cx, id, epoch).await.map_err(|error| error.code())?;
+                match session::ask(&cx.core, holder, SessionCall::Resume(resuming)).await {
                     Ok(SessionResponse::Resumed(Resumed::Goes(requested))) => {
                         // Reserve memory for the session's partitions, which the request does not
                         // list.
                         cx.claim(requested.len()).await;
-                        (requested.into(), SessionUse::Goes { id, epoch })
+                        (requested.into(), SessionUse::Goes { id, epoch, holder })
                     }
                     Ok(_) => (Parts::new(), SessionUse::None),
                     Err(error) => return Err(error.code()),
@@ -312,9 +314,18 @@ impl Plan {
         pinned(cx, self.replica)
     }
 
-    fn call(&self, parts: Parts<FetchPart>, step: FetchStep) -> FetchCall {
+    pub(super) fn call(&self, parts: Parts<FetchPart>, step: FetchStep) -> FetchCall {
         let (rack, from_followers) = (self.rack.clone(), self.from_followers);
         FetchCall { parts, bound: self.bound, replica: self.replica, rack, from_followers, step }
+    }
+
+    /// For each partition, the error that keeps it from its owner core, or else an empty result.
+    pub(super) fn nothing_found(&self) -> Fetched {
+        let nothing = |slot: &Slot| match &slot.place {
+            Ok(_) => Ok(Found::default()),
+            Err(code) => Err(*code),
+        };
+        self.slots.iter().map(nothing).collect()
     }
 
     /// Sends each owner core its partitions and collects the results. A partition that was sent to
@@ -325,11 +336,7 @@ impl Plan {
         scatter: Scatter<P>,
         call: impl Fn(Parts<P>) -> FetchCall,
     ) -> Fetched {
-        let nothing = |slot: &Slot| match &slot.place {
-            Ok(_) => Ok(Found::default()),
-            Err(code) => Err(*code),
-        };
-        let mut found: Fetched = self.slots.iter().map(nothing).collect();
+        let mut found = self.nothing_found();
         for (slot, outcome) in scatter.ask(cx, call).await {
             found[slot] = outcome.unwrap_or_else(|error| Err(error.code()));
         }

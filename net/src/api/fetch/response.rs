@@ -107,9 +107,10 @@ impl Plan {
                 let id = sessions.open(rt.now(), opening, || rt.random_u64());
                 Ok((id.unwrap_or(0), None))
             }
-            SessionUse::Goes { id, epoch } => {
+            SessionUse::Goes { id, epoch, holder } => {
                 let said = found.iter().map(status_of).collect();
-                match session::ask(&cx.core, id, SessionCall::Settle { id, epoch, said }).await {
+                match session::ask(&cx.core, holder, SessionCall::Settle { id, epoch, said }).await
+                {
                     Ok(SessionResponse::Settled(news)) => Ok((id, Some(news))),
                     Ok(_) => unreachable!("a Settle call gets a Settled response"),
                     Err(error) => Err(error.code()),

@@ -2,9 +2,12 @@
 //!
 //! The missing bytes are divided evenly among the owner cores. Once they have arrived in total, at
 //! least one core has seen its share and wakes the connection's core, which checks again. Until
-//! then no message is sent and no task runs.
+//! then no message is sent and no task runs. While there is nothing to read at all, the connection's
+//! watches do this waiting without a call.
 
+use std::future::poll_fn;
 use std::rc::Rc;
+use std::task::Poll;
 
 use engine::ids::{CoreId, LeaderEpoch, Offset};
 use engine::partition::{Partition, ReadBound};
@@ -19,7 +22,8 @@ use super::plan::Plan;
 use crate::api::ApiCore;
 use crate::api::Cx;
 use crate::broker::leadership::{self, Access};
-use crate::calls::fetch::{FetchWait, Found, WaitPart};
+use crate::calls::fetch::{FetchWait, Found, WaitPart, end_of};
+use crate::conn::fetch_watches::FetchWatches;
 use crate::core::Serve;
 
 impl Plan {
@@ -28,26 +32,34 @@ impl Plan {
         &self,
         cx: &Cx,
         found: &[Result<Found, ErrorCode>],
+        watches: Option<&FetchWatches>,
         deadline: Instant,
     ) {
-        let waits = self.waits(found).into_iter().map(|(core, wait)| cx.call(core, wait));
-        let mut waits: FuturesUnordered<_> = waits.collect();
-        let news = async {
-            // With no core to wait on, only the deadline or an early end of the long poll
-            // (`hurried`) ends the wait.
-            if waits.next().await.is_none() {
-                std::future::pending::<()>().await;
-            }
-        };
+        // A watch ends with the first new byte, so it would wake a large `min_bytes` for every record.
+        let watches = watches.filter(|_| found.iter().flatten().all(|found| found.available == 0));
+        let is_watched = |core: CoreId| watches.is_some_and(|it| it.covers(core));
+        let waits = self.waits(found, is_watched).into_iter();
+        let mut waits: FuturesUnordered<_> =
+            waits.map(|(core, wait)| cx.call(core, wait)).collect();
+        // With no core to wait on, only the deadline or an early end of the long poll (`hurried`) ends
+        // the wait.
+        let news = poll_fn(|task| match waits.poll_next_unpin(task) {
+            Poll::Ready(Some(_)) => Poll::Ready(()),
+            _ => watches.map_or(Poll::Pending, |watches| watches.poll_ended(task)),
+        });
         let over = select(Box::pin(cx.hurried()), cx.core.rt.sleep_until(deadline));
-        select(Box::pin(news), over).await;
+        select(news, over).await;
     }
 
-    /// For each owner core, the partitions to watch and its share of the missing bytes.
-    fn waits(&self, found: &[Result<Found, ErrorCode>]) -> Vec<(CoreId, FetchWait)> {
+    /// For each owner core without a watch, the partitions to wait for and its share of the missing bytes.
+    fn waits(
+        &self,
+        found: &[Result<Found, ErrorCode>],
+        is_watched: impl Fn(CoreId) -> bool,
+    ) -> Vec<(CoreId, FetchWait)> {
         let mut have = 0;
         let mut cores: Vec<(CoreId, Vec<WaitPart>)> = Vec::new();
-        for (slot, core, requested) in self.parts() {
+        for (slot, core, requested) in self.parts().filter(|(_, core, _)| !is_watched(*core)) {
             let Ok(found) = &found[slot] else { continue };
             let seen = found.available.min(requested.want.max_bytes);
             have += seen;
@@ -103,7 +115,7 @@ impl Serve<ApiCore> for FetchWait {
             }
             // Bytes beyond the partition's limit do not count towards `min_bytes`.
             if counted < part.room {
-                let end = end(&partition, bound);
+                let end = end_of(&partition.offsets(), bound);
                 waiting.push(readable(slot, partition, end, bound));
             }
         }
@@ -129,13 +141,4 @@ async fn readable(
     let epoch = partition.leader_epoch();
     partition.readable(from, bound).await;
     (slot, epoch)
-}
-
-fn end(partition: &Partition, bound: ReadBound) -> Offset {
-    let offsets = partition.offsets();
-    match bound {
-        ReadBound::LogEnd => offsets.log_end,
-        ReadBound::HighWatermark => offsets.high_watermark,
-        ReadBound::LastStable => offsets.last_stable,
-    }
 }

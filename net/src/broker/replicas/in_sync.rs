@@ -91,6 +91,22 @@ impl IsrTable {
         self.by_partition.borrow().get(&key).is_some_and(|isr| isr.committed().contains(&id))
     }
 
+    /// Whether the follower is in the ISR with exactly the offsets of this fetch, so that a repetition of
+    /// the fetch is only a sign of life. The partition wakes its readers when that may no longer hold.
+    pub(crate) fn has_member_at(&self, part: &FetchPart, replica: FetchingReplica) -> bool {
+        let (synced, log_start) = part.want.progress();
+        self.has_member(part.key, replica.id)
+            && self.follower(part.key, replica.id).is_some_and(|it| {
+                (it.synced, it.log_start, it.broker_epoch)
+                    == (Some(synced), log_start, replica.epoch)
+            })
+    }
+
+    fn follower(&self, key: PartitionKey, id: BrokerId) -> Option<Follower> {
+        let sets = self.by_partition.borrow();
+        sets.get(&key)?.followers().find(|(known, _)| *known == id).map(|(_, follower)| *follower)
+    }
+
     /// Whether this leader has lost contact with both the controller and a member of the ISR. It
     /// can neither commit records nor shrink the ISR, and has probably been replaced without
     /// knowing, so clients should refresh their metadata. A leader that has lost only the
@@ -102,13 +118,7 @@ impl IsrTable {
 
     #[cold]
     fn has_silent_member(&self, core: &Core, key: PartitionKey) -> bool {
-        let config = &core.node.config;
-        // How long a follower must be silent. Shorter than the session timeout, because its last fetch
-        // usually comes after this broker's last heartbeat. Longer than a long poll, because an idle follower
-        // sends nothing during one.
-        let silence =
-            (config.broker_session_timeout_ms / 2).max(2 * config.replica_fetch_wait_max_ms);
-        let since = monotonic(core.rt.now()).saturating_sub(millis(silence));
+        let since = monotonic(core.rt.now()).saturating_sub(silence(core));
         self.by_partition.borrow().get(&key).is_some_and(|isr| isr.has_silent_member(since))
     }
 
@@ -148,6 +158,12 @@ impl IsrTable {
             synced: Some(part.want.synced).filter(|synced| synced.0 >= 0),
             log_start: part.want.log_start,
         };
+        let falls_back = |known: Follower| known.synced > Some(part.want.progress().0);
+        if core.cores() > 1 && self.follower(part.key, replica.id).is_some_and(falls_back) {
+            // This may be a late fetch on an old connection. A watch of the follower's new connection
+            // would then keep the right offset from this core.
+            partition.wake_readers();
+        }
         self.handle_event(core, part.key, partition, image, Event::Fetched(fetch));
     }
 
@@ -202,6 +218,10 @@ impl IsrTable {
         }
         if let Some(acks) = effects.acks {
             partition.set_ack_limit(epoch, acks);
+        }
+        if matches!(event, Event::Published { .. } | Event::Answered { .. }) {
+            // A follower may have left the ISR, and then its next fetch must reach this core.
+            partition.wake_readers();
         }
         if let Some(proposal) = effects.propose {
             self.outbox.borrow_mut().propose(proposal);
@@ -267,14 +287,38 @@ fn settings(core: &Core, key: PartitionKey) -> IsrSettings {
         me: core.node.id,
         topic: key.topic,
         partition: key.partition,
-        lag_max: lag_max(core),
+        // A follower's last fetch may be this much later than the last one that the ISR has seen.
+        lag_max: lag_max(core) + repeat_interval(core),
         plant: core.rt.planted(Plant::EarlyIsr).then_some(Plant::EarlyIsr),
     }
 }
 
 /// `replica.lag.time.max.ms`
-pub(super) fn lag_max(core: &Core) -> Duration {
+fn lag_max(core: &Core) -> Duration {
     millis(core.node.config.replica_lag_time_max_ms)
+}
+
+/// How often to check for lagging followers, so that one leaves the ISR after at least `lag_max` and at
+/// most one and a half times that, as in Kafka.
+pub(super) fn tick_interval(core: &Core) -> Duration {
+    lag_max(core) / 2 - repeat_interval(core)
+}
+
+/// For how long after a follower's fetch the connection's core may keep repetitions of it from the owner
+/// core.
+pub(crate) fn repeat_interval(core: &Core) -> Duration {
+    match core.cores() {
+        1 => Duration::ZERO,
+        _ => (lag_max(core) / 10).min(silence(core) / 3),
+    }
+}
+
+/// How long a follower must be silent to count as unreachable. Shorter than the session timeout, because its
+/// last fetch usually comes after this broker's last heartbeat. Longer than a long poll, because an idle
+/// follower sends nothing during one.
+fn silence(core: &Core) -> Duration {
+    let config = &core.node.config;
+    millis((config.broker_session_timeout_ms / 2).max(2 * config.replica_fetch_wait_max_ms))
 }
 
 pub(super) fn monotonic(now: Instant) -> Duration {

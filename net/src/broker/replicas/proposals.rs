@@ -10,7 +10,7 @@ use replication::cores::PartitionKey;
 use replication::isr::outbox::Step;
 use replication::isr::{Answer, Event};
 
-use super::in_sync::{lag_max, monotonic};
+use super::in_sync::{monotonic, tick_interval};
 use crate::broker::BrokerCore;
 use crate::calls::Failure;
 use crate::controller::link::ControllerLink;
@@ -19,7 +19,7 @@ use crate::controller::link::ControllerLink;
 /// forever.
 pub(crate) async fn run(core: Rc<BrokerCore>) {
     let sets = &core.isr;
-    let every = (lag_max(&core) / 2).max(TICK_MIN);
+    let every = tick_interval(&core).max(TICK_MIN);
     let mut tick_at = core.rt.now() + every;
     loop {
         let now = core.rt.now();

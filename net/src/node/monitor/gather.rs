@@ -252,7 +252,7 @@ fn transactions(core: &ApiCore) -> TransactionMetrics {
     metrics
 }
 
-fn load(core: &Core, partitions: usize, (acks, readers): (usize, usize)) -> CoreMetrics {
+fn load(core: &ApiCore, partitions: usize, (acks, readers): (usize, usize)) -> CoreMetrics {
     let metrics = CoreMetrics::default();
     let (queued, late) = core.mesh.queued();
     metrics.busy.set(core.rt.busy());
@@ -263,6 +263,7 @@ fn load(core: &Core, partitions: usize, (acks, readers): (usize, usize)) -> Core
     metrics.messages_late.set(level(late));
     metrics.calls_waiting.set(level(core.mesh.calls_waiting()));
     metrics.calls_held.set(level(core.mesh.calls_held()));
+    metrics.fetch_watches.set(level(core.fetch_watches.count()));
     metrics.deadlines.set(level(core.deadlines.waiting()));
     metrics.ack_waiters.set(level(acks));
     metrics.read_waiters.set(level(readers));

@@ -13,7 +13,8 @@ use engine::ids::CoreId;
 use engine::rt::Instant;
 
 use crate::calls::sessions::{
-    Opening, PartitionStatus, RequestedPartition, Resumed, Resuming, SessionError, TopicRef,
+    Cached, MovedSession, Opening, PartitionStatus, RequestedPartition, Resumed, Resuming,
+    SessionError, TopicRef,
 };
 
 /// The fetch sessions of one core.
@@ -53,14 +54,6 @@ struct Session {
     /// The number of partitions when the session was last used; part of its key in the eviction
     /// sets.
     weight: usize,
-}
-
-#[derive(Clone, Debug)]
-struct Cached {
-    requested: RequestedPartition,
-    /// The value last sent to the client. −1 forces the partition into the next response.
-    high_watermark: i64,
-    log_start: i64,
 }
 
 impl Sessions {
@@ -106,17 +99,7 @@ impl Sessions {
                 break id;
             }
         };
-        let mut session = Session {
-            of_replica,
-            by_id,
-            created: now,
-            used: now,
-            epoch: 1,
-            order: BTreeMap::new(),
-            places: BTreeMap::new(),
-            next_place: 0,
-            weight: 0,
-        };
+        let mut session = Session::new(of_replica, by_id, now);
         for (requested, status) in parts {
             session.put(requested, Some(status));
         }
@@ -180,12 +163,62 @@ impl Sessions {
         Ok(news.collect())
     }
 
-    /// Closes a session, if it exists.
-    pub(crate) fn close(&mut self, id: i32) {
-        let Some(session) = self.by_id.remove(&id) else { return };
+    /// Closes a session. Returns whether it existed.
+    pub(crate) fn close(&mut self, id: i32) -> bool {
+        self.remove(id).is_some()
+    }
+
+    /// Whether this core holds the session.
+    pub(crate) fn has(&self, id: i32) -> bool {
+        self.by_id.contains_key(&id)
+    }
+
+    /// How many partitions a session from another core may have; 0 without a free slot. Such a session
+    /// evicts none, because it can stay where it is.
+    pub(crate) fn room(&self) -> usize {
+        match self.by_id.len() < self.slots {
+            true => PARTITIONS_MAX.saturating_sub(self.partitions),
+            false => 0,
+        }
+    }
+
+    /// Removes a session for another core, unless it has more than `room` partitions, or is not at `epoch`:
+    /// a late request on an old connection must not take it from the new one.
+    pub(crate) fn take(
+        &mut self,
+        id: i32,
+        epoch: i32,
+        room: usize,
+    ) -> Result<Option<Box<MovedSession>>, SessionError> {
+        if self.by_id.get(&id).is_some_and(|it| it.epoch != epoch || it.order.len() > room) {
+            return Ok(None);
+        }
+        let Session { of_replica, by_id, created, epoch, order, .. } =
+            self.remove(id).ok_or(SessionError::NotFound)?;
+        let parts = order.into_values().collect();
+        Ok(Some(Box::new(MovedSession { id, of_replica, by_id, created, epoch, parts })))
+    }
+
+    /// Adds a session from another core. If the room for it was taken meanwhile, it is evicted.
+    pub(crate) fn adopt(&mut self, now: Instant, moved: MovedSession) {
+        let MovedSession { id, of_replica, by_id, created, epoch, parts } = moved;
+        if parts.len() > self.room() || self.has(id) {
+            return;
+        }
+        let mut session = Session { epoch, ..Session::new(of_replica, by_id, created) };
+        for cached in parts {
+            session.append((cached.requested.topic.clone(), cached.requested.partition), cached);
+        }
+        self.by_id.insert(id, session);
+        self.note(id, now);
+    }
+
+    fn remove(&mut self, id: i32) -> Option<Session> {
+        let session = self.by_id.remove(&id)?;
         self.by_use.remove(&(session.used, id));
         self.unvalue(session.value(id));
         self.partitions -= session.weight;
+        Some(session)
     }
 
     fn id(&self, random: u64) -> i32 {
@@ -240,6 +273,20 @@ impl Sessions {
 }
 
 impl Session {
+    fn new(of_replica: bool, by_id: bool, created: Instant) -> Self {
+        Self {
+            of_replica,
+            by_id,
+            created,
+            used: created,
+            epoch: 1,
+            order: BTreeMap::new(),
+            places: BTreeMap::new(),
+            next_place: 0,
+            weight: 0,
+        }
+    }
+
     fn value(&self, id: i32) -> Value {
         (self.of_replica, self.weight, id)
     }

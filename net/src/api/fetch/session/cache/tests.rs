@@ -177,3 +177,22 @@ fn partitions_are_bounded() {
     assert_eq!(resumed, Err(SessionError::NotFound), "it goes on without a session");
     assert_eq!(sessions.partitions, 0);
 }
+
+#[test]
+fn a_session_moves_with_its_state_and_only_into_a_free_slot() {
+    let (mut from, mut random) = sessions(3);
+    let (mut to, _) = sessions(3);
+    let id = from.open(at(0), of(2), &mut random).expect("room");
+    assert!(from.resume(at(1), request(id, 1)).is_ok());
+    let with_records = PartitionStatus { records: true, ..status_of(7) };
+    assert_eq!(from.settle(id, 1, &[with_records, status_of(0)]), Ok(vec![true, false]));
+    assert_eq!(from.take(id, 1, to.room()), Ok(None), "a late request");
+    assert_eq!(from.take(id, 2, 1), Ok(None), "too large");
+    let moved = from.take(id, 2, to.room()).expect("it is there").expect("it moves");
+    to.adopt(at(2), *moved);
+    assert_eq!((from.len(), from.room(), to.len(), to.room()), (0, PARTITIONS_MAX, 1, 0));
+    assert_eq!(from.take(id, 2, 10), Err(SessionError::NotFound));
+    let order = vec![requested("t", 1), requested("t", 0)];
+    assert_eq!(to.resume(at(3), request(id, 2)), Ok(Resumed::Goes(order)));
+    assert_eq!(to.settle(id, 2, &[status_of(0), status_of(7)]), Ok(vec![false, false]));
+}
