@@ -3,13 +3,16 @@
 mod acls;
 mod configs;
 mod controllers;
+mod core_counts;
 mod data_loss;
 mod deposed;
 mod dir_moves;
+mod fetch_watches;
 mod fetchers;
 mod followers;
 mod groups;
 mod loads;
+mod many_cores;
 mod metadata;
 mod missing_partitions;
 mod offline_dirs;

@@ -64,9 +64,18 @@ engine::metrics! {
         messages_late: Gauge "Messages to other cores that wait for room in their mailboxes",
         calls_waiting: Gauge "Calls to other cores that await a response",
         calls_held: Gauge "Calls from other cores that are parked on this core, waiting for an event",
+        fetch_watches: Gauge "Connections that watch partitions of this core, so that their long polls need not call it",
         deadlines: Gauge "Requests that wait with a deadline",
         ack_waiters: Gauge "Produce requests, by partition, that wait for their records to become durable",
-        read_waiters: Gauge "Fetch requests, by partition, that wait for new records",
+        read_waiters: Gauge "Fetch requests and fetch watches, by partition, that wait for new records",
+    }
+}
+
+engine::metrics! {
+    /// What one core sends to the others.
+    pub MeshMetrics by [core] {
+        messages: Counter "Messages that this core sent to other cores",
+        wakeups: Counter "Messages of this core that had to wake the receiving core, because it was waiting for one; that core may have had other work",
     }
 }
 
@@ -207,6 +216,7 @@ const FAMILIES: &[(&str, &[Description])] = &[
     ("Connections and requests", NetMetrics::DESCRIPTIONS),
     ("Replication", ReplicationMetrics::DESCRIPTIONS),
     ("Cores", CoreMetrics::DESCRIPTIONS),
+    ("Messages between cores", MeshMetrics::DESCRIPTIONS),
     ("Logs", LogMetrics::DESCRIPTIONS),
     ("Commit journals", JournalMetrics::DESCRIPTIONS),
     ("Caches", CacheMetrics::DESCRIPTIONS),
