@@ -142,7 +142,9 @@ impl State {
     }
 
     pub(super) fn wanted_growth(&self) -> Option<Growth> {
-        let step = (self.end / 2).next_multiple_of(GROWTH_MIN).clamp(GROWTH_MIN, GROWTH_MAX);
+        let is_fast = self.end > GROWTH_MAX && self.stride >= CHUNK_MAX as u64 / 8;
+        let step_max = if is_fast { GROWTH_FAST_MAX } else { GROWTH_MAX };
+        let step = (self.end / 2).next_multiple_of(GROWTH_MIN).clamp(GROWTH_MIN, step_max);
         if self.grow_to > self.allocated {
             let wish = self.grow_to.max(self.allocated.next_multiple_of(BLOCK as u64) + step);
             return Some(Growth { need: self.grow_to, wish });
@@ -150,7 +152,6 @@ impl State {
         // Grow ahead of the data so that appends rarely wait: all partitions of a topic may need
         // room at about the same time. Use a larger margin for a stream of large appends.
         let ahead = self.allocated - self.end.min(self.allocated);
-        let is_fast = self.end > GROWTH_MAX && self.stride >= CHUNK_MAX as u64 / 8;
         let margin = if is_fast { step / 2 } else { step / 4 };
         let soon = self.continues && ahead < margin;
         soon.then(|| Growth { need: 0, wish: self.allocated.next_multiple_of(BLOCK as u64) + step })
@@ -259,6 +260,9 @@ const UNWRITTEN_MAX: u64 = 8 << 20;
 /// Steps in which the file grows: small at first, since many partitions stay small.
 const GROWTH_MIN: u64 = 64 * 1024;
 const GROWTH_MAX: u64 = 8 << 20;
+/// The largest step for a stream of large appends. Each step commits the file system's own log, which all cores
+/// of a drive share.
+const GROWTH_FAST_MAX: u64 = 32 << 20;
 
 #[cfg(test)]
 mod tests {

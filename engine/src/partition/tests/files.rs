@@ -76,6 +76,22 @@ fn a_log_that_is_appended_to_all_the_time_is_not_cut() {
 }
 
 #[test]
+fn a_fast_log_grows_in_large_steps() {
+    let (world, node) = world(55);
+    on(&world, node, async |rt| {
+        let partition = Kit::start(&rt).await.lead(TopicConfig::default(), 0).await;
+        let (records, mut lengths) = (batch(0, 1, 1_000_000), Vec::new());
+        for _ in 0..100 {
+            produce(&partition, records.clone()).await;
+            lengths.push(log_bytes(&rt).await);
+        }
+        lengths.dedup();
+        let [.., before, last] = lengths[..] else { panic!("it grows") };
+        assert_eq!(last - before, 32 << 20, "{lengths:?}");
+    });
+}
+
+#[test]
 fn every_segment_has_its_indexes_from_its_creation_on() {
     let (world, node) = world(53);
     let config = || TopicConfig { segment_bytes: 20_000, ..TopicConfig::default() };
