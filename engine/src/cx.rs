@@ -77,6 +77,7 @@ metrics! {
         syncs: Counter "Syncs of segment files and journals, by themselves or with a write",
         sync_time: Histogram "Duration of a sync of a segment file",
         journal_commits: Counter "Appends that the commit journal made durable",
+        journal_handovers: Counter "Groups of appends that a core handed to the core that was writing the commit journal, to share its sync",
         reads: Counter "Reads of batches",
         read_bytes: Counter "Bytes of batches read",
         reads_from_disk: Counter "Reads of batches that waited for the disk; the others were served from memory",

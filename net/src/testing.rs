@@ -230,7 +230,8 @@ pub(crate) struct Whole {
     pub(crate) world: World,
     pub(crate) node: NodeId,
     pub(crate) addr: SocketAddr,
-    cores: usize,
+    /// The cores that the next start uses, at most those of the machine.
+    pub(crate) cores: usize,
     settings: Vec<String>,
     outcomes: Rc<RefCell<Vec<Result<(), BootError>>>>,
     handle: Option<Handle>,

@@ -21,6 +21,7 @@ mod replicas;
 mod responses;
 mod secured;
 mod sequences;
+mod sync_counts;
 mod transactions;
 
 use std::net::SocketAddr;

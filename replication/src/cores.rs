@@ -1,7 +1,7 @@
 //! Which core of this node owns which partition.
 //!
 //! A partition has one owner core. The map is stored in a file (one per node), so that a partition
-//! returns to the core that holds its journal, and measured load survives a restart.
+//! returns to the core that holds its checkpoint, and measured load survives a restart.
 //!
 //! - A new partition goes to the core with the fewest partitions of its topic, then the least load.
 //! - When the number of cores changes, as little as possible moves: the partitions of removed
@@ -41,7 +41,7 @@ pub struct CoreMap {
 }
 
 /// Why a stored map cannot be used. The node logs this and starts with an empty map: the map affects only
-/// speed, never correctness, because each journal records which partitions it holds.
+/// speed, never correctness, because a start reads the checkpoints of all cores.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CoreMapError {

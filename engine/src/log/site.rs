@@ -176,7 +176,7 @@ impl Site {
         })
     }
 
-    /// Creates a segment's handle to the core's journal. The metadata log uses no journal, because it must be
+    /// Creates a segment's handle to the journal. The metadata log uses no journal, because it must be
     /// read before any journal is replayed.
     fn slot(&self, base: i64) -> Option<JournalSlot> {
         let dir = self.dir.borrow();

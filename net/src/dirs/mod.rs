@@ -11,6 +11,7 @@
 //! Log lines name a `target`, because users set their level by the loggers `net.node` and `net.boot`.
 
 mod offline;
+mod replay;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -19,11 +20,14 @@ use config::Config;
 use engine::error::DirError;
 use engine::ids::{Offset, PartitionId};
 use engine::log::dir::{DirContents, DirState, MetaProperties};
-use engine::log::journal::OnDamage;
+use engine::log::journal::{Leftover, OnDamage, Replayed};
 use engine::rt::{FileLock, Rt};
+use futures_util::future::join_all;
 use wire::primitives::Uuid;
 
 use self::offline::Offline;
+use self::replay::Journals;
+pub(crate) use self::replay::{Worker, Workers};
 use crate::boot_error::BootError;
 
 /// The log directories of a node. They stay locked until this is dropped.
@@ -52,13 +56,16 @@ pub(crate) struct Found {
     roots: Vec<Root>,
     metadata: usize,
     offline: Offline,
+    journals: Journals,
 }
 
 struct Root {
+    /// Identifies the directory in `Found::journals`, also after others have gone offline.
+    number: usize,
     on_journal_damage: OnDamage,
     path: PathBuf,
     state: DirState,
-    /// The directory's contents, if it is formatted.
+    /// The directory's contents, if it is formatted and has not changed since its journals were checked.
     contents: Option<DirContents>,
     /// A lock file that existed before.
     lock: Option<FileLock>,
@@ -67,7 +74,11 @@ struct Root {
 impl Found {
     /// Inspects every configured directory, and locks those that already have a lock file, so that nothing is
     /// created.
-    pub(crate) async fn inspect(rt: &Rt, config: &Config) -> Result<Self, BootError> {
+    pub(crate) async fn inspect(
+        rt: &Rt,
+        config: &Config,
+        workers: &Workers,
+    ) -> Result<Self, BootError> {
         let (mut inspected, mut offline) = (Vec::new(), Offline::default());
         // Only a node with peers can refetch the records of a damaged journal.
         let on_journal_damage =
@@ -76,14 +87,28 @@ impl Found {
             let path = absolute(path);
             let state = DirContents::inspect(rt, &path).await.map_err(BootError::from);
             if let Some(state) = offline.unless_failed(&path, state)? {
-                inspected.push(Root { path, state, contents: None, lock: None, on_journal_damage });
+                let (number, contents, lock) = (0, None, None);
+                inspected.push(Root { number, path, state, contents, lock, on_journal_damage });
             }
         }
         let cluster_id = agree(config, &inspected)?;
-        let mut roots = Vec::new();
+        let (mut read, mut by_dir) = (Vec::new(), Vec::new());
         for mut root in inspected {
-            let read = root.read(rt).await;
-            roots.extend(offline.unless_failed(&root.path, read)?.map(|()| root));
+            let journals = root.read(rt).await;
+            if let Some(journals) = offline.unless_failed(&root.path, journals)? {
+                read.push(Root { number: read.len(), ..root });
+                by_dir.push(journals);
+            }
+        }
+        // The caches and request buffers are still empty, so the journals may use their memory.
+        let share = config.core_memory(workers.cores());
+        let memory = (share.cache + share.requests) * workers.cores() as u64;
+        let (journals, errors) = Journals::check(rt, workers, by_dir, memory).await;
+        let mut roots = Vec::new();
+        for root in read {
+            let error = errors.iter().find(|(number, _)| *number == root.number);
+            let checked = error.map_or(Ok(()), |(_, error)| Err(error.clone().into()));
+            roots.extend(offline.unless_failed(&root.path, checked)?.map(|()| root));
         }
         let metadata = metadata_root(&roots)?;
         // Do not create a metadata log while a directory is offline. That directory may hold the real one,
@@ -91,7 +116,7 @@ impl Found {
         if metadata.is_none() {
             offline.reject()?;
         }
-        Ok(Self { cluster_id, roots, metadata: metadata.unwrap_or(0), offline })
+        Ok(Self { cluster_id, roots, metadata: metadata.unwrap_or(0), offline, journals })
     }
 
     /// Whether no directory belongs to a cluster yet.
@@ -159,14 +184,14 @@ impl Found {
         })
     }
 
-    /// Locks every directory, formats new ones, and prepares all of them for use by `cores` cores.
+    /// Locks every directory, formats new ones, replays the journals, and prepares all of them for use.
     pub(crate) async fn take(
         mut self,
         rt: &Rt,
         config: &Config,
-        cores: usize,
+        workers: &Workers,
     ) -> Result<Dirs, BootError> {
-        let journals = if config.odradek_journal_bytes > 0 { cores } else { 0 };
+        let has_journal = config.odradek_journal_bytes > 0;
         let metadata_path = self.metadata_root().to_owned();
         let is_first_start = metadata_root(&self.roots)?.is_none();
         let mut offline = self.offline;
@@ -187,9 +212,13 @@ impl Found {
             let outcome = root.format(rt, &cluster_id, config.node_id).await;
             formatted.extend(is_usable(&root.path, outcome)?.then_some(root));
         }
+        let is_checked =
+            |number| formatted.iter().any(|root| root.number == number && root.contents.is_some());
+        let replayed = self.journals.replay(rt, workers, is_checked, has_journal).await;
+        let begun = formatted.iter_mut().map(|root| root.begin(rt, &replayed, has_journal));
+        let begun = join_all(begun).await;
         let (mut contents, mut locks) = (Vec::new(), Vec::new());
-        for mut root in formatted {
-            let outcome = root.begin(rt, journals).await;
+        for (root, outcome) in formatted.into_iter().zip(begun) {
             if is_usable(&root.path, outcome)? {
                 contents.extend(root.contents);
             }
@@ -219,25 +248,49 @@ impl Root {
         self.contents.iter().flat_map(|contents| &contents.partitions)
     }
 
-    /// Locks the directory if it already has a lock file, and reads it if it is formatted.
-    async fn read(&mut self, rt: &Rt) -> Result<(), BootError> {
+    /// Locks the directory if it already has a lock file, and reads it if it is formatted. Returns its journals.
+    async fn read(&mut self, rt: &Rt) -> Result<Vec<Leftover>, BootError> {
         self.lock = DirContents::lock_again(rt, &self.path).await?;
-        if let DirState::Formatted(_) = self.state {
-            self.contents = Some(read_contents(rt, &self.path, self.on_journal_damage).await?);
+        if self.state == DirState::Empty {
+            return Ok(Vec::new());
         }
-        Ok(())
+        let contents = self.contents.insert(self.read_contents(rt).await?);
+        Ok(Leftover::list(rt, contents).await?)
     }
 
-    /// Prepares a locked and formatted directory for use by this process.
-    async fn begin(&mut self, rt: &Rt, journals: usize) -> Result<(), BootError> {
+    async fn read_contents(&self, rt: &Rt) -> Result<DirContents, DirError> {
+        let mut contents = DirContents::read(rt, &self.path).await?;
+        contents.on_journal_damage = self.on_journal_damage;
+        Ok(contents)
+    }
+
+    /// Prepares a locked and formatted directory for use by this process. `replayed` has the results for the
+    /// journals that were checked when the directories were inspected.
+    async fn begin(
+        &mut self,
+        rt: &Rt,
+        replayed: &[(usize, Result<Replayed, DirError>)],
+        has_journal: bool,
+    ) -> Result<(), BootError> {
         let mut dir = match self.contents.take() {
-            Some(contents) => contents,
-            None => read_contents(rt, &self.path, self.on_journal_damage).await?,
+            Some(dir) => {
+                let mut totals = Replayed::default();
+                for (_, result) in replayed.iter().filter(|(number, _)| *number == self.number) {
+                    totals.add(result.clone()?);
+                }
+                dir.log_replay(totals);
+                dir
+            }
+            None => {
+                let dir = self.read_contents(rt).await?;
+                dir.check_journals(rt).await?;
+                dir.replay_journals(rt, has_journal).await?;
+                dir
+            }
         };
         if dir.clean.is_none() {
             sync_name(rt, &dir.path).await?;
         }
-        dir.replay_journals(rt, journals).await?;
         dir.begin(rt).await?;
         self.contents = Some(dir);
         Ok(())
@@ -282,13 +335,6 @@ impl Root {
         self.contents = None;
         Ok(())
     }
-}
-
-async fn read_contents(rt: &Rt, path: &Path, on_damage: OnDamage) -> Result<DirContents, DirError> {
-    let mut contents = DirContents::read(rt, path).await?;
-    contents.on_journal_damage = on_damage;
-    contents.check_journals(rt).await?;
-    Ok(contents)
 }
 
 /// The absolute path without a trailing slash, as Kafka's tools show and request it.

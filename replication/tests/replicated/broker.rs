@@ -101,7 +101,7 @@ async fn open_dir(rt: &Rt, id: BrokerId) -> Rc<LogDir> {
     }
     let mut contents = DirContents::read(rt, root).await.expect("readable");
     contents.check_journals(rt).await.expect("understood");
-    contents.replay_journals(rt, 1).await.expect("replayed");
+    contents.replay_journals(rt, true).await.expect("replayed");
     contents.begin(rt).await.expect("begun");
     let dir = LogDir::attach(rt, &Arc::new(contents));
     if id.0 % 2 == 0 {

@@ -22,7 +22,7 @@
 //! Callers wait for durability by *offset*, using [`Appender::progress`]. They do not need to know
 //! whether the file or the journal made it durable.
 //!
-//! Bytes that also went to the core's journal ([`super::journal`]) are durable once the journal is
+//! Bytes that also went to the journal ([`super::journal`]) are durable once the journal is
 //! synced. They are held back from the segment file until there are enough for a large write, or
 //! the journal needs its space.
 
@@ -88,7 +88,7 @@ pub(crate) struct Appender {
     tail: Rc<Tail>,
     pub(super) state: RefCell<State>,
     pub(super) policy: Cell<FlushPolicy>,
-    /// This segment's handle to the core's commit journal, or `None` if there is no journal.
+    /// This segment's handle to the commit journal, or `None` if there is no journal.
     pub(super) slot: Option<JournalSlot>,
     pub(super) log: Arc<str>,
     pub(super) uid: SegmentUid,
@@ -110,7 +110,7 @@ pub(crate) struct AppenderSpec {
     pub(crate) allocated: u64,
     /// The bytes of the last, incomplete block, up to `end`.
     pub(crate) last_block: Vec<u8>,
-    /// The segment's handle to the core's commit journal, if it uses the journal.
+    /// The segment's handle to the commit journal, if it uses the journal.
     pub(crate) slot: Option<JournalSlot>,
 }
 

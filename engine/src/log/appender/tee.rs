@@ -1,4 +1,4 @@
-//! Copies small appends to the core's journal in addition to the segment file.
+//! Copies small appends to the journal in addition to the segment file.
 
 use std::rc::Rc;
 
@@ -16,7 +16,7 @@ impl Appender {
         let from = state.journaling.max(state.synced);
         state.tees = self.policy.get().sync_at_once
             && state.committed() == state.end
-            && slot.begin(from, state.end - from, bytes)
+            && slot.begin(self, from, state.end - from, bytes)
             && self.catch_up(slot, from, state.end);
     }
 

@@ -32,7 +32,7 @@ use wire::primitives::Uuid;
 
 use super::checkpoint::{Checkpoint, Entry};
 use super::idle::LongFiles;
-use super::journal::{self, Journal, JournalLimits, OnDamage};
+use super::journal::{self, Journal, JournalLimits, Leftover, OnDamage, Replayed};
 use super::names::{DirKind, dir_kind, partition_dir};
 use super::own::OwnFileError;
 use crate::error::{DirError, LogError, is_full};
@@ -87,6 +87,7 @@ pub struct DirContents {
     /// Logs that have moved to another broker since startup, and so may come back empty. All cores
     /// share this rarely used set.
     gone: Mutex<BTreeSet<(Uuid, i32)>>,
+    journal: Arc<journal::Shared>,
 }
 
 /// Offsets of one log, for the files that Kafka reads.
@@ -247,6 +248,7 @@ impl DirContents {
             generation: own.map_or_else(|| rt.random_u64(), |own| own.generation),
             checkpoints,
             gone: Mutex::default(),
+            journal: Arc::default(),
             recovery_points: offsets(OffsetFile::RecoveryPoint).await?,
             high_watermarks: offsets(OffsetFile::HighWatermark).await?,
             log_starts: offsets(OffsetFile::LogStart).await?,
@@ -294,35 +296,38 @@ impl DirContents {
         settled.is_ok()
     }
 
-    /// Checks that the records left by a crash in all cores' journals can be replayed into their
-    /// logs. Changes nothing.
+    /// Checks that the records left by a crash in the journals can be replayed into their logs, one
+    /// journal after the other. Changes nothing.
     ///
     /// # Errors
-    /// Fails if a journal is unreadable, if another program has used the directory since the crash,
-    /// or on a file system error.
+    /// Those of [`Leftover::check`].
     pub async fn check_journals(&self, rt: &Rt) -> Result<(), DirError> {
-        journal::check(
-            rt,
-            &self.path,
-            self.meta.directory_id,
-            self.clean.is_some(),
-            self.on_journal_damage,
-        )
-        .await
+        for mut journal in Leftover::list(rt, self).await? {
+            journal.check(rt).await?;
+        }
+        Ok(())
     }
 
-    /// Replays the [checked](Self::check_journals) journals into their logs, and removes the
-    /// journals that none of `cores` cores will use. Call it once, before [`DirContents::begin`].
+    /// Replays the [checked](Self::check_journals) journals, one after the other. Call it once, before
+    /// [`DirContents::begin`].
     ///
     /// # Errors
-    /// Any file system error.
-    pub async fn replay_journals(&self, rt: &Rt, cores: usize) -> Result<(), DirError> {
-        let replayed = journal::replay(rt, &self.path, cores, self.on_journal_damage).await?;
+    /// Those of [`Leftover::replay`].
+    pub async fn replay_journals(&self, rt: &Rt, is_enabled: bool) -> Result<(), DirError> {
+        let mut replayed = Replayed::default();
+        for journal in Leftover::list(rt, self).await? {
+            replayed.add(journal.replay(rt, is_enabled).await?);
+        }
+        self.log_replay(replayed);
+        Ok(())
+    }
+
+    /// Logs what the replay of this directory's journals has done, if anything.
+    pub fn log_replay(&self, replayed: Replayed) {
         if replayed.journals > 0 {
             let (path, logs, bytes) = (self.path.display(), replayed.logs, replayed.bytes);
             tracing::info!(%path, logs, bytes, "the commit journal was replayed");
         }
-        Ok(())
     }
 
     /// Writes the offsets of all cores' logs into the files that Kafka reads. One caller at a time.
@@ -440,10 +445,9 @@ impl LogDir {
     /// Creates this core's handle to a directory that has been read.
     #[must_use]
     pub fn attach(rt: &Rt, contents: &Arc<DirContents>) -> Rc<Self> {
-        let journal = contents.path.join(Journal::file_name(rt.core().0));
         let directory = contents.meta.directory_id.unwrap_or(Uuid::ZERO);
         let dir = Rc::new(Self {
-            journal: Journal::new(rt, journal, directory),
+            journal: Journal::new(rt, &contents.path, directory, &contents.journal),
             rt: rt.clone(),
             contents: Arc::clone(contents),
             failure: RefCell::new(None),
@@ -463,10 +467,11 @@ impl LogDir {
         self.journal.set_limits(limits);
     }
 
-    /// Bytes in use in this core's journal. The segment files may not have these bytes yet.
+    /// Bytes in use in the journal, which the segment files may not have yet. Core 0 reports them for all
+    /// cores, so that the sum over the cores is right.
     #[must_use]
     pub fn journal_used_bytes(&self) -> u64 {
-        self.journal.used_bytes()
+        if self.rt.core().0 == 0 { self.journal.used_bytes() } else { 0 }
     }
 
     pub(crate) fn journal(&self) -> &Rc<Journal> {
@@ -477,7 +482,8 @@ impl LogDir {
         &self.long_files
     }
 
-    /// Empties and closes this core's journal. Its logs must be closed.
+    /// Syncs this core's logs that have bytes in the journal, and stops using it. It is empty once every core
+    /// has done this.
     ///
     /// # Errors
     /// Fails if the journal holds data that could not be synced to its log, or if it cannot be

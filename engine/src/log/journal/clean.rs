@@ -1,5 +1,5 @@
-//! Switches between the two halves of the journal file. The full half is then "cleaned": all logs with data
-//! in it are synced, so that it can be reused.
+//! "Cleans" a half of the journal file that gets no more frames: each core syncs its logs with data in it, so
+//! that it can be reused.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -7,58 +7,71 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::stream;
 
-use super::format::HEAD_BYTES;
-use super::{Appender, Half, Journal, Stage};
+use super::shared::Request;
+use super::{Appender, HALF_AGE, Half, Journal, Stage, State};
 use crate::error::LogError;
-use crate::rt::File;
+use crate::rt::{File, Instant};
 
 impl Journal {
-    /// Switches to the other half of the journal once that half is free, and starts syncing the logs of this
-    /// one. Returns false if the journal has failed; the other half then keeps its contents.
-    pub(super) async fn switch(self: &Rc<Self>) -> bool {
-        let other = {
-            let mut state = self.state.borrow_mut();
-            state.clean_now = false;
-            let old = state.active;
-            let end = state.halves[old].end;
-            state.fresh.used(old, end);
-            if state.halves[old].frames > 0 {
-                state.halves[old].cleaning = true;
-                let cleaning = clean(Rc::clone(self), old);
-                self.rt.spawn("journal cleaning", cleaning).detach();
-            }
-            1 - old
-        };
-        self.moved
-            .until(0, || {
-                let state = self.state.borrow();
-                let is_free = !state.halves[other].cleaning && !state.fresh.is_filling(other);
-                (is_free || state.stage == Stage::Failed).then_some(())
-            })
-            .await;
-        let mut state = self.state.borrow_mut();
-        if state.stage == Stage::Failed {
-            return false;
+    /// Requests a switch of halves if this core's bytes in the active one are old, or hold memory that is
+    /// needed. Otherwise returns when they will be old.
+    pub(super) fn switch_if_due(self: &Rc<Self>) -> Option<Instant> {
+        let state = &mut *self.state.borrow_mut();
+        if state.is_cleaning() {
+            return None;
         }
-        state.generation += 1;
-        state.active = other;
-        state.halves[other] = Half { end: HEAD_BYTES as u64, ..Half::default() };
-        true
+        let half = state.halves.iter_mut().find(|half| half.since.is_some())?;
+        let is_alone = state.clean_now && self.shared.cores() == 1;
+        // A switch would make all cores sync their logs. Writing its own is enough to free this core's memory.
+        if state.clean_now && !is_alone && !state.is_writing_out {
+            let owners = half.owners.iter().filter(|(owner, end)| owner.written_end() < *end);
+            let owners: Vec<_> = owners.cloned().collect();
+            if !owners.is_empty() {
+                (state.clean_now, state.is_writing_out) = (false, true);
+                self.rt.spawn("journal cleaning", write_out(Rc::clone(self), owners)).detach();
+            }
+        }
+        if !is_alone {
+            // The age is checked again when the frames have landed.
+            let due = half.since.filter(|_| state.in_flight.is_empty())? + HALF_AGE;
+            if self.rt.now() < due {
+                return Some(due);
+            }
+        }
+        half.since = None;
+        self.shared.send(Request::Switch { generation: half.generation }, &mut state.writer);
+        None
     }
 
-    /// Writes and syncs every log that has bytes in a half, so that the half can be reused.
-    async fn clean_half(&self, index: usize) -> Result<(), LogError> {
+    /// Starts syncing this core's logs in a half that holds `bytes` from `cores` cores.
+    pub(super) fn begin_cleaning(self: &Rc<Self>, index: usize, bytes: u64, cores: usize) {
+        let mut state = self.state.borrow_mut();
+        // A core that leaves has synced everything.
+        if !state.is_leaving {
+            (state.clean_now, state.halves[index].cleaning) = (false, true);
+            self.rt.spawn("journal cleaning", clean(Rc::clone(self), index, bytes, cores)).detach();
+        }
+    }
+
+    /// Writes and syncs every log of this core that has bytes in a half, so that the half can be reused.
+    pub(super) async fn clean_half(
+        &self,
+        index: usize,
+        bytes: u64,
+        cores: usize,
+    ) -> Result<(), LogError> {
         let owners = self.state.borrow().halves[index].owners.clone();
         let began = self.rt.now();
         for (number, part) in owners.chunks(WRITES_MAX).enumerate() {
             let written = number * WRITES_MAX;
-            while !self.is_due(index, written, &owners, self.rt.now() - began) {
+            while !self.is_due((index, bytes), written, &owners, self.rt.now() - began) {
                 self.rt.sleep(PAUSE).await;
             }
-            let writes = part.iter().map(|(owner, end)| owner.write_through(*end));
-            stream::iter(writes).buffer_unordered(WRITES_MAX).collect::<()>().await;
+            write_through(part).await;
         }
-        if owners.len() >= TOGETHER_MIN {
+        // A sync of the file system also waits for the writes of all other cores, and each of them would
+        // repeat it.
+        if owners.len() >= TOGETHER_MIN * cores.max(1) {
             let files_max = owners[0].0.cx.open_files.max();
             for part in owners.chunks(files_max.max(TOGETHER_MIN)) {
                 self.sync_together(part).await;
@@ -77,7 +90,7 @@ impl Journal {
     /// half takes to fill equally, or over [`CLEANING`] if that is shorter.
     fn is_due(
         &self,
-        index: usize,
+        (index, bytes): (usize, u64),
         written: usize,
         owners: &[(Rc<Appender>, u64)],
         elapsed: Duration,
@@ -87,10 +100,9 @@ impl Journal {
         if is_short || state.closing || state.stage != Stage::Ready {
             return true;
         }
-        let (half, other) = (&state.halves[index], &state.halves[1 - index]);
-        let taken = if state.active == index { 0 } else { other.end };
+        let taken = self.shared.used_since(index);
         let (written, logs) = (written as u64, owners.len() as u64);
-        written * half.end * 4 <= taken * logs * 5
+        written * bytes * 4 <= taken * logs * 5
             || u128::from(written) * CLEANING.as_micros() <= u128::from(logs) * elapsed.as_micros()
     }
 
@@ -114,80 +126,50 @@ impl Journal {
             owner.cx.metrics.syncs.inc();
         }
     }
+}
 
-    /// Syncs all logs with bytes in the journal, and marks the journal file as empty.
-    pub(super) async fn empty(self: &Rc<Self>) -> Result<(), LogError> {
-        let (file, generation, is_filled) = loop {
-            self.moved
-                .until(0, || {
-                    let state = self.state.borrow();
-                    let settled = state.stage != Stage::Making
-                        && state.fresh.is_settled()
-                        && state.is_settled();
-                    (settled || state.stage == Stage::Failed).then_some(())
-                })
-                .await;
-            if self.state.borrow().stage == Stage::Failed {
-                return Err(LogError::Closed);
-            }
-            for index in 0..2 {
-                self.clean_half(index).await?;
-            }
-            let mut state = self.state.borrow_mut();
-            // Appends bypass the journal by now, but a log that was truncated meanwhile may have added an
-            // entry that cancels its earlier ones.
-            if state.is_settled() {
-                state.stage = Stage::Closed;
-                state.halves = <[Half; 2]>::default();
-                break (state.file.take(), state.generation, state.fresh.is_filled());
-            }
-        };
-        self.work.raise();
-        let Some(file) = file else { return Ok(()) };
-        let retired = self.retire(file, generation, is_filled).await;
-        if retired.is_err() {
-            // The file may still be marked as in use, so the directory must not count as cleanly
-            // shut down.
-            self.state.borrow_mut().stage = Stage::Failed;
-        }
-        retired
+impl State {
+    /// Whether logs of this core are being synced so that a half can be reused.
+    pub(super) fn is_cleaning(&self) -> bool {
+        self.halves.iter().any(|half| half.cleaning)
     }
 
-    /// Marks both halves as unused, and closes the file.
-    async fn retire(&self, file: File, generation: u64, is_filled: bool) -> Result<(), LogError> {
-        let failed = |error| LogError::io("close", &self.path, &error);
-        for start in [0, self.half_bytes()] {
-            self.write_head(&file, start, generation, false).await.map_err(failed)?;
-        }
-        file.close().await.map_err(failed)?;
-        if !is_filled {
-            // The file is empty and was never fully initialized, and the next start creates a new
-            // one.
-            self.rt.remove_file(&self.path).await.map_err(failed)?;
-        }
-        Ok(())
+    /// Checks for a memory shortage after logs were written. Appends that already wait for memory will not
+    /// request again that the journal's logs be flushed.
+    fn check_memory(&mut self) {
+        let mut owners = self.halves.iter().flat_map(|half| &half.owners);
+        self.clean_now |= owners.next().is_some_and(|(owner, _)| owner.cx.dirty.is_half_full());
     }
 }
 
-async fn clean(journal: Rc<Journal>, index: usize) {
-    match journal.clean_half(index).await {
+async fn clean(journal: Rc<Journal>, index: usize, bytes: u64, cores: usize) {
+    match journal.clean_half(index, bytes, cores).await {
         Ok(()) => {
-            let mut state = journal.state.borrow_mut();
-            state.halves[index] = Half::default();
-            // Appends that already wait for memory will not request again that the journal's logs be flushed,
-            // so check for a memory shortage here.
-            let mut owners = state.half().owners.iter();
-            let is_short = owners.next().is_some_and(|(owner, _)| owner.cx.dirty.is_half_full());
-            state.clean_now |= is_short;
+            journal.state.borrow_mut().halves[index] = Half::default();
+            journal.state.borrow_mut().check_memory();
+            journal.request(Request::Cleaned { from: journal.member().mailbox.id, half: index });
         }
         // The half may hold the only copy of some records, so it must not be reused.
         Err(error) => journal.fail(&error.to_string()),
     }
     journal.moved.wake_all();
+}
+
+/// Writes logs without syncing them, to free their memory.
+async fn write_out(journal: Rc<Journal>, owners: Vec<(Rc<Appender>, u64)>) {
+    write_through(&owners).await;
+    journal.state.borrow_mut().is_writing_out = false;
+    journal.state.borrow_mut().check_memory();
     journal.work.raise();
 }
 
-/// With at least this many logs, one sync of the file system is cheaper than one sync per log.
+async fn write_through(owners: &[(Rc<Appender>, u64)]) {
+    let writes = owners.iter().map(|(owner, end)| owner.write_through(*end));
+    stream::iter(writes).buffer_unordered(WRITES_MAX).collect::<()>().await;
+}
+
+/// With at least this many logs for each core that has some in a half, one sync of the file system is
+/// cheaper than one sync per log.
 const TOGETHER_MIN: usize = 8;
 /// The longest time over which the segment writes for one journal half are spread.
 const CLEANING: Duration = Duration::from_secs(2);

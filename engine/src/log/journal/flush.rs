@@ -1,17 +1,25 @@
-//! The task that writes the journal's frames. A frame is a group of appends that is written at once.
+//! The task that makes a core's frames durable. A frame is a group of appends that is written at once.
+//!
+//! The task writes them itself if it can take the journal's writer, and then also writes what other cores hand
+//! over. Otherwise it hands its own frames over.
 
 use std::future::{Future, poll_fn};
 use std::io;
 use std::pin::pin;
 use std::rc::Rc;
-use std::task::Poll;
+use std::sync::Arc;
+use std::task::{Context, Poll};
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesOrdered;
+use smallvec::smallvec;
 
-use super::format::{self, HEAD_BYTES, Head};
-use super::{Frame, HALF_AGE, Journal, Stage, State};
-use crate::rt::{File, Instant};
+use super::format::{self, FRAME_HEAD_BYTES, HEAD_BYTES, Head};
+use super::shared::{Event, Mailbox, Piece, Request, Sender};
+use super::writer::{Next, Senders, Writer};
+use super::{Frame, HANDED_MAX, Journal, Sent, Stage, State};
+use crate::buf::BLOCK;
+use crate::rt::DmaBuf;
 
 impl Journal {
     /// Starts the flush task unless it runs.
@@ -23,104 +31,180 @@ impl Journal {
         self.work.raise();
     }
 
-    /// Ensures that the journal has room for a frame of `bytes`, switching to its other half if the active
-    /// one is full. No write may be in flight.
-    async fn make_place(self: &Rc<Self>, bytes: u64) -> io::Result<()> {
-        let half_bytes = self.half_bytes();
-        if !self.state.borrow().half().takes(bytes, half_bytes) && !self.switch().await {
-            return Err(io::Error::other("the other half could not be cleaned"));
-        }
-        let (file, start, generation) = {
-            let state = self.state.borrow();
-            if state.half().frames > 0 {
-                return Ok(());
-            }
-            (state.file(), state.active as u64 * half_bytes, state.generation)
-        };
-        // Write the half's new header before any frame: a new frame under the old header would look like
-        // damage.
-        self.write_head(&file, start, generation, true).await?;
-        // The journal may have failed meanwhile, while syncing the logs of a half. That failure did not reach
-        // the frame that the caller holds, so report it here.
-        match self.state.borrow().stage {
-            Stage::Failed => Err(io::Error::other("the journal had already failed")),
-            _ => Ok(()),
+    /// Sends a request to the writer, from outside the flush task.
+    pub(super) fn request(self: &Rc<Self>, request: Request) {
+        if self.state.borrow().stage == Stage::Ready {
+            self.shared.send(request, &mut self.state.borrow_mut().writer);
+            self.start();
         }
     }
 
-    /// Assigns a frame its position in the journal, and returns its write.
-    fn send(&self, mut frame: Frame) -> impl Future<Output = io::Result<()>> + use<> {
-        let (len, payload) = (frame.whole_len(), frame.len - format::FRAME_HEAD_BYTES);
-        let mut state = self.state.borrow_mut();
-        let (file, active, now) = (state.file(), state.active, self.rt.now());
-        let (generation, under_way) = (state.generation, state.in_flight.len());
-        let half = &mut state.halves[active];
-        let position = format::FramePosition { generation, number: half.frames, under_way };
+    /// The next write to the journal file, if this core has the writer and one may start now.
+    fn next_write(&self) -> Option<impl Future<Output = io::Result<()>> + use<>> {
+        let (state, me) = (&mut *self.state.borrow_mut(), self.member().mailbox.id);
+        let has_frame = state.next_frame().is_some();
+        if has_frame && state.writer.is_none() {
+            state.writer = self.shared.take();
+        }
+        // Receive first: this core's earlier frames may be among the requests.
+        state.writer.iter_mut().for_each(|writer| writer.receive(&self.shared, me));
+        if has_frame && state.writer.as_ref().is_none_or(|writer| writer.has_pieces()) {
+            self.hand_over(state);
+            state.writer.iter_mut().for_each(|writer| writer.receive(&self.shared, me));
+        }
+        let own = state.next_frame().map(Frame::whole_len);
+        let writer = state.writer.as_mut().filter(|writer| !writer.is_closing())?;
+        let (pieces, len) = writer.next_pieces();
+        let next = match pieces {
+            0 => writer.prepare(own? as u64, true, me),
+            _ => writer.prepare(len.next_multiple_of(BLOCK) as u64, writer.has_full_frame(), me),
+        };
+        let (buf, at) = match next {
+            Next::Wait => return None,
+            Next::Head(at) => (self.head(writer.generation, true, writer.fresh.is_filled()), at),
+            Next::Frame if pieces > 0 => {
+                let (frame, senders) = self.merge(writer, pieces);
+                self.seal(writer, frame, senders)
+            }
+            Next::Frame => {
+                let (frame, sender) = state.send_frame(&self.member().mailbox)?;
+                self.seal(state.writer.as_mut()?, frame, smallvec![sender])
+            }
+        };
+        let (file, len) = (state.file(), buf.len());
+        Some(async move { file.write_at(Rc::new(buf), len, at).await })
+    }
+
+    /// Queues copies of this core's frames, to be written with those of other cores.
+    fn hand_over(&self, state: &mut State) {
+        let member = self.member();
+        while state.sent_bytes < HANDED_MAX
+            && let Some((frame, from)) = state.send_frame(&member.mailbox)
+        {
+            let payload = frame.buf[FRAME_HEAD_BYTES..frame.len].to_vec();
+            let piece = Piece { from, payload, entries: frame.entries };
+            self.shared.send(Request::Write(piece), &mut state.writer);
+            member.metrics.journal_handovers.add(u64::from(state.writer.is_none()));
+        }
+    }
+
+    /// Makes one frame of the writer's first `count` pieces.
+    fn merge(&self, writer: &mut Writer, count: usize) -> (Frame, Senders) {
+        let (mut frame, mut senders) = (Frame::new(&self.rt), Senders::with_capacity(count));
+        for piece in std::iter::from_fn(|| writer.take_piece()).take(count) {
+            frame.extend(&piece.payload);
+            frame.entries += piece.entries;
+            senders.push(piece.from);
+        }
+        self.shared.framed(frame.len - FRAME_HEAD_BYTES);
+        (frame, senders)
+    }
+
+    /// Completes a frame, and returns its bytes with their position in the file.
+    fn seal(&self, writer: &mut Writer, mut frame: Frame, senders: Senders) -> (DmaBuf, u64) {
+        let (len, payload) = (frame.whole_len(), frame.len - FRAME_HEAD_BYTES);
+        let (position, at) = writer.place(len as u64, senders);
         format::seal(&mut frame.buf, position, payload, frame.entries, frame.sum);
         frame.buf[frame.len..len].fill(0);
         frame.buf.truncate(len);
-        let at = active as u64 * self.half_bytes() + half.end;
-        half.frames += 1;
-        half.end += len as u64;
-        half.since.get_or_insert(now);
-        for (owner, end) in &frame.owners {
-            half.note(generation, owner, *end);
-        }
-        if let Some((owner, _)) = frame.owners.first() {
-            let metrics = &owner.cx.metrics;
-            metrics.device_writes.inc();
-            metrics.device_bytes.add(len as u64);
-            metrics.syncs.inc();
-        }
-        state.in_flight.push_back(frame.owners);
-        async move { file.write_at(Rc::new(frame.buf), len, at).await }
+        let metrics = &self.member().metrics;
+        metrics.device_writes.inc();
+        metrics.device_bytes.add(len as u64);
+        metrics.syncs.inc();
+        (frame.buf, at)
     }
 
-    /// Marks the oldest frame in flight as durable, and notifies its appenders.
-    fn landed(&self) {
+    /// The head of a half.
+    pub(super) fn head(&self, generation: u64, in_use: bool, is_filled: bool) -> DmaBuf {
+        let (directory, half_bytes) = (self.directory, self.half_bytes());
+        let mut block = self.rt.alloc(HEAD_BYTES);
+        Head { in_use, is_filled, generation, directory, half_bytes }.encode(&mut block);
+        block
+    }
+
+    /// Handles the writer's events, and the end of the journal.
+    fn receive(self: &Rc<Self>) {
+        while self.state.borrow().stage == Stage::Ready
+            && let Some(event) = self.member().mailbox.next_event()
+        {
+            match event {
+                Event::Durable { half, generation } => self.landed(half, generation),
+                Event::Clean { half, bytes, cores } => self.begin_cleaning(half, bytes, cores),
+                Event::Left => self.state.borrow_mut().has_left = true,
+            }
+            self.moved.wake_all();
+        }
+        if let stage @ (Stage::Closed | Stage::Failed) = self.shared.stage() {
+            self.leave(stage);
+        }
+    }
+
+    /// Marks this core's oldest frame in flight as durable, and notifies its appenders.
+    fn landed(&self, half: usize, generation: u64) {
         let owners = {
             let mut state = self.state.borrow_mut();
+            let sent = state.in_flight.pop_front().expect("a frame lands once");
             state.written += 1;
-            state.in_flight.pop_front().unwrap_or_default()
+            state.sent_bytes -= sent.bytes;
+            let half = &mut state.halves[half];
+            if half.owners.is_empty() && !sent.owners.is_empty() {
+                (half.generation, half.since) = (generation, Some(self.rt.now()));
+            }
+            sent.owners.iter().for_each(|(owner, end)| half.note(owner, *end));
+            sent.owners
         };
         for (owner, end) in owners {
             owner.cx.metrics.journal_commits.inc();
             owner.journaled(end);
         }
-        self.moved.wake_all();
     }
 
-    pub(super) async fn write_head(
-        &self,
-        file: &File,
-        start: u64,
-        generation: u64,
-        in_use: bool,
-    ) -> io::Result<()> {
-        let (directory, half_bytes) = (self.directory, self.half_bytes());
-        let mut block = self.rt.alloc(HEAD_BYTES);
-        let is_filled = self.state.borrow().fresh.is_filled();
-        Head { in_use, is_filled, generation, directory, half_bytes }.encode(&mut block);
-        file.write_at(Rc::new(block), HEAD_BYTES, start).await
-    }
-
-    /// Stops using the journal. Waiting appends go straight to their files; the journal's contents
-    /// stay.
-    pub(super) fn fail(&self, reason: &str) {
-        if self.state.borrow().stage != Stage::Failed {
-            let path = self.path.display();
-            tracing::error!(%path, reason, "the commit journal failed, appends continue without it");
-            self.leave(Stage::Failed);
+    /// Wakes the task that fills the file if the writer has switched halves since `generation`.
+    fn wake_filling(&self, generation: &mut u64) {
+        let now = self.state.borrow().writer.as_ref().map(|writer| writer.generation);
+        if now.is_some_and(|now| std::mem::replace(generation, now) != now) {
+            self.moved.wake_all();
         }
     }
 
-    /// Stops the journal in state `stage`. Appends that wait for it are synced in their segment files
-    /// instead.
+    /// Parks the writer if this core has no more use for it.
+    fn park(&self) {
+        let state = &mut *self.state.borrow_mut();
+        if state.next_frame().is_none()
+            && let Some(writer) = state.writer.take_if(|writer| writer.is_idle())
+        {
+            state.writer = self.shared.park(writer);
+        }
+    }
+
+    /// Whether the writer or another core has something for the flush task. If not, they will wake it.
+    fn poll_others(&self, cx: &Context<'_>, is_writing: bool) -> bool {
+        let serves = self.state.borrow().writer.as_ref().is_some_and(|it| !it.is_closing());
+        self.member().mailbox.poll_events(cx)
+            || self.shared.stage() != Stage::Ready
+            || (serves && self.shared.poll_requests(cx, is_writing))
+    }
+
+    /// Stops the journal on all cores. Waiting appends go straight to their files; the journal's contents
+    /// stay.
+    pub(super) fn fail(&self, reason: &str) {
+        if self.shared.stop(Stage::Failed) {
+            let path = self.path.display();
+            tracing::error!(%path, reason, "the commit journal failed, appends continue without it");
+        }
+        self.leave(Stage::Failed);
+    }
+
+    /// Stops using the journal on this core, in state `stage`. Appends that wait for it are synced in their
+    /// segment files instead.
     pub(super) fn leave(&self, stage: Stage) {
         let (waiting, halves) = {
             let mut state = self.state.borrow_mut();
-            state.stage = stage;
-            let mut waiting: Vec<_> = state.in_flight.drain(..).flatten().collect();
+            if matches!(state.stage, Stage::Closed | Stage::Failed) {
+                return;
+            }
+            (state.stage, state.writer, state.file) = (stage, None, None);
+            let mut waiting: Vec<_> = state.in_flight.drain(..).flat_map(|it| it.owners).collect();
             waiting.extend(state.ready.drain(..).flat_map(|frame| frame.owners));
             waiting.extend(state.open.take().into_iter().flat_map(|frame| frame.owners));
             state.written = state.begun;
@@ -131,95 +215,87 @@ impl Journal {
             owner.without_journal();
         }
         self.moved.wake_all();
+        self.work.raise();
     }
 }
 
-/// Runs until there are no more frames to write and no logs to sync for the journal.
+/// Runs until this core has no frames to write, no logs in the journal, and does not have the writer.
 async fn run(guard: Guard) {
     let journal = &guard.0;
-    let mut writes = FuturesOrdered::new();
+    let (mut writes, mut generation) = (FuturesOrdered::new(), 0);
     loop {
-        loop {
-            let Some(frame) = journal.state.borrow_mut().next_frame(journal.half_bytes()) else {
-                break;
-            };
-            if writes.is_empty()
-                && let Err(error) = journal.make_place(frame.whole_len() as u64).await
-            {
-                journal.fail(&error.to_string());
-                // If the journal had already failed, `fail` could not notify this frame's appenders, so make
-                // them sync their own files here.
-                frame.owners.iter().for_each(|(owner, _)| owner.without_journal());
+        journal.receive();
+        if journal.state.borrow().stage != Stage::Ready {
+            return;
+        }
+        let alarm = journal.switch_if_due();
+        while let Some(write) = journal.next_write() {
+            writes.push_back(write);
+        }
+        journal.wake_filling(&mut generation);
+        if writes.is_empty() {
+            if let Some(writer) = journal.take_closing_writer() {
+                return journal.retire(&writer).await;
+            }
+            journal.park();
+            if !journal.state.borrow_mut().needs_task() {
                 return;
             }
-            writes.push_back(journal.send(frame));
         }
-        let mut alarm = None;
-        if writes.is_empty() {
-            match journal.state.borrow().wait() {
-                None => return,
-                Some(Wait::ForWork) => {}
-                Some(Wait::Until(due)) => alarm = Some(due),
-            }
-        }
-        if alarm.is_some_and(|due| due <= journal.rt.now()) {
-            // If the switch fails, the next iteration sees the failed state and exits.
-            let _ = journal.switch().await;
-            continue;
-        }
+        let alarm = alarm.filter(|_| writes.is_empty());
         let mut alarm = pin!(alarm.map(|due| journal.rt.sleep_until(due)));
         let landed = poll_fn(|cx| {
             if let Poll::Ready(Some(landed)) = writes.poll_next_unpin(cx) {
                 return Poll::Ready(Some(landed));
             }
-            let rang = match alarm.as_mut().as_pin_mut() {
-                Some(alarm) => alarm.poll(cx).is_ready(),
-                None => false,
-            };
-            if rang || journal.work.poll_raised(cx).is_ready() {
-                return Poll::Ready(None);
-            }
-            Poll::Pending
+            let has_work = alarm.as_mut().as_pin_mut().is_some_and(|it| it.poll(cx).is_ready())
+                || journal.work.poll_raised(cx).is_ready()
+                || journal.poll_others(cx, !writes.is_empty());
+            if has_work { Poll::Ready(None) } else { Poll::Pending }
         })
         .await;
         match landed {
-            Some(Ok(())) => journal.landed(),
+            Some(Ok(())) => {
+                let me = journal.member().mailbox.id;
+                journal.state.borrow_mut().writer.iter_mut().for_each(|writer| writer.landed(me));
+            }
             Some(Err(error)) => return journal.fail(&error.to_string()),
             None => {}
         }
     }
 }
 
-/// What the flush task waits for when there is no frame to write.
-#[derive(Clone, Copy)]
-enum Wait {
-    ForWork,
-    /// Wait until this instant, then sync the logs of the journal's active half, so that the half can be
-    /// reused.
-    Until(Instant),
-}
-
 impl State {
-    /// What to wait for, or `None` if the task may exit.
-    fn wait(&self) -> Option<Wait> {
-        let cleaning = self.halves.iter().any(|half| half.cleaning);
-        let over = matches!(self.stage, Stage::Closed | Stage::Failed);
-        match self.halves[self.active].since {
-            _ if over => None,
-            None if !cleaning => None,
-            // The logs of the journal's other half are still being synced, so it cannot be reused yet.
-            _ if cleaning => Some(Wait::ForWork),
-            Some(since) if self.clean_now => Some(Wait::Until(since)),
-            Some(since) => Some(Wait::Until(since + HALF_AGE)),
-            None => Some(Wait::ForWork),
-        }
+    /// This core's next frame to write.
+    fn next_frame(&mut self) -> Option<&Frame> {
+        self.drop_unfinished();
+        self.ready.front().or(self.open.as_ref()).filter(|next| next.entries > 0)
     }
 
-    /// Whether all frames are written, and no half of the journal is still having its logs synced.
+    /// Takes this core's next frame, which counts as in flight from now on.
+    fn send_frame(&mut self, mailbox: &Arc<Mailbox>) -> Option<(Frame, Sender)> {
+        self.next_frame()?;
+        let mut frame = self.ready.pop_front().or_else(|| self.open.take())?;
+        let owners = std::mem::take(&mut frame.owners);
+        let sender = Sender { mailbox: Arc::clone(mailbox), has_logs: !owners.is_empty() };
+        self.sent_bytes += frame.len;
+        self.in_flight.push_back(Sent { owners, bytes: frame.len });
+        Some((frame, sender))
+    }
+
+    /// Whether the flush task has work left, or expects an event.
+    fn needs_task(&mut self) -> bool {
+        self.writer.is_some()
+            || self.halves.iter().any(|half| !half.owners.is_empty())
+            || !self.in_flight.is_empty()
+            || self.next_frame().is_some()
+            || self.is_leaving != self.has_left
+    }
+
+    /// Whether all of this core's frames are written, and none of its logs is being synced for the journal.
     pub(super) fn is_settled(&self) -> bool {
         let unused = self.open.as_ref().is_some_and(|open| open.entries == 0);
-        self.written + u64::from(unused) == self.begun
-            && !self.halves.iter().any(|half| half.cleaning)
+        self.written + u64::from(unused) == self.begun && !self.is_cleaning()
     }
 }
 

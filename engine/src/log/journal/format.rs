@@ -1,4 +1,4 @@
-//! The bytes of a core's journal: `odradek-core-<n>.journal`.
+//! The bytes of a journal: `odradek-core-<n>.journal`.
 //!
 //! ```text
 //! file   half 0, half 1; each a head of 4096 bytes, then frames back to back, then what was there

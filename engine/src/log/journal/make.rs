@@ -1,4 +1,4 @@
-//! Creates and initializes a journal's file.
+//! Creates and initializes a journal's file, or opens the one that another core has created.
 //!
 //! The file is usable as soon as it has its length. But the first write to a block also changes the
 //! file system's metadata, and waits for that. So the unused half is filled with zeros, little by
@@ -9,27 +9,28 @@ use std::io;
 use std::rc::Rc;
 
 use super::format::{HEAD_BYTES, Head};
-use super::{FRAME_BYTES, Journal, Stage};
+use super::writer::Writer;
+use super::{BYTES_PER_UNUSED, FRAME_BYTES, Journal, Member, Stage};
+use crate::cx::LogMetrics;
 use crate::rt::{File, OpenMode};
 
 /// A journal file that is ready for use.
 struct Made {
     file: File,
-    /// The highest generation in either half.
-    generation: u64,
+    /// The file's writer, if this core has created the file.
+    writer: Option<Box<Writer>>,
     /// A second handle without `O_DSYNC`, for filling the file with zeros. `None` if it is already
     /// filled.
     unfilled: Option<File>,
 }
 
 /// Tracks which blocks of a new journal file have never been written.
-#[derive(Default)]
 pub(super) struct Fresh {
     /// For each half of the file, how many bytes have been written at least once.
     written: [u64; 2],
     /// The half of the file that is being filled with zeros right now, if any.
     filling: Option<usize>,
-    /// Whether a task is filling the unwritten blocks.
+    /// Whether a task is filling the unwritten blocks. The writer stays on its core until it ends.
     has_fill_task: bool,
     /// Whether unwritten blocks remain.
     remain: bool,
@@ -46,32 +47,46 @@ enum Gap {
 }
 
 impl Journal {
-    /// Creates the file, or opens the existing one. The first frames wait for this.
-    pub(super) fn make(self: &Rc<Self>) {
+    /// Starts using the journal on this core, if it exists or enough appends could have used it. The first
+    /// frames wait for this.
+    pub(super) fn join(self: &Rc<Self>, metrics: &Rc<LogMetrics>) {
+        let shared = &self.shared;
+        let creates = shared.stage() == Stage::Unused
+            && shared.count_unused() > self.limits.get().bytes / BYTES_PER_UNUSED
+            && shared.advance(Stage::Unused, Stage::Making);
+        if !creates && shared.stage() != Stage::Ready {
+            return;
+        }
+        self.member.get_or_init(|| Member { mailbox: shared.join(), metrics: Rc::clone(metrics) });
         self.state.borrow_mut().stage = Stage::Making;
-        let journal = Rc::clone(self);
-        let making = async move {
-            let unfilled = match journal.open_file().await {
-                Ok(made) => journal.ready(made),
-                Err(error) => {
-                    // The journal is still empty, so it can simply be closed.
-                    let path = journal.path.display();
-                    tracing::warn!(%path, "failed to create the commit journal, appends continue without it: {error}");
-                    journal.leave(Stage::Closed);
-                    None
+        self.rt.spawn("journal making", Rc::clone(self).make(creates)).detach();
+    }
+
+    async fn make(self: Rc<Self>, creates: bool) {
+        let path = self.path.display();
+        let made = match creates {
+            true => self.create_file().await,
+            false => self.open_file(None, None).await,
+        };
+        let unfilled = match made {
+            Ok(made) => self.ready(made),
+            Err(error) => {
+                tracing::warn!(%path, "failed to create the commit journal, appends continue without it: {error}");
+                // This core has no entries in the journal, so it can simply do without.
+                if creates {
+                    self.shared.stop(Stage::Closed);
                 }
-            };
-            if let Some(file) = unfilled {
-                if let Err(error) = journal.fill(file).await {
-                    // Only log this: frame writes report their own errors.
-                    let path = journal.path.display();
-                    tracing::warn!(%path, "failed to prefill the commit journal with zeros, so its first writes will be slower: {error}");
-                }
-                journal.state.borrow_mut().fresh.has_fill_task = false;
-                journal.moved.wake_all();
+                return self.leave(Stage::Closed);
             }
         };
-        self.rt.spawn("journal making", making).detach();
+        if let Some(file) = unfilled {
+            if let Err(error) = self.fill(file).await {
+                // Only log this: frame writes report their own errors.
+                tracing::warn!(%path, "failed to prefill the commit journal with zeros, so its first writes will be slower: {error}");
+            }
+            self.change_fresh(|fresh| fresh.has_fill_task = false);
+            self.moved.wake_all();
+        }
     }
 
     fn ready(self: &Rc<Self>, made: Made) -> Option<File> {
@@ -80,16 +95,25 @@ impl Journal {
             // The journal was closed or failed meanwhile.
             return None;
         }
-        (state.file, state.generation) = (Some(made.file), made.generation);
-        state.stage = Stage::Ready;
-        state.fresh.has_fill_task = made.unfilled.is_some();
+        self.shared.advance(Stage::Making, Stage::Ready);
+        (state.stage, state.file, state.writer) = (Stage::Ready, Some(made.file), made.writer);
         drop(state);
         self.moved.wake_all();
         self.start();
         made.unfilled
     }
 
-    async fn open_file(&self) -> io::Result<Made> {
+    async fn open_file(
+        &self,
+        writer: Option<Box<Writer>>,
+        unfilled: Option<File>,
+    ) -> io::Result<Made> {
+        let file = self.rt.open(&self.path, OpenMode::WriteThrough).await?;
+        Ok(Made { file, writer, unfilled })
+    }
+
+    /// Creates the file, or reuses that of an earlier run.
+    async fn create_file(&self) -> io::Result<Made> {
         let half = self.half_bytes();
         let file = self.rt.open(&self.path, OpenMode::Create).await?;
         let (mut generation, mut is_filled) = (0, false);
@@ -103,13 +127,12 @@ impl Journal {
         } else {
             self.allocate(&file, 2 * half).await?;
         }
-        let written = [HEAD_BYTES as u64; 2];
-        self.state.borrow_mut().fresh = Fresh { written, remain: !is_filled, ..Fresh::default() };
         // The process that created the file may have been killed before the file's length and directory entry
         // were durable.
         file.truncate(2 * half).await?;
         for start in [0, half] {
-            self.write_head(&file, start, generation, false).await?;
+            let head = self.head(generation, false, is_filled);
+            file.write_at(Rc::new(head), HEAD_BYTES, start).await?;
         }
         file.sync().await?;
         self.rt.sync_dir(self.path.parent().unwrap_or(&self.path)).await?;
@@ -120,8 +143,10 @@ impl Journal {
             }
             false => Some(file),
         };
-        let file = self.rt.open(&self.path, OpenMode::WriteThrough).await?;
-        Ok(Made { file, generation, unfilled })
+        let (written, remain) = ([HEAD_BYTES as u64; 2], !is_filled);
+        let fresh = Fresh { written, filling: None, has_fill_task: remain, remain };
+        let writer = Writer::new(half, generation, fresh, self.member().mailbox.id);
+        self.open_file(Some(writer), unfilled).await
     }
 
     /// Allocates the file's blocks without writing them.
@@ -143,11 +168,12 @@ impl Journal {
         zeros.fill(0);
         let zeros = Rc::new(zeros);
         loop {
-            // Wait until there is a region to fill. This is woken when a half of the journal becomes free,
-            // and when the journal closes or fails.
+            // Wait until there is a region to fill. This is woken when the journal switches halves, closes or
+            // fails.
             let gap = self.moved.until(0, || match self.next_gap(half_bytes) {
                 Gap::InUse => {
-                    self.clean_soon();
+                    self.state.borrow_mut().writer.iter_mut().for_each(|it| it.wants_switch = true);
+                    self.work.raise();
                     None
                 }
                 Gap::At(half, at) => Some(Some((half, at))),
@@ -156,32 +182,37 @@ impl Journal {
             let Some((half, at)) = gap.await else { break };
             let count = usize::try_from(half_bytes - at).unwrap_or(FRAME_BYTES).min(FRAME_BYTES);
             let (start, began) = (half as u64 * half_bytes + at, self.rt.now());
-            self.state.borrow_mut().fresh.filling = Some(half);
+            self.change_fresh(|fresh| fresh.filling = Some(half));
             let written = file.write_at(Rc::clone(&zeros), count, start).await;
-            self.state.borrow_mut().fresh.filled(half, at + count as u64);
-            self.moved.wake_all();
+            self.change_fresh(|fresh| fresh.filled(half, at + count as u64));
             written?;
             // Pause between writes, because other syncs have to wait for these zeros.
             self.rt.sleep(FILL_PAUSES * (self.rt.now() - began)).await;
         }
         file.sync().await?;
         file.close().await?;
-        let mut state = self.state.borrow_mut();
-        state.fresh.remain = state.fresh.written.iter().any(|written| *written < half_bytes);
+        self.change_fresh(|fresh| fresh.remain = fresh.written.iter().any(|at| *at < half_bytes));
         Ok(())
+    }
+
+    /// Records the progress of the filling, unless the journal has ended. The flush task may wait for it.
+    fn change_fresh(&self, change: impl FnOnce(&mut Fresh)) {
+        if let Some(writer) = &mut self.state.borrow_mut().writer {
+            change(&mut writer.fresh);
+            self.work.raise();
+        }
     }
 
     /// The next unwritten region to fill with zeros.
     fn next_gap(&self, half_bytes: u64) -> Gap {
         let state = self.state.borrow();
-        if state.closing || state.stage != Stage::Ready {
+        let Some(writer) = state.writer.as_ref().filter(|_| !state.closing) else {
             return Gap::None;
-        }
+        };
         let mut next = Gap::None;
-        for (half, at) in state.fresh.written.into_iter().enumerate() {
-            let in_use = half == state.active && state.halves[half].end > 0;
+        for (half, at) in writer.fresh.written.into_iter().enumerate() {
             match at < half_bytes {
-                true if in_use => next = Gap::InUse,
+                true if writer.is_in_use(half) => next = Gap::InUse,
                 true => return Gap::At(half, at),
                 false => {}
             }

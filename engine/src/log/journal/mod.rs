@@ -1,7 +1,7 @@
-//! A core's commit journal in one log directory: many small durable appends, one sync.
+//! The commit journal of a log directory: many small durable appends, one sync.
 //!
 //! An append of a few kilobytes costs a write and a sync of its log's file, and a hundred logs cannot share
-//! that cost. So small appends also go to the journal. Everything that the core's logs append while one frame
+//! that cost. So small appends also go to the journal. Everything that the logs append while one frame
 //! is being written forms the next frame, whose write acknowledges those appends. The file has two halves
 //! that are used in turn. Cleaning a half means syncing all logs with data in it, so that it can be reused. A
 //! frame is one `O_DSYNC` write, because an fdatasync after each write would need a kernel thread and twice
@@ -16,6 +16,12 @@
 //!                          └─ every log in it synced ─▶ may be used again
 //! ```
 //!
+//! All cores share the journal, and so its syncs. Each collects its own frames in a [`Journal`]. A core that
+//! finds the file's one [`Writer`] parked takes it and writes its frame, without involving another core. Cores
+//! that come meanwhile queue copies of their entries ([`shared`]), and the first core writes them all as the
+//! next frame. It notifies them only when that write has completed. Each core cleans its own logs, and a half
+//! is reused when all have done so.
+//!
 //! After a crash, the journal is replayed into the segment files before any log is opened
 //! ([`replay`]). A clean shutdown leaves it empty. Large appends go directly to their files, since
 //! the journal would only write them twice. No append waits for space in the journal: while it is
@@ -24,15 +30,18 @@
 //! [`replay`]: mod@replay
 
 mod clean;
+mod close;
 mod flush;
 mod format;
 mod make;
 mod replay;
+mod shared;
+mod writer;
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::VecDeque;
 use std::io::{self, Read, Seek, SeekFrom};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,11 +49,13 @@ use std::time::Duration;
 use wire::primitives::Uuid;
 
 use self::format::{FRAME_HEAD_BYTES, FrameSum, HEAD_BYTES, Head, Target};
-use self::make::Fresh;
-pub use self::replay::OnDamage;
-pub(crate) use self::replay::{check, replay};
+pub use self::replay::{Leftover, OnDamage, Replayed};
+use self::shared::Mailbox;
+pub(crate) use self::shared::Shared;
+use self::writer::Writer;
 use super::appender::Appender;
 use crate::buf::BLOCK;
+use crate::cx::LogMetrics;
 use crate::error::LogError;
 use crate::rt::{DmaBuf, File, Instant, Rt};
 use crate::waiters::{Signal, Waiters};
@@ -52,7 +63,7 @@ use crate::waiters::{Signal, Waiters};
 /// The journal's size, and the conditions for using it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct JournalLimits {
-    /// The size of each core's journal file in each log directory. 0 disables the journal.
+    /// The size of the journal file in each log directory. 0 disables the journal.
     pub bytes: u64,
     /// The largest append that goes to the journal. It is capped at half of `FRAME_BYTES`, because writing a
     /// larger append twice costs more than syncing its segment file.
@@ -66,18 +77,14 @@ impl JournalLimits {
     pub const OFF: Self = Self { bytes: 0, append_bytes_max: 0, logs_min: 0 };
 }
 
-/// Whether a file of this name in a log directory is a core's journal.
+/// Whether a file of this name in a log directory is a journal. Earlier releases had one for each core.
 #[must_use]
 pub fn is_journal(name: &str) -> bool {
-    core_of(name).is_some()
+    let core = name.strip_prefix("odradek-core-").and_then(|rest| rest.strip_suffix(".journal"));
+    core.is_some_and(|core| core.parse::<u16>().is_ok())
 }
 
-/// The core that a journal file with this name belongs to.
-fn core_of(name: &str) -> Option<u16> {
-    name.strip_prefix(PREFIX)?.strip_suffix(SUFFIX)?.parse().ok()
-}
-
-/// Whether a core's journal may hold records that their logs do not have, as after a crash.
+/// Whether a journal may hold records that their logs do not have, as after a crash.
 ///
 /// # Errors
 /// Fails if the file cannot be read.
@@ -94,12 +101,15 @@ pub fn may_hold_records(mut file: impl Read + Seek) -> io::Result<bool> {
     Ok(false)
 }
 
-/// The journal of one core in one log directory.
+/// One core's part of a log directory's journal.
 pub(crate) struct Journal {
     rt: Rt,
     path: PathBuf,
     directory: Uuid,
     limits: Cell<JournalLimits>,
+    shared: Arc<Shared>,
+    /// Set when this core starts using the journal.
+    member: OnceCell<Member>,
     state: RefCell<State>,
     /// Signalled to wake the flush task when it has work.
     work: Signal,
@@ -108,7 +118,12 @@ pub(crate) struct Journal {
     moved: Waiters,
 }
 
-/// A log's handle to its core's journal, for one of its segments.
+struct Member {
+    mailbox: Arc<Mailbox>,
+    metrics: Rc<LogMetrics>,
+}
+
+/// A log's handle to the journal, for one of its segments.
 pub(crate) struct JournalSlot {
     pub(crate) journal: Rc<Journal>,
     /// The name of the partition's directory.
@@ -132,33 +147,36 @@ struct State {
     open: Option<Frame>,
     /// Full frames that wait to be written, in order.
     ready: VecDeque<Frame>,
-    /// For each frame in flight, in order: the appenders to notify and their end positions.
-    in_flight: VecDeque<Vec<(Rc<Appender>, u64)>>,
+    /// The frames that are being written or were handed over, in order, and their total length.
+    in_flight: VecDeque<Sent>,
+    sent_bytes: usize,
     halves: [Half; 2],
-    /// Which of the file's two halves new frames are written to: 0 or 1.
-    active: usize,
-    fresh: Fresh,
-    /// The generation of the active half. It increases whenever a half is reused.
-    generation: u64,
+    /// The writer, while this core has it.
+    writer: Option<Box<Writer>>,
     /// The number of frames begun, and of frames written.
     begun: u64,
     written: u64,
-    /// Whether to switch halves now and sync the active half's logs, even though that half still has room.
+    /// Whether memory is short, so that the logs in the active half should be written now.
     clean_now: bool,
+    /// Whether they are being written for that reason, without a switch of halves.
+    is_writing_out: bool,
     running: bool,
     active_logs: ActiveLogs,
-    /// The number of appends that qualified for the journal before it was created.
-    unused: u64,
-    /// Whether a caller is waiting for the journal to close.
+    /// Whether a caller has begun to close the journal.
     closing: bool,
+    /// Whether this core has requested to leave the journal, and whether the writer has confirmed that. It
+    /// still cancels entries afterwards, until the file is marked as empty.
+    is_leaving: bool,
+    has_left: bool,
 }
 
+/// The state of the journal file, or of one core's use of it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Stage {
     /// No append has used the journal since startup.
     #[default]
     Unused,
-    /// The file is being created, and frames wait for that.
+    /// The file is being created or opened, and frames wait for that.
     Making,
     Ready,
     /// Empty and closed.
@@ -167,14 +185,11 @@ enum Stage {
     Failed,
 }
 
-/// One half of the journal file. The halves are used in turn, so that one can be freed while the other is
-/// written.
+/// What one core has in one half of the journal file.
 #[derive(Default)]
 struct Half {
-    frames: u64,
-    /// The position within this half at which the next frame is written, or 0 while the half is not in use.
-    end: u64,
-    /// When the first frame was written to this half.
+    generation: u64,
+    /// When the core's first bytes became durable here. `None` once it has requested a switch of halves.
     since: Option<Instant>,
     /// The appenders that have bytes in this half, each with the segment position at which those bytes end.
     owners: Vec<(Rc<Appender>, u64)>,
@@ -196,6 +211,12 @@ struct Frame {
     owners: Vec<(Rc<Appender>, u64)>,
 }
 
+/// A frame in flight.
+struct Sent {
+    owners: Vec<(Rc<Appender>, u64)>,
+    bytes: usize,
+}
+
 /// Counts the logs that were appended to recently.
 #[derive(Default)]
 struct ActiveLogs {
@@ -206,11 +227,13 @@ struct ActiveLogs {
 }
 
 impl Journal {
-    /// Creates the journal of `rt`'s core. The file at `path` is not created until it is needed.
-    pub(crate) fn new(rt: &Rt, path: PathBuf, directory: Uuid) -> Rc<Self> {
+    /// Creates `rt`'s core's part of the journal in `root`. The file is not created until it is needed.
+    pub(crate) fn new(rt: &Rt, root: &Path, directory: Uuid, shared: &Arc<Shared>) -> Rc<Self> {
         Rc::new(Self {
             rt: rt.clone(),
-            path,
+            path: root.join(FILE),
+            shared: Arc::clone(shared),
+            member: OnceCell::new(),
             directory,
             limits: Cell::new(JournalLimits::OFF),
             state: RefCell::default(),
@@ -223,9 +246,8 @@ impl Journal {
         self.limits.set(limits);
     }
 
-    /// The name of a core's file.
-    pub(crate) fn file_name(core: u16) -> String {
-        format!("{PREFIX}{core}{SUFFIX}")
+    fn member(&self) -> &Member {
+        self.member.get().expect("a core joins the journal before it uses it")
     }
 
     /// The size of each of the two halves of the journal file.
@@ -234,18 +256,22 @@ impl Journal {
         (half - half % FRAME_BYTES as u64).max(HALF_BYTES_MIN)
     }
 
-    /// Bytes in use. The segment files may not have these bytes yet.
+    /// Bytes that all cores have in use. The segment files may not have these bytes yet.
     pub(crate) fn used_bytes(&self) -> u64 {
-        self.state.borrow().halves.iter().map(|half| half.end).sum()
+        if self.shared.stage() == Stage::Closed { 0 } else { self.shared.used_bytes() }
     }
 
     /// Drops all references to logs, because nothing more will be written.
     pub(crate) fn forget(&self) {
         let mut state = self.state.borrow_mut();
+        if matches!(state.stage, Stage::Making | Stage::Ready) && !state.has_left {
+            // Other cores must not wait for this one.
+            self.shared.stop(Stage::Failed);
+        }
         let (ready, open) = (std::mem::take(&mut state.ready), state.open.take());
         let halves = std::mem::take(&mut state.halves);
-        let in_flight: Vec<_> = state.in_flight.iter_mut().map(std::mem::take).collect();
-        state.stage = Stage::Closed;
+        let in_flight = std::mem::take(&mut state.in_flight);
+        (state.stage, state.writer) = (Stage::Closed, None);
         drop(state);
         drop((ready, open, halves, in_flight));
         self.moved.wake_all();
@@ -256,8 +282,7 @@ impl Journal {
     pub(crate) fn clean_soon(&self) {
         let mut state = self.state.borrow_mut();
         // If the logs of a half are already being written, that frees memory too.
-        let cleaning = state.halves.iter().any(|half| half.cleaning);
-        if state.stage == Stage::Ready && !state.clean_now && !cleaning {
+        if state.stage == Stage::Ready && !state.clean_now && !state.is_cleaning() {
             state.clean_now = true;
             drop(state);
             self.work.raise();
@@ -290,22 +315,6 @@ impl Journal {
                 }
             })
             .await
-    }
-
-    /// Empties and closes the journal. Its logs must be closed.
-    ///
-    /// # Errors
-    /// Fails if the journal holds data that could not be synced to its log, or if it cannot be
-    /// written.
-    pub(crate) async fn close(self: &Rc<Self>) -> Result<(), LogError> {
-        match self.state.borrow().stage {
-            Stage::Unused | Stage::Closed => return Ok(()),
-            Stage::Failed => return Err(LogError::Closed),
-            Stage::Making | Stage::Ready => {}
-        }
-        self.state.borrow_mut().closing = true;
-        self.moved.wake_all();
-        self.empty().await
     }
 
     /// Begins an entry and returns the number of its frame.
@@ -344,7 +353,7 @@ impl JournalSlot {
     /// Decides whether an append of `bytes` also goes to the journal, and if so begins its entry at segment
     /// `position`. The entry also covers the `before` bytes that precede the append and are not durable yet,
     /// because a replay must not leave a gap in the segment.
-    pub(crate) fn begin(&self, position: u64, before: u64, bytes: u64) -> bool {
+    pub(crate) fn begin(&self, owner: &Appender, position: u64, before: u64, bytes: u64) -> bool {
         let journal = &self.journal;
         let limits = journal.limits.get();
         if limits.bytes == 0 || bytes > limits.append_bytes_max.min(FRAME_BYTES as u64 / 2) {
@@ -358,12 +367,9 @@ impl JournalSlot {
             match state.stage {
                 Stage::Making | Stage::Ready
                     if has_company && !is_full && !state.closing && before <= CATCH_UP_MAX => {}
-                Stage::Unused if has_company => {
-                    state.unused += 1;
-                    if state.unused > limits.bytes / BYTES_PER_UNUSED {
-                        drop(state);
-                        journal.make();
-                    }
+                Stage::Unused if has_company && !state.closing => {
+                    drop(state);
+                    journal.join(&owner.cx.metrics);
                     return false;
                 }
                 _ => return false,
@@ -377,9 +383,7 @@ impl JournalSlot {
     /// Appends bytes to the open entry.
     pub(crate) fn extend(&self, bytes: &[u8]) {
         let mut state = self.journal.state.borrow_mut();
-        let frame = state.open.as_mut().expect("an entry is begun");
-        frame.buf[frame.len..][..bytes.len()].copy_from_slice(bytes);
-        frame.len += bytes.len();
+        state.open.as_mut().expect("an entry is begun").extend(bytes);
     }
 
     /// Completes the open entry, which ends at position `end` of `owner`'s segment. `owner` is notified when
@@ -408,14 +412,7 @@ impl State {
             Some(Frame { buf, len, sum, .. }) => sum.follow(&buf[FRAME_HEAD_BYTES..*len]),
             None => self.begun += 1,
         }
-        self.open.get_or_insert_with(|| Frame {
-            buf: rt.alloc_once(FRAME_BYTES),
-            len: FRAME_HEAD_BYTES,
-            entries: 0,
-            sum: FrameSum::default(),
-            unfinished: None,
-            owners: Vec::new(),
-        })
+        self.open.get_or_insert_with(|| Frame::new(rt))
     }
 
     fn finish_entry(&mut self) {
@@ -425,27 +422,6 @@ impl State {
         let count = frame.len - at - format::ENTRY_HEAD_BYTES - name_bytes;
         format::set_data_bytes(&mut frame.buf[at..], count);
         frame.entries += 1;
-    }
-
-    /// The next frame to write, if it may be written now. A frame that needs a switch to the file's other
-    /// half waits until no write is in flight.
-    fn next_frame(&mut self, half_bytes: u64) -> Option<Frame> {
-        self.drop_unfinished();
-        if self.stage == Stage::Making {
-            return None;
-        }
-        let next = self.ready.front().or(self.open.as_ref()).filter(|next| next.entries > 0)?;
-        let fits = || self.half().takes(next.whole_len() as u64, half_bytes);
-        let may_go = self.in_flight.is_empty() || (self.in_flight.len() < FLYING_MAX && fits());
-        if !may_go {
-            return None;
-        }
-        self.ready.pop_front().or_else(|| self.open.take())
-    }
-
-    /// The half of the journal file that new frames are written to.
-    fn half(&self) -> &Half {
-        &self.halves[self.active]
     }
 
     fn file(&self) -> File {
@@ -464,19 +440,14 @@ impl State {
 }
 
 impl Half {
-    /// Whether this half is in use and has room for a frame of `bytes`.
-    fn takes(&self, bytes: u64, half_bytes: u64) -> bool {
-        self.end > 0 && self.end + bytes <= half_bytes
-    }
-
     /// Records that this half holds a log's bytes up to position `end`. This runs for every append, so the
     /// log's index in `owners` is cached in its `JournalSlot`.
-    fn note(&mut self, generation: u64, owner: &Rc<Appender>, end: u64) {
+    fn note(&mut self, owner: &Rc<Appender>, end: u64) {
         let slot = owner.slot.as_ref().expect("its log has a place in the journal");
         match slot.owner_index.get() {
-            Some((of, at)) if of == generation => self.owners[at].1 = end,
+            Some((of, at)) if of == self.generation => self.owners[at].1 = end,
             _ => {
-                slot.owner_index.set(Some((generation, self.owners.len())));
+                slot.owner_index.set(Some((self.generation, self.owners.len())));
                 self.owners.push((Rc::clone(owner), end));
             }
         }
@@ -484,6 +455,22 @@ impl Half {
 }
 
 impl Frame {
+    fn new(rt: &Rt) -> Self {
+        Self {
+            buf: rt.alloc_once(FRAME_BYTES),
+            len: FRAME_HEAD_BYTES,
+            entries: 0,
+            sum: FrameSum::default(),
+            unfinished: None,
+            owners: Vec::new(),
+        }
+    }
+
+    fn extend(&mut self, bytes: &[u8]) {
+        self.buf[self.len..][..bytes.len()].copy_from_slice(bytes);
+        self.len += bytes.len();
+    }
+
     /// The frame's size on disk, padded to whole blocks.
     fn whole_len(&self) -> usize {
         self.len.next_multiple_of(BLOCK)
@@ -506,20 +493,24 @@ impl ActiveLogs {
     }
 }
 
-const PREFIX: &str = "odradek-core-";
-const SUFFIX: &str = ".journal";
+/// The journal has the name of core 0's journal in earlier releases, so that they replay it too.
+const FILE: &str = "odradek-core-0.journal";
 /// Maximum frame size. A frame usually holds the appends that arrive during one sync.
 const FRAME_BYTES: usize = 256 << 10;
 /// Maximum frames in flight, so that one can be written while the responses for the previous one
 /// are sent.
 const FLYING_MAX: usize = 4;
+/// Entries that cores have handed over wait for the writes in flight, until there are this many bytes of them.
+const FULL_BYTES: usize = FRAME_BYTES / 2;
+/// A core hands over no more frames while this many of its bytes are in flight.
+const HANDED_MAX: usize = FLYING_MAX * FRAME_BYTES;
 /// Maximum unsynced bytes that a log may have when it switches from direct writes to the journal.
 /// These bytes are written a second time.
 const CATCH_UP_MAX: u64 = FRAME_BYTES as u64 * 7 / 16;
 /// Maximum full frames that wait for the device. Further appends go directly to their files.
 const READY_MAX: usize = 8;
-/// The journal file is created only after `size / BYTES_PER_UNUSED` appends could have used it, so a core
-/// that writes little never gets one.
+/// The journal file is created only after `size / BYTES_PER_UNUSED` appends could have used it, so a directory
+/// with few writes never gets one.
 const BYTES_PER_UNUSED: u64 = 2 << 20;
 /// The minimum size of each half of the journal file: room for a few frames.
 const HALF_BYTES_MIN: u64 = HEAD_BYTES as u64 + 4 * FRAME_BYTES as u64;

@@ -397,7 +397,7 @@ fn a_journal_that_no_core_will_use_is_replayed_and_removed() {
         let path = Path::new(ROOT).join(FILE);
         assert!(rt.exists(&path).await.expect("known"), "the core had one");
         let contents = DirContents::read(&rt, Path::new(ROOT)).await.expect("readable");
-        contents.replay_journals(&rt, 0).await.expect("replayed");
+        contents.replay_journals(&rt, false).await.expect("replayed");
         assert!(!rt.exists(&path).await.expect("known"), "and has none any more");
         let (_kit, partition) = lead_journaled(&rt, 1).await;
         assert_eq!(read_all(&partition, 0).await.len(), 3, "one of this run");
@@ -418,7 +418,7 @@ fn replay_after(seed: u64, change: impl AsyncFnOnce(&Rt) + 'static) -> Result<()
         change(&rt).await;
         let contents = DirContents::read(&rt, Path::new(ROOT)).await.expect("readable");
         contents.check_journals(&rt).await?;
-        contents.replay_journals(&rt, 1).await
+        contents.replay_journals(&rt, true).await
     })
 }
 
@@ -492,7 +492,7 @@ fn replay_after_a_failed_sync(seed: u64, number: i32) {
     on(&world, node, async |rt| {
         let contents = DirContents::read(&rt, Path::new(ROOT)).await.expect("readable");
         contents.check_journals(&rt).await.expect("as it was left");
-        contents.replay_journals(&rt, 1).await.expect("replayed");
+        contents.replay_journals(&rt, true).await.expect("replayed");
     });
     crash(&world, node, Crash::PowerLoss);
     on(&world, node, async move |rt| {
@@ -521,7 +521,7 @@ fn a_failed_read_of_the_topic_id_keeps_the_journal() {
     world.fail_next(node, &partition_dir().join("partition.metadata"), DiskOp::Read, libc::EIO);
     on(&world, node, async |rt| {
         let contents = DirContents::read(&rt, Path::new(ROOT)).await.expect("readable");
-        let error = contents.replay_journals(&rt, 1).await.expect_err("the read fails");
+        let error = contents.replay_journals(&rt, true).await.expect_err("the read fails");
         assert!(error.to_string().contains("partition.metadata"), "{error}");
         let partition = journaled(&rt).await.lead(TopicConfig::default(), 1).await;
         assert_eq!(read_all(&partition, 0).await.len(), 10);
@@ -535,7 +535,7 @@ fn a_damaged_topic_id_keeps_the_journal() {
     flip().expect("the file exists");
     on(&world, node, async |rt| {
         let contents = DirContents::read(&rt, Path::new(ROOT)).await.expect("readable");
-        let error = contents.replay_journals(&rt, 1).await.expect_err("the file is damaged");
+        let error = contents.replay_journals(&rt, true).await.expect_err("the file is damaged");
         assert!(error.to_string().contains("restore the file"), "{error}");
     });
     flip().expect("the file exists");

@@ -47,7 +47,7 @@ impl Kit {
         }
         let mut contents = DirContents::read(rt, root).await.expect("readable");
         contents.check_journals(rt).await.expect("understood");
-        contents.replay_journals(rt, 1).await.expect("replayed");
+        contents.replay_journals(rt, true).await.expect("replayed");
         contents.begin(rt).await.expect("begun");
         let dir = LogDir::attach(rt, &Arc::new(contents));
         Self { cx: EngineCx::new(rt.clone(), limits), dir }

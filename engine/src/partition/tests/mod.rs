@@ -26,6 +26,7 @@ mod repair;
 mod restart;
 mod rolls;
 mod sequences;
+mod shared_journal;
 mod side_faults;
 mod trim;
 mod txn_check;

@@ -45,7 +45,7 @@ impl Two {
             }
             let mut dir = DirContents::read(rt, root).await.expect("readable");
             dir.check_journals(rt).await.expect("understood");
-            dir.replay_journals(rt, 1).await.expect("replayed");
+            dir.replay_journals(rt, true).await.expect("replayed");
             dir.begin(rt).await.expect("begun");
             contents.push(dir);
         }

@@ -419,6 +419,12 @@ impl World {
         self.disks(node).ended(op)
     }
 
+    /// The bytes that were read from the node's disks so far.
+    #[must_use]
+    pub fn disk_read_bytes(&self, node: NodeId) -> u64 {
+        self.disks(node).read_bytes()
+    }
+
     // Links.
 
     /// The number of send calls so far, regardless of size. Each would be a system call on a real

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! core 0   bind ─ dirs: read ─ check ─ lock, format ─ Begin ─▶ all ─ metadata log ─ publish ─ ready ─ accept
-//! others   wait for Begin ─ receive from the mesh ─ open their partitions ─ serve
+//! others   check and replay journals ─ wait for Begin ─ receive from the mesh ─ open their partitions ─ serve
 //! stop     stop listening ─ drain ─ leave the cluster ─ close partitions, metadata log ─ End ─▶ all
 //! ```
 //!
@@ -44,7 +44,7 @@ use crate::core::certificates::{self, Certificates, Outgoing};
 use crate::core::node::{Listening, Node};
 use crate::core::token_keys::TokenKeys;
 use crate::core::{Core, Notice};
-use crate::dirs::{Dirs, Found, random_id};
+use crate::dirs::{Dirs, Found, Worker, Workers, random_id};
 use crate::loggers::Loggers;
 use crate::mesh::Msg;
 use crate::node::adopt;
@@ -90,8 +90,9 @@ enum Role {
         purpose: Purpose,
         /// Requests from the admin port.
         admin_requests: Inbox<ReportRequest>,
+        workers: Workers,
     },
-    Other,
+    Other(Worker),
 }
 
 /// What a node is started for.
@@ -218,8 +219,9 @@ fn core_starts_for(
     purpose: Purpose,
     admin_requests: Inbox<ReportRequest>,
 ) -> Vec<CoreStart> {
-    let first = Role::First { config, purpose, admin_requests };
-    let roles = std::iter::once(first).chain(std::iter::repeat_with(|| Role::Other));
+    let (workers, others) = Workers::new(cores);
+    let first = Role::First { config, purpose, admin_requests, workers };
+    let roles = std::iter::once(first).chain(others.into_iter().map(Role::Other));
     let ports = mesh(cores, MESH_CAPACITY);
     ports.into_iter().zip(roles).map(|(port, role)| CoreStart { port, role }).collect()
 }
@@ -236,11 +238,14 @@ pub fn run(rt: Rt, start: CoreStart) -> LocalBoxFuture<'static, Result<(), BootE
 async fn run_core(rt: Rt, start: CoreStart) -> Result<(), BootError> {
     let CoreStart { port, role } = start;
     match role {
-        Role::Other => follow(rt, port).await,
-        Role::First { config, purpose, admin_requests } => {
+        Role::Other(worker) => {
+            worker.serve(&rt).await;
+            follow(rt, port).await
+        }
+        Role::First { config, purpose, admin_requests, workers } => {
             let port = Rc::new(port);
             let others = 1..port.cores();
-            let outcome = lead(rt, &port, config, purpose, admin_requests).await;
+            let outcome = lead(rt, &port, config, purpose, admin_requests, workers).await;
             for core in others {
                 let core = CoreId(u16::try_from(core).expect("cores are numbered by a u16"));
                 // Ignore a core that has already stopped.
@@ -324,6 +329,7 @@ async fn lead(
     config: Config,
     purpose: Purpose,
     admin_requests: Inbox<ReportRequest>,
+    workers: Workers,
 ) -> Result<(), BootError> {
     let started = rt.now();
     // Bind first, so that a start that fails on a busy port has formatted nothing.
@@ -331,7 +337,7 @@ async fn lead(
         Purpose::Serve { .. } => bind(&rt, &config).await?,
         Purpose::Adopt(_) => Vec::new(),
     };
-    let prepared = prepare(&rt, config, &purpose, &listeners, port.cores()).await;
+    let prepared = prepare(&rt, config, &purpose, &listeners, workers).await;
     let Some((node, dirs, checked)) = unless_stopped(prepared)? else { return Ok(()) };
     begin_others(port, &node).await;
     let core = ApiCore::new(Core::new(rt.clone(), node, Rc::clone(port)));
@@ -416,7 +422,7 @@ async fn prepare(
     config: Config,
     purpose: &Purpose,
     listeners: &[Listener],
-    cores: usize,
+    workers: Workers,
 ) -> Result<(Arc<Node>, Dirs, Checked), BootError> {
     let (clients, controllers) = listeners.split_at(listeners.len().min(config.listeners().len()));
     let listening =
@@ -426,7 +432,7 @@ async fn prepare(
     let to_brokers = outgoing(rt, config.to_brokers(), "other brokers").await?;
     let to_controllers = outgoing(rt, config.to_controllers(), "controllers").await?;
     let (dirs, checked) =
-        take_directories(rt, &config, purpose, &listening, &to_controllers, cores).await?;
+        take_directories(rt, &config, purpose, &listening, &to_controllers, &workers).await?;
     let node = Arc::new(Node {
         id: BrokerId(config.node_id),
         cluster_id: dirs.cluster_id.clone(),
@@ -434,7 +440,7 @@ async fn prepare(
         kraft_version: AtomicI16::new(checked.kraft_version),
         decides_alone: AtomicBool::new(checked.is_alone),
         session_has_expired: AtomicBool::new(false),
-        cores,
+        cores: workers.cores(),
         listeners: listening,
         controller_listeners,
         loggers: purpose.loggers(),
@@ -456,9 +462,9 @@ async fn take_directories(
     purpose: &Purpose,
     listening: &[Listening],
     to_controllers: &Arc<Outgoing>,
-    cores: usize,
+    workers: &Workers,
 ) -> Result<(Dirs, Checked), BootError> {
-    let mut found = Found::inspect(rt, config).await?;
+    let mut found = Found::inspect(rt, config, workers).await?;
     let checked = check::check(rt, config, listening, &found).await?;
     let is_voter = config.roles().controller && !config.voters().is_empty();
     if !checked.is_alone && found.is_new() && (!is_voter || found.cluster_id().is_none()) {
@@ -469,7 +475,7 @@ async fn take_directories(
         }
     }
     // All checks have passed, and nothing on disk has been changed yet.
-    Ok((found.take(rt, config, cores).await?, checked))
+    Ok((found.take(rt, config, workers).await?, checked))
 }
 
 /// Starts the other cores.

@@ -27,6 +27,8 @@ pub(super) struct Fs {
     next_write: u64,
     /// The number of completed operations of each kind.
     ended: BTreeMap<DiskOp, u64>,
+    /// The bytes that reads have returned.
+    pub(super) read_bytes: u64,
 }
 
 #[derive(Clone)]
@@ -75,6 +77,7 @@ impl Fs {
             in_flight: BTreeMap::new(),
             next_write: 0,
             ended: BTreeMap::new(),
+            read_bytes: 0,
         }
     }
 

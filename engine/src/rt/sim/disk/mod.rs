@@ -150,6 +150,10 @@ impl Disks {
         self.0.borrow().ended(op)
     }
 
+    pub(super) fn read_bytes(&self) -> u64 {
+        self.0.borrow().read_bytes
+    }
+
     /// How long an operation that moves `len` bytes takes.
     fn duration(&self, path: &Path, len: usize, rng: &mut Rng) -> Duration {
         let fs = self.0.borrow();
@@ -274,6 +278,7 @@ impl Core {
                 if len > len_max {
                     return Err(crate::rt::file::too_large(p, len as u64, len_max));
                 }
+                fs.read_bytes += len as u64;
                 let mut bytes = vec![0; len];
                 fs.read(ino, 0, &mut bytes).map(|_| bytes)
             });
@@ -367,6 +372,7 @@ impl OpenFile {
                 true => fs.read_stale(ino, pos, &mut buf)?,
                 false => fs.read(ino, pos, &mut buf)?,
             };
+            fs.read_bytes += n as u64;
             buf.truncate(n);
             Ok(buf)
         })
