@@ -3,9 +3,11 @@
 //! Owner cores come from [`CoreMap`], which is saved in the metadata directory and stable across
 //! restarts. If that file is damaged or of a newer format, a new map is built and a warning is
 //! logged. A partition's directory is, in order of preference, the one that holds or held it, the
-//! controller's assignment, or the one with the fewest partitions; the controller is notified. So
+//! controller's assignment, or one that is [paired](pairing) with its core; the controller is notified. So
 //! the partitions of a lost directory are reported missing and not recreated elsewhere, unless
 //! another broker has their records to fetch.
+
+mod pairing;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -219,11 +221,12 @@ impl Homes {
     /// Chooses a new directory for a partition whose directory is gone and whose records another
     /// broker has.
     pub(crate) fn replace(&mut self, key: PartitionKey) -> Option<usize> {
-        let dir = Some(self.emptiest()).filter(|_| self.failed.is_empty())?;
+        let dir = Some(self.choose(key)).filter(|_| self.failed.is_empty())?;
         self.moved(key, dir).map(|_| dir)
     }
 
     fn holder(&mut self, topic: &Topic, partition: PartitionId) -> Holder {
+        let key = PartitionKey { topic: topic.id, partition };
         let assigned = topic.partition(partition).and_then(|p| p.directory_of(self.broker));
         let assigned = assigned.filter(|id| *id == directory::LOST || !directory::is_reserved(*id));
         let preferred = self.preferred.remove(&(topic.name.to_string(), partition.0));
@@ -232,13 +235,13 @@ impl Homes {
             (Some(dir), _) => dir,
             (None, Some(id)) => match self.dirs.iter().position(|(known, _)| *known == id) {
                 Some(dir) => dir,
-                None if self.is_replaced(topic, partition) => self.emptiest(),
+                None if self.is_replaced(topic, partition) => self.choose(key),
                 None => return Holder::Missing(id),
             },
             (None, None) if self.may_be_offline(topic, partition) => {
                 return Holder::Missing(directory::LOST);
             }
-            (None, None) => preferred.unwrap_or_else(|| self.emptiest()),
+            (None, None) => preferred.unwrap_or_else(|| self.choose(key)),
         };
         self.dirs[dir].1 += 1;
         Holder::Dir(dir)
@@ -270,12 +273,13 @@ impl Homes {
         found.or_else(|| self.contents.iter().position(knows))
     }
 
-    fn emptiest(&self) -> usize {
+    /// The directory for a new partition, which already has its core.
+    fn choose(&self, key: PartitionKey) -> usize {
         let well = self.dirs.iter().enumerate().filter(|(index, _)| !self.failed.contains(index));
-        let emptiest = well.min_by_key(|(_, (_, count))| *count);
-        emptiest
-            .map(|(index, _)| index)
-            .expect("the directory of the metadata log never goes offline")
+        let (indices, counts): (Vec<_>, Vec<_>) = well.map(|(at, (_, count))| (at, *count)).unzip();
+        let core = self.map.core_of(key).map_or(0, |core| core.index());
+        // The directory of the metadata log never goes offline, so there is one to choose.
+        indices[pairing::choose(core, self.map.cores(), &counts)]
     }
 }
 

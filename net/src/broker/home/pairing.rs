@@ -1,0 +1,73 @@
+//! Pairs cores with log directories, so that few cores share a directory's journal and drive.
+//!
+//! Cores are dealt out to the directories in turn. Those that do not fill a last round divide all directories
+//! among them, so that every directory gets the same share of the partitions. That makes fewer pairs than there
+//! are cores and directories together.
+
+use std::ops::RangeInclusive;
+
+/// The directory for a new partition of `core`, as an index into `counts`, which has each directory's number
+/// of partitions. Even filling comes first: a directory that lags, such as a new one, gets it whatever the core.
+pub(super) fn choose(core: usize, cores: usize, counts: &[usize]) -> usize {
+    let emptiest = |dirs: RangeInclusive<usize>| {
+        dirs.min_by_key(|dir| counts[*dir]).expect("a node has a directory")
+    };
+    let (own, any) = (emptiest(paired(core, cores, counts.len())), emptiest(0..=counts.len() - 1));
+    if counts[own] <= counts[any] + LEAD_MAX { own } else { any }
+}
+
+/// The directories that `core` is paired with.
+fn paired(core: usize, cores: usize, dirs: usize) -> RangeInclusive<usize> {
+    let rest = cores % dirs;
+    match core.checked_sub(cores - rest) {
+        None => core % dirs..=core % dirs,
+        Some(nth) => nth * dirs / rest..=((nth + 1) * dirs - 1) / rest,
+    }
+}
+
+/// How many more partitions than the emptiest directory a core's own may have, and still get the next.
+const LEAD_MAX: usize = 2;
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    /// Places partitions on the cores in turn, and returns the pairs of core and directory that were used.
+    fn fill(cores: usize, counts: &mut [usize], partitions: usize) -> BTreeSet<(usize, usize)> {
+        let place = |core| {
+            let dir = choose(core, cores, counts);
+            counts[dir] += 1;
+            (core, dir)
+        };
+        (0..cores).cycle().take(partitions).map(place).collect()
+    }
+
+    #[test]
+    fn directories_fill_evenly_from_few_cores_each() {
+        for (cores, dirs) in (1..=20).chain([63, 64]).flat_map(|it| (1..=24).map(move |d| (it, d)))
+        {
+            let mut counts = vec![0; dirs];
+            let pairs = fill(cores, &mut counts, 1_000).len();
+            counts.sort_unstable();
+            let case = format!("{cores} cores, {dirs} directories: {pairs} pairs, {counts:?}");
+            assert!(counts[dirs - 1] - counts[0] <= LEAD_MAX + 1, "{case}");
+            assert!(pairs < cores + dirs, "{case}");
+        }
+    }
+
+    #[test]
+    fn a_small_topic_is_spread_over_the_directories() {
+        let mut counts = [0; 4];
+        fill(15, &mut counts, 4);
+        assert_eq!(counts, [1; 4]);
+    }
+
+    #[test]
+    fn a_new_directory_catches_up() {
+        let mut counts = [100, 100, 100, 0];
+        fill(16, &mut counts, 98);
+        assert_eq!(counts, [100, 100, 100, 98]);
+    }
+}
