@@ -148,7 +148,8 @@ fn assert_nothing_is_lost(node: &Whole) {
 
 #[test]
 fn each_directory_has_one_journal_which_a_start_reads_once() {
-    const BYTES: u64 = 8 << 20;
+    // The count includes the recovery of the logs, which reads about 9 MB whatever the journals' size.
+    const BYTES: u64 = 32 << 20;
     let mut node = on_four_drives(1, 15, BYTES);
     assert_eq!(sizes(&node, ".journal"), [[BYTES]; 4]);
     node.crash(Crash::Kill);
