@@ -24,6 +24,7 @@ mod replicas;
 mod responses;
 mod secured;
 mod sequences;
+mod sync_counts;
 mod transactions;
 
 use std::net::SocketAddr;
