@@ -88,6 +88,8 @@ pub(crate) struct Layers {
     pub(crate) fixed: Arc<BTreeMap<&'static str, Static>>,
     pub(crate) cluster: BTreeMap<&'static str, Value>,
     pub(crate) broker: BTreeMap<&'static str, Value>,
+    /// Defaults that were fitted to the machine. They replace those of the keys' rows.
+    pub(crate) fitted: BTreeMap<&'static str, Value>,
 }
 
 impl Layers {
@@ -101,7 +103,10 @@ impl Layers {
             Source::DynamicBroker => self.broker.get(key.name).cloned(),
             Source::DynamicDefaultBroker => self.cluster.get(key.name).cloned(),
             Source::StaticBroker => self.fixed.get(key.name).map(|fixed| fixed.value.clone()),
-            Source::Default => Some(key.default_value()).filter(|value| *value != Value::Null),
+            Source::Default => {
+                let default = self.fitted.get(key.name).cloned();
+                Some(default.unwrap_or_else(|| key.default_value())).filter(|it| *it != Value::Null)
+            }
         }
     }
 

@@ -1,4 +1,4 @@
-//! Divides the configured memory among cores and purposes.
+//! Chooses the default memory for a machine, and divides the memory among cores and purposes.
 
 use crate::node::Config;
 
@@ -16,22 +16,41 @@ pub struct CoreMemory {
     pub pinned: u64,
     /// The part of [`CoreMemory::pinned`] that one connection may hold.
     pub pinned_by_connection: u64,
+    /// For records in responses that followers have not read yet.
+    pub pinned_by_replicas: u64,
+    /// For idle receive buffers that are kept for reuse.
+    pub frames_kept: u64,
 }
 
 impl CoreMemory {
     /// The minimum of `cores.memory.bytes`.
     pub const TOTAL_MIN: u64 = 32 << 20;
 
+    /// The default of `cores.memory.bytes` for `cores` cores in a process that may use `limit`
+    /// bytes.
+    #[must_use]
+    pub fn default_total(limit: u64, cores: usize) -> u64 {
+        let for_cores = |bytes: u64| bytes.saturating_mul(cores.max(1) as u64);
+        let share = (limit / LIMIT_DIVISOR).clamp(for_cores(CORE_MIN), for_cores(TOTAL_BASE));
+        // The other half is for what the budget does not cover: working memory of requests, kernel
+        // buffers, and the program itself.
+        share.max(TOTAL_BASE).min(limit / 2).max(Self::TOTAL_MIN)
+    }
+
     pub(crate) fn divide(config: &Config, cores: usize) -> Self {
         let cores = u64::try_from(cores.max(1)).unwrap_or(u64::MAX);
         let total = config.cores_memory_bytes;
         let share =
             |set: Option<u64>, default: u64| (set.unwrap_or(default) / cores).max(SHARE_MIN);
+        // A core's part of a budget that has `bytes` with `TOTAL_BASE`, and grows with the total.
+        let scaled = |bytes: u64, core_min: u64| {
+            (total.max(TOTAL_BASE) / (TOTAL_BASE / bytes) / cores).clamp(core_min, bytes / 2)
+        };
         let pinned = share(config.odradek_fetch_pinned_bytes, total / 4);
         Self {
             io: power_of_two_within(match config.cores_io_memory_bytes {
                 Some(io) => io.max(IO_MIN),
-                None => (IO_TOTAL / cores).clamp(IO_MIN, IO_MAX),
+                None => scaled(IO_BASE, IO_MIN),
             }),
             cache: share(config.odradek_cache_bytes, total / 8 * 5),
             requests: share(config.queued_max_request_bytes, total / 8),
@@ -40,7 +59,21 @@ impl CoreMemory {
                 .odradek_fetch_pinned_connection_bytes
                 .unwrap_or(pinned / 2)
                 .clamp(SHARE_MIN, pinned),
+            pinned_by_replicas: scaled(REPLICAS_BASE, REPLICAS_MIN),
+            frames_kept: scaled(FRAMES_BASE, FRAMES_MIN),
         }
+    }
+}
+
+impl Config {
+    /// A copy whose defaults fit `cores` cores in a process that may use `limit` bytes. Keys that are
+    /// set keep their values. Only a real node calls this, so nothing else depends on the machine.
+    #[must_use]
+    pub fn fitted_to(&self, limit: u64, cores: usize) -> Self {
+        let default = CoreMemory::default_total(limit, cores);
+        let total = self.origin(TOTAL_KEY).map_or(default, |_| self.cores_memory_bytes);
+        let map = (total / 8).max(MAP_BASE.min(limit / 8)).max(MAP_MIN);
+        self.with_defaults(&[(TOTAL_KEY, default), ("log.cleaner.dedupe.buffer.size", map)])
     }
 }
 
@@ -48,19 +81,43 @@ fn power_of_two_within(bytes: u64) -> u64 {
     1 << bytes.ilog2()
 }
 
+const TOTAL_KEY: &str = "cores.memory.bytes";
+
+/// What one core makes good use of. It is the default where the machine is unknown, and the most
+/// that the default gives each core: a node with few cores on a large machine is rarely alone there.
+const TOTAL_BASE: u64 = 384 << 20;
+/// The least that the default gives each core, if the machine has it. It caches 32 MiB of new records.
+const CORE_MIN: u64 = 64 << 20;
+/// The default is this fraction of the machine. A cache fills up under any lasting load, and a
+/// developer's cluster runs up to six nodes on one machine.
+const LIMIT_DIVISOR: u64 = 8;
+
 /// Room for one batch of the default `message.max.bytes` plus overhead. A core cannot work with
 /// less.
 const SHARE_MIN: u64 = 2 << 20;
 
-/// The limit on idle I/O buffers over all cores. It is small because, until they are released, these buffers
+/// Idle I/O buffers over all cores. The limit is small because, until they are released, these buffers
 /// count towards the 64 MiB that an idle node may use.
-const IO_TOTAL: u64 = 32 << 20;
+const IO_BASE: u64 = 32 << 20;
 const IO_MIN: u64 = 1 << 20;
-const IO_MAX: u64 = 16 << 20;
+/// Cache memory that responses to followers may pin, over all cores. Unused without followers.
+const REPLICAS_BASE: u64 = 64 << 20;
+const REPLICAS_MIN: u64 = 4 << 20;
+/// Idle receive buffers over all cores: enough for a few producers that pipeline requests of 1 MiB.
+const FRAMES_BASE: u64 = 16 << 20;
+const FRAMES_MIN: u64 = 1 << 20;
+/// Kafka's default of `log.cleaner.dedupe.buffer.size`, and the key's minimum.
+const MAP_BASE: u64 = 128 << 20;
+const MAP_MIN: u64 = 1 << 20;
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use super::*;
+    use crate::Source;
+
+    const GIB: u64 = 1 << 30;
 
     #[test]
     fn defaults_stay_inside_the_promise() {
@@ -83,5 +140,59 @@ mod tests {
         let memory = config.core_memory(4);
         assert_eq!(memory.cache, 256 << 20);
         assert_eq!(memory.pinned_by_connection, SHARE_MIN);
+    }
+
+    #[test]
+    fn the_default_is_a_share_of_the_machine_within_bounds_for_each_core() {
+        assert_eq!(Config::default().cores_memory_bytes, TOTAL_BASE);
+        for (limit, cores, mib, why) in [
+            (16 * GIB, 15, 2_048, "an eighth"),
+            (24 * GIB, 64, 4_096, "the floor of each core"),
+            (512 * GIB, 64, 24_576, "the most for each core"),
+            (512 * GIB, 1, 384, "the most for each core"),
+            (GIB, 2, 384, "the floor of a node"),
+            (GIB, 64, 512, "half of the limit"),
+            (GIB / 4, 1, 128, "half of the limit"),
+            (GIB / 32, 64, 32, "the key's minimum"),
+        ] {
+            assert_eq!(CoreMemory::default_total(limit, cores) >> 20, mib, "{why}");
+        }
+    }
+
+    #[test]
+    fn the_small_budgets_grow_with_the_total() {
+        let kib = |config: &Config, cores| {
+            let memory = config.core_memory(cores);
+            let map = config.log_cleaner_dedupe_buffer_size / cores as u64;
+            [memory.io, memory.frames_kept, memory.pinned_by_replicas, map].map(|it| it >> 10)
+        };
+        let fitted = |limit, cores| kib(&Config::default().fitted_to(limit, cores), cores);
+        assert_eq!(kib(&Config::default(), 64), [1_024, 1_024, 4_096, 2_048]);
+        assert_eq!(fitted(24 * GIB, 64), [4_096, 2_730, 10_922, 8_192]);
+        assert_eq!(fitted(512 * GIB, 64), [16_384, 8_192, 32_768, 49_152]);
+        assert_eq!(fitted(24 * GIB, 1), kib(&Config::default(), 1));
+        assert_eq!(fitted(GIB / 4, 1)[3], 32_768, "the map shrinks in a small container");
+    }
+
+    #[test]
+    fn fitted_defaults_are_described_as_defaults_and_yield_to_settings() {
+        let described = |config: &Config, name: &str| {
+            let found = config.describe_broker().into_iter().find(|key| key.name == name);
+            let found = found.expect("a key");
+            (found.value.expect("a value").parse::<u64>().expect("a number") >> 20, found.source)
+        };
+        let map = "log.cleaner.dedupe.buffer.size";
+        let fitted = Config::default().fitted_to(24 * GIB, 64);
+        let dynamic = BTreeMap::from([(map.to_owned(), "1048576".to_owned())]);
+        let (changed, _) = fitted.with_dynamic(&BTreeMap::new(), &dynamic);
+        assert_eq!(described(&fitted, map), (512, Source::Default));
+        assert_eq!(described(&changed, map), (1, Source::DynamicBroker));
+        assert_eq!(described(&changed, TOTAL_KEY), (4_096, Source::Default));
+
+        let set = Config::builder().set("cores.memory.bytes=402653184").build().expect("valid");
+        let fitted = set.fitted_to(24 * GIB, 64);
+        assert_eq!(described(&fitted, TOTAL_KEY), (384, Source::StaticBroker));
+        assert_eq!(described(&fitted, map), (128, Source::Default));
+        assert_eq!(fitted.core_memory(64), set.core_memory(64));
     }
 }

@@ -193,6 +193,7 @@ impl Config {
             fixed: Arc::clone(&self.inner.layers.fixed),
             cluster: layer(BrokerScope::ClusterDefault, cluster),
             broker: layer(BrokerScope::Broker, broker),
+            fitted: self.inner.layers.fitted.clone(),
         };
         while let Err((key, fault)) = group::check_defaults(&layers) {
             // Static values were validated at startup, so the offending value must be dynamic.
@@ -212,23 +213,11 @@ impl Config {
         (Self { inner: Arc::new(inner) }, errors)
     }
 
-    /// A copy with a different `cores.memory.bytes`.
-    #[must_use]
-    pub fn with_memory_budget(&self, bytes: u64) -> Self {
-        self.with_bytes("cores.memory.bytes", bytes.max(CoreMemory::TOTAL_MIN))
-    }
-
-    /// A copy with a different `odradek.fetch.pinned.bytes`.
-    #[must_use]
-    pub fn with_fetch_budget(&self, bytes: u64) -> Self {
-        self.with_bytes("odradek.fetch.pinned.bytes", bytes)
-    }
-
-    fn with_bytes(&self, key: &'static str, bytes: u64) -> Self {
-        let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
-        let mut fixed = BTreeMap::clone(&self.inner.layers.fixed);
-        fixed.insert(key, Static { value: Value::Int(bytes), origin: Origin::Default });
-        let layers = Layers { fixed: Arc::new(fixed), ..self.inner.layers.clone() };
+    /// A copy in which these keys have other defaults.
+    pub(crate) fn with_defaults(&self, defaults: &[(&'static str, u64)]) -> Self {
+        let value = |number: u64| Value::Int(i64::try_from(number).unwrap_or(i64::MAX));
+        let fitted = defaults.iter().map(|&(key, number)| (key, value(number))).collect();
+        let layers = Layers { fitted, ..self.inner.layers.clone() };
         let inner = Inner {
             settings: Settings::read(|key| layers.effective(key)),
             topic_defaults: self.inner.topic_defaults.clone(),

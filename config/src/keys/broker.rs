@@ -235,9 +235,9 @@ keys! {
         "socket.request.max.bytes" socket_request_max_bytes: IntBytes = 104_857_600, min(1), fixed,
             "Maximum size of a Produce request; other requests are limited to 16 MiB. A \
              connection that announces a larger request is closed.";
-        "socket.listen.backlog.size" socket_listen_backlog_size: Count = 50, min(1), fixed,
+        "socket.listen.backlog.size" socket_listen_backlog_size: Count = 4_096, min(1), fixed,
             "Number of connections that the kernel queues until they are accepted, capped by \
-             `net.core.somaxconn`.";
+             `net.core.somaxconn`. Kafka's default is 50.";
         "connections.max.idle.ms" connections_max_idle_ms: LimitMillis = 600_000, fixed,
             "How long a connection may be idle before it is closed. A negative value means no \
              limit.";
@@ -311,7 +311,8 @@ keys! {
             min(1_048_576), dynamic,
             "Memory across all cores for the keys of logs under compaction, at 32 bytes per key. \
              It is allocated only during compaction. A log with more keys is compacted in \
-             several passes.";
+             several passes. If not set, it is an eighth of `cores.memory.bytes` where that is \
+             more, and at most an eighth of the memory of the machine or container.";
         "log.cleaner.io.max.bytes.per.second" log_cleaner_io_max_bytes_per_second: Double = 1.7976931348623157e308,
             dynamic,
             "Maximum bytes per second that compaction reads and writes, across all cores. \
@@ -494,23 +495,27 @@ keys! {
             "CPUs that the cores are pinned to, such as `0-3,8`. If empty, threads are not pinned.";
         "cores.numa.node" cores_numa_node: Int = -1, range(-1, 1_023), fixed,
             "NUMA node to run on: cores are pinned to its CPUs and use its memory. -1 means all \
-             nodes. To use several NUMA nodes, run one broker on each.";
+             nodes. If you run a broker on each NUMA node, give them the same `broker.rack`, or \
+             this machine can get several replicas of one partition.";
         "cores.interrupts.cpus" cores_interrupts_cpus: Text = "", checked(cpus, CPUS), fixed,
             "CPUs to which device interrupts are routed at startup, such as `0,4`, so that they \
-             do not disturb pinned cores. This needs root. If empty, the routing is not changed.";
+             do not disturb pinned cores. This needs root. An interrupt that already goes only to \
+             some of these CPUs stays there. If empty, the routing is not changed.";
         "cores.spin.us" cores_spin_us: Count = 0, range(0, 1_000_000), fixed,
             "How many microseconds an idle pinned core polls for work before it sleeps. Higher \
              values lower latency and use more CPU.";
         "cores.memory.bytes" cores_memory_bytes: Bytes = 402_653_184, min(33_554_432), fixed,
             "Memory across all cores for the cache, requests and responses, allocated on demand. \
-             If not set, it is capped at half of the memory of the machine or container. It is \
-             divided among `odradek.cache.bytes`, `queued.max.request.bytes` and \
+             If not set, it follows the machine or container: an eighth of its memory, but 64 to \
+             384 MiB per core, at least 384 MiB in all, and never more than half of its memory. \
+             It is divided among `odradek.cache.bytes`, `queued.max.request.bytes` and \
              `odradek.fetch.pinned.bytes`.";
         "cores.io.memory.bytes" cores_io_memory_bytes: LimitBytes = -1, range(-1, 1_073_741_824), fixed,
             "Maximum memory that each core keeps in idle disk I/O buffers for reuse, in addition \
              to `cores.memory.bytes`. Nothing is allocated at startup, and unused buffers are \
-             returned to the system within seconds. -1 means 32 MiB across all cores, with 1 to \
-             16 MiB per core. The value is rounded down to a power of two.";
+             returned to the system within seconds. -1 means a twelfth of `cores.memory.bytes` \
+             and at least 32 MiB across all cores, with 1 to 16 MiB per core. The value is \
+             rounded down to a power of two.";
         "odradek.cache.bytes" odradek_cache_bytes: LimitBytes = -1, min(-1), fixed,
             "Memory across all cores for caching the newest records of each partition. -1 means \
              five eighths of `cores.memory.bytes`.";
@@ -520,8 +525,7 @@ keys! {
              share waits until no other request uses that share.";
         "odradek.fetch.pinned.bytes" odradek_fetch_pinned_bytes: LimitBytes = -1, min(-1), fixed,
             "Memory across all cores for records in responses that clients have not read yet. -1 \
-             means a quarter of `cores.memory.bytes`. If neither key is set, a large machine \
-             gets more: 64 MiB per core, up to 1/32 of its memory.";
+             means a quarter of `cores.memory.bytes`.";
         "odradek.fetch.pinned.connection.bytes" odradek_fetch_pinned_connection_bytes: LimitBytes = -1,
             min(-1), fixed,
             "The part of `odradek.fetch.pinned.bytes` that one connection may hold. -1 means \

@@ -40,7 +40,7 @@ impl ConnCore {
         let share = node.config.core_memory(node.cores);
         let frame_bytes_max = size(node.config.socket_request_max_bytes);
         let memory = Memory {
-            pool: FramePool::new(part(FRAMES_KEPT, node.cores)),
+            pool: FramePool::new(size(share.frames_kept)),
             filling: Budget::new(part(FILLING_BYTES, node.cores)),
             serving: Budget::new(part(SERVING_BYTES, node.cores)),
             probing: Budget::new(part(PROBING_BYTES, node.cores)),
@@ -52,7 +52,7 @@ impl ConnCore {
             memory: Rc::new(memory),
             working: Working::new(part(WORKING_BYTES, node.cores)),
             pinned: Pinned::new(size(share.pinned), size(share.pinned_by_connection)),
-            pinned_by_replicas: Pinned::new(part(REPLICA_BYTES, node.cores), REPLICA_RESPONSE_MAX),
+            pinned_by_replicas: Pinned::new(size(share.pinned_by_replicas), REPLICA_RESPONSE_MAX),
             writers: Writers::default(),
             watches: RefCell::default(),
             slots: ConnectionSlots::new(node.cores),
@@ -84,9 +84,6 @@ fn part(bytes: usize, cores: usize) -> usize {
 
 /// Beyond this many cores the shares stop shrinking, so more cores use more memory.
 const PARTS_MAX: usize = 16;
-/// Receive buffers kept for reuse, summed over all cores: enough for a few producers that pipeline
-/// requests of 1 MiB.
-const FRAMES_KEPT: usize = 16 << 20;
 /// Over all cores: buffers for small frames being received, enough for 8192 partial requests of a
 /// page each.
 const FILLING_BYTES: usize = 32 << 20;
@@ -96,7 +93,5 @@ const SERVING_BYTES: usize = 64 << 20;
 const PROBING_BYTES: usize = 8 << 20;
 /// Over all cores: working memory for requests and their responses.
 const WORKING_BYTES: usize = 48 << 20;
-/// Over all cores: cache memory that responses to followers may pin. Unused without followers.
-const REPLICA_BYTES: usize = 64 << 20;
 /// The largest response to one follower: Kafka's `replica.fetch.response.max.bytes`.
 const REPLICA_RESPONSE_MAX: usize = 10 << 20;

@@ -7,7 +7,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use config::{Config, CoreMemory};
+use config::Config;
 
 /// The memory that this process may use.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,8 +23,11 @@ pub struct MemoryLimit {
 #[must_use]
 pub fn memory(root: &Path) -> Option<MemoryLimit> {
     let of_groups = groups(root, "memory").into_iter().flat_map(|group| {
-        let files = ["memory.max", "memory.limit_in_bytes"].map(|name| group.join(name));
-        files.into_iter().filter_map(|set_by| Some(MemoryLimit { bytes: number(&set_by)?, set_by }))
+        // Above `memory.high` the kernel stalls the process, which has no page cache to give up.
+        let files = ["memory.max", "memory.high", "memory.limit_in_bytes"];
+        let own = files.map(|name| group.join(name)).into_iter();
+        let own = own.filter_map(|set_by| Some(MemoryLimit { bytes: number(&set_by)?, set_by }));
+        own.chain(inherited_memory(&group))
     });
     machine_memory(root).into_iter().chain(of_groups).min_by_key(|limit| limit.bytes)
 }
@@ -35,96 +38,51 @@ pub fn cpu_quota(root: &Path) -> Option<f64> {
     groups(root, "cpu").iter().filter_map(|group| quota_of(group)).reduce(f64::min)
 }
 
-/// Lowers the memory budget to fit this process's limit, unless a budget was configured. Logs which
-/// budget applies, and why.
-pub(crate) fn fit_memory(config: &Config, root: &Path) -> Config {
+/// Fits the default memory budget to this process's limit and its cores. Logs which budget applies,
+/// and why.
+pub(crate) fn fit_memory(config: &Config, cores: usize, root: &Path) -> Config {
     let limit = memory(root);
-    let budget = Budget::choose(config, limit.as_ref());
-    let (bytes, limit_bytes) = (budget.bytes, limit.as_ref().map(|limit| limit.bytes));
+    let fitted = limit.as_ref().map_or(config.clone(), |it| config.fitted_to(it.bytes, cores));
+    let (bytes, limit_bytes) = (fitted.cores_memory_bytes, limit.as_ref().map(|it| it.bytes));
     let limited_by = limit.as_ref().map(|limit| limit.set_by.display().to_string());
-    match budget.why {
-        Why::Configured if limit_bytes.is_some_and(|limit| bytes >= limit) => tracing::warn!(
+    match config.origin("cores.memory.bytes") {
+        Some(_) if limit_bytes.is_some_and(|limit| bytes >= limit) => tracing::warn!(
             bytes,
             limit_bytes,
             limited_by,
             "the memory budget is the configured cores.memory.bytes, which is more than this process \
              may use: the kernel may end it; lower the key or raise the limit"
         ),
-        Why::Configured => tracing::info!(
+        Some(_) => tracing::info!(
             bytes,
             limit_bytes,
             limited_by,
             "the memory budget is the configured cores.memory.bytes"
         ),
-        Why::Default => tracing::info!(
+        None if limit_bytes.is_some_and(|limit| bytes >= limit / 2) => tracing::info!(
             bytes,
             limit_bytes,
             limited_by,
-            "the memory budget is the default of cores.memory.bytes, which fits into the limit"
+            "the memory budget is half of what this process may use; set cores.memory.bytes to change it"
         ),
-        Why::Limited => {
-            tracing::info!(
-                bytes,
-                limit_bytes,
-                limited_by,
-                "the memory budget is half of what this process may use; set cores.memory.bytes to change it"
-            );
-            return config.with_memory_budget(bytes);
-        }
+        None => tracing::info!(
+            bytes,
+            cores,
+            limit_bytes,
+            limited_by,
+            "the memory budget is the default of cores.memory.bytes for these cores and this \
+             limit; set the key to change it"
+        ),
     }
-    config.clone()
+    fitted
 }
 
-/// Raises the memory for unsent responses, if the machine has enough and nothing was configured.
-/// With the default budget split over many cores, each could send a client only small responses.
-pub(crate) fn raise_response_memory(config: &Config, cores: usize, root: &Path) -> Config {
-    let keys = ["cores.memory.bytes", "odradek.fetch.pinned.bytes"];
-    let is_configured = keys.iter().any(|key| config.origin(key).is_some());
-    let spare = memory(root).map_or(0, |limit| limit.bytes / RESPONSE_MEMORY_DIVISOR);
-    let wanted = RESPONSE_BYTES_PER_CORE.saturating_mul(cores as u64).min(spare);
-    match !is_configured && wanted > config.cores_memory_bytes / 4 {
-        true => config.with_fetch_budget(wanted),
-        false => config.clone(),
-    }
-}
-
-/// Memory for unsent responses per core. It allows one response of 15 MiB, which helps distant
-/// clients and large fetches. Only clients that read their responses slowly use it up.
-const RESPONSE_BYTES_PER_CORE: u64 = 64 << 20;
-/// All cores together get at most the memory limit divided by this for unsent responses.
-const RESPONSE_MEMORY_DIVISOR: u64 = 32;
-
-/// Memory that a node divides among its cores.
-#[derive(Debug, PartialEq, Eq)]
-struct Budget {
-    bytes: u64,
-    why: Why,
-}
-
-#[derive(Debug, PartialEq, Eq)]
-enum Why {
-    /// `cores.memory.bytes` is set.
-    Configured,
-    /// `cores.memory.bytes` is not set, and its default fits.
-    Default,
-    /// The default of `cores.memory.bytes` is more than half of the limit.
-    Limited,
-}
-
-impl Budget {
-    /// Caps the default budget at half of the limit. The other half is for what the budget does not
-    /// cover: working memory of requests, kernel buffers, and the program itself.
-    fn choose(config: &Config, limit: Option<&MemoryLimit>) -> Self {
-        let bytes = config.cores_memory_bytes;
-        if config.origin("cores.memory.bytes").is_some() {
-            return Self { bytes, why: Why::Configured };
-        }
-        let half = limit.map_or(u64::MAX, |limit| limit.bytes / 2);
-        match half < bytes {
-            true => Self { bytes: half.max(CoreMemory::TOTAL_MIN), why: Why::Limited },
-            false => Self { bytes, why: Why::Default },
-        }
-    }
+/// The smallest limit of a version 1 group and its ancestors, which a container cannot see.
+fn inherited_memory(group: &Path) -> Option<MemoryLimit> {
+    let set_by = group.join("memory.stat");
+    let text = fs::read_to_string(&set_by).ok()?;
+    let limit = text.lines().find_map(|line| line.strip_prefix("hierarchical_memory_limit "))?;
+    Some(MemoryLimit { bytes: limit.trim().parse().ok()?, set_by })
 }
 
 /// Physical memory, from the line `MemTotal: 24689104 kB`.
@@ -194,7 +152,7 @@ mod tests {
     fn budget_mib(files: &[(&str, &str)], sets: &[&str]) -> (u64, Option<String>) {
         let root = machine(files);
         let builder = sets.iter().fold(Config::builder(), |builder, set| builder.set(set));
-        let fitted = fit_memory(&builder.build().expect("valid"), root.path());
+        let fitted = fit_memory(&builder.build().expect("valid"), 1, root.path());
         let set_by = memory(root.path()).map(|limit| {
             let below = limit.set_by.strip_prefix(root.path()).expect("below the root");
             below.display().to_string()
@@ -219,6 +177,21 @@ mod tests {
         let one = ("proc/self/cgroup", "5:memory:/docker/4711\n4:cpu,cpuacct:/docker/4711\n");
         let limit = ("sys/fs/cgroup/memory/memory.limit_in_bytes", "134217728\n");
         assert_eq!(budget_mib(&[one, limit], &[]), (64, set_by(limit.0)));
+        let of_pod =
+            ("sys/fs/cgroup/memory/memory.stat", "rss 1\nhierarchical_memory_limit 83886080\n");
+        assert_eq!(budget_mib(&[one, limit, of_pod], &[]), (40, set_by(of_pod.0)));
+        let high = ("sys/fs/cgroup/pods/broker/memory.high", "209715200\n");
+        assert_eq!(budget_mib(&[two, outer, own, high], &[]), (100, set_by(high.0)));
+    }
+
+    #[test]
+    fn many_cores_get_their_floor_unless_the_container_is_small() {
+        let alone = ("proc/self/cgroup", "0::/\n");
+        let mib = |limit: &str| {
+            let root = machine(&[alone, ("sys/fs/cgroup/memory.max", limit)]);
+            fit_memory(&Config::default(), 64, root.path()).cores_memory_bytes >> 20
+        };
+        assert_eq!((mib("max\n"), mib("2147483648\n")), (4_096, 1_024));
     }
 
     #[test]
@@ -227,9 +200,9 @@ mod tests {
         let pinned = |cores: usize, sets: &[&str]| {
             let builder = sets.iter().fold(Config::builder(), |builder, set| builder.set(set));
             let config = builder.build().expect("valid");
-            raise_response_memory(&config, cores, root.path()).core_memory(cores).pinned >> 20
+            fit_memory(&config, cores, root.path()).core_memory(cores).pinned >> 20
         };
-        assert_eq!((pinned(1, &[]), pinned(4, &[])), (96, 64));
+        assert_eq!((pinned(1, &[]), pinned(4, &[])), (96, 96));
         assert_eq!(pinned(16, &[]), 32, "a 32nd of 16 GiB over all");
         assert_eq!(pinned(4, &["odradek.fetch.pinned.bytes=67108864"]), 16);
         assert_eq!(pinned(4, &["cores.memory.bytes=402653184"]), 24);

@@ -11,6 +11,17 @@ use config::cpus;
 /// Why cores cannot be placed as configured.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PlacementError {
+    /// A configured CPU is offline, or the machine does not have it.
+    #[error(
+        "cores.cpus: CPU {cpu} is offline or does not exist, the online CPUs are {online}; remove \
+         it from the list, or bring it online with `chcpu --enable {cpu}`"
+    )]
+    Offline {
+        /// The configured CPU.
+        cpu: usize,
+        /// The online CPUs, as Linux lists them.
+        online: String,
+    },
     /// There is no such NUMA node.
     #[error("cores.numa.node = {node}: the machine has NUMA nodes {known}")]
     NoNode {
@@ -48,6 +59,7 @@ pub enum PlacementError {
 pub(crate) fn cpus_of_cores(config: &Config, root: &Path) -> Result<Vec<usize>, PlacementError> {
     let node = config.cores_numa_node;
     let named = config.cpus();
+    check_online(config, root)?;
     if node < 0 {
         return Ok(named.to_vec());
     }
@@ -80,6 +92,22 @@ pub(crate) fn cpus_of_cores(config: &Config, root: &Path) -> Result<Vec<usize>, 
     Ok(own)
 }
 
+/// Checks the CPUs that get a core. `cores.count` may leave the end of `cores.cpus` unused.
+fn check_online(config: &Config, root: &Path) -> Result<(), PlacementError> {
+    let Some(online) = read_cpus(&root.join("sys/devices/system/cpu/online")) else {
+        return Ok(());
+    };
+    let mut used = config.cpus().iter().take(config.core_count(online.len()));
+    match used.find(|cpu| !online.contains(cpu)) {
+        Some(&cpu) => Err(PlacementError::Offline { cpu, online: cpus::list(&online) }),
+        None => Ok(()),
+    }
+}
+
+fn read_cpus(file: &Path) -> Option<Vec<usize>> {
+    cpus::parse(&fs::read_to_string(file).ok()?).filter(|cpus| !cpus.is_empty())
+}
+
 /// CPUs that this process may use.
 fn allowed(root: &Path) -> Option<Vec<usize>> {
     let status = fs::read_to_string(root.join("proc/self/status")).ok()?;
@@ -94,18 +122,20 @@ pub(crate) fn send_interrupts(config: &Config, root: &Path) {
     if list.is_empty() {
         return;
     }
-    match send(&list, root) {
-        Ok(Sent { moved, refused: 0 }) => {
+    match send(config.interrupt_cpus(), root) {
+        Ok(Sent { moved, kept, refused: 0 }) => {
             tracing::info!(
                 cpus = list,
                 interrupts = moved,
+                kept,
                 "moved device interrupts to cores.interrupts.cpus"
             );
         }
-        Ok(Sent { moved, refused }) if moved > 0 => {
+        Ok(Sent { moved, kept, refused }) if moved + kept > 0 => {
             tracing::info!(
                 cpus = list,
                 interrupts = moved,
+                kept,
                 refused,
                 "moved device interrupts to cores.interrupts.cpus, except those that their \
                  drivers manage"
@@ -124,17 +154,22 @@ pub(crate) fn send_interrupts(config: &Config, root: &Path) {
     }
 }
 
-/// How many interrupts were moved, and how many the kernel did not move.
+/// How many interrupts were moved, went to the right CPUs already, and could not be moved.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Sent {
     moved: usize,
+    kept: usize,
     refused: usize,
 }
 
-fn send(list: &str, root: &Path) -> io::Result<Sent> {
-    let mut sent = Sent::default();
+fn send(to: &[usize], root: &Path) -> io::Result<Sent> {
+    let (mut sent, list) = (Sent::default(), cpus::list(to));
     for entry in fs::read_dir(root.join("proc/irq"))? {
         let affinity = entry?.path().join("smp_affinity_list");
+        // Keep a finer routing, such as the round robin of the script of `odradek tune`. It is written
+        // again all the same, so that the counts show whether this process may route interrupts.
+        let finer = read_cpus(&affinity).filter(|now| now.iter().all(|cpu| to.contains(cpu)));
+        let list = finer.as_deref().map_or(list.clone(), cpus::list);
         // Do not create the file: only the entries that are interrupts have one.
         let written =
             fs::OpenOptions::new().write(true).truncate(true).open(&affinity).and_then(|file| {
@@ -142,6 +177,7 @@ fn send(list: &str, root: &Path) -> io::Result<Sent> {
                 (&file).write_all(list.as_bytes())
             });
         match written {
+            Ok(()) if finer.is_some() => sent.kept += 1,
             Ok(()) => sent.moved += 1,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) if error.kind() == io::ErrorKind::NotADirectory => {}
@@ -210,9 +246,38 @@ mod tests {
         };
         send_interrupts(&config(&[]), root.path());
         assert_eq!(at("24/smp_affinity_list"), "0-7\n");
-        assert_eq!(send("0,4", root.path()).expect("readable"), Sent { moved: 2, refused: 0 });
+        let sent = send(&[0, 4], root.path()).expect("readable");
+        assert_eq!(sent, Sent { moved: 2, kept: 0, refused: 0 });
         send_interrupts(&config(&["cores.interrupts.cpus=0-1"]), root.path());
         assert_eq!((&*at("1/smp_affinity_list"), &*at("24/smp_affinity_list")), ("0-1", "0-1"));
         assert_eq!(at("default_smp_affinity"), "ff\n");
+    }
+
+    #[test]
+    fn interrupts_that_are_spread_over_the_right_cpus_stay_spread() {
+        let root = machine();
+        let file = |irq: u32| root.path().join(format!("proc/irq/{irq}/smp_affinity_list"));
+        fs::write(file(24), "1,5\n").expect("written");
+        let sent = send(&[0, 1, 4, 5], root.path()).expect("readable");
+        assert_eq!(sent, Sent { moved: 1, kept: 1, refused: 0 });
+        let lists = [1, 24].map(|irq| fs::read_to_string(file(irq)).expect("readable"));
+        assert_eq!(lists, ["0-1,4-5", "1,5"]);
+    }
+
+    #[test]
+    fn an_offline_cpu_is_rejected_with_the_remedy_if_it_would_get_a_core() {
+        let root = machine();
+        let dir = root.path().join("sys/devices/system/cpu");
+        fs::create_dir_all(&dir).expect("made");
+        fs::write(dir.join("online"), "0-1,3-7\n").expect("written");
+        let placed = |sets: &[&str]| cpus_of_cores(&config(sets), root.path());
+        for sets in [&["cores.cpus=0-3"][..], &["cores.cpus=0-3", "cores.numa.node=0"]] {
+            let error = placed(sets).expect_err("CPU 2 is offline").to_string();
+            for part in ["CPU 2 is offline", "are 0-1,3-7", "remove it from the list"] {
+                assert!(error.contains(part), "{error}");
+            }
+        }
+        assert!(placed(&["cores.cpus=0-3", "cores.count=2"]).is_ok());
+        assert_eq!(placed(&["cores.count=64"]), Ok(vec![]), "unpinned cores share the CPUs");
     }
 }

@@ -51,7 +51,7 @@ impl ServeError {
     #[must_use]
     pub fn exit_code(&self) -> ExitCode {
         match self {
-            Self::Machine(_) => ExitCode::Machine,
+            Self::Machine(_) | Self::Placement(PlacementError::Offline { .. }) => ExitCode::Machine,
             Self::Placement(_) => ExitCode::Usage,
             Self::Boot(error) => error.exit_code(),
             Self::Admin(_) => ExitCode::Bind,
@@ -70,11 +70,10 @@ pub fn serve(
     loggers: Arc<dyn Loggers>,
     ready: impl FnOnce(Ready) + Send + 'static,
 ) -> Result<(), ServeError> {
-    let config = &limits::fit_memory(config, Path::new("/"));
     let available = thread::available_parallelism().map_or(1, usize::from);
     let cpus = placement::cpus_of_cores(config, Path::new("/"))?;
     let cores = if cpus.is_empty() { config.core_count(available) } else { pinned(config, &cpus) };
-    let config = &limits::raise_response_memory(config, cores, Path::new("/"));
+    let config = &limits::fit_memory(config, cores, Path::new("/"));
     report::starting(config, cores, &cpus, available);
     // Bind the admin port before anything is written, like the Kafka listeners.
     let admin = admin::bind(config, monitor::certificates(config)?).map_err(ServeError::Admin)?;

@@ -51,7 +51,7 @@ pub(super) fn advise(plan: &Plan, args: &TuneArgs, syncs: &[(&Path, Sync)]) -> A
     advice.cores(plan, args);
     advice.numa(plan, args);
     advice.governor(machine);
-    advice.memory(machine, args.numa_node);
+    advice.memory(plan, args.numa_node);
     // With several directories, a finding has to name its own.
     let prefix = |dir: &Path| match args.data.len() {
         1 => String::new(),
@@ -91,27 +91,24 @@ impl Advice {
         }
     }
 
-    fn memory(&mut self, machine: &Machine, node: Option<usize>) {
+    fn memory(&mut self, plan: &Plan, node: Option<usize>) {
+        let machine = &plan.machine;
         // The brokers of all NUMA nodes together must not exceed what one broker would get.
         let memory = node.map_or(machine.memory, |node| {
             let share = machine.memory / machine.nodes().len().max(1) as u64;
             machine.node_memory.get(&node).map_or(share, |&own| own.min(share))
         });
         let half = memory / 2 / MEMORY_STEP * MEMORY_STEP;
-        if half > MEMORY_DEFAULT {
+        let default = CoreMemory::default_total(machine.memory, plan.layout.cores());
+        // The default does not know of the other brokers on this machine, and may be too much.
+        if half > default || node.is_some() {
             let why = format!(
-                "Half of the {}memory. Files are read and written around the page cache, so what \
-                 is not given here serves no record.",
-                if node.is_some() { "NUMA node's " } else { "" }
+                "Half of the {}memory, in place of the default of {} MiB. Files are read and \
+                 written around the page cache, so what is not given here serves no record.",
+                if node.is_some() { "NUMA node's " } else { "" },
+                default >> 20
             );
-            self.set("cores.memory.bytes", half.to_string(), why);
-        } else if memory < MEMORY_DEFAULT * 2 {
-            let least = half.max(CoreMemory::TOTAL_MIN);
-            self.set(
-                "cores.memory.bytes",
-                least.to_string(),
-                "Half of the little memory there is.",
-            );
+            self.set("cores.memory.bytes", half.max(CoreMemory::TOTAL_MIN).to_string(), why);
         }
     }
 
@@ -225,8 +222,7 @@ fn release(kernel: &str) -> Option<(u32, u32)> {
     Some((parts.next()?.parse().ok()?, parts.next()?.parse().ok()?))
 }
 
-/// The default of `cores.memory.bytes`, and the step to which suggestions are rounded.
-const MEMORY_DEFAULT: u64 = 384 << 20;
+/// The step to which suggestions of `cores.memory.bytes` are rounded.
 const MEMORY_STEP: u64 = 64 << 20;
 /// The file systems whose direct I/O does not block.
 const DISK_FILE_SYSTEMS: [&str; 2] = ["xfs", "ext4"];

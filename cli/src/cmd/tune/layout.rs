@@ -67,6 +67,15 @@ impl Layout {
         Ok(layout)
     }
 
+    /// The number of cores that the broker runs.
+    pub(super) fn cores(&self) -> usize {
+        match (self.broker.len(), self.quota) {
+            (0, Some(quota)) => cores_within(quota),
+            (0, None) => self.all.len().saturating_sub(1).max(1),
+            (pinned, _) => pinned,
+        }
+    }
+
     fn pin(&self, machine: &Machine, node: Option<usize>) -> Result<Vec<usize>> {
         if let Some(node) = node {
             ensure!(

@@ -118,9 +118,17 @@ fn every_suggestion_is_a_configuration() {
             let config = Config::builder().toml(Path::new("tuned.toml"), &text).build();
             let config = config.unwrap_or_else(|errors| panic!("{errors}\n{text}"));
             assert_eq!(config.log_dirs(), [Path::new("/var/lib/odradek")]);
-            assert!(config.cores_memory_bytes <= memory.max(384 << 20));
+            assert!(config.fitted_to(memory, 1).cores_memory_bytes <= memory / 2);
         }
     }
+}
+
+#[test]
+fn memory_is_set_only_where_the_default_leaves_some_unused() {
+    let small = advice(&Machine { memory: 700 << 20, ..machine(8) });
+    assert_eq!(setting(&small, "cores.memory.bytes"), None, "the default is half already");
+    let large = advice(&machine(8)).to_toml();
+    assert!(large.contains("in place of the default of 2048 MiB"), "{large}");
 }
 
 #[test]

@@ -45,7 +45,10 @@ pub enum StartError {
         needed_bytes: u64,
     },
     /// A core is to be pinned to a CPU that this process may not use.
-    #[error("CPU {cpu} is not among those that this process may use: {available}")]
+    #[error(
+        "CPU {cpu} is not among those that this process may use: {available}; remove it from \
+         cores.cpus, or add it to the process's cpuset"
+    )]
     Cpu {
         /// The requested CPU.
         cpu: usize,

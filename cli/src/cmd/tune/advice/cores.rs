@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use super::Advice;
 use crate::args::TuneArgs;
-use crate::cmd::tune::layout::{Layout, cores_within, cpus_of};
+use crate::cmd::tune::layout::{Layout, cpus_of};
 use crate::cmd::tune::plan::Plan;
 use crate::cmd::tune::shell;
 use config::cpus;
@@ -36,10 +36,9 @@ impl Advice {
                 "Pinned cores have their CPUs to themselves: they look for work before they sleep.";
             self.set("cores.spin.us", "50", why);
         }
-        // With this key, a broker gives every interrupt the whole list and so undoes the script.
+        // The script routes the interrupts itself, so the broker need not run as root.
         if args.script.is_none() {
-            let why = "Where interrupts are sent at every start, if the broker runs as root. Remove \
-                       this key if you run the script of `odradek tune --script`.";
+            let why = "Where interrupts are sent at every start, if the broker runs as root.";
             self.set("cores.interrupts.cpus", format!("{interrupts:?}"), why);
             self.interrupts(plan, &interrupts);
             self.queues(plan, args);
@@ -52,11 +51,11 @@ impl Advice {
                 "The control group allows {quota:.1} CPUs; threads are not pinned, since the \
                  scheduler has to stop them in turn."
             );
-            self.set("cores.count", cores_within(quota).to_string(), why);
+            self.set("cores.count", layout.cores().to_string(), why);
         } else {
             let why = "One for each physical core but one, which is left to the kernel and to other \
                        programs; too few to pin any.";
-            self.set("cores.count", layout.all.len().saturating_sub(1).max(1).to_string(), why);
+            self.set("cores.count", layout.cores().to_string(), why);
         }
     }
 

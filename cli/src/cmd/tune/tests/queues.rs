@@ -92,7 +92,7 @@ fn queues_go_round_the_interrupt_cores_of_their_node() {
     assert_eq!(tree.read("proc/sys/net/core/rps_sock_flow_entries"), "32768");
     assert_eq!(queue(&tree, "eth1", "tx-2/xps_cpus"), "ffff,00000000");
     assert_eq!(queue(&tree, "eth4", "tx-0/xps_cpus"), "00000000,00000000", "a single queue");
-    assert!(!tree.read("tuned.toml").contains("cores.interrupts.cpus"), "it would undo the script");
+    assert!(!tree.read("tuned.toml").contains("cores.interrupts.cpus"), "the script does that");
 }
 
 #[test]
