@@ -86,6 +86,17 @@ fn idling_costs_next_to_nothing() {
 }
 
 #[test]
+fn many_idle_cores_take_little_memory() {
+    let broker = Broker::own(&["cores.count=64"]);
+    // Every periodic task of the first seconds has run by then.
+    thread::sleep(Duration::from_secs(2));
+    let memory = broker.memory_allocated() >> 20;
+    println!("idle with 64 cores: {memory} MiB");
+    // With the 23 MiB of resident code of a release build, that is 400 MiB in all.
+    assert!(memory <= 377, "{memory} MiB");
+}
+
+#[test]
 fn a_signal_stops_cleanly_also_when_it_comes_twice_at_once() {
     for signal in [libc::SIGTERM, libc::SIGINT, libc::SIGHUP] {
         let home = broker::home();

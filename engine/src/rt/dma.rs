@@ -426,10 +426,6 @@ fn zeroed(size: usize) -> DmaBuffer {
 /// The size of the test buffer that `check_lending` uses.
 const CHECKED_BYTES: usize = 128 << 10;
 
-/// The memory that glommio allocates for a core at startup, used for reads and for writes of
-/// partial buffers.
-pub(super) const GLOMMIO_BYTES: usize = 8 << 20;
-
 impl fmt::Debug for DmaPool {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "DmaPool({} idle bytes)", self.idle_bytes())

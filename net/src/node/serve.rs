@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use admin::Port;
 use config::Config;
-use engine::rt::real::{self, CoreSpec, StartError};
+use engine::rt::real::{self, CoreSpec, SmallPages, StartError};
 
 use crate::loggers::Loggers;
 use crate::node::adopt::Adoption;
@@ -79,7 +79,11 @@ pub fn serve(
     let admin = admin::bind(config, monitor::certificates(config)?).map_err(ServeError::Admin)?;
     placement::send_interrupts(config, Path::new("/"));
     let address = admin.as_ref().and_then(Port::address);
-    let ready = move |node| ready(Ready { admin: address, ..node });
+    let small_pages = SmallPages::for_start_of(cores);
+    let ready = move |node| {
+        drop(small_pages);
+        ready(Ready { admin: address, ..node });
+    };
     let (starts, handle) = boot::core_starts_with(config.clone(), cores, Some(loggers), ready);
     side::start(handle, admin).map_err(ServeError::Side)?;
     run_cores(config, starts, &cpus)

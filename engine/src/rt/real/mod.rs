@@ -29,6 +29,7 @@ mod lend;
 mod many;
 pub(super) mod net;
 mod op;
+mod pages;
 mod resolver;
 mod start;
 #[cfg(test)]
@@ -39,4 +40,5 @@ use odradek_ring as _;
 
 pub(super) use self::core::Core;
 pub use check::{StartError, open_files_max, raise_open_files};
+pub use pages::SmallPages;
 pub use start::{CoreExit, CoreSpec, RunningCores, start};

@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     ids::CoreId,
-    rt::{JoinHandle, Rt, RtForm, dma::GLOMMIO_BYTES, task::panic_message},
+    rt::{JoinHandle, Rt, RtForm, task::panic_message},
 };
 
 /// How to run one core.
@@ -91,7 +91,8 @@ fn start_boxed(cores: Vec<(CoreSpec, Main)>) -> Result<RunningCores, StartError>
         let id = CoreId(u16::try_from(id).expect("core ids are 16 bits"));
         let (common, exit, up) = (common.clone(), exit.clone(), up.clone());
         let life = move || {
-            let result = catch_unwind(AssertUnwindSafe(|| live(id, &spec, &common, main, up)));
+            let result =
+                catch_unwind(AssertUnwindSafe(|| live(id, count, &spec, &common, main, up)));
             let result = result.unwrap_or_else(|payload| Err(panic_message(payload.as_ref())));
             // The send fails if nothing watches the cores any more, which is harmless.
             drop(exit.send(CoreExit { core: id, result }));
@@ -137,12 +138,13 @@ impl fmt::Debug for RunningCores {
 /// A core's thread from beginning to end.
 fn live(
     id: CoreId,
+    cores: usize,
     spec: &CoreSpec,
     common: &Common,
     main: Main,
     up: flume::Sender<Result<(), StartError>>,
 ) -> Result<(), String> {
-    let executor = match executor(spec) {
+    let executor = match executor(spec, cores) {
         Ok(executor) => executor,
         Err(e) => {
             let message = e.to_string();
@@ -170,10 +172,17 @@ fn live(
     })
 }
 
-fn executor(spec: &CoreSpec) -> Result<LocalExecutor, StartError> {
+/// The memory that glommio registers with the kernel for one of `cores` cores, which makes it resident
+/// from the start. It serves reads and writes of partial buffers, and the heap serves what does not fit.
+fn registered_bytes(cores: usize) -> usize {
+    // The smaller size still holds all the frames that a journal can have queued and in flight.
+    if cores <= 32 { 8 << 20 } else { 4 << 20 }
+}
+
+fn executor(spec: &CoreSpec, cores: usize) -> Result<LocalExecutor, StartError> {
     let placement = spec.cpu.map_or(Placement::Unbound, Placement::Fixed);
     let builder = LocalExecutorBuilder::new(placement)
-        .io_memory(GLOMMIO_BYTES)
+        .io_memory(registered_bytes(cores))
         // A shorter timer would trigger glommio's lost wake-up bug (see `heartbeat`) more often.
         .preempt_timer(Duration::from_millis(10))
         .blocking_thread_pool_placement(PoolPlacement::Unbound(2));
