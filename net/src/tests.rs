@@ -1,6 +1,7 @@
 //! Tests of a whole node, driven by client requests.
 
 mod acls;
+mod budgets;
 mod configs;
 mod controllers;
 mod data_loss;

@@ -89,6 +89,9 @@ impl Log {
         metrics.reads.inc();
         metrics.read_bytes.add(read.bytes as u64);
         metrics.reads_from_disk.add(u64::from(from_disk));
+        if from_disk {
+            self.site.note_clients(self.site.cx.rt.now());
+        }
         if let Some((segment, from, to)) = &read.place {
             self.read_ahead(segment, *from, *to);
         }
@@ -105,6 +108,7 @@ impl Log {
                 || self.site.tail.find(segment.uid, at).is_some()
                 || self.site.cx.cold.knows(segment.uid, at);
             if !known {
+                self.site.note_clients(self.site.cx.rt.now());
                 let (cx, of) = (Rc::clone(&self.site.cx), Rc::clone(segment));
                 let read = move |start| of.read_window(cx, start);
                 self.site.cx.cold.request(segment.uid, at, read);

@@ -66,6 +66,12 @@ impl Site {
         Rc::clone(&self.dir.borrow())
     }
 
+    /// Notes that a client uses the drive of the log directory.
+    #[inline]
+    pub(crate) fn note_clients(&self, now: crate::rt::Instant) {
+        self.dir.borrow().contents().drive.note_clients(now);
+    }
+
     /// The shared path of the partition's directory. The directory may be renamed at any time, so do not keep
     /// a copy of the path.
     pub(crate) fn place(&self) -> Rc<CurrentPath> {

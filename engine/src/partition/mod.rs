@@ -280,6 +280,13 @@ impl Partition {
         self.log.site.dir()
     }
 
+    /// Notes that records were written for a client, so that background work on the partition's drive
+    /// takes turns.
+    #[inline]
+    pub fn note_clients(&self, now: crate::rt::Instant) {
+        self.log.site.note_clients(now);
+    }
+
     /// What recovery repaired when the partition was opened.
     #[must_use]
     pub fn recovery(&self) -> &RecoveryReport {

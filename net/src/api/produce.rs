@@ -272,6 +272,8 @@ impl Serve<ApiCore> for ProduceCall {
             Some(txn) => Box::pin(in_txn::append_all(&core, &txn, parts, acks)).await,
         };
         if acks != Acks::All {
+            let now = core.rt.coarse_now();
+            appends.iter().flatten().for_each(|(_, partition)| partition.note_clients(now));
             return appends
                 .into_iter()
                 .map(|append| append.map(|(appended, _)| appended))

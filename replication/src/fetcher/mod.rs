@@ -27,7 +27,6 @@ use engine::rt::Instant;
 use self::connection::Connection;
 pub use self::connection::{Closing, InFlightFetch, RESPONSE_TIMEOUT};
 use self::pace::Backlog;
-pub use self::pace::Pace;
 pub use self::plan::{LogState, Logs, Step, SyncId, SyncWait};
 pub use self::session::{Position, Positions, Session, SessionRequest};
 pub use self::truncations::{Repeated, Truncations};

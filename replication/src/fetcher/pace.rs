@@ -1,54 +1,14 @@
 //! Paces the partitions that are catching up, so that they do not delay producers on the same disk. This
 //! module does no I/O.
 //!
-//! A sync waits for all writes that the disk has queued. So while a core serves `acks=all`, lagging
-//! partitions fetch in small pieces and take turns, about one piece at a time. A turn lasts as long as the
-//! previous piece took from request to sync, so no rate has to be configured for the disk or the network.
+//! While clients use a drive, the lagging partitions of all cores fetch in small pieces and take turns on it
+//! (see [`Drive`]). A turn lasts as long as the previous piece took from request to sync.
 
-use std::cell::Cell;
-use std::time::Duration;
+use std::sync::Arc;
 
 use engine::ids::Offset;
+use engine::log::{Drive, Work};
 use engine::rt::Instant;
-
-/// The schedule by which one core's lagging partitions take turns to fetch.
-#[derive(Debug)]
-pub struct Pace {
-    /// Producers count as active until this time.
-    clients_until: Cell<Instant>,
-    /// When the last scheduled turn to fetch ends.
-    free_at: Cell<Instant>,
-}
-
-impl Default for Pace {
-    fn default() -> Self {
-        Self { clients_until: Cell::new(Instant::ZERO), free_at: Cell::new(Instant::ZERO) }
-    }
-}
-
-impl Pace {
-    /// Notes that this core has written records whose acknowledgement may wait for its disk.
-    pub fn note_clients(&self, now: Instant) {
-        if now >= self.clients_until.replace(now + CLIENTS_FOR) {
-            // Reset the schedule: turns that were assigned while no producer was active were not enforced.
-            self.free_at.set(now);
-        }
-    }
-
-    /// When a partition may fetch again after its last fetch is synced, and how many bytes. `None` if it is
-    /// not paced. Calling this again returns the same time.
-    pub(super) fn turn(&self, now: Instant, backlog: &mut Backlog) -> Option<(Instant, i32)> {
-        if !backlog.can_wait || now >= self.clients_until.get() {
-            return None;
-        }
-        if let Some(asked_at) = backlog.asked_at.take() {
-            backlog.turn_at = now.max(self.free_at.get());
-            self.free_at.set(backlog.turn_at + now.since(asked_at).min(TURN_MAX));
-        }
-        // The wait ends early if producers become inactive.
-        Some((backlog.turn_at.min(self.clients_until.get()), PIECE_BYTES))
-    }
-}
 
 /// Progress of a partition that catches up outside the ISR.
 #[derive(Clone, Copy, Debug)]
@@ -74,6 +34,25 @@ impl Backlog {
         turn_at: Instant::ZERO,
     };
 
+    /// When the partition may fetch again after its last fetch is synced, and how many bytes. `None` if it is
+    /// not paced. Calling this again books no other turn.
+    pub(super) fn turn(
+        &mut self,
+        now: Instant,
+        drive: impl FnOnce() -> Arc<Drive>,
+    ) -> Option<(Instant, i32)> {
+        let drive = self.can_wait.then(drive)?;
+        let clients_until = drive.clients_until();
+        if now >= clients_until {
+            return None;
+        }
+        if let Some(asked_at) = self.asked_at.take() {
+            self.turn_at = drive.book_turn(Work::CatchUp, now, now.since(asked_at));
+        }
+        // The wait ends early if the clients become inactive.
+        Some((self.turn_at.min(clients_until), PIECE_BYTES))
+    }
+
     /// Records that the offsets `from..to` were copied.
     ///
     /// The partition is paced only while it copies at least twice as fast as producers write; otherwise it
@@ -94,15 +73,13 @@ impl Backlog {
 
 /// The size of one paced fetch. An SSD writes this much in about a millisecond.
 const PIECE_BYTES: i32 = 512 << 10;
-/// The longest pause that one paced fetch can cause. A slower fetch was delayed by a distant leader or a
-/// stalled disk, which is no reason to leave the disk idle.
-const TURN_MAX: Duration = Duration::from_millis(20);
 /// Pacing stops when the partition is within this many fetches of the high watermark.
 const LAST_PIECES: i64 = 4;
-const CLIENTS_FOR: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     fn at(ms: u64) -> Instant {
@@ -116,48 +93,52 @@ mod tests {
         backlog
     }
 
-    fn with_clients() -> Pace {
-        let pace = Pace::default();
-        pace.note_clients(at(0));
-        pace
+    fn with_clients() -> Arc<Drive> {
+        let drive = Arc::<Drive>::default();
+        drive.note_clients(at(0));
+        drive
+    }
+
+    fn turn(drive: &Arc<Drive>, now: Instant, backlog: &mut Backlog) -> Option<(Instant, i32)> {
+        backlog.turn(now, || Arc::clone(drive))
     }
 
     #[test]
     fn a_turn_is_as_long_as_the_piece_before_took() {
-        let (pace, mut backlogs) = (with_clients(), [behind(9_000); 3]);
+        let (drive, mut backlogs) = (with_clients(), [behind(9_000); 3]);
         for _ in 0..2 {
-            let turns = backlogs.each_mut().map(|backlog| pace.turn(at(13), backlog));
+            let turns = backlogs.each_mut().map(|backlog| turn(&drive, at(13), backlog));
             assert_eq!(turns, [13, 16, 19].map(|ms| Some((at(ms), PIECE_BYTES))));
         }
-        let turns = [behind(9_000); 2].map(|mut backlog| pace.turn(at(510), &mut backlog));
+        let turns = [behind(9_000); 2].map(|mut backlog| turn(&drive, at(510), &mut backlog));
         assert_eq!(turns, [510, 530].map(|ms| Some((at(ms), PIECE_BYTES))), "after a stall");
     }
 
     #[test]
     fn without_clients_nobody_waits() {
-        assert_eq!(Pace::default().turn(at(13), &mut behind(9_000)), None);
-        assert_eq!(with_clients().turn(at(1_000), &mut behind(9_000)), None);
+        assert_eq!(turn(&Arc::default(), at(13), &mut behind(9_000)), None);
+        assert_eq!(turn(&with_clients(), at(1_000), &mut behind(9_000)), None);
     }
 
     #[test]
     fn a_partition_does_not_wait_near_its_end_or_behind_fast_producers() {
-        let pace = with_clients();
-        assert_eq!(pace.turn(at(13), &mut behind(500)), None);
+        let drive = with_clients();
+        assert_eq!(turn(&drive, at(13), &mut behind(500)), None);
         let mut backlog = behind(9_000);
         // Producers wrote 500 records while the partition waited for its turn.
         for piece in 1..=10 {
             let (from, to) = (Offset(piece * 100), Offset(piece * 100 + 100));
             backlog.copied(at(13), from, to, Offset(9_500));
-            assert_eq!(pace.turn(at(14), &mut backlog).is_some(), piece == 10, "piece {piece}");
+            assert_eq!(turn(&drive, at(14), &mut backlog).is_some(), piece == 10, "piece {piece}");
         }
     }
 
     #[test]
     fn turns_end_with_the_clients() {
-        let pace = with_clients();
-        let turns = [behind(9_000); 200].map(|mut backlog| pace.turn(at(30), &mut backlog));
+        let drive = with_clients();
+        let turns = [behind(9_000); 200].map(|mut backlog| turn(&drive, at(30), &mut backlog));
         assert_eq!(turns[199], Some((at(1_000), PIECE_BYTES)));
-        pace.note_clients(at(2_000));
-        assert_eq!(pace.turn(at(2_000), &mut behind(9_000)), Some((at(2_000), PIECE_BYTES)));
+        drive.note_clients(at(2_000));
+        assert_eq!(turn(&drive, at(2_000), &mut behind(9_000)), Some((at(2_000), PIECE_BYTES)));
     }
 }

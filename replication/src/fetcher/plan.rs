@@ -1,12 +1,13 @@
 //! The fetcher's next step on an open connection, and the positions of its next request.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use engine::ids::{LeaderEpoch, Offset};
+use engine::log::Drive;
 use engine::rt::Instant;
 
 use super::connection::{InFlightFetch, RESPONSE_TIMEOUT};
-use super::pace::Pace;
 use super::session::{Position, Positions, SessionRequest};
 use super::{Fetcher, resume_by};
 use crate::cores::PartitionKey;
@@ -17,6 +18,8 @@ pub trait Logs<L> {
     fn has_failed(&self, log: &L) -> bool;
     /// How long the follower throttle holds this replica back while it is outside the ISR.
     fn throttled_for(&self, key: PartitionKey, log: &L) -> Duration;
+    /// The budget of the drive that the log is on.
+    fn drive(&self, log: &L) -> Arc<Drive>;
     fn state(&self, key: PartitionKey, log: &L) -> LogState;
 }
 
@@ -69,7 +72,6 @@ impl<L: Clone + PartialEq> Fetcher<L> {
     pub fn next_step<V: Logs<L>>(
         &mut self,
         now: Instant,
-        pace: &Pace,
         logs: impl FnOnce() -> V,
         await_sync: impl FnMut(SyncWait<L>),
     ) -> Step<'_, L> {
@@ -93,7 +95,7 @@ impl<L: Clone + PartialEq> Fetcher<L> {
         }
         let may_send_at = self.connection.may_send_at(now);
         if may_send_at.is_some_and(|at| at <= now) {
-            let positions = self.positions(now, pace, &logs(), await_sync);
+            let positions = self.positions(now, &logs(), await_sync);
             (self.connection.has_news, self.has_gained) = (false, false);
             let may_send = self.connection.reads_ahead() || self.connection.sync_waits == 0;
             if !positions.is_empty() && may_send {
@@ -118,7 +120,6 @@ impl<L: Clone + PartialEq> Fetcher<L> {
     fn positions(
         &mut self,
         now: Instant,
-        pace: &Pace,
         logs: &impl Logs<L>,
         mut await_sync: impl FnMut(SyncWait<L>),
     ) -> Positions {
@@ -145,8 +146,8 @@ impl<L: Clone + PartialEq> Fetcher<L> {
             if !is_settled || lags && (followed.is_behind || !self.connection.reads_ahead()) {
                 continue;
             }
-            let (turn_at, max_bytes) =
-                pace.turn(now, &mut followed.backlog).unwrap_or((now, bytes_max));
+            let turn = followed.backlog.turn(now, || logs.drive(&followed.log));
+            let (turn_at, max_bytes) = turn.unwrap_or((now, bytes_max));
             if turn_at > now {
                 resume_by(&mut self.resumes_at, turn_at);
                 continue;

@@ -29,6 +29,10 @@ impl Logs<u8> for View {
         self.throttled_for
     }
 
+    fn drive(&self, _: &u8) -> std::sync::Arc<engine::log::Drive> {
+        std::sync::Arc::default()
+    }
+
     fn state(&self, _: PartitionKey, _: &u8) -> LogState {
         let (log_end, synced) = (Offset(self.log_end), Offset(self.synced));
         LogState { log_start: Offset(0), log_end, synced, last_epoch: None, is_settled: true }
@@ -99,7 +103,7 @@ impl Rig {
 
     fn step(&mut self) -> Did {
         let (view, waits) = (self.view, &mut self.waits);
-        match self.fetcher.next_step(self.now, &Pace::default(), || view, |it| waits.push(it.id)) {
+        match self.fetcher.next_step(self.now, || view, |it| waits.push(it.id)) {
             Step::Disconnect => Did::Disconnect,
             Step::ResetOutOfRange(logs) => Did::Reset(logs.len()),
             Step::Send { session, max_wait_ms, .. } => {

@@ -30,9 +30,9 @@ use std::rc::Rc;
 pub use throttle::{Cleaner, CleanerLimits, Throttle};
 use throttle::{SHARE_MAX, SHARE_MIN};
 
-use super::Log;
 use super::reader::Windows;
 use super::segment::Segment;
+use super::{Log, Work};
 use crate::batch::compact::{SiftRules, Sifted};
 use crate::batch::header::BatchView;
 use crate::batch::records::Records;
@@ -207,6 +207,7 @@ impl Log {
     ) -> Result<Cleaned, LogError> {
         let (rt, first) = (&self.site.cx.rt, dirty_log.first_dirty);
         cleaner.throttle.set_share(dirty_log.share());
+        cleaner.throttle.use_drive(&self.site.dir().contents().drive, Work::Compaction);
         let mut pass = Pass {
             cleaner,
             map: OffsetMap::new(rt, first, cleaner.map_bytes()),

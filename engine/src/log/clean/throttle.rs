@@ -1,9 +1,11 @@
-//! Limits the memory, disk bandwidth and CPU time that compaction uses on a core.
+//! Limits the memory, disk bandwidth and CPU time that compaction and other background work use on a core.
 
 use std::cell::{Cell, RefCell};
+use std::sync::Arc;
 use std::time::Duration;
 
 use crate::batch::compact::Sieve;
+use crate::log::{Drive, Work};
 use crate::rt::{Instant, Rt};
 
 /// The resource limits of one core's compaction.
@@ -31,6 +33,12 @@ pub struct Throttle {
     /// The earliest instant at which more I/O may start without exceeding the rate limit.
     paid_at: Cell<Instant>,
     worked: Cell<Duration>,
+    /// The drive that the work takes turns on, and as which kind.
+    drive: RefCell<Option<(Arc<Drive>, Work)>>,
+    /// The bytes and the time of the work since the last turn, without the pauses.
+    piece: Cell<(usize, Duration)>,
+    /// When the last pause ended.
+    resumed_at: Cell<Instant>,
 }
 
 impl Cleaner {
@@ -65,7 +73,17 @@ impl Throttle {
             share: Cell::new(SHARE_MAX),
             paid_at: Cell::new(rt.now()),
             worked: Cell::default(),
+            drive: RefCell::default(),
+            piece: Cell::default(),
+            resumed_at: Cell::new(rt.now()),
         }
+    }
+
+    /// Makes the work that begins now take turns on `drive`. The rate of a scrub is then shared with
+    /// the other scrubs of that drive.
+    pub fn use_drive(&self, drive: &Arc<Drive>, work: Work) {
+        self.drive.replace(Some((Arc::clone(drive), work)));
+        self.resumed_at.set(self.rt.now());
     }
 
     /// Changes the rate.
@@ -79,11 +97,31 @@ impl Throttle {
     }
 
     /// Pauses after `bytes` of I/O and the work done since `began`, long enough to keep within the
-    /// rate and the time share. Work runs in slices that are too short to delay other tasks
-    /// noticeably.
+    /// rate, the time share and the drive's budget. Work runs in slices that are too short to delay
+    /// other tasks noticeably.
     pub(in crate::log) async fn pause(&self, bytes: usize, began: Instant) {
         let now = self.rt.now();
-        let price = Duration::try_from_secs_f64(bytes as f64 / self.bytes_per_second.get());
+        let turn = self.book_turn(now, bytes);
+        match self.drive_of(|work| work == Work::Scrub) {
+            Some((drive, _)) => {
+                let scrubbed = drive.note_scrubbed(now, bytes, self.bytes_per_second.get());
+                self.rest(now, 0, began).await;
+                self.wait(|now| drive.scrub_wait(now, scrubbed, self.bytes_per_second.get())).await;
+            }
+            None => self.rest(now, bytes, began).await,
+        }
+        if let Some((drive, turn_at)) = turn {
+            self.wait(|now| turn_at.min(drive.clients_until()).since(now)).await;
+        }
+        self.resumed_at.set(self.rt.now());
+    }
+
+    /// Pauses for this core's own limits: its rate and its time share.
+    async fn rest(&self, now: Instant, bytes: usize, began: Instant) {
+        let price = match bytes {
+            0 => Ok(Duration::ZERO),
+            _ => Duration::try_from_secs_f64(bytes as f64 / self.bytes_per_second.get()),
+        };
         let paid_at = self.paid_at.get().max(now) + price.unwrap_or(PRICE_MAX).min(PRICE_MAX);
         self.paid_at.set(paid_at);
         let worked = self.worked.get() + now.since(began);
@@ -96,8 +134,44 @@ impl Throttle {
             self.rt.yield_now().await;
         }
     }
+
+    /// Adds to the current piece. If that completes it and clients use the drive, books the next turn.
+    fn book_turn(&self, now: Instant, bytes: usize) -> Option<(Arc<Drive>, Instant)> {
+        let (before, took) = self.piece.take();
+        let (bytes, took) = (before.saturating_add(bytes), took + now.since(self.resumed_at.get()));
+        if bytes < PIECE_BYTES && took < Drive::TURN_MAX {
+            self.piece.set((bytes, took));
+            return None;
+        }
+        let (drive, work) = self.drive_of(|_| true).filter(|(it, _)| now < it.clients_until())?;
+        // Reads ahead finish during a pause and so seem to take no time. Count at least 1 GB/s.
+        let took = took.max(Duration::from_nanos(bytes as u64)).min(Drive::TURN_MAX);
+        // Compaction that falls behind fills the drive, so an urgent one gets up to four times the turns.
+        let urgency = if work == Work::Compaction { self.share.get() / SHARE_MIN } else { 1.0 };
+        let turn_at = drive.book_turn(work, now, took.div_f64(urgency));
+        Some((drive, turn_at))
+    }
+
+    fn drive_of(&self, is_wanted: impl Fn(Work) -> bool) -> Option<(Arc<Drive>, Work)> {
+        self.drive.borrow().as_ref().filter(|(_, work)| is_wanted(*work)).cloned()
+    }
+
+    /// Sleeps for as long as `left` says, which may change meanwhile.
+    async fn wait(&self, left: impl Fn(Instant) -> Duration) {
+        loop {
+            let left = left(self.rt.now());
+            if left <= SLICE {
+                return;
+            }
+            self.rt.sleep(left.min(CHECK_INTERVAL)).await;
+        }
+    }
 }
 
+/// The I/O after which work takes its next turn on the drive: one read of old records.
+const PIECE_BYTES: usize = 256 << 10;
+/// How soon a waiting scrub notices a higher rate.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The share of a core's time for urgent work, and the default.
 pub(super) const SHARE_MAX: f64 = 0.5;
 /// The share of a core's time for work that is not urgent.

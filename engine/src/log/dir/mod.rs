@@ -73,6 +73,8 @@ pub struct DirContents {
     pub cleaned_through: BTreeMap<TopicPartition, i64>,
     /// How a journal replay handles damage. By default it fails.
     pub on_journal_damage: OnDamage,
+    /// The budget of the directory's drive, which all cores share.
+    pub drive: Arc<super::Drive>,
     /// The content of `odradek.state` from the last run, if it can still be trusted.
     own: Option<OwnState>,
     /// A number that changes whenever another program, such as Kafka, may have used the directory.
@@ -243,6 +245,7 @@ impl DirContents {
             clean,
             own,
             on_journal_damage: OnDamage::Fail,
+            drive: Arc::default(),
             settled: false,
             generation: own.map_or_else(|| rt.random_u64(), |own| own.generation),
             checkpoints,

@@ -23,7 +23,6 @@ use crate::calls::{Failure, Parts};
 /// Waits until each append has failed, or is committed in the leader epoch in which it was made.
 pub(super) async fn wait(core: &ApiCore, appends: Parts<Begun>, timeout: Duration) -> Produced {
     let now = core.rt.now();
-    core.broker.followed.pace.note_clients(now);
     let deadline = now + timeout;
     let mut timer = core.deadlines.at(deadline.min(now + CHECK_INTERVAL));
     let mut outcomes = Parts::with_capacity(appends.len());
@@ -36,6 +35,7 @@ pub(super) async fn wait(core: &ApiCore, appends: Parts<Begun>, timeout: Duratio
                 continue;
             }
         };
+        partition.note_clients(now);
         let Either::Left((acked, _)) = select(partition.acked(appended.end()), &mut timer).await
         else {
             let rest = once(Ok((appended, partition))).chain(appends).collect();
@@ -63,6 +63,7 @@ async fn watch_all(core: &ApiCore, appends: Vec<Begun>, deadline: Instant) -> Ve
 
 async fn watch(core: &ApiCore, append: Begun, deadline: Instant) -> Outcome {
     let (appended, partition) = append?;
+    partition.note_clients(core.rt.now());
     let key = PartitionKey { topic: partition.topic_id(), partition: partition.partition() };
     let mut acked = partition.acked(match core.rt.planted(Plant::LateEpoch) {
         true => partition.log_end_in(partition.leader_epoch()),

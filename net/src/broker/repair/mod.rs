@@ -20,7 +20,7 @@ use std::rc::Rc;
 
 use engine::error::LogError;
 use engine::ids::Offset;
-use engine::log::{OtherReplicas, Throttle};
+use engine::log::{OtherReplicas, Throttle, Work};
 use engine::partition::Partition;
 use futures_util::future::select;
 use replication::cores::PartitionKey;
@@ -104,6 +104,7 @@ async fn attempt(
 ) {
     let discards = core.repairs.unfinished.borrow().get(&key).is_some_and(|it| it.discards);
     let mut found = Vec::new();
+    throttle.use_drive(&partition.log_dir().contents().drive, Work::Repair);
     let result = async {
         partition.examine(throttle).await?;
         found = partition.damaged_ranges();

@@ -5,8 +5,8 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
-use engine::log::Throttle;
 use engine::log::dir::LogDir;
+use engine::log::{Throttle, Work};
 use futures_util::future::{Either, select};
 
 use crate::broker::BrokerCore;
@@ -14,16 +14,13 @@ use crate::core::Core;
 use crate::core::deadlines::millis;
 
 pub(super) fn start(core: &Rc<BrokerCore>) {
-    let mut throttles = Vec::new();
     for dir in &core.dirs {
-        let throttle = Rc::new(Throttle::new(&core.rt, rate(core)));
-        throttles.push(Rc::clone(&throttle));
-        core.rt.spawn("scrub", by_schedule(Rc::clone(core), Rc::clone(dir), throttle)).detach();
+        core.rt.spawn("scrub", by_schedule(Rc::clone(core), Rc::clone(dir))).detach();
     }
-    core.rt.spawn("requested scrubs", by_request(Rc::clone(core), throttles)).detach();
+    core.rt.spawn("requested scrubs", by_request(Rc::clone(core))).detach();
 }
 
-async fn by_schedule(core: Rc<BrokerCore>, dir: Rc<LogDir>, throttle: Rc<Throttle>) {
+async fn by_schedule(core: Rc<BrokerCore>, dir: Rc<LogDir>) {
     let (mut is_due, mut last) = (dir.is_scrub_due().await, core.rt.now());
     if is_due {
         note_due(&dir).await;
@@ -42,7 +39,7 @@ async fn by_schedule(core: Rc<BrokerCore>, dir: Rc<LogDir>, throttle: Rc<Throttl
             continue;
         }
         (is_due, last) = (false, core.rt.now());
-        let damaged_partitions = at_current_rate(&core, &throttle, dir.scrub(&throttle)).await;
+        let damaged_partitions = throttled(&core, &dir, async |it| dir.scrub(it).await).await;
         if !core.is_draining() {
             core.engine.metrics.scrubs.inc();
             let (path, seconds) = (dir.path().display(), core.rt.now().since(last).as_secs());
@@ -57,7 +54,7 @@ async fn note_due(dir: &LogDir) {
     }
 }
 
-async fn by_request(core: Rc<BrokerCore>, throttles: Vec<Rc<Throttle>>) {
+async fn by_request(core: Rc<BrokerCore>) {
     let repairs = &core.repairs;
     while !core.is_draining() {
         let next = repairs.scrubs.borrow().keys().next().copied();
@@ -68,9 +65,8 @@ async fn by_request(core: Rc<BrokerCore>, throttles: Vec<Rc<Throttle>>) {
         repairs.scrubs.borrow_mut().insert(key, 0);
         repairs.failed_scrubs.borrow_mut().remove(&key);
         if let Ok(partition) = core.partitions.open(key) {
-            let dir = core.dirs.iter().position(|dir| Rc::ptr_eq(dir, &partition.log_dir()));
-            let throttle = &throttles[dir.unwrap_or(0)];
-            if let Err(error) = at_current_rate(&core, throttle, partition.scrub(throttle)).await {
+            let scrub = async |throttle: &Throttle| partition.scrub(throttle).await;
+            if let Err(error) = throttled(&core, &partition.log_dir(), scrub).await {
                 repairs.failed_scrubs.borrow_mut().insert(key, error.to_string());
             }
         }
@@ -80,9 +76,11 @@ async fn by_request(core: Rc<BrokerCore>, throttles: Vec<Rc<Throttle>>) {
     }
 }
 
-/// Runs a scrub, which may take days, and updates its throttle whenever the configured rate changes.
-async fn at_current_rate<T>(core: &Core, throttle: &Throttle, scrub: impl Future<Output = T>) -> T {
-    let mut scrub = pin!(scrub);
+/// Runs a scrub in `dir`, which may take days, and updates its throttle whenever the configured rate changes.
+async fn throttled<T>(core: &Core, dir: &LogDir, scrub: impl AsyncFnOnce(&Throttle) -> T) -> T {
+    let throttle = Throttle::new(&core.rt, rate(core));
+    throttle.use_drive(&dir.contents().drive, Work::Scrub);
+    let mut scrub = pin!(scrub(&throttle));
     loop {
         throttle.set_rate(rate(core));
         if let Either::Left((done, _)) = select(scrub.as_mut(), core.rt.sleep(AFTER_START)).await {
@@ -91,9 +89,9 @@ async fn at_current_rate<T>(core: &Core, throttle: &Throttle, scrub: impl Future
     }
 }
 
-/// This core's share of the scrub rate of one directory.
+/// The rate of one directory, for all cores that scrub it at the moment.
 fn rate(core: &Core) -> f64 {
-    core.config().odradek_scrub_bytes_per_second as f64 / core.node.cores.max(1) as f64
+    core.config().odradek_scrub_bytes_per_second as f64
 }
 
 const AFTER_START: Duration = Duration::from_secs(1);

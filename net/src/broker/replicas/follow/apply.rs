@@ -60,7 +60,7 @@ impl FetcherTask {
                     let (sent, records) = (*sent, records_of(frame, &data));
                     core.replication.bytes_fetched.add(records.len() as u64);
                     if self.is_in_sync && !records.is_empty() {
-                        core.followed.pace.note_clients(now);
+                        partition.note_clients(now);
                     }
                     if let Some(throttle) = &throttle
                         && throttle.names(&partition.config(), key.partition, core.node.id)

@@ -140,7 +140,7 @@ impl FetcherTask {
         let (now, mut state) = (core.rt.now(), self.state.borrow_mut());
         let logs = || LogView::new(core, now);
         let begin_wait = |wait| connection.syncs.push(await_sync(wait).boxed_local());
-        Ok(match state.next_step(now, &core.followed.pace, logs, begin_wait) {
+        Ok(match state.next_step(now, logs, begin_wait) {
             Step::Disconnect => Action::Disconnect,
             Step::ResetOutOfRange(logs) => Action::ResetOutOfRange(logs),
             Step::Send { session, max_wait_ms, with_synced_offsets } => {

@@ -1,8 +1,10 @@
 //! The logs of this core as the fetcher's state machine sees them.
 
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
+use engine::log::Drive;
 use engine::partition::Partition;
 use engine::rt::Instant;
 use replication::cores::PartitionKey;
@@ -54,6 +56,10 @@ impl Logs<Log> for LogView<'_> {
             }
             _ => Duration::ZERO,
         }
+    }
+
+    fn drive(&self, Log(partition): &Log) -> Arc<Drive> {
+        Arc::clone(&partition.log_dir().contents().drive)
     }
 
     fn state(&self, key: PartitionKey, Log(partition): &Log) -> LogState {

@@ -30,7 +30,7 @@ use engine::ids::BrokerId;
 use engine::partition::{FollowerSpec, Partition};
 use engine::rt::Instant;
 use replication::cores::PartitionKey;
-use replication::fetcher::{Effects, Event, Fetcher, FetcherSettings, Pace};
+use replication::fetcher::{Effects, Event, Fetcher, FetcherSettings};
 use replication::image;
 use wire::client::ClientError;
 
@@ -59,7 +59,6 @@ enum FetchError {
 #[derive(Default)]
 pub(crate) struct Followed {
     fetchers: RefCell<BTreeMap<(BrokerId, bool), Rc<FetcherTask>>>,
-    pub(crate) pace: Pace,
 }
 
 /// Fetches from one leader.
