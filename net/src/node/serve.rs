@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use admin::Port;
 use config::Config;
-use engine::rt::real::{self, CoreSpec, StartError};
+use engine::rt::real::{self, CoreSpec, SmallPages, StartError};
 
 use crate::loggers::Loggers;
 use crate::node::adopt::Adoption;
@@ -51,7 +51,7 @@ impl ServeError {
     #[must_use]
     pub fn exit_code(&self) -> ExitCode {
         match self {
-            Self::Machine(_) => ExitCode::Machine,
+            Self::Machine(_) | Self::Placement(PlacementError::Offline { .. }) => ExitCode::Machine,
             Self::Placement(_) => ExitCode::Usage,
             Self::Boot(error) => error.exit_code(),
             Self::Admin(_) => ExitCode::Bind,
@@ -70,17 +70,20 @@ pub fn serve(
     loggers: Arc<dyn Loggers>,
     ready: impl FnOnce(Ready) + Send + 'static,
 ) -> Result<(), ServeError> {
-    let config = &limits::fit_memory(config, Path::new("/"));
     let available = thread::available_parallelism().map_or(1, usize::from);
     let cpus = placement::cpus_of_cores(config, Path::new("/"))?;
     let cores = if cpus.is_empty() { config.core_count(available) } else { pinned(config, &cpus) };
-    let config = &limits::raise_response_memory(config, cores, Path::new("/"));
+    let config = &limits::fit_memory(config, cores, Path::new("/"));
     report::starting(config, cores, &cpus, available);
     // Bind the admin port before anything is written, like the Kafka listeners.
     let admin = admin::bind(config, monitor::certificates(config)?).map_err(ServeError::Admin)?;
     placement::send_interrupts(config, Path::new("/"));
     let address = admin.as_ref().and_then(Port::address);
-    let ready = move |node| ready(Ready { admin: address, ..node });
+    let small_pages = SmallPages::for_start_of(cores);
+    let ready = move |node| {
+        drop(small_pages);
+        ready(Ready { admin: address, ..node });
+    };
     let (starts, handle) = boot::core_starts_with(config.clone(), cores, Some(loggers), ready);
     side::start(handle, admin).map_err(ServeError::Side)?;
     run_cores(config, starts, &cpus)
