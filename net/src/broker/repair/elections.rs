@@ -9,6 +9,8 @@
 //! withheld from the election until it is repaired, truncated at the damage, or known to be damaged everywhere.
 //! A leader with such damage resigns even as the last member of the ISR, because only a log without a leader
 //! can be truncated safely: the new leader epoch fails the produce requests that wait for those offsets.
+//! It is then an eligible leader, which is elected without a comparison of logs. So it needs proof from every
+//! replica that had the committed records: its own high watermark may be stale.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -16,6 +18,7 @@ use std::time::Duration;
 use engine::ids::{BrokerId, Offset};
 use engine::partition::Partition;
 use replication::cores::PartitionKey;
+use replication::features::ELR_VERSION;
 use replication::image;
 
 use super::replicas::{Replicas, Response};
@@ -67,19 +70,28 @@ pub(super) async fn after_attempt(
     let state = core.image().topics().partition(key.topic, key.partition).cloned();
     let Some(state) = state else { return set_damaged(core, key, false) };
     let (me, others) = (core.node.id, Others::of(core, &state, replicas));
-    if partition.is_leader() && others.lack_them() && uncommitted_damage(partition).is_some() {
-        // Give up leadership: as a follower, it truncates the records that the next leader lacks.
-        if state.isr == [me] {
-            core.repairs.withheld.borrow_mut().insert(key, core.rt.now() + WITHHELD_MAX);
+    if partition.is_leader()
+        && others.lack_them()
+        && let Some(damage) = uncommitted_damage(partition)
+    {
+        // Without the ELR the last member stays in the ISR, and would be elected again untruncated.
+        let is_last = state.isr == [me] && core.image().features().level(ELR_VERSION) >= 1;
+        let resigns = is_last && all_lack(core, partition, &state, replicas, damage).await;
+        let before = match resigns {
+            true => core.repairs.withheld.borrow_mut().insert(key, core.rt.now() + WITHHELD_MAX),
+            false => core.repairs.withheld.borrow_mut().remove(&key),
+        };
+        if before.is_some() != resigns {
             core.availability.note_change();
         }
+        // Give up leadership: as a follower, it truncates the records that the next leader lacks.
         return set_damaged(core, key, true);
     }
     // After resigning, this replica may be the only eligible leader. It must not be elected again before it
     // is truncated.
     let has_resigned = is_damaged(core, key) && state.leader.is_none_or(|leader| leader == me);
     set_damaged(core, key, has_resigned && core.repairs.withholds(key));
-    if !stays_withheld(core, key, partition, &state, others).await {
+    if !stays_withheld(core, key, partition, &state, replicas).await {
         core.repairs.withheld.borrow_mut().remove(&key);
         set_damaged(core, key, false);
     }
@@ -88,8 +100,7 @@ pub(super) async fn after_attempt(
 /// What the other replicas responded about records that are damaged in this one.
 #[derive(Clone, Copy)]
 struct Others {
-    /// The replicas that had every committed record. Only they can prove, by lacking the damaged records,
-    /// that those were never committed.
+    /// The number of [`witnesses`].
     witnesses: usize,
     /// The witnesses that lack the records.
     behind: usize,
@@ -98,11 +109,9 @@ struct Others {
 
 impl Others {
     fn of(core: &BrokerCore, state: &image::Partition, replicas: &Replicas<'_>) -> Self {
-        let witnesses = state.isr.iter().chain(&state.elr).chain(&state.last_known_elr);
-        let witnesses = witnesses.filter(|id| **id != core.node.id);
         Self {
-            witnesses: witnesses.clone().count(),
-            behind: witnesses.filter(|id| replicas.is_behind(**id)).count(),
+            witnesses: witnesses(core, state).count(),
+            behind: witnesses(core, state).filter(|id| replicas.is_behind(*id)).count(),
             are_damaged: replicas.any_responded(&Response::Damaged),
         }
     }
@@ -112,6 +121,30 @@ impl Others {
     }
 }
 
+/// The other replicas that had every committed record. Only they can prove, by lacking the damaged records,
+/// that those were never committed.
+fn witnesses(core: &BrokerCore, state: &image::Partition) -> impl Iterator<Item = BrokerId> {
+    let all = state.isr.iter().chain(&state.elr).chain(&state.last_known_elr);
+    all.copied().filter(|id| *id != core.node.id && state.replicas.contains(id))
+}
+
+/// Whether the log of every witness ends at or before `damage`.
+async fn all_lack(
+    core: &BrokerCore,
+    partition: &Partition,
+    state: &image::Partition,
+    replicas: &Replicas<'_>,
+    damage: Offset,
+) -> bool {
+    let committed = partition.offsets().high_watermark;
+    for id in witnesses(core, state) {
+        if !replicas.is_behind(id) || !replicas.ends_between(id, committed, damage).await {
+            return false;
+        }
+    }
+    true
+}
+
 /// Truncates a withheld replica at its damage if the records were never committed. Returns whether it is
 /// still withheld from elections.
 async fn stays_withheld(
@@ -119,13 +152,21 @@ async fn stays_withheld(
     key: PartitionKey,
     partition: &Rc<Partition>,
     state: &image::Partition,
-    others: Others,
+    replicas: &Replicas<'_>,
 ) -> bool {
     let Some(until) = core.repairs.withheld.borrow().get(&key).copied() else { return false };
-    let is_late = core.rt.now() >= until;
-    let is_proven = others.lack_them() && (others.behind == others.witnesses || is_late);
-    match uncommitted_damage(partition).filter(|_| !state.isr.contains(&core.node.id)) {
-        Some(end) if is_proven && state.leader.is_none() => {
+    let (is_late, others) = (core.rt.now() >= until, Others::of(core, state, replicas));
+    let damage = uncommitted_damage(partition).filter(|_| !state.isr.contains(&core.node.id));
+    let truncates = match damage.filter(|_| state.leader.is_none() && others.lack_them()) {
+        Some(at) if state.elr.contains(&core.node.id) => {
+            all_lack(core, partition, state, replicas, at).await
+        }
+        // The controller compares this log with the others before it elects one.
+        Some(_) => others.behind == others.witnesses || is_late,
+        None => false,
+    };
+    match damage {
+        Some(end) if truncates => {
             let (name, from) = (partition.name(), partition.offsets().log_end);
             if let Err(error) = partition.truncate_damaged(state.leader_epoch, end).await {
                 tracing::warn!(partition = &*name, %error, "failed to truncate the damaged log");

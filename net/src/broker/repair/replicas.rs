@@ -91,6 +91,23 @@ impl<'a> Replicas<'a> {
         self.others.iter().any(|it| it.id == id && *it.last.borrow() == Response::Behind)
     }
 
+    /// Whether the log of broker `id` ends between `committed` and `end`, both included.
+    ///
+    /// [`Response::Behind`] does not prove that. It may be about another offset, or about a record above that
+    /// replica's high watermark. But every broker rejects exactly the offsets outside its log.
+    pub(super) async fn ends_between(&self, id: BrokerId, committed: Offset, end: Offset) -> bool {
+        let Some(replica) = self.others.iter().find(|it| it.id == id) else { return false };
+        let code =
+            async |from: Offset| self.request(replica, from, true).await.map(|(code, _)| code);
+        // Beyond their log end, our followers respond with the first code, and Apache Kafka's with the second.
+        let is_outside = matches!(
+            code(Offset(end.0 + 1)).await,
+            Ok(ErrorCode::OFFSET_NOT_AVAILABLE | ErrorCode::OFFSET_OUT_OF_RANGE)
+        );
+        // This shows that the offset was not rejected for being below the log start offset.
+        is_outside && matches!(code(committed).await, Ok(ErrorCode::NONE))
+    }
+
     /// Why the repair could not continue, worded as the end of a log message.
     pub(super) fn why_not(&self) -> String {
         let reasons = self.others.iter().map(|replica| {
