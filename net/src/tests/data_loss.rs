@@ -337,6 +337,31 @@ fn the_last_replica_in_sync_truncates_damaged_records_that_were_never_committed(
 }
 
 #[test]
+fn the_last_replica_in_sync_keeps_damaged_records_that_an_absent_replica_may_have() {
+    let mut cluster = Cluster::with_min_isr("3", &[]).filled();
+    (0..4).for_each(|node| cluster.kill(node));
+    [0, 2, 3, 1].into_iter().for_each(|node| cluster.boot(node));
+    cluster.expect(SOON, |it| it.leader == Some(BrokerId(1)));
+    [2, 3].into_iter().for_each(|node| cluster.kill(node));
+    cluster.world.run_for(2 * SOON);
+    // Since its crash, the leader does not know that the fourth batch is committed.
+    let log = || core(1).partitions.open(key()).expect("it is open").offsets();
+    assert!(log().high_watermark.0 < 4 && state().isr.len() == 1, "{:?} {:?}", log(), state());
+    // Two disks are bad, which `min.insync.replicas=3` has to survive.
+    cluster.stop(1);
+    let in_fourth_batch = 4 * super::batch(&["record"]).len() as u64 - 2;
+    let machine = cluster.machines[1];
+    cluster.world.flip_bit(machine, Path::new(SEGMENT), in_fourth_batch, 0).expect("there");
+    cluster.cut_log(2);
+    [1, 2].into_iter().for_each(|node| cluster.boot(node));
+    cluster.world.run_for(6 * SOON);
+    assert_eq!(log().log_end.0, 4, "an acknowledged record was truncated");
+    cluster.boot(3);
+    cluster.expect(3 * SOON, |it| it.isr.len() == 3);
+    cluster.expect_all_records();
+}
+
+#[test]
 fn a_whole_replica_leads_alone_after_a_clean_shutdown() {
     let mut cluster = Cluster::start(&[]).filled();
     [3, 2, 1].into_iter().for_each(|node| cluster.stop(node));
