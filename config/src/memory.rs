@@ -72,7 +72,9 @@ impl Config {
     pub fn fitted_to(&self, limit: u64, cores: usize) -> Self {
         let default = CoreMemory::default_total(limit, cores);
         let total = self.origin(TOTAL_KEY).map_or(default, |_| self.cores_memory_bytes);
-        let map = (total / 8).max(MAP_BASE.min(limit / 8)).max(MAP_MIN);
+        // The map comes on top of the total, which an operator may have set to most of the limit.
+        let map =
+            (total.min(limit.saturating_sub(total)) / 8).max(MAP_BASE.min(limit / 8)).max(MAP_MIN);
         self.with_defaults(&[(TOTAL_KEY, default), ("log.cleaner.dedupe.buffer.size", map)])
     }
 }
@@ -194,5 +196,8 @@ mod tests {
         assert_eq!(described(&fitted, TOTAL_KEY), (384, Source::StaticBroker));
         assert_eq!(described(&fitted, map), (128, Source::Default));
         assert_eq!(fitted.core_memory(64), set.core_memory(64));
+
+        let most = Config::builder().set("cores.memory.bytes=16106127360").build().expect("valid");
+        assert_eq!(described(&most.fitted_to(16 * GIB, 8), map), (128, Source::Default));
     }
 }

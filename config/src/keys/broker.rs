@@ -311,8 +311,9 @@ keys! {
             min(1_048_576), dynamic,
             "Memory across all cores for the keys of logs under compaction, at 32 bytes per key. \
              It is allocated only during compaction. A log with more keys is compacted in \
-             several passes. If not set, it is an eighth of `cores.memory.bytes` where that is \
-             more, and at most an eighth of the memory of the machine or container.";
+             several passes. If not set, it grows to an eighth of `cores.memory.bytes` or of the \
+             memory that this leaves free, whichever is less. It is at most an eighth of the \
+             memory of the machine or container.";
         "log.cleaner.io.max.bytes.per.second" log_cleaner_io_max_bytes_per_second: Double = 1.7976931348623157e308,
             dynamic,
             "Maximum bytes per second that compaction reads and writes, across all cores. \
