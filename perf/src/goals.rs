@@ -2,6 +2,7 @@
 
 use crate::compare::{Compared, Comparison, Spread};
 use crate::figure::Figure;
+use crate::limit::Ceiling;
 use crate::start::{KAFKA, ODRADEK};
 use crate::workload::Workload;
 
@@ -96,7 +97,7 @@ pub(crate) const GOALS: &[Goal] = &[
     goal(LIFE, Figure::CrashRestartS, 1.0 / 10.0),
 ];
 
-/// A figure that is at most this much worse than the machine's limit meets its goal.
+/// A figure that differs by at most this share from the machine's limit meets its goal.
 const NEAR_LIMIT: f64 = 0.1;
 
 /// The pseudo-workload that measures start and restart.
@@ -193,7 +194,6 @@ impl Goal {
         let compared = find(self.workload)?;
         let of = |run: &_| self.figure.of(run);
         let value = compared.figure(ours, of)?;
-        let limit = compared.ceiling.as_ref().and_then(|ceiling| ceiling.of(self.figure));
         let (other, ratio) = match self.against().map(find) {
             None => (compared.figure(theirs, of)?, compared.ratio((ours, theirs), of)?),
             Some(other) => {
@@ -202,7 +202,7 @@ impl Goal {
             }
         };
         let loads = [Some(compared), self.against().and_then(find)].into_iter().flatten();
-        Some(self.verdict((value, other, ratio), limit, loads))
+        Some(self.verdict((value, other, ratio), compared.ceiling.as_ref(), loads))
     }
 
     /// Judges an [`ANY_LOAD`] goal by each broker's highest figure. All workloads of the table must
@@ -231,13 +231,14 @@ impl Goal {
     fn verdict<'a>(
         self,
         (ours, other, ratio): (Spread, Spread, Spread),
-        limit: Option<f64>,
+        ceiling: Option<&Ceiling>,
         mut loads: impl Iterator<Item = &'a Compared>,
     ) -> Verdict {
+        let limit = ceiling.and_then(|ceiling| ceiling.of(self.figure));
         let outcome = match self.is_met(ours, ratio, limit) {
             _ if loads.any(|load| !load.faults().is_empty()) => Outcome::Faulty,
             true => Outcome::Met,
-            false if self.is_at_limit(ours, limit) => Outcome::AtLimit,
+            false if ceiling.is_some_and(|it| self.is_at_limit(ours, it)) => Outcome::AtLimit,
             false => Outcome::Missed,
         };
         Verdict { goal: self, ours, other, ratio, limit, outcome }
@@ -255,8 +256,11 @@ impl Goal {
         }
     }
 
-    fn is_at_limit(self, value: Spread, limit: Option<f64>) -> bool {
-        limit.is_some_and(|limit| self.keeps(value.median / limit, self.near_limit()))
+    /// A limit that the broker beats by more than noise is no limit, and excuses nothing.
+    fn is_at_limit(self, value: Spread, ceiling: &Ceiling) -> bool {
+        let limit = ceiling.of(self.figure).filter(|_| !ceiling.is_of_one_stream(self.figure));
+        let near = 1.0 - NEAR_LIMIT..=1.0 + NEAR_LIMIT;
+        limit.is_some_and(|limit| near.contains(&(value.median / limit)))
     }
 
     /// The share of the limit from which on a figure is at the limit.
@@ -362,7 +366,6 @@ pub(crate) fn judge(comparison: &Comparison) -> Option<Judgement<'_>> {
 mod tests {
     use super::*;
     use crate::cost::Cost;
-    use crate::limit::Ceiling;
     use crate::measure::Percentiles;
     use crate::report::table;
     use crate::result::{LoadResult, RunResult};
@@ -491,6 +494,20 @@ mod tests {
             comparison.workloads[0].ceiling = Some(ceiling);
             assert_eq!(outcome(&comparison), expected, "of {mb_s} MB/s");
             assert_eq!(judge(&comparison).expect("as before").met(), usize::from(mb_s == 1_000.0));
+        }
+    }
+
+    #[test]
+    fn a_limit_that_a_broker_can_beat_excuses_nothing() {
+        let mut comparison = compared("fetch-hot", BOTH, [2_759, 2_162].map(rate));
+        for (what, mb_s, expected) in [
+            ("disk read, 1MiB", 2_700.0, Outcome::AtLimit),
+            ("disk read, 1MiB", 1_942.0, Outcome::Missed),
+            ("loopback stream, 1MiB writes", 2_800.0, Outcome::Missed),
+        ] {
+            let ceiling = Ceiling { what: what.to_owned(), mb_s: Some(mb_s), ..Ceiling::default() };
+            comparison.workloads[0].ceiling = Some(ceiling);
+            assert_eq!(outcome(&comparison), expected, "{what}: {mb_s} MB/s");
         }
     }
 

@@ -212,6 +212,11 @@ impl Ceiling {
             _ => None,
         }
     }
+
+    /// Whether the figure's best value is only that of one connection, which a load with several can beat.
+    pub(crate) fn is_of_one_stream(&self, figure: Figure) -> bool {
+        figure.higher_is_better() && self.what.starts_with(STREAM)
+    }
 }
 
 impl fmt::Display for Ceiling {

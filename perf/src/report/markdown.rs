@@ -34,8 +34,8 @@ pub(crate) fn page(comparison: &Comparison, judged: &Judgement<'_>) -> String {
         out,
         "\n{met} of {all} goals met. Ratios are figures of {ours} to those of {theirs}. A row of `against` compares \
          two loads\nof {ours}. The limit is what a broker that costs nothing would reach on this machine. A goal \
-         also counts as met\nwithin a tenth of it. Single ratios of one round are a hint: machines, disks and hosts \
-         differ.\n",
+         also counts as met\nwithin a tenth of it, unless it is only the rate of one connection.\nSingle ratios of one \
+         round are a hint: machines, disks and hosts differ.\n",
         met = judged.met(),
         all = judged.verdicts.len(),
         ours = judged.ours,
