@@ -55,9 +55,11 @@ impl Drop for Process {
 }
 
 impl Scratch {
+    /// Fails if `path` exists: what is removed later must be the harness's own.
     pub(super) fn create(path: &Path) -> io::Result<Self> {
         let mut registry = registry()?;
-        fs::create_dir_all(path)?;
+        path.parent().map_or(Ok(()), fs::create_dir_all)?;
+        fs::create_dir(path)?;
         registry.directories.push(path.to_owned());
         Ok(Self(path.to_owned()))
     }
@@ -139,4 +141,18 @@ fn clean_up_and_exit(signal: libc::c_int) -> ! {
         libc::raise(signal);
     }
     std::process::exit(128 + signal)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_directory_that_the_harness_made_is_removed() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let new = folder.path().join("home/broker");
+        drop(Scratch::create(&new).expect("it is new"));
+        assert!(Scratch::create(folder.path()).is_err());
+        assert!(folder.path().exists() && !new.exists());
+    }
 }

@@ -132,8 +132,13 @@ impl Node {
 
     /// Sends a signal and waits for the process to exit.
     pub(super) fn end(&self, signal: Signal) -> Result<()> {
-        let pid = i32::try_from(self.pid()).ok().and_then(Pid::from_raw);
-        kill_process(pid.context("the started process has no valid process id")?, signal)?;
+        let mut child = self.process.child();
+        // Once the child has been waited for, its id may be another process's.
+        if child.try_wait()?.is_none() {
+            let pid = i32::try_from(child.id()).ok().and_then(Pid::from_raw);
+            kill_process(pid.context("the started process has no valid process id")?, signal)?;
+        }
+        drop(child);
         let asked = Instant::now();
         while self.process.child().try_wait()?.is_none() {
             if asked.elapsed() > STOP_LIMIT {
