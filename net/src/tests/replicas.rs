@@ -9,6 +9,7 @@ use engine::buf::Slice;
 use engine::ids::{BrokerId, LeaderEpoch, Offset};
 use engine::partition::{AckLimit, Acks, AppendOptions, LeaderSpec, OffsetQuery, ReadBound};
 use engine::rt::Rt;
+use futures_util::future::join;
 use replication::controller::brokers::RegisterBroker;
 use replication::controller::heartbeat::Heartbeat;
 use replication::image::Endpoint;
@@ -300,6 +301,34 @@ fn records_are_deleted_when_the_replica_has_deleted_them_too() {
         replica.fetch(1, 0).await;
         assert_eq!(delete_before(&mut client, 1, 500).await, ErrorCode::NONE);
     });
+}
+
+#[test]
+fn a_late_fetch_on_an_old_connection_counts_only_until_the_next_fetch() {
+    // One of the two connections is on another core than the partition, and keeps a watch.
+    for is_swapped in [false, true] {
+        let (node, epoch, topic) = led_here(7, &[], &[]);
+        node.run(move |rt, addr| async move {
+            rt.sleep(Duration::from_secs(1)).await;
+            let mut old = replica(&rt, addr, epoch, topic).await;
+            let mut new = replica(&rt, addr, epoch, topic).await;
+            if is_swapped {
+                std::mem::swap(&mut old, &mut new);
+            }
+            let mut client = Client::connect(&rt, addr).await;
+            let copying = async {
+                old.fetch_within(0, -1, 5_000).await;
+                old.fetch(1, 0).await;
+            };
+            assert_eq!(join(produce(&mut client, "t", 0, &["a"]), copying).await.0.1, 0);
+            assert_eq!(delete_before(&mut client, 1, 100).await, ErrorCode::REQUEST_TIMED_OUT);
+            new.log_start = 1;
+            new.fetch_within(1, 0, 10).await;
+            old.fetch(1, 0).await;
+            new.fetch_within(1, 0, 10).await;
+            assert_eq!(delete_before(&mut client, 1, 100).await, ErrorCode::NONE);
+        });
+    }
 }
 
 #[test]

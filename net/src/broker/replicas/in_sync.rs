@@ -158,10 +158,13 @@ impl IsrTable {
             synced: Some(part.want.synced).filter(|synced| synced.0 >= 0),
             log_start: part.want.log_start,
         };
-        let falls_back = |known: Follower| known.synced > Some(part.want.progress().0);
+        let falls_back = |known: Follower| {
+            let (synced, log_start) = part.want.progress();
+            known.synced > Some(synced) || known.log_start > log_start
+        };
         if core.cores() > 1 && self.follower(part.key, replica.id).is_some_and(falls_back) {
             // This may be a late fetch on an old connection. A watch of the follower's new connection
-            // would then keep the right offset from this core.
+            // would then keep the right offsets from this core.
             partition.wake_readers();
         }
         self.handle_event(core, part.key, partition, image, Event::Fetched(fetch));
