@@ -7,6 +7,7 @@ use engine::rt::Rt;
 use futures_util::future::{join, join_all};
 use wire::api_key::ApiKey;
 use wire::error_code::ErrorCode;
+use wire::msg::create_acls::{AclCreation, CreateAclsRequest};
 use wire::msg::delete_topics::{DeleteTopicState, DeleteTopicsRequest};
 use wire::msg::fetch::{FetchPartition, FetchRequest, FetchTopic};
 
@@ -14,7 +15,7 @@ use super::many_cores::{Brokers, Consumer, Received};
 use super::replicas::delete_before;
 use super::{produce, transactions};
 use crate::api::fetch::watch::owner::WEIGHT_MAX;
-use crate::testing::Client;
+use crate::testing::{Client, Whole, frame};
 
 const PARTITIONS: i32 = 8;
 const SECOND: Duration = Duration::from_secs(1);
@@ -180,6 +181,63 @@ fn a_new_log_start_offset_and_a_closed_partition_are_reported() {
 }
 
 #[test]
+fn a_permission_that_is_withdrawn_ends_the_watches_with_the_next_fetch() {
+    let authorizer =
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    let settings = [authorizer, "allow.everyone.if.no.acl.found=true"];
+    let brokers = Brokers::start(&[4], PARTITIONS, &settings);
+    let mut consumer = brokers.run(async |rt, addrs| watching(&rt, addrs[0]).await);
+    assert_eq!(watches(&brokers), 4.0);
+    let consumer = brokers.run(async move |rt, addrs| {
+        // Allows READ on the topic only to another user.
+        let entry = AclCreation {
+            resource_type: 2,
+            resource_name: "t",
+            resource_pattern_type: 3,
+            principal: "User:other",
+            host: "*",
+            operation: 3,
+            permission_type: 3,
+        };
+        let request = CreateAclsRequest { creations: vec![entry].into() };
+        let mut admin = Client::connect(&rt, addrs[0]).await;
+        admin.ask(ApiKey::CreateAcls, 3, &request, |_| ()).await.expect("answered");
+        let errors: Vec<_> = consumer.fetch().await.iter().map(|it| it.error).collect();
+        assert_eq!(errors, [ErrorCode::TOPIC_AUTHORIZATION_FAILED; PARTITIONS as usize]);
+        rt.sleep(SECOND).await;
+        consumer
+    });
+    assert_eq!(watches(&brokers), 0.0, "though the connection is open");
+    drop(consumer);
+}
+
+#[test]
+fn a_node_stops_cleanly_while_connections_have_watches() {
+    let mut node = Whole::start(1, 4, &[]);
+    let consumers = node.run(|rt, addr| async move {
+        let created = Client::connect(&rt, addr).await.create("t", PARTITIONS, &[]).await;
+        assert_eq!(created, ErrorCode::NONE);
+        let (idle, waiting) = (watching(&rt, addr).await, Client::connect(&rt, addr).await);
+        waiting.send(&long_poll(0..PARTITIONS)).await.expect("sent");
+        rt.sleep(SECOND).await;
+        (idle, waiting)
+    });
+    let ends = node.stop();
+    assert!(ends.len() == 4 && ends.iter().all(Result::is_ok), "{ends:?}");
+    drop(consumers);
+}
+
+/// A Fetch request that waits a minute for the first record of these partitions.
+fn long_poll(partitions: impl Iterator<Item = i32>) -> Vec<u8> {
+    let part =
+        |partition| FetchPartition { partition, partition_max_bytes: 1, ..Default::default() };
+    let partitions = partitions.map(part).collect();
+    let topics = vec![FetchTopic { topic: "t", partitions, ..Default::default() }].into();
+    let request = FetchRequest { max_wait_ms: 60_000, min_bytes: 1, topics, ..Default::default() };
+    frame(ApiKey::Fetch, 12, 1, &request)
+}
+
+#[test]
 fn an_offset_that_the_owner_core_has_not_seen_is_checked_there() {
     Brokers::start(&[4], PARTITIONS, &[]).run(async |rt, addrs| {
         for partition in 0..4 {
@@ -297,6 +355,45 @@ fn a_follower_leaves_the_isr_only_after_the_lag_limit_however_long_it_was_idle()
     brokers.world.heal(leader, follower);
     brokers.world.run_for(40 * SECOND);
     assert_eq!(brokers.metrics(["odradek_replication_in_sync_joined_total"]), [10.0]);
+}
+
+#[test]
+fn long_polls_sleep_while_an_isr_change_is_retried() {
+    let settings = ["replica.lag.time.max.ms=1000", "broker.session.timeout.ms=600000"];
+    let brokers = Brokers::start(&[1, 4], 2 * PARTITIONS, &settings);
+    let led = || (1..2 * PARTITIONS).step_by(2);
+    // The first broker is the follower and the controller, so the second cannot remove it from an ISR.
+    let (first, second) = (brokers.nodes[0], brokers.nodes[1]);
+    brokers.world.refuse(first, second);
+    brokers.world.refuse(second, first);
+    brokers.world.reset_connections(first, second);
+    let consumers = brokers.run(async move |rt, addrs| {
+        let mut consumers = Vec::new();
+        for partition in led() {
+            let mut producer = Client::connect(&rt, addrs[1]).await;
+            let writing = async move { produce(&mut producer, "t", partition, &["x"]).await };
+            rt.spawn("producer", writing).detach();
+            consumers.push(Client::connect(&rt, addrs[1]).await);
+        }
+        rt.sleep(3 * SECOND).await;
+        consumers
+    });
+    let sent_in_20_seconds = || {
+        let before = messages(&brokers);
+        brokers.world.run_for(20 * SECOND);
+        messages(&brokers) - before
+    };
+    let without = sent_in_20_seconds();
+    let consumers = brokers.run(async move |rt, _| {
+        for consumer in &consumers {
+            consumer.send(&long_poll(led())).await.expect("sent");
+        }
+        rt.sleep(SECOND).await;
+        consumers
+    });
+    assert!(watches(&brokers) > consumers.len() as f64);
+    let with = sent_in_20_seconds();
+    assert!(with <= 2.0 * without, "{with} messages with long polls, {without} without");
 }
 
 #[test]

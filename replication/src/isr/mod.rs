@@ -196,6 +196,12 @@ impl Isr {
         self.leader_epoch
     }
 
+    /// The committed partition epoch, which changes whenever the committed ISR does.
+    #[must_use]
+    pub fn partition_epoch(&self) -> i32 {
+        self.partition_epoch
+    }
+
     /// The committed ISR.
     #[must_use]
     pub fn committed(&self) -> &[BrokerId] {

@@ -202,10 +202,10 @@ impl IsrTable {
             epoch_start: leads.map_or(log.log_end, |leads| leads.start),
             active: &active,
         };
-        let (epoch, effects) = {
+        let (epoch, effects, has_changed) = {
             let mut sets = self.by_partition.borrow_mut();
             let Some(isr) = sets.get_mut(&key) else { return };
-            let before = isr.committed().len();
+            let (before, partition_epoch) = (isr.committed().len(), isr.partition_epoch());
             let effects = isr.handle(&at, event);
             if let (Event::Tick, Some(_)) = (event, &effects.propose) {
                 warn_if_unreachable(core, isr, image);
@@ -213,7 +213,7 @@ impl IsrTable {
             let now = isr.committed().len();
             core.replication.in_sync_joined.add(now.saturating_sub(before) as u64);
             core.replication.in_sync_left.add(before.saturating_sub(now) as u64);
-            (isr.leader_epoch(), effects)
+            (isr.leader_epoch(), effects, isr.partition_epoch() != partition_epoch)
         };
         if let Some(violation) = effects.violation {
             partition
@@ -222,7 +222,7 @@ impl IsrTable {
         if let Some(acks) = effects.acks {
             partition.set_ack_limit(epoch, acks);
         }
-        if matches!(event, Event::Published { .. } | Event::Answered { .. }) {
+        if has_changed {
             // A follower may have left the ISR, and then its next fetch must reach this core.
             partition.wake_readers();
         }
