@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::stream;
 
+use super::flush::FailOnPanic;
 use super::shared::Request;
 use super::{Appender, HALF_AGE, Half, Journal, Stage, State};
 use crate::error::LogError;
@@ -24,7 +25,9 @@ impl Journal {
         let is_alone = state.clean_now && self.shared.cores() == 1;
         // A switch would make all cores sync their logs. Writing its own is enough to free this core's memory.
         if state.clean_now && !is_alone && !state.is_writing_out {
-            let owners = half.owners.iter().filter(|(owner, end)| owner.written_end() < *end);
+            // A failed log writes nothing more, so it would be picked again at once.
+            let owners = half.owners.iter().filter(|(owner, _)| owner.failure().is_none());
+            let owners = owners.filter(|(owner, end)| owner.written_end() < *end);
             let owners: Vec<_> = owners.cloned().collect();
             if !owners.is_empty() {
                 (state.clean_now, state.is_writing_out) = (false, true);
@@ -143,6 +146,8 @@ impl State {
 }
 
 async fn clean(journal: Rc<Journal>, index: usize, bytes: u64, cores: usize) {
+    // Without this core's report, all cores would wait for the half forever.
+    let _guard = FailOnPanic(Rc::clone(&journal));
     match journal.clean_half(index, bytes, cores).await {
         Ok(()) => {
             journal.state.borrow_mut().halves[index] = Half::default();

@@ -26,7 +26,7 @@ impl Journal {
     pub(super) fn start(self: &Rc<Self>) {
         if !self.state.borrow_mut().running {
             self.state.borrow_mut().running = true;
-            self.rt.spawn("journal", run(Guard(Rc::clone(self)))).detach();
+            self.rt.spawn("journal", run(Guard(FailOnPanic(Rc::clone(self))))).detach();
         }
         self.work.raise();
     }
@@ -221,7 +221,7 @@ impl Journal {
 
 /// Runs until this core has no frames to write, no logs in the journal, and does not have the writer.
 async fn run(guard: Guard) {
-    let journal = &guard.0;
+    let Guard(FailOnPanic(journal)) = &guard;
     let (mut writes, mut generation) = (FuturesOrdered::new(), 0);
     loop {
         journal.receive();
@@ -299,12 +299,20 @@ impl State {
     }
 }
 
-/// Marks the flush task as ended. If it panicked, fails the journal with an error.
-struct Guard(Rc<Journal>);
+/// Marks the flush task as ended.
+struct Guard(FailOnPanic);
 
 impl Drop for Guard {
     fn drop(&mut self) {
-        self.0.state.borrow_mut().running = false;
+        self.0.0.state.borrow_mut().running = false;
+    }
+}
+
+/// Fails the journal with an error if the task that holds this panics.
+pub(super) struct FailOnPanic(pub(super) Rc<Journal>);
+
+impl Drop for FailOnPanic {
+    fn drop(&mut self) {
         if std::thread::panicking() {
             self.0.fail("its task panicked");
         }

@@ -277,6 +277,61 @@ fn a_core_that_has_closed_the_journal_still_cancels_its_entries() {
     node.crash_and_check(Crash::PowerLoss);
 }
 
+#[test]
+fn cores_close_the_journal_in_any_order_while_they_stall_append_and_truncate() {
+    for seed in 0..24 {
+        let node = Node::new(seed, 6);
+        let dirty_bytes = if seed % 2 == 0 { 100 << 10 } else { 32 << 20 };
+        let cores = node.start(3, 0, EngineLimits { dirty_bytes, ..Default::default() });
+        for core in &cores {
+            core.kit.cx.rt.spawn("load", Rc::clone(core).load()).detach();
+        }
+        let some_time = || Duration::from_micros(node.world.random_u64() % 6_000);
+        let mut closing = Vec::new();
+        for turn in 0..3 {
+            node.world.pause(node.id, CoreId((node.world.random_u64() % 3) as u16), some_time());
+            node.world.run_for(some_time());
+            let Kit { cx, dir } = &cores[(seed as usize + turn) % 3].kit;
+            let dir = Rc::clone(dir);
+            closing.push(cx.rt.spawn("close", async move { dir.close_journal().await }));
+        }
+        node.finish(closing).into_iter().for_each(|closed| closed.expect("closed"));
+        let file =
+            on(&node.world, node.id, async |rt| rt.read_file(Path::new(FILE), 1 << 24).await);
+        let holds_records = |file| may_hold_records(std::io::Cursor::new(file)).expect("readable");
+        assert!(!file.is_ok_and(holds_records), "seed {seed}");
+        node.crash_and_check(Crash::PowerLoss);
+    }
+}
+
+#[test]
+fn a_failed_log_does_not_keep_a_core_busy_while_memory_is_short() {
+    let node = Node::new(7, 6);
+    let cores = node.start(2, 0, EngineLimits { dirty_bytes: 100 << 10, ..Default::default() });
+    for _ in 0..3 {
+        node.each(&cores, async |core| core.append_to_all(10).await);
+        node.world.run_for(SECOND);
+    }
+    node.world.fail_always(node.id, &partition_dir(), DiskOp::Write);
+    node.each(&cores[..1], async |core| {
+        core.append(&core.logs[0], 30_000).await;
+        core.append(&core.logs[1], 30_000).await;
+    });
+    node.world.run_for(SECOND);
+    assert_eq!(sum(&cores, |metrics| metrics.logs_failed.get()), 1);
+    // A large append holds memory that the journal cannot free.
+    let (core, Kit { cx, dir }) = (Rc::clone(&cores[0]), &cores[0].kit);
+    let large = cx.rt.spawn("work", async move { core.append(&core.logs[2], 70_000).await });
+    assert!(node.world.run_until(SECOND, || cx.dirty.is_half_full()));
+    let before = node.world.polls();
+    dir.journal().clean_soon();
+    node.finish(vec![large]);
+    let polls = node.world.polls() - before;
+    assert!(polls < 50, "{polls} polls");
+    node.world.clear_faults(node.id);
+    node.crash_and_check(Crash::PowerLoss);
+}
+
 /// A node whose older journal half has entries that only the newer half cancels.
 fn with_cancelled_entries(seed: u64, switches: usize) -> (Node, Vec<Rc<Core>>) {
     let node = Node::new(seed, 1);
