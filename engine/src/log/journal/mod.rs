@@ -24,8 +24,8 @@
 //!
 //! After a crash, the journal is replayed into the segment files before any log is opened
 //! ([`replay`]). A clean shutdown leaves it empty. Large appends go directly to their files, since
-//! the journal would only write them twice. No append waits for space in the journal: while it is
-//! full, appends go directly to their files too.
+//! the journal would only write them twice. While the journal is full, a few frames of each core wait for
+//! space, and further appends go directly to their files too.
 //!
 //! [`replay`]: mod@replay
 

@@ -1,7 +1,8 @@
 //! What the cores that use one journal share: the parked [`Writer`], and their queues to and from it.
 //!
-//! Nothing here blocks. A core that finds the writer parked takes it, and so needs no other core. Otherwise
-//! it queues a [`Request`] for the core that has the writer, and goes on with other work.
+//! Nothing here takes a lock, though a queue spins while another core is in the middle of a push or a pop. A
+//! core that finds the writer parked takes it, and so needs no other core. Otherwise it queues a [`Request`]
+//! for the core that has the writer, and goes on with other work.
 
 use std::fmt;
 use std::sync::Arc;
