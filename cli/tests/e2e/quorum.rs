@@ -214,6 +214,8 @@ fn the_last_of_three_controllers_is_made_the_only_voter() {
     assert_eq!(client::payloads(&read), [b"old", b"new"]);
 
     let controller = format!("127.0.0.1:{}", three.ports[0].1);
-    let _new = join(4, &controller, &["controller.quorum.auto.join.enable=true"]);
-    eventually("a new node votes", LIMIT, || (voters(last.address()).len() == 2).then_some(()));
+    // A single voter is joined only when three controllers are registered, and the lost ones may have died
+    // before they registered.
+    let _new = [4, 5].map(|id| join(id, &controller, &["controller.quorum.auto.join.enable=true"]));
+    eventually("new nodes vote", LIMIT, || (voters(last.address()).len() == 3).then_some(()));
 }
