@@ -167,6 +167,14 @@ fn logs_are_dumped_and_verified() {
     let dump = odradek(&["log", "dump", &path, "--deep-iteration"], "").expect_success();
     assert!(dump.contains("zstd 199 "), "the last record is in the dump");
 
+    // A later segment leaves a gap, in which an index has no segment.
+    let later =
+        ["00000000000000009000.log", "00000000000000008000.index"].map(|it| partition.join(it));
+    later.iter().for_each(|file| fs::write(file, "").expect("a writable home"));
+    let said = odradek(&["log", "verify", &path], "").expect_failure();
+    assert!(said.contains("to 8999 are in no segment: a segment is missing"), "{said}");
+    later.iter().for_each(|file| fs::remove_file(file).expect("a writable home"));
+
     let log = partition.join("00000000000000000000.log");
     let mut bytes = fs::read(&log).expect("a segment");
     let middle = bytes.len() / 2;

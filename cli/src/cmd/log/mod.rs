@@ -2,6 +2,7 @@
 
 mod adopt;
 pub(crate) mod dump;
+mod gaps;
 mod json;
 mod log_dir_state;
 pub(crate) mod records;

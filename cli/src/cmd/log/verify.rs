@@ -8,6 +8,7 @@ use anyhow::{Context, Result, bail};
 use engine::batch::{BatchView, Records};
 use engine::compress::Codecs;
 
+use super::gaps::Gaps;
 use super::segment::{SegmentReader, Tail, base_offset, extension, read_index, read_time_index};
 use crate::client::batches::open;
 
@@ -18,7 +19,9 @@ pub(crate) fn run(paths: &[PathBuf]) -> Result<()> {
         for dir in partition_dirs(path)? {
             let mut report = verify_partition(&dir)?;
             report.faults.extend(report.torn.take());
-            for fault in &report.faults {
+            let (missing, unexplained) = report.gaps.judge(&dir)?;
+            report.faults.extend(missing);
+            for fault in report.faults.iter().chain(&unexplained) {
                 println!("{}: {fault}", dir.display());
             }
             println!(
@@ -82,6 +85,7 @@ pub(super) struct Report {
     bytes: u64,
     first_offset: Option<i64>,
     next_offset: i64,
+    gaps: Gaps,
     pub(super) last_epoch: i32,
     pub(super) producer_id_max: Option<i64>,
     pub(super) faults: Vec<String>,
@@ -96,6 +100,7 @@ pub(super) fn verify_partition(dir: &Path) -> Result<Report> {
     for path in segments(dir)? {
         report.segments += 1;
         let base = base_offset(&path)?;
+        report.gaps.begin_segment(base, (report.segments > 1).then_some(report.next_offset));
         report.next_offset = report.next_offset.max(base);
         let mut batches = BTreeMap::new();
         let tail = SegmentReader::open(&path)?.for_each(|position, batch| {
@@ -141,6 +146,8 @@ fn verify_batch(
     if batch.base_offset.0 < report.next_offset {
         report.faults.push(format!("{at}: offsets before {} were there", report.next_offset));
     }
+    let is_thinned = i64::from(batch.records_count) <= i64::from(batch.last_offset_delta);
+    report.gaps.is_compacted |= is_thinned || batch.base_offset.0 > report.next_offset;
     report.next_offset = batch.next_offset().0;
     if batch.leader_epoch.0 < report.last_epoch {
         let (epoch, last) = (batch.leader_epoch, report.last_epoch);
@@ -155,16 +162,20 @@ fn verify_batch(
         return;
     }
     match count_records(codecs, batch) {
-        Ok(count) => report.records += count,
+        Ok((count, lacks_key)) => {
+            report.records += count;
+            report.gaps.lacks_key |= lacks_key;
+        }
         Err(e) => report.faults.push(format!("{at}: {e:#}")),
     }
 }
 
-fn count_records(codecs: &mut Codecs, batch: &BatchView<'_>) -> Result<u64> {
+/// The number of records, and whether one of them has no key.
+fn count_records(codecs: &mut Codecs, batch: &BatchView<'_>) -> Result<(u64, bool)> {
     let mut opened = Vec::new();
     let payload = open(codecs, batch, &mut opened)?;
     let mut last_delta = -1;
-    let mut count = 0;
+    let (mut count, mut lacks_key) = (0, false);
     for record in Records::new(payload, batch.records_count)? {
         let record = record?;
         if record.offset_delta <= last_delta || record.offset_delta > batch.last_offset_delta {
@@ -172,8 +183,9 @@ fn count_records(codecs: &mut Codecs, batch: &BatchView<'_>) -> Result<u64> {
         }
         last_delta = record.offset_delta;
         count += 1;
+        lacks_key |= record.key.is_none();
     }
-    Ok(count)
+    Ok((count, lacks_key))
 }
 
 /// Checks that each index entry points to an existing batch.
