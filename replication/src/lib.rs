@@ -20,6 +20,8 @@
 //! - [`features`]: the feature levels known here, and what they change.
 //! - [`cores`]: which core of this node owns which partition.
 //! - [`backoff`]: growing pauses between retries.
+//! - [`streak`]: when a failure has lasted long enough to be logged.
+//! - [`incident`]: what happened between two images, as one line for the log.
 //! - [`fact`]: what nodes report to the simulator's invariants.
 
 pub mod backoff;
@@ -29,6 +31,8 @@ pub mod fact;
 pub mod features;
 pub mod fetcher;
 pub mod image;
+pub mod incident;
 pub mod isr;
 pub mod quorum;
 pub mod record;
+pub mod streak;

@@ -32,6 +32,7 @@ pub use self::session::{Position, Positions, Session, SessionRequest};
 pub use self::truncations::{Repeated, Truncations};
 use crate::backoff::Backoff;
 use crate::cores::PartitionKey;
+use crate::streak::Streak;
 
 /// The settings that are fixed for the life of a fetcher.
 #[derive(Clone, Copy, Debug)]
@@ -90,6 +91,9 @@ pub enum FetchOutcome {
     OutOfRange,
     /// The fetch failed, and is retried after a backoff.
     Failed,
+    /// As `Failed`, because the leader's metadata is older or newer than this broker's. That is usual for
+    /// a moment after each change.
+    MetadataDiffers,
 }
 
 /// The actions that the caller must perform at once.
@@ -116,6 +120,8 @@ pub struct Fetcher<L> {
     partitions: BTreeMap<PartitionKey, Followed<L>>,
     /// How many partitions were ever added.
     added: u64,
+    /// Failed connections since the last response.
+    failures: Streak,
     /// The earliest time at which a partition delayed by an error, a throttle or pacing may be
     /// fetched again.
     resumes_at: Option<Instant>,
@@ -139,6 +145,8 @@ struct Followed<L> {
     backoff: Backoff,
     /// The leader responded with `OFFSET_OUT_OF_RANGE` for this log's end offset.
     is_out_of_range: bool,
+    /// Fetches in a row that failed because the metadata differs.
+    failures: Streak,
     /// The log ends below the leader's high watermark. The follower then syncs each response before it
     /// fetches more: otherwise the backlog would fill the disk's queue and the core's write buffers, and
     /// delay the partitions that are in sync.
@@ -157,6 +165,7 @@ impl<L: Clone + PartialEq> Fetcher<L> {
             settings,
             partitions: BTreeMap::new(),
             added: 0,
+            failures: Streak::default(),
             resumes_at: None,
             has_gained: false,
             connection: Connection::new(Session::default()),
@@ -181,7 +190,12 @@ impl<L: Clone + PartialEq> Fetcher<L> {
         let mut effects = Effects::default();
         match event {
             Event::Follow { key, epoch, log } => effects.wake = self.follow(key, epoch, log),
-            Event::Unfollow(key) => effects.wake = self.partitions.remove(&key).is_some(),
+            Event::Unfollow(key) => {
+                effects.wake = self.partitions.remove(&key).is_some();
+                if self.partitions.is_empty() {
+                    self.failures.end();
+                }
+            }
             Event::Connected => {
                 // The tasks that waited for syncs were dropped with the previous connection.
                 self.partitions.values_mut().for_each(|followed| followed.is_awaited = false);
@@ -190,7 +204,7 @@ impl<L: Clone + PartialEq> Fetcher<L> {
             Event::ConnectionFailed { began } => {
                 self.connection.abandon();
                 // Do not log the first failures: a stopped leader is replaced quickly.
-                effects.warn = self.backoff.pause() >= LOGGED_FROM;
+                effects.warn = self.failures.fail(now);
                 if now.since(began) > STABLE_AFTER {
                     self.backoff.reset();
                 }
@@ -198,6 +212,7 @@ impl<L: Clone + PartialEq> Fetcher<L> {
                 self.backoff.grow();
             }
             Event::Responded { session, supports_synced_offset } => {
+                self.failures.end();
                 effects.apply = self.connection.responded(session, supports_synced_offset);
             }
             Event::Applied { key, outcome, sent_at } => {
@@ -230,6 +245,7 @@ impl<L: Clone + PartialEq> Fetcher<L> {
             generation: self.added,
             resume_at: Instant::ZERO,
             backoff: self.settings.backoff(),
+            failures: Streak::default(),
             is_out_of_range: false,
             is_behind: false,
             backlog: Backlog::NEW,
@@ -259,6 +275,9 @@ impl<L: Clone + PartialEq> Fetcher<L> {
             }
             _ => followed.backlog = Backlog::NEW,
         }
+        if outcome != FetchOutcome::MetadataDiffers {
+            followed.failures.end();
+        }
         match outcome {
             FetchOutcome::Done | FetchOutcome::Behind { .. } => followed.backoff.reset(),
             FetchOutcome::Truncated(to) => {
@@ -266,12 +285,14 @@ impl<L: Clone + PartialEq> Fetcher<L> {
                 followed.backoff.reset();
             }
             FetchOutcome::OutOfRange => followed.is_out_of_range = true,
-            FetchOutcome::Failed => {
+            FetchOutcome::Failed | FetchOutcome::MetadataDiffers => {
                 followed.resume_at = now + followed.backoff.pause();
                 resume_by(&mut self.resumes_at, followed.resume_at);
                 followed.backoff.grow();
-                // A leader that has just been elected may not know it yet.
-                return followed.backoff.pause() >= LOGGED_FROM;
+                return match outcome {
+                    FetchOutcome::Failed => followed.backoff.pause() >= LOGGED_FROM,
+                    _ => followed.failures.fail(now),
+                };
             }
         }
         false

@@ -192,12 +192,25 @@ fn a_failed_partition_backs_off_and_is_logged_when_it_keeps_failing() {
 }
 
 #[test]
+fn what_a_change_of_leader_causes_is_logged_only_if_it_lasts() {
+    let mut rig = Rig::with_session(true);
+    let (mut partition, mut connection) = (Vec::new(), Vec::new());
+    for second in 0..20 {
+        partition.extend(rig.applied(FetchOutcome::MetadataDiffers).then_some(second));
+        let effects = rig.handle(Event::ConnectionFailed { began: rig.now });
+        connection.extend(effects.warn.then_some(second));
+        rig.now += ms(1_000);
+    }
+    assert_eq!((partition, connection), (vec![5], vec![5]));
+}
+
+#[test]
 fn reconnects_back_off_and_close_the_abandoned_session() {
     let mut rig = Rig::with_session(true);
     let began = rig.now;
     for pause in [5, 10, 20, 40, 80, 160, 320] {
         let effects = rig.handle(Event::ConnectionFailed { began });
-        assert_eq!((effects.reconnect_after, effects.warn), (Some(ms(pause)), pause >= 300));
+        assert_eq!((effects.reconnect_after, effects.warn), (Some(ms(pause)), false));
     }
     rig.handle(Event::Connected);
     assert_eq!(rig.step(), Did::Send((9, 0), 0, vec![(0, 0)]));

@@ -37,6 +37,7 @@ mod invariants;
 mod lead;
 mod membership;
 mod messages;
+pub mod outage;
 mod recover;
 pub mod retention;
 pub mod snapshot;

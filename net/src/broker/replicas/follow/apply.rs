@@ -26,7 +26,31 @@ use crate::core::replica_throttle::Side;
 use crate::peer::{Channel, PeerResponse};
 
 /// The outcome for one partition, or why it has failed.
-type Applied = Result<FetchOutcome, String>;
+type Applied = Result<FetchOutcome, Failed>;
+
+/// Why a partition was not replicated.
+#[derive(Debug, thiserror::Error)]
+enum Failed {
+    #[error("the leader responded with {}", .0.name())]
+    Rejected(ErrorCode),
+    #[error("{0}")]
+    Other(String),
+}
+
+impl Failed {
+    fn outcome(&self) -> FetchOutcome {
+        match *self {
+            Self::Rejected(
+                ErrorCode::UNKNOWN_LEADER_EPOCH
+                | ErrorCode::FENCED_LEADER_EPOCH
+                | ErrorCode::NOT_LEADER_OR_FOLLOWER
+                | ErrorCode::UNKNOWN_TOPIC_ID
+                | ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+            ) => FetchOutcome::MetadataDiffers,
+            _ => FetchOutcome::Failed,
+        }
+    }
+}
 
 impl FetcherTask {
     /// Applies a Fetch response to all its partitions concurrently.
@@ -89,7 +113,7 @@ impl FetcherTask {
         sent_at: Instant,
         now: Instant,
     ) {
-        let outcome = *applied.as_ref().unwrap_or(&FetchOutcome::Failed);
+        let outcome = applied.as_ref().map_or_else(Failed::outcome, |outcome| *outcome);
         if self.handle(now, Event::Applied { key, outcome, sent_at }).warn
             && let Err(reason) = applied
             && let Some((Log(partition), _)) = self.state.borrow().log(key)
@@ -123,9 +147,9 @@ impl FetcherTask {
                 _ if partition.offsets().log_end != from => Ok(FetchOutcome::Done),
                 (Ok(start), Ok(end)) => match partition.fit_range(epoch, start..end).await {
                     // Without a backoff the next fetch would get the same error at once, again and again.
-                    Ok(to) if to == from => Err(format!(
+                    Ok(to) if to == from => Err(Failed::Other(format!(
                         "the leader has offsets {start} to {end}, but rejects offset {from}"
-                    )),
+                    ))),
                     Ok(to) => {
                         let partition = &*partition.name();
                         tracing::info!(
@@ -137,7 +161,7 @@ impl FetcherTask {
                     }
                     Err(error) => failed(&error),
                 },
-                (Err(code), _) | (_, Err(code)) => Err(code.name().to_owned()),
+                (Err(code), _) | (_, Err(code)) => Err(Failed::Rejected(code)),
             };
             let now = core.rt.now();
             self.note(core, key, applied, now, now);
@@ -190,7 +214,7 @@ async fn apply_partition(
     match ErrorCode(data.error_code) {
         ErrorCode::NONE => {}
         ErrorCode::OFFSET_OUT_OF_RANGE => return Ok(FetchOutcome::OutOfRange),
-        code => return Err(format!("the leader responded with {}", code.name())),
+        code => return Err(Failed::Rejected(code)),
     }
     let end = &data.diverging_epoch;
     if end.end_offset >= 0 {
@@ -234,7 +258,9 @@ async fn truncate(
     end: EpochEnd,
 ) -> Applied {
     let from = partition.offsets().log_end;
-    truncations.check(partition.common_end(end)).map_err(|reason| reason.to_string())?;
+    truncations
+        .check(partition.common_end(end))
+        .map_err(|reason| Failed::Other(reason.to_string()))?;
     match partition.truncate_by_epoch(epoch, end).await {
         Ok(to) => {
             let partition = &*partition.name();
@@ -252,7 +278,7 @@ fn failed(error: &FollowError) -> Applied {
     match error {
         // The partition has a new leader, and is fetched from there.
         FollowError::OtherRole { .. } => Ok(FetchOutcome::Done),
-        error => Err(error.to_string()),
+        error => Err(Failed::Other(error.to_string())),
     }
 }
 
