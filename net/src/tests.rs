@@ -11,6 +11,7 @@ mod dir_moves;
 mod fetch_watches;
 mod fetchers;
 mod followers;
+mod full_disk;
 mod groups;
 mod loads;
 mod many_cores;

@@ -548,7 +548,7 @@ keys! {
     "Metrics and health" {
         "odradek.admin.listener" odradek_admin_listener: Text = "127.0.0.1:9644",
             checked(admin_listener, ADMIN_LISTENER), fixed,
-            "Address that serves `/metrics`, `/healthz` and `/readyz` over HTTP, as `HOST:PORT`. \
+            "Address that serves `/metrics` and the health checks over HTTP, as `HOST:PORT`. \
              Port 0 means any free port, and an empty value disables the listener. Without \
              `odradek.admin.token` it requires no authentication. If the address is in use, the \
              broker does not start. If the default address is in use, the broker starts without \

@@ -52,7 +52,7 @@ keys! {
     "Access to metrics" {
         "odradek.admin.token": Password, fixed, example("a-long-random-text"),
             "The bearer token that `odradek.admin.listener` requires. A request without the \
-             token gets only the status code of `/healthz` and `/readyz`.";
+             token gets only the status code of the health checks.";
     }
 
     "Delegation tokens" {

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use super::Log;
 use super::reader::{BatchPosition, Missing, Windows};
 use super::segment::Segment;
-use crate::batch::header::BatchView;
+use crate::batch::header::{BatchHeader, BatchView};
 use crate::batch::legacy::to_format_2;
 use crate::batch::search::{self, Dated, SearchError};
 use crate::batch::validate::opened_bytes_max;
@@ -44,6 +44,25 @@ impl Log {
                     return Ok(Some(dated).filter(|dated| dated.offset.0 < below));
                 }
                 position = place.position + place.header.size() as u64;
+            }
+        }
+        Ok(None)
+    }
+
+    /// The header of the batch that holds `offset`, or else of the next one. Reads no records.
+    pub(crate) async fn header_from(
+        self: &Rc<Self>,
+        offset: i64,
+    ) -> Result<Option<BatchHeader>, LogError> {
+        for segment in self.segments.starting_at(offset) {
+            let found = self.retry_lookup(|log, windows| {
+                let relative = segment.relative(offset).unwrap_or(0);
+                let from = segment.with_indexes(|indexes| indexes.offsets.floor(relative));
+                let from = from.ok_or_else(|| Missing::Index(Rc::clone(&segment)))?;
+                log.find_newer(&segment, u64::from(from), i64::MIN, offset..i64::MAX, windows)
+            });
+            if let Some(place) = found.await? {
+                return Ok(Some(place.header));
             }
         }
         Ok(None)

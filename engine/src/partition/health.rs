@@ -44,4 +44,10 @@ impl Partition {
     pub fn take_append_error(&self) -> Option<LogError> {
         self.log.append_error.take().map(|error| *error)
     }
+
+    /// Notes that disk space was freed. After a full disk, appends are otherwise rejected for a moment
+    /// without a try.
+    pub fn note_room(&self) {
+        self.log.appender().end_rejection();
+    }
 }

@@ -4,6 +4,7 @@ use std::rc::Rc;
 
 use super::Partition;
 use super::read::ReadBound;
+use crate::batch::BatchHeader;
 use crate::error::ReadError;
 use crate::ids::{LeaderEpoch, Offset};
 
@@ -80,6 +81,16 @@ impl Partition {
                 Ok(found.map(|dated| self.place_of(dated.offset.0, dated.timestamp)))
             }
         }
+    }
+
+    /// The header of the first batch that a reader at `offset` would get, or at the log start offset if
+    /// that is higher. `None` at the log end.
+    ///
+    /// # Errors
+    /// When the log cannot be read.
+    pub async fn header_from(&self, offset: Offset) -> Result<Option<BatchHeader>, ReadError> {
+        self.check_open()?;
+        Ok(self.log.header_from(offset.0.max(self.log.log_start())).await?)
     }
 
     fn place_of(&self, offset: i64, timestamp_ms: i64) -> FoundOffset {

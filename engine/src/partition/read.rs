@@ -92,7 +92,7 @@ impl Partition {
             false => Vec::new(),
         };
         self.log.note_read(&read, false);
-        Some(Ok(self.result(offsets, read, aborted)))
+        Some(Ok(self.result(spec.up_to, offsets, read, aborted)))
     }
 
     async fn read_from_disk(self: &Rc<Self>, spec: ReadSpec) -> Result<ReadResult, ReadError> {
@@ -104,7 +104,7 @@ impl Partition {
             false => Vec::new(),
         };
         self.log.note_read(&read, true);
-        Ok(self.result(offsets, read, aborted))
+        Ok(self.result(spec.up_to, offsets, read, aborted))
     }
 
     /// The partition's offsets, and the range to read if any records are visible.
@@ -120,8 +120,17 @@ impl Partition {
         Ok((self.offsets(), (spec.from.0 < below).then_some(range)))
     }
 
-    fn result(&self, offsets: Offsets, read: Bytes, aborted: Vec<AbortedTxn>) -> ReadResult {
+    fn result(
+        &self,
+        up_to: ReadBound,
+        offsets: Offsets,
+        read: Bytes,
+        aborted: Vec<AbortedTxn>,
+    ) -> ReadResult {
         self.traffic.bytes_out.add(read.bytes as u64);
+        if up_to == ReadBound::LogEnd {
+            self.traffic.replica_bytes_out.add(read.bytes as u64);
+        }
         ReadResult { slices: read.slices, bytes: read.bytes, offsets, aborted }
     }
 

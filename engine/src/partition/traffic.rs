@@ -12,4 +12,6 @@ pub struct Traffic {
     pub records_in: Counter,
     /// Bytes of batches read, by consumers or replicas.
     pub bytes_out: Counter,
+    /// The part of `bytes_out` that was read up to the log end, as replicas do and consumers cannot.
+    pub replica_bytes_out: Counter,
 }

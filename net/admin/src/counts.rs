@@ -1,17 +1,21 @@
-//! What one core reports about its health and metrics, as plain data.
+//! What a node and its cores report about their health and metrics, as plain data.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use engine::ids::Offset;
 use engine::meter::Snapshot;
+use engine::rt::Space;
 use replication::cores::PartitionKey;
+use replication::quorum::outage::Reach;
 
 /// One core's part of a [`Report`](crate::Report).
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct CoreReport {
     /// Log directories that are offline, and why.
     pub failed_dirs: Vec<(String, Arc<str>)>,
+    /// Replicas whose logs could not be opened, or have stopped after a failure.
+    pub unserved: Vec<PartitionKey>,
     pub counts: Option<Box<Counts>>,
 }
 
@@ -58,6 +62,8 @@ pub struct PartitionCounts {
     pub log_end: Offset,
     pub bytes_in: u64,
     pub bytes_out: u64,
+    /// The part of `bytes_out` that consumers did not read.
+    pub replica_bytes_out: u64,
     pub records_in: u64,
     /// Bytes that are due for compaction and were never compacted.
     pub uncompacted_bytes: u64,
@@ -80,4 +86,49 @@ pub struct CommittedCounts {
     pub topic: String,
     /// Partition and offset.
     pub offsets: Vec<(i32, i64)>,
+}
+
+/// A node's place in its cluster.
+#[derive(Clone, Debug, Default)]
+pub struct Standing {
+    /// Whether `process.roles` lacks `broker`.
+    pub is_controller_only: bool,
+    /// Whether this node has read its metadata log, and neither is the active controller nor hears from it.
+    pub lacks_controller: bool,
+    /// Committed metadata records that this node has not applied, if it is more than a moment behind.
+    pub metadata_behind: i64,
+    pub vote: Vote,
+    /// The voters that respond. A health report has them only while there is no active controller.
+    pub reach: Option<Reach>,
+}
+
+/// Whether a node votes in the quorum.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Vote {
+    #[default]
+    Observer,
+    Voter,
+    /// A voter that has lost its metadata, and may vote again once it has caught up.
+    Suspended,
+    /// The voter of this node's id has another directory id, whose disk is gone.
+    Lost,
+}
+
+/// The file system of a log directory.
+#[derive(Clone, Debug)]
+pub struct Disk {
+    pub path: String,
+    pub space: Space,
+}
+
+/// How far a group is behind in a topic.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Lag {
+    pub group: String,
+    pub topic: String,
+    pub records: i64,
+    /// The age of the oldest record that the group has not committed.
+    pub seconds: i64,
+    /// Partitions that are left out, because their leaders did not report their high watermarks.
+    pub unknown: i64,
 }

@@ -4,18 +4,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::time::Duration;
 
-use engine::ids::{PartitionId, TopicId};
+use engine::ids::TopicId;
 use engine::meter::{Metrics, Snapshot};
-use replication::cores::PartitionKey;
 
-use super::Report;
 use super::families::{
-    BuildMetrics, CertificateMetrics, ControllerMetrics, CoordinatorMetrics, LagMetrics,
-    OffsetsMetrics, PartitionMetrics, ProcessMetrics, TopicMetrics,
+    BuildMetrics, CertificateMetrics, ControllerMetrics, CoordinatorMetrics, DiskMetrics,
+    LagMetrics, NodeMetrics, OffsetsMetrics, PartitionMetrics, ProcessMetrics, QuorumMetrics,
+    TopicMetrics,
 };
-
 use super::text::{Form, Page, Row};
-use crate::counts::{Counts, PartitionCounts};
+use super::{Report, health};
+use crate::counts::{Counts, Lag, PartitionCounts, Vote};
 
 /// Upper limits on the number of time series.
 #[derive(Clone, Copy, Debug)]
@@ -101,15 +100,49 @@ fn page(
     page.one(&partitions(report, &held, all()).snapshot());
     groups(&mut page, all());
     one(&mut page, all().map(|counts| &counts.group));
-    lags(&mut page, report, &held, all(), limits.lags);
+    lags(&mut page, report, all(), limits.lags);
     one(&mut page, all().map(|counts| &counts.transactions));
     page.one(&controller(report).snapshot());
+    page.one(&quorum(report).snapshot());
+    page.one(&node(report).snapshot());
+    disks(&mut page, report);
     certificates(&mut page, report);
     page.one(&process.snapshot());
     let build = BuildMetrics::default();
     build.info.set(1);
     page.table(&[(vec![env!("CARGO_PKG_VERSION")], &build.snapshot())]);
     page.finish()
+}
+
+fn quorum(report: &Report) -> QuorumMetrics {
+    let (standing, metrics) = (&report.standing, QuorumMetrics::default());
+    if let Some(reach) = &standing.reach {
+        metrics.has_controller.set(i64::from(!standing.lacks_controller));
+        metrics.voters.set(level(reach.voters as u64));
+        metrics.voters_reachable.set(level(reach.reachable() as u64));
+    }
+    metrics.voting.set(i64::from(standing.vote == Vote::Voter));
+    metrics.vote_lost.set(i64::from(standing.vote == Vote::Lost));
+    metrics
+}
+
+fn node(report: &Report) -> NodeMetrics {
+    let metrics = NodeMetrics::default();
+    metrics.id.set(i64::from(report.node.0));
+    metrics.ready.set(i64::from(health::missing(report).is_empty()));
+    metrics.caught_up.set(i64::from(health::missing_to_catch_up(report).is_empty()));
+    metrics
+}
+
+fn disks(page: &mut Page, report: &Report) {
+    let rows = report.disks.iter().map(|disk| {
+        let metrics = DiskMetrics::default();
+        metrics.free_bytes.set(level(disk.space.free_bytes));
+        metrics.total_bytes.set(level(disk.space.total_bytes));
+        (disk.path.as_str(), metrics.snapshot())
+    });
+    let rows: Vec<_> = rows.collect();
+    page.table(&rows.iter().map(|(path, disk)| (vec![*path], disk)).collect::<Vec<_>>());
 }
 
 fn certificates(page: &mut Page, report: &Report) {
@@ -177,6 +210,8 @@ fn add(topic: &TopicMetrics, held: &PartitionCounts) {
     topic.bytes_in.add(held.bytes_in);
     topic.records_in.add(held.records_in);
     topic.bytes_out.add(held.bytes_out);
+    topic.consumer_bytes_out.add(held.bytes_out - held.replica_bytes_out);
+    topic.follower_bytes_out.add(held.replica_bytes_out);
     topic.partitions.inc();
     topic.log_bytes.add(level(held.log_bytes));
     topic.log_offsets.add(held.log_end.0 - held.log_start.0);
@@ -223,31 +258,23 @@ fn groups<'a>(page: &mut Page, counts: impl Iterator<Item = &'a Counts>) {
 fn lags<'a>(
     page: &mut Page,
     report: &Report,
-    held: &[PartitionCounts],
     counts: impl Iterator<Item = &'a Counts>,
     limit: usize,
 ) {
-    let ends: BTreeMap<PartitionKey, i64> = held
-        .iter()
-        .filter(|held| held.leads)
-        .map(|held| (held.key, held.high_watermark.0))
-        .collect();
-    let (mut lags, metrics) = (Vec::new(), OffsetsMetrics::default());
+    let metrics = OffsetsMetrics::default();
     for counts in counts {
         metrics.partitions_loading.add(level(counts.groups_loading as u64));
         metrics.partitions_unreadable.add(level(counts.groups_unreadable as u64));
         metrics.lags_untold.add(level(counts.committed_omitted as u64));
-        for committed in &counts.committed {
-            let Some(topic) = report.image.topics().named(&committed.topic) else { continue };
-            let behind = committed.offsets.iter().filter_map(|(partition, offset)| {
-                let key = PartitionKey { topic: topic.id, partition: PartitionId(*partition) };
-                Some((ends.get(&key)? - offset).max(0))
-            });
-            let lag = LagMetrics::default();
-            lag.records.set(behind.sum());
-            lags.push(((&*committed.group, &*committed.topic), lag.snapshot()));
-        }
     }
+    let lags = report.lags.iter().map(|Lag { group, topic, records, seconds, unknown }| {
+        let lag = LagMetrics::default();
+        lag.records.set(*records);
+        lag.seconds.set(*seconds);
+        lag.partitions_unknown.set(*unknown);
+        ((group.as_str(), topic.as_str()), lag.snapshot())
+    });
+    let mut lags: Vec<_> = lags.collect();
     lags.sort_unstable_by_key(|(pair, _)| *pair);
     metrics.lags_untold.add(level(lags.len().saturating_sub(limit) as u64));
     lags.truncate(limit);
@@ -274,6 +301,12 @@ fn controller(report: &Report) -> ControllerMetrics {
             (Some(_), false) => metrics.partitions_not_preferred.inc(),
             (Some(_), true) => {}
         }
+    }
+    // The metadata keeps a partition's only replica as its leader, even if that has lost its log.
+    for key in report.cores.iter().flatten().flat_map(|shot| &shot.unserved) {
+        let partition = image.topics().partition(key.topic, key.partition);
+        let leads = partition.is_some_and(|it| it.leader == Some(report.node));
+        metrics.partitions_offline.add(i64::from(leads));
     }
     metrics.metadata_end.set(image.provenance().end.0);
     metrics

@@ -101,7 +101,9 @@ engine::metrics! {
     pub(crate) TopicMetrics by [topic] {
         bytes_in: Counter "Bytes of batches appended by leaders here",
         records_in: Counter "Records appended by leaders here",
-        bytes_out: Counter "Bytes of batches read",
+        bytes_out: Counter "Bytes of batches read, by consumers and followers",
+        consumer_bytes_out: Counter "Bytes of batches read by consumers",
+        follower_bytes_out: Counter "Bytes of batches read by followers, or by this broker itself, as when it loads a coordinator",
         partitions: Gauge "Partitions open here",
         log_bytes: Gauge "Bytes of the logs",
         log_offsets: Gauge "Log end offset minus log start offset, summed over the logs",
@@ -118,7 +120,7 @@ engine::metrics! {
         unopened: Gauge "Partitions that could not be opened",
         failed: Gauge "Partitions that have stopped after a failed write or sync",
         uncleanable: Gauge "Partitions that are not compacted until the next start, because their logs are damaged",
-        under_replicated: Gauge "Partitions led here with replicas that are not in sync",
+        under_replicated: Gauge "Partitions led here with replicas that are not in sync, not counting those that a reassignment adds",
         under_min_isr: Gauge "Partitions led here with fewer replicas in sync than min.insync.replicas",
         log_dirs_offline: Gauge "Log directories that are offline",
     }
@@ -143,7 +145,9 @@ engine::metrics! {
 engine::metrics! {
     /// How far a group is behind in a topic.
     pub(crate) LagMetrics by [group, topic] {
-        records: Gauge "Records between the group's committed offset and the high watermark, over the partitions that this broker leads",
+        records: Gauge "Records between the group's committed offset and the high watermark, over all partitions; only the group's coordinator reports it",
+        seconds: Gauge "Age of the oldest record that the group has not committed, by the record's timestamp",
+        partitions_unknown: Gauge "Partitions that the lag leaves out, because they have no leader or it did not respond",
     }
 }
 
@@ -178,9 +182,37 @@ engine::metrics! {
         brokers_fenced: Gauge "Brokers registered and fenced",
         topics: Gauge "Topics",
         partitions: Gauge "Partitions",
-        partitions_offline: Gauge "Partitions without a leader",
+        partitions_offline: Gauge "Partitions without a leader, and those whose leader is this broker but cannot use its log",
         partitions_not_preferred: Gauge "Partitions whose leader is not the preferred replica",
         metadata_end: Gauge "Offset after the last metadata record that this node has applied",
+    }
+}
+
+engine::metrics! {
+    /// The metadata quorum as this node sees it.
+    pub(crate) QuorumMetrics {
+        has_controller: Gauge "1 if this node is the active controller or hears from it, else 0",
+        voters: Gauge "Voters",
+        voters_reachable: Gauge "Voters that respond to this node, itself included; on the active controller, those that fetch from it",
+        voting: Gauge "1 if this node is a voter and may vote, else 0",
+        vote_lost: Gauge "1 if this node should vote, but its directory id differs from the voter's, as after its disk was replaced",
+    }
+}
+
+engine::metrics! {
+    /// This node and its health checks.
+    pub(crate) NodeMetrics {
+        id: Gauge "The value of node.id",
+        ready: Gauge "1 if /readyz returns 200, else 0",
+        caught_up: Gauge "1 if /caughtupz returns 200, else 0",
+    }
+}
+
+engine::metrics! {
+    /// The file system of a log directory.
+    pub(crate) DiskMetrics by [path] {
+        free_bytes: Gauge "Space that is left on the file system of this log directory",
+        total_bytes: Gauge "Size of the file system of this log directory",
     }
 }
 
@@ -228,6 +260,9 @@ const FAMILIES: &[(&str, &[Description])] = &[
     ("Offsets of groups", OffsetsMetrics::DESCRIPTIONS),
     ("Transactions", TransactionMetrics::DESCRIPTIONS),
     ("Metadata and controller", ControllerMetrics::DESCRIPTIONS),
+    ("Quorum", QuorumMetrics::DESCRIPTIONS),
+    ("Node", NodeMetrics::DESCRIPTIONS),
+    ("Disks", DiskMetrics::DESCRIPTIONS),
     ("Certificates", CertificateMetrics::DESCRIPTIONS),
     ("Process", ProcessMetrics::DESCRIPTIONS),
     ("Program", BuildMetrics::DESCRIPTIONS),

@@ -46,7 +46,7 @@ pub(super) async fn check_token(
     if token.is_none_or(|token| has_token(request.headers(), &token)) {
         return next.run(request).await;
     }
-    if matches!(request.uri().path(), "/healthz" | "/readyz") {
+    if matches!(request.uri().path(), "/healthz" | "/readyz" | "/caughtupz") {
         return next.run(request).await.status().into_response();
     }
     let remedy =

@@ -1,8 +1,10 @@
-//! Liveness and readiness checks.
+//! The health checks: whether a node is alive, ready for clients, and caught up.
 
+use engine::ids::PartitionId;
 use replication::image::{ConfigResource, Topic, directory};
 
 use super::{Phase, Report};
+use crate::counts::Vote;
 
 /// Reasons to restart the process: cores that do not respond. Nothing else counts, because a
 /// supervisor kills a process that fails the liveness check.
@@ -17,8 +19,13 @@ pub fn missing_for_life(report: &Report) -> Vec<String> {
 pub fn missing(report: &Report) -> Vec<String> {
     let mut missing = missing_for_life(report);
     match report.phase {
+        Phase::Starting if report.standing.lacks_controller => {
+            missing.push(format!("it is starting, and waits: {}", no_controller(report)));
+        }
         Phase::Starting => missing.push("it is starting: its logs are being recovered".to_owned()),
         Phase::Stopping => missing.push("it is stopping".to_owned()),
+        // A majority is no condition: a supervisor may start the next voter only when this one is ready.
+        Phase::Serving if report.standing.is_controller_only => {}
         Phase::Serving => match report.image.brokers().get(report.node) {
             None => missing.push("the controller does not know this broker".to_owned()),
             Some(broker) if broker.fenced => {
@@ -39,21 +46,73 @@ pub fn missing(report: &Report) -> Vec<String> {
     missing
 }
 
-/// Describes the replicas that have left leadership and the ISR because they cannot serve. Replicas
-/// of tiered topics are skipped: they never serve, and would keep the node unready forever.
+/// Reasons why the node cannot stand in for another one yet, a line each.
+#[must_use]
+pub fn missing_to_catch_up(report: &Report) -> Vec<String> {
+    let (mut missing, standing) = (missing(report), &report.standing);
+    if report.phase != Phase::Serving {
+        return missing;
+    }
+    missing.extend(standing.lacks_controller.then(|| no_controller(report)));
+    if standing.metadata_behind > 0 {
+        missing.push(format!("metadata records to apply: {}", standing.metadata_behind));
+    }
+    let vote = match standing.vote {
+        Vote::Observer | Vote::Voter => None,
+        Vote::Suspended => Some("it has lost its metadata, and may not vote yet".to_owned()),
+        Vote::Lost => Some(format!(
+            "it does not vote, because the voter of its id has another disk; run `odradek quorum add {}`",
+            report.node
+        )),
+    };
+    missing.extend(vote);
+    if report.image.brokers().get(report.node).is_some_and(|it| it.in_controlled_shutdown) {
+        missing.push("it is handing over its partitions to stop".to_owned());
+    }
+    let topics = report.image.topics();
+    // A replica that a reassignment adds is an extra copy, on which no partition depends yet.
+    let behind = topics.partitions_of(report.node).filter(|(_, _, partition)| {
+        !partition.isr.contains(&report.node) && !partition.adding.contains(&report.node)
+    });
+    missing.extend(count(
+        report,
+        "replicas that are not in the ISR",
+        behind.map(|it| (&**it.0, it.1)),
+    ));
+    let unserved = report.cores.iter().flatten().flat_map(|shot| &shot.unserved);
+    let unserved = unserved.filter_map(|key| Some((&**topics.get(key.topic)?, key.partition)));
+    missing.extend(count(report, "replicas without a usable log", unserved));
+    missing
+}
+
+fn no_controller(report: &Report) -> String {
+    match &report.standing.reach {
+        Some(reach) => format!("no active controller: {}", reach.summary()),
+        None => "no active controller".to_owned(),
+    }
+}
+
+/// Describes the replicas that have left leadership and the ISR because they cannot serve.
 fn lost_replicas(report: &Report) -> Option<String> {
+    let partitions = report.image.topics().partitions();
+    let lost = partitions.filter(|it| it.2.directory_of(report.node) == Some(directory::LOST));
+    let line = count(report, "replicas that cannot serve", lost.map(|it| (&**it.0, it.1)))?;
+    Some(line + "; the node's log says why")
+}
+
+/// Counts replicas and names the first. Replicas of tiered topics are skipped: they never serve, and would
+/// fail the check forever.
+fn count<'a>(
+    report: &Report,
+    what: &str,
+    replicas: impl Iterator<Item = (&'a Topic, PartitionId)>,
+) -> Option<String> {
     let is_tiered = |topic: &Topic| {
         let configs = report.image.configs().get(&ConfigResource::topic(&topic.name));
         let value = configs.and_then(|configs| configs.get("remote.storage.enable"));
         value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
     };
-    let mut lost = report.image.topics().partitions().filter(|(topic, _, partition)| {
-        partition.directory_of(report.node) == Some(directory::LOST) && !is_tiered(topic)
-    });
-    let (topic, partition, _) = lost.next()?;
-    Some(format!(
-        "replicas that cannot serve: {}, such as {}-{partition}; the node's log says why",
-        lost.count() + 1,
-        topic.name
-    ))
+    let mut replicas = replicas.filter(|(topic, _)| !is_tiered(topic));
+    let (topic, partition) = replicas.next()?;
+    Some(format!("{what}: {}, such as {}-{partition}", replicas.count() + 1, topic.name))
 }

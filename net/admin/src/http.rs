@@ -203,6 +203,10 @@ fn routes(reporter: Arc<Reporter>) -> Router {
             "/readyz",
             get(async |State(reporter): State<Arc<Reporter>>| verdict(reporter.ready().await)),
         )
+        .route(
+            "/caughtupz",
+            get(async |State(reporter): State<Arc<Reporter>>| verdict(reporter.caught_up().await)),
+        )
         .with_state(reporter)
 }
 
@@ -229,6 +233,7 @@ const LINKS: &str = "<!doctype html>
 <li><a href=\"/metrics\">metrics</a>, for Prometheus
 <li><a href=\"/healthz\">healthz</a>: whether the process is alive
 <li><a href=\"/readyz\">readyz</a>: whether the node is ready for clients
+<li><a href=\"/caughtupz\">caughtupz</a>: whether the node is in sync with its cluster
 </ul>
 ";
 

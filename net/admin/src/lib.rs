@@ -11,7 +11,7 @@
 //! - `counts`: what each core reports; it copies its counters, and does no work on labels.
 //! - `digest`: aggregates the counters of all cores by topic, group and so on.
 //! - `families`: the list of all metrics; `text`: Prometheus' text format.
-//! - `health`: whether the node is alive, and ready.
+//! - `health`: whether the node is alive, ready, and caught up.
 //!
 //! This crate knows the node only through a [`NodeChannel`]. `gather` runs on the cores, and is in
 //! `net::node::monitor`.
@@ -38,7 +38,7 @@ use engine::rt::InboxSender;
 use replication::image::Image;
 use replication::quorum::QuorumDescription;
 
-use self::counts::CoreReport;
+use self::counts::{CoreReport, Disk, Lag, Standing};
 pub use self::digest::{Limits, Renderer};
 pub use self::families::reference;
 pub use self::guard::Certificate;
@@ -80,6 +80,11 @@ pub struct Report {
     pub node: engine::ids::BrokerId,
     /// When each listener's certificate expires, in Unix seconds.
     pub certificates: Vec<(String, i64)>,
+    pub standing: Standing,
+    /// Only in a report with counters, like `lags`.
+    pub disks: Vec<Disk>,
+    /// The lags of the groups that this broker coordinates.
+    pub lags: Vec<Lag>,
 }
 
 /// The phase of a node's life cycle.
@@ -95,3 +100,5 @@ pub enum Phase {
 
 /// How long to wait for a core's report. A core that takes longer is not serving clients either.
 pub const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a report with counters then waits for other nodes and for the disks.
+pub const SURVEY_TIMEOUT: Duration = Duration::from_secs(2);

@@ -1,11 +1,12 @@
 //! Requests reports from the node on behalf of HTTP clients.
 //!
-//! One request runs at a time, and its result is reused while it is [fresh]. So however many
+//! One request of each kind runs at a time, and its result is reused while it is [fresh]. So however many
 //! clients scrape, and however often, the cores copy their counters at most once a second.
 //!
 //! [fresh]: PAGE_FRESH
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use axum::body::Bytes;
@@ -17,7 +18,7 @@ use tokio::time::{Instant, timeout};
 use super::NodeChannel;
 use super::digest::{Limits, Renderer};
 use super::text::Form;
-use super::{Certificate, RESPONSE_TIMEOUT, Report, health};
+use super::{Certificate, RESPONSE_TIMEOUT, Report, SURVEY_TIMEOUT, health};
 use crate::counts::CoreReport;
 
 /// Requests reports from the node and caches them.
@@ -26,15 +27,16 @@ pub(super) struct Reporter {
     node: NodeChannel,
     /// The admin port's own certificate, which the node does not know.
     tls: Option<Arc<dyn Certificate>>,
+    /// The node has responded at least once.
+    ever: AtomicBool,
+    /// Has a lock of its own, so that no probe waits for a page, which may wait for other nodes.
+    health: Mutex<Option<(Instant, Option<Arc<Report>>)>>,
     cached: Mutex<Cached>,
 }
 
-/// The cached responses.
+/// The cached pages.
 #[derive(Debug)]
 struct Cached {
-    /// The node has responded at least once.
-    ever: bool,
-    health: Option<(Instant, Option<Arc<Report>>)>,
     /// The rendered page in each format.
     pages: [Option<(Instant, Option<Bytes>)>; 2],
     renderer: Renderer,
@@ -44,7 +46,7 @@ struct Cached {
 
 impl Cached {
     fn new(renderer: Renderer) -> Self {
-        Self { ever: false, health: None, pages: [None, None], renderer, shots: Vec::new() }
+        Self { pages: [None, None], renderer, shots: Vec::new() }
     }
 
     /// Uses the previous report for a core that does not respond. Otherwise the sums over all cores
@@ -71,7 +73,13 @@ impl Reporter {
             lags: config.odradek_metrics_lags_max as usize,
         };
         let renderer = Renderer::new(limits, i64::try_from(since.as_secs()).unwrap_or(i64::MAX));
-        Self { node, tls, cached: Mutex::new(Cached::new(renderer)) }
+        Self {
+            node,
+            tls,
+            ever: AtomicBool::new(false),
+            health: Mutex::default(),
+            cached: Mutex::new(Cached::new(renderer)),
+        }
     }
 
     /// The metrics page; `None` if the node does not respond.
@@ -83,7 +91,6 @@ impl Reporter {
             return page.clone();
         }
         let page = self.ask(true).await.map(|mut report| {
-            cached.ever = true;
             cached.fill_in(&mut report);
             let own = self.tls.as_ref().and_then(|tls| tls.expires());
             report.certificates.extend(own.map(|until| (ADMIN_LISTENER.to_owned(), until)));
@@ -111,34 +118,46 @@ impl Reporter {
 
     /// Checks that the node is ready for clients.
     pub(super) async fn ready(&self) -> Verdict {
+        self.check("ready", health::missing).await
+    }
+
+    /// Checks that the node is ready, and in sync with its cluster.
+    pub(super) async fn caught_up(&self) -> Verdict {
+        self.check("caught up", health::missing_to_catch_up).await
+    }
+
+    async fn check(&self, what: &str, missing: fn(&Report) -> Vec<String>) -> Verdict {
         let (report, ever) = self.health().await;
         let missing = match report {
             None if ever => vec![SILENT.to_owned()],
-            None => vec!["it is starting: its directories are being checked".to_owned()],
-            Some(report) => health::missing(&report),
+            None => vec![EARLY.to_owned()],
+            Some(report) => missing(&report),
         };
         match missing.is_empty() {
-            true => Ok("ready\n".to_owned()),
-            false => Err(describe("not ready", &missing)),
+            true => Ok(format!("{what}\n")),
+            false => Err(describe(&format!("not {what}"), &missing)),
         }
     }
 
     async fn health(&self) -> (Option<Arc<Report>>, bool) {
-        let mut cached = self.cached.lock().await;
-        if let Some((at, report)) = &cached.health
-            && at.elapsed() < HEALTH_FRESH
-        {
-            return (report.clone(), cached.ever);
-        }
-        let report = self.ask(false).await.map(Arc::new);
-        cached.ever |= report.is_some();
-        cached.health = Some((Instant::now(), report.clone()));
-        (report, cached.ever)
+        let mut cached = self.health.lock().await;
+        let report = match &*cached {
+            Some((at, report)) if at.elapsed() < HEALTH_FRESH => report.clone(),
+            _ => {
+                let report = self.ask(false).await.map(Arc::new);
+                *cached = Some((Instant::now(), report.clone()));
+                report
+            }
+        };
+        (report, self.ever.load(Ordering::Relaxed))
     }
 
     async fn ask(&self, counts: bool) -> Option<Report> {
         let report = self.node.ask(counts)?;
-        timeout(TIMEOUT, report.recv_async()).await.ok()?.ok()
+        let limit = if counts { TIMEOUT + SURVEY_TIMEOUT } else { TIMEOUT };
+        let report = timeout(limit, report.recv_async()).await.ok()?.ok()?;
+        self.ever.store(true, Ordering::Relaxed);
+        Some(report)
     }
 }
 
@@ -146,6 +165,8 @@ fn describe(what: &str, missing: &[String]) -> String {
     format!("{what}:\n{}\n", missing.join("\n"))
 }
 
+const EARLY: &str =
+    "it is starting: its directories are being checked, or it asks a controller for the cluster id";
 const SILENT: &str = "core 0 does not answer";
 /// How long a metrics page is cached. The cost of gathering it grows with the number of partitions.
 const PAGE_FRESH: Duration = Duration::from_secs(1);
@@ -162,7 +183,10 @@ mod tests {
     #[test]
     fn an_unresponsive_core_counts_with_its_last_report() {
         let shot = |dir: &str| {
-            Some(CoreReport { failed_dirs: vec![(dir.to_owned(), "full".into())], counts: None })
+            Some(CoreReport {
+                failed_dirs: vec![(dir.to_owned(), "full".into())],
+                ..Default::default()
+            })
         };
         let report = |cores| Report {
             phase: Phase::Serving,
@@ -171,6 +195,9 @@ mod tests {
             quorum: None,
             node: engine::ids::BrokerId(1),
             certificates: Vec::new(),
+            standing: Default::default(),
+            disks: Vec::new(),
+            lags: Vec::new(),
         };
         let mut cached = Cached::new(Renderer::new(Limits { topics: 0, lags: 0 }, 0));
         let mut first = report(vec![shot("a"), None]);

@@ -9,11 +9,12 @@ use std::time::Duration;
 
 use engine::ids::BrokerId;
 use engine::meter::{Kind, Metrics, Snapshot};
+use replication::quorum::outage::Reach;
 
 use self::scraped::Scraped;
 use super::text::{Form, Page};
 use super::{Phase, Report, families, health};
-use crate::counts::CoreReport;
+use crate::counts::{CoreReport, Standing, Vote};
 
 engine::metrics! {
     /// Made-up metrics for the tests of the text format.
@@ -103,11 +104,14 @@ fn bare(phase: Phase, shots: Vec<Option<CoreReport>>) -> Report {
         quorum: None,
         node: BrokerId(1),
         certificates: Vec::new(),
+        standing: Default::default(),
+        disks: Vec::new(),
+        lags: Vec::new(),
     }
 }
 
 fn well() -> Option<CoreReport> {
-    Some(CoreReport { failed_dirs: Vec::new(), counts: None })
+    Some(CoreReport::default())
 }
 
 #[test]
@@ -121,12 +125,34 @@ fn what_is_missing_is_named() {
     assert_eq!(health::missing(&silent), ["core 1 does not answer", "it is stopping"]);
     let failed = Some(CoreReport {
         failed_dirs: vec![("/data".to_owned(), Arc::from("it smokes"))],
-        counts: None,
+        ..CoreReport::default()
     });
     let unknown = bare(Phase::Serving, vec![failed.clone(), failed]);
     let words =
         ["the controller does not know this broker", "log directory /data is offline: it smokes"];
     assert_eq!(health::missing(&unknown), words);
+}
+
+#[test]
+fn a_controller_is_ready_once_it_serves_and_caught_up_once_it_can_vote() {
+    let mut report = bare(Phase::Serving, vec![well()]);
+    report.standing.is_controller_only = true;
+    assert_eq!(health::missing_to_catch_up(&report), Vec::<String>::new());
+    let unreachable = [2, 3].map(|id| (BrokerId(id), String::new())).into();
+    report.standing = Standing {
+        is_controller_only: true,
+        lacks_controller: true,
+        metadata_behind: 7,
+        vote: Vote::Lost,
+        reach: Some(Reach { voters: 3, unreachable }),
+    };
+    assert_eq!(health::missing(&report), Vec::<String>::new());
+    let missing = health::missing_to_catch_up(&report);
+    let alone = "no active controller: 1 of 3 voters is reachable, 2 are needed";
+    assert_eq!(missing[..2], [alone, "metadata records to apply: 7"]);
+    assert!(missing[2].ends_with("`odradek quorum add 1`"), "{missing:?}");
+    report.phase = Phase::Starting;
+    assert_eq!(health::missing(&report), [format!("it is starting, and waits: {alone}")]);
 }
 
 fn of_config(name: &str) -> PathBuf {
@@ -211,7 +237,7 @@ fn the_dashboard_queries_only_existing_metrics() {
         assert!(named(query).next().is_some(), "a query without a metric: {query}");
         for group in query.split("by (").skip(1) {
             let by = group.split(')').next().unwrap_or_default().split(", ");
-            for label in by.filter(|label| *label != "le") {
+            for label in by.filter(|label| !["le", "instance"].contains(label)) {
                 assert!(labels.contains(&&label), "{label} is no label in {query}");
             }
         }
@@ -251,12 +277,14 @@ fn the_dashboard_is_one_that_grafana_takes() {
 }
 
 #[test]
-fn the_sample_alerts_query_only_existing_metrics() {
-    let text = std::fs::read_to_string(of_config("prometheus.yml")).expect("it is there");
+fn the_alerts_query_only_existing_metrics() {
+    let text = std::fs::read_to_string(of_config("alerts.yml")).expect("it is there");
     let queries = text.lines().filter_map(|line| line.split_once("expr: "));
     let queries: Vec<_> = queries.map(|(_, query)| query).collect();
-    assert_eq!(queries.len(), 8);
+    assert_eq!(queries.len(), text.matches("- alert: ").count());
+    assert!(queries.len() > 10, "only {} queries were found", queries.len());
     for query in queries {
+        assert!(query.starts_with("up") || named(query).next().is_some(), "{query}");
         named(query).for_each(|name| _ = check_named(name, query));
     }
 }

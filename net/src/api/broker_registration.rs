@@ -12,7 +12,10 @@ use crate::conn::reply::Reply;
 pub(super) async fn handle(cx: &Cx, request: BrokerRegistrationRequest<'_>) -> Reply {
     let id = request.broker_id;
     let registered = cx.decide(registration(&request)).await;
-    if let Err(failure) = &registered {
+    // During a failover the broker tries the next controller.
+    if let Err(failure) = &registered
+        && failure.code != ErrorCode::NOT_CONTROLLER
+    {
         let peer = cx.conn.identity.borrow().peer;
         tracing::warn!(broker = id, %peer, "failed to register a broker: {failure}");
     }

@@ -19,6 +19,7 @@ pub(crate) async fn housekeep(core: Rc<BrokerCore>) {
     // As in Kafka, the first retention check does not wait for the interval: a disk may be full, and a broker
     // that is restarted often would never delete old segments.
     let mut due = core.rt.now() + check_interval(&core).min(FIRST_CHECK);
+    let first_due = due;
     let forget_every = millis(core.config().producer_id_expiration_check_interval_ms);
     let mut forget_at = core.rt.now() + forget_every;
     let mut open_at = core.rt.now() + OPEN_AGAIN;
@@ -42,6 +43,10 @@ pub(crate) async fn housekeep(core: Rc<BrokerCore>) {
         }
         // The interval may have been shortened meanwhile.
         due = due.min(core.rt.now() + check_interval(&core));
+        // An operator who deletes records to free a full disk should not wait for minutes.
+        if !core.availability.unwritable.borrow().is_empty() {
+            due = due.min(core.rt.now() + CHECK_WHEN_FULL).max(first_due);
+        }
         if core.rt.now() < due {
             continue;
         }
@@ -153,6 +158,8 @@ const LEAST: Duration = Duration::from_millis(10);
 /// Delay of the first retention check after startup: long enough for an operator to correct a wrong retention
 /// setting before it deletes data.
 const FIRST_CHECK: Duration = Duration::from_secs(30);
+/// How often retention is checked while a disk rejects appends.
+const CHECK_WHEN_FULL: Duration = Duration::from_secs(5);
 /// How often to retry opening partitions that failed for lack of resources.
 const OPEN_AGAIN: Duration = Duration::from_secs(5);
 /// How often to check for delayed segment deletions that are due, and for a changed retention check interval.

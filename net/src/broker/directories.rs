@@ -17,6 +17,7 @@ use replication::controller::directories::AssignDirectories;
 use replication::cores::PartitionKey;
 use replication::image::directory::LOST;
 use replication::image::{Image, Partition};
+use replication::streak::Streak;
 use wire::plant::Plant;
 use wire::primitives::Uuid;
 
@@ -31,15 +32,15 @@ use crate::core::Serve;
 
 /// Sends directory assignments until the node stops, retrying each until the controller accepts it.
 pub(super) async fn run(broker: Rc<Broker>) {
-    let mut is_logged = false;
+    let mut failures = Streak::default();
     while !broker.core.is_draining() {
         match broker.send_assignments().await {
             Ok(()) => {
-                is_logged = false;
+                failures.end();
                 let _ = broker.assignments.grown.1.recv_async().await;
             }
             Err(failure) => {
-                if !std::mem::replace(&mut is_logged, true) {
+                if broker.replica.is_worth_a_warning(&mut failures) {
                     tracing::warn!(
                         "failed to send replica directory assignments to the controller, will \
                          retry: {failure}"

@@ -9,6 +9,7 @@ use std::time::Duration;
 use engine::rt::Instant;
 use futures_util::future::{Either, select};
 use replication::controller::heartbeat::{Heartbeat, HeartbeatReply};
+use replication::streak::Streak;
 use wire::primitives::Uuid;
 
 use super::Broker;
@@ -117,6 +118,11 @@ impl Broker {
                 {
                     self.core.rt.sleep(AGAIN).await;
                 }
+                // As for the last node of a cluster that is shut down.
+                Err(failure) if !self.leads_for_others() => {
+                    tracing::info!("stopping with no leadership to hand over: {failure}");
+                    break;
+                }
                 Err(failure) => {
                     tracing::warn!(
                         "controlled shutdown failed; stopping without handing over leadership: \
@@ -131,21 +137,25 @@ impl Broker {
 
 /// Sends heartbeats until the broker shuts down.
 pub(super) async fn run(broker: Rc<Broker>) {
-    let (mut logged, mut clock) = (None, ClockCheck::default());
+    let (mut failures, mut clock) = (Streak::default(), ClockCheck::default());
     let mut session_end = broker.core.rt.now() + broker.session();
     loop {
         let interval = broker.core.node.config.broker_heartbeat_interval_ms;
         // Retry quickly, because the session expires soon after a lost heartbeat.
-        let pause = if logged.is_some() { AGAIN } else { millis(interval) };
+        let pause = if failures.is_failing() { AGAIN } else { millis(interval) };
         select(broker.core.rt.sleep(pause), pin!(broker.heartbeat_due.1.recv_async())).await;
         if broker.core.is_draining() || broker.is_leaving.get() {
             return;
         }
-        let failed = broker.renew_session(&mut session_end).await.err();
-        if let Some(failure) = failed.as_ref().filter(|failure| logged.as_ref() != Some(*failure)) {
-            tracing::warn!("failed to send a heartbeat to the controller, will retry: {failure}");
+        match broker.renew_session(&mut session_end).await {
+            Ok(()) => failures.end(),
+            Err(failure) if broker.replica.is_worth_a_warning(&mut failures) => {
+                tracing::warn!(
+                    "failed to send a heartbeat to the controller, will retry: {failure}"
+                );
+            }
+            Err(_) => {}
         }
-        logged = failed;
         let applied = broker.replica.committed(|loader| loader.image().provenance());
         if let Some(ahead_ms) = clock.check(applied, broker.core.rt.wall_ms()) {
             tracing::warn!(

@@ -34,7 +34,10 @@ impl Broker {
             if is_final(&failure) || core.rt.now() >= deadline {
                 return Err(BootError::Cluster(self.explained(&failure)));
             }
-            if logged.as_ref() != Some(&failure) {
+            // A failover passes, and a lasting lack of a controller has a warning of its own.
+            let is_failover =
+                failure.code == ErrorCode::NOT_CONTROLLER || !self.replica.has_controller();
+            if !is_failover && logged.as_ref() != Some(&failure) {
                 tracing::warn!("waiting to be registered: {}", self.explained(&failure));
                 logged = Some(failure);
             }

@@ -44,7 +44,7 @@ use self::broker::{
     GatherPositions, MeasureLoads, MovePartitions, OpenPartitions, PartitionMoved,
     PreferDirectories, ReportImpaired,
 };
-use self::counts::GatherCounts;
+use self::counts::{GatherCounts, ReadHeader};
 pub(crate) use self::failure::Failure;
 use self::fetch::{FetchCall, FetchWait};
 use self::fetch_watch::WatchedFetch;
@@ -108,6 +108,7 @@ macro_rules! every_call {
             DrainConnections -> usize;
             ClosePartitions -> Vec<String>;
             GatherCounts -> admin::counts::CoreReport;
+            ReadHeader -> Option<engine::batch::BatchHeader>;
             FindOpenTransactions -> Vec<transactions::Open>;
             EndTransactions -> bool;
             ProduceCall -> produce::Produced;

@@ -71,6 +71,8 @@ impl CloseReason {
     pub(super) fn severity(&self) -> Severity {
         match self {
             Self::Peer | Self::Broken(_) | Self::Idle | Self::Stopping => Severity::Quiet,
+            // Load balancers and other nodes check a port by connecting to it.
+            Self::NoTls(NoTls::Closed | NoTls::Broken(_)) => Severity::Quiet,
             Self::StalledFrame
             | Self::NoMemory
             | Self::SlowReader

@@ -16,6 +16,7 @@
 mod auto_join;
 pub(crate) mod check;
 mod fast_fencing;
+mod incidents;
 pub(crate) mod link;
 mod producer_ids;
 mod proposal;
@@ -108,6 +109,7 @@ impl ActiveController {
         rt.spawn("preferred-elections", upkeep::balance(Rc::clone(self))).detach();
         rt.spawn("unclean-elections", upkeep::elect_leaderless(Rc::clone(self))).detach();
         rt.spawn("metadata-watch", upkeep::watch(Rc::clone(self))).detach();
+        rt.spawn("incidents", incidents::log(Rc::clone(self), self.replica.image())).detach();
         rt.spawn("metadata-idle", upkeep::write_no_ops(Rc::clone(self))).detach();
         rt.spawn("delegation-tokens", upkeep::remove_tokens(Rc::clone(self))).detach();
     }

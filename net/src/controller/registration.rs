@@ -30,7 +30,8 @@ pub(super) async fn run(replica: Rc<MetadataReplica>, own: RegisterController) {
             continue;
         }
         match register(&replica, &own).await {
-            Ok(ErrorCode::NONE) => {}
+            // The second means a failover.
+            Ok(ErrorCode::NONE | ErrorCode::NOT_CONTROLLER) => {}
             Ok(code) => tracing::warn!(
                 "the active controller rejected this controller's registration, will retry: {}",
                 code.name()

@@ -93,7 +93,9 @@ impl Terms {
             }
             match ActiveController::become_active(&self).await {
                 Ok(taken) => {
-                    tracing::info!("this node is now the active controller");
+                    let last_followed = self.replica.last_heard().map(|(node, _)| node.0);
+                    let epoch = taken.epoch.0;
+                    tracing::info!(epoch, last_followed, "this node is now the active controller");
                     taken.take_over();
                     active = Some(taken);
                 }

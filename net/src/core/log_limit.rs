@@ -39,8 +39,8 @@ pub(crate) struct LogLimits {
 
 impl LogLimit {
     /// Whether to log the line now. If so, returns how many lines were suppressed since the last
-    /// one.
-    pub(crate) fn pass(&self, now: Instant) -> Option<u64> {
+    /// one. That is `None` instead of 0, so that the line has no such field.
+    pub(crate) fn pass(&self, now: Instant) -> Option<Option<u64>> {
         if now.since(self.window_start.get()) >= WINDOW || self.window_start.get() == Instant::ZERO
         {
             self.window_start.set(now);
@@ -51,7 +51,7 @@ impl LogLimit {
             return None;
         }
         self.logged.set(self.logged.get() + 1);
-        Some(self.suppressed.take())
+        Some(Some(self.suppressed.take()).filter(|lines| *lines > 0))
     }
 }
 
@@ -70,7 +70,7 @@ mod tests {
         let logged = (0..1000).filter(|_| limit.pass(at(0)).is_some()).count();
         assert_eq!(logged, 10);
         assert_eq!(limit.pass(at(9)), None);
-        assert_eq!(limit.pass(at(10)), Some(991));
-        assert_eq!(limit.pass(at(10)), Some(0));
+        assert_eq!(limit.pass(at(10)), Some(Some(991)));
+        assert_eq!(limit.pass(at(10)), Some(None));
     }
 }

@@ -12,6 +12,7 @@
 
 mod offline;
 mod replay;
+pub(crate) mod reserve;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -206,6 +207,7 @@ impl Found {
             let outcome = root.lock(rt).await;
             locked.extend(is_usable(&root.path, outcome)?.then_some(root));
         }
+        reserve::Reserve::of(rt, &metadata_path).release_for_start().await;
         let cluster_id = self.cluster_id.unwrap_or_else(|| random_id(rt).to_string());
         let mut formatted = Vec::new();
         for mut root in locked {

@@ -11,6 +11,8 @@ use replication::image::Image;
 pub(crate) fn starting(config: &Config, cores: usize, cpus: &[usize], available: usize) {
     let memory = config.core_memory(cores);
     tracing::info!(
+        version = env!("CARGO_PKG_VERSION"),
+        node = config.node_id,
         cores,
         cpus = available,
         pinned_to = config::cpus::list(cpus),

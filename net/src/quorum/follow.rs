@@ -40,7 +40,7 @@ pub(super) struct FollowerState {
     /// The error of the last fetch, if it failed.
     pub(super) error: RefCell<Option<FollowError>>,
     /// The newest high watermark that a leader reported; −1 for none.
-    committed: Cell<i64>,
+    pub(super) committed: Cell<i64>,
     /// The controller that responded last, and when.
     pub(super) heard: Cell<Option<(BrokerId, Duration)>>,
     /// The newest epoch whose leader's process is known to have exited.
@@ -80,6 +80,37 @@ pub(super) enum FollowError {
     /// A fatal error: this node cannot continue.
     #[error("{0}")]
     Defect(String),
+}
+
+impl FollowError {
+    /// Whether an election or a stopped controller explains the error. If that lasts,
+    /// [`contact`](super::contact) logs it.
+    fn is_routine(&self) -> bool {
+        matches!(
+            self,
+            Self::NoLeader { .. }
+                | Self::Refused {
+                    code: ErrorCode::BROKER_NOT_AVAILABLE
+                        | ErrorCode::UNKNOWN_LEADER_EPOCH
+                        | ErrorCode::FENCED_LEADER_EPOCH,
+                    ..
+                }
+                | Self::Peer(
+                    PeerError::Unreachable { refused: true, .. }
+                        | PeerError::Closed { .. }
+                        | PeerError::Silent { .. }
+                )
+        )
+    }
+
+    /// Logs the error, unless it is among those `logged` since the last success.
+    fn log(self, logged: &mut Vec<Self>) {
+        if self.is_routine() || logged.contains(&self) || logged.len() >= LOGGED_MAX {
+            return tracing::debug!("failed to fetch the metadata log, will retry: {self}");
+        }
+        tracing::warn!("failed to fetch the metadata log, will retry: {self}");
+        logged.push(self);
+    }
 }
 
 fn remedy(code: ErrorCode) -> &'static str {
@@ -154,7 +185,7 @@ async fn run(replica: Rc<MetadataReplica>) {
     );
     let (channel, fallbacks, doubts) = (None, 0, false);
     let mut follower = Follower { replica, peers, channel, fallbacks, doubts };
-    let mut backoff = Backoff::new(least, PAUSE_MAX);
+    let (mut backoff, mut logged) = (Backoff::new(least, PAUSE_MAX), Vec::new());
     loop {
         follower.replica.others_lead().await;
         let known = follower.replica.quorum.borrow().known();
@@ -171,10 +202,10 @@ async fn run(replica: Rc<MetadataReplica>) {
         if outcome == Ok(Round::News) {
             continue;
         }
-        let before = replica.follower_state.error.replace(outcome.as_ref().err().cloned());
+        replica.follower_state.error.replace(outcome.as_ref().err().cloned());
         match outcome {
             Ok(_) => {
-                if before.is_some() {
+                if !std::mem::take(&mut logged).is_empty() {
                     tracing::info!("fetching the metadata log works again");
                 }
                 backoff.reset();
@@ -186,10 +217,7 @@ async fn run(replica: Rc<MetadataReplica>) {
                 );
                 return replica.fail();
             }
-            Err(failure) if before.as_ref() != Some(&failure) => {
-                tracing::warn!("failed to fetch the metadata log, will retry: {failure}");
-            }
-            Err(_) => {}
+            Err(failure) => failure.log(&mut logged),
         }
         // End the backoff early if a new leader is elected.
         let elected = pin!(replica.knows_other(known));
@@ -380,7 +408,7 @@ impl Follower {
     /// Reports that the leader's process has exited, so that an election may start at once.
     async fn leader_gone(&self, leader: BrokerId, epoch: LeaderEpoch) {
         if self.replica.follower_state.gone.replace(Some(epoch)) != Some(epoch) {
-            tracing::info!(controller = leader.0, "the active controller's process has ended");
+            tracing::info!(controller = leader.0, "the active controller has stopped or resigned");
         }
         if let Err(failure) = self.report(Event::LeaderGone { leader, epoch }).await {
             tracing::error!("{failure}");
@@ -523,7 +551,7 @@ impl Follower {
         let high_watermark = Offset(part.high_watermark.max(0));
         let log_start = self.replica.log.wanted_start();
         let log = LeaderLog { epoch, high_watermark, log_start };
-        let end = partition.append_as_follower(frame.keep(whole), log).await.map_err(defect)?;
+        let end = self.replica.log.append_fetched(frame.keep(whole), log).await.map_err(defect)?;
         if !whole.is_empty() {
             if self.replica.log.on_disk().await.is_none() {
                 let failure = partition.failure().map(|error| error.to_string());
@@ -599,6 +627,8 @@ pub(super) fn defect(error: impl std::fmt::Display) -> FollowError {
 const WAIT_MS: i32 = 500;
 /// Delay between the two refused connections that show that a process has exited.
 const BETWEEN_REFUSALS: Duration = Duration::from_millis(50);
+/// The number of different errors that are logged between two successes.
+const LOGGED_MAX: usize = 16;
 const TIMEOUT: Duration = Duration::from_secs(1);
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_millis(500);

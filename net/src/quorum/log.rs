@@ -5,27 +5,31 @@
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
+use std::io;
 use std::rc::Rc;
 use std::time::Duration;
 
 use config::{Config, TopicConfig};
 use engine::buf::Slice;
+use engine::error::{AppendError, FollowError};
 use engine::ids::{BrokerId, LeaderEpoch, Offset};
 use engine::partition::{
-    Acks, AppendOptions, Appended, FollowerSpec, LeaderSpec, Origin, Partition,
+    Acks, AppendOptions, Appended, FollowerSpec, LeaderLog, LeaderSpec, Origin, Partition,
 };
 use futures_util::lock::Mutex;
-use replication::quorum::{QuorumConfig, SnapshotId, VoterEndpoint};
+use replication::quorum::{DataVersion, ElectionState, QuorumConfig, SnapshotId, VoterEndpoint};
 use wire::primitives::Uuid;
 
 use super::files::MetaFiles;
 use super::synced_end::{SyncedEnd, SyncedEndFile};
 use crate::boot_error::BootError;
 use crate::core::node::Listening;
+use crate::dirs::reserve::Reserve;
 
 /// The open log.
 pub(crate) struct MetaLog {
     pub(crate) files: MetaFiles,
+    pub(super) reserve: Reserve,
     partition: Rc<Partition>,
     synced_end: Option<Mutex<SyncedEndFile>>,
     /// The log start offset that a follower's log should move to.
@@ -42,13 +46,15 @@ impl MetaLog {
     /// other node relies on a broker's copy of the log.
     pub(super) fn new(
         files: MetaFiles,
+        reserve: Reserve,
         partition: Rc<Partition>,
         synced_end: Option<SyncedEndFile>,
     ) -> Self {
         partition.become_follower(FollowerSpec { epoch: LeaderEpoch::NONE });
         let wanted_start = Cell::new(partition.offsets().log_start);
         let (base_epoch, synced_end) = (Cell::new(LeaderEpoch(0)), synced_end.map(Mutex::new));
-        Self { files, partition, synced_end, wanted_start, base_epoch, intact_from: Offset::ZERO }
+        let intact_from = Offset::ZERO;
+        Self { files, reserve, partition, synced_end, wanted_start, base_epoch, intact_from }
     }
 
     /// Lowers the recorded synced offset to `end`. Must be called before the log is truncated to `end`.
@@ -142,8 +148,59 @@ impl MetaLog {
             origin: Origin::Controller,
             ..AppendOptions::default()
         };
-        let appended = self.partition.append_as_leader(Slice::from_vec(batch), options).await;
-        appended.map_err(|error| error.to_string())
+        let (batch, mut releases) = (Slice::from_vec(batch), 0);
+        let place = || (self.partition.leadership().map(|leads| leads.epoch), self.end());
+        let first = place();
+        loop {
+            match self.partition.append_as_leader(batch.clone(), options).await {
+                // The batch was made for this epoch and offset, which may pass while space is released.
+                Err(AppendError::Log(error))
+                    if error.lacks_room()
+                        && self.make_room(&mut releases).await
+                        && place() == first => {}
+                appended => return appended.map_err(|error| error.to_string()),
+            }
+        }
+    }
+
+    /// Appends what the leader has sent, and returns the log end offset.
+    pub(super) async fn append_fetched(
+        &self,
+        records: Slice,
+        leader: LeaderLog,
+    ) -> Result<Offset, FollowError> {
+        let mut releases = 0;
+        loop {
+            match self.partition.append_as_follower(records.clone(), leader).await {
+                Err(FollowError::Log(error))
+                    if error.lacks_room() && self.make_room(&mut releases).await => {}
+                appended => return appended,
+            }
+        }
+    }
+
+    /// Releases some of the reserve for an append. Returns whether to retry it, which must happen at once.
+    async fn make_room(&self, releases: &mut u32) -> bool {
+        let has_released = self.reserve.release(releases).await;
+        self.partition.note_room();
+        has_released
+    }
+
+    /// Replaces `quorum-state`.
+    pub(super) async fn persist(
+        &self,
+        state: &ElectionState,
+        version: DataVersion,
+    ) -> io::Result<()> {
+        let mut releases = 0;
+        loop {
+            match self.files.persist(state, version).await {
+                Err(error)
+                    if error.kind() == io::ErrorKind::StorageFull
+                        && self.reserve.release(&mut releases).await => {}
+                persisted => return persisted,
+            }
+        }
     }
 
     /// Waits until all that the leader of `epoch` has appended is on disk.

@@ -13,6 +13,7 @@ mod applied;
 mod apply;
 mod clock;
 mod commit;
+mod contact;
 pub(crate) mod damage;
 mod failure;
 mod fetch_snapshot;
@@ -51,6 +52,7 @@ use wire::plant::Plant;
 use self::applied::EffectWaiters;
 pub(crate) use self::applied::Finish;
 use self::clock::Clock;
+use self::contact::Contact;
 pub(crate) use self::files::{BlankMark, MetaFiles};
 use self::follow::FollowerState;
 use self::log::MetaLog;
@@ -95,6 +97,7 @@ pub(crate) struct MetadataReplica {
     clock: Clock,
     /// This node's state as a follower.
     follower_state: FollowerState,
+    contact: Contact,
     /// The number of requests to other voters that are in flight.
     sending: Cell<usize>,
     /// Whether the marker file that keeps this voter from voting is on disk.
@@ -164,6 +167,7 @@ impl MetadataReplica {
             committed_as_leader: Cell::default(),
             clock: Clock::default(),
             follower_state: FollowerState::default(),
+            contact: Contact::default(),
             sending: Cell::default(),
             is_marked_blank: Cell::new(replayed.quorum.was_blank || replayed.quorum.loss.is_some()),
             is_broken: Cell::default(),
@@ -174,6 +178,7 @@ impl MetadataReplica {
         replica.record_synced().await;
         replica.note_voters();
         core.rt.spawn("metadata-failure", Rc::clone(&replica).watch_for_failure()).detach();
+        core.rt.spawn("metadata-contact", Rc::clone(&replica).watch_contact()).detach();
         core.rt.spawn("metadata-log", housekeep(Rc::clone(&replica))).detach();
         core.rt.spawn("metadata-timers", clock::run(Rc::clone(&replica))).detach();
         let removed = if is_alone { replayed.removed } else { none_removed() };
@@ -359,7 +364,7 @@ impl MetadataReplica {
             match effect {
                 Effect::Persist { .. } if self.core.rt.planted(Plant::ForgottenVotes) => {}
                 Effect::Persist { state, version } => {
-                    let persisted = self.log.files.persist(&state, version).await;
+                    let persisted = self.log.persist(&state, version).await;
                     persisted.map_err(|error| format!("quorum-state: {error}"))?;
                 }
                 Effect::Append { at, epoch, records } => {
@@ -495,9 +500,10 @@ fn options(core: &Core) -> QuorumOptions {
     }
 }
 
-/// Periodically rolls and indexes the metadata log's segments, forever.
+/// Periodically rolls and indexes the metadata log's segments, and refills its reserve, forever.
 async fn housekeep(replica: Rc<MetadataReplica>) {
     loop {
+        replica.log.reserve.refill().await;
         replica.core.rt.sleep(HOUSEKEEPING).await;
         if replica.core.is_draining() {
             return;

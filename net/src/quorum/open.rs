@@ -17,6 +17,7 @@ use super::synced_end::SyncedEndFile;
 use super::{damage, format};
 use crate::boot_error::BootError;
 use crate::core::Core;
+use crate::dirs::reserve::Reserve;
 use crate::dirs::{Dirs, METADATA_TOPIC};
 
 /// Opens the log. Reuses the replay from the startup check, unless the journal or recovery has
@@ -42,7 +43,8 @@ pub(super) async fn open(
         Some(BlankMark::Lost(loss)) => replayed.quorum.loss = Some(loss),
         None => {}
     }
-    let mut log = MetaLog::new(files, partition, is_controller.then_some(synced_end));
+    let reserve = Reserve::of(&core.rt, &dirs.metadata_dir().path);
+    let mut log = MetaLog::new(files, reserve, partition, is_controller.then_some(synced_end));
     if let Some(what) = &replayed.old_damage {
         let end = replayed.snapshot_end;
         tracing::warn!(

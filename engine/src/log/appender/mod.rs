@@ -432,6 +432,11 @@ impl Appender {
         self.state.borrow_mut().rejection = Some(Box::new((until, error.clone())));
     }
 
+    /// Ends the time in which appends are rejected without a try.
+    pub(crate) fn end_rejection(&self) {
+        self.state.borrow_mut().rejection = None;
+    }
+
     /// Records that the file was truncated to the end of its data.
     pub(crate) fn was_cut(&self) {
         let mut state = self.state.borrow_mut();

@@ -9,6 +9,7 @@ use replication::controller::isr::{AlterIsr, AlterIsrOutcome, AlterPartition};
 use replication::cores::PartitionKey;
 use replication::isr::outbox::Step;
 use replication::isr::{Answer, Event};
+use replication::streak::Streak;
 
 use super::in_sync::{monotonic, tick_interval};
 use crate::broker::BrokerCore;
@@ -20,6 +21,7 @@ use crate::controller::link::ControllerLink;
 pub(crate) async fn run(core: Rc<BrokerCore>) {
     let sets = &core.isr;
     let every = tick_interval(&core).max(TICK_MIN);
+    let mut failures = Streak::default();
     let mut tick_at = core.rt.now() + every;
     loop {
         let now = core.rt.now();
@@ -30,23 +32,32 @@ pub(crate) async fn run(core: Rc<BrokerCore>) {
         let step = sets.outbox.borrow_mut().next(monotonic(now));
         let wake_at = match step {
             Step::Send(changes) => {
-                send(&core, changes).await;
+                send(&core, changes, &mut failures).await;
                 continue;
             }
             Step::At(at) => tick_at.min(now + at.saturating_sub(monotonic(now))),
-            Step::Wait => tick_at,
+            Step::Wait => {
+                failures.end();
+                tick_at
+            }
         };
         let proposed = std::pin::pin!(sets.to_propose.recv_async());
         select(core.rt.sleep_until(wake_at), proposed).await;
     }
 }
 
-async fn send(core: &Rc<BrokerCore>, partitions: Vec<AlterIsr>) {
+async fn send(core: &Rc<BrokerCore>, partitions: Vec<AlterIsr>, failures: &mut Streak) {
     let broker = core.node.id;
     let epoch = core.image().brokers().get(broker).map_or(-1, |known| known.epoch);
     let request = AlterPartition { broker, epoch, partitions };
     let outcomes = ControllerLink::of(&core.controller).alter_partition(request).await;
+    if outcomes.is_ok() {
+        failures.end();
+    }
+    // Without any controller the broker's session expires, which is logged.
     if let Err(failure) = &outcomes
+        && failures.fail(core.rt.now())
+        && !core.node.has_expired_session()
         && let Some(suppressed) = core.log_limits.replicas.pass(core.rt.now())
     {
         tracing::warn!(

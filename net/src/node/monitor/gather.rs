@@ -1,28 +1,31 @@
 //! Collects metrics on the cores: each core copies its counters, and core 0 combines them.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::pin::pin;
 use std::rc::Rc;
 
-use admin::counts::{CommittedCounts, CoreReport, Counts, PartitionCounts};
+use admin::counts::{CommittedCounts, CoreReport, Counts, Disk, PartitionCounts};
 use admin::families::{
     CacheMetrics, CoreMetrics, GroupMetrics, JournalMetrics, MeshMetrics, ReplicationMetrics,
     TransactionMetrics,
 };
-use admin::{Phase, RESPONSE_TIMEOUT, Report, ReportRequest};
+use admin::{Phase, RESPONSE_TIMEOUT, Report, ReportRequest, SURVEY_TIMEOUT};
 use coordinator::txn::TxnState;
 use engine::meter::{Metrics, Snapshot};
 use engine::partition::Partition;
 use engine::rt::Inbox;
-use futures_util::future::{Either, join_all, select};
+use futures_util::future::{OptionFuture, join_all, join3};
 use replication::cores::PartitionKey;
 use replication::image::Image;
+use replication::incident::lacks_replica;
 
+use super::ages::Ages;
+use super::{lag, within};
 use crate::api::ApiCore;
 use crate::calls::counts::GatherCounts;
 use crate::coordinator::NoHost;
 use crate::core::Floor;
+use crate::core::partitions::Owned;
 use crate::core::{Core, Serve};
 use crate::error_codes::name_of;
 
@@ -32,25 +35,46 @@ pub(crate) async fn serve_reports(
     admin_requests: Inbox<ReportRequest>,
     serving: Rc<Cell<bool>>,
 ) {
+    let ages = Rc::<RefCell<Ages>>::default();
     while let Some(ReportRequest { counts, answer }) = admin_requests.recv().await {
         // Skip the work if the HTTP client has disconnected.
-        if !answer.is_disconnected() {
-            let report = report(&core, counts, serving.get()).await;
-            drop(answer.try_send(report));
+        if answer.is_disconnected() {
+            continue;
         }
+        // A task for each, so that no probe waits for a scrape. They stay few: each ends by its timeouts,
+        // and the admin port waits longer than that before it sends another of the same kind.
+        let (own, ages, serving) = (Rc::clone(&core), Rc::clone(&ages), serving.get());
+        let reporting = async move {
+            let mut report = report(&own, counts, serving).await;
+            if counts {
+                survey(&own, &mut report, &ages).await;
+            }
+            drop(answer.try_send(report));
+        };
+        core.rt.spawn("report", reporting).detach();
     }
+}
+
+/// Adds what only other nodes and the disks know.
+async fn survey(core: &Rc<ApiCore>, report: &mut Report, ages: &RefCell<Ages>) {
+    let replica = core.quorum.replica.get();
+    let reach = OptionFuture::from(replica.as_ref().map(|replica| replica.reach_voters()));
+    let disks = core.dirs.iter().map(async |dir| {
+        let space = within(core, SURVEY_TIMEOUT, core.rt.space(dir.path())).await?.ok()?;
+        Some(Disk { path: dir.path().display().to_string(), space })
+    });
+    let (reach, disks, lags) =
+        join3(reach, join_all(disks), lag::measure(core, report, ages)).await;
+    report.standing.reach = reach;
+    report.disks = disks.into_iter().flatten().collect();
+    report.lags = lags;
 }
 
 async fn report(core: &Rc<ApiCore>, counts: bool, serving: bool) -> Report {
     let lags_max = core.node.config.odradek_metrics_lags_max as usize;
     let calls = core.mesh.cores().map(|id| {
         let call = core.call(id, GatherCounts { counts, lags_max });
-        async move {
-            match select(pin!(call), core.rt.sleep(RESPONSE_TIMEOUT)).await {
-                Either::Left((response, _)) => response.ok(),
-                Either::Right(_) => None,
-            }
-        }
+        async move { within(core, RESPONSE_TIMEOUT, call).await?.ok() }
     });
     let cores = join_all(calls).await;
     Report {
@@ -64,6 +88,9 @@ async fn report(core: &Rc<ApiCore>, counts: bool, serving: bool) -> Report {
         quorum: core.quorum.replica.get().and_then(|replica| replica.describe().ok()),
         node: core.node.id,
         certificates: core.node.certificate_expiries(),
+        standing: core.quorum.replica.get().map(|replica| replica.standing()).unwrap_or_default(),
+        disks: Vec::new(),
+        lags: Vec::new(),
     }
 }
 
@@ -76,7 +103,12 @@ impl Serve<ApiCore> for GatherCounts {
             true => Some(Box::new(count(&core, request.lags_max).await)),
             false => None,
         };
-        CoreReport { failed_dirs, counts }
+        let unserved = core.partitions.select(|_, owned| match owned {
+            Owned::Open(partition) => partition.failure().map(drop),
+            Owned::Offline { .. } => Some(()),
+        });
+        let unserved = unserved.into_iter().map(|(key, ())| key).collect();
+        CoreReport { failed_dirs, unserved, counts }
     }
 }
 
@@ -141,12 +173,12 @@ fn partition_counts(image: &Image, key: PartitionKey, partition: &Partition) -> 
         log_end: offsets.log_end,
         bytes_in: traffic.bytes_in.get(),
         bytes_out: traffic.bytes_out.get(),
+        replica_bytes_out: traffic.replica_bytes_out.get(),
         records_in: traffic.records_in.get(),
         uncompacted_bytes: 0,
         leads: leads.is_some(),
         under_min_isr: leads.is_some_and(|leads| leads.acks.shortage.is_some()),
-        under_replicated: leads.is_some()
-            && registered.is_some_and(|known| known.isr.len() < known.replicas.len()),
+        under_replicated: leads.is_some() && registered.is_some_and(|known| lacks_replica(known)),
         failed: partition.failure().is_some(),
         uncleanable: partition.is_uncleanable(),
     }

@@ -1,20 +1,33 @@
 //! The node's side of the admin port: gathers its reports, and loads its certificate.
 
+mod ages;
 mod gather;
+mod lag;
 #[cfg(test)]
 mod tests;
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use admin::Certificate;
 use config::Config;
 use config::tls::{ADMIN_LISTENER, Tls};
+use futures_util::future::{Either, select};
 use security::tls::rustls::ServerConfig;
 
 pub(super) use self::gather::serve_reports;
 use crate::boot_error::BootError;
+use crate::core::Core;
 use crate::core::certificates::{self, Certificates};
+
+/// The result of `work`; `None` if it takes longer than `timeout`.
+async fn within<T>(core: &Core, timeout: Duration, work: impl Future<Output = T>) -> Option<T> {
+    match select(pin!(work), core.rt.sleep(timeout)).await {
+        Either::Left((outcome, _)) => Some(outcome),
+        Either::Right(_) => None,
+    }
+}
 
 /// Reads the port's certificate; none without `odradek.admin.tls`.
 pub(super) fn certificates(config: &Config) -> Result<Option<Arc<dyn Certificate>>, BootError> {

@@ -1,0 +1,52 @@
+//! A node whose disk is full still starts and changes its metadata, so that an operator can free it.
+
+use std::path::Path;
+use std::time::Duration;
+
+use engine::rt::sim::Crash;
+use wire::error_code::ErrorCode;
+
+use super::produce;
+use crate::testing::{Client, Whole};
+
+/// Makes the disk as large as what it holds.
+fn fill(node: &Whole) {
+    let data = Path::new("/data");
+    let space = node.on_node(async move |rt| rt.space(data).await.expect("it is mounted"));
+    node.world.set_disk(node.node, data, |disk| disk.total_bytes -= space.free_bytes);
+}
+
+fn reserve_bytes(node: &Whole) -> u64 {
+    node.on_node(async |rt| {
+        let entries = rt.list_dir(Path::new("/data")).await.expect("a directory");
+        entries.iter().find(|entry| entry.name == "odradek-reserve").expect("it is there").len
+    })
+}
+
+#[test]
+fn the_reserve_serves_each_start_and_change_although_partitions_take_what_is_free() {
+    let mut node = Whole::start(1, 2, &[]);
+    node.run(async |rt, addr| Client::connect(&rt, addr).await.create("t", 1, &[]).await);
+    let whole = reserve_bytes(&node);
+    for start in 0..3 {
+        node.crash(Crash::Kill);
+        fill(&node);
+        node.boot();
+        for change in 0..10 {
+            fill(&node);
+            let created = node.run(async move |rt, addr| {
+                let mut client = Client::connect(&rt, addr).await;
+                produce(&mut client, "t", 0, &[&"x".repeat(8_000)]).await;
+                // More than the log grows ahead of its records.
+                let large = vec!["1:1"; 7_000].join(",");
+                let configs = [("leader.replication.throttled.replicas", &*large)];
+                client.create(&format!("new-{start}-{change}"), 1, &configs).await
+            });
+            assert_eq!(created, ErrorCode::NONE, "start {start}, change {change}");
+        }
+    }
+    assert!((whole / 4..whole).contains(&reserve_bytes(&node)));
+    node.world.set_disk(node.node, Path::new("/data"), |disk| disk.total_bytes = 1 << 40);
+    node.run(async |rt, _| rt.sleep(Duration::from_secs(301)).await);
+    assert_eq!(reserve_bytes(&node), whole);
+}
