@@ -24,10 +24,10 @@ use crate::support::raw::{self, Bytes, answers_unread};
 const LIMIT: Duration = Duration::from_secs(60);
 
 /// An HTTP response: status, headers and body.
-struct Answer {
-    status: u16,
+pub(crate) struct Answer {
+    pub(crate) status: u16,
     head: String,
-    body: String,
+    pub(crate) body: String,
 }
 
 fn connect(address: SocketAddr) -> TcpStream {
@@ -54,7 +54,7 @@ fn exchange_on(mut stream: impl Read + Write, request: &[u8]) -> Option<Answer> 
     Some(Answer { status, head: head.to_owned(), body: body.to_owned() })
 }
 
-fn get(address: SocketAddr, path: &str) -> Answer {
+pub(crate) fn get(address: SocketAddr, path: &str) -> Answer {
     let request = format!("GET {path} HTTP/1.1\r\nHost: test\r\n\r\n");
     exchange(address, request.as_bytes()).expect("an answer")
 }

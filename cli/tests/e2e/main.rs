@@ -8,6 +8,7 @@
 //! ```
 
 mod admin_port;
+mod alarms;
 mod audit;
 mod certificates;
 mod cluster_tools;

@@ -1,0 +1,139 @@
+# Alerting rules for Prometheus. prometheus.yml loads them.
+#
+# "critical" means that clients get errors or a node is down, and "warning" that a further failure or some
+# time will lead there. To test a change: promtool test rules config/recorded/*.yml
+
+groups:
+  - name: odradek
+    rules:
+      - alert: OdradekDown
+        expr: up{job=~"odradek.*"} == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} does not respond to Prometheus"
+          description: "Start the node. `odradek status` says what depends on it."
+      - alert: OdradekNoController
+        expr: max by (job) (odradek_quorum_has_controller) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The cluster has no active controller"
+          description: "No leader can be elected and no topic changed. Start the voters that are down; the log of each node names them."
+      - alert: OdradekNodeCutOff
+        expr: odradek_quorum_has_controller == 0 and on (job) max by (job) (odradek_quorum_has_controller) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} does not hear from the active controller"
+          description: "The log of that node says why."
+      - alert: OdradekVoterMissing
+        expr: max by (job) ((odradek_quorum_voters - odradek_quorum_voters_reachable) * odradek_controller_active) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Voters that do not fetch from the active controller: {{ $value }}"
+          description: "The quorum survives fewer failures. `odradek quorum describe` names them."
+      - alert: OdradekVoteLost
+        expr: odradek_quorum_vote_lost > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} should vote, but has another disk than the voter of its id"
+          description: "Run `odradek quorum add` with its node id."
+      - alert: OdradekPartitionsOffline
+        expr: max by (job) (odradek_controller_partitions_offline) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Partitions that cannot be read or written: {{ $value }}"
+          description: "`odradek status` names them and the cause."
+      - alert: OdradekUnderMinIsr
+        expr: sum by (job) (odradek_partition_under_min_isr) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Partitions that reject writes with acks=all: {{ $value }}"
+          description: "Too few replicas are in sync. `odradek status` names the brokers."
+      - alert: OdradekUnderReplicated
+        expr: sum by (job) (odradek_partition_under_replicated) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Partitions that lack a replica: {{ $value }}"
+          description: "Stop no other broker now. `odradek status` says why they lack it."
+      - alert: OdradekReplicasFailed
+        expr: odradek_partition_unopened + odradek_partition_failed + odradek_partition_log_dirs_offline > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has replicas or log directories that it cannot use"
+          description: "The log of that node says why."
+      - alert: OdradekDiskLow
+        expr: odradek_disk_free_bytes / odradek_disk_total_bytes < 0.15
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.path }} on {{ $labels.instance }} has {{ $value | humanizePercentage }} free"
+          description: "Shorten retention, move partitions with `odradek balance`, or add a disk."
+      - alert: OdradekDiskFull
+        expr: odradek_disk_free_bytes / odradek_disk_total_bytes < 0.02
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.path }} on {{ $labels.instance }} is full, or nearly"
+          description: "Delete topics or records, or shorten retention."
+      - alert: OdradekDiskFilling
+        expr: predict_linear(odradek_disk_free_bytes[1h], 4 * 3600) < 0 and odradek_disk_free_bytes / odradek_disk_total_bytes < 0.4
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.path }} on {{ $labels.instance }} will be full within four hours"
+          description: "Shorten retention, move partitions with `odradek balance`, or add a disk."
+      - alert: OdradekCertificateExpires
+        expr: odradek_certificate_expiry_seconds - time() < 14 * 86400
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate of {{ $labels.listener }} on {{ $labels.instance }} expires within two weeks"
+          description: "Replace its file. The node loads it without a restart."
+      - alert: OdradekGroupBehind
+        expr: max by (job, group, topic) (odradek_lag_seconds) > 900
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Group {{ $labels.group }} is {{ $value | humanizeDuration }} behind in {{ $labels.topic }}"
+          description: "`odradek group describe` shows the partitions and their members. Delete the group if it is no longer used."
+      - alert: OdradekGroupsUnreadable
+        expr: odradek_offsets_partitions_unreadable > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot load some of its groups"
+          description: "The log of that node says why."
+      - alert: OdradekGroupMemory
+        expr: odradek_group_memory_bytes > 0.9 * odradek_group_memory_max_bytes
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Groups on {{ $labels.instance }} use nearly all of their memory"
+          description: "Delete unused groups, or raise odradek.group.memory.bytes."
+      - alert: OdradekUncleanable
+        expr: odradek_partition_uncleanable > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot compact damaged partitions"
+          description: "Run `odradek scrub`, and restart the node."
+      - alert: OdradekRecordsDamaged
+        expr: odradek_log_damaged_partitions > 0
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has damaged records that no other replica has supplied"
+          description: "`odradek scrub --status` shows the offsets."
+      - alert: OdradekDamageFound
+        expr: increase(odradek_log_damage_found_total[30m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has found damage on its disk"
+          description: "The node repairs it from other replicas. Replace the disk if this repeats."
