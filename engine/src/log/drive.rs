@@ -93,8 +93,8 @@ impl Drive {
         let (own, mut turns) = (work as usize, self.turns());
         let is_busy = |kind: &usize| *kind == own || turns.free_at[*kind] > now;
         let shares: u32 = (0..SHARES.len()).filter(is_busy).map(|kind| SHARES[kind]).sum();
-        // Each kind has its own queue, so a long one delays no other kind. The gap after a turn is
-        // the time of the other kinds.
+        // Each kind books its turns apart, so that many workers of one kind do not delay another kind.
+        // A turn is stretched by the shares of the other busy kinds, which leaves the drive to them.
         let turn_at = turns.free_at[own].max(now);
         turns.free_at[own] = turn_at + took.min(Self::TURN_MAX) * shares / SHARES[own];
         turn_at

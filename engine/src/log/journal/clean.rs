@@ -88,6 +88,29 @@ impl Journal {
         Ok(())
     }
 
+    /// Keeps a half for the next start to replay, and has the appends of all cores bypass the journal.
+    fn block(self: &Rc<Self>, index: usize, error: &LogError) {
+        if self.shared.block() {
+            let path = self.path.display();
+            tracing::error!(%path, %error, "the commit journal keeps the records of a failed partition until a restart, appends continue without it");
+        }
+        self.state.borrow_mut().halves[index].cleaning = false;
+        self.request(Request::Blocked { half: index });
+    }
+
+    /// Once the journal is blocked, syncs this core's logs in their own files. No cleaning would do that.
+    pub(super) fn notice_blocked(&self) {
+        if !self.shared.is_blocked() || self.state.borrow().is_blocked {
+            return;
+        }
+        let owners: Vec<_> = {
+            let mut state = self.state.borrow_mut();
+            state.is_blocked = true;
+            state.halves.iter().flat_map(|half| half.owners.iter().cloned()).collect()
+        };
+        owners.iter().for_each(|(owner, _)| owner.without_journal());
+    }
+
     /// Whether it is time to write more of the logs that have data in a journal half, `written` of which are
     /// done. These writes delay appends, so they are spread out: over four fifths of the time that the other
     /// half takes to fill equally, or over [`CLEANING`] if that is shorter.
@@ -155,7 +178,7 @@ async fn clean(journal: Rc<Journal>, index: usize, bytes: u64, cores: usize) {
             journal.request(Request::Cleaned { from: journal.member().mailbox.id, half: index });
         }
         // The half may hold the only copy of some records, so it must not be reused.
-        Err(error) => journal.fail(&error.to_string()),
+        Err(error) => journal.block(index, &error),
     }
     journal.moved.wake_all();
 }

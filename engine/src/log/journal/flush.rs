@@ -134,6 +134,7 @@ impl Journal {
             }
             self.moved.wake_all();
         }
+        self.notice_blocked();
         if let stage @ (Stage::Closed | Stage::Failed) = self.shared.stage() {
             self.leave(stage);
         }
@@ -153,9 +154,13 @@ impl Journal {
             sent.owners.iter().for_each(|(owner, end)| half.note(owner, *end));
             sent.owners
         };
+        let is_blocked = self.state.borrow().is_blocked;
         for (owner, end) in owners {
             owner.cx.metrics.journal_commits.inc();
             owner.journaled(end);
+            if is_blocked {
+                owner.without_journal();
+            }
         }
     }
 
@@ -234,6 +239,9 @@ async fn run(guard: Guard) {
         }
         journal.wake_filling(&mut generation);
         if writes.is_empty() {
+            if journal.state.borrow().writer.as_ref().is_some_and(|writer| writer.is_exhausted()) {
+                return journal.fail("it is full, and keeps the records of a failed partition");
+            }
             if let Some(writer) = journal.take_closing_writer() {
                 return journal.retire(&writer).await;
             }

@@ -27,6 +27,9 @@
 //! the journal would only write them twice. While the journal is full, a few frames of each core wait for
 //! space, and further appends go directly to their files too.
 //!
+//! If a log cannot be synced, its half is never reused, and the journal is *blocked*: appends go directly to their
+//! files, and the rest of the other half is left for the entries that let logs be truncated or compacted.
+//!
 //! [`replay`]: mod@replay
 
 mod clean;
@@ -137,6 +140,8 @@ pub(crate) struct JournalSlot {
     /// Caches this log's index in `Half::owners`, with the generation of the half for which the index is
     /// valid.
     owner_index: Cell<Option<(u64, usize)>>,
+    /// Whether the log's entries were cancelled in a blocked journal, which gets no new ones.
+    is_cancelled: Cell<bool>,
 }
 
 #[derive(Default)]
@@ -164,6 +169,8 @@ struct State {
     active_logs: ActiveLogs,
     /// Whether a caller has begun to close the journal.
     closing: bool,
+    /// Whether this core has noticed that the journal is blocked.
+    is_blocked: bool,
     /// Whether this core has requested to leave the journal, and whether the writer has confirmed that. It
     /// still cancels entries afterwards, until the file is marked as empty.
     is_leaving: bool,
@@ -296,7 +303,9 @@ impl Journal {
     /// Fails if the entry that cancels the earlier ones cannot be written. The log must then not be
     /// truncated.
     pub(crate) async fn void(self: &Rc<Self>, slot: &JournalSlot) -> Result<(), LogError> {
+        let is_blocked = self.state.borrow().is_blocked;
         match self.state.borrow().stage {
+            _ if slot.is_cancelled.get() => return Ok(()),
             Stage::Unused | Stage::Closed => return Ok(()),
             // Write nothing more: at replay, a valid frame after the failed one would be taken as a sign of
             // damage.
@@ -314,7 +323,9 @@ impl Journal {
                     _ => (state.written >= frame).then_some(Ok(())),
                 }
             })
-            .await
+            .await?;
+        slot.is_cancelled.set(is_blocked);
+        Ok(())
     }
 
     /// Begins an entry and returns the number of its frame.
@@ -346,8 +357,8 @@ impl JournalSlot {
         base: i64,
     ) -> Self {
         let (journal, name) = (Rc::clone(journal), Arc::clone(name));
-        let (window, owner_index) = (Cell::new(0), Cell::new(None));
-        Self { journal, name, topic_id, partition, base, window, owner_index }
+        let (window, owner_index, is_cancelled) = Default::default();
+        Self { journal, name, topic_id, partition, base, window, owner_index, is_cancelled }
     }
 
     /// Decides whether an append of `bytes` also goes to the journal, and if so begins its entry at segment
@@ -363,7 +374,7 @@ impl JournalSlot {
             let mut state = journal.state.borrow_mut();
             let has_company = limits.logs_min <= 1
                 || state.active_logs.count(journal.rt.now(), &self.window) >= limits.logs_min;
-            let is_full = state.ready.len() >= READY_MAX;
+            let is_full = state.ready.len() >= READY_MAX || state.is_blocked;
             match state.stage {
                 Stage::Making | Stage::Ready
                     if has_company && !is_full && !state.closing && before <= CATCH_UP_MAX => {}

@@ -20,6 +20,8 @@ use super::{FULL_BYTES, Stage};
 pub(crate) struct Shared {
     /// The file's [`Stage`].
     stage: AtomicU8,
+    /// Whether a half can never be reused, because a log with bytes in it has failed.
+    is_blocked: AtomicBool,
     /// The number of appends that qualified for the journal before it was created.
     unused: AtomicU64,
     /// The writer, while no core has it.
@@ -62,6 +64,10 @@ pub(super) enum Request {
         from: usize,
         half: usize,
     },
+    /// A log that has bytes in this half cannot be synced.
+    Blocked {
+        half: usize,
+    },
     /// The core has synced all its logs, and will add no more of their bytes.
     Leave(Arc<Mailbox>),
 }
@@ -96,6 +102,7 @@ impl Default for Shared {
     fn default() -> Self {
         Self {
             stage: AtomicU8::new(Stage::Unused as u8),
+            is_blocked: AtomicBool::new(false),
             unused: AtomicU64::new(0),
             parked: ArrayQueue::new(1),
             requests: SegQueue::new(),
@@ -131,6 +138,15 @@ impl Shared {
             mailbox.task.wake();
         }
         stopped
+    }
+
+    /// Marks the journal as blocked. Returns false if it already was.
+    pub(super) fn block(&self) -> bool {
+        !self.is_blocked.swap(true, Relaxed)
+    }
+
+    pub(super) fn is_blocked(&self) -> bool {
+        self.is_blocked.load(Relaxed)
     }
 
     /// Counts an append that could have used the journal, and returns their number.

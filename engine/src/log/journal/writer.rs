@@ -47,6 +47,8 @@ struct Half {
     has_head: bool,
     /// Whether the half gets no more frames.
     is_sealed: bool,
+    /// Whether one of the cores will never have synced its logs.
+    is_blocked: bool,
     /// The cores whose logs have bytes here that may be nowhere else.
     cores: BTreeMap<usize, Arc<Mailbox>>,
 }
@@ -92,6 +94,7 @@ impl Writer {
                     self.wants_switch |= generation == self.generation;
                 }
                 Request::Cleaned { from, half } => drop(self.halves[half].cores.remove(&from)),
+                Request::Blocked { half } => self.halves[half].is_blocked = true,
                 Request::Leave(mailbox) => {
                     self.halves.iter_mut().for_each(|half| drop(half.cores.remove(&mailbox.id)));
                     self.members.remove(&mailbox.id);
@@ -116,6 +119,11 @@ impl Writer {
     /// Whether all cores have left, so that nothing more is written.
     pub(super) fn is_closing(&self) -> bool {
         self.members.is_empty()
+    }
+
+    /// Whether no frame can ever be written again: one half is full, and the other is blocked.
+    pub(super) fn is_exhausted(&self) -> bool {
+        self.halves[self.active].is_sealed && self.halves[1 - self.active].is_blocked
     }
 
     /// Whether the writer may be parked, provided that its core has no frame to write.

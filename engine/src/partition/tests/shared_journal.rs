@@ -332,6 +332,45 @@ fn a_failed_log_does_not_keep_a_core_busy_while_memory_is_short() {
     node.crash_and_check(Crash::PowerLoss);
 }
 
+/// A node whose journal is blocked: its first log has failed, with a record that only the journal has.
+fn with_a_failed_log(seed: u64, cores: u16) -> (Node, Vec<Rc<Core>>) {
+    let node = Node::new(seed, 2 * usize::from(cores));
+    let cores = node.warm(cores);
+    node.world.fail_always(node.id, &partition_dir(), DiskOp::Write);
+    node.each(&cores, async |core| core.append_to_all(100).await);
+    node.world.run_for(15 * SECOND);
+    assert_eq!(sum(&cores, |metrics| metrics.logs_failed.get()), 1);
+    (node, cores)
+}
+
+#[test]
+fn a_failed_log_does_not_keep_other_logs_from_being_truncated() {
+    for (seed, cores) in (0..6).zip([1, 2, 4].into_iter().cycle()) {
+        let (node, cores) = with_a_failed_log(seed, cores);
+        // More bytes than the journal holds.
+        node.each(&cores, async |core| {
+            for _ in 0..40 {
+                core.append(&core.logs[1], 30_000).await;
+                core.rewrite(&core.logs[1]).await;
+            }
+        });
+        let commits = sum(&cores, |metrics| metrics.journal_commits.get());
+        node.each(&cores, async |core| core.append(&core.logs[1], 100).await);
+        assert_eq!(sum(&cores, |metrics| metrics.journal_commits.get()), commits);
+        node.each(&cores[..1], async |core| assert!(core.kit.dir.close_journal().await.is_err()));
+        node.world.clear_faults(node.id);
+        node.crash_and_check(Crash::PowerLoss);
+    }
+}
+
+#[test]
+fn a_blocked_journal_is_not_emptied_by_the_cores_that_close_it() {
+    let (node, cores) = with_a_failed_log(3, 3);
+    node.each(&cores, async |core| drop(core.kit.dir.close_journal().await));
+    node.world.clear_faults(node.id);
+    node.crash_and_check(Crash::PowerLoss);
+}
+
 /// A node whose older journal half has entries that only the newer half cancels.
 fn with_cancelled_entries(seed: u64, switches: usize) -> (Node, Vec<Rc<Core>>) {
     let node = Node::new(seed, 1);

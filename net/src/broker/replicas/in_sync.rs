@@ -290,7 +290,8 @@ fn settings(core: &Core, key: PartitionKey) -> IsrSettings {
         me: core.node.id,
         topic: key.topic,
         partition: key.partition,
-        // A follower's last fetch may be this much later than the last one that the ISR has seen.
+        // A repeated fetch reaches a quiet core only once in `repeat_interval`. Without this allowance, a
+        // follower that keeps fetching could leave the ISR.
         lag_max: lag_max(core) + repeat_interval(core),
         plant: core.rt.planted(Plant::EarlyIsr).then_some(Plant::EarlyIsr),
     }
