@@ -235,9 +235,9 @@ keys! {
         "socket.request.max.bytes" socket_request_max_bytes: IntBytes = 104_857_600, min(1), fixed,
             "Maximum size of a Produce request; other requests are limited to 16 MiB. A \
              connection that announces a larger request is closed.";
-        "socket.listen.backlog.size" socket_listen_backlog_size: Count = 50, min(1), fixed,
+        "socket.listen.backlog.size" socket_listen_backlog_size: Count = 4_096, min(1), fixed,
             "Number of connections that the kernel queues until they are accepted, capped by \
-             `net.core.somaxconn`.";
+             `net.core.somaxconn`. Kafka's default is 50.";
         "connections.max.idle.ms" connections_max_idle_ms: LimitMillis = 600_000, fixed,
             "How long a connection may be idle before it is closed. A negative value means no \
              limit.";

@@ -96,6 +96,8 @@ const OTHER_DEFAULTS: &[&str] = &[
     "controller.quorum.voters",
     "controller.quorum.bootstrap.servers",
     "max.connections.per.ip.overrides",
+    // One core accepts for all, and a client that finds the queue full waits a second.
+    "socket.listen.backlog.size",
 ];
 
 fn kafka(table: &'static str) -> impl Iterator<Item = (&'static str, &'static str, &'static str)> {

@@ -15,7 +15,7 @@ use engine::rt::{Instant, Timer};
 use smallvec::SmallVec;
 
 use super::close::CloseReason;
-use super::lane::Lane;
+use super::lane::{Lane, Order};
 use super::read::{ReadEnd, Reader};
 use super::reply::{Reply, Response};
 use super::service::{Request, Service};
@@ -142,6 +142,14 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
                 Event::Move(to) => return Ok(to),
                 Event::Turn => {}
             }
+            // The core polls its sockets and disks only when no task can run. If all connections with a
+            // backlog of requests could, every step of other clients would wait for a request of each.
+            let _turn = match &self.next {
+                Some(next) if next.order() != Order::Pipelined && self.lane.is_empty() => {
+                    Some(self.core.turn.acquire(1).await)
+                }
+                _ => None,
+            };
             self.core.rt.yield_now().await;
         }
     }

@@ -22,7 +22,7 @@ use crate::core::{Core, Notice};
 pub(crate) async fn accept<S: Service>(service: Rc<S>, listener: Listener, index: usize) {
     let core = service.conns();
     let pace = Pace::default();
-    loop {
+    for accepted in 1_u64.. {
         match listener.accept().await {
             Ok((stream, peer)) => {
                 admit(&service, index, stream, peer);
@@ -45,7 +45,9 @@ pub(crate) async fn accept<S: Service>(service: Rc<S>, listener: Listener, index
                 core.rt.sleep(ACCEPT_PAUSE).await;
             }
         }
-        core.rt.yield_now().await;
+        if accepted.is_multiple_of(ACCEPTS_PER_TURN) {
+            core.rt.yield_now().await;
+        }
     }
 }
 
@@ -145,6 +147,9 @@ fn hold(core: &Rc<Core>, stream: StreamHandoff, late: Duration) {
     core.rt.spawn("throttled-connection", wait).detach();
 }
 
+/// Connections accepted before the core's other tasks run. With one per turn, a new client would wait for as
+/// many turns of a busy core as there are connections before it in the backlog.
+const ACCEPTS_PER_TURN: u64 = 64;
 /// Maximum number of throttled connections waiting to be closed.
 const HELD_MAX: usize = 1_000;
 /// The longest delay before a throttled connection is closed, as in Kafka.

@@ -27,6 +27,8 @@ pub(crate) struct ConnCore {
     /// Cache memory that responses to followers pin. Separate, so that slow consumers cannot push
     /// followers out of the ISR.
     pub(crate) pinned_by_replicas: Pinned,
+    /// One ticket, for which connections queue whose next request has already arrived.
+    pub(crate) turn: Rc<Budget>,
     /// Buffers for responses.
     pub(crate) writers: Writers,
     /// The timeout state of each connection of this core, which `sweep` checks every second.
@@ -56,6 +58,7 @@ impl ConnCore {
             working: Working::new(part(WORKING_BYTES, node.cores)),
             pinned: Pinned::new(size(share.pinned), size(share.pinned_by_connection)),
             pinned_by_replicas: Pinned::new(size(share.pinned_by_replicas), REPLICA_RESPONSE_MAX),
+            turn: Budget::new(1),
             writers: Writers::default(),
             watches: RefCell::default(),
             fetch_views: WatchViews::default(),

@@ -494,4 +494,4 @@ const WAIT_BYTES: usize = 4 << 10;
 const IOV_MAX: usize = 1024;
 
 /// Connections accepted ahead of their use; more wait in the kernel's backlog.
-const ACCEPTED_MAX: usize = 16;
+const ACCEPTED_MAX: usize = 64;
