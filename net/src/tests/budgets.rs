@@ -5,10 +5,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use admin::{Form, Limits, Renderer};
-use config::Config;
 use engine::batch::{BatchBuilder, BatchOptions, NewRecord};
 use engine::compress::Codecs;
-use engine::ids::CoreId;
 use engine::rt::JoinHandle;
 use engine::rt::sim::{Crash, NodeId, SimOptions, World};
 use wire::api_key::ApiKey;
@@ -18,8 +16,9 @@ use wire::msg::alter_partition_reassignments::{
 };
 
 use super::replicas::create_named;
+use super::start::{broker_config, start_node};
 use super::{fetch, produce, produce_batch};
-use crate::node::boot::{self, Handle};
+use crate::node::boot::Handle;
 use crate::testing::Client;
 
 const MS: Duration = Duration::from_millis(1);
@@ -35,27 +34,8 @@ struct Broker<'a> {
 impl<'a> Broker<'a> {
     /// Starts it with the defaults of a machine of 24 GiB.
     fn start(world: &'a World, node: NodeId, cores: usize, settings: &[&str]) -> Self {
-        let (id, ip) = (node.0 + 1, world.ip(node));
-        let (roles, controller) = match id {
-            1 => ("broker,controller", format!(",CONTROLLER://{ip}:9093")),
-            _ => ("broker", String::new()),
-        };
-        let builder = Config::builder()
-            .set("log.dirs=/data")
-            .set(&format!("node.id={id}"))
-            .set(&format!("process.roles={roles}"))
-            .set(&format!("listeners=PLAINTEXT://{ip}:9092{controller}"))
-            .set("controller.listener.names=CONTROLLER")
-            .set(&format!("controller.quorum.voters=1@{}:9093", world.ip(NodeId(0))));
-        let config = settings.iter().fold(builder, |builder, set| builder.set(set)).build();
-        let config = config.expect("valid").fitted_to(24 << 30, cores);
-        let (ready, is_ready) = flume::bounded(1);
-        let ready = move |_| ready.send(()).expect("the test waits");
-        let (starts, handle) = boot::core_starts(config, cores, ready);
-        for (core, start) in (0..).map(CoreId).zip(starts) {
-            world.start_core(node, core, async move |rt| boot::run(rt, start).await.expect("runs"));
-        }
-        assert!(world.run_until(MINUTE, || !is_ready.is_empty()), "{:?}", world.panics());
+        let config = broker_config(world, node, settings).fitted_to(24 << 30, cores);
+        let handle = start_node(world, node, config, cores, None);
         Self { world, node, handle }
     }
 

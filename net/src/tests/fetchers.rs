@@ -6,7 +6,6 @@ use std::rc::Rc;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use config::Config;
 use engine::ids::{CoreId, PartitionId};
 use engine::rt::sim::{Crash, DiskOp, NodeId, ResolverOptions, SimOptions, World};
 use wire::api_key::ApiKey;
@@ -14,8 +13,9 @@ use wire::error_code::ErrorCode;
 use wire::msg::delete_topics::{DeleteTopicState, DeleteTopicsRequest};
 
 use super::replicas::create;
+use super::start::{broker_config, controller_listener, start_node};
 use crate::api::ApiCore;
-use crate::node::boot::{self, Handle, Probe};
+use crate::node::boot::{Handle, Probe};
 use crate::testing::{Client, Lines};
 
 /// Two single-core brokers that address each other by host name, with `t-0` on both. The leader is
@@ -102,31 +102,15 @@ impl Pair {
 fn start(world: &World, node: NodeId, settings: &[&str], probe: Option<Probe>) -> Handle {
     let (id, ip) = (node.0 + 1, world.ip(node));
     world.set_host(&format!("node-{id}"), &[ip]);
-    let (roles, controller) = match id {
-        1 => ("broker,controller", format!(",CONTROLLER://{ip}:9093")),
-        _ => ("broker", String::new()),
-    };
-    let builder = Config::builder()
-        .set("log.dirs=/data")
-        .set(&format!("node.id={id}"))
-        .set(&format!("process.roles={roles}"))
-        .set(&format!("listeners=OUTSIDE://{ip}:9092,INSIDE://{ip}:9094{controller}"))
-        .set(&format!("advertised.listeners=OUTSIDE://{ip}:9092,INSIDE://node-{id}:9094"))
-        .set("listener.security.protocol.map=OUTSIDE:PLAINTEXT,INSIDE:PLAINTEXT,CONTROLLER:PLAINTEXT")
-        .set("inter.broker.listener.name=INSIDE")
-        .set("controller.listener.names=CONTROLLER")
-        .set("controller.quorum.voters=1@node-1:9093");
-    let config = settings.iter().fold(builder, |builder, set| builder.set(set)).build();
-    let (ready, is_ready) = flume::bounded(1);
-    let ready = move |_| ready.send(()).expect("the test waits");
-    let (starts, handle) = boot::core_starts_probed(config.expect("valid"), 1, None, ready, probe);
-    for start in starts {
-        world
-            .start_core(node, CoreId(0), async move |rt| boot::run(rt, start).await.expect("runs"));
-    }
-    let has_started = world.run_until(Duration::from_secs(60), || !is_ready.is_empty());
-    assert!(has_started, "node {id}: {:?}", world.panics());
-    handle
+    let controller = controller_listener(world, node);
+    let own = [
+        &format!("listeners=OUTSIDE://{ip}:9092,INSIDE://{ip}:9094{controller}"),
+        &format!("advertised.listeners=OUTSIDE://{ip}:9092,INSIDE://node-{id}:9094"),
+        "listener.security.protocol.map=OUTSIDE:PLAINTEXT,INSIDE:PLAINTEXT,CONTROLLER:PLAINTEXT",
+        "inter.broker.listener.name=INSIDE",
+        "controller.quorum.voters=1@node-1:9093",
+    ];
+    start_node(world, node, broker_config(world, node, &[&own, settings].concat()), 1, probe)
 }
 
 #[test]

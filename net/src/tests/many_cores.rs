@@ -4,7 +4,6 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use admin::counts::Counts;
-use config::Config;
 use engine::ids::CoreId;
 use engine::meter::Value;
 use engine::rt::Rt;
@@ -17,7 +16,8 @@ use wire::msg::create_topics::{
 use wire::msg::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic};
 use wire::primitives::Records;
 
-use crate::node::boot::{self, Handle};
+use super::start::{broker_config, start_node};
+use crate::node::boot::Handle;
 use crate::testing::Client;
 
 /// Brokers with the topic `t` on all of them. The first is also the controller.
@@ -94,33 +94,10 @@ impl Brokers {
 }
 
 fn start(world: &World, node: NodeId, cores: usize, settings: &[&str]) -> Handle {
-    let (id, ip) = (node.0 + 1, world.ip(node));
-    let (roles, controller) = match id {
-        1 => ("broker,controller", format!(",CONTROLLER://{ip}:9093")),
-        _ => ("broker", String::new()),
-    };
-    let builder = Config::builder()
-        .set("log.dirs=/data")
-        .set("odradek.journal.bytes=0")
-        // Empty metadata records reach every core, and would blur the counts.
-        .set("metadata.max.idle.interval.ms=0")
-        .set(&format!("node.id={id}"))
-        .set(&format!("process.roles={roles}"))
-        .set(&format!("listeners=PLAINTEXT://{ip}:9092{controller}"))
-        .set("listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT")
-        .set("controller.listener.names=CONTROLLER")
-        .set(&format!("controller.quorum.voters=1@{}:9093", world.ip(NodeId(0))));
-    let config = settings.iter().fold(builder, |builder, set| builder.set(set)).build();
-    let (ready, is_ready) = flume::bounded(1);
-    let ready = move |_| ready.send(()).expect("the test waits");
-    let (starts, handle) =
-        boot::core_starts_probed(config.expect("valid"), cores, None, ready, None);
-    for (core, start) in (0..).map(CoreId).zip(starts) {
-        world.start_core(node, core, async move |rt| boot::run(rt, start).await.expect("runs"));
-    }
-    let has_started = world.run_until(Duration::from_secs(60), || !is_ready.is_empty());
-    assert!(has_started, "node {id}: {:?}", world.panics());
-    handle
+    // Empty metadata records reach every core, and would blur the counts.
+    let settings =
+        [&["odradek.journal.bytes=0", "metadata.max.idle.interval.ms=0"], settings].concat();
+    start_node(world, node, broker_config(world, node, &settings), cores, None)
 }
 
 async fn create(client: &mut Client, partitions: i32, brokers: i32) {

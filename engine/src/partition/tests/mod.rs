@@ -13,6 +13,7 @@ mod files;
 mod followers;
 mod interrupted;
 mod journal;
+mod journal_replay;
 mod kafka_logs;
 mod killed;
 mod kit;
