@@ -26,6 +26,7 @@ mod replicas;
 mod responses;
 mod secured;
 mod sequences;
+mod start;
 mod sync_counts;
 mod transactions;
 
