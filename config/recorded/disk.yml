@@ -8,11 +8,11 @@ tests:
       - {series: 'odradek_controller_active{job="odradek",instance="node1"}', values: '1+0x4 1+0x15'}
       - {series: 'odradek_controller_partitions_offline{job="odradek",instance="node1"}', values: '0+0x4 0+0x15'}
       - {series: 'odradek_controller_partitions{job="odradek",instance="node1"}', values: '2+0x4 3+0x15'}
-      - {series: 'odradek_disk_free_bytes{job="odradek",instance="node1",path="/data"}', values: '39596032+0x4 0+0x15'}
+      - {series: 'odradek_disk_free_bytes{job="odradek",instance="node1",path="/data"}', values: '38408192+0x4 0+0x15'}
       - {series: 'odradek_disk_total_bytes{job="odradek",instance="node1",path="/data"}', values: '67108864+0x4 67108864+0x15'}
       - {series: 'odradek_group_memory_bytes{job="odradek",instance="node1"}', values: '0+0x4 846+0x15'}
       - {series: 'odradek_group_memory_max_bytes{job="odradek",instance="node1"}', values: '268435456+0x4 268435456+0x15'}
-      - {series: 'odradek_lag_seconds{job="odradek",instance="node1",group="stuck",topic="shortened"}', values: '_x5 1798327117+0x15'}
+      - {series: 'odradek_lag_seconds{job="odradek",instance="node1",group="stuck",topic="shortened"}', values: '_x5 1798327832+0x15'}
       - {series: 'odradek_log_damage_found_total{job="odradek",instance="node1"}', values: '0+0x4 0+0x15'}
       - {series: 'odradek_log_damaged_partitions{job="odradek",instance="node1"}', values: '0+0x4 0+0x15'}
       - {series: 'odradek_offsets_partitions_unreadable{job="odradek",instance="node1"}', values: '0+0x4 0+0x15'}
