@@ -7,7 +7,7 @@ use engine::rt::sim::Crash;
 use wire::error_code::ErrorCode;
 
 use super::produce;
-use crate::testing::{Client, Whole};
+use crate::testing::{Client, Lines, Whole};
 
 /// Makes the disk as large as what it holds.
 fn fill(node: &Whole) {
@@ -25,9 +25,13 @@ fn reserve_bytes(node: &Whole) -> u64 {
 
 #[test]
 fn the_reserve_serves_each_start_and_change_although_partitions_take_what_is_free() {
+    let lines = Lines::of("");
+    let _logging = tracing::subscriber::set_default(lines.clone());
     let mut node = Whole::start(1, 2, &[]);
     node.run(async |rt, addr| Client::connect(&rt, addr).await.create("t", 1, &[]).await);
-    let whole = reserve_bytes(&node);
+    let whole = 16 << 20;
+    node.run(async |rt, _| rt.sleep(Duration::from_secs(1)).await);
+    assert_eq!(reserve_bytes(&node), whole);
     for start in 0..3 {
         node.crash(Crash::Kill);
         fill(&node);
@@ -42,7 +46,12 @@ fn the_reserve_serves_each_start_and_change_although_partitions_take_what_is_fre
                 let configs = [("leader.replication.throttled.replicas", &*large)];
                 client.create(&format!("new-{start}-{change}"), 1, &configs).await
             });
-            assert_eq!(created, ErrorCode::NONE, "start {start}, change {change}");
+            assert_eq!(
+                created,
+                ErrorCode::NONE,
+                "start {start}, change {change}: {:#?}",
+                lines.take()
+            );
         }
     }
     assert!((whole / 4..whole).contains(&reserve_bytes(&node)));
