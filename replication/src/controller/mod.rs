@@ -32,6 +32,7 @@ pub mod elect;
 pub mod heartbeat;
 pub mod isr;
 pub mod names;
+pub mod notes;
 pub mod place;
 pub mod producer_ids;
 pub mod quotas;

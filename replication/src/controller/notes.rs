@@ -1,0 +1,114 @@
+//! What the controller remembers about nodes that join and leave.
+//!
+//! The notes are configs of broker -1. No node has that id, so Kafka's nodes and older ones keep
+//! the configs in their snapshots and apply none of them, and no AlterConfigs request reaches them.
+
+use engine::ids::BrokerId;
+use wire::record::metadata::{ConfigRecord, MetadataRecord};
+
+use super::{Controller, Decision};
+use crate::image::{ConfigResource, Image};
+
+/// One fact in the metadata.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Note {
+    /// The cluster was made by `--cluster` or `--join`, so it chooses its voters and replication
+    /// factors itself.
+    Joinable,
+    /// The node was started with `--cluster` or `--join`. The value is its controller address.
+    Member(BrokerId),
+    /// The broker has joined, and has not had its share of replicas and leaders yet. The note is
+    /// written with the id, so the broker may not be registered yet.
+    AwaitsShare(BrokerId),
+    /// An operator removed the node from the voters, so it does not become one again by itself.
+    NoVote(BrokerId),
+    /// The node was removed from the cluster. No joining node gets its id.
+    Removed(BrokerId),
+}
+
+impl Note {
+    /// All notes in the metadata, with their values.
+    pub fn all(image: &Image) -> impl Iterator<Item = (Self, &str)> {
+        let configs = image.configs().get(&resource()).into_iter().flat_map(|map| map.iter());
+        configs.filter_map(|(key, value)| Some((Self::parse(key)?, value.as_str())))
+    }
+
+    /// Whether the metadata has this note.
+    #[must_use]
+    pub fn is_set(self, image: &Image) -> bool {
+        self.value(image).is_some()
+    }
+
+    /// The note's value, if the metadata has the note.
+    #[must_use]
+    pub fn value(self, image: &Image) -> Option<&str> {
+        image.configs().value(&resource(), &self.key())
+    }
+
+    /// The node that the note is about.
+    #[must_use]
+    pub fn node(self) -> Option<BrokerId> {
+        match self {
+            Self::Joinable => None,
+            Self::Member(id) | Self::AwaitsShare(id) | Self::NoVote(id) | Self::Removed(id) => {
+                Some(id)
+            }
+        }
+    }
+
+    /// The record that gives the note a value, or deletes it. `None` if that changes nothing.
+    #[must_use]
+    pub fn record(self, image: &Image, value: Option<&str>) -> Option<MetadataRecord> {
+        let resource = resource();
+        let record = ConfigRecord {
+            resource_type: resource.kind.code(),
+            resource_name: resource.name.to_string(),
+            name: self.key(),
+            value: value.map(str::to_owned),
+        };
+        (self.value(image) != value).then(|| record.into())
+    }
+
+    fn key(self) -> String {
+        match self {
+            Self::Joinable => JOINABLE.to_owned(),
+            Self::Member(id) => format!("odradek.member.{id}"),
+            Self::AwaitsShare(id) => format!("odradek.awaits.share.{id}"),
+            Self::NoVote(id) => format!("odradek.no.vote.{id}"),
+            Self::Removed(id) => format!("odradek.removed.{id}"),
+        }
+    }
+
+    fn parse(key: &str) -> Option<Self> {
+        if key == JOINABLE {
+            return Some(Self::Joinable);
+        }
+        let id = BrokerId(key.rsplit_once('.')?.1.parse().ok()?);
+        let about = [Self::Member, Self::AwaitsShare, Self::NoVote, Self::Removed];
+        about.into_iter().map(|note| note(id)).find(|note| note.key() == key)
+    }
+}
+
+impl Controller {
+    /// Sets or deletes a note that has no value of its own.
+    pub fn set_note(&mut self, note: Note, is_set: bool) -> Decision<()> {
+        let record = note.record(&self.image, is_set.then_some(SET));
+        self.decide(record.into_iter().collect(), ())
+    }
+}
+
+/// The records that note a node as removed, and delete the other notes about it.
+#[must_use]
+pub fn removal(image: &Image, id: BrokerId) -> Vec<MetadataRecord> {
+    let outdated = [Note::Member(id), Note::AwaitsShare(id), Note::NoVote(id)];
+    let deleted = outdated.into_iter().filter_map(|note| note.record(image, None));
+    Note::Removed(id).record(image, Some(SET)).into_iter().chain(deleted).collect()
+}
+
+fn resource() -> ConfigResource {
+    ConfigResource::broker(BrokerId(-1))
+}
+
+/// The value of a note that is only set or not.
+pub const SET: &str = "true";
+const JOINABLE: &str = "odradek.joinable";
