@@ -3,6 +3,7 @@
 mod bootstrap;
 mod config;
 mod group;
+mod moves;
 mod quorum;
 mod reset;
 mod scrub;
@@ -17,6 +18,7 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 pub(crate) use bootstrap::Bootstrap;
 pub(crate) use config::{ConfigCommand, Entity};
 pub(crate) use group::{GroupCommand, ResetArgs};
+pub(crate) use moves::{MoveCommand, Pace};
 pub(crate) use quorum::QuorumCommand;
 pub(crate) use reset::ResetTo;
 pub(crate) use scrub::ScrubArgs;
@@ -58,6 +60,9 @@ pub(crate) enum Command {
     /// List, describe and abort transactions.
     #[command(subcommand)]
     Txn(TxnCommand),
+    /// List and cancel the moves of replicas that are under way.
+    #[command(subcommand)]
+    Move(MoveCommand),
     /// Make every replica check its files and repair them from other replicas; report remaining
     /// damage.
     Scrub(ScrubArgs),

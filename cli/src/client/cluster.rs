@@ -107,6 +107,16 @@ impl Cluster {
         self.leaders.get_mut(&id).context("just inserted")
     }
 
+    /// Whether the last Metadata response listed the broker, which it does unless it is fenced.
+    pub(crate) fn is_live(&self, id: i32) -> bool {
+        self.brokers.contains_key(&id)
+    }
+
+    /// Closes the connection to a broker, so that the next request opens a new one.
+    pub(crate) fn disconnect(&mut self, id: i32) {
+        self.leaders.remove(&id);
+    }
+
     /// Ids of all brokers, in order.
     pub(crate) fn brokers(&mut self) -> Result<Vec<i32>> {
         self.metadata(None, false)?;

@@ -191,7 +191,15 @@ pub(crate) fn alter(
         resources: (&resources).into(),
         validate_only: only_check,
     };
-    let answer: IncrementalAlterConfigsResponse<'_> = resource.conn(cluster)?.call(&request)?;
+    let conn = match resource {
+        Resource::Broker(id) => {
+            cluster.topics_of([])?;
+            // Odradek's brokers also forward a change for a broker that is down.
+            if cluster.is_live(*id) { cluster.broker(*id)? } else { cluster.any() }
+        }
+        _ => resource.conn(cluster)?,
+    };
+    let answer: IncrementalAlterConfigsResponse<'_> = conn.call(&request)?;
     let result = answer.responses.first().context(SILENCE)?;
     refused(result.error_code, result.error_message).with_context(|| resource.to_string())
 }

@@ -1,0 +1,45 @@
+//! Retries requests while a broker restarts or the controllers elect a leader.
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result};
+use wire::error_code::ErrorCode;
+
+use super::cluster::Cluster;
+use super::conn::{code_of, is_broken};
+
+/// Runs `requests` until it succeeds, fails for a lasting reason, or has failed for a minute. A
+/// request whose response was lost is sent again, so repeating it must be harmless.
+pub(crate) fn persist<T>(
+    cluster: &mut Cluster,
+    mut requests: impl FnMut(&mut Cluster) -> Result<T>,
+) -> Result<T> {
+    let deadline = Instant::now() + TIMEOUT;
+    loop {
+        match requests(cluster) {
+            Err(error) if is_broken(&error) || is_temporary(code_of(&error)) => {
+                if Instant::now() > deadline {
+                    return Err(error).context("the cluster has failed for a minute");
+                }
+                thread::sleep(PAUSE);
+                // If no broker responds, the next attempt fails on the old connection.
+                drop(cluster.reconnect());
+            }
+            outcome => return outcome,
+        }
+    }
+}
+
+/// Whether a failover of the controller causes this error.
+pub(crate) fn is_temporary(code: ErrorCode) -> bool {
+    matches!(
+        code,
+        ErrorCode::NOT_CONTROLLER
+            | ErrorCode::NOT_LEADER_OR_FOLLOWER
+            | ErrorCode::REQUEST_TIMED_OUT
+    )
+}
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+const PAUSE: Duration = Duration::from_millis(200);

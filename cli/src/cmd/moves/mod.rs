@@ -1,0 +1,98 @@
+//! `odradek move …`, and the executor for all commands that move replicas.
+
+pub(crate) mod cancel;
+mod execute;
+mod plan;
+mod progress;
+mod throttle;
+mod view;
+
+use anyhow::{Result, bail};
+
+pub(crate) use self::execute::{check_idle, check_none, execute, execute_while};
+pub(crate) use self::plan::{Move, Target};
+pub(crate) use self::progress::{say, size};
+use self::view::{State, View};
+use super::table;
+use crate::args::MoveCommand;
+use crate::client::cluster::Cluster;
+use crate::client::persist::persist;
+use crate::client::throttles;
+
+/// Runs one of the move commands.
+pub(crate) fn run(command: MoveCommand) -> Result<()> {
+    match command {
+        MoveCommand::List { bootstrap } => list(&mut bootstrap.connect()?),
+        MoveCommand::Cancel { bootstrap, topic, partitions } => {
+            cancel_chosen(&mut bootstrap.connect()?, topic.as_deref(), &partitions)
+        }
+    }
+}
+
+fn list(cluster: &mut Cluster) -> Result<()> {
+    let (found, silent) = cancel::under_way(cluster)?;
+    let view = View::of(cluster, &found.iter().collect::<Vec<_>>())?;
+    let lists = throttles::lists(cluster)?;
+    let rows = found.iter().filter_map(|it| {
+        let State::Copying { bytes, obstacle } = view.state(it) else { return None };
+        let is_throttled = lists.get(&it.at.topic).is_some_and(|of| of.covers(it.at.partition));
+        let (from, to) = match &it.to {
+            Target::Replicas { from, to } => (ids(from), ids(to)),
+            Target::Directory { broker, path } => {
+                (broker.to_string(), format!("{broker}:{}", path.escape_debug()))
+            }
+        };
+        let note = obstacle.or(is_throttled.then(|| "throttled".to_owned())).unwrap_or_default();
+        Some(vec![it.at.to_string(), from, to, size(bytes.min(it.bytes)), size(it.bytes), note])
+    });
+    let rows: Vec<_> = rows.collect();
+    match rows.is_empty() {
+        true => say("No move is under way."),
+        false => table::print(&["PARTITION", "FROM", "TO", "COPIED", "OF", "NOTE"], rows),
+    }
+    if found.is_empty() && lists.values().any(|of| *of != of.without(|_| true)) {
+        say("A throttle was left on. `odradek move cancel` clears it.");
+    }
+    check_responded(&silent)
+}
+
+fn cancel_chosen(cluster: &mut Cluster, topic: Option<&str>, partitions: &[i32]) -> Result<()> {
+    if let Some(topic) = topic {
+        let Some(found) = cluster.topics_of([topic])?.remove(topic) else {
+            bail!("topic {topic:?} does not exist; see odradek topic list");
+        };
+        if let Some(index) = partitions.iter().find(|index| found.partition(**index).is_none()) {
+            bail!("topic {topic} has {} partitions, so none is {index}", found.partitions.len());
+        }
+    }
+    let (found, silent) = persist(cluster, cancel::under_way)?;
+    let (chosen, others): (Vec<_>, Vec<_>) = found.iter().partition(|Move { at, .. }| {
+        topic.is_none_or(|topic| topic == at.topic)
+            && (partitions.is_empty() || partitions.contains(&at.partition))
+    });
+    persist(cluster, |cluster| cancel::planned(cluster, &chosen))?;
+    let (_, is_any_list_left) = persist(cluster, throttles::clear_idle_lists)?;
+    if others.is_empty() && !is_any_list_left {
+        persist(cluster, throttles::clear_rates)?;
+    }
+    chosen.iter().for_each(|it| say(&format!("Cancelled the move of {}.", it.at)));
+    if chosen.is_empty() {
+        say("No move was cancelled. The throttles of moves that have ended are cleared.");
+    }
+    check_responded(&silent)
+}
+
+fn check_responded(silent: &[i32]) -> Result<()> {
+    if !silent.is_empty() {
+        bail!(
+            "moves between the log directories of broker {} are unknown: no response",
+            ids(silent)
+        );
+    }
+    Ok(())
+}
+
+/// Broker ids, separated by commas.
+pub(crate) fn ids(ids: &[i32]) -> String {
+    ids.iter().map(i32::to_string).collect::<Vec<_>>().join(",")
+}

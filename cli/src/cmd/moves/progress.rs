@@ -1,0 +1,164 @@
+//! The progress of a plan: a bar on a terminal, and otherwise a line every few seconds.
+
+use std::collections::VecDeque;
+use std::io::{self, IsTerminal, Write};
+use std::time::{Duration, Instant};
+
+use super::plan::Move;
+use crate::client::partitions::TopicPartition;
+
+pub(super) struct Progress {
+    total: Amount,
+    done: Amount,
+    throttle: Option<u64>,
+    began: Instant,
+    /// The bytes copied at recent times since `began`, oldest first.
+    samples: VecDeque<(Duration, u64)>,
+    is_terminal: bool,
+    /// When the last plain line was printed.
+    printed: Duration,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Amount {
+    moves: usize,
+    bytes: u64,
+}
+
+impl Progress {
+    pub(super) fn new(moves: &[Move], throttle: Option<u64>) -> Self {
+        Self {
+            total: Amount { moves: moves.len(), bytes: moves.iter().map(|it| it.bytes).sum() },
+            done: Amount::default(),
+            throttle,
+            began: Instant::now(),
+            samples: VecDeque::new(),
+            is_terminal: io::stdout().is_terminal(),
+            printed: Duration::ZERO,
+        }
+    }
+
+    pub(super) fn finish(&mut self, planned: &Move) {
+        self.done.moves += 1;
+        self.done.bytes += planned.bytes;
+    }
+
+    /// `copying` counts the bytes of the moves under way, of which `oldest` began first.
+    pub(super) fn show(
+        &mut self,
+        copying: u64,
+        obstacle: Option<&str>,
+        oldest: Option<&TopicPartition>,
+    ) {
+        let now = self.began.elapsed();
+        let line = self.line(now, copying, obstacle, oldest);
+        if self.is_terminal {
+            let bytes = u128::from(self.done.bytes + copying);
+            let filled = match self.total.bytes {
+                0 => self.done.moves * BAR / self.total.moves,
+                total => usize::try_from(bytes * BAR as u128 / u128::from(total)).unwrap_or(BAR),
+            };
+            // Wrapping is off for the line, or a narrow terminal would scroll.
+            write(&format!("\r\x1b[K\x1b[?7l[{:BAR$}] {line}\x1b[?7h", "#".repeat(filled)));
+        } else if now >= self.printed + LINE_INTERVAL {
+            self.printed = now;
+            say(&line);
+        }
+    }
+
+    pub(super) fn end(&self, is_complete: bool) {
+        if self.is_terminal {
+            write("\r\x1b[K");
+        }
+        let (Amount { moves, bytes }, took) = (self.done, span(self.began.elapsed()));
+        let of = if is_complete { String::new() } else { format!(" of {}", self.total.moves) };
+        say(&format!("Made {moves}{of} moves in {took}, which copied {}.", size(bytes)));
+    }
+
+    fn line(
+        &mut self,
+        now: Duration,
+        copying: u64,
+        obstacle: Option<&str>,
+        oldest: Option<&TopicPartition>,
+    ) -> String {
+        let bytes = self.done.bytes + copying;
+        self.samples.push_back((now, bytes));
+        while self.samples.get(1).is_some_and(|(at, _)| *at + WINDOW <= now) {
+            self.samples.pop_front();
+        }
+        let (since, before) = self.samples[0];
+        let millis = u64::try_from((now - since).as_millis()).unwrap_or(u64::MAX);
+        let rate = (bytes.saturating_sub(before) * 1_000).checked_div(millis).unwrap_or(0);
+        let (done, total) = (self.done.moves, self.total);
+        let mut line =
+            format!("{done} of {} moves, {} of {}", total.moves, size(bytes), size(total.bytes));
+        if let Some(seconds) = total.bytes.saturating_sub(bytes).checked_div(rate) {
+            line += &format!(", {}/s, {} left", size(rate), span(Duration::from_secs(seconds)));
+        }
+        let stalled = oldest.filter(|_| rate == 0 && now - since >= WINDOW);
+        match (obstacle, stalled, self.throttle) {
+            (Some(obstacle), ..) => line += &format!("; {obstacle}"),
+            (None, Some(at), None) => line += &format!("; {at} has not caught up with its leader"),
+            (None, Some(at), Some(limit)) => {
+                line += &format!("; {at} does not catch up at the throttle of {}/s", size(limit));
+            }
+            (None, None, Some(limit)) => line += &format!("; throttled to {}/s", size(limit)),
+            (None, None, None) => {}
+        }
+        line
+    }
+}
+
+/// Prints a line. A closed pipe is ignored, because a plan must not end by halves for that.
+pub(crate) fn say(line: &str) {
+    write(&format!("{line}\n"));
+}
+
+fn write(text: &str) {
+    let mut out = io::stdout().lock();
+    let _ = out.write_all(text.as_bytes()).and_then(|()| out.flush());
+}
+
+/// A number of bytes for people to read.
+pub(crate) fn size(bytes: u64) -> String {
+    let units = [("TiB", 40), ("GiB", 30), ("MiB", 20), ("KiB", 10)];
+    match units.into_iter().find(|(_, shift)| bytes >> shift > 0) {
+        Some((unit, shift)) => format!("{:.1} {unit}", bytes as f64 / (1_u64 << shift) as f64),
+        None => format!("{bytes} B"),
+    }
+}
+
+fn span(time: Duration) -> String {
+    match time.as_secs() {
+        seconds @ ..120 => format!("{seconds} s"),
+        seconds @ ..7_200 => format!("{} min", seconds / 60),
+        seconds => format!("{} h {} min", seconds / 3_600, seconds / 60 % 60),
+    }
+}
+
+/// The width of the bar, in characters.
+const BAR: usize = 20;
+/// The time over which the rate is measured.
+const WINDOW: Duration = Duration::from_secs(10);
+const LINE_INTERVAL: Duration = Duration::from_secs(2);
+
+#[cfg(test)]
+mod tests {
+    use super::super::plan::Target;
+    use super::*;
+
+    #[test]
+    fn a_line_has_bytes_rate_time_left_and_the_obstacle() {
+        let (at, to) = (TopicPartition::new("t", 0), Target::Replicas { from: vec![], to: vec![] });
+        let mut progress = Progress::new(&[Move { at: at.clone(), bytes: 1 << 30, to }], None);
+        let mut line = |seconds, mib: u64, obstacle| {
+            progress.line(Duration::from_secs(seconds), mib << 20, obstacle, Some(&at))
+        };
+        // What an earlier run has copied does not count for the rate.
+        assert_eq!(line(0, 4, None), "0 of 1 moves, 4.0 MiB of 1.0 GiB");
+        assert_eq!(line(10, 24, None), "0 of 1 moves, 24.0 MiB of 1.0 GiB, 2.0 MiB/s, 8 min left");
+        assert!(line(20, 24, None).ends_with("GiB; t-0 has not caught up with its leader"));
+        assert!(line(21, 24, Some("t-0 has no leader")).ends_with("GiB; t-0 has no leader"));
+    }
+}
