@@ -16,6 +16,7 @@
 
 pub mod alter;
 pub mod client;
+pub mod cordon;
 pub mod cpus;
 pub mod docs;
 pub mod keys;

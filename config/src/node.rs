@@ -143,6 +143,8 @@ impl Config {
             .map_err(fault)?;
         let (cpus, interrupt_cpus) = cpus(&settings).map_err(fault)?;
         group::check_defaults(&layers).map_err(fault)?;
+        let cordoned = settings.cordoned_log_dirs.iter().map(String::as_str);
+        settings.check_cordoned(cordoned).map_err(|why| fault((crate::cordon::KEY, why)))?;
         let limits =
             |it: &Listener| (it.name.clone(), ListenerLimits::read(&of_listeners, &it.name));
         let stores = Stores { listeners: secured, to_brokers, to_controllers, dynamic: [].into() };

@@ -189,6 +189,12 @@ impl Key {
         self
     }
 
+    /// Can be updated dynamically, for one broker at a time.
+    pub(crate) const fn per_broker(mut self) -> Self {
+        self.scope = Scope::PerBroker;
+        self
+    }
+
     pub(crate) const fn min(self, min: i64) -> Self {
         self.range(min, i64::MAX)
     }

@@ -70,6 +70,12 @@ pub enum BootError {
     /// The cluster that this node is to join does not respond, or rejects it.
     #[error("cannot join the cluster: {0}")]
     Cluster(String),
+    /// `odradek node remove` has removed this node.
+    #[error(
+        "node {0} was removed from the cluster; to use this machine again, start it with empty log \
+         directories, as a new node"
+    )]
+    Removed(i32),
     /// A shutdown was requested while the node waited for the cluster.
     #[error("the node was stopped during startup")]
     Stopped,
@@ -94,6 +100,7 @@ impl BootError {
             | Self::Metadata(_)
             | Self::DamagedMetadata(_)
             | Self::Quorum(_)
+            | Self::Removed(_)
             | Self::Feature(_) => ExitCode::Data,
             Self::Stopped => ExitCode::Stopped,
             Self::Tls { .. } | Self::TokenKeys { .. } => ExitCode::Usage,

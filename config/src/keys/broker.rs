@@ -33,6 +33,10 @@ keys! {
             "Rack or availability zone of this node.";
         "log.dirs" log_dirs: List = "./data", checked(log_dirs, LOG_DIRS), fixed,
             "Directories that hold the data; partitions are spread over them. The first also holds the cluster's metadata.";
+        "cordoned.log.dirs" cordoned_log_dirs: List = "",
+            checked(crate::cordon::check_value, "entries of `log.dirs`, or `*` for all"), per_broker,
+            "Log directories that get no new replicas. A broker whose directories are all \
+             cordoned gets none at all. `odradek node drain` sets it.";
     }
 
     "Listeners" {

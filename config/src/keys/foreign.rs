@@ -213,7 +213,6 @@ pub(crate) const RULES: &[Rule] = &[
             "follower.fetch.last.tiered.offset.enable",
         ],
     ),
-    refused("cordoning log directories is not built yet", &["cordoned.log.dirs"]),
     refused(
         "Java classes cannot be loaded",
         &[

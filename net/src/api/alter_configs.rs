@@ -17,6 +17,7 @@ use crate::conn::reply::{Reply, RequestError};
 use crate::core::certificates;
 use crate::error_codes::Failure;
 
+mod cordon;
 mod remainder;
 
 /// The outcome for one resource.
@@ -63,7 +64,7 @@ pub(super) async fn alter(
 ) -> Result<Vec<Altered>, RequestError> {
     let (mut altered, mut rest) = (Vec::new(), Vec::new());
     for requested in resources {
-        match check_stores(cx, &requested).await {
+        match check_stores(cx, &requested).await.and_then(|()| cordon::check(cx, &requested)) {
             Ok(()) => rest.push(requested),
             Err(failure) => altered.push(Altered::not(requested.resource, failure)),
         }

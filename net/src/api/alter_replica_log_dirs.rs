@@ -6,7 +6,7 @@
 //! partition's current directory cancels any move in progress. A partition that is not on this node
 //! gets REPLICA_NOT_AVAILABLE, which Kafka's tools retry, and one that does not exist gets
 //! UNKNOWN_TOPIC_OR_PARTITION. As in Kafka, both are placed in the named directory if they arrive
-//! later.
+//! later. A cordoned directory gets INVALID_REPLICA_ASSIGNMENT, unless the partition is in it.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -21,7 +21,7 @@ use wire::msg::alter_replica_log_dirs::{
 
 use super::Cx;
 use super::scatter::Scatter;
-use crate::calls::broker::{MovePartitions, PreferDirectories};
+use crate::calls::broker::{Holder, MovePartitions, PreferDirectories};
 use crate::conn::reply::Reply;
 use crate::error_codes::Coded;
 
@@ -47,6 +47,12 @@ pub(super) async fn handle(cx: &Cx, request: AlterReplicaLogDirsRequest<'_>) -> 
         let home = key.and_then(|key| cx.core.partitions.home(key).map(|home| (key, home)));
         results.push(match (dir, home) {
             (Err(code), _) => code,
+            (Ok(dir), _)
+                if home.is_none_or(|(_, home)| home.holder != Holder::Dir(dir))
+                    && cx.core.config().is_cordoned(&cx.core.node.dirs[dir].path) =>
+            {
+                ErrorCode::INVALID_REPLICA_ASSIGNMENT
+            }
             (Ok(dir), Some((key, home))) => {
                 scatter.add(home.core, slot, (key, dir));
                 ErrorCode::NONE

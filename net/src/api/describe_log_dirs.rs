@@ -54,7 +54,9 @@ pub(super) async fn handle(cx: &Cx, request: DescribeLogDirsRequest<'_>) -> Repl
         found[replica.dir].entry(&replica.topic).or_default().push(replica);
     }
     let paths: Vec<_> = dirs.iter().map(|dir| dir.path.to_string_lossy()).collect();
-    let mut results = Vec::new();
+    let version = image.features().metadata_version();
+    let may_cordon = version.is_some_and(|version| version.has_cordoned_directories());
+    let (config, mut results) = (cx.core.config(), Vec::new());
     for (index, topics) in found.into_iter().enumerate() {
         let offline = parts.iter().any(|part| part.offline.contains(&index));
         let space = cx.core.rt.space(&dirs[index].path).await.ok().filter(|_| !offline);
@@ -72,7 +74,7 @@ pub(super) async fn handle(cx: &Cx, request: DescribeLogDirsRequest<'_>) -> Repl
             },
             total_bytes: space.map_or(-1, |space| bytes(space.total_bytes)),
             usable_bytes: space.map_or(-1, |space| bytes(space.free_bytes)),
-            is_cordoned: false,
+            is_cordoned: may_cordon && config.is_cordoned(&dirs[index].path),
         });
     }
     cx.reply(&DescribeLogDirsResponse {

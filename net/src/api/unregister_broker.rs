@@ -15,11 +15,13 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
         Ok(request) => request,
         Err(error) => return Reply::Close(error),
     };
-    let outcome = cx.decide(UnregisterBroker(BrokerId(request.broker_id))).await;
+    let (id, for_good) = (BrokerId(request.broker_id), request.for_good);
+    let outcome = cx.decide(UnregisterBroker { id, for_good }).await;
     let failure = outcome.err();
     cx.reply(&UnregisterBrokerResponse {
         throttle_time_ms: cx.throttle_ms(),
         error_code: Failure::code_of(failure.as_ref()),
         error_message: Failure::message_of(failure.as_ref()),
+        for_good,
     })
 }

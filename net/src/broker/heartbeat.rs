@@ -31,7 +31,7 @@ impl Broker {
             want_fence: false,
             want_shutdown,
             offline_directories: self.failed_directories(),
-            cordoned_directories: Some(Vec::new()),
+            cordoned_directories: Some(self.homes.borrow().cordoned()),
             log_ends,
         };
         ControllerLink::of(&self.core.controller).heartbeat(beat).await
@@ -89,7 +89,7 @@ impl Broker {
     /// Controlled shutdown: hands over this broker's leaderships, trying for up to
     /// `odradek.drain.timeout.ms`.
     pub(crate) async fn leave(&self) {
-        if self.epoch.get() < 0 {
+        if self.epoch.get() < 0 || self.removal().is_some() {
             return;
         }
         self.is_leaving.set(true);

@@ -33,6 +33,8 @@ pub(crate) struct Homes {
     dirs: Vec<(Uuid, usize)>,
     /// Indices of failed directories, which get no new partitions.
     failed: BTreeSet<usize>,
+    /// Indices of cordoned directories, which get new partitions only if no other can.
+    cordoned: BTreeSet<usize>,
     contents: Vec<Arc<DirContents>>,
     /// The directory index of each partition that was found on disk at startup and is not yet matched to a
     /// topic in the metadata.
@@ -93,8 +95,8 @@ impl Homes {
         let ids = dirs.contents.iter().map(|dir| dir.meta.directory_id.unwrap_or(Uuid::ZERO));
         let dirs = ids.map(|id| (id, 0)).collect();
         let settled = BTreeMap::new();
-        let (failed, preferred) = (BTreeSet::new(), BTreeMap::new());
-        Self { broker, map, file, dirs, failed, contents, found, settled, preferred }
+        let (failed, cordoned, preferred) = Default::default();
+        Self { broker, map, file, dirs, failed, cordoned, contents, found, settled, preferred }
     }
 
     /// Places every partition that `delta` adds to this node, and releases those that it removes.
@@ -177,6 +179,23 @@ impl Homes {
         self.failed.insert(dir);
     }
 
+    /// Sets the cordoned directories, and returns whether they have changed.
+    pub(crate) fn cordon(&mut self, dirs: BTreeSet<usize>) -> bool {
+        std::mem::replace(&mut self.cordoned, dirs) != self.cordoned
+    }
+
+    /// The ids of the cordoned directories.
+    pub(crate) fn cordoned(&self) -> Vec<Uuid> {
+        self.cordoned.iter().map(|dir| self.dirs[*dir].0).collect()
+    }
+
+    /// Whether a directory may get a new partition. The controller may have assigned one just before
+    /// the last directory was cordoned, and that needs a directory too.
+    fn is_open(&self, dir: usize) -> bool {
+        let is_shut = |dir| self.failed.contains(&dir) || self.cordoned.contains(&dir);
+        !is_shut(dir) || !self.failed.contains(&dir) && (0..self.dirs.len()).all(is_shut)
+    }
+
     /// Records that a directory was offline at startup. It is not in `self.dirs`, so it is recorded as failed
     /// under the first unused index.
     pub(crate) fn fail_unlisted(&mut self) {
@@ -230,7 +249,7 @@ impl Homes {
         let assigned = topic.partition(partition).and_then(|p| p.directory_of(self.broker));
         let assigned = assigned.filter(|id| *id == directory::LOST || !directory::is_reserved(*id));
         let preferred = self.preferred.remove(&(topic.name.to_string(), partition.0));
-        let preferred = preferred.filter(|dir| !self.failed.contains(dir));
+        let preferred = preferred.filter(|dir| self.is_open(*dir));
         let dir = match (self.known(topic, partition), assigned) {
             (Some(dir), _) => dir,
             (None, Some(id)) => match self.dirs.iter().position(|(known, _)| *known == id) {
@@ -275,7 +294,7 @@ impl Homes {
 
     /// The directory for a new partition, which already has its core.
     fn choose(&self, key: PartitionKey) -> usize {
-        let well = self.dirs.iter().enumerate().filter(|(index, _)| !self.failed.contains(index));
+        let well = self.dirs.iter().enumerate().filter(|(index, _)| self.is_open(*index));
         let (indices, counts): (Vec<_>, Vec<_>) = well.map(|(at, (_, count))| (at, *count)).unzip();
         let core = self.map.core_of(key).map_or(0, |core| core.index());
         // The directory of the metadata log never goes offline, so there is one to choose.

@@ -34,6 +34,7 @@ impl Broker {
             self.homes.borrow_mut().fail_unlisted();
         }
         let (core, id) = (&self.core, self.core.node.id);
+        self.removal().map_or(Ok(()), Err)?;
         self.check_cluster(dirs).await.map_err(BootError::Cluster)?;
         self.enter(dirs, self.previous_epoch(dirs).await).await?;
         let since = self.replica.take_removed();

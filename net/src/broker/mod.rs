@@ -18,6 +18,7 @@ mod home;
 mod integrity;
 mod join;
 pub(crate) mod leadership;
+mod leaving;
 mod loads;
 pub(crate) mod moves;
 pub(crate) mod publish;

@@ -36,6 +36,9 @@ pub(super) async fn run(broker: Rc<Broker>, wanted: flume::Receiver<()>) {
         let callbacks = broker.replica.waiting.take();
         broker.publish(|| callbacks.into_iter().for_each(|finish| finish(Ok(())))).await;
         broker.replica.snapshot_if_due().await;
+        if let Some(removal) = broker.removal() {
+            broker.replica.stop_node(removal);
+        }
     }
     drop(ending);
 }
@@ -79,14 +82,15 @@ impl Broker {
         respond: impl FnOnce(),
     ) {
         let delta = image::delta(&self.core.image(), &image);
-        let Settled { placed, left } = self.homes.borrow_mut().settle(&delta);
-        let removes = !delta.topics_deleted.is_empty() || !left.is_empty();
-        let moved = removes || !placed.is_empty();
         let config = if delta.configs_changed.is_empty() {
             self.core.config()
         } else {
             self.dynamic_config(&image)
         };
+        self.apply_cordon(&config);
+        let Settled { placed, left } = self.homes.borrow_mut().settle(&delta);
+        let removes = !delta.topics_deleted.is_empty() || !left.is_empty();
+        let moved = removes || !placed.is_empty();
         let published = Published { image: Arc::new(image), config };
         let change = Arc::new(Change { published, delta, placed, left });
         if !change.placed.is_empty() {

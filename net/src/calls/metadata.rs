@@ -97,7 +97,11 @@ pub(crate) struct ListReassignments(pub(crate) Option<Vec<(String, PartitionId)>
 pub(crate) struct DescribeQuorum;
 
 /// A broker to unregister.
-pub(crate) struct UnregisterBroker(pub(crate) BrokerId);
+pub(crate) struct UnregisterBroker {
+    pub(crate) id: BrokerId,
+    /// Whether the node may not register or vote again.
+    pub(crate) for_good: bool,
+}
 
 /// A controller to unregister.
 pub(crate) struct UnregisterController(pub(crate) BrokerId);

@@ -126,7 +126,7 @@ fn check_voters(config: &Config, replayed: &Replayed) -> Result<(), BootError> {
     Err(BootError::Mismatch(format!(
         "controller.quorum.voters names {configured:?}, but the quorum of this log directory has the voters \
          {known:?}; name these on every controller. Voters are added and removed while the cluster runs, once \
-         kraft.version is 1 (kafka-features upgrade --feature kraft.version=1)"
+         kraft.version is 1 (odradek feature upgrade kraft.version=1)"
     )))
 }
 

@@ -75,8 +75,10 @@ decided! { propose:
         |controller, turn, request| controller.create_acls(turn, &request);
     DeleteAcls => AclsDeleted =
         |controller, _turn, request| controller.delete_acls(&request);
-    UnregisterBroker => Accepted =
-        |controller, _turn, request| controller.unregister_broker(request.0);
+    UnregisterBroker => Accepted = |controller, _turn, request| match request.for_good {
+        true => controller.remove_node(request.id),
+        false => controller.unregister_broker(request.id),
+    };
     UnregisterController => Accepted =
         |controller, _turn, request| controller.unregister_controller(request.0);
     ElectLeaders => LeadersElected = |controller, _turn, request| {

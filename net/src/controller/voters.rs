@@ -57,6 +57,9 @@ impl ActiveController {
     /// there was nothing to write.
     async fn change_voters(&self, change: VoterChange) -> Result<Option<Proposal>, Failure> {
         let _turn = self.writing.lock().await;
+        if let (VoterChange::Add(key, _), Some(controller)) = (&change, &*self.state.borrow()) {
+            controller.check_not_removed(key.id, &[key.directory])?;
+        }
         let written = self.replica.change_voters(self.epoch, change).await.map_err(to_failure)?;
         if let (Some(_), Some(controller)) = (written, &mut *self.state.borrow_mut()) {
             controller.go_on_at(self.replica.end(), self.replica.kraft_version());

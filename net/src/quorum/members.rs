@@ -33,6 +33,11 @@ impl MetadataReplica {
         self.quorum.borrow().place()
     }
 
+    /// Whether this node is a voter.
+    pub(crate) fn is_voter(&self) -> bool {
+        self.quorum.borrow().is_voter()
+    }
+
     /// Warns about a candidate that is not one of the static voters.
     pub(super) fn warn_of_unknown_candidate(&self, id: BrokerId) {
         if self.quorum.borrow().is_stranger(id)

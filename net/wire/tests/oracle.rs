@@ -50,6 +50,7 @@ const ONE_SIDED: &[&str] = &[
     ",to_log_end:false",
     ",log_ends:None",
     ",with_damage:false",
+    ",for_good:false",
     ",has_damage_reports:false,damage_reports:[]",
     ",scrub:[],discard_damaged:[]",
 ];

@@ -83,6 +83,9 @@ impl Controller {
                 "The current MetadataVersion is too old to support controller registrations.",
             )));
         }
+        if let Err(refusal) = self.check_not_removed(request.id, &[]) {
+            return Decision::unchanged(Err(refusal));
+        }
         let node = ControllerNode {
             id: request.id,
             incarnation: request.incarnation,

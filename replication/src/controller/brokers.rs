@@ -5,10 +5,11 @@ use std::collections::BTreeSet;
 use engine::ids::BrokerId;
 use wire::primitives::Uuid;
 use wire::record::metadata::{
-    BrokerEndpoint, BrokerFeature, RegisterBrokerRecord, UnregisterBrokerRecord,
+    BrokerEndpoint, BrokerFeature, MetadataRecord, RegisterBrokerRecord, UnregisterBrokerRecord,
 };
 
 use super::heartbeat::Departure;
+use super::notes::{self, Note};
 use super::{Controller, Decision, ErrorKind, Refusal, STRING_LEN_MAX, Turn};
 use crate::features::{KRAFT_VERSION, METADATA_VERSION};
 use crate::image::{Broker, Endpoint, LevelRange, directory};
@@ -83,29 +84,40 @@ impl Controller {
         }
         self.sessions.register(id, offset);
         records.push(record.into());
+        records.extend(Note::Removed(id).record(&self.image, None));
         self.decide(records, Ok(epoch)).divisible()
     }
 
-    /// Removes a broker's registration permanently. A request for the active controller's own node is
-    /// rejected. Kafka accepts it, and then that broker serves nothing until it is restarted.
+    /// Removes a broker's registration. No joining node gets its id, but the broker itself may register
+    /// again.
     pub fn unregister_broker(&mut self, id: BrokerId) -> Decision<Result<(), Refusal>> {
+        let mut records = match self.unregistration(id) {
+            Ok(records) => records,
+            Err(refusal) => return Decision::unchanged(Err(refusal)),
+        };
+        records.extend(notes::removal(&self.image, id));
+        self.sessions.forget(id);
+        self.decide(records, Ok(())).divisible()
+    }
+
+    /// The records that unregister a broker. The active controller's own node is rejected. Kafka accepts
+    /// it, and then that broker serves nothing until it is restarted.
+    pub(super) fn unregistration(&self, id: BrokerId) -> Result<Vec<MetadataRecord>, Refusal> {
         if id == self.options.node {
             let text =
                 format!("Broker ID {id} is the active controller's own and cannot be removed");
-            return Decision::unchanged(Err(Refusal::new(ErrorKind::InvalidRequest, text)));
+            return Err(Refusal::new(ErrorKind::InvalidRequest, text));
         }
         let Some(known) = self.image.brokers().get(id) else {
-            return Decision::unchanged(Err(Refusal::new(
+            return Err(Refusal::new(
                 ErrorKind::BrokerIdNotRegistered,
                 format!("Broker ID {id} is not currently registered"),
-            )));
+            ));
         };
-        let record = UnregisterBrokerRecord { broker_id: id.0, broker_epoch: known.epoch };
         let mut records = Vec::new();
         self.depart(Departure::Clean(id), &mut records);
-        records.push(record.into());
-        self.sessions.forget(id);
-        self.decide(records, Ok(())).divisible()
+        records.push(UnregisterBrokerRecord { broker_id: id.0, broker_epoch: known.epoch }.into());
+        Ok(records)
     }
 
     fn check_registration(&self, turn: &Turn<'_>, request: &RegisterBroker) -> Result<(), Refusal> {
@@ -133,6 +145,7 @@ impl Controller {
         {
             return Err(Refusal::new(ErrorKind::DuplicateBrokerRegistration, DUPLICATE));
         }
+        self.check_not_removed(request.id, &request.directories)?;
         check_lengths(request)?;
         self.check_directories(request)?;
         self.check_features(request)

@@ -126,6 +126,7 @@ impl Controller {
         let applied = self.apply(alter::Resource::Broker, resource, change);
         let (before, after) = applied.map_err(broker_refusal)?;
         check_lengths(&after)?;
+        self.check_cordon(&before, &after)?;
         let elr = self.elr_enabled();
         config::validate_broker_dynamic(&self.config, scope, elr, &before, &after)
             .map_err(broker_refusal)?;

@@ -271,6 +271,7 @@ impl Controller {
                 )));
             }
             self.check_assignment(replicas, factor)?;
+            self.check_uncordoned(replicas, &[])?;
             factor = Some(replicas.len());
             let partition = self.new_partition(replicas.clone()).ok_or_else(|| {
                 invalid(format!(
@@ -356,7 +357,7 @@ impl Controller {
     pub(super) fn usable_brokers(&self) -> Vec<UsableBroker> {
         let brokers = self.image.brokers().iter();
         let usable = brokers
-            .filter(|broker| !broker.in_controlled_shutdown && broker.has_open_directory())
+            .filter(|broker| !broker.in_controlled_shutdown && !self.image.is_cordoned(broker.id))
             .map(|broker| UsableBroker {
                 id: broker.id,
                 rack: broker.rack.as_ref().map(ToString::to_string),

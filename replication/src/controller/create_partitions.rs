@@ -92,6 +92,7 @@ impl Controller {
         for (index, replicas) in (present..).zip(placed) {
             if request.assignments.is_some() {
                 self.check_assignment(&replicas, Some(factor))?;
+                self.check_uncordoned(&replicas, &[])?;
             }
             let mut partition = self.new_partition(replicas).ok_or_else(|| {
                 if request.assignments.is_some() {

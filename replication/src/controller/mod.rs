@@ -31,6 +31,7 @@ pub mod directories;
 pub mod elect;
 pub mod heartbeat;
 pub mod isr;
+pub mod leave;
 pub mod names;
 pub mod notes;
 pub mod place;

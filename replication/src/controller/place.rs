@@ -31,7 +31,7 @@ pub enum PlaceError {
     #[error("Invalid replication factor {0}: the replication factor must be positive.")]
     NotPositive(i16),
     /// No broker can lead.
-    #[error("All brokers are currently fenced.")]
+    #[error("All brokers are currently fenced, or have all their log directories cordoned.")]
     AllFenced,
     /// More replicas than brokers.
     #[error(

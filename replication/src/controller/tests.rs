@@ -1,3 +1,4 @@
+mod leave;
 mod recovery;
 
 use super::adopt::{AdoptPartition, AdoptTopic, AdoptTopics};

@@ -136,7 +136,9 @@ impl Controller {
         }
         let brokers = self.image.brokers().iter();
         let brokers = brokers.map(|node| ("Broker", node.id, node.features.get(name)));
+        // Below `metadata.version` 33 the registration of a removed controller cannot be deleted.
         let controllers = self.image.controllers().iter();
+        let controllers = controllers.filter(|node| !super::leave::is_gone(&self.image, node.id));
         let controllers = controllers.map(|node| ("Controller", node.id, node.features.get(name)));
         for (what, id, range) in brokers.chain(controllers) {
             match range {

@@ -18,6 +18,7 @@
 mod access;
 pub mod brokers;
 pub mod configs;
+mod cordon;
 pub mod delta;
 pub mod features;
 pub mod loader;

@@ -457,7 +457,8 @@ impl Quorum {
         ReplicaKey { id: self.config.node, directory: self.config.directory }
     }
 
-    fn is_voter(&self) -> bool {
+    #[must_use]
+    pub fn is_voter(&self) -> bool {
         self.voters().has(self.own_key())
     }
 

@@ -538,6 +538,10 @@ async fn serve(
     };
     let served = match select(pin!(stop_requested), pin!(roles.replica.failed())).await {
         Either::Left(_) => Ok(()),
+        Either::Right((why @ BootError::Removed(_), _)) => {
+            tracing::info!("stopping: {why}");
+            Ok(())
+        }
         Either::Right((why, _)) => {
             tracing::error!("stopping: {why}");
             Err(why)

@@ -6,6 +6,9 @@ wire! {
     /// The broker to unregister.
     request UnregisterBrokerRequest 64, 0..=0, flexible 0 {
         broker_id: i32,
+        /// Odradek's own: remove the node for good, even if it is only a controller. It must have no
+        /// replica, and may not register or vote again.
+        for_good: bool [0.., tag 1000],
     }
 
     /// Whether the broker was unregistered.
@@ -13,5 +16,7 @@ wire! {
         throttle_time_ms: i32,
         error_code: i16,
         error_message: Option<&'a str>,
+        /// Odradek's own: the controller has understood `for_good`.
+        for_good: bool [0.., tag 1000],
     }
 }
