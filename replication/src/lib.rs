@@ -17,12 +17,14 @@
 //! - [`fetcher`]: what a follower fetches from one leader, and when.
 //! - [`controller`]: turns requests into records, based on the image with all proposed records
 //!   applied.
+//! - [`balance`]: plans the moves of leaders and replicas that even out a cluster.
 //! - [`features`]: the feature levels known here, and what they change.
 //! - [`cores`]: which core of this node owns which partition.
 //! - [`backoff`]: growing pauses between retries.
 //! - [`fact`]: what nodes report to the simulator's invariants.
 
 pub mod backoff;
+pub mod balance;
 pub mod controller;
 pub mod cores;
 pub mod fact;
