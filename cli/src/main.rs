@@ -45,6 +45,10 @@ fn main() -> ExitCode {
         Command::User(command) => cmd::user::run(command),
         Command::Acl(command) => cmd::acl::run(command),
         Command::Quota(command) => cmd::quota::run(command),
+        Command::Node(command) => match cmd::node::run(command) {
+            Ok(code) => return code,
+            Err(error) => Err(error),
+        },
         Command::Quorum(command) => cmd::quorum::run(command),
         Command::Log(command) => match cmd::log::run(command) {
             Ok(code) => return code,

@@ -3,6 +3,7 @@
 mod bootstrap;
 mod config;
 mod group;
+mod node;
 mod quorum;
 mod reset;
 mod scrub;
@@ -17,6 +18,7 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 pub(crate) use bootstrap::Bootstrap;
 pub(crate) use config::{ConfigCommand, Entity};
 pub(crate) use group::{GroupCommand, ResetArgs};
+pub(crate) use node::NodeCommand;
 pub(crate) use quorum::QuorumCommand;
 pub(crate) use reset::ResetTo;
 pub(crate) use scrub::ScrubArgs;
@@ -73,6 +75,9 @@ pub(crate) enum Command {
     /// List, set and remove quotas of users, clients and IP addresses.
     #[command(subcommand)]
     Quota(QuotaCommand),
+    /// List the nodes of a cluster, and take them out of service.
+    #[command(subcommand)]
+    Node(NodeCommand),
     /// Describe the controller quorum, and add or remove voters.
     #[command(subcommand)]
     Quorum(QuorumCommand),

@@ -38,14 +38,19 @@ pub(crate) struct Conn {
 impl Conn {
     /// Connects, negotiates API versions, and authenticates if credentials are configured.
     pub(crate) fn open(host_port: &str, access: &Access) -> Result<Self> {
+        Self::open_within(host_port, access, ANSWER_TIMEOUT)
+    }
+
+    /// Like [`Conn::open`], but no read or write on the connection waits longer than `timeout`.
+    pub(crate) fn open_within(host_port: &str, access: &Access, timeout: Duration) -> Result<Self> {
         let server = config::listener::parse_server(host_port).map_err(Error::msg)?;
         let addrs = server
             .to_socket_addrs()
             .with_context(|| format!("the host name {} cannot be resolved here", server.0))?;
         let mut failure = None;
         for addr in addrs {
-            match TcpStream::connect_timeout(&addr, CONNECT_TIMEOUT) {
-                Ok(stream) => return Self::greet(stream, host_port, &server.0, access),
+            match TcpStream::connect_timeout(&addr, CONNECT_TIMEOUT.min(timeout)) {
+                Ok(stream) => return Self::greet(stream, host_port, &server.0, access, timeout),
                 Err(e) => failure = Some(e),
             }
         }
@@ -57,10 +62,16 @@ impl Conn {
         }
     }
 
-    fn greet(stream: TcpStream, host_port: &str, host: &str, access: &Access) -> Result<Self> {
+    fn greet(
+        stream: TcpStream,
+        host_port: &str,
+        host: &str,
+        access: &Access,
+        timeout: Duration,
+    ) -> Result<Self> {
         stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(ANSWER_TIMEOUT))?;
-        stream.set_write_timeout(Some(ANSWER_TIMEOUT))?;
+        stream.set_read_timeout(Some(timeout))?;
+        stream.set_write_timeout(Some(timeout))?;
         let Security { tls, login } = &access.security;
         let stream = ClientStream::open(stream, host, tls.as_ref())
             .with_context(|| format!("TLS handshake with {host_port} failed"))?;

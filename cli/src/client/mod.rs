@@ -3,14 +3,15 @@
 //! `conn` is one connection, and `cluster` tracks the partition leaders. `producer` and `fetcher`
 //! write and read records, and `offsets` looks up offsets. `groups` administers consumer groups and
 //! `reset` plans offset resets; `member` is a group membership, and `reader` consumes as a member.
-//! `transactions`, `users`, `acls` and `quotas` administer what their names say. The client shares
-//! only the `wire` crate and the batch format with the broker.
+//! `transactions`, `users`, `acls` and `quotas` administer what their names say, and `facts` asks
+//! all nodes for their state. The client shares only the `wire` crate and the batch format with the broker.
 
 pub(crate) mod acls;
 pub(crate) mod batches;
 pub(crate) mod cluster;
 pub(crate) mod configs;
 pub(crate) mod conn;
+pub(crate) mod facts;
 pub(crate) mod fetcher;
 pub(crate) mod groups;
 pub(crate) mod interrupt;

@@ -6,6 +6,7 @@ pub(crate) mod consume;
 pub(crate) mod group;
 pub(crate) mod log;
 pub(crate) mod metrics;
+pub(crate) mod node;
 pub(crate) mod password;
 mod principal;
 pub(crate) mod produce;

@@ -25,6 +25,7 @@ const REAL_CLIENTS: &[(&str, &str)] = &[
         "kafka_programs::log_dirs::a_partition_moves_under_load_and_over_a_kill",
     ),
     ("alter_user_scram_credentials", "logins::users_of_kafka_configs_log_in_by_scram"),
+    ("describe_facts", "status::the_status_follows_a_cluster_through_its_failures"),
     ("api_versions", "kafka_programs::cluster::api_versions_are_read"),
     (
         "consumer_group_describe",

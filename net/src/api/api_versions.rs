@@ -45,7 +45,7 @@ fn build_response(cx: &Cx, version: i16, error: ErrorCode) -> Reply {
         error_code: error.into(),
         api_keys: TABLE
             .iter()
-            .filter(|row| row.is_on(cx.conn.for_controllers))
+            .filter(|row| row.is_on(cx.conn.for_controllers) && row.key.capability().is_none())
             .map(|row| advertised(row.key))
             .collect(),
         throttle_time_ms: cx.throttle_ms(),
@@ -67,6 +67,7 @@ fn build_response(cx: &Cx, version: i16, error: ErrorCode) -> Reply {
                 min_version_level: level,
             })
             .collect(),
+        capabilities: TABLE.iter().filter_map(|row| row.key.capability()).collect(),
         ..ApiVersionsResponse::default()
     };
     cx.reply_in(version, &response)

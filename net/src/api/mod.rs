@@ -93,6 +93,7 @@ mod describe_client_quotas;
 mod describe_cluster;
 mod describe_configs;
 mod describe_delegation_token;
+pub(crate) mod describe_facts;
 pub(crate) mod describe_groups;
 pub(crate) mod describe_log_dirs;
 pub(crate) mod describe_producers;
@@ -360,4 +361,5 @@ apis! {
     RemoveRaftVoter: remove_raft_voter(RemoveRaftVoterRequest) ordered, on(Both), forwarded(ByDispatcher), needs(cluster(Alter)), budget(4 KiB);
     UpdateRaftVoter: update_raft_voter(UpdateRaftVoterRequest) ordered, on(Controllers), needs(cluster(ClusterAction)), budget(8 KiB);
     UnregisterController: unregister_controller(whole) ordered, on(Both), forwarded(ByDispatcher), needs(cluster(Alter)), budget(4 KiB);
+    DescribeFacts: describe_facts(whole) ordered, on(Both), needs(either(Describe, ClusterAction)), budget(256 KiB);
 }

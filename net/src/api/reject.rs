@@ -66,6 +66,7 @@ fn with_one_code(cx: &Cx, code: ErrorCode) -> Option<Reply> {
     whole! { cx, code;
         AddPartitionsToTxn: add_partitions_to_txn::AddPartitionsToTxnResponse { throttle_time_ms },
         DescribeAcls: describe_acls::DescribeAclsResponse { throttle_time_ms, error_message },
+        DescribeFacts: describe_facts::DescribeFactsResponse { throttle_time_ms },
         DescribeLogDirs: describe_log_dirs::DescribeLogDirsResponse { throttle_time_ms },
         CreateDelegationToken: create_delegation_token::CreateDelegationTokenResponse { throttle_time_ms, issue_timestamp_ms, expiry_timestamp_ms, max_timestamp_ms },
         RenewDelegationToken: renew_delegation_token::RenewDelegationTokenResponse { expiry_timestamp_ms },

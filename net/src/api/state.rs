@@ -5,6 +5,7 @@ use std::cell::RefCell;
 use std::ops::Deref;
 use std::rc::Rc;
 
+use super::describe_facts::meter::Meter;
 use super::fetch::session::cache::Sessions;
 use super::fetch::watch::owner::Watches;
 use crate::broker::BrokerCore;
@@ -28,6 +29,8 @@ pub(crate) struct ApiCore {
     pub(crate) sessions: RefCell<Sessions>,
     /// The watches that connections keep on this core's partitions.
     pub(crate) fetch_watches: Watches,
+    /// The samples from which DescribeFacts gives rates.
+    pub(super) meter: Meter,
 }
 
 impl ApiCore {
@@ -42,6 +45,7 @@ impl ApiCore {
         let slots = base.node.config.max_incremental_fetch_session_cache_slots as usize;
         let sessions = RefCell::new(Sessions::new(base.id(), base.cores(), slots));
         Rc::new(Self {
+            meter: Meter::new(base.rt.now()),
             base,
             conns,
             peers,

@@ -8,6 +8,7 @@ pub(crate) mod acls;
 pub(crate) mod broker;
 pub(crate) mod connections;
 pub(crate) mod counts;
+pub(crate) mod facts;
 mod failure;
 pub(crate) mod fetch;
 pub(crate) mod fetch_watch;
@@ -45,6 +46,7 @@ use self::broker::{
     PreferDirectories, ReportImpaired,
 };
 use self::counts::GatherCounts;
+use self::facts::{FindAges, GatherFacts, GetQuorumFacts};
 pub(crate) use self::failure::Failure;
 use self::fetch::{FetchCall, FetchWait};
 use self::fetch_watch::WatchedFetch;
@@ -121,6 +123,9 @@ macro_rules! every_call {
             DeleteRecords -> logs::NewStarts;
             DescribeLogDirs -> logs::Replicas;
             ScrubPartitions -> logs::ScrubsQueued;
+            GatherFacts -> Box<facts::CoreFacts>;
+            GetQuorumFacts -> facts::QuorumView;
+            FindAges -> Vec<i64>;
             CreateTopics -> metadata::TopicsCreated;
             DeleteTopics -> metadata::TopicsDeleted;
             CreatePartitions -> metadata::PartitionsCreated;

@@ -10,6 +10,7 @@
 
 mod channel;
 mod connect;
+mod facts;
 mod login;
 mod probe;
 mod state;

@@ -14,6 +14,7 @@ mod apply;
 mod clock;
 mod commit;
 pub(crate) mod damage;
+mod facts;
 mod failure;
 mod fetch_snapshot;
 mod files;

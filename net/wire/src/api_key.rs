@@ -14,6 +14,8 @@
 //! - **InitProducerId** 6 is unstable in 4.3 and not offered.
 //! - Keys 4–7 (LeaderAndIsr, StopReplica, UpdateMetadata, ControlledShutdown) were removed and are
 //!   reserved.
+//! - **DescribeFacts** is Odradek's own. It is announced by a [capability](ApiKey::capability), so
+//!   Kafka's clients never see its key.
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -112,6 +114,15 @@ impl ApiKey {
         match self {
             Self::Produce => 0..=self.max_version(),
             _ => self.versions(),
+        }
+    }
+
+    /// For an API of Odradek's own, the capability that ApiVersions lists instead of its key.
+    #[must_use]
+    pub const fn capability(self) -> Option<&'static str> {
+        match self {
+            Self::DescribeFacts => Some(crate::msg::describe_facts::CAPABILITY),
+            _ => None,
         }
     }
 
@@ -248,6 +259,7 @@ api_keys! {
     91 AlterShareGroupOffsets 0..=0 flexible 0;
     92 DeleteShareGroupOffsets 0..=0 flexible 0;
     94 UnregisterController 0..=0 flexible 0;
+    21000 DescribeFacts 0..=0 flexible 0;
 }
 
 #[cfg(test)]
@@ -256,7 +268,7 @@ mod tests {
 
     #[test]
     fn keys_come_back() {
-        assert_eq!(ApiKey::ALL.len(), 90);
+        assert_eq!(ApiKey::ALL.len(), 91);
         for api in ApiKey::ALL {
             assert_eq!(ApiKey::from_key(api.key()), Some(*api));
             assert!(api.min_version() <= api.max_version(), "{api}");

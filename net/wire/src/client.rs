@@ -127,7 +127,12 @@ impl Client {
         }
         let keys = answer.api_keys.iter();
         let versions = keys.map(|key| (key.api_key, (key.min_version, key.max_version)));
-        self.versions = Versions(versions.collect());
+        let is_announced = |api: &&ApiKey| {
+            api.capability().is_some_and(|name| answer.capabilities.iter().any(|it| it == name))
+        };
+        // Odradek's own APIs grow by tagged fields, so they have only one version.
+        let own = ApiKey::ALL.iter().filter(is_announced).map(|api| (api.key(), (0, 0)));
+        self.versions = Versions(versions.chain(own).collect());
         Ok(())
     }
 
@@ -238,6 +243,15 @@ mod tests {
         assert_eq!(ask(serving(3, 0, 9)), Err(ClientError::NotServed("HeartbeatRequest")));
         let error = ask(serving(12, 7, 9)).expect_err("no version in common");
         assert!(error.to_string().contains("7 to 9, this program in 0 to 4"), "{error}");
+    }
+
+    #[test]
+    fn an_own_api_is_sent_only_to_a_node_that_announces_it() {
+        let mut client = serving(12, 0, 3);
+        assert!(!client.versions().serves(ApiKey::DescribeFacts));
+        let capabilities = vec!["of-a-later-release", "facts"].into();
+        client.learn(&ApiVersionsResponse { capabilities, ..Default::default() }).expect("valid");
+        assert!(client.versions().serves(ApiKey::DescribeFacts));
     }
 
     #[test]

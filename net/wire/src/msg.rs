@@ -258,4 +258,5 @@ apis! {
     update_raft_voter UpdateRaftVoter UpdateRaftVoterRequest<'a> => UpdateRaftVoterResponse<'b>;
     unregister_controller UnregisterController
         UnregisterControllerRequest => UnregisterControllerResponse<'b>;
+    describe_facts DescribeFacts DescribeFactsRequest => DescribeFactsResponse;
 }

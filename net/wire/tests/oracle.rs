@@ -18,7 +18,7 @@ use wire::msg::{AnyRequest, AnyResponse};
 use wire::schema::At;
 use wire::writer::Writer;
 
-/// Versions of Kafka 4.2 to 4.4, which the reference crate (`kafka-protocol`) lacks.
+/// Versions of Kafka 4.2 to 4.4, and Odradek's own API, which the reference crate (`kafka-protocol`) lacks.
 const AHEAD: &[(ApiKey, i16)] = &[
     (ApiKey::ListOffsets, 11),
     (ApiKey::OffsetCommit, 10),
@@ -29,6 +29,7 @@ const AHEAD: &[(ApiKey, i16)] = &[
     (ApiKey::BrokerHeartbeat, 2),
     (ApiKey::AddRaftVoter, 1),
     (ApiKey::UnregisterController, 0),
+    (ApiKey::DescribeFacts, 0),
 ];
 
 /// The versions of [`AHEAD`] that the reference crate claims to have, although they were unstable in Kafka
@@ -51,6 +52,7 @@ const ONE_SIDED: &[&str] = &[
     ",log_ends:None",
     ",with_damage:false",
     ",has_damage_reports:false,damage_reports:[]",
+    ",capabilities:[]",
     ",scrub:[],discard_damaged:[]",
 ];
 

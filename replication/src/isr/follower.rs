@@ -33,7 +33,7 @@ pub struct Follower {
     /// The follower's log start offset.
     pub log_start: Offset,
     /// When the follower last fetched, or when the leader began to expect it.
-    pub(super) heard: Duration,
+    pub heard: Duration,
     /// When the follower was last caught up with the leader; `None` if it never was.
     pub caught_up: Option<Duration>,
     /// A target for the follower: the time of an earlier fetch and the leader's log end offset then. Once the

@@ -11,6 +11,7 @@
 //! A shard's size is bounded by `group.max.size`, and by the [`Memory`] that all shards of a core share. A
 //! member has at most two parked requests (JoinGroup and SyncGroup), and each holds only its ticket.
 
+mod activity;
 mod assign;
 mod classic;
 mod commit;
@@ -36,6 +37,7 @@ use std::time::Duration;
 
 use wire::plant::Plant;
 
+pub use self::activity::MemberActivity;
 pub use self::assign::{Assignor, MemberToAssign, Partitions};
 pub use self::classic::{JoinRequest, Joined, JoinedMember, LeavingMember, SyncRequest, Synced};
 pub use self::commit::{CommitRequest, NewOffset};

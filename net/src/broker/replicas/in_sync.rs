@@ -247,6 +247,14 @@ impl IsrTable {
         sets.iter().map(lacks).sum()
     }
 
+    /// The followers of a partition that are not in its ISR; none unless this core leads it.
+    pub(crate) fn outside(&self, key: PartitionKey) -> Vec<(BrokerId, Follower)> {
+        let sets = self.by_partition.borrow();
+        let Some(isr) = sets.get(&key) else { return Vec::new() };
+        let outside = isr.followers().filter(|(id, _)| !isr.committed().contains(id));
+        outside.map(|(id, follower)| (id, *follower)).collect()
+    }
+
     /// Whether all active followers have reported a log start offset of at least `start`.
     pub(crate) fn all_start_at(&self, core: &Core, key: PartitionKey, start: Offset) -> bool {
         let sets = self.by_partition.borrow();

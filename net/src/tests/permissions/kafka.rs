@@ -162,6 +162,8 @@ fn needs(api: Api, version: i16, route: Route) -> Vec<Need> {
         Api::WriteTxnMarkers => vec![need(ClusterAction, Cluster).or((Alter, Cluster))],
         // Kafka demands ALTER; Odradek also accepts CLUSTER_ACTION.
         Api::DescribeCluster if route != Route::Broker => vec![need(Alter, Cluster).or(NODE)],
+        // Odradek's own. The active controller sends it too.
+        Api::DescribeFacts => vec![need(Describe, Cluster).or(NODE)],
         _ => on_cluster(api).map(|operation| need(operation, Cluster)).into_iter().collect(),
     }
 }

@@ -31,6 +31,8 @@ wire! {
         finalized_features: List<'a, FinalizedFeatureKey<'a>> [3.., tag 2, ignorable],
         /// Always false: it concerns migration from ZooKeeper.
         zk_migration_ready: bool [3.., tag 3, ignorable],
+        /// An Odradek extension: what this node can do beyond Kafka's protocol.
+        capabilities: List<'a, &'a str> [3.., tag 1000, ignorable],
     }
 
     /// An API and its versions.

@@ -238,6 +238,12 @@ impl Classic {
         (chosen.unwrap_or("").to_owned(), members.collect())
     }
 
+    /// When each member's session was last renewed, in order of member id.
+    pub(super) fn renewals(&self) -> impl Iterator<Item = Option<Duration>> {
+        let renewal = |it: &Member| it.silent_at?.checked_sub(it.session_timeout);
+        self.members.values().map(move |it| renewal(it).filter(|_| !it.is_new))
+    }
+
     /// The topics that the members subscribe to, as far as their metadata shows.
     pub(super) fn topics_read(&self) -> TopicsRead {
         let mut topics = BTreeSet::new();

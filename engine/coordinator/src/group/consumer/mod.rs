@@ -176,6 +176,12 @@ impl Consumer {
         }
     }
 
+    /// When each member's session was last renewed, in order of member id.
+    pub(super) fn renewals(&self, timings: GroupTimings) -> impl Iterator<Item = Option<Duration>> {
+        let members = self.members.values();
+        members.map(move |it| it.silent_at?.checked_sub(it.profile.session_timeout(timings)))
+    }
+
     /// The earliest time at which a member times out or a write is retried.
     pub(super) fn next_deadline(&self) -> Option<Duration> {
         let members = self.members.values().map(Member::next_deadline);

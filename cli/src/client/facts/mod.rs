@@ -1,0 +1,303 @@
+//! Collects the facts of all nodes at once, within a time limit that no node can extend.
+//!
+//! One node's metadata names the others. Each node is then asked by a thread of its own, and one
+//! that has not responded by the deadline is recorded as missing. Nodes of Kafka and of older
+//! releases are asked with Kafka's own requests (`kafka`).
+
+mod kafka;
+
+use std::collections::BTreeMap;
+use std::sync::mpsc;
+use std::time::{Duration, Instant};
+use std::{fmt, io, thread};
+
+use anyhow::{Result, anyhow, ensure};
+pub(crate) use wire::msg::describe_facts::DescribeFactsResponse as Facts;
+use wire::msg::describe_facts::{
+    ClusterFacts, DescribeFactsRequest, POSITIONS_MAX, PartitionFacts, Position, QuorumFacts,
+    RegisteredNode, TopicFacts, section,
+};
+
+use super::conn::{Access, Conn, check};
+use super::times::now_ms;
+
+/// What the nodes of a cluster know, at one moment.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Survey {
+    /// The newest metadata that was found. Its nodes include voters that have not registered.
+    pub(crate) cluster: ClusterFacts,
+    /// The node whose metadata that is.
+    pub(crate) source: i32,
+    /// The quorum as its leader sees it, or else as `source` does.
+    pub(crate) quorum: QuorumFacts,
+    /// Whether `quorum` comes from an active controller.
+    pub(crate) has_controller: bool,
+    /// The facts of each node of `cluster`, or why they are missing. The facts of Kafka's nodes and of
+    /// older releases have fewer sections.
+    pub(crate) nodes: BTreeMap<i32, Result<Facts, Missing>>,
+    /// For each node with a known clock, by how many milliseconds it is at least ahead of this machine's.
+    pub(crate) clocks_ahead_ms: BTreeMap<i32, i64>,
+}
+
+/// Why a node's facts are missing.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Missing {
+    /// Its port refuses connections, so its process does not serve.
+    Down,
+    /// It did not respond in time, or cannot be reached from here.
+    Silent,
+    /// It is alive, but rejected the login or the request.
+    Rejected(String),
+}
+
+impl Missing {
+    fn of(error: &anyhow::Error) -> Self {
+        use io::ErrorKind::{ConnectionRefused, ConnectionReset, InvalidData, UnexpectedEof};
+        match error.chain().find_map(|it| it.downcast_ref::<io::Error>()).map(io::Error::kind) {
+            Some(ConnectionRefused) => Self::Down,
+            // A listener with other security settings closes the connection, or sends a TLS alert.
+            None | Some(ConnectionReset | InvalidData | UnexpectedEof) => {
+                Self::Rejected(format!("{error:#}"))
+            }
+            Some(_) => Self::Silent,
+        }
+    }
+}
+
+impl fmt::Display for Missing {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Down => f.write_str("refuses connections"),
+            Self::Silent => f.write_str("does not respond"),
+            Self::Rejected(why) => write!(f, "rejects this command: {why}"),
+        }
+    }
+}
+
+impl Survey {
+    /// A node's facts, if it has responded.
+    pub(crate) fn facts(&self, node: i32) -> Option<&Facts> {
+        self.nodes.get(&node)?.as_ref().ok()
+    }
+
+    /// A node's entry in the metadata.
+    pub(crate) fn registered(&self, node: i32) -> Option<&RegisteredNode> {
+        self.cluster.nodes.iter().find(|it| it.id == node)
+    }
+
+    /// All partitions, in order of topic and index.
+    pub(crate) fn partitions(&self) -> impl Iterator<Item = (&TopicFacts, &PartitionFacts)> {
+        let topics = self.cluster.topics.iter();
+        topics.flat_map(|topic| topic.partitions.iter().map(move |partition| (topic, partition)))
+    }
+
+    /// Takes over a node's metadata and its view of the quorum.
+    fn adopt(&mut self, facts: Facts) {
+        (self.source, self.cluster, self.quorum) = (facts.node_id, facts.cluster, facts.quorum);
+        for voter in &self.quorum.voters {
+            match self.cluster.nodes.iter_mut().find(|it| it.id == voter.id) {
+                Some(known) => known.is_controller = true,
+                None => self.cluster.nodes.push(RegisteredNode {
+                    id: voter.id,
+                    address: voter.address.clone(),
+                    is_controller: true,
+                    ..RegisteredNode::default()
+                }),
+            }
+        }
+        self.cluster.nodes.sort_by_key(|it| it.id);
+    }
+
+    /// Requests `sections` from the nodes that have not been asked yet. The bootstrap node is asked at
+    /// the address at which it has already responded.
+    fn ask_nodes(&mut self, access: &Access, first: (i32, &str), sections: i32, until: Instant) {
+        self.nodes.retain(|id, _| self.cluster.nodes.iter().any(|it| it.id == *id));
+        let new = self.cluster.nodes.iter().filter(|it| !self.nodes.contains_key(&it.id));
+        let address = |it: &RegisteredNode| match it.id == first.0 {
+            true => first.1.to_owned(),
+            false => it.address.clone(),
+        };
+        let new: Vec<_> = new.map(|it| (it.id, address(it))).collect();
+        self.nodes.extend(new.iter().map(|(id, _)| (*id, Err(Missing::Silent))));
+        let ask = move |conn: &mut Conn, id: &i32| {
+            let before = now_ms();
+            let facts = facts_of(conn, *id, sections, until)?;
+            let (clock, found) = (facts.node.clock_ms, facts.node_id);
+            ensure!(found == *id, "its address is now that of node {found}");
+            // The node read its clock at some time between the request and the response.
+            let ahead = (clock >= 0).then(|| clock - clock.min(now_ms()).max(before));
+            Ok((facts, ahead))
+        };
+        for (id, outcome) in in_parallel(access, new, until, ask) {
+            let outcome = outcome.map_err(|error| Missing::of(&error)).map(|(facts, ahead)| {
+                self.clocks_ahead_ms.extend(ahead.map(|ahead| (id, ahead)));
+                facts
+            });
+            self.nodes.insert(id, outcome);
+        }
+    }
+
+    /// The address of a node with newer metadata, if the source has lost contact with the controller.
+    fn better_source(&self) -> Option<String> {
+        let offset = |id: i32| self.facts(id).map_or(-1, |it| it.node.metadata_offset);
+        let is_fresh = (0..FRESH_MS).contains(&self.quorum.leader_silent_ms);
+        let newest = self.cluster.nodes.iter().max_by_key(|it| offset(it.id))?;
+        let own = offset(self.source);
+        (!is_fresh && own >= 0 && offset(newest.id) > own).then(|| newest.address.clone())
+    }
+
+    /// Replaces the view of the quorum by the leader's.
+    fn find_controller(&mut self, access: &Access, until: Instant) {
+        let views = || self.nodes.values().flatten().map(|it| (it.node_id, &it.quorum));
+        let leaders = views().filter(|(id, view)| view.leader == *id).map(|(_, view)| view);
+        let mut found = leaders.max_by_key(|view| view.epoch).cloned();
+        // The leader may run Kafka, or have a listener that only other nodes can use.
+        let may_lead = |facts: &&Facts| {
+            let is_led = (0..FRESH_MS).contains(&facts.quorum.leader_silent_ms);
+            !facts.has(section::QUORUM) || is_led && facts.quorum.leader >= 0
+        };
+        if found.is_none() {
+            let others = self.nodes.values().flatten().filter(may_lead);
+            let others = others.filter_map(|it| self.registered(it.node_id));
+            let brokers = others.filter(|it| it.is_broker).take(2);
+            let brokers = brokers.map(|it| ((), it.address.clone())).collect();
+            let mut views = in_parallel(access, brokers, until, |conn, ()| kafka::quorum(conn));
+            found = views.find_map(|((), view)| view.ok());
+        }
+        if let Some(quorum) = found {
+            let cluster = std::mem::take(&mut self.cluster);
+            self.adopt(Facts { node_id: self.source, cluster, quorum, ..Facts::default() });
+            self.has_controller = true;
+        }
+    }
+}
+
+/// Collects `sections` from all nodes, with the sections `NODE` and `QUORUM` and one node's metadata.
+/// Returns within `limit`. Fails only if no bootstrap server responds.
+pub(crate) fn survey(access: &Access, sections: i32, limit: Duration) -> Result<Survey> {
+    let started = Instant::now();
+    let deadline = started + limit;
+    let servers = access.servers.split(',').map(str::trim).filter(|it| !it.is_empty());
+    let (address, first) = metadata_of(access, servers.map(str::to_owned).collect(), deadline)?;
+    let first_id = first.node_id;
+    let mut survey = Survey::default();
+    survey.adopt(first);
+    let sections = (sections | section::NODE | section::QUORUM) & !section::CLUSTER;
+    // A silent node uses up the time of its round, so some is kept for the later ones.
+    let part = |share: f64| {
+        let now = Instant::now();
+        now + deadline.saturating_duration_since(now).mul_f64(share)
+    };
+    survey.ask_nodes(access, (first_id, &address), sections, part(0.7));
+    if let Some(better) = survey.better_source()
+        && let Ok((_, newer)) = metadata_of(access, vec![better], part(0.4))
+    {
+        survey.adopt(newer);
+        survey.ask_nodes(access, (first_id, &address), sections, part(0.5));
+    }
+    survey.find_controller(access, part(0.8));
+    survey.ask_nodes(access, (first_id, &address), sections, deadline);
+    Ok(survey)
+}
+
+/// The metadata of the first of `addresses` to respond.
+fn metadata_of(access: &Access, addresses: Vec<String>, until: Instant) -> Result<(String, Facts)> {
+    let mut failure = None;
+    let silent = addresses.join(", ");
+    let targets = addresses.into_iter().map(|it| (it.clone(), it)).collect();
+    let ask = move |conn: &mut Conn, _: &String| match is_served(conn) {
+        true => describe(conn, &request(section::CLUSTER | section::QUORUM, until)),
+        false => kafka::metadata(conn),
+    };
+    for (address, outcome) in in_parallel(access, targets, until, ask) {
+        match outcome {
+            Ok(facts) => return Ok((address, facts)),
+            Err(error) if Missing::of(&error) == Missing::Silent && Instant::now() >= until => {}
+            Err(error) => drop(failure.get_or_insert(error)),
+        }
+    }
+    Err(failure.unwrap_or_else(|| {
+        anyhow!("no response from {silent} in time; name another node with --bootstrap-server")
+    }))
+}
+
+fn facts_of(conn: &mut Conn, id: i32, sections: i32, until: Instant) -> Result<Facts> {
+    match is_served(conn) {
+        true => describe(conn, &request(sections, until)),
+        false => kafka::log_dirs(conn, id, sections),
+    }
+}
+
+/// Whether the node announces DescribeFacts.
+pub(crate) fn is_served(conn: &Conn) -> bool {
+    conn.version::<DescribeFactsRequest>().is_ok()
+}
+
+/// Sends one DescribeFacts request.
+pub(crate) fn describe(conn: &mut Conn, request: &DescribeFactsRequest) -> Result<Facts> {
+    let facts: Facts = conn.call(request)?;
+    check(facts.error_code, "the node's facts, which need DESCRIBE on the cluster")?;
+    Ok(facts)
+}
+
+/// A request that the node responds to in time, even if it must leave something out.
+fn request(sections: i32, until: Instant) -> DescribeFactsRequest {
+    let left = until.saturating_duration_since(Instant::now()).mul_f64(0.7);
+    let timeout_ms = i32::try_from(left.as_millis()).unwrap_or(i32::MAX);
+    DescribeFactsRequest { sections, timeout_ms, ..DescribeFactsRequest::default() }
+}
+
+/// How old the first record from each position on is, in milliseconds. `wanted` has the address of a
+/// replica for each. A position is left out if its node does not respond within `limit`, or cannot tell.
+pub(crate) fn ages(
+    access: &Access,
+    wanted: Vec<(String, Position)>,
+    limit: Duration,
+) -> BTreeMap<(String, i32, i64), i64> {
+    let until = Instant::now() + limit;
+    let mut by_node: BTreeMap<String, Vec<Position>> = BTreeMap::new();
+    for (address, position) in wanted {
+        by_node.entry(address).or_default().push(position);
+    }
+    let targets = by_node.into_iter().map(|(address, positions)| (positions, address)).collect();
+    let ask = move |conn: &mut Conn, positions: &Vec<Position>| {
+        let mut ages = Vec::new();
+        for chunk in positions.chunks(POSITIONS_MAX) {
+            let request = DescribeFactsRequest { positions: chunk.to_vec(), ..request(0, until) };
+            ages.extend(describe(conn, &request)?.ages_ms);
+        }
+        Ok(ages)
+    };
+    let found = in_parallel(access, targets, until, ask);
+    let found = found.flat_map(|(at, ages)| at.into_iter().zip(ages.unwrap_or_default()));
+    let known = found.filter(|(_, age)| *age >= 0);
+    known.map(|(at, age)| ((at.topic, at.partition, at.offset), age)).collect()
+}
+
+/// Connects to each address and runs `ask`, all at once. Yields the outcomes as they arrive, until the
+/// deadline. A thread that is still waiting then ends by the timeouts of its connection.
+pub(crate) fn in_parallel<K: Send + 'static, T: Send + 'static, F>(
+    access: &Access,
+    targets: Vec<(K, String)>,
+    until: Instant,
+    ask: F,
+) -> impl Iterator<Item = (K, Result<T>)> + use<K, T, F>
+where
+    F: Fn(&mut Conn, &K) -> Result<T> + Clone + Send + 'static,
+{
+    let (sender, outcomes) = mpsc::channel();
+    let left = move || until.saturating_duration_since(Instant::now());
+    for (key, address) in targets {
+        let (access, ask, sender) = (access.clone(), ask.clone(), sender.clone());
+        thread::spawn(move || {
+            // The socket must not time out just before the deadline, which would hide the cause.
+            let conn = Conn::open_within(&address, &access, left() + Duration::from_millis(100));
+            let outcome = conn.and_then(|mut conn| ask(&mut conn, &key));
+            drop(sender.send((key, outcome)));
+        });
+    }
+    std::iter::from_fn(move || outcomes.recv_timeout(left()).ok())
+}
+
+/// A node that follows the controller gets a response at least this often, in milliseconds.
+pub(crate) const FRESH_MS: i64 = 3000;

@@ -1,0 +1,64 @@
+//! The section `groups`: the commits and members of the groups that one core coordinates.
+
+use std::collections::BTreeMap;
+
+use coordinator::group::Shard;
+use coordinator::host::Now;
+use wire::msg::describe_facts::{CommitFacts, GroupFacts, MemberFacts};
+
+use super::{Room, number};
+use crate::api::ApiCore;
+
+pub(super) async fn describe(core: &ApiCore, room: &mut Room) -> Vec<GroupFacts> {
+    let mut groups = Vec::new();
+    for host in core.coordinator.groups.all() {
+        if host.check_serving().is_err() {
+            continue;
+        }
+        host.with(|shard, now| {
+            for (name, _, state) in shard.states() {
+                let Some(group) = group(shard, now, name, room) else { break };
+                let records_per_s = core.meter.consumption(core.rt.now(), shard, name);
+                let (name, state) = (name.to_owned(), state.to_owned());
+                groups.push(GroupFacts { name, state, records_per_s, ..group });
+            }
+        });
+        core.rt.yield_now().await;
+    }
+    groups
+}
+
+/// A group's members and commits; `None` if they do not all fit, since a part would understate the lag.
+fn group(shard: &Shard, now: Now, name: &str, room: &mut Room) -> Option<GroupFacts> {
+    room.take(name.len()).then_some(())?;
+    let (mut facts, mut owners) = (GroupFacts::default(), BTreeMap::new());
+    let activity = shard.activity(now, name);
+    for (index, member) in activity.iter().enumerate() {
+        room.take(member.id.len() + member.client_id.len() + member.host.len()).then_some(())?;
+        owners.extend(member.partitions.iter().map(|(topic, id)| ((&**topic, *id), index)));
+        facts.members.push(MemberFacts {
+            id: member.id.clone(),
+            client_id: member.client_id.clone(),
+            host: member.host.clone(),
+            heartbeat_age_ms: member.silent_for.map_or(-1, |it| number(it.as_millis())),
+            commit_age_ms: -1,
+        });
+    }
+    for (topic, partition, committed) in shard.offsets(name) {
+        room.take(topic.len()).then_some(())?;
+        let owner = owners.get(&(topic, partition)).copied();
+        if let Some(member) = owner.map(|index| &mut facts.members[index]) {
+            let age = now.wall_ms.saturating_sub(committed.commit_ms).max(0);
+            if member.commit_age_ms < 0 || age < member.commit_age_ms {
+                member.commit_age_ms = age;
+            }
+        }
+        facts.commits.push(CommitFacts {
+            topic: topic.to_owned(),
+            partition,
+            offset: committed.offset,
+            member: owner.and_then(|index| i32::try_from(index).ok()).unwrap_or(-1),
+        });
+    }
+    Some(facts)
+}

@@ -1,0 +1,264 @@
+//! DescribeFacts (21000), v0: what only this node knows, for `odradek status` and the balancer.
+//!
+//! It never waits for the controller or another node. Each core reports its own replicas and groups,
+//! and a core or disk that is late is left out. Every section has a size limit.
+//!
+//! To add a section: a bit and a tagged field in the schema, a file here, and a line in [`respond`].
+
+mod cluster;
+mod groups;
+pub(crate) mod meter;
+mod replicas;
+
+use std::collections::BTreeSet;
+use std::pin::pin;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use engine::rt::Instant;
+use futures_util::future::{Either, join, join_all, join3, select};
+use wire::msg::describe_facts::{
+    CertificateFacts, DescribeFactsRequest, DescribeFactsResponse, DirFacts, IgnoredSettings,
+    NodeFacts, POSITIONS_MAX, QuorumFacts, section,
+};
+
+use super::authz::{Operation, ResourceKind};
+use super::{ApiCore, Cx};
+use crate::calls::facts::{CoreFacts, GatherFacts, GetQuorumFacts};
+use crate::conn::read::Frame;
+use crate::conn::reply::Reply;
+use crate::controller::link::CONTROLLER;
+use crate::core::Serve;
+
+pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
+    match cx.decode(&frame).await {
+        Ok(request) => respond(cx, request).await,
+        Err(error) => Reply::Close(error),
+    }
+}
+
+async fn respond(cx: &Cx, request: DescribeFactsRequest) -> Reply {
+    let sections = request.sections & section::ALL;
+    let wants = |section: i32| sections & section != 0;
+    let image = cx.image();
+    let partitions: usize = image.topics().iter().map(|topic| topic.partition_count()).sum();
+    let lists = usize::from(wants(section::CLUSTER)) + usize::from(wants(section::REPLICAS));
+    let elements = partitions * lists + request.topics.len() + request.positions.len();
+    cx.claim(elements + if wants(section::GROUPS) { GROUP_ELEMENTS } else { 0 }).await;
+    let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
+    let until = cx.core.rt.now() + timeout.clamp(TIMEOUT_MIN, TIMEOUT_MAX);
+    let topics: Arc<BTreeSet<String>> = Arc::new(request.topics.into_iter().collect());
+    let viewer = Viewer { cx, is_node: cx.is_node() };
+    let positions = &request.positions[..request.positions.len().min(POSITIONS_MAX)];
+    let ((cores, dirs), quorum, ages_ms) = join3(
+        join(gather(cx, sections, &topics, until), volumes(cx, wants(section::DIRS), until)),
+        quorum(cx, wants(section::QUORUM), until),
+        replicas::ages(&viewer, positions, until),
+    )
+    .await;
+    let mut response = DescribeFactsResponse {
+        node_id: cx.core.node.id.0,
+        sections: sections & !if quorum.is_none() { section::QUORUM } else { 0 },
+        quorum: quorum.unwrap_or_default(),
+        dirs,
+        ages_ms,
+        ..DescribeFactsResponse::default()
+    };
+    for core in cores {
+        match core {
+            Some(core) => add_core(&viewer, *core, &mut response),
+            None => response.is_partial = true,
+        }
+    }
+    response
+        .replicas
+        .sort_unstable_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+    response.groups.sort_unstable_by(|a, b| a.name.cmp(&b.name));
+    if wants(section::CLUSTER) {
+        let mut room = Room::new(CLUSTER_BYTES_MAX);
+        response.cluster = cluster::describe(&viewer, &topics, &mut room);
+        response.is_partial |= room.is_exceeded;
+    }
+    if wants(section::NODE) {
+        response.node = node(&cx.core);
+    }
+    response.throttle_time_ms = cx.throttle_ms();
+    cx.reply(&response)
+}
+
+/// Decides which topics and groups the caller may see. Other nodes see all, as in the metadata log.
+struct Viewer<'a> {
+    cx: &'a Cx,
+    is_node: bool,
+}
+
+impl Viewer<'_> {
+    fn sees(&self, kind: ResourceKind, name: &str) -> bool {
+        self.is_node || self.cx.may(Operation::Describe, kind, name)
+    }
+}
+
+/// The bytes that a section may still take.
+struct Room {
+    left: usize,
+    is_exceeded: bool,
+}
+
+impl Room {
+    fn new(bytes: usize) -> Self {
+        Self { left: bytes, is_exceeded: false }
+    }
+
+    /// Whether an element with this many bytes of text still fits.
+    fn take(&mut self, text_bytes: usize) -> bool {
+        let left = self.left.checked_sub(ELEMENT_BYTES + text_bytes);
+        self.is_exceeded |= left.is_none();
+        self.left = left.unwrap_or(0);
+        left.is_some()
+    }
+}
+
+/// The outcome of `work`, unless the deadline comes first.
+async fn by<T>(cx: &Cx, until: Instant, work: impl Future<Output = T>) -> Option<T> {
+    match select(pin!(work), pin!(cx.core.rt.sleep_until(until))).await {
+        Either::Left((outcome, _)) => Some(outcome),
+        Either::Right(_) => None,
+    }
+}
+
+async fn quorum(cx: &Cx, is_wanted: bool, until: Instant) -> Option<QuorumFacts> {
+    if !is_wanted {
+        return None;
+    }
+    by(cx, until, cx.call(CONTROLLER, GetQuorumFacts)).await?.ok()?.map(|facts| *facts)
+}
+
+async fn gather(
+    cx: &Cx,
+    sections: i32,
+    topics: &Arc<BTreeSet<String>>,
+    until: Instant,
+) -> Vec<Option<Box<CoreFacts>>> {
+    if sections & (section::DIRS | section::REPLICAS | section::GROUPS) == 0 {
+        return Vec::new();
+    }
+    let calls = cx.core.mesh.cores().map(|core| {
+        let call = cx.call(core, GatherFacts { sections, topics: Arc::clone(topics) });
+        async move { by(cx, until, call).await?.ok() }
+    });
+    join_all(calls.collect::<Vec<_>>()).await
+}
+
+/// The log directories, without what the cores know of them.
+async fn volumes(cx: &Cx, is_wanted: bool, until: Instant) -> Vec<DirFacts> {
+    let image = cx.image();
+    let cordoned = image.brokers().get(cx.core.node.id).and_then(|it| it.cordoned.as_deref());
+    let dirs = cx.core.node.dirs.iter().filter(|_| is_wanted).map(async |dir| {
+        let space = by(cx, until, cx.core.rt.space(&dir.path)).await.and_then(Result::ok);
+        let id = dir.meta.directory_id.unwrap_or_default();
+        DirFacts {
+            path: dir.path.to_string_lossy().into_owned(),
+            id,
+            is_cordoned: cordoned.is_some_and(|cordoned| cordoned.contains(&id)),
+            total_bytes: space.map_or(-1, |space| number(space.total_bytes)),
+            free_bytes: space.map_or(-1, |space| number(space.free_bytes)),
+            ..DirFacts::default()
+        }
+    });
+    join_all(dirs).await
+}
+
+fn add_core(viewer: &Viewer<'_>, core: CoreFacts, response: &mut DescribeFactsResponse) {
+    let sees_topic = |name: &str| viewer.sees(ResourceKind::Topic, name);
+    response.is_partial |= core.is_partial;
+    for (dir, part) in response.dirs.iter_mut().zip(core.dirs) {
+        dir.error = dir.error.take().or(part.error);
+        dir.replica_bytes += part.replica_bytes;
+        dir.growth_bytes_per_s += part.growth_bytes_per_s;
+        dir.growth_window_ms = dir.growth_window_ms.max(part.growth_window_ms);
+    }
+    response.replicas.extend(core.replicas.into_iter().filter(|it| sees_topic(&it.topic)));
+    for mut group in core.groups {
+        if viewer.sees(ResourceKind::Group, &group.name) {
+            group.commits.retain(|commit| sees_topic(&commit.topic));
+            response.groups.push(group);
+        }
+    }
+}
+
+fn node(core: &ApiCore) -> NodeFacts {
+    let (config, roles) = (core.config(), core.node.config.roles());
+    let certificates = core.node.certificate_expiries().into_iter().map(|(listener, seconds)| {
+        CertificateFacts { listener, expires_ms: seconds.saturating_mul(1000) }
+    });
+    let ignored = config.inert().into_iter().map(|(reason, keys)| IgnoredSettings {
+        keys: keys.into_iter().map(str::to_owned).collect(),
+        reason: reason.to_owned(),
+    });
+    NodeFacts {
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        uptime_ms: number(core.rt.now().since(core.meter.started).as_millis()),
+        clock_ms: core.rt.wall_ms(),
+        is_broker: roles.broker,
+        is_controller: roles.controller,
+        is_stopping: core.is_draining(),
+        cores: i32::try_from(core.cores()).unwrap_or(i32::MAX),
+        metadata_offset: core.image().provenance().end.0,
+        certificates: certificates.collect(),
+        ignored_settings: ignored.collect(),
+    }
+}
+
+/// Runs on every core.
+impl Serve<ApiCore> for GatherFacts {
+    async fn serve(core: Rc<ApiCore>, Self { sections, topics }: Self) -> Box<CoreFacts> {
+        let mut facts = Box::new(CoreFacts::default());
+        if sections & section::DIRS != 0 {
+            facts.dirs = replicas::dirs(&core);
+        }
+        if sections & section::REPLICAS != 0 {
+            let mut room = Room::new(REPLICA_BYTES_MAX / core.cores());
+            facts.replicas = replicas::describe(&core, &topics, &mut room).await;
+            facts.is_partial |= room.is_exceeded;
+        }
+        if sections & section::GROUPS != 0 {
+            let mut room = Room::new(GROUP_BYTES_MAX / core.cores());
+            facts.groups = groups::describe(&core, &mut room).await;
+            facts.is_partial |= room.is_exceeded;
+        }
+        facts
+    }
+}
+
+fn number(value: impl TryInto<i64>) -> i64 {
+    value.try_into().unwrap_or(i64::MAX)
+}
+
+/// The size limits of the sections: about 350 000 partitions, 300 000 replicas and 100 000 committed
+/// offsets. The cores have equal shares of the last two.
+const CLUSTER_BYTES_MAX: usize = 48 << 20;
+const REPLICA_BYTES_MAX: usize = 48 << 20;
+const GROUP_BYTES_MAX: usize = 16 << 20;
+/// What an element of a list counts for, besides its text. None is larger on the wire.
+const ELEMENT_BYTES: usize = 128;
+/// The elements to reserve memory for when groups are requested, whose number only their cores know.
+const GROUP_ELEMENTS: usize = 4096;
+/// The range of `timeout_ms`.
+const TIMEOUT_MIN: Duration = Duration::from_millis(10);
+const TIMEOUT_MAX: Duration = Duration::from_secs(30);
+/// Partitions to visit before yielding to other tasks.
+const PARTITIONS_A_TURN: usize = 256;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn nothing_fits_after_the_first_element_that_does_not() {
+        let mut room = Room::new(3 * ELEMENT_BYTES);
+        assert!(room.take(10) && !room.is_exceeded);
+        assert!(!room.take(ELEMENT_BYTES) && room.is_exceeded);
+        assert!(!room.take(0));
+    }
+}

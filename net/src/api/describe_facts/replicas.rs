@@ -1,0 +1,225 @@
+//! What one core knows of its replicas: the sections `dirs` and `replicas`, and the ages of records.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use engine::batch::header::{BatchHeader, HEADER_BYTES};
+use engine::ids::{BrokerId, CoreId, Offset, PartitionId};
+use engine::log::dir::LogDir;
+use engine::partition::{Partition, ReadBound, ReadSpec};
+use engine::rt::Instant;
+use futures_util::future::join_all;
+use replication::cores::PartitionKey;
+use replication::image::Image;
+use replication::isr::Follower;
+use wire::msg::describe_facts::{DirFacts, FollowerFacts, Position, ReplicaFacts, cause};
+
+use super::{PARTITIONS_A_TURN, Room, Viewer, by, number};
+use crate::api::ApiCore;
+use crate::api::authz::ResourceKind;
+use crate::calls::facts::FindAges;
+use crate::core::Serve;
+use crate::core::partitions::Owned;
+use crate::core::replica_throttle::Side;
+
+/// This core's part of each log directory.
+pub(super) fn dirs(core: &ApiCore) -> Vec<DirFacts> {
+    let part = |(index, dir): (usize, &Rc<LogDir>)| {
+        let (growth_bytes_per_s, window) = core.meter.growth(index);
+        let (error, growth_window_ms) = (dir.failure().map(short), number(window.as_millis()));
+        DirFacts { error, growth_bytes_per_s, growth_window_ms, ..DirFacts::default() }
+    };
+    let mut dirs: Vec<_> = core.dirs.iter().enumerate().map(part).collect();
+    for (_, partition) in core.partitions.all_open() {
+        let future = partition.future().map(|it| (it.log_dir, it.size_bytes));
+        for (dir, bytes) in
+            future.into_iter().chain([(partition.log_dir(), partition.size_bytes())])
+        {
+            if let Some(index) = dir_index(core, &dir) {
+                dirs[index].replica_bytes += number(bytes);
+            }
+        }
+    }
+    dirs
+}
+
+pub(super) fn dir_index(core: &ApiCore, dir: &Rc<LogDir>) -> Option<usize> {
+    core.dirs.iter().position(|other| Rc::ptr_eq(other, dir))
+}
+
+pub(super) async fn describe(
+    core: &ApiCore,
+    wanted: &BTreeSet<String>,
+    room: &mut Room,
+) -> Vec<ReplicaFacts> {
+    let (image, mut replicas) = (core.image(), Vec::new());
+    for (at, (key, owned)) in core.partitions.select(|_, it| Some(it.clone())).iter().enumerate() {
+        if at % PARTITIONS_A_TURN == PARTITIONS_A_TURN - 1 {
+            core.rt.yield_now().await;
+        }
+        let topic = image.topics().get(key.topic).map(|it| &*it.name);
+        let Some(topic) = topic.filter(|it| wanted.is_empty() || wanted.contains(*it)) else {
+            continue;
+        };
+        let facts = match owned {
+            Owned::Open(partition) => open(core, &image, *key, partition),
+            Owned::Offline { reason, .. } => {
+                ReplicaFacts { error: Some(short(reason)), ..ReplicaFacts::default() }
+            }
+        };
+        let more = facts.error.as_ref().map_or(0, String::len) + 40 * facts.followers.len();
+        if !room.take(topic.len() + more) {
+            break;
+        }
+        replicas.push(ReplicaFacts {
+            topic: topic.to_owned(),
+            partition: key.partition.0,
+            ..facts
+        });
+    }
+    replicas
+}
+
+fn open(core: &ApiCore, image: &Image, key: PartitionKey, partition: &Partition) -> ReplicaFacts {
+    let (offsets, future) = (partition.offsets(), partition.future());
+    let index = |dir: &Rc<LogDir>| dir_index(core, dir).and_then(|it| i32::try_from(it).ok());
+    let [bytes_in, records_in, bytes_out] = core.meter.traffic(core.rt.now(), key, partition);
+    let outside = core.broker.isr.outside(key).into_iter();
+    let damaged = || partition.needs_repair().then(|| "it is damaged, and awaits a repair".into());
+    ReplicaFacts {
+        dir: index(&partition.log_dir()).unwrap_or(-1),
+        error: partition.failure().map(short).or_else(damaged),
+        is_leader: partition.is_leader(),
+        size_bytes: number(partition.size_bytes()),
+        log_start: offsets.log_start.0,
+        high_watermark: offsets.high_watermark.0,
+        log_end: offsets.log_end.0,
+        bytes_in_per_s: bytes_in as i64,
+        records_in_per_s: records_in,
+        bytes_out_per_s: bytes_out as i64,
+        future_dir: future.as_ref().and_then(|it| index(&it.log_dir)).unwrap_or(-1),
+        future_bytes: future.map_or(0, |it| number(it.size_bytes)),
+        followers: outside.map(|it| follower(core, image, key, partition, &it)).collect(),
+        ..ReplicaFacts::default()
+    }
+}
+
+/// The bytes that a follower lacks: all, until it has fetched.
+pub(super) fn bytes_left(partition: &Partition, follower: &Follower) -> i64 {
+    let offsets = partition.offsets();
+    let from = follower.synced.unwrap_or(offsets.log_start).max(offsets.log_start);
+    partition.available(from.min(offsets.log_end), ReadBound::LogEnd).map_or(-1, number)
+}
+
+fn follower(
+    core: &ApiCore,
+    image: &Image,
+    key: PartitionKey,
+    partition: &Partition,
+    (id, state): &(BrokerId, Follower),
+) -> FollowerFacts {
+    let (now, offsets) = (core.rt.now(), partition.offsets());
+    let silent = now.since(Instant::ZERO).saturating_sub(state.heard);
+    let records_left = state.synced.map(|it| offsets.log_end.0 - it.max(offsets.log_start).0);
+    let cause = if !image.brokers().is_active(*id) {
+        cause::BROKER_DOWN
+    } else if records_left.is_some_and(|left| left <= 0) && silent < SILENCE {
+        cause::AWAITS_CONTROLLER
+    } else if is_throttled(core, key, partition, *id) {
+        cause::THROTTLED
+    } else if silent >= SILENCE {
+        cause::NOT_FETCHING
+    } else {
+        cause::CATCHING_UP
+    };
+    FollowerFacts {
+        broker: id.0,
+        cause,
+        records_left: records_left.map_or(-1, |left| left.max(0)),
+        bytes_left: bytes_left(partition, state),
+        bytes_per_s: core.meter.copying(now, (key, *id), partition, state).unwrap_or(-1),
+        silent_ms: number(silent.as_millis()),
+    }
+}
+
+/// Whether this leader has a throttle, and the topic lists it or the follower. Kafka's tool and our
+/// commands set both sides' rates together.
+fn is_throttled(core: &ApiCore, key: PartitionKey, partition: &Partition, id: BrokerId) -> bool {
+    [(Side::Leader, core.node.id), (Side::Follower, id)].into_iter().any(|(side, replica)| {
+        let throttle = core.replica_throttle(side);
+        throttle.is_some_and(|it| it.names(&partition.config(), key.partition, replica))
+    })
+}
+
+/// The age of the first record from each position on; −1 if this node cannot tell.
+pub(super) async fn ages(viewer: &Viewer<'_>, positions: &[Position], until: Instant) -> Vec<i64> {
+    let (cx, image) = (viewer.cx, viewer.cx.image());
+    let mut by_core: BTreeMap<CoreId, (Vec<usize>, Vec<_>)> = BTreeMap::new();
+    for (slot, at) in positions.iter().enumerate() {
+        let topic = image.topics().named(&at.topic);
+        let Some(topic) = topic.filter(|it| viewer.sees(ResourceKind::Topic, &it.name)) else {
+            continue;
+        };
+        let key = PartitionKey { topic: topic.id, partition: PartitionId(at.partition) };
+        if let Some(home) = cx.core.partitions.home(key) {
+            let (slots, parts) = by_core.entry(home.core).or_default();
+            slots.push(slot);
+            parts.push((key, Offset(at.offset)));
+        }
+    }
+    let calls = by_core.into_iter().map(async |(core, (slots, parts))| {
+        let found = by(cx, until, cx.call(core, FindAges { parts, until })).await;
+        slots.into_iter().zip(found.and_then(Result::ok).unwrap_or_default())
+    });
+    let mut ages = vec![-1; positions.len()];
+    for (slot, age) in join_all(calls).await.into_iter().flatten() {
+        ages[slot] = age;
+    }
+    ages
+}
+
+impl Serve<ApiCore> for FindAges {
+    async fn serve(core: Rc<ApiCore>, Self { parts, until }: Self) -> Vec<i64> {
+        let mut ages = Vec::new();
+        // One read at a time, so that the request holds one batch in memory.
+        for (key, offset) in parts {
+            if core.rt.now() >= until {
+                break;
+            }
+            ages.push(age(&core, key, offset).await.unwrap_or(-1));
+        }
+        ages
+    }
+}
+
+async fn age(core: &ApiCore, key: PartitionKey, offset: Offset) -> Option<i64> {
+    let partition = core.partitions.open(key).ok()?;
+    let mut from = offset.max(partition.offsets().log_start);
+    for _ in 0..MARKERS_MAX {
+        let up_to = ReadBound::HighWatermark;
+        let spec = ReadSpec { from, max_bytes: 1, at_least_one: true, up_to };
+        let read = partition.read(spec).await.ok()?;
+        if read.bytes == 0 {
+            return Some(0);
+        }
+        let bytes = read.slices.iter().flat_map(|slice| slice.iter().copied());
+        let header = BatchHeader::decode(&bytes.take(HEADER_BYTES).collect::<Vec<_>>()).ok()?;
+        // A consumer that has read everything stands before the last transaction's marker.
+        if !header.attributes.is_control() {
+            let written = Some(header.max_timestamp).filter(|it| *it >= 0)?;
+            return Some(core.rt.wall_ms().saturating_sub(written).max(0));
+        }
+        from = header.next_offset();
+    }
+    None
+}
+
+/// An error's text, cut to a length that any response can hold.
+fn short(error: impl ToString) -> String {
+    error.to_string().chars().take(500).collect()
+}
+
+/// How many transaction markers in a row are skipped in search of a record.
+const MARKERS_MAX: usize = 8;
+/// A follower that has not fetched for this long does not count as catching up.
+const SILENCE: std::time::Duration = std::time::Duration::from_secs(5);

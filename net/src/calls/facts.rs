@@ -1,0 +1,39 @@
+//! The calls that collect a node's facts from its cores.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use engine::ids::Offset;
+use engine::rt::Instant;
+use replication::cores::PartitionKey;
+use wire::msg::describe_facts::{DirFacts, GroupFacts, QuorumFacts, ReplicaFacts};
+
+/// Requests a core's part of these sections of DescribeFacts.
+pub(crate) struct GatherFacts {
+    pub(crate) sections: i32,
+    /// Empty for all.
+    pub(crate) topics: Arc<BTreeSet<String>>,
+}
+
+/// One core's part of the facts, before ACLs are applied.
+#[derive(Default)]
+pub(crate) struct CoreFacts {
+    /// In the order of `log.dirs`, with only what a core knows: errors, sizes and growth.
+    pub(crate) dirs: Vec<DirFacts>,
+    pub(crate) replicas: Vec<ReplicaFacts>,
+    pub(crate) groups: Vec<GroupFacts>,
+    /// A size limit was reached.
+    pub(crate) is_partial: bool,
+}
+
+/// Requests core 0's view of the quorum.
+pub(crate) struct GetQuorumFacts;
+
+/// `None` until the metadata log is open.
+pub(crate) type QuorumView = Option<Box<QuorumFacts>>;
+
+/// Requests the age of the first record from each offset on. The response ends early at `until`.
+pub(crate) struct FindAges {
+    pub(crate) parts: Vec<(PartitionKey, Offset)>,
+    pub(crate) until: Instant,
+}

@@ -1,0 +1,379 @@
+//! DescribeFacts (21000), v0: what only one node knows. This API is Odradek's own. It is not among
+//! the API keys of ApiVersions; a node that serves it lists the capability [`CAPABILITY`] there.
+//!
+//! A request selects [sections](section). A later release adds a section as one more bit and one
+//! more tagged field, and the response's `sections` tells the caller which ones it got. A number
+//! that is not known is −1. The structs own their data, because they also travel between cores, and
+//! callers keep the responses of many nodes.
+
+use crate::error_code::ErrorCode;
+use crate::msg::describe_log_dirs::DescribeLogDirsResponse;
+use crate::primitives::Uuid;
+use crate::schema::wire;
+
+/// The capability that announces this API.
+pub const CAPABILITY: &str = "facts";
+
+/// The most entries of `positions` that a node looks up for one request.
+pub const POSITIONS_MAX: usize = 256;
+
+/// The bits of `sections`.
+pub mod section {
+    /// `node`: the process and its settings.
+    pub const NODE: i32 = 1;
+    /// `quorum`: the node's view of the metadata quorum.
+    pub const QUORUM: i32 = 1 << 1;
+    /// `cluster`: the node's copy of the metadata.
+    pub const CLUSTER: i32 = 1 << 2;
+    /// `dirs`: its log directories.
+    pub const DIRS: i32 = 1 << 3;
+    /// `replicas`: the replicas in them.
+    pub const REPLICAS: i32 = 1 << 4;
+    /// `groups`: the groups that it coordinates.
+    pub const GROUPS: i32 = 1 << 5;
+    /// Every section of this release.
+    pub const ALL: i32 = (1 << 6) - 1;
+}
+
+/// The values of [`FollowerFacts::cause`].
+pub mod cause {
+    /// The follower fetches as fast as it can.
+    pub const CATCHING_UP: i8 = 0;
+    /// A replication throttle applies to it.
+    pub const THROTTLED: i8 = 1;
+    /// Its broker is fenced, shutting down or not registered.
+    pub const BROKER_DOWN: i8 = 2;
+    /// Its broker is active, but does not fetch this partition.
+    pub const NOT_FETCHING: i8 = 3;
+    /// It has every record, and waits for the controller to add it to the ISR.
+    pub const AWAITS_CONTROLLER: i8 = 4;
+}
+
+wire! {
+    /// What to describe.
+    request DescribeFactsRequest 21000, 0..=0, flexible 0 {
+        /// A sum of [`section`] bits. Unknown bits are ignored.
+        sections: i32,
+        /// How long the node may wait for its own cores and disks before it responds without them.
+        timeout_ms: i32 = 5000,
+        /// Limits `cluster` and `replicas` to these topics; empty for all.
+        topics: Vec<String>,
+        /// Offsets in this node's replicas whose timestamps are wanted.
+        positions: Vec<Position>,
+    }
+
+    /// An offset in a partition.
+    struct Position {
+        topic: String,
+        partition: i32,
+        offset: i64,
+    }
+
+    /// One node's facts. Topics and groups that the caller may not describe are left out.
+    response DescribeFactsResponse 21000, 0..=0, flexible 0 {
+        throttle_time_ms: i32,
+        error_code: i16,
+        node_id: i32 = -1,
+        /// The sections that were requested and that this node knows. The others have their defaults.
+        sections: i32,
+        /// Something is left out, because a core did not respond in time or a size limit was reached.
+        is_partial: bool,
+        node: NodeFacts,
+        quorum: QuorumFacts,
+        cluster: ClusterFacts,
+        dirs: Vec<DirFacts>,
+        /// Sorted by topic and partition.
+        replicas: Vec<ReplicaFacts>,
+        /// Sorted by name.
+        groups: Vec<GroupFacts>,
+        /// For each of `positions`, how long ago the first record from there on was written, by its
+        /// batch's timestamp, in milliseconds; 0 if there is no record.
+        ages_ms: Vec<i64>,
+    }
+
+    /// The process.
+    struct NodeFacts {
+        version: String,
+        uptime_ms: i64 = -1,
+        /// The node's clock, in Unix milliseconds.
+        clock_ms: i64 = -1,
+        is_broker: bool,
+        is_controller: bool,
+        is_stopping: bool,
+        cores: i32 = -1,
+        /// The end offset of the metadata that the node has applied.
+        metadata_offset: i64 = -1,
+        certificates: Vec<CertificateFacts>,
+        ignored_settings: Vec<IgnoredSettings>,
+    }
+
+    /// The certificate of a listener.
+    struct CertificateFacts {
+        listener: String,
+        /// In Unix milliseconds.
+        expires_ms: i64,
+    }
+
+    /// Keys that are set, but change nothing on this node.
+    struct IgnoredSettings {
+        keys: Vec<String>,
+        reason: String,
+    }
+
+    /// The quorum as one node sees it.
+    struct QuorumFacts {
+        leader: i32 = -1,
+        epoch: i32 = -1,
+        /// How long ago a leader last responded to this node, which is how stale its metadata may
+        /// be. 0 on the leader.
+        leader_silent_ms: i64 = -1,
+        /// The id of the directory with this node's metadata log. A voter's entry counts for this
+        /// node only if it has the same id, or none.
+        directory: Uuid,
+        /// The node does not vote until it has caught up, because it may have lost votes or records.
+        is_barred: bool,
+        voters: Vec<QuorumMember>,
+        /// Only the leader knows them.
+        observers: Vec<QuorumMember>,
+    }
+
+    /// A replica of the metadata log. Only the leader knows its progress.
+    struct QuorumMember {
+        id: i32,
+        /// Zero if the voters are configured statically.
+        directory: Uuid,
+        /// `HOST:PORT` of a voter's controller listener; empty if unknown.
+        address: String,
+        log_end: i64 = -1,
+        /// How long ago it last fetched.
+        silent_ms: i64 = -1,
+    }
+
+    /// The metadata that a node has applied.
+    struct ClusterFacts {
+        cluster_id: String,
+        /// Registered brokers and controllers, sorted by id.
+        nodes: Vec<RegisteredNode>,
+        /// Sorted by name.
+        topics: Vec<TopicFacts>,
+        /// The number of topics that the caller may not describe.
+        hidden_topics: i32,
+    }
+
+    /// A node in the metadata.
+    struct RegisteredNode {
+        id: i32,
+        /// `HOST:PORT` of the listener that is most like the one that received the request.
+        address: String,
+        rack: Option<String> = None,
+        is_broker: bool,
+        is_controller: bool,
+        is_fenced: bool,
+        is_shutting_down: bool,
+        /// All of its log directories are cordoned, so it gets no new replicas.
+        is_cordoned: bool,
+        /// The lower of its replication throttles for leaders and followers, in bytes per second.
+        throttle: i64 = -1,
+    }
+
+    /// A topic in the metadata.
+    struct TopicFacts {
+        name: String,
+        id: Uuid,
+        /// `min.insync.replicas`. A partition with fewer replicas needs only those.
+        min_isr: i32 = 1,
+        /// Whether the topic lists replicas for the replication throttles.
+        is_throttled: bool,
+        /// Sorted by index.
+        partitions: Vec<PartitionFacts>,
+    }
+
+    /// A partition in the metadata.
+    struct PartitionFacts {
+        index: i32,
+        leader: i32 = -1,
+        /// Includes those that are being added and removed.
+        replicas: Vec<i32>,
+        isr: Vec<i32>,
+        adding: Vec<i32>,
+        removing: Vec<i32>,
+        /// The eligible leader replicas, and the last known ones.
+        elr: Vec<i32>,
+    }
+
+    /// A log directory.
+    struct DirFacts {
+        path: String,
+        /// Zero if unknown.
+        id: Uuid,
+        /// Why the directory is offline.
+        error: Option<String> = None,
+        is_cordoned: bool,
+        /// The size of the directory's volume.
+        total_bytes: i64 = -1,
+        free_bytes: i64 = -1,
+        /// The size of all replicas in the directory.
+        replica_bytes: i64,
+        /// How fast its replicas have grown, after retention and compaction. It can be negative.
+        growth_bytes_per_s: i64,
+        /// Over how much time the growth was measured: at most an hour.
+        growth_window_ms: i64,
+    }
+
+    /// A replica on this node. Rates are averages over the last 15 to 30 seconds.
+    struct ReplicaFacts {
+        topic: String,
+        partition: i32,
+        /// An index into `dirs`.
+        dir: i32 = -1,
+        /// Why the replica does not serve.
+        error: Option<String> = None,
+        is_leader: bool,
+        size_bytes: i64,
+        log_start: i64 = -1,
+        high_watermark: i64 = -1,
+        log_end: i64 = -1,
+        /// From producers, so only on the leader.
+        bytes_in_per_s: i64,
+        records_in_per_s: f64,
+        /// To consumers and followers.
+        bytes_out_per_s: i64,
+        /// The directory to which the replica is being moved, as an index into `dirs`.
+        future_dir: i32 = -1,
+        /// How much of it is there already.
+        future_bytes: i64,
+        /// On the leader, the followers that are not in the ISR.
+        followers: Vec<FollowerFacts>,
+    }
+
+    /// A follower outside the ISR, as its leader sees it.
+    struct FollowerFacts {
+        broker: i32,
+        /// A value of [`cause`].
+        cause: i8,
+        /// −1 until the follower has fetched from this leader.
+        records_left: i64 = -1,
+        bytes_left: i64 = -1,
+        /// How fast it copies. It gains on the leader by this minus the leader's `bytes_in_per_s`.
+        bytes_per_s: i64 = -1,
+        /// How long ago it last fetched, or this leader began to expect it.
+        silent_ms: i64 = -1,
+    }
+
+    /// A group that this node coordinates.
+    struct GroupFacts {
+        name: String,
+        state: String,
+        /// How fast its committed offsets have advanced in the last 30 to 60 seconds.
+        records_per_s: f64 = -1.0,
+        members: Vec<MemberFacts>,
+        /// Sorted by topic and partition.
+        commits: Vec<CommitFacts>,
+    }
+
+    /// A member of a group.
+    struct MemberFacts {
+        id: String,
+        client_id: String,
+        host: String,
+        heartbeat_age_ms: i64 = -1,
+        /// The age of the newest commit among its partitions.
+        commit_age_ms: i64 = -1,
+    }
+
+    /// A committed offset.
+    struct CommitFacts {
+        topic: String,
+        partition: i32,
+        offset: i64,
+        /// The partition's owner, as an index into `members`.
+        member: i32 = -1,
+    }
+}
+
+impl DescribeFactsResponse {
+    /// Whether the response has all of these sections.
+    #[must_use]
+    pub fn has(&self, sections: i32) -> bool {
+        self.sections & sections == sections
+    }
+
+    /// This node's replica of a partition.
+    #[must_use]
+    pub fn replica(&self, topic: &str, partition: i32) -> Option<&ReplicaFacts> {
+        let wanted = (topic, partition);
+        let found = self.replicas.binary_search_by(|it| (&*it.topic, it.partition).cmp(&wanted));
+        self.replicas.get(found.ok()?)
+    }
+
+    /// What DescribeLogDirs gives of a broker that does not serve DescribeFacts: directories without
+    /// their ids, and the sizes of replicas.
+    #[must_use]
+    pub fn from_log_dirs(node_id: i32, response: &DescribeLogDirsResponse<'_>) -> Self {
+        let (mut dirs, mut replicas, mut futures) = (Vec::new(), Vec::new(), Vec::new());
+        for (dir, result) in (0..).zip(&response.results) {
+            let mut replica_bytes = 0_i64;
+            for topic in &result.topics {
+                for it in &topic.partitions {
+                    replica_bytes = replica_bytes.saturating_add(it.partition_size);
+                    let list = if it.is_future_key { &mut futures } else { &mut replicas };
+                    list.push(ReplicaFacts {
+                        topic: topic.name.to_owned(),
+                        partition: it.partition_index,
+                        dir,
+                        size_bytes: it.partition_size,
+                        ..ReplicaFacts::default()
+                    });
+                }
+            }
+            let code = ErrorCode(result.error_code);
+            dirs.push(DirFacts {
+                path: result.log_dir.to_owned(),
+                error: (!code.is_ok()).then(|| code.message().to_owned()),
+                is_cordoned: result.is_cordoned,
+                total_bytes: result.total_bytes,
+                free_bytes: result.usable_bytes,
+                replica_bytes,
+                ..DirFacts::default()
+            });
+        }
+        let order = |a: &ReplicaFacts, b: &ReplicaFacts| {
+            (&a.topic, a.partition).cmp(&(&b.topic, b.partition))
+        };
+        replicas.sort_by(order);
+        for future in futures {
+            let found = replicas.binary_search_by(|it| order(it, &future));
+            if let Some(current) = found.ok().and_then(|at| replicas.get_mut(at)) {
+                (current.future_dir, current.future_bytes) = (future.dir, future.size_bytes);
+            }
+        }
+        let (error_code, sections) = (response.error_code, section::DIRS | section::REPLICAS);
+        Self { error_code, node_id, sections, dirs, replicas, ..Self::default() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::msg::describe_log_dirs::{
+        DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
+    };
+
+    #[test]
+    fn log_dirs_give_sizes_and_moves() {
+        let dir = |log_dir, partition_size, is_future_key| {
+            let partition =
+                DescribeLogDirsPartition { partition_size, is_future_key, ..Default::default() };
+            let topic = DescribeLogDirsTopic { name: "t", partitions: vec![partition].into() };
+            DescribeLogDirsResult { log_dir, topics: vec![topic].into(), ..Default::default() }
+        };
+        let results = vec![dir("/new", 30, true), dir("/old", 100, false)].into();
+        let response = DescribeLogDirsResponse { results, ..Default::default() };
+        let facts = DescribeFactsResponse::from_log_dirs(7, &response);
+        assert!(facts.has(section::DIRS) && !facts.has(section::DIRS | section::NODE));
+        let found = facts.replica("t", 0).expect("it is listed");
+        assert_eq!((found.dir, found.size_bytes), (1, 100));
+        assert_eq!((found.future_dir, found.future_bytes), (0, 30));
+        assert_eq!((facts.replicas.len(), facts.replica("t", 1)), (1, None));
+    }
+}
