@@ -3,7 +3,11 @@
 mod bootstrap;
 mod config;
 mod group;
+<<<<<<< HEAD
 mod node;
+=======
+mod moves;
+>>>>>>> 9be1961
 mod quorum;
 mod reset;
 mod scrub;
@@ -18,7 +22,11 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 pub(crate) use bootstrap::Bootstrap;
 pub(crate) use config::{ConfigCommand, Entity};
 pub(crate) use group::{GroupCommand, ResetArgs};
+<<<<<<< HEAD
 pub(crate) use node::NodeCommand;
+=======
+pub(crate) use moves::{MoveCommand, Pace};
+>>>>>>> 9be1961
 pub(crate) use quorum::QuorumCommand;
 pub(crate) use reset::ResetTo;
 pub(crate) use scrub::ScrubArgs;
@@ -60,6 +68,9 @@ pub(crate) enum Command {
     /// List, describe and abort transactions.
     #[command(subcommand)]
     Txn(TxnCommand),
+    /// List and cancel the moves of replicas that are under way.
+    #[command(subcommand)]
+    Move(MoveCommand),
     /// Make every replica check its files and repair them from other replicas; report remaining
     /// damage.
     Scrub(ScrubArgs),

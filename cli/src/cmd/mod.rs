@@ -7,6 +7,7 @@ pub(crate) mod group;
 pub(crate) mod log;
 pub(crate) mod metrics;
 pub(crate) mod node;
+pub(crate) mod moves;
 pub(crate) mod password;
 mod principal;
 pub(crate) mod produce;
