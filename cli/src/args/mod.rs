@@ -3,7 +3,11 @@
 mod bootstrap;
 mod config;
 mod group;
+<<<<<<< HEAD
+mod node;
+=======
 mod moves;
+>>>>>>> 9be1961
 mod quorum;
 mod reset;
 mod scrub;
@@ -18,7 +22,11 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 pub(crate) use bootstrap::Bootstrap;
 pub(crate) use config::{ConfigCommand, Entity};
 pub(crate) use group::{GroupCommand, ResetArgs};
+<<<<<<< HEAD
+pub(crate) use node::NodeCommand;
+=======
 pub(crate) use moves::{MoveCommand, Pace};
+>>>>>>> 9be1961
 pub(crate) use quorum::QuorumCommand;
 pub(crate) use reset::ResetTo;
 pub(crate) use scrub::ScrubArgs;
@@ -78,6 +86,9 @@ pub(crate) enum Command {
     /// List, set and remove quotas of users, clients and IP addresses.
     #[command(subcommand)]
     Quota(QuotaCommand),
+    /// List the nodes of a cluster, and take them out of service.
+    #[command(subcommand)]
+    Node(NodeCommand),
     /// Describe the controller quorum, and add or remove voters.
     #[command(subcommand)]
     Quorum(QuorumCommand),
