@@ -51,6 +51,7 @@ fn main() -> ExitCode {
             Err(error) => Err(error),
         },
         Command::Quorum(command) => cmd::quorum::run(command),
+        Command::Feature(command) => cmd::feature::run(command),
         Command::Log(command) => match cmd::log::run(command) {
             Ok(code) => return code,
             Err(error) => Err(error),

@@ -2,12 +2,10 @@
 
 mod bootstrap;
 mod config;
+mod feature;
 mod group;
-<<<<<<< HEAD
-mod node;
-=======
 mod moves;
->>>>>>> 9be1961
+mod node;
 mod quorum;
 mod reset;
 mod scrub;
@@ -21,12 +19,10 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 
 pub(crate) use bootstrap::Bootstrap;
 pub(crate) use config::{ConfigCommand, Entity};
+pub(crate) use feature::{FeatureCommand, Levels};
 pub(crate) use group::{GroupCommand, ResetArgs};
-<<<<<<< HEAD
+pub(crate) use moves::{DrainArgs, ElectArgs, MoveCommand, Pace};
 pub(crate) use node::NodeCommand;
-=======
-pub(crate) use moves::{MoveCommand, Pace};
->>>>>>> 9be1961
 pub(crate) use quorum::QuorumCommand;
 pub(crate) use reset::ResetTo;
 pub(crate) use scrub::ScrubArgs;
@@ -92,6 +88,9 @@ pub(crate) enum Command {
     /// Describe the controller quorum, and add or remove voters.
     #[command(subcommand)]
     Quorum(QuorumCommand),
+    /// Show, upgrade and downgrade the feature levels of a cluster.
+    #[command(subcommand)]
+    Feature(FeatureCommand),
     /// Inspect, verify and import partition files of Odradek or Kafka.
     #[command(subcommand)]
     Log(LogCommand),
@@ -214,22 +213,8 @@ pub(crate) enum TopicCommand {
         /// Topics to show [default: all].
         topics: Vec<String>,
     },
-    /// Add partitions, set or reset configurations.
-    Alter {
-        #[command(flatten)]
-        bootstrap: Bootstrap,
-        /// Name of the topic.
-        topic: String,
-        /// New total number of partitions; it can only be increased.
-        #[arg(long)]
-        partitions: Option<i32>,
-        /// A configuration to set; may be repeated.
-        #[arg(long = "config", value_name = "KEY=VALUE")]
-        configs: Vec<String>,
-        /// A configuration to reset to its default; may be repeated.
-        #[arg(long = "delete-config", value_name = "KEY")]
-        delete_configs: Vec<String>,
-    },
+    /// Add partitions, change the replication factor, set or reset configurations.
+    Alter(AlterArgs),
     /// Move partitions to another log directory of the same broker, while they stay online.
     Move {
         #[command(flatten)]
@@ -249,19 +234,7 @@ pub(crate) enum TopicCommand {
     },
     /// Elect the preferred replicas as leaders, or with --unclean any replica for partitions
     /// without a leader.
-    Elect {
-        #[command(flatten)]
-        bootstrap: Bootstrap,
-        /// Name of the topic.
-        topic: String,
-        /// A partition to elect a leader for; may be repeated [default: all].
-        #[arg(long = "partition")]
-        partitions: Vec<i32>,
-        /// Elect the most complete running replica, even if it is not in sync. Acknowledged records
-        /// that it lacks are lost.
-        #[arg(long)]
-        unclean: bool,
-    },
+    Elect(ElectArgs),
     /// Delete topics and all their records.
     Delete {
         #[command(flatten)]
@@ -273,6 +246,29 @@ pub(crate) enum TopicCommand {
         #[arg(long)]
         if_exists: bool,
     },
+}
+
+/// `odradek topic alter`.
+#[derive(Debug, Args)]
+pub(crate) struct AlterArgs {
+    #[command(flatten)]
+    pub(crate) bootstrap: Bootstrap,
+    /// Name of the topic.
+    pub(crate) topic: String,
+    /// New total number of partitions; it can only be increased.
+    #[arg(long)]
+    pub(crate) partitions: Option<i32>,
+    /// New number of replicas. The command ends when they are in sync.
+    #[arg(long, conflicts_with = "partitions", value_parser = clap::value_parser!(u16).range(1..))]
+    pub(crate) replication_factor: Option<u16>,
+    #[command(flatten)]
+    pub(crate) pace: Pace,
+    /// A configuration to set; may be repeated.
+    #[arg(long = "config", value_name = "KEY=VALUE")]
+    pub(crate) configs: Vec<String>,
+    /// A configuration to reset to its default; may be repeated.
+    #[arg(long = "delete-config", value_name = "KEY")]
+    pub(crate) delete_configs: Vec<String>,
 }
 
 /// `odradek produce`.

@@ -40,3 +40,42 @@ fn rate(text: &str) -> Result<u64, String> {
         false => Err("give a rate of at least 1KiB, such as 50MiB".to_owned()),
     }
 }
+
+/// The options of `odradek node drain` and `remove`.
+#[derive(Debug, Args)]
+pub(crate) struct DrainArgs {
+    #[command(flatten)]
+    pub(crate) bootstrap: Bootstrap,
+    /// Id of the node. It may be down.
+    #[arg(value_name = "ID", value_parser = clap::value_parser!(i32).range(0..))]
+    pub(crate) node: i32,
+    #[command(flatten)]
+    pub(crate) pace: Pace,
+    /// Move replicas even if their partitions then span fewer racks.
+    #[arg(long)]
+    pub(crate) allow_fewer_racks: bool,
+}
+
+/// `odradek topic elect`.
+#[derive(Debug, Args)]
+pub(crate) struct ElectArgs {
+    #[command(flatten)]
+    pub(crate) bootstrap: Bootstrap,
+    /// Name of the topic.
+    #[arg(required_unless_present = "all")]
+    pub(crate) topic: Option<String>,
+    /// Elect leaders in all topics, for the partitions that need it.
+    #[arg(long, conflicts_with_all = ["topic", "partitions"])]
+    pub(crate) all: bool,
+    /// A partition to elect a leader for; may be repeated [default: all].
+    #[arg(long = "partition")]
+    pub(crate) partitions: Vec<i32>,
+    /// Elect the most complete running replica, even if it is not in sync. Acknowledged records
+    /// that it lacks are lost.
+    #[arg(long)]
+    pub(crate) unclean: bool,
+    /// If no replica can lead, start the partition again on another broker, empty. All its records
+    /// are lost, and its former brokers delete them if they return.
+    #[arg(long, requires = "unclean", conflicts_with = "all")]
+    pub(crate) replicas_are_lost: bool,
+}

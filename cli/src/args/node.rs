@@ -2,7 +2,7 @@
 
 use clap::Subcommand;
 
-use super::Bootstrap;
+use super::{Bootstrap, DrainArgs};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum NodeCommand {
@@ -11,4 +11,27 @@ pub(crate) enum NodeCommand {
         #[command(flatten)]
         bootstrap: Bootstrap,
     },
+    /// Cordon a broker, and move all its replicas to the others.
+    #[command(after_help = CANCEL)]
+    Drain(DrainArgs),
+    /// Cancel a drain or a removal: cancel the moves off a broker, and lift its cordon.
+    Undrain {
+        #[command(flatten)]
+        bootstrap: Bootstrap,
+        /// Id of the broker.
+        #[arg(value_name = "ID")]
+        node: i32,
+    },
+    /// Remove a node for good: drain it, hand over its vote, and unregister it.
+    #[command(after_help = CANCEL)]
+    Remove {
+        #[command(flatten)]
+        drain: DrainArgs,
+        /// Do not ask for confirmation.
+        #[arg(long, short)]
+        yes: bool,
+    },
 }
+
+const CANCEL: &str = "Ctrl-C cancels the command. If it is killed instead, run it again to go on, or \
+end it by `odradek node undrain ID`.";

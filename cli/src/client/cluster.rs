@@ -107,6 +107,13 @@ impl Cluster {
         self.leaders.get_mut(&id).context("just inserted")
     }
 
+    /// How to reach the cluster, also after its bootstrap servers have stopped.
+    pub(crate) fn access(&self) -> Access {
+        let known = self.brokers.values().map(String::as_str).take(SERVERS_MAX);
+        let servers: Vec<_> = self.access.servers.split(',').chain(known).collect();
+        Access { servers: servers.join(","), ..self.access.clone() }
+    }
+
     /// Whether the last Metadata response listed the broker, which it does unless it is fenced.
     pub(crate) fn is_live(&self, id: i32) -> bool {
         self.brokers.contains_key(&id)
@@ -275,3 +282,6 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The broker's default limit on partitions in one DescribeTopicPartitions response.
 const PAGE_PARTITIONS: i32 = 2000;
+
+/// How many brokers stand in for the bootstrap servers. A survey asks all of them at once.
+const SERVERS_MAX: usize = 3;

@@ -101,14 +101,15 @@ pub(crate) fn set_rates(cluster: &mut Cluster, broker: i32, rate: Option<u64>) -
     }
 }
 
-/// Deletes the entries of partitions that are not being reassigned. Returns whether there were
-/// any, and whether some list is left.
-pub(crate) fn clear_idle_lists(cluster: &mut Cluster) -> Result<(bool, bool)> {
+/// Deletes the entries of partitions that are not being reassigned, in one topic or all. Returns
+/// whether there were any, and whether some list is left.
+pub(crate) fn clear_idle_lists(cluster: &mut Cluster, only: Option<&str>) -> Result<(bool, bool)> {
     let found = lists(cluster)?;
     let ongoing = moves::reassignments(cluster)?;
     let (mut has_cleared, mut is_any_left) = (false, false);
     for (topic, lists) in found {
-        let rest = lists.without(|at| !ongoing.contains_key(&TopicPartition::new(&*topic, at)));
+        let is_idle = |at| !ongoing.contains_key(&TopicPartition::new(&*topic, at));
+        let rest = lists.without(|at| only.is_none_or(|only| only == topic) && is_idle(at));
         if rest != lists {
             set_lists(cluster, &topic, &rest)?;
             has_cleared = true;

@@ -6,12 +6,11 @@ use wire::msg::alter_replica_log_dirs::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest,
     AlterReplicaLogDirsResponse,
 };
-use wire::msg::elect_leaders::{ElectLeadersRequest, ElectLeadersResponse, TopicPartitions};
 
-use crate::args::TopicCommand;
+use crate::args::{AlterArgs, TopicCommand};
 use crate::client::cluster::{Cluster, Topic};
 use crate::client::configs::{self, Change, Resource};
-use crate::client::conn::{check, check_with, code_of};
+use crate::client::conn::{check, code_of};
 use crate::client::topics::{self, NewTopic};
 
 /// Runs one of the topic commands.
@@ -46,27 +45,12 @@ pub(crate) fn run(command: TopicCommand) -> Result<()> {
         TopicCommand::Describe { bootstrap, topics } => {
             describe(&mut bootstrap.connect()?, &topics)
         }
-        TopicCommand::Alter { bootstrap, topic, partitions, configs, delete_configs } => {
-            if partitions.is_none() && configs.is_empty() && delete_configs.is_empty() {
-                bail!("nothing to alter: give --partitions, --config or --delete-config");
-            }
-            let mut cluster = bootstrap.connect()?;
-            if let Some(count) = partitions {
-                topics::grow(&mut cluster, &topic, count, &[])?;
-                println!("Topic {topic} has {count} partitions now.");
-            }
-            if configs.is_empty() && delete_configs.is_empty() {
-                return Ok(());
-            }
-            reconfigure(&mut cluster, &topic, &key_values(&configs)?, &delete_configs)
-        }
+        TopicCommand::Alter(args) => alter(&args),
         TopicCommand::Move { bootstrap, topic, to, partitions, broker } => {
             let mut cluster = bootstrap.connect()?;
             move_to(&mut cluster, &topic, &to, partitions, broker)
         }
-        TopicCommand::Elect { bootstrap, topic, partitions, unclean } => {
-            elect(&mut bootstrap.connect()?, &topic, partitions, unclean)
-        }
+        TopicCommand::Elect(args) => super::elect::run(&args),
         TopicCommand::Delete { bootstrap, topics, if_exists } => {
             delete(&mut bootstrap.connect()?, &topics, if_exists)
         }
@@ -98,17 +82,33 @@ fn delete(cluster: &mut Cluster, names: &[String], if_exists: bool) -> Result<()
     Ok(())
 }
 
-fn reconfigure(
-    cluster: &mut Cluster,
-    topic: &str,
-    set: &[(&str, &str)],
-    delete: &[String],
-) -> Result<()> {
-    let sets = set.iter().map(|&(name, value)| Change::Set(name, value));
-    let deletes = delete.iter().map(|name| Change::Delete(name));
+fn alter(args: &AlterArgs) -> Result<()> {
+    let AlterArgs { bootstrap, topic, partitions, replication_factor, pace, .. } = args;
+    let sets = key_values(&args.configs)?.into_iter().map(|(name, value)| Change::Set(name, value));
+    let deletes = args.delete_configs.iter().map(|name| Change::Delete(name));
     let changes: Vec<_> = sets.chain(deletes).collect();
-    configs::alter(cluster, &Resource::Topic(topic.to_owned()), &changes, false)?;
-    println!("Altered topic {topic}.");
+    if let Some(factor) = *replication_factor {
+        let (cluster, factor) = (&mut bootstrap.connect()?, usize::from(factor));
+        return super::replication_factor::change(cluster, topic, factor, &changes, pace.throttle);
+    }
+    if pace.throttle.is_some() {
+        bail!("--throttle limits only a change of --replication-factor");
+    }
+    if partitions.is_none() && changes.is_empty() {
+        bail!(
+            "nothing to alter: give --partitions, --config or --delete-config, or \
+             --replication-factor"
+        );
+    }
+    let mut cluster = bootstrap.connect()?;
+    if let Some(count) = *partitions {
+        topics::grow(&mut cluster, topic, count, &[])?;
+        println!("Topic {topic} has {count} partitions now.");
+    }
+    if !changes.is_empty() {
+        configs::alter(&mut cluster, &Resource::Topic(topic.clone()), &changes, false)?;
+        println!("Altered topic {topic}.");
+    }
     Ok(())
 }
 
@@ -189,54 +189,6 @@ fn move_to(
     Ok(())
 }
 
-/// Elects leaders. A failure in one partition does not stop the elections in the others.
-fn elect(
-    cluster: &mut Cluster,
-    topic: &str,
-    mut partitions: Vec<i32>,
-    unclean: bool,
-) -> Result<()> {
-    if partitions.is_empty() {
-        // `Cluster::topic` would wait for the leaders that are to be elected.
-        let found = cluster.topics()?.into_iter().find(|it| it.name == topic);
-        let found = found.with_context(|| format!("topic {topic} does not exist"))?;
-        partitions = found.partitions.iter().map(|p| p.index).collect();
-    }
-    partitions.sort_unstable();
-    partitions.dedup();
-    let request = ElectLeadersRequest {
-        election_type: i8::from(unclean),
-        topic_partitions: Some(
-            vec![TopicPartitions { topic, partitions: partitions.into() }].into(),
-        ),
-        timeout_ms: ELECTION_TIMEOUT_MS,
-    };
-    let response: ElectLeadersResponse<'_> = cluster.any().call(&request)?;
-    check(response.error_code, &format!("topic {topic}"))?;
-    let mut failures = Vec::new();
-    for result in
-        response.replica_election_results.iter().flat_map(|it| it.partition_result.to_vec())
-    {
-        let name = format!("{topic}-{}", result.partition_id);
-        match (ErrorCode(result.error_code), unclean) {
-            (ErrorCode::NONE, false) => println!("Elected the preferred leader of {name}."),
-            (ErrorCode::NONE, true) => println!(
-                "Elected a leader of {name} uncleanly: acknowledged records that it lacks are lost."
-            ),
-            (ErrorCode::ELECTION_NOT_NEEDED, false) => {
-                println!("{name} has its preferred leader already.")
-            }
-            (ErrorCode::ELECTION_NOT_NEEDED, true) => println!("{name} has a leader already."),
-            _ => failures.extend(check_with(result.error_code, result.error_message, &name).err()),
-        }
-    }
-    let failures: Vec<_> = failures.iter().map(|error| format!("{error:#}")).collect();
-    if !failures.is_empty() {
-        bail!("the election failed for {}", failures.join("; "));
-    }
-    Ok(())
-}
-
 /// Splits `KEY=VALUE` arguments.
 pub(crate) fn key_values(args: &[String]) -> Result<Vec<(&str, &str)>> {
     args.iter()
@@ -247,5 +199,3 @@ pub(crate) fn key_values(args: &[String]) -> Result<Vec<(&str, &str)>> {
         })
         .collect()
 }
-
-const ELECTION_TIMEOUT_MS: i32 = 30_000;

@@ -21,7 +21,7 @@ use wire::msg::alter_replica_log_dirs::{
 
 use super::Cx;
 use super::scatter::Scatter;
-use crate::calls::broker::{Holder, MovePartitions, PreferDirectories};
+use crate::calls::broker::{MovePartitions, PreferDirectories};
 use crate::conn::reply::Reply;
 use crate::error_codes::Coded;
 
@@ -47,10 +47,7 @@ pub(super) async fn handle(cx: &Cx, request: AlterReplicaLogDirsRequest<'_>) -> 
         let home = key.and_then(|key| cx.core.partitions.home(key).map(|home| (key, home)));
         results.push(match (dir, home) {
             (Err(code), _) => code,
-            (Ok(dir), _)
-                if home.is_none_or(|(_, home)| home.holder != Holder::Dir(dir))
-                    && cx.core.config().is_cordoned(&cx.core.node.dirs[dir].path) =>
-            {
+            (Ok(dir), None) if cx.core.config().is_cordoned(&cx.core.node.dirs[dir].path) => {
                 ErrorCode::INVALID_REPLICA_ASSIGNMENT
             }
             (Ok(dir), Some((key, home))) => {

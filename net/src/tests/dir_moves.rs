@@ -64,16 +64,20 @@ async fn places(client: &mut Client) -> Vec<String> {
 
 async fn throttle(client: &mut Client, rate: &str) {
     let name = "replica.alter.log.dirs.io.max.bytes.per.second";
-    let config = AlterableConfig { name, config_operation: 0, value: Some(rate) };
+    assert_eq!(set(client, "1", name, rate).await, ErrorCode::NONE);
+}
+
+async fn set(client: &mut Client, resource_name: &str, name: &str, value: &str) -> ErrorCode {
+    let config = AlterableConfig { name, config_operation: 0, value: Some(value) };
     let resource =
-        AlterConfigsResource { resource_type: 4, resource_name: "1", configs: vec![config].into() };
+        AlterConfigsResource { resource_type: 4, resource_name, configs: vec![config].into() };
     let request =
         IncrementalAlterConfigsRequest { resources: vec![resource].into(), validate_only: false };
     let requested = client.ask(ApiKey::IncrementalAlterConfigs, 1, &request, |cur| {
         let response = IncrementalAlterConfigsResponse::decode(cur, 1).expect("a response");
         ErrorCode(response.responses.first().expect("one").error_code)
     });
-    assert_eq!(requested.await.expect("answered"), ErrorCode::NONE);
+    requested.await.expect("answered")
 }
 
 /// A node with two log directories and records in the two partitions of `t`.
@@ -253,5 +257,56 @@ fn a_moved_partition_fails_with_its_new_directory_alone() {
         rt.sleep(Duration::from_secs(5)).await;
         assert_eq!(produce(&mut client, "t", 0, &["x"]).await.0, ErrorCode::NONE);
         assert_eq!(produce(&mut client, "t", 1, &["x"]).await.0, ErrorCode::KAFKA_STORAGE_ERROR);
+    });
+}
+
+/// The directories that DescribeLogDirs reports as cordoned.
+async fn cordoned(client: &mut Client) -> Vec<String> {
+    let request = DescribeLogDirsRequest { topics: None, with_damage: false };
+    let requested = client.ask(ApiKey::DescribeLogDirs, 5, &request, |cur| {
+        let response = DescribeLogDirsResponse::decode(cur, 5).expect("a response");
+        let dirs = response.results.iter().filter(|dir| dir.is_cordoned);
+        dirs.map(|dir| dir.log_dir.to_owned()).collect()
+    });
+    requested.await.expect("answered")
+}
+
+#[test]
+fn a_cordoned_directory_gets_nothing_new() {
+    const KEY: &str = "cordoned.log.dirs";
+    let mut node = two(5);
+    node.run(|rt, addr| async move {
+        let mut client = Client::connect(&rt, addr).await;
+        for (broker, value, code) in [
+            ("1", "/c", ErrorCode::INVALID_REQUEST),
+            ("1", "*,/a", ErrorCode::INVALID_REQUEST),
+            ("", "*", ErrorCode::INVALID_REQUEST),
+            ("2", "/a", ErrorCode::INVALID_CONFIG),
+            ("1", "/a", ErrorCode::NONE),
+        ] {
+            assert_eq!(set(&mut client, broker, KEY, value).await, code, "{broker}: {value}");
+        }
+        assert_eq!(cordoned(&mut client).await, ["/a"]);
+        assert_eq!(client.create("new", 4, &[]).await, ErrorCode::NONE);
+        let found = replicas(&mut client).await;
+        assert_eq!(found.iter().filter(|it| it.0 == "/b" && it.1 == "new").count(), 4);
+        let rejected = ErrorCode::INVALID_REPLICA_ASSIGNMENT;
+        assert_eq!(alter(&mut client, "new", &[0, 9], "/a").await, [rejected; 2]);
+        let there = places(&mut client).await.iter().position(|dir| dir == "/a");
+        let there = i32::try_from(there.expect("one in each")).expect("small");
+        assert_eq!(alter(&mut client, "t", &[there], "/a").await, [ErrorCode::NONE]);
+        assert_eq!(alter(&mut client, "t", &[there], "/b").await, [ErrorCode::NONE]);
+        assert_eq!(set(&mut client, "1", KEY, "/a,/b").await, ErrorCode::NONE);
+        rt.sleep(Duration::from_secs(5)).await;
+    });
+    // Only the broker's heartbeat tells the controller that these paths are all it has.
+    node.boot();
+    node.run(|rt, addr| async move {
+        let mut client = Client::connect(&rt, addr).await;
+        assert_eq!(places(&mut client).await, ["/b", "/b"]);
+        assert_eq!(client.create("none", 1, &[]).await, ErrorCode::INVALID_REPLICATION_FACTOR);
+        assert_eq!(set(&mut client, "1", KEY, "").await, ErrorCode::NONE);
+        rt.sleep(Duration::from_millis(100)).await;
+        assert_eq!(client.create("again", 1, &[]).await, ErrorCode::NONE);
     });
 }

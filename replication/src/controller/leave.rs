@@ -21,7 +21,8 @@ pub fn is_removed(image: &Image, id: BrokerId, directories: &[Uuid]) -> bool {
 }
 
 /// Whether the last node with this id was removed for good.
-pub(super) fn is_gone(image: &Image, id: BrokerId) -> bool {
+#[must_use]
+pub fn is_gone(image: &Image, id: BrokerId) -> bool {
     Note::Removed(id).value(image).is_some_and(|value| value != notes::SET)
 }
 

@@ -457,6 +457,7 @@ impl Quorum {
         ReplicaKey { id: self.config.node, directory: self.config.directory }
     }
 
+    /// Whether the voter set has this node, with its present directory.
     #[must_use]
     pub fn is_voter(&self) -> bool {
         self.voters().has(self.own_key())

@@ -61,9 +61,9 @@ pub(crate) fn planned(cluster: &mut Cluster, planned: &[&Move]) -> Result<()> {
     }
 }
 
-/// Clears the throttles that a killed command has left on for moves that have ended.
-pub(crate) fn leftover_throttles(cluster: &mut Cluster) -> Result<()> {
-    match throttles::clear_idle_lists(cluster)? {
+/// Clears the throttles that a killed command has left on for moves that have ended, in one topic or all.
+pub(crate) fn leftover_throttles(cluster: &mut Cluster, topic: Option<&str>) -> Result<()> {
+    match throttles::clear_idle_lists(cluster, topic)? {
         (true, false) => throttles::clear_rates(cluster),
         _ => Ok(()),
     }

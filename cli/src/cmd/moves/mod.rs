@@ -10,8 +10,8 @@ mod view;
 use anyhow::{Result, bail};
 
 pub(crate) use self::execute::{check_idle, check_none, execute, execute_while};
-pub(crate) use self::plan::{Move, Target};
-pub(crate) use self::progress::{say, size};
+pub(crate) use self::plan::{Move, Target, min_isr, summary, warn_of_pauses};
+pub(crate) use self::progress::{note, say, size};
 use self::view::{State, View};
 use super::table;
 use crate::args::MoveCommand;
@@ -71,7 +71,7 @@ fn cancel_chosen(cluster: &mut Cluster, topic: Option<&str>, partitions: &[i32])
             && (partitions.is_empty() || partitions.contains(&at.partition))
     });
     persist(cluster, |cluster| cancel::planned(cluster, &chosen))?;
-    let (_, is_any_list_left) = persist(cluster, throttles::clear_idle_lists)?;
+    let (_, is_any_list_left) = persist(cluster, |it| throttles::clear_idle_lists(it, topic))?;
     if others.is_empty() && !is_any_list_left {
         persist(cluster, throttles::clear_rates)?;
     }

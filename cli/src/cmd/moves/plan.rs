@@ -1,7 +1,12 @@
 //! The moves that a plan consists of.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use engine::ids::BrokerId;
+use replication::balance;
+
+use super::progress::{note, size};
+use crate::client::facts::Survey;
 use crate::client::moves::{Reassignment, without};
 use crate::client::partitions::TopicPartition;
 
@@ -29,6 +34,14 @@ impl Move {
         Self { at: at.clone(), bytes: bytes * ongoing.adding.len() as u64, to }
     }
 
+    /// The move that a partition of the balancer's model is making.
+    pub(crate) fn under_way(partition: &balance::Partition) -> Self {
+        let [replicas, adding, removing] =
+            [&partition.replicas, &partition.adding, &partition.removing].map(|it| numbers(it));
+        let at = TopicPartition::new(&*partition.topic, partition.id.0);
+        Self::of(&at, &Reassignment { replicas, adding, removing }, partition.bytes)
+    }
+
     /// The brokers that write a copy.
     pub(crate) fn receivers(&self) -> Vec<i32> {
         match &self.to {
@@ -41,5 +54,50 @@ impl Move {
     pub(super) fn is_among(&self, ongoing: &BTreeMap<TopicPartition, Reassignment>) -> bool {
         let Target::Replicas { to, .. } = &self.to else { return false };
         ongoing.get(&self.at).is_some_and(|it| it.target() == *to)
+    }
+}
+
+impl From<&balance::Move> for Move {
+    fn from(planned: &balance::Move) -> Self {
+        let to = Target::Replicas { from: numbers(&planned.from), to: numbers(&planned.to) };
+        let at = TopicPartition::new(&*planned.topic, planned.partition.0);
+        Self { at, bytes: planned.bytes, to }
+    }
+}
+
+fn numbers(brokers: &[BrokerId]) -> Vec<i32> {
+    brokers.iter().map(|broker| broker.0).collect()
+}
+
+/// How much a plan moves, as a clause.
+pub(crate) fn summary(moves: &[Move]) -> String {
+    let bytes = size(moves.iter().map(|it| it.bytes).sum());
+    match moves.len() {
+        0 => "no replica has to move".to_owned(),
+        1 => format!("1 partition moves, with {bytes} to copy"),
+        count => format!("{count} partitions move, with {bytes} to copy"),
+    }
+}
+
+/// A topic's `min.insync.replicas`.
+pub(crate) fn min_isr(survey: &Survey, topic: &str) -> usize {
+    let topics = &survey.cluster.topics;
+    let found = topics.binary_search_by(|it| it.name.as_str().cmp(topic)).ok();
+    found.and_then(|at| usize::try_from(topics[at].min_isr).ok()).unwrap_or(1)
+}
+
+/// Warns of topics with fewer replicas than `min.insync.replicas`. They accept writes only because the
+/// minimum is capped by the number of replicas, and a replica that is being added raises that cap.
+pub(crate) fn warn_of_pauses(moves: &[Move], min_isr: impl Fn(&str) -> usize) {
+    let pauses = |it: &&Move| match &it.to {
+        Target::Replicas { from, .. } => it.bytes > 0 && from.len() < min_isr(&it.at.topic),
+        Target::Directory { .. } => false,
+    };
+    for topic in moves.iter().filter(pauses).map(|it| &it.at.topic).collect::<BTreeSet<_>>() {
+        note(&format!(
+            "warning: topic {topic} has fewer replicas than min.insync.replicas={}, so a partition \
+             rejects writes with acks=all until its copy is in sync",
+            min_isr(topic)
+        ));
     }
 }

@@ -1,4 +1,5 @@
-//! The progress of a plan: a bar on a terminal, and otherwise a line every few seconds.
+//! The progress of a plan: a bar on a terminal, and otherwise a line every few seconds. Both go to
+//! standard error.
 
 use std::collections::VecDeque;
 use std::io::{self, IsTerminal, Write};
@@ -33,7 +34,7 @@ impl Progress {
             throttle,
             began: Instant::now(),
             samples: VecDeque::new(),
-            is_terminal: io::stdout().is_terminal(),
+            is_terminal: io::stderr().is_terminal(),
             printed: Duration::ZERO,
         }
     }
@@ -62,7 +63,7 @@ impl Progress {
             write(&format!("\r\x1b[K\x1b[?7l[{:BAR$}] {line}\x1b[?7h", "#".repeat(filled)));
         } else if now >= self.printed + LINE_INTERVAL {
             self.printed = now;
-            say(&line);
+            note(&line);
         }
     }
 
@@ -72,7 +73,7 @@ impl Progress {
         }
         let (Amount { moves, bytes }, took) = (self.done, span(self.began.elapsed()));
         let of = if is_complete { String::new() } else { format!(" of {}", self.total.moves) };
-        say(&format!("Made {moves}{of} moves in {took}, which copied {}.", size(bytes)));
+        note(&format!("Made {moves}{of} moves in {took}, which copied {}.", size(bytes)));
     }
 
     fn line(
@@ -112,12 +113,16 @@ impl Progress {
 
 /// Prints a line. A closed pipe is ignored, because a plan must not end by halves for that.
 pub(crate) fn say(line: &str) {
+    let _ = writeln!(io::stdout(), "{line}");
+}
+
+/// Like [`say`], on standard error.
+pub(crate) fn note(line: &str) {
     write(&format!("{line}\n"));
 }
 
 fn write(text: &str) {
-    let mut out = io::stdout().lock();
-    let _ = out.write_all(text.as_bytes()).and_then(|()| out.flush());
+    let _ = io::stderr().write_all(text.as_bytes());
 }
 
 /// A number of bytes for people to read.

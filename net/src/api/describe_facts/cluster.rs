@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use engine::ids::BrokerId;
+use replication::controller::leave::is_gone;
 use replication::image::{ConfigResource, Endpoint, Image, Topic};
 use wire::msg::describe_facts::{ClusterFacts, PartitionFacts, RegisteredNode, TopicFacts};
 
@@ -73,12 +74,13 @@ fn nodes(cx: &Cx, image: &Image) -> Vec<RegisteredNode> {
             is_controller: false,
             is_fenced: broker.fenced,
             is_shutting_down: broker.in_controlled_shutdown,
-            is_cordoned: !broker.has_open_directory(),
+            is_cordoned: image.is_cordoned(broker.id),
             throttle: throttle(image, broker.id).unwrap_or(-1),
         };
         nodes.insert(broker.id, node);
     }
-    for controller in image.controllers().iter() {
+    // Below `metadata.version` 33 the registration of a removed controller cannot be deleted.
+    for controller in image.controllers().iter().filter(|it| !is_gone(image, it.id)) {
         let id = controller.id;
         let node = nodes.entry(id).or_insert(RegisteredNode { id: id.0, ..Default::default() });
         node.is_controller = true;

@@ -30,6 +30,10 @@ async fn alter(core: &Rc<BrokerCore>, key: PartitionKey, dir: usize) -> Result<(
     if lost && !Rc::ptr_eq(&partition.log_dir(), target) {
         return Err(ErrorCode::KAFKA_STORAGE_ERROR);
     }
+    // Naming the current directory cancels a move, which a cordon must not prevent.
+    if core.config().is_cordoned(target.path()) && !Rc::ptr_eq(&partition.log_dir(), target) {
+        return Err(ErrorCode::INVALID_REPLICA_ASSIGNMENT);
+    }
     match partition.begin_move(target).await {
         Ok(None) => Ok(()),
         Ok(Some(it)) => {

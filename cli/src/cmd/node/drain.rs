@@ -1,0 +1,249 @@
+//! `odradek node drain` and `undrain`: cordons a broker and moves its replicas to the others.
+//!
+//! The cordon and the reassignments are in the metadata, and this command keeps no state. So it
+//! continues where it was when it is run again.
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail, ensure};
+use config::cordon::{ALL, KEY};
+use engine::ids::BrokerId;
+use replication::balance::{self, Obstacle, Racks};
+use wire::error_code::ErrorCode;
+use wire::msg::describe_facts::{DescribeFactsRequest, section};
+
+use crate::args::DrainArgs;
+use crate::client::cluster::Cluster;
+use crate::client::configs::{self, Change, Resource};
+use crate::client::conn::code_of;
+use crate::client::facts::{self, Survey};
+use crate::client::interrupt::Interrupt;
+use crate::client::model::model;
+use crate::client::moves::reassignments;
+use crate::client::persist::persist;
+use crate::cmd::moves::{self, Move, cancel, note, say};
+
+/// The drain of one broker.
+pub(super) struct Drain<'a> {
+    pub(super) args: &'a DrainArgs,
+    /// Whether the broker was cordoned before this command.
+    was_cordoned: bool,
+    /// Whether the cordon has been seen in the metadata, so that its absence means a cancellation.
+    is_watched: bool,
+}
+
+pub(super) fn run(args: &DrainArgs) -> Result<()> {
+    let (mut cluster, id) = (args.bootstrap.connect()?, args.node);
+    let survey = inspect(&mut cluster)?;
+    check_broker(&survey, id)?;
+    let mut drain = Drain::new(args, &survey);
+    let planned = drain.check(&mut cluster, &survey)?;
+    say(&format!("Draining broker {id}: {}.", moves::summary(&planned)));
+    let interrupt = Interrupt::watch();
+    drain.cordoned(&mut cluster, |drain, cluster| drain.evacuate(cluster, &interrupt))?;
+    say(&format!(
+        "Broker {id} has no replicas. `odradek node remove {id}` removes it, and `odradek node \
+         undrain {id}` puts it back into service."
+    ));
+    Ok(())
+}
+
+/// Cancels a drain or a removal, also one that another command is running.
+pub(super) fn undo(cluster: &mut Cluster, id: i32) -> Result<()> {
+    check_broker(&inspect(cluster)?, id)?;
+    // The cordon goes first, so that a running command starts no further moves.
+    persist(cluster, |cluster| set_cordon(cluster, id, false))?;
+    let ongoing = persist(cluster, reassignments)?;
+    let leaving = ongoing.iter().filter(|(_, it)| it.removing.contains(&id));
+    let leaving: Vec<_> = leaving.map(|(at, it)| Move::of(at, it, 0)).collect();
+    persist(cluster, |cluster| cancel::planned(cluster, &leaving.iter().collect::<Vec<_>>()))?;
+    persist(cluster, |cluster| cancel::leftover_throttles(cluster, None))?;
+    if !leaving.is_empty() {
+        say(&format!("Cancelled the moves of {} partitions.", leaving.len()));
+    }
+    if cluster.is_live(id) && !wait_for_cordon(cluster, id, false)? {
+        bail!(
+            "broker {id} is still cordoned, because its own configuration sets {KEY}; remove the \
+             key there, and restart the broker"
+        );
+    }
+    say(&format!(
+        "Broker {id} is no longer cordoned. `odradek balance --execute` gives it its share again."
+    ));
+    Ok(())
+}
+
+/// The nodes, the partitions and the quorum, as an active controller has them.
+pub(super) fn inspect(cluster: &mut Cluster) -> Result<Survey> {
+    persist(cluster, |cluster| cluster.topics_of([]))?;
+    let deadline = Instant::now() + SETTLE_TIMEOUT;
+    loop {
+        match facts::survey(&cluster.access(), 0, SURVEY_TIMEOUT) {
+            Ok(survey) if survey.has_controller => return Ok(survey),
+            _ if Instant::now() < deadline => thread::sleep(PAUSE),
+            Ok(_) => bail!("the cluster has no active controller; see odradek status"),
+            Err(error) => return Err(error),
+        }
+    }
+}
+
+fn check_broker(survey: &Survey, id: i32) -> Result<()> {
+    match survey.registered(id) {
+        Some(node) if node.is_broker => Ok(()),
+        Some(_) => bail!("node {id} is only a controller, so it has no replicas"),
+        None => bail!("the cluster has no node {id}; see odradek node list"),
+    }
+}
+
+impl<'a> Drain<'a> {
+    pub(super) fn new(args: &'a DrainArgs, survey: &Survey) -> Self {
+        let was_cordoned = survey.registered(args.node).is_some_and(|node| node.is_cordoned);
+        Self { args, was_cordoned, is_watched: false }
+    }
+
+    /// Returns the moves, or why the drain cannot be finished. Changes nothing.
+    pub(super) fn check(&self, cluster: &mut Cluster, survey: &Survey) -> Result<Vec<Move>> {
+        let (id, hidden) = (self.args.node, survey.cluster.hidden_topics);
+        ensure!(
+            hidden == 0,
+            "nothing was changed: {hidden} topics may have replicas on broker {id}, but this user \
+             lacks DESCRIBE on them"
+        );
+        let ongoing = persist(cluster, reassignments)?;
+        // A drain that was begun takes turns with other plans, or they could keep it from ending.
+        let others = ongoing.iter().filter(|(_, it)| !it.removing.contains(&id));
+        moves::check_none(others.map(|(at, _)| at).filter(|_| !self.was_cordoned))?;
+        let planned = self.plan(cluster, self.was_cordoned);
+        let planned = planned.with_context(|| format!("nothing was changed on broker {id}"))?;
+        moves::warn_of_pauses(&planned, |topic| moves::min_isr(survey, topic));
+        Ok(planned)
+    }
+
+    /// Runs `work` with the broker cordoned. If that fails, the cordon is as it was before.
+    pub(super) fn cordoned(
+        &mut self,
+        cluster: &mut Cluster,
+        work: impl FnOnce(&Self, &mut Cluster) -> Result<()>,
+    ) -> Result<()> {
+        let id = self.args.node;
+        let before = own_cordon(cluster, id);
+        if !self.was_cordoned {
+            match persist(cluster, |cluster| set_cordon(cluster, id, true)) {
+                Ok(()) => {}
+                // The metadata version or the controller is too old, or the broker is not registered.
+                Err(error) if UNSUPPORTED.contains(&code_of(&error)) => {
+                    note(&format!(
+                        "warning: new topics may still get replicas on broker {id}, because it \
+                         cannot be cordoned: {error:#}"
+                    ));
+                    return work(self, cluster);
+                }
+                Err(error) => return Err(error.context("cannot cordon the broker")),
+            }
+        }
+        self.is_watched = wait_for_cordon(cluster, id, true)?;
+        let Err(error) = work(self, cluster) else { return Ok(()) };
+        let change = before.as_deref().map_or(Change::Delete(KEY), |it| Change::Set(KEY, it));
+        let restore =
+            |it: &mut Cluster| configs::alter(it, &Resource::Broker(id), &[change], false);
+        if !self.was_cordoned && persist(cluster, restore).is_ok() {
+            bail!("{error:#}. Broker {id} is in service again; replicas that have moved stay away");
+        }
+        bail!("{error:#}. Run the command again to go on, or end it by `odradek node undrain {id}`")
+    }
+
+    /// Moves replicas until the broker has none. It plans again after each round, because topics may
+    /// have been created just before the cordon.
+    pub(super) fn evacuate(&self, cluster: &mut Cluster, interrupt: &Interrupt) -> Result<()> {
+        let (id, throttle) = (self.args.node, self.args.pace.throttle);
+        let mut is_wanted = |cluster: &mut Cluster| {
+            let is_lifted = self.is_watched && is_cordoned(cluster, id)? == Some(false);
+            ensure!(!is_lifted, "another command has cancelled the drain");
+            Ok(())
+        };
+        for _ in 0..ROUNDS_MAX {
+            let planned = self.plan(cluster, true)?;
+            if planned.is_empty() && self.was_cordoned {
+                return persist(cluster, |cluster| cancel::leftover_throttles(cluster, None));
+            } else if planned.is_empty() {
+                return Ok(());
+            }
+            moves::execute_while(cluster, &planned, throttle, interrupt, &mut is_wanted)?;
+        }
+        bail!("broker {id} has been given new replicas {ROUNDS_MAX} times during the drain")
+    }
+
+    /// The moves off the broker, with those under way. With `waits`, an obstacle must last a while,
+    /// because a failover leaves partitions without a leader for a moment.
+    fn plan(&self, cluster: &mut Cluster, waits: bool) -> Result<Vec<Move>> {
+        let id = BrokerId(self.args.node);
+        let racks = if self.args.allow_fewer_racks { Racks::MayShrink } else { Racks::Keep };
+        let deadline = Instant::now() + SETTLE_TIMEOUT;
+        loop {
+            let model = persist(cluster, model)?;
+            let leaving = model.partitions.iter().filter(|it| it.removing.contains(&id));
+            let leaving = leaving.map(Move::under_way);
+            match balance::drain(&model, id, racks) {
+                Ok(plan) => return Ok(leaving.chain(plan.moves.iter().map(Move::from)).collect()),
+                // It is neither registered nor named by a partition.
+                Err(Obstacle::UnknownBroker(_)) => return Ok(Vec::new()),
+                Err(_) if waits && Instant::now() < deadline => thread::sleep(PAUSE),
+                Err(why @ Obstacle::Racks { .. }) => bail!("{why}, or give --allow-fewer-racks"),
+                Err(why @ Obstacle::Offline { .. }) => bail!(
+                    "{why}. If its replicas are lost for good, `odradek topic elect TOPIC --unclean \
+                     --replicas-are-lost` starts it again without its records"
+                ),
+                Err(why @ Obstacle::Brokers { .. }) => {
+                    bail!("{why} (odradek topic alter TOPIC --replication-factor N)")
+                }
+                Err(why) => return Err(why.into()),
+            }
+        }
+    }
+}
+
+fn set_cordon(cluster: &mut Cluster, id: i32, is_set: bool) -> Result<()> {
+    let change = if is_set { Change::Set(KEY, ALL) } else { Change::Delete(KEY) };
+    configs::alter(cluster, &Resource::Broker(id), &[change], false)
+}
+
+/// The dynamic `cordoned.log.dirs` of a broker that is up.
+fn own_cordon(cluster: &mut Cluster, id: i32) -> Option<String> {
+    let resource = Resource::Broker(id);
+    let mut entries = configs::describe(cluster, &resource).ok()?.into_iter();
+    entries.find(|it| it.name == KEY && it.source.is_own(&resource))?.value
+}
+
+/// Whether the broker is cordoned; `None` if the bootstrap broker cannot tell.
+fn is_cordoned(cluster: &mut Cluster, id: i32) -> Result<Option<bool>> {
+    // No topic has an empty name, so the response has only the nodes.
+    let topics = vec![String::new()];
+    let request = DescribeFactsRequest { sections: section::CLUSTER, topics, ..Default::default() };
+    persist(cluster, |cluster| {
+        if !facts::is_served(cluster.any()) {
+            return Ok(None);
+        }
+        let nodes = facts::describe(cluster.any(), &request)?.cluster.nodes;
+        Ok(nodes.iter().find(|it| it.id == id).map(|it| it.is_cordoned))
+    })
+}
+
+/// Waits until the metadata does not contradict `wanted`. Returns false if it still does at the end.
+fn wait_for_cordon(cluster: &mut Cluster, id: i32, wanted: bool) -> Result<bool> {
+    let deadline = Instant::now() + SETTLE_TIMEOUT;
+    while is_cordoned(cluster, id)? == Some(!wanted) {
+        if Instant::now() > deadline {
+            return Ok(false);
+        }
+        thread::sleep(PAUSE);
+    }
+    Ok(true)
+}
+
+const UNSUPPORTED: [ErrorCode; 2] = [ErrorCode::INVALID_CONFIG, ErrorCode::INVALID_REQUEST];
+const ROUNDS_MAX: usize = 20;
+const SURVEY_TIMEOUT: Duration = Duration::from_secs(5);
+/// Long enough for a hung controller to be replaced, and for a hung broker to be fenced.
+pub(super) const SETTLE_TIMEOUT: Duration = Duration::from_secs(20);
+pub(super) const PAUSE: Duration = Duration::from_millis(200);

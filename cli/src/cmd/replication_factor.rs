@@ -1,0 +1,92 @@
+//! `odradek topic alter --replication-factor`.
+
+use anyhow::{Context, Result, ensure};
+use replication::balance;
+
+use super::moves::{self, Move, cancel, note, say};
+use crate::client::cluster::Cluster;
+use crate::client::configs::{self, Change, Resource};
+use crate::client::interrupt::Interrupt;
+use crate::client::model::model;
+use crate::client::persist::persist;
+
+/// Gives each partition `factor` replicas, and applies `changes` to the topic's configuration.
+/// Returns when the new replicas are in sync.
+pub(super) fn change(
+    cluster: &mut Cluster,
+    topic: &str,
+    factor: usize,
+    changes: &[Change<'_>],
+    throttle: Option<u64>,
+) -> Result<()> {
+    let resource = Resource::Topic(topic.to_owned());
+    if !changes.is_empty() {
+        configs::alter(cluster, &resource, changes, true)?;
+    }
+    let (min_before, min_after) = min_isr(cluster, &resource, changes)?;
+    let model = model(cluster)?;
+    let own = || model.partitions.iter().filter(|it| *it.topic == *topic);
+    let lowers = own().any(|it| it.target().count() > factor);
+    ensure!(
+        factor >= min_after || !lowers,
+        "nothing was changed: topic {topic} has {MIN_ISR}={min_after}, which a replication factor \
+         of {factor} cannot meet. Add --config {MIN_ISR}={factor}, or less"
+    );
+    // The moves of an earlier run of this command are taken over.
+    let is_own = |it: &&balance::Partition| *it.topic == *topic && it.target().count() == factor;
+    let moving = model.partitions.iter().filter(|it| it.is_reassigning());
+    let (begun, others): (Vec<_>, Vec<_>) = moving.partition(is_own);
+    let others: Vec<_> = others.into_iter().map(Move::under_way).collect();
+    moves::check_none(others.iter().map(|it| &it.at))?;
+    let plan = balance::replication_factor(&model, topic, factor).context("nothing was changed")?;
+    let begun = begun.into_iter().map(Move::under_way);
+    let planned: Vec<_> = begun.chain(plan.moves.iter().map(Move::from)).collect();
+
+    let interrupt = Interrupt::watch();
+    let reconfigure = |cluster: &mut Cluster| match changes {
+        [] => Ok(()),
+        _ => persist(cluster, |cluster| configs::alter(cluster, &resource, changes, false)),
+    };
+    // A higher minimum would reject writes until the new replicas are in sync, so it comes last.
+    let is_stricter = min_after > min_before;
+    if !is_stricter {
+        reconfigure(cluster)?;
+    }
+    if !planned.is_empty() {
+        say(&format!("Changing the replicas of {topic}: {}.", moves::summary(&planned)));
+    }
+    moves::warn_of_pauses(&planned, |_| min_before.min(min_after));
+    moves::execute(cluster, &planned, throttle, &interrupt)?;
+    persist(cluster, |cluster| cancel::leftover_throttles(cluster, Some(topic)))?;
+    if is_stricter {
+        reconfigure(cluster)?;
+    }
+    say(&format!("Topic {topic} has a replication factor of {factor} now."));
+    if factor > 1 && min_after >= factor {
+        note(&format!(
+            "warning: with {MIN_ISR}={min_after}, writes with acks=all fail while any replica is down"
+        ));
+    }
+    Ok(())
+}
+
+/// The topic's `min.insync.replicas` before and after `changes`, which have been validated.
+fn min_isr(
+    cluster: &mut Cluster,
+    topic: &Resource,
+    changes: &[Change<'_>],
+) -> Result<(usize, usize)> {
+    let entry = configs::describe(cluster, topic)?.into_iter().find(|it| it.name == MIN_ISR);
+    let entry = entry.with_context(|| format!("the broker does not report {MIN_ISR}"))?;
+    let inherited = entry.synonyms.iter().find(|it| !it.source.is_own(topic));
+    let after = changes.iter().find_map(|change| match *change {
+        Change::Set(MIN_ISR, value) => Some(Some(value)),
+        Change::Delete(MIN_ISR) => Some(inherited.and_then(|it| it.value.as_deref())),
+        _ => None,
+    });
+    let number = |value: Option<&str>| value.and_then(|it| it.trim().parse().ok()).unwrap_or(1);
+    let before = entry.value.as_deref();
+    Ok((number(before), number(after.unwrap_or(before))))
+}
+
+const MIN_ISR: &str = "min.insync.replicas";
