@@ -33,6 +33,7 @@ mod kill_controllers;
 mod kill_nine;
 mod logins;
 mod lost_disk;
+mod maintain;
 mod measured_clusters;
 mod migration;
 mod misconfigured;

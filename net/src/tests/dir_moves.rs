@@ -299,6 +299,7 @@ fn a_cordoned_directory_gets_nothing_new() {
         assert_eq!(set(&mut client, "1", KEY, "/a,/b").await, ErrorCode::NONE);
         rt.sleep(Duration::from_secs(5)).await;
     });
+    node.stop();
     // Only the broker's heartbeat tells the controller that these paths are all it has.
     node.boot();
     node.run(|rt, addr| async move {
