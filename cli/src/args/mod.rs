@@ -3,6 +3,7 @@
 mod bootstrap;
 mod config;
 mod group;
+mod moves;
 mod node;
 mod quorum;
 mod reset;
@@ -18,6 +19,7 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 pub(crate) use bootstrap::Bootstrap;
 pub(crate) use config::{ConfigCommand, Entity};
 pub(crate) use group::{GroupCommand, ResetArgs};
+pub(crate) use moves::{MoveCommand, Pace};
 pub(crate) use node::NodeCommand;
 pub(crate) use quorum::QuorumCommand;
 pub(crate) use reset::ResetTo;
@@ -60,6 +62,9 @@ pub(crate) enum Command {
     /// List, describe and abort transactions.
     #[command(subcommand)]
     Txn(TxnCommand),
+    /// List and cancel the moves of replicas that are under way.
+    #[command(subcommand)]
+    Move(MoveCommand),
     /// Make every replica check its files and repair them from other replicas; report remaining
     /// damage.
     Scrub(ScrubArgs),
