@@ -41,6 +41,7 @@ fn main() -> ExitCode {
         Command::Group(command) => cmd::group::run(command),
         Command::Txn(command) => cmd::txn::run(command),
         Command::Move(command) => cmd::moves::run(command),
+        Command::Balance(args) => cmd::balance::run(&args),
         Command::Scrub(args) => cmd::scrub::run(&args),
         Command::Secure(command) => cmd::secure::run(command),
         Command::User(command) => cmd::user::run(command),

@@ -1,6 +1,7 @@
 //! Tests of a whole node, driven by client requests.
 
 mod acls;
+mod balance;
 mod budgets;
 mod configs;
 mod controllers;

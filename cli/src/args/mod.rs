@@ -1,5 +1,6 @@
 //! The command line. Options have Kafka's names wherever a Kafka user would expect them.
 
+mod balance;
 mod bootstrap;
 mod config;
 mod group;
@@ -16,6 +17,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 
+pub(crate) use balance::{BalanceArgs, Switch};
 pub(crate) use bootstrap::Bootstrap;
 pub(crate) use config::{ConfigCommand, Entity};
 pub(crate) use group::{GroupCommand, ResetArgs};
@@ -65,6 +67,8 @@ pub(crate) enum Command {
     /// List and cancel the moves of replicas that are under way.
     #[command(subcommand)]
     Move(MoveCommand),
+    /// Show the moves of leaders, replicas and directories that even out the brokers, and make them.
+    Balance(BalanceArgs),
     /// Make every replica check its files and repair them from other replicas; report remaining
     /// damage.
     Scrub(ScrubArgs),

@@ -16,6 +16,7 @@ pub(crate) mod fetcher;
 pub(crate) mod groups;
 pub(crate) mod interrupt;
 pub(crate) mod member;
+pub(crate) mod model;
 pub(crate) mod moves;
 pub(crate) mod names;
 pub(crate) mod offsets;

@@ -1,6 +1,7 @@
 //! One file per command.
 
 pub(crate) mod acl;
+pub(crate) mod balance;
 pub(crate) mod config;
 pub(crate) mod consume;
 pub(crate) mod group;

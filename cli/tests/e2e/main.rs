@@ -9,6 +9,7 @@
 
 mod admin_port;
 mod audit;
+mod balance;
 mod certificates;
 mod cluster_tools;
 mod commands;

@@ -178,7 +178,18 @@ keys! {
         "leader.imbalance.check.interval.seconds" leader_imbalance_check_interval_seconds: Long = 300,
             min(1), fixed,
             "How often the controller checks for partitions that are not led by their preferred \
-             leader.";
+             leader. If this is not set, a preferred leader takes over five seconds after it is \
+             back in sync.";
+        "odradek.balance.enable" odradek_balance_enable: Bool = false, dynamic,
+            "Whether the controller moves replicas and leaders whenever the brokers are uneven. \
+             Set it for all brokers, as `odradek balance --continuous on` does.";
+        "odradek.balance.interval.ms" odradek_balance_interval_ms: Millis = 300_000, min(1_000), dynamic,
+            "How often the controller checks whether the brokers are even, if \
+             `odradek.balance.enable` is set.";
+        "odradek.balance.bytes.per.second" odradek_balance_bytes_per_second: Bytes = 52_428_800,
+            min(1_024), dynamic,
+            "How fast a broker copies the replicas that the controller moves to it, and the default \
+             throttle of `odradek balance`. It is raised for partitions that grow too fast for it.";
         "log.dir.failure.timeout.ms" log_dir_failure_timeout_ms: Millis = 30_000, min(1), fixed,
             "How long a broker tries to report a failed log directory to the controller while it \
              leads a replicated partition in that directory. After this time the broker shuts \

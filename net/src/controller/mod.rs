@@ -14,6 +14,7 @@
 //! commit. Callers use the [`link`].
 
 mod auto_join;
+mod balance;
 pub(crate) mod check;
 mod fast_fencing;
 pub(crate) mod link;
@@ -106,6 +107,7 @@ impl ActiveController {
     pub(crate) fn start_timers(self: &Rc<Self>) {
         let rt = &self.core.rt;
         rt.spawn("preferred-elections", upkeep::balance(Rc::clone(self))).detach();
+        rt.spawn("balancer", balance::run(Rc::clone(self))).detach();
         rt.spawn("unclean-elections", upkeep::elect_leaderless(Rc::clone(self))).detach();
         rt.spawn("metadata-watch", upkeep::watch(Rc::clone(self))).detach();
         rt.spawn("metadata-idle", upkeep::write_no_ops(Rc::clone(self))).detach();

@@ -4,6 +4,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use replication::controller::preferred::Returns;
 use replication::controller::{Controller, Decision, Turn};
 use wire::plant::Plant;
 
@@ -11,13 +12,31 @@ use super::ActiveController;
 use crate::core::deadlines::millis;
 use crate::quorum::monotonic;
 
-/// Periodically elects the preferred leaders, unless `auto.leader.rebalance.enable` is off.
+/// Elects the preferred leaders, unless `auto.leader.rebalance.enable` is off: soon after they are
+/// in sync, or at Kafka's interval if that is set.
 pub(crate) async fn balance(active: Rc<ActiveController>) {
     let config = &active.core.node.config;
-    if config.auto_leader_rebalance_enable {
+    if !config.auto_leader_rebalance_enable {
+        return;
+    }
+    if config.origin("leader.imbalance.check.interval.seconds").is_some() {
         let seconds = config.leader_imbalance_check_interval_seconds.unsigned_abs();
         let interval = Duration::from_secs(seconds).min(INTERVAL_MAX);
-        elect_every(&active, interval, Controller::balance_leaders).await;
+        return elect_every(&active, interval, Controller::balance_leaders).await;
+    }
+    let mut returns = Returns::default();
+    loop {
+        active.core.rt.sleep(RETURN_INTERVAL).await;
+        if active.is_over() {
+            return;
+        }
+        let now = monotonic(&active.core);
+        let due = active.read(|it| returns.due(now, it.image(), ELECTIONS_MAX)).unwrap_or_default();
+        if !due.is_empty() {
+            // Partitions whose election fails become due again.
+            let _ =
+                active.propose_only(move |controller, _| controller.elect_preferred(&due)).await;
+        }
     }
 }
 
@@ -114,6 +133,8 @@ pub(crate) async fn remove_tokens(active: Rc<ActiveController>) {
 const HEARTBEAT: Duration = Duration::from_secs(2);
 /// Extra wait after a deadline, because a session is still alive at the exact deadline.
 const PAST_DEADLINE: Duration = Duration::from_millis(1);
+/// The time between two batches of preferred leaders that return.
+const RETURN_INTERVAL: Duration = Duration::from_secs(1);
 /// Kafka's default of `unclean.leader.election.interval.ms`.
 const UNCLEAN_INTERVAL: Duration = Duration::from_secs(300);
 /// Caps the interval at ten years: as good as never, and the clock does not overflow.

@@ -12,6 +12,7 @@
 
 mod directories;
 mod even;
+mod facts;
 mod layout;
 mod leaders;
 mod model;

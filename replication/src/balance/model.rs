@@ -54,7 +54,7 @@ pub struct Partition {
     pub adding: Vec<BrokerId>,
     /// The replicas that a reassignment is removing.
     pub removing: Vec<BrokerId>,
-    /// The size of the leader's log.
+    /// The size of the largest log in the ISR.
     pub bytes: u64,
     /// Bytes per second from producers.
     pub bytes_in: u64,

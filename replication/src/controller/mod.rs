@@ -20,6 +20,7 @@
 pub mod acls;
 pub mod activate;
 pub mod adopt;
+pub mod balancing;
 pub mod brokers;
 pub mod change;
 pub mod configs;
@@ -34,6 +35,7 @@ pub mod isr;
 pub mod names;
 pub mod notes;
 pub mod place;
+pub mod preferred;
 pub mod producer_ids;
 pub mod quotas;
 mod random;

@@ -1,3 +1,4 @@
+mod balancing;
 mod recovery;
 
 use super::adopt::{AdoptPartition, AdoptTopic, AdoptTopics};

@@ -1,0 +1,32 @@
+//! `odradek balance`.
+
+use clap::{Args, ValueEnum};
+
+use super::{Bootstrap, Pace};
+
+#[derive(Debug, Args)]
+#[command(mut_arg("throttle", |it| it.help(THROTTLE)))]
+pub(crate) struct BalanceArgs {
+    #[command(flatten)]
+    pub(crate) bootstrap: Bootstrap,
+    /// Make the moves, and wait until they are done. Without this they are only shown.
+    #[arg(long)]
+    pub(crate) execute: bool,
+    /// Show the plan as JSON.
+    #[arg(long, conflicts_with = "execute")]
+    pub(crate) json: bool,
+    /// Let the controller even out the brokers from now on, or end that.
+    #[arg(long, value_name = "on|off", conflicts_with_all = ["execute", "json"])]
+    pub(crate) continuous: Option<Switch>,
+    #[command(flatten)]
+    pub(crate) pace: Pace,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Switch {
+    On,
+    Off,
+}
+
+const THROTTLE: &str = "Most bytes per second that a broker copies for the moves, such as 100MiB \
+                        [default: odradek.balance.bytes.per.second, which is 50MiB]";

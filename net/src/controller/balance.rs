@@ -1,0 +1,74 @@
+//! Runs the [`Driver`] of the controller's own moves: gathers facts for it, and proposes its steps.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use futures_util::{StreamExt, stream};
+use replication::controller::balancing::{Driver, Goal, Next, Planned};
+
+use super::ActiveController;
+use crate::quorum::monotonic;
+
+/// Makes the moves that somebody has asked for, while the controller is active.
+pub(super) async fn run(active: Rc<ActiveController>) {
+    let driver = Rc::new(RefCell::new(Driver::default()));
+    let mut pause = IDLE_INTERVAL;
+    loop {
+        active.core.rt.sleep(pause).await;
+        if active.is_over() {
+            return;
+        }
+        let now = monotonic(&active.core);
+        let next = active.read(|controller| driver.borrow_mut().next(now, controller));
+        pause = STEP_INTERVAL;
+        match next.unwrap_or(Next::Wait) {
+            Next::Wait => pause = IDLE_INTERVAL,
+            Next::Plan(goal) => {
+                let planned = plan(&active, goal.clone()).await.unwrap_or_default();
+                driver.borrow_mut().planned(monotonic(&active.core), goal, planned);
+            }
+            Next::Step => {
+                let stepping = Rc::clone(&driver);
+                let step =
+                    active.propose_only(move |it, turn| stepping.borrow_mut().step(turn.now, it));
+                if step.await.is_err() {
+                    driver.borrow_mut().failed();
+                }
+            }
+        }
+    }
+}
+
+/// `None` if a broker's facts are missing: without them it would look idle and empty.
+async fn plan(active: &ActiveController, goal: Goal) -> Option<Planned> {
+    let image = active.read(|controller| controller.image().clone()).ok()?;
+    let brokers: Vec<_> =
+        image.brokers().iter().filter(|it| it.is_active()).map(|it| it.id).collect();
+    let request = |id| async move { (id, active.core.peers.broker_facts(id, FACTS_TIMEOUT).await) };
+    let responses: Vec<_> =
+        stream::iter(brokers).map(request).buffered(REQUESTS_MAX).collect().await;
+    let mut facts = Vec::new();
+    for (broker, response) in responses {
+        match response {
+            Ok(response) if response.is_partial => return None,
+            Ok(response) => facts.push((broker, response)),
+            Err(error) => {
+                tracing::info!(
+                    broker = broker.0,
+                    "the controller waits for a broker's facts before it can {goal}: {error}"
+                );
+                return None;
+            }
+        }
+    }
+    // A plan for a large cluster takes too long for a core, which also serves heartbeats and clients.
+    let planned = active.core.rt.blocking(move || goal.plan(&image, &facts)).await;
+    planned.inspect_err(|error| tracing::error!("the balancer failed, will retry: {error}")).ok()
+}
+
+const IDLE_INTERVAL: Duration = Duration::from_secs(1);
+const STEP_INTERVAL: Duration = Duration::from_millis(200);
+const FACTS_TIMEOUT: Duration = Duration::from_secs(10);
+/// The most brokers whose facts are requested at once.
+const REQUESTS_MAX: usize = 8;

@@ -1,0 +1,170 @@
+//! Builds the balancer's model from the metadata and from the brokers' facts.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use engine::ids::{BrokerId, PartitionId};
+use wire::msg::describe_facts::{ClusterFacts, DescribeFactsResponse, DirFacts};
+
+use super::{Broker, Cluster, Directory, Partition};
+use crate::image::Image;
+
+impl Cluster {
+    /// The brokers and partitions of an image, without directories, sizes and traffic.
+    #[must_use]
+    pub fn of_image(image: &Image) -> Self {
+        let brokers = image.brokers().iter().map(|it| Broker {
+            id: it.id,
+            rack: it.rack.clone(),
+            alive: it.is_active(),
+            cordoned: image.is_cordoned(it.id),
+            directories: Vec::new(),
+        });
+        let partitions = image.topics().iter().flat_map(|topic| {
+            topic.partitions().map(|(id, it)| Partition {
+                topic: Arc::clone(&topic.name),
+                id,
+                replicas: it.replicas.clone(),
+                isr: it.isr.clone(),
+                leader: it.leader,
+                adding: it.adding.clone(),
+                removing: it.removing.clone(),
+                ..Partition::default()
+            })
+        });
+        Self { brokers: brokers.collect(), partitions: partitions.collect() }
+    }
+
+    /// Like [`Cluster::of_image`], for the metadata that a node has described.
+    #[must_use]
+    pub fn of_facts(facts: &ClusterFacts) -> Self {
+        let ids = |ids: &[i32]| ids.iter().copied().map(BrokerId).collect();
+        let brokers = facts.nodes.iter().filter(|it| it.is_broker).map(|it| Broker {
+            id: BrokerId(it.id),
+            rack: it.rack.as_deref().map(Arc::from),
+            alive: !it.is_fenced && !it.is_shutting_down,
+            cordoned: it.is_cordoned,
+            directories: Vec::new(),
+        });
+        let partitions = facts.topics.iter().flat_map(|topic| {
+            let name: Arc<str> = topic.name.as_str().into();
+            topic.partitions.iter().map(move |it| Partition {
+                topic: Arc::clone(&name),
+                id: PartitionId(it.index),
+                replicas: ids(&it.replicas),
+                isr: ids(&it.isr),
+                leader: (it.leader >= 0).then_some(BrokerId(it.leader)),
+                adding: ids(&it.adding),
+                removing: ids(&it.removing),
+                ..Partition::default()
+            })
+        });
+        Self { brokers: brokers.collect(), partitions: partitions.collect() }
+    }
+
+    /// Adds directories, sizes and traffic from the facts of the brokers that have responded.
+    ///
+    /// # Errors
+    /// A leader that has not responded in full, if no other replica has reported the size of one of
+    /// its partitions. A plan that took the partition for empty could fill a disk.
+    pub fn measure(
+        &mut self,
+        facts: &BTreeMap<BrokerId, &DescribeFactsResponse>,
+    ) -> Result<(), BrokerId> {
+        for broker in &mut self.brokers {
+            let dirs = facts.get(&broker.id).into_iter().flat_map(|it| &it.dirs);
+            broker.directories = dirs.filter_map(directory).collect();
+        }
+        self.partitions.iter_mut().try_for_each(|partition| measure(partition, facts))
+    }
+}
+
+fn measure(
+    partition: &mut Partition,
+    facts: &BTreeMap<BrokerId, &DescribeFactsResponse>,
+) -> Result<(), BrokerId> {
+    let mut size = None;
+    partition.directories.clear();
+    for id in &partition.replicas {
+        let found = facts
+            .get(id)
+            .and_then(|it| Some((&it.dirs, it.replica(&partition.topic, partition.id.0)?)));
+        let Some((dirs, replica)) = found.filter(|(_, replica)| replica.error.is_none()) else {
+            partition.directories.push(None);
+            continue;
+        };
+        // The model leaves out directories that are offline, which shifts the later ones.
+        let index = usize::try_from(replica.dir).ok().filter(|_| replica.future_dir < 0);
+        let index = index.filter(|at| dirs.get(*at).is_some_and(is_online));
+        partition
+            .directories
+            .push(index.map(|at| dirs[..at].iter().filter(|it| is_online(it)).count()));
+        if partition.isr.contains(id) {
+            size = size.max(Some(unsigned(replica.size_bytes)));
+        }
+        if partition.leader == Some(*id) {
+            partition.bytes_in = unsigned(replica.bytes_in_per_s);
+            let followers = partition.isr.len().saturating_sub(1) as u64;
+            let replicated = partition.bytes_in.saturating_mul(followers);
+            partition.bytes_out = unsigned(replica.bytes_out_per_s).saturating_sub(replicated);
+        }
+    }
+    partition.bytes = size.unwrap_or(0);
+    let is_silent = |id: &BrokerId| size.is_none() && facts.get(id).is_none_or(|it| it.is_partial);
+    partition.leader.filter(is_silent).map_or(Ok(()), Err)
+}
+
+/// Whether the directory works, and its room is known.
+fn is_online(facts: &DirFacts) -> bool {
+    facts.error.is_none() && facts.total_bytes >= 0 && facts.free_bytes >= 0
+}
+
+fn directory(facts: &DirFacts) -> Option<Directory> {
+    is_online(facts).then(|| Directory {
+        path: facts.path.as_str().into(),
+        total_bytes: unsigned(facts.total_bytes),
+        free_bytes: unsigned(facts.free_bytes),
+        cordoned: facts.is_cordoned,
+    })
+}
+
+fn unsigned(number: i64) -> u64 {
+    u64::try_from(number).unwrap_or(0)
+}
+
+#[cfg(test)]
+mod tests {
+    use wire::msg::describe_facts::{PartitionFacts, RegisteredNode, ReplicaFacts, TopicFacts};
+
+    use super::*;
+
+    #[test]
+    fn sizes_come_from_any_replica_in_sync_and_are_never_guessed() {
+        let node = |id| RegisteredNode { id, is_broker: true, ..RegisteredNode::default() };
+        let (replicas, isr) = (vec![1, 2], vec![1, 2]);
+        let partitions = vec![PartitionFacts { leader: 1, replicas, isr, ..Default::default() }];
+        let topics = vec![TopicFacts { name: "t".to_owned(), partitions, ..Default::default() }];
+        let nodes = vec![node(1), node(2)];
+        let mut model = Cluster::of_facts(&ClusterFacts { nodes, topics, ..Default::default() });
+        let online = DirFacts { total_bytes: 900, free_bytes: 800, ..DirFacts::default() };
+        let offline = DirFacts { error: Some("failed".to_owned()), ..online.clone() };
+        let replica = ReplicaFacts {
+            topic: "t".to_owned(),
+            dir: 1,
+            size_bytes: 70,
+            bytes_in_per_s: 10,
+            bytes_out_per_s: 35,
+            ..ReplicaFacts::default()
+        };
+        let (dirs, replicas) = (vec![offline, online], vec![replica]);
+        let facts = DescribeFactsResponse { dirs, replicas, ..Default::default() };
+
+        assert_eq!(model.measure(&BTreeMap::new()), Err(BrokerId(1)));
+        assert_eq!(model.measure(&[(BrokerId(2), &facts)].into()), Ok(()));
+        assert_eq!(model.brokers.iter().map(|it| it.directories.len()).collect::<Vec<_>>(), [0, 1]);
+        let found = &model.partitions[0];
+        assert_eq!((found.bytes, &found.directories[..]), (70, &[None, Some(0)][..]));
+        assert_eq!(model.measure(&[(BrokerId(1), &facts)].into()), Ok(()));
+        assert_eq!((model.partitions[0].bytes_in, model.partitions[0].bytes_out), (10, 25));
+    }
+}

@@ -1,0 +1,154 @@
+//! What the controller moves replicas for, and the plan for it.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::fmt;
+
+use engine::ids::BrokerId;
+use wire::msg::describe_facts::DescribeFactsResponse;
+
+use crate::balance::{self, Cluster, Move, Obstacle, Partition, Reason};
+use crate::controller::Controller;
+use crate::controller::configs::{AlterConfigs, AlterResource, ConfigsChange};
+use crate::controller::notes::Note;
+use crate::controller::{Decision, activate};
+use crate::image::{ConfigResource, Image};
+
+/// A reason to move replicas that somebody has asked for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Goal {
+    /// In a cluster that grows by `--join`, the internal topics get these numbers of replicas.
+    InternalTopics { offsets: usize, transactions: usize },
+    /// These brokers have joined, and get their share.
+    Share(Vec<BrokerId>),
+    /// Continuous balancing is switched on.
+    Balance,
+}
+
+/// The moves towards a goal.
+#[derive(Clone, Debug, Default)]
+pub struct Planned {
+    /// Each move, with the bytes per second by which its partition grows.
+    pub(super) moves: VecDeque<(Move, u64)>,
+    /// Whether these moves reach the goal.
+    pub(super) is_complete: bool,
+    pub(super) obstacle: Option<Obstacle>,
+}
+
+impl Goal {
+    /// The goal for the internal topics, if one of their partitions could have more replicas.
+    pub(super) fn internal_topics(controller: &Controller) -> Option<Self> {
+        let (image, config) = (controller.image(), controller.config());
+        if !Note::Joinable.is_set(image) {
+            return None;
+        }
+        let usable = image.brokers().iter().filter(|it| is_usable(image, it.id)).count();
+        let wanted = |factor: i16| usable.min(factor.unsigned_abs().into());
+        let offsets = wanted(config.offsets_topic_replication_factor);
+        let transactions = wanted(config.transaction_state_log_replication_factor);
+        let lacks = |name: &str, wanted: usize| {
+            let mut partitions =
+                image.topics().named(name).into_iter().flat_map(|it| it.partitions());
+            partitions.any(|(_, it)| it.leader.is_some() && it.replicas.len() < wanted)
+        };
+        (lacks(OFFSETS, offsets) || lacks(TRANSACTIONS, transactions))
+            .then_some(Self::InternalTopics { offsets, transactions })
+    }
+
+    /// The goal for the brokers that await their share and can take it.
+    pub(super) fn share(image: &Image) -> Option<Self> {
+        let waiting = Note::all(image).filter_map(|(note, _)| match note {
+            Note::AwaitsShare(id) if is_usable(image, id) => Some(id),
+            _ => None,
+        });
+        Some(waiting.collect::<Vec<_>>()).filter(|it| !it.is_empty()).map(Self::Share)
+    }
+
+    /// The goal's rank: the lowest is pursued first.
+    pub(super) fn rank(&self) -> usize {
+        match self {
+            Self::InternalTopics { .. } => 0,
+            Self::Share(_) => 1,
+            Self::Balance => 2,
+        }
+    }
+
+    /// Plans the moves. This can take a second, so the shell runs it on another thread.
+    #[must_use]
+    pub fn plan(&self, image: &Image, facts: &[(BrokerId, DescribeFactsResponse)]) -> Planned {
+        let mut cluster = Cluster::of_image(image);
+        if cluster.measure(&facts.iter().map(|(id, facts)| (*id, facts)).collect()).is_err() {
+            return Planned::default();
+        }
+        let plan = match self {
+            &Self::InternalTopics { offsets, transactions } => {
+                let wanted = |partition: &Partition| match &*partition.topic {
+                    OFFSETS => offsets,
+                    TRANSACTIONS => transactions,
+                    _ => 0,
+                };
+                Ok(balance::add_replicas(&cluster, wanted))
+            }
+            Self::Share(brokers) => balance::share(&cluster, brokers),
+            Self::Balance => Ok(balance::balance(&cluster)),
+        };
+        let plan = match plan {
+            Ok(plan) => plan,
+            Err(obstacle) => return Planned { obstacle: Some(obstacle), ..Planned::default() },
+        };
+        // A few partitions that stay ill must not keep a share open for ever.
+        let is_complete = *self == Self::Balance
+            || plan.obstacles.is_empty() && plan.skipped * 10 <= cluster.partitions.len();
+        let written = cluster.partitions.iter().filter(|it| it.bytes_in > 0);
+        let written: BTreeMap<_, _> =
+            written.map(|it| ((it.topic.clone(), it.id), it.bytes_in)).collect();
+        // Kafka's keys decide when preferred leaders return.
+        let moves = plan.moves.into_iter().filter(|it| it.reason != Reason::PreferredLeader);
+        let moves = moves.map(|it| {
+            let bytes_in = written.get(&(it.topic.clone(), it.partition)).copied().unwrap_or(0);
+            (it, bytes_in)
+        });
+        Planned { moves: moves.collect(), is_complete, obstacle: plan.obstacles.into_iter().next() }
+    }
+}
+
+impl fmt::Display for Goal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::InternalTopics { .. } => f.write_str("add replicas to the internal topics"),
+            Self::Share(brokers) => {
+                let ids: Vec<_> = brokers.iter().map(BrokerId::to_string).collect();
+                write!(f, "give broker {} its share", ids.join(" and "))
+            }
+            Self::Balance => f.write_str("even out the brokers"),
+        }
+    }
+}
+
+impl Controller {
+    /// Raises `min.insync.replicas` of the transactions' topic to the configured value, once the
+    /// topic has a replica to spare. A topic that was created on one broker has 1.
+    pub(super) fn raise_transactions_min_isr(&mut self) -> Decision<()> {
+        let wanted = self.config.transaction_state_log_min_isr;
+        let is_due = self.image.topics().named(TRANSACTIONS).is_some_and(|topic| {
+            self.image.configs().of_topic(&self.config, TRANSACTIONS).min_insync_replicas < wanted
+                && topic
+                    .partitions()
+                    .all(|(_, it)| !it.is_reassigning() && it.isr.len() > wanted as usize)
+        });
+        if !is_due {
+            return Decision::unchanged(());
+        }
+        let set = vec![(activate::MIN_ISR.to_owned(), 0, Some(wanted.to_string()))];
+        let resource = ConfigResource::topic(TRANSACTIONS);
+        let resources = vec![AlterResource { resource, change: ConfigsChange::Incremental(set) }];
+        self.alter_configs(&AlterConfigs { resources, validate_only: false }).map(drop)
+    }
+}
+
+/// Whether a broker may get replicas.
+pub(super) fn is_usable(image: &Image, broker: BrokerId) -> bool {
+    image.brokers().is_active(broker) && !image.is_cordoned(broker)
+}
+
+const OFFSETS: &str = "__consumer_offsets";
+pub(super) const TRANSACTIONS: &str = "__transaction_state";

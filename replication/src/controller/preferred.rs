@@ -1,0 +1,90 @@
+//! Preferred leaders return soon after they are back in sync.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use engine::ids::BrokerId;
+
+use super::change::Election;
+use super::{Controller, Decision};
+use crate::cores::PartitionKey;
+use crate::image::{Image, Partition};
+
+/// Decides when the preferred leader of each partition returns. It is kept in memory only, so a new
+/// active controller waits afresh.
+#[derive(Debug, Default)]
+pub struct Returns {
+    /// The image that `waiting` reflects.
+    seen: Image,
+    /// When each preferred leader that could lead will do so.
+    waiting: BTreeMap<PartitionKey, Wait>,
+    /// The waits that have ended lately.
+    ended: BTreeMap<PartitionKey, Wait>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Wait {
+    broker: BrokerId,
+    length: Duration,
+    until: Duration,
+}
+
+impl Returns {
+    /// Up to `max` partitions whose preferred leader has been in sync for long enough.
+    pub fn due(&mut self, now: Duration, image: &Image, max: usize) -> Vec<PartitionKey> {
+        self.ended.retain(|_, wait| now < wait.until + wait.length + STEADY_AFTER);
+        // Most of the time nothing has changed, and there may be very many partitions.
+        let is_same = std::ptr::eq(self.seen.topics(), image.topics())
+            && std::ptr::eq(self.seen.brokers(), image.brokers());
+        if !is_same {
+            self.seen = image.clone();
+            self.waiting = self.waits(now, image);
+        }
+        let due: Vec<_> = self.waiting.iter().filter(|(_, it)| it.until <= now).take(max).collect();
+        self.ended.extend(due.iter().map(|(key, wait)| (**key, Wait { until: now, ..**wait })));
+        due.into_iter().map(|(key, _)| *key).collect()
+    }
+
+    fn waits(&self, now: Duration, image: &Image) -> BTreeMap<PartitionKey, Wait> {
+        let waits = image.topics().partitions().filter_map(|(topic, partition, state)| {
+            let (key, broker) =
+                (PartitionKey { topic: topic.id, partition }, returning(image, state)?);
+            let of_broker = |wait: &&Wait| wait.broker == broker;
+            let wait = self.waiting.get(&key).filter(of_broker).copied().unwrap_or_else(|| {
+                // A broker that loses the partition again and again waits longer each time.
+                let before = self.ended.get(&key).filter(of_broker);
+                let length = before.map_or(WAIT_FIRST, |it| (it.length * 2).min(WAIT_MAX));
+                Wait { broker, length, until: now + length }
+            });
+            Some((key, wait))
+        });
+        waits.collect()
+    }
+}
+
+/// The preferred replica, if it could take over from another leader.
+fn returning(image: &Image, partition: &Partition) -> Option<BrokerId> {
+    let first = *partition.replicas.first()?;
+    let could_lead = partition.leader? != first && partition.isr.contains(&first);
+    (could_lead && image.brokers().is_active(first)).then_some(first)
+}
+
+impl Controller {
+    /// Elects the preferred leaders of these partitions, where they can take over. A broker that may
+    /// be dead is not elected: that would stop a partition that works.
+    pub fn elect_preferred(&mut self, partitions: &[PartitionKey]) -> Decision<()> {
+        let records = partitions.iter().filter_map(|key| {
+            let partition = self.image.topics().partition(key.topic, key.partition)?;
+            returning(&self.image, partition).filter(|it| !self.sessions.is_doubted(*it))?;
+            self.elect(key.topic, key.partition, Election::Preferred)
+        });
+        self.decide(records.collect(), ()).divisible()
+    }
+}
+
+/// How long a preferred leader must have been in sync.
+const WAIT_FIRST: Duration = Duration::from_secs(5);
+/// The longest wait, which is Kafka's interval.
+const WAIT_MAX: Duration = Duration::from_secs(300);
+/// A leader that stays this much longer than it had to wait starts with the first wait again.
+const STEADY_AFTER: Duration = Duration::from_secs(60);
