@@ -1,3 +1,4 @@
+mod balancing;
 mod leave;
 mod recovery;
 
