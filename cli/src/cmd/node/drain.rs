@@ -53,7 +53,10 @@ pub(super) fn run(args: &DrainArgs) -> Result<()> {
 pub(super) fn undo(cluster: &mut Cluster, id: i32) -> Result<()> {
     check_broker(&inspect(cluster)?, id)?;
     // The cordon goes first, so that a running command starts no further moves.
-    persist(cluster, |cluster| set_cordon(cluster, id, false))?;
+    match persist(cluster, |cluster| set_cordon(cluster, id, false)) {
+        Err(error) if UNSUPPORTED.contains(&code_of(&error)) && cluster.is_live(id) => {}
+        outcome => outcome.context("cannot lift the cordon")?,
+    }
     let ongoing = persist(cluster, reassignments)?;
     let leaving = ongoing.iter().filter(|(_, it)| it.removing.contains(&id));
     let leaving: Vec<_> = leaving.map(|(at, it)| Move::of(at, it, 0)).collect();
@@ -171,7 +174,7 @@ impl<'a> Drain<'a> {
 
     /// The moves off the broker, with those under way. With `waits`, an obstacle must last a while,
     /// because a failover leaves partitions without a leader for a moment.
-    fn plan(&self, cluster: &mut Cluster, waits: bool) -> Result<Vec<Move>> {
+    fn plan(&self, cluster: &Cluster, waits: bool) -> Result<Vec<Move>> {
         let id = BrokerId(self.args.node);
         let racks = if self.args.allow_fewer_racks { Racks::MayShrink } else { Racks::Keep };
         let deadline = Instant::now() + SETTLE_TIMEOUT;
@@ -244,8 +247,8 @@ fn wait_for_cordon(cluster: &mut Cluster, id: i32, wanted: bool) -> Result<bool>
 }
 
 const UNSUPPORTED: [ErrorCode; 2] = [ErrorCode::INVALID_CONFIG, ErrorCode::INVALID_REQUEST];
-const ROUNDS_MAX: usize = 20;
+pub(super) const ROUNDS_MAX: usize = 20;
 const SURVEY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Long enough for a hung controller to be replaced, and for a hung broker to be fenced.
-pub(super) const SETTLE_TIMEOUT: Duration = Duration::from_secs(20);
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(20);
 pub(super) const PAUSE: Duration = Duration::from_millis(200);

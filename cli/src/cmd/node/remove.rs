@@ -6,9 +6,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use wire::error_code::ErrorCode;
+use wire::msg::describe_facts::section;
 use wire::msg::unregister_broker::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 
-use super::drain::{Drain, PAUSE, inspect};
+use super::drain::{Drain, PAUSE, ROUNDS_MAX, inspect};
 use super::vote::{self, Handover};
 use crate::args::DrainArgs;
 use crate::client::cluster::Cluster;
@@ -54,13 +55,17 @@ pub(super) fn run(args: &DrainArgs, is_confirmed: bool) -> Result<()> {
     }
     let is_final = finish(&mut cluster, &drain, &interrupt)
         .with_context(|| format!("node {id} is not removed yet; run the command again to go on"))?;
-    say(&match is_final {
-        true => format!("Node {id} is removed. If it is running, it stops by itself."),
-        false => format!(
-            "Node {id} is removed. Stop it, and do not start it again: the active controller is \
-             Kafka's or of an earlier release, and would let it return."
-        ),
-    });
+    // Nodes of Kafka and of earlier releases do not report the section `NODE`.
+    let stops = survey.facts(id).is_some_and(|facts| facts.has(section::NODE));
+    let rest = match (is_final, stops) {
+        (true, true) => "It stops by itself.",
+        (true, false) => "Stop it if it is still running.",
+        (false, _) => {
+            "Stop it, and do not start it again: the active controller is Kafka's or of an earlier \
+             release, and would let it return."
+        }
+    };
+    say(&format!("Node {id} is removed. {rest}"));
     Ok(())
 }
 
@@ -98,7 +103,7 @@ fn confirm(id: i32) -> Result<()> {
 /// keeps the node out.
 fn finish(cluster: &mut Cluster, drain: &Drain<'_>, interrupt: &Interrupt) -> Result<bool> {
     let id = drain.args.node;
-    let (mut deadline, mut is_final) = (Instant::now() + TIMEOUT, None);
+    let (mut deadline, mut is_final, mut rounds) = (Instant::now() + TIMEOUT, None, 0);
     loop {
         ensure!(is_final.is_some() || interrupt.asked().is_none(), "interrupted");
         let survey = inspect(cluster)?;
@@ -112,10 +117,12 @@ fn finish(cluster: &mut Cluster, drain: &Drain<'_>, interrupt: &Interrupt) -> Re
                 .map(|outcome| is_final = Some(outcome.unwrap_or(false))),
         };
         match step {
+            // A broker that could not be cordoned has been given a replica meanwhile.
             Err(error) if code_of(&error) == ErrorCode::INVALID_REPLICA_ASSIGNMENT => {
+                rounds += 1;
+                ensure!(rounds <= ROUNDS_MAX, "{error:#}");
                 drain.evacuate(cluster, interrupt)?;
-                ensure!(Instant::now() < deadline, "{error:#}");
-                deadline = deadline.max(Instant::now() + PAUSE * 10);
+                deadline = Instant::now() + TIMEOUT;
             }
             Err(error) if code_of(&error) == ErrorCode::CLUSTER_AUTHORIZATION_FAILED => {
                 return Err(error);
