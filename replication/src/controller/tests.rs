@@ -1,4 +1,5 @@
 mod balancing;
+mod leave;
 mod recovery;
 
 use super::adopt::{AdoptPartition, AdoptTopic, AdoptTopics};
