@@ -13,7 +13,7 @@ pub(crate) struct BalanceArgs {
     #[arg(long)]
     pub(crate) execute: bool,
     /// Show the plan as JSON.
-    #[arg(long, conflicts_with = "execute")]
+    #[arg(long)]
     pub(crate) json: bool,
     /// Let the controller even out the brokers from now on, or end that.
     #[arg(long, value_name = "on|off", conflicts_with_all = ["execute", "json"])]

@@ -17,35 +17,37 @@ use crate::client::model::model;
 use crate::client::partitions::TopicPartition;
 
 pub(crate) fn run(args: &BalanceArgs) -> Result<()> {
-    let access = args.bootstrap.access()?;
+    let cluster = &mut args.bootstrap.connect()?;
     if let Some(switch) = args.continuous {
-        return set_continuous(&mut Cluster::connect(access)?, switch, args.pace.throttle);
+        return set_continuous(cluster, switch, args.pace.throttle);
     }
-    let model = model(&access)?;
+    let model = model(cluster)?;
     let plan = balance::balance(&model);
-    if args.json {
-        println!("{}", as_json(&model, &plan));
+    if args.execute {
+        let moving = model.partitions.iter().filter(|it| it.is_reassigning());
+        let moving: Vec<_> = moving.map(|it| TopicPartition::new(&*it.topic, it.id.0)).collect();
+        moves::check_none(moving.iter())?;
+        // Another plan may have begun since the model was made.
+        moves::check_idle(cluster)?;
+    }
+    match args.json {
+        true => say(&as_json(&model, &plan).to_string()),
+        false => show(&model, &plan),
+    }
+    if plan.is_empty() {
         return Ok(());
     }
     if !args.execute {
-        show(&model, &plan);
-        if !plan.is_empty() {
+        if !args.json {
             say("Nothing was changed. `odradek balance --execute` makes these moves.");
         }
         return Ok(());
     }
-    let mut cluster = Cluster::connect(access)?;
-    moves::check_idle(&mut cluster)?;
-    // The model is older than that check, and must not have seen another plan either.
-    let moving = model.partitions.iter().filter(|it| it.is_reassigning());
-    let moving: Vec<_> = moving.map(|it| TopicPartition::new(&*it.topic, it.id.0)).collect();
-    moves::check_none(moving.iter())?;
-    show(&model, &plan);
     let throttle = match args.pace.throttle {
         Some(rate) => rate,
-        None => default_throttle(&mut cluster, &model, &plan)?,
+        None => default_throttle(cluster, &model, &plan)?,
     };
-    moves::execute(&mut cluster, &to_execute(&plan), Some(throttle), &Interrupt::watch())
+    moves::execute(cluster, &to_execute(&plan), Some(throttle), &Interrupt::watch())
 }
 
 fn set_continuous(cluster: &mut Cluster, switch: Switch, throttle: Option<u64>) -> Result<()> {
@@ -83,19 +85,13 @@ fn default_throttle(cluster: &mut Cluster, model: &Model, plan: &Plan) -> Result
     Ok(rate.min(i64::MAX.cast_unsigned()))
 }
 
-/// A plan's moves, as the executor takes them.
-pub(crate) fn to_execute(plan: &Plan) -> Vec<Move> {
-    let replicas = plan.moves.iter().map(|it| Move {
-        at: TopicPartition::new(&*it.topic, it.partition.0),
-        bytes: it.bytes,
-        to: Target::Replicas { from: raw(&it.from), to: raw(&it.to) },
-    });
+fn to_execute(plan: &Plan) -> Vec<Move> {
     let directories = plan.directory_moves.iter().map(|it| Move {
         at: TopicPartition::new(&*it.topic, it.partition.0),
         bytes: it.bytes,
         to: Target::Directory { broker: it.broker.0, path: it.to.to_string() },
     });
-    replicas.chain(directories).collect()
+    plan.moves.iter().map(Move::from).chain(directories).collect()
 }
 
 fn raw(ids: &[BrokerId]) -> Vec<i32> {

@@ -1,1 +1,254 @@
+//! The controller's own moves, and the return of preferred leaders.
 
+use wire::msg::describe_facts::{DescribeFactsResponse, DirFacts, ReplicaFacts};
+
+use super::*;
+use crate::controller::balancing::{Driver, MOVES_MAX, Next};
+use crate::controller::notes::Note;
+use crate::controller::preferred::Returns;
+
+const SECOND: Duration = Duration::from_secs(1);
+const LIST: &str = "follower.replication.throttled.replicas";
+const RATE: &str = "follower.replication.throttled.rate";
+
+impl World {
+    /// Three brokers with the topic `t`, and an empty fourth one.
+    fn grown() -> Self {
+        let mut world = Self::new(3);
+        assert!(world.create(vec![topic("t", 40, 3)])[0].result.is_ok());
+        world.start_broker(4, 1, -1);
+        world
+    }
+
+    fn joined() -> Self {
+        let mut world = Self::grown();
+        drop(world.controller.set_note(Note::AwaitsShare(BrokerId(4)), true));
+        world
+    }
+
+    /// What a broker would report if each partition had a megabyte.
+    fn facts_of(&self, id: BrokerId) -> (BrokerId, DescribeFactsResponse) {
+        let held = self.controller.image().topics().partitions_of(id);
+        let replicas = held.map(|(topic, partition, _)| ReplicaFacts {
+            topic: topic.name.to_string(),
+            partition: partition.0,
+            dir: 0,
+            size_bytes: 1 << 20,
+            ..ReplicaFacts::default()
+        });
+        let mut replicas: Vec<_> = replicas.collect();
+        replicas.sort_by_key(|it| (it.topic.clone(), it.partition));
+        let dirs =
+            vec![DirFacts { total_bytes: 1 << 40, free_bytes: 1 << 39, ..Default::default() }];
+        (id, DescribeFactsResponse { dirs, replicas, ..Default::default() })
+    }
+
+    /// Does the shell's work for some seconds.
+    fn drive(&mut self, driver: &mut Driver, seconds: usize) {
+        for _ in 0..seconds {
+            self.now += SECOND;
+            match driver.next(self.now, &self.controller) {
+                Next::Wait => {}
+                Next::Step => drop(driver.step(self.now, &mut self.controller)),
+                Next::Plan(goal) => {
+                    let image = self.controller.image();
+                    let facts: Vec<_> =
+                        image.brokers().unfenced().map(|it| self.facts_of(it.id)).collect();
+                    let planned = goal.plan(image, &facts);
+                    driver.planned(self.now, goal, planned);
+                }
+            }
+        }
+    }
+
+    /// Every follower on an active broker joins the ISR.
+    fn catch_up(&mut self) {
+        let image = self.controller.image().clone();
+        for (topic, partition, state) in image.topics().partitions() {
+            let active = state.replicas.iter().filter(|id| image.brokers().is_active(**id));
+            let isr: Vec<_> = active.map(|id| (*id, -1)).collect();
+            let Some(leader) = state.leader.filter(|_| isr.len() > state.isr.len()) else {
+                continue;
+            };
+            let Partition { leader_epoch, partition_epoch, recovery, .. } = **state;
+            let partitions = vec![AlterIsr {
+                topic: topic.id,
+                partition,
+                leader_epoch,
+                partition_epoch,
+                isr,
+                recovery,
+            }];
+            let request =
+                AlterPartition { broker: leader, epoch: self.beat(leader.0).epoch, partitions };
+            drop(self.controller.alter_partition(&request));
+        }
+    }
+
+    fn drive_to_rest(&mut self, driver: &mut Driver) {
+        for _ in 0..20 {
+            self.catch_up();
+            self.drive(driver, 2);
+            assert!(self.moving() <= MOVES_MAX);
+        }
+        assert_eq!((self.moving(), driver.next(self.now, &self.controller)), (0, Next::Wait));
+    }
+
+    fn moving(&self) -> usize {
+        self.controller.list_reassignments(None).len()
+    }
+
+    /// The numbers of a broker's leaders and replicas.
+    fn holds(&self, id: i32) -> (usize, usize) {
+        let held = || self.controller.image().topics().partitions_of(BrokerId(id));
+        (held().filter(|(.., it)| it.leader == Some(BrokerId(id))).count(), held().count())
+    }
+
+    fn put(&mut self, resource: ConfigResource, key: &str, value: &str) {
+        let outcome = self.controller.alter_configs(&alter(resource, &[(key, 0, Some(value))]));
+        assert_eq!(outcome.outcome[0].result, Ok(()));
+    }
+
+    fn set_fenced(&mut self, id: i32, want_fence: bool) {
+        let beat = Heartbeat { want_fence, ..self.beat(id) };
+        assert!(self.turn(|c, turn| c.heartbeat(turn, &beat)).outcome.is_ok());
+    }
+
+    fn operator_moves(&mut self, partition: PartitionId, replicas: Option<Vec<BrokerId>>) {
+        let partitions = vec![Reassign { topic: "t".to_owned(), partition, replicas }];
+        let request = AlterReassignments { partitions, allow_replication_factor_change: true };
+        assert_eq!(self.controller.alter_reassignments(&request).outcome[0].result, Ok(()));
+    }
+
+    fn value(&self, resource: &ConfigResource, key: &str) -> Option<&str> {
+        self.controller.image().configs().value(resource, key)
+    }
+}
+
+#[test]
+fn nothing_moves_until_somebody_asks() {
+    let (mut world, mut driver) = (World::grown(), Driver::default());
+    world.drive_to_rest(&mut driver);
+    assert_eq!(world.holds(4), (0, 0));
+    world.put(ConfigResource::cluster_default(), "odradek.balance.enable", "true");
+    world.drive_to_rest(&mut driver);
+    assert_eq!([1, 2, 3, 4].map(|id| world.holds(id)), [(10, 30); 4]);
+    let before = world.controller.next_offset();
+    world.drive(&mut driver, 1_000);
+    assert_eq!(world.controller.next_offset(), before);
+}
+
+#[test]
+fn a_share_outlasts_the_driver_and_leaves_only_the_throttles_of_others() {
+    let mut world = World::grown();
+    world.put(ConfigResource::topic("t"), LIST, "7:1");
+    let before = world.controller.image().configs().clone();
+    drop(world.controller.set_note(Note::AwaitsShare(BrokerId(4)), true));
+    world.drive(&mut Driver::default(), 5);
+    let moving = world.controller.list_reassignments(None);
+    let listed = world.value(&ConfigResource::topic("t"), LIST).expect("throttled");
+    assert_eq!((moving.len(), listed.split(',').count()), (MOVES_MAX, MOVES_MAX + 1));
+    assert!(moving.iter().all(|it| listed.contains(&format!(",{}:4", it.partition))));
+    assert_eq!(world.value(&ConfigResource::broker(BrokerId(4)), RATE), Some("52428800"));
+
+    world.drive_to_rest(&mut Driver::default());
+    assert_eq!([1, 2, 3, 4].map(|id| world.holds(id)), [(10, 30); 4]);
+    assert_eq!(*world.controller.image().configs(), before);
+}
+
+#[test]
+fn an_operators_rate_and_reassignment_are_left_alone() {
+    let (mut world, mut driver) = (World::joined(), Driver::default());
+    let fourth = ConfigResource::broker(BrokerId(4));
+    world.put(fourth.clone(), RATE, "1000");
+    world.operator_moves(PartitionId(0), Some(ids(&[4, 1, 2])));
+    let before = world.controller.next_offset();
+    world.drive(&mut driver, 100);
+    assert_eq!(world.controller.next_offset(), before);
+    world.drive_to_rest(&mut driver);
+    assert_eq!((world.holds(4).1, world.value(&fourth, RATE)), (30, Some("1000")));
+}
+
+#[test]
+fn a_cancelled_share_does_not_start_again() {
+    let (mut world, mut driver) = (World::joined(), Driver::default());
+    world.drive(&mut driver, 5);
+    for it in world.controller.list_reassignments(None) {
+        world.operator_moves(it.partition, None);
+    }
+    world.drive(&mut driver, 1_000);
+    assert_eq!((world.moving(), world.holds(4)), (0, (0, 0)));
+    assert_eq!(world.controller.image().configs(), World::grown().controller.image().configs());
+}
+
+#[test]
+fn moves_to_a_broker_that_stays_down_are_cancelled_and_made_when_it_returns() {
+    let (mut world, mut driver) = (World::joined(), Driver::default());
+    world.drive(&mut driver, 5);
+    world.set_fenced(4, true);
+    world.drive(&mut driver, 50);
+    assert_eq!(world.moving(), MOVES_MAX);
+    world.drive(&mut driver, 20);
+    assert_eq!((world.moving(), world.value(&ConfigResource::topic("t"), LIST)), (0, None));
+    world.set_fenced(4, false);
+    world.drive_to_rest(&mut driver);
+    assert_eq!(world.holds(4), (10, 30));
+}
+
+#[test]
+fn moves_to_a_broker_end_when_it_is_cordoned() {
+    let (mut world, mut driver) = (World::joined(), Driver::default());
+    world.drive(&mut driver, 5);
+    world.put(ConfigResource::broker(BrokerId(4)), "cordoned.log.dirs", "*");
+    world.drive(&mut driver, 1);
+    world.drive_to_rest(&mut driver);
+    assert_eq!(world.holds(4), (0, 0));
+}
+
+#[test]
+fn internal_topics_gain_replicas_in_a_cluster_that_grows_by_joining() {
+    const TRANSACTIONS: &str = "__transaction_state";
+    let (mut world, mut driver) = (World::new(1), Driver::default());
+    let names = ["__consumer_offsets", TRANSACTIONS, "t"];
+    let created =
+        world.create(names.map(|it| NewTopic { internal: true, ..topic(it, 20, 1) }).into());
+    assert!(created.iter().all(|it| it.result.is_ok()));
+    let factors = |world: &World| names.map(|it| world.partition(it, 19).isr.len());
+    world.start_broker(2, 1, -1);
+    world.drive_to_rest(&mut driver);
+    assert_eq!(factors(&world), [1, 1, 1]);
+    drop(world.controller.set_note(Note::Joinable, true));
+    for (id, factor, min_isr) in [(2, 2, None), (3, 3, Some("2")), (4, 3, Some("2"))] {
+        if id > 2 {
+            world.start_broker(id, 1, -1);
+        }
+        world.drive_to_rest(&mut driver);
+        assert_eq!(factors(&world), [factor, factor, 1]);
+        assert_eq!(
+            world.value(&ConfigResource::topic(TRANSACTIONS), "min.insync.replicas"),
+            min_isr
+        );
+    }
+}
+
+#[test]
+fn preferred_leaders_return_in_batches_and_later_each_time_they_flap() {
+    let mut world = World::new(3);
+    assert!(world.create(vec![topic("t", 30, 3)])[0].result.is_ok());
+    let mut returns = Returns::default();
+    let mut second = |world: &mut World| {
+        world.now += SECOND;
+        let due = returns.due(world.now, world.controller.image(), 6);
+        world.controller.elect_preferred(&due).records.len()
+    };
+    for (steady, wait) in [(0, 5), (10, 10), (10, 20), (100, 5)] {
+        assert!((0..steady).all(|_| second(&mut world) == 0));
+        world.set_fenced(1, true);
+        world.set_fenced(1, false);
+        assert!((0..10).all(|_| second(&mut world) == 0), "it is not in sync");
+        world.catch_up();
+        assert!((0..wait).all(|_| second(&mut world) == 0), "{wait}");
+        assert_eq!([(); 3].map(|()| second(&mut world)), [6, 4, 0]);
+        assert_eq!(world.holds(1), (10, 30));
+    }
+}
