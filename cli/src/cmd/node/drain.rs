@@ -104,12 +104,7 @@ impl<'a> Drain<'a> {
 
     /// Returns the moves, or why the drain cannot be finished. Changes nothing.
     pub(super) fn check(&self, cluster: &mut Cluster, survey: &Survey) -> Result<Vec<Move>> {
-        let (id, hidden) = (self.args.node, survey.cluster.hidden_topics);
-        ensure!(
-            hidden == 0,
-            "nothing was changed: {hidden} topics may have replicas on broker {id}, but this user \
-             lacks DESCRIBE on them"
-        );
+        let id = self.args.node;
         let ongoing = persist(cluster, reassignments)?;
         // A drain that was begun takes turns with other plans, or they could keep it from ending.
         let others = ongoing.iter().filter(|(_, it)| !it.removing.contains(&id));
@@ -181,14 +176,21 @@ impl<'a> Drain<'a> {
         let racks = if self.args.allow_fewer_racks { Racks::MayShrink } else { Racks::Keep };
         let deadline = Instant::now() + SETTLE_TIMEOUT;
         loop {
-            let model = persist(cluster, model)?;
+            let may_wait = waits && Instant::now() < deadline;
+            let model = match model(&cluster.access()) {
+                Err(_) if may_wait => {
+                    thread::sleep(PAUSE);
+                    continue;
+                }
+                model => model?,
+            };
             let leaving = model.partitions.iter().filter(|it| it.removing.contains(&id));
             let leaving = leaving.map(Move::under_way);
             match balance::drain(&model, id, racks) {
                 Ok(plan) => return Ok(leaving.chain(plan.moves.iter().map(Move::from)).collect()),
                 // It is neither registered nor named by a partition.
                 Err(Obstacle::UnknownBroker(_)) => return Ok(Vec::new()),
-                Err(_) if waits && Instant::now() < deadline => thread::sleep(PAUSE),
+                Err(_) if may_wait => thread::sleep(PAUSE),
                 Err(why @ Obstacle::Racks { .. }) => bail!("{why}, or give --allow-fewer-racks"),
                 Err(why @ Obstacle::Offline { .. }) => bail!(
                     "{why}. If its replicas are lost for good, `odradek topic elect TOPIC --unclean \
