@@ -24,7 +24,7 @@ pub(super) fn change(
         configs::alter(cluster, &resource, changes, true)?;
     }
     let (min_before, min_after) = min_isr(cluster, &resource, changes)?;
-    let model = model(&cluster.access())?;
+    let model = model(cluster)?;
     let own = || model.partitions.iter().filter(|it| *it.topic == *topic);
     let lowers = own().any(|it| it.target().count() > factor);
     ensure!(

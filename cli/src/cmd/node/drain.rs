@@ -174,13 +174,13 @@ impl<'a> Drain<'a> {
 
     /// The moves off the broker, with those under way. With `waits`, an obstacle must last a while,
     /// because a failover leaves partitions without a leader for a moment.
-    fn plan(&self, cluster: &Cluster, waits: bool) -> Result<Vec<Move>> {
+    fn plan(&self, cluster: &mut Cluster, waits: bool) -> Result<Vec<Move>> {
         let id = BrokerId(self.args.node);
         let racks = if self.args.allow_fewer_racks { Racks::MayShrink } else { Racks::Keep };
         let deadline = Instant::now() + SETTLE_TIMEOUT;
         loop {
             let may_wait = waits && Instant::now() < deadline;
-            let model = match model(&cluster.access()) {
+            let model = match model(cluster) {
                 Err(_) if may_wait => {
                     thread::sleep(PAUSE);
                     continue;
