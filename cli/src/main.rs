@@ -7,6 +7,7 @@ mod escape;
 mod format;
 mod kafka;
 mod loggers;
+mod output;
 mod serve;
 
 use std::process::ExitCode;
@@ -29,9 +30,17 @@ fn main() -> ExitCode {
     if let Command::Serve(args) = &command {
         return serve::run(args);
     }
-    restore_default_sigpipe();
+    output::guard(|| run(command))
+}
+
+fn run(command: Command) -> ExitCode {
     let outcome = match command {
         Command::Serve(_) => unreachable!("returned above"),
+        Command::Status(args) => match cmd::status::run(&args) {
+            Ok(code) => return code,
+            Err(error) => Err(error),
+        },
+        Command::Report(args) => cmd::report::run(&args),
         Command::Topic(command) => cmd::topic::run(command),
         Command::Produce(args) => cmd::produce::run(&args),
         Command::Consume(args) => match cmd::consume::run(&args) {
@@ -70,14 +79,5 @@ fn main() -> ExitCode {
             serve::tell(&format_args!("{e:#}"));
             ExitCode::FAILURE
         }
-    }
-}
-
-/// Restores the default action of SIGPIPE. Rust ignores it, so printing to a closed pipe would
-/// panic. A command such as `odradek topic list | head -1` should exit silently instead.
-fn restore_default_sigpipe() {
-    // SAFETY: sets a signal's disposition to the default one; no handler, no memory involved.
-    unsafe {
-        libc::signal(libc::SIGPIPE, libc::SIG_DFL);
     }
 }

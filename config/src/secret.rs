@@ -27,7 +27,8 @@ pub fn redact(text: &str) -> String {
 }
 
 /// `key = value`, with the value only if the key is known to be public.
-pub(crate) fn setting(key: &str, value: &str) -> String {
+#[must_use]
+pub fn setting(key: &str, value: &str) -> String {
     let is_public = kind(key).is_some_and(|kind| kind != Kind::Password);
     let value = if is_public { redact(value) } else { HIDDEN.to_owned() };
     format!("{} = {value}", redact(key))

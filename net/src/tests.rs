@@ -8,6 +8,7 @@ mod core_counts;
 mod data_loss;
 mod deposed;
 mod dir_moves;
+mod facts;
 mod fetch_watches;
 mod fetchers;
 mod followers;

@@ -30,6 +30,11 @@ impl Bootstrap {
         Cluster::connect(self.access()?)
     }
 
+    /// Connects for a command that only reads, and that should end soon on an ill cluster.
+    pub(crate) fn connect_briefly(&self) -> Result<Cluster> {
+        Cluster::connect_briefly(self.access()?)
+    }
+
     /// The bootstrap servers, the client id and the security settings.
     pub(crate) fn access(&self) -> Result<Access> {
         let servers = self.bootstrap_server.clone();

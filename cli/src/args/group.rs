@@ -25,6 +25,10 @@ pub(crate) enum GroupCommand {
         /// Names of the groups.
         #[arg(required = true)]
         groups: Vec<String>,
+        /// Add a column with the age of the oldest record that is not committed; a terminal always
+        /// gets it.
+        #[arg(long)]
+        seconds: bool,
     },
     /// Show the members of a group.
     Members {
@@ -39,6 +43,10 @@ pub(crate) enum GroupCommand {
         bootstrap: Bootstrap,
         /// Names of the groups [default: all].
         groups: Vec<String>,
+        /// Add a column with the age of the oldest record that is not committed; a terminal always
+        /// gets it.
+        #[arg(long)]
+        seconds: bool,
     },
     /// Reset the offsets of groups that have no members.
     Reset(ResetArgs),

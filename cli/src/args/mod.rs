@@ -8,6 +8,7 @@ mod quorum;
 mod reset;
 mod scrub;
 mod security;
+mod status;
 mod tune;
 mod txn;
 
@@ -23,6 +24,7 @@ pub(crate) use quorum::QuorumCommand;
 pub(crate) use reset::ResetTo;
 pub(crate) use scrub::ScrubArgs;
 pub(crate) use security::{AclAction, AclCommand, QuotaCommand, Rule, SecureCommand, UserCommand};
+pub(crate) use status::{Nodes, ReportArgs, StatusArgs};
 pub(crate) use tune::{CpuList, TuneArgs};
 pub(crate) use txn::TxnCommand;
 
@@ -47,6 +49,10 @@ pub(crate) struct Cli {
 pub(crate) enum Command {
     /// Run a broker.
     Serve(ServeArgs),
+    /// Show whether a cluster is well, and what the next failure would break.
+    Status(StatusArgs),
+    /// Print what a bug report needs, without secrets.
+    Report(ReportArgs),
     /// Create, list, describe, alter and delete topics.
     #[command(subcommand)]
     Topic(TopicCommand),

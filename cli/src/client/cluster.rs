@@ -1,6 +1,6 @@
 //! Cluster metadata, and a connection to each broker.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -13,7 +13,7 @@ use wire::msg::describe_topic_partitions::{
 use wire::msg::metadata::{MetadataRequest, MetadataRequestTopic, MetadataResponse};
 use wire::primitives::Uuid;
 
-use super::conn::{Access, Conn, check};
+use super::conn::{ANSWER_TIMEOUT, Access, Conn, check, is_broken, is_timeout};
 use super::partitions::TopicPartition;
 
 /// A cluster, discovered through a bootstrap broker.
@@ -23,6 +23,17 @@ pub(crate) struct Cluster {
     bootstrap: Conn,
     leaders: BTreeMap<i32, Conn>,
     brokers: BTreeMap<i32, String>,
+    /// Set for commands that should end soon on an ill cluster.
+    brief: Option<Brief>,
+}
+
+/// The limits of a command that rather prints what it knows than waits for more.
+#[derive(Debug)]
+struct Brief {
+    /// The time that all its retries together may still pause.
+    pauses_left: Duration,
+    /// Brokers that have timed out, and are not asked again.
+    silent: BTreeSet<i32>,
 }
 
 /// A topic in a Metadata response.
@@ -55,6 +66,20 @@ impl Topic {
         self.partitions.iter().find(|partition| partition.index == index)
     }
 
+    /// Names the partitions that have no leader, if there are any.
+    pub(crate) fn offline(&self) -> Option<String> {
+        let offline = self.partitions.iter().filter(|it| it.leader < 0);
+        let mut offline = offline.map(|it| it.index.to_string());
+        let first = offline.by_ref().take(10).collect::<Vec<_>>().join(", ");
+        let more = match offline.count() {
+            0 => String::new(),
+            more => format!(" and {more} more"),
+        };
+        let name = &self.name;
+        (!first.is_empty())
+            .then(|| format!("topic {name} has partitions without a leader: {first}{more}"))
+    }
+
     /// All partitions of the topic.
     pub(crate) fn every(&self) -> impl Iterator<Item = TopicPartition> {
         self.partitions.iter().map(|it| TopicPartition::new(&*self.name, it.index))
@@ -64,12 +89,88 @@ impl Topic {
 impl Cluster {
     /// Connects to the first bootstrap server that responds.
     pub(crate) fn connect(access: Access) -> Result<Self> {
+        Self::open(access, None)
+    }
+
+    /// Like [`Cluster::connect`], but a silent broker costs a few seconds once, and so do all retries
+    /// together.
+    pub(crate) fn connect_briefly(access: Access) -> Result<Self> {
+        let brief = Brief { pauses_left: 2 * BRIEF_TIMEOUT, silent: BTreeSet::new() };
+        Self::open(access, Some(brief))
+    }
+
+    fn open(access: Access, brief: Option<Brief>) -> Result<Self> {
         Ok(Self {
-            bootstrap: open_any(access.servers.split(','), &access)?,
+            bootstrap: open_any(access.servers.split(','), &access, timeout(&brief))?,
             access,
             leaders: BTreeMap::new(),
             brokers: BTreeMap::new(),
+            brief,
         })
+    }
+
+    /// The servers and credentials, for further connections.
+    pub(crate) fn access(&self) -> &Access {
+        &self.access
+    }
+
+    /// Pauses before a retry. Returns false instead if a brief command has waited enough.
+    pub(crate) fn pause(&mut self, pause: Duration) -> bool {
+        if let Some(brief) = &mut self.brief {
+            let Some(left) = brief.pauses_left.checked_sub(pause) else { return false };
+            brief.pauses_left = left;
+        }
+        thread::sleep(pause);
+        true
+    }
+
+    /// Shortens a brief command's retries, because the cluster has a fault that outlasts a failover.
+    fn expect_little(&mut self) {
+        if let Some(brief) = &mut self.brief {
+            brief.pauses_left = brief.pauses_left.min(Duration::from_secs(1));
+        }
+    }
+
+    /// Runs requests on the connection to a broker, and closes it if it breaks.
+    pub(crate) fn on_broker<T>(
+        &mut self,
+        id: i32,
+        requests: impl FnOnce(&mut Conn) -> Result<T>,
+    ) -> Result<T> {
+        if self.brief.as_ref().is_some_and(|brief| brief.silent.contains(&id)) {
+            bail!("broker {id} does not respond; see odradek status");
+        }
+        let outcome = self.broker(id).and_then(requests);
+        if let Err(error) = &outcome
+            && is_broken(error)
+        {
+            self.leaders.remove(&id);
+            if let (Some(brief), true) = (&mut self.brief, is_timeout(error)) {
+                brief.silent.insert(id);
+                self.expect_little();
+            }
+        }
+        outcome
+    }
+
+    /// Records a broker's address from another response than Metadata.
+    pub(crate) fn learn(&mut self, id: i32, host_port: &str) {
+        self.brokers.insert(id, host_port.to_owned());
+    }
+
+    /// The address of a broker in the last Metadata response.
+    pub(crate) fn address(&self, id: i32) -> Option<&str> {
+        self.brokers.get(&id).map(String::as_str)
+    }
+
+    /// Ids of the brokers in the last Metadata response.
+    pub(crate) fn known_brokers(&self) -> Vec<i32> {
+        self.brokers.keys().copied().collect()
+    }
+
+    /// Whether this connection was made with [`Cluster::connect_briefly`].
+    pub(crate) fn is_brief(&self) -> bool {
+        self.brief.is_some()
     }
 
     /// Drops all connections and reconnects to a bootstrap server, or to another known broker if
@@ -78,7 +179,7 @@ impl Cluster {
         self.leaders.clear();
         let others = self.brokers.values().map(String::as_str);
         let addrs = self.access.servers.split(',').chain(others);
-        self.bootstrap = open_any(addrs, &self.access)?;
+        self.bootstrap = open_any(addrs, &self.access, timeout(&self.brief))?;
         Ok(())
     }
 
@@ -99,9 +200,10 @@ impl Cluster {
             let addr = self.brokers.get(&id).with_context(|| {
                 format!("broker {id} leads a partition but is not in the cluster's metadata")
             })?;
-            let conn = Conn::open(addr, &self.access).with_context(|| {
-                format!("broker {id} is at {addr}, as its advertised.listeners says")
-            })?;
+            let conn =
+                Conn::open_within(addr, &self.access, timeout(&self.brief)).with_context(|| {
+                    format!("broker {id} is at {addr}, as its advertised.listeners says")
+                })?;
             self.leaders.insert(id, conn);
         }
         self.leaders.get_mut(&id).context("just inserted")
@@ -174,6 +276,15 @@ impl Cluster {
         Ok(there.map(|(_, topic)| (topic.name.clone(), topic)).collect())
     }
 
+    /// Looks up one topic, whether or not its partitions have leaders.
+    pub(crate) fn find(&mut self, name: &str) -> Result<Topic> {
+        let found = self.metadata(Some(&[name]), false)?.into_iter().next();
+        let (code, topic) = found
+            .with_context(|| format!("the broker's response has no entry for topic {name}"))?;
+        check(code, &format!("topic {name}"))?;
+        Ok(topic)
+    }
+
     /// Looks up one topic and waits until its partitions have leaders. With `create`, the request
     /// allows automatic topic creation.
     pub(crate) fn topic(&mut self, name: &str, create: bool) -> Result<Topic> {
@@ -191,7 +302,8 @@ impl Cluster {
                 check(code, &format!("topic {name}"))?;
             }
             if Instant::now() > deadline {
-                bail!("topic {name} has partitions without a leader");
+                let unready = format!("topic {name} has partitions without a leader");
+                bail!("{}; see odradek status", topic.offline().unwrap_or(unready));
             }
             thread::sleep(Duration::from_millis(50));
         }
@@ -234,20 +346,31 @@ impl Cluster {
             .collect();
         topics.sort_by(|a, b| a.1.name.cmp(&b.1.name));
         self.brokers = brokers;
+        if topics.iter().flat_map(|(_, topic)| &topic.partitions).any(|it| it.leader < 0) {
+            self.expect_little();
+        }
         Ok(topics)
     }
 }
 
 /// Connects to the first address that responds. If none does, returns the first error.
-fn open_any<'a>(addrs: impl Iterator<Item = &'a str>, access: &Access) -> Result<Conn> {
+fn open_any<'a>(
+    addrs: impl Iterator<Item = &'a str>,
+    access: &Access,
+    timeout: Duration,
+) -> Result<Conn> {
     let mut failure = None;
     for addr in addrs.map(str::trim).filter(|addr| !addr.is_empty()) {
-        match Conn::open(addr, access) {
+        match Conn::open_within(addr, access, timeout) {
             Ok(conn) => return Ok(conn),
             Err(error) => failure.get_or_insert(error),
         };
     }
     Err(failure.unwrap_or_else(|| anyhow!("no bootstrap server was given")))
+}
+
+fn timeout(brief: &Option<Brief>) -> Duration {
+    if brief.is_some() { BRIEF_TIMEOUT } else { ANSWER_TIMEOUT }
 }
 
 fn named<'a>(names: &[&'a str]) -> List<'a, MetadataRequestTopic<'a>> {
@@ -259,6 +382,9 @@ fn named<'a>(names: &[&'a str]) -> List<'a, MetadataRequestTopic<'a>> {
 pub(crate) fn host_port(host: &str, port: i32) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
+
+/// How long a brief command waits for one response.
+const BRIEF_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long to wait for the partitions of a new topic to get leaders.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(10);

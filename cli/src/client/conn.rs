@@ -85,7 +85,10 @@ impl Conn {
                  --command-config"
             ),
         };
-        conn.exchange(&greeting).with_context(strange)?;
+        conn.exchange(&greeting).map_err(|error| match is_timeout(&error) {
+            true => error.context(format!("{host_port} accepts connections, but may be hung")),
+            false => error.context(strange()),
+        })?;
         conn.client.learn(&sent.read(&conn.response).with_context(strange)?)?;
         if let Some(login) = login {
             conn.log_in(login).with_context(|| format!("cannot log in at {host_port}"))?;
@@ -186,7 +189,15 @@ impl Conn {
 
     fn receive(&mut self) -> Result<()> {
         let mut prefix = [0; 4];
-        self.stream.read_exact(&mut prefix).context("the broker closed the connection")?;
+        match self.stream.read_exact(&mut prefix) {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                let timeout = self.stream.socket().read_timeout()?.unwrap_or_default();
+                let text =
+                    format!("the broker did not respond within {:.0} s", timeout.as_secs_f64());
+                return Err(io::Error::new(io::ErrorKind::TimedOut, text).into());
+            }
+            read => read.context("the broker closed the connection")?,
+        }
         let len = response_length(prefix, RESPONSE_BYTES_MAX)?;
         self.response.clear();
         let got =
@@ -205,6 +216,12 @@ impl Conn {
 /// succeed.
 pub(crate) fn is_broken(error: &anyhow::Error) -> bool {
     error.chain().any(|cause| cause.is::<io::Error>())
+}
+
+/// Whether the broker was silent for as long as the connection waits.
+pub(crate) fn is_timeout(error: &anyhow::Error) -> bool {
+    let mut causes = error.chain().filter_map(|cause| cause.downcast_ref::<io::Error>());
+    causes.any(|it| matches!(it.kind(), io::ErrorKind::TimedOut | io::ErrorKind::WouldBlock))
 }
 
 /// An error that a broker returned.
@@ -265,7 +282,7 @@ const LOGIN_INTERVAL_MIN: Duration = Duration::from_millis(1100);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The response timeout. It is longer than any wait time that our requests specify.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
+pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The limit on a response, well above our largest Fetch response. A larger length prefix means that the peer
 /// is not a broker.

@@ -13,6 +13,7 @@ pub(crate) mod configs;
 pub(crate) mod conn;
 pub(crate) mod facts;
 pub(crate) mod fetcher;
+pub(crate) mod gaps;
 pub(crate) mod groups;
 pub(crate) mod interrupt;
 pub(crate) mod member;

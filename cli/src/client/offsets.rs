@@ -2,7 +2,6 @@
 //! ListOffsets request per leader.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
@@ -12,7 +11,7 @@ use wire::msg::list_offsets::{
 };
 
 use super::cluster::Cluster;
-use super::conn::Refusal;
+use super::conn::{Conn, Refusal};
 use super::partitions::{TopicPartition, by_topic};
 
 /// The special ListOffsets timestamps for the two ends of a log.
@@ -43,10 +42,9 @@ pub(crate) fn look_up(
         open.retain(|at, _| {
             looked.get(at).is_some_and(|found| found.as_ref().is_err_and(|e| may_pass(e.code)))
         });
-        if open.is_empty() || Instant::now() > deadline {
+        if open.is_empty() || Instant::now() > deadline || !cluster.pause(RETRY_PAUSE) {
             return Ok(looked);
         }
-        thread::sleep(RETRY_PAUSE);
     }
 }
 
@@ -87,17 +85,20 @@ fn look_up_once(cluster: &mut Cluster, wanted: &BTreeMap<TopicPartition, i64>) -
         }
     }
     for (leader, wanted) in by_leader {
-        ask(cluster, leader, wanted, &mut looked)?;
+        match cluster.on_broker(leader, |conn| ask(conn, wanted.clone(), &mut looked)) {
+            // The other leaders' offsets are still worth showing.
+            Err(error) if cluster.is_brief() => {
+                let lost =
+                    Refusal::new(ErrorCode::NETWORK_EXCEPTION.0, Some(&format!("{error:#}")));
+                looked.extend(wanted.into_iter().map(|(at, _)| (at.clone(), Err(lost.clone()))));
+            }
+            outcome => outcome?,
+        }
     }
     Ok(looked)
 }
 
-fn ask(
-    cluster: &mut Cluster,
-    leader: i32,
-    wanted: Vec<(&TopicPartition, i64)>,
-    looked: &mut Looked,
-) -> Result<()> {
+fn ask(conn: &mut Conn, wanted: Vec<(&TopicPartition, i64)>, looked: &mut Looked) -> Result<()> {
     let partition = |(partition_index, timestamp)| ListOffsetsPartition {
         partition_index,
         timestamp,
@@ -113,7 +114,7 @@ fn ask(
         timeout_ms: TIMEOUT_MS,
         ..Default::default()
     };
-    let answer: ListOffsetsResponse<'_> = cluster.broker(leader)?.call(&request)?;
+    let answer: ListOffsetsResponse<'_> = conn.call(&request)?;
     for topic in &answer.topics {
         for found in &topic.partitions {
             let at = TopicPartition::new(topic.name, found.partition_index);

@@ -114,7 +114,7 @@ pub(crate) fn partitions_of(
     let mut partitions = BTreeSet::new();
     for text in topics {
         let (name, only) = topic_and_partitions(text)?;
-        let topic = groups.cluster().topic(name, false)?;
+        let topic = groups.cluster().find(name)?;
         match only {
             None => partitions.extend(topic.every()),
             Some(only) => {

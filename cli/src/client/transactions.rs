@@ -1,6 +1,5 @@
 //! Administers transactions: list, describe and abort.
 
-use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
@@ -11,7 +10,8 @@ use wire::msg::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse}
 use wire::msg::list_transactions::{ListTransactionsRequest, ListTransactionsResponse};
 
 use super::cluster::{Cluster, host_port};
-use super::conn::{Conn, check, check_with, code_of, refused};
+use super::conn::{Conn, check_with, code_of, refused};
+use super::gaps::Gaps;
 use super::groups::is_coordinator_error;
 use super::partitions::TopicPartition;
 
@@ -41,24 +41,28 @@ pub(crate) fn list(
     cluster: &mut Cluster,
     states: &[&str],
     open_for_ms: i64,
+    gaps: &mut Gaps,
 ) -> Result<Vec<Listed>> {
-    let mut listed = Vec::new();
-    for broker in cluster.brokers()? {
+    let mut unknown_state = None;
+    let source = ("transactions", "__transaction_state");
+    let mut listed = gaps.list_at_brokers(cluster, source, |conn| {
         let request = ListTransactionsRequest {
             state_filters: states.to_vec().into(),
             duration_filter: open_for_ms,
             ..ListTransactionsRequest::default()
         };
-        let answer: ListTransactionsResponse<'_> = cluster.broker(broker)?.call(&request)?;
-        check(answer.error_code, &format!("transactions of broker {broker}"))?;
-        if let Some(unknown) = answer.unknown_state_filters.first() {
-            anyhow::bail!("{unknown} is not a transaction state; states are {STATES}");
-        }
-        listed.extend(answer.transaction_states.iter().map(|txn| Listed {
+        let answer: ListTransactionsResponse<'_> = conn.call(&request)?;
+        refused(answer.error_code, None)?;
+        unknown_state = answer.unknown_state_filters.first().map(str::to_owned);
+        let listed = answer.transaction_states.iter().map(|txn| Listed {
             id: txn.transactional_id.to_owned(),
             producer_id: txn.producer_id,
             state: txn.transaction_state.to_owned(),
-        }));
+        });
+        Ok(listed.collect())
+    })?;
+    if let Some(unknown) = unknown_state {
+        anyhow::bail!("{unknown} is not a transaction state; states are {STATES}");
     }
     listed.sort();
     Ok(listed)
@@ -117,13 +121,15 @@ fn ask<T>(
     let deadline = Instant::now() + PATIENCE;
     loop {
         let (broker, at) = coordinator(cluster, id)?;
-        let outcome = cluster.broker_at(broker, &at).and_then(&mut request);
+        cluster.learn(broker, &at);
+        let outcome = cluster.on_broker(broker, &mut request);
         let may_pass =
             |code| is_coordinator_error(code) || code == ErrorCode::CONCURRENT_TRANSACTIONS;
         match outcome {
-            Err(failure) if may_pass(code_of(&failure)) && Instant::now() < deadline => {
-                thread::sleep(RETRY_PAUSE);
-            }
+            Err(failure)
+                if may_pass(code_of(&failure))
+                    && Instant::now() < deadline
+                    && cluster.pause(RETRY_PAUSE) => {}
             outcome => return outcome,
         }
     }

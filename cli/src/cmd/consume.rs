@@ -221,7 +221,7 @@ fn join(args: &ConsumeArgs, group: &str, reset: Reset) -> Result<GroupReader> {
     }
     let access = args.bootstrap.access()?;
     // Check that the topic exists: a group member would wait silently for a misspelt topic.
-    Cluster::connect(access.clone())?.topic(&args.topic, false)?;
+    Cluster::connect(access.clone())?.find(&args.topic)?;
     let session = Duration::from_millis(args.session_timeout_ms.into());
     let member = MemberOptions {
         access,
@@ -241,7 +241,11 @@ fn join(args: &ConsumeArgs, group: &str, reset: Reset) -> Result<GroupReader> {
 
 /// Seeks each partition to its start offset, and returns the current end offsets.
 fn seek(args: &ConsumeArgs, fetcher: &mut Fetcher) -> Result<BTreeMap<TopicPartition, i64>> {
-    let topic = fetcher.cluster().topic(&args.topic, false)?;
+    let topic = match args.partition.is_empty() {
+        true => fetcher.cluster().topic(&args.topic, false)?,
+        // Other partitions may be offline.
+        false => fetcher.cluster().find(&args.topic)?,
+    };
     let partitions: Vec<_> = if args.partition.is_empty() {
         topic.every().collect()
     } else {

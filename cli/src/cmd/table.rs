@@ -2,12 +2,18 @@
 
 /// Prints a header and rows, which must all have the same number of columns.
 pub(crate) fn print(head: &[&str], rows: Vec<Vec<String>>) {
+    lines(head, rows).iter().for_each(|line| println!("{line}"));
+}
+
+/// The lines that [`print()`] prints.
+pub(crate) fn lines(head: &[&str], rows: Vec<Vec<String>>) -> Vec<String> {
     let mut lines = vec![head.iter().map(|&name| name.to_owned()).collect()];
     lines.extend(rows);
     let width = |column: usize| lines.iter().map(|line: &Vec<String>| line[column].len()).max();
     let widths: Vec<usize> = (0..head.len()).map(|column| width(column).unwrap_or(0)).collect();
-    for line in &lines {
+    let joined = lines.iter().map(|line| {
         let cells = line.iter().zip(&widths).map(|(cell, &width)| format!("{cell:<width$}"));
-        println!("{}", cells.collect::<Vec<_>>().join("  ").trim_end());
-    }
+        cells.collect::<Vec<_>>().join("  ").trim_end().to_owned()
+    });
+    joined.collect()
 }

@@ -11,7 +11,9 @@ use wire::msg::elect_leaders::{ElectLeadersRequest, ElectLeadersResponse, TopicP
 use crate::args::TopicCommand;
 use crate::client::cluster::{Cluster, Topic};
 use crate::client::configs::{self, Change, Resource};
-use crate::client::conn::{check, check_with, code_of};
+use crate::client::conn::{check, check_with, code_of, is_broken};
+use crate::client::facts::moving::Moving;
+use crate::client::gaps::Gaps;
 use crate::client::topics::{self, NewTopic};
 
 /// Runs one of the topic commands.
@@ -36,7 +38,7 @@ pub(crate) fn run(command: TopicCommand) -> Result<()> {
             create(&mut cluster, &new, if_not_exists)
         }
         TopicCommand::List { bootstrap, exclude_internal } => {
-            for topic in bootstrap.connect()?.topics()? {
+            for topic in bootstrap.connect_briefly()?.topics()? {
                 if !(exclude_internal && (topic.internal || topic.name.starts_with("__"))) {
                     println!("{}", topic.name);
                 }
@@ -44,7 +46,7 @@ pub(crate) fn run(command: TopicCommand) -> Result<()> {
             Ok(())
         }
         TopicCommand::Describe { bootstrap, topics } => {
-            describe(&mut bootstrap.connect()?, &topics)
+            describe(&mut bootstrap.connect_briefly()?, &topics)
         }
         TopicCommand::Alter { bootstrap, topic, partitions, configs, delete_configs } => {
             if partitions.is_none() && configs.is_empty() && delete_configs.is_empty() {
@@ -113,16 +115,22 @@ fn reconfigure(
 }
 
 fn describe(cluster: &mut Cluster, names: &[String]) -> Result<()> {
+    let mut gaps = Gaps::default();
     let topics = if names.is_empty() {
         cluster.topics()?
     } else {
-        names.iter().map(|name| cluster.topic(name, false)).collect::<Result<_>>()?
+        names.iter().filter_map(|name| gaps.keep(cluster.find(name))).collect()
     };
+    let moving = Moving::find(cluster, &topics);
     for topic in &topics {
-        let configs = overrides(cluster, &topic.name)?;
-        print_topic(topic, &configs);
+        let configs = match overrides(cluster, &topic.name) {
+            Err(error) if is_broken(&error) => return Err(error),
+            configs => gaps.keep(configs).unwrap_or_else(|| vec!["?".to_owned()]),
+        };
+        print_topic(topic, &configs, &moving);
+        gaps.add_offline(topic, "");
     }
-    Ok(())
+    gaps.finish()
 }
 
 /// The topic's configuration overrides, as `key=value`.
@@ -133,8 +141,8 @@ fn overrides(cluster: &mut Cluster, topic: &str) -> Result<Vec<String>> {
     Ok(own.map(|entry| format!("{}={}", entry.name, entry.value.unwrap_or_default())).collect())
 }
 
-fn print_topic(topic: &Topic, configs: &[String]) {
-    let replicas = topic.partitions.first().map_or(0, |p| p.replicas.len());
+fn print_topic(topic: &Topic, configs: &[String], moving: &Moving) {
+    let replicas = topic.partitions.first().map_or(0, |p| moving.replication_factor(topic, p));
     println!(
         "Topic: {}\tTopicId: {}\tPartitionCount: {}\tReplicationFactor: {replicas}\tConfigs: {}",
         topic.name,
@@ -145,11 +153,12 @@ fn print_topic(topic: &Topic, configs: &[String]) {
     for p in &topic.partitions {
         let leader = if p.leader < 0 { "none".to_owned() } else { p.leader.to_string() };
         println!(
-            "\tTopic: {}\tPartition: {}\tLeader: {leader}\tReplicas: {}\tIsr: {}",
+            "\tTopic: {}\tPartition: {}\tLeader: {leader}\tReplicas: {}\tIsr: {}{}",
             topic.name,
             p.index,
             ids(&p.replicas),
-            ids(&p.isr)
+            ids(&p.isr),
+            moving.columns(topic, p)
         );
     }
 }
@@ -172,7 +181,7 @@ fn move_to(
     };
     let partitions = match partitions.is_empty() {
         true => {
-            let all = cluster.topic(topic, false)?.partitions.into_iter();
+            let all = cluster.find(topic)?.partitions.into_iter();
             all.filter(|p| p.replicas.contains(&broker)).map(|p| p.index).collect()
         }
         false => partitions,

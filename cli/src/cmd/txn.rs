@@ -6,6 +6,7 @@ use anyhow::Result;
 
 use super::table::print;
 use crate::args::TxnCommand;
+use crate::client::gaps::Gaps;
 use crate::client::partitions::in_short;
 use crate::client::transactions::{self, Transaction};
 
@@ -13,22 +14,24 @@ use crate::client::transactions::{self, Transaction};
 pub(crate) fn run(command: TxnCommand) -> Result<()> {
     match command {
         TxnCommand::List { bootstrap, state, open_for } => {
-            let mut cluster = bootstrap.connect()?;
+            let (mut cluster, mut gaps) = (bootstrap.connect_briefly()?, Gaps::default());
             let states: Vec<&str> = state.iter().map(String::as_str).collect();
             let open_for_ms =
                 open_for.map_or(-1, |time| i64::try_from(time.as_millis()).unwrap_or(i64::MAX));
-            let listed = transactions::list(&mut cluster, &states, open_for_ms)?;
+            let listed = transactions::list(&mut cluster, &states, open_for_ms, &mut gaps)?;
             let rows =
                 listed.into_iter().map(|it| vec![it.id, it.producer_id.to_string(), it.state]);
             print(&["TRANSACTIONAL-ID", "PRODUCER-ID", "STATE"], rows.collect());
-            Ok(())
+            gaps.finish()
         }
         TxnCommand::Describe { bootstrap, ids } => {
-            let mut cluster = bootstrap.connect()?;
-            ids.iter().try_for_each(|id| {
-                println!("{}", sentence(id, &transactions::describe(&mut cluster, id)?));
-                Ok(())
-            })
+            let (mut cluster, mut gaps) = (bootstrap.connect_briefly()?, Gaps::default());
+            for id in &ids {
+                if let Some(txn) = gaps.keep(transactions::describe(&mut cluster, id)) {
+                    println!("{}", sentence(id, &txn));
+                }
+            }
+            gaps.finish()
         }
         TxnCommand::Abort { bootstrap, ids } => {
             let mut cluster = bootstrap.connect()?;

@@ -12,7 +12,8 @@ use wire::error_code::ErrorCode;
 use super::consumer_groups_describe::{self as describe, View};
 use super::{Failed, Server, consumer_groups_reset as reset, exception, message, parse};
 use crate::client::conn::Refusal;
-use crate::client::groups::{Groups, Listed};
+use crate::client::gaps::Gaps;
+use crate::client::groups::{Groups, Listed, list_known};
 use crate::client::names;
 use crate::client::partitions::TopicPartition;
 use crate::client::reset::partitions_of;
@@ -177,7 +178,9 @@ fn check(options: &Options) -> Result<(), Failed> {
 fn list(groups: &mut Groups, options: &Options) -> Result<Result<()>, Failed> {
     let states = chosen("state", options.state.as_deref(), &STATES)?;
     let kinds = chosen("types", options.kind.as_deref(), &KINDS)?;
-    Ok(groups.list(&states, &kinds).map(|listed| print_list(listed, options)))
+    let mut gaps = Gaps::default();
+    let listed = list_known(groups.cluster(), &states, &kinds, &mut gaps);
+    Ok(listed.map(|listed| print_list(listed, options)).and_then(|()| gaps.finish()))
 }
 
 fn print_list(listed: Vec<Listed>, options: &Options) {

@@ -40,16 +40,25 @@ pub(super) fn run(args: &[OsString]) -> Result<ExitCode, Failed> {
     let mut cluster = options.server.connect()?;
     let there = cluster.brokers().map_err(short)?;
     let wanted = brokers(&options.broker_list, &there)?;
-    let list = wanted.iter().map(i32::to_string).collect::<Vec<_>>().join(",");
     let topics: BTreeSet<&str> = parts(&options.topic_list).collect();
     println!("Querying brokers for log directories information");
-    let dirs = wanted.iter().map(|&id| {
-        dirs_of(&mut cluster, id, &topics).map(|dirs| json!({"broker": id, "logDirs": dirs}))
-    });
-    let dirs = dirs.collect::<Result<Vec<_>>>().map_err(short)?;
+    let (mut dirs, mut received, mut failure) = (Vec::new(), Vec::new(), None);
+    for id in wanted {
+        match dirs_of(&mut cluster, id, &topics) {
+            Ok(found) => {
+                dirs.push(json!({"broker": id, "logDirs": found}));
+                received.push(id.to_string());
+            }
+            Err(error) => drop(failure.get_or_insert(error)),
+        }
+    }
+    if let Some(error) = failure.take_if(|_| dirs.is_empty()) {
+        return Err(short(error).into());
+    }
+    let list = received.join(",");
     println!("Received log directory information from brokers {list}");
     println!("{}", json!({"brokers": dirs, "version": 1}));
-    Ok(ExitCode::SUCCESS)
+    failure.map_or(Ok(ExitCode::SUCCESS), |error| Err(short(error).into()))
 }
 
 fn brokers(list: &str, there: &[i32]) -> Result<Vec<i32>, Failed> {

@@ -64,16 +64,20 @@ pub(crate) fn run(args: &[OsString]) -> Option<ExitCode> {
         Some(tool) => (tool, &args[1..]),
         None => (tool(Path::new(args.get(1)?))?, &args[2..]),
     };
+    Some(crate::output::guard(|| run_tool(tool, args)))
+}
+
+fn run_tool(tool: Tool, args: &[OsString]) -> ExitCode {
     if args.iter().any(|arg| arg == "--version") {
         println!("{KAFKA_VERSION} (Odradek {})", env!("CARGO_PKG_VERSION"));
-        return Some(ExitCode::SUCCESS);
+        return ExitCode::SUCCESS;
     }
-    Some(tool(args).unwrap_or_else(|failed| {
+    tool(args).unwrap_or_else(|failed| {
         if !failed.0.is_empty() {
             eprintln!("{}", failed.0.trim_end());
         }
         ExitCode::FAILURE
-    }))
+    })
 }
 
 fn tool(path: &Path) -> Option<Tool> {

@@ -12,6 +12,7 @@ use super::{Failed, Server, message, parse};
 use crate::client::cluster::{Cluster, Partition, Topic};
 use crate::client::configs::{self, Entry, Resource, Source};
 use crate::client::conn::code_of;
+use crate::client::facts::moving::Moving;
 use crate::client::names;
 use crate::client::topics::{self, NewTopic};
 use crate::cmd::topic::key_values;
@@ -223,20 +224,21 @@ fn describe(cluster: &mut Cluster, options: &Options) -> Result<()> {
         }
         None => existing(cluster, options)?,
     };
+    let moving = Moving::find(cluster, &topics);
     for topic in cluster.with_elr(topics, options.partition_size_limit_per_response)? {
         let entries = configs::describe(cluster, &Resource::Topic(topic.name.clone()))?;
-        describe_one(&topic, &entries, options);
+        describe_one(&topic, &entries, &moving, options);
     }
     Ok(())
 }
 
-fn describe_one(topic: &Topic, entries: &[Entry], options: &Options) {
+fn describe_one(topic: &Topic, entries: &[Entry], moving: &Moving, options: &Options) {
     let value = |name: &str| entries.iter().find(|it| it.name == name)?.value.as_deref();
     let min_isr = value("min.insync.replicas").and_then(|it| it.parse().ok()).unwrap_or(1);
     let chosen = |it: &&Partition| {
         let isr = it.isr.len();
         (!options.unavailable_partitions || it.leader < 0)
-            && (!options.under_replicated_partitions || isr < it.replicas.len())
+            && (!options.under_replicated_partitions || isr < moving.replication_factor(topic, it))
             && (!options.under_min_isr_partitions || isr < min_isr)
             && (!options.at_min_isr_partitions || isr == min_isr)
     };
@@ -250,7 +252,8 @@ fn describe_one(topic: &Topic, entries: &[Entry], options: &Options) {
         .collect::<Vec<_>>();
     let left_out = options.topics_with_overrides && overrides.is_empty();
     if !(only_some || left_out) {
-        let replicas = topic.partitions.first().map_or(0, |it| it.replicas.len());
+        let replicas =
+            topic.partitions.first().map_or(0, |it| moving.replication_factor(topic, it));
         println!(
             "Topic: {}\tTopicId: {}\tPartitionCount: {}\tReplicationFactor: {replicas}\tConfigs: {}",
             topic.name,
@@ -266,12 +269,13 @@ fn describe_one(topic: &Topic, entries: &[Entry], options: &Options) {
         let leader = if it.leader < 0 { "none".to_owned() } else { it.leader.to_string() };
         let list = |ids: &Option<Vec<i32>>| ids.as_deref().map_or("N/A".to_owned(), ids_of);
         println!(
-            "\tTopic: {}\tPartition: {}\tLeader: {leader}\tReplicas: {}\tIsr: {}\tElr: \
+            "\tTopic: {}\tPartition: {}\tLeader: {leader}\tReplicas: {}\tIsr: {}{}\tElr: \
              {}\tLastKnownElr: {}",
             topic.name,
             it.index,
             ids_of(&it.replicas),
             ids_of(&it.isr),
+            moving.columns(topic, it),
             list(&it.elr),
             list(&it.last_known_elr)
         );

@@ -48,6 +48,7 @@ mod restart_time;
 mod secure;
 mod secure_nodes;
 mod start_up;
+mod status;
 mod support;
 mod tokens;
 mod typed_input;

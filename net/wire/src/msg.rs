@@ -92,6 +92,8 @@ macro_rules! any {
         $(#[$meta])*
         #[derive(Clone, Debug, PartialEq)]
         #[non_exhaustive]
+        // Tools hold one message at a time, so its size does not matter.
+        #[allow(clippy::large_enum_variant)]
         pub enum $name<$lt> {
             $(
                 #[doc = concat!("Of ", stringify!($api), ".")]

@@ -5,6 +5,7 @@
 //! releases are asked with Kafka's own requests (`kafka`).
 
 mod kafka;
+pub(crate) mod moving;
 
 use std::collections::BTreeMap;
 use std::sync::mpsc;
@@ -28,6 +29,10 @@ pub(crate) struct Survey {
     pub(crate) cluster: ClusterFacts,
     /// The node whose metadata that is.
     pub(crate) source: i32,
+    /// Whether that node left out topics, because there are too many.
+    pub(crate) is_partial: bool,
+    /// The node that was asked first, and the address at which it responded.
+    pub(crate) first: (i32, String),
     /// The quorum as its leader sees it, or else as `source` does.
     pub(crate) quorum: QuorumFacts,
     /// Whether `quorum` comes from an active controller.
@@ -38,6 +43,9 @@ pub(crate) struct Survey {
     /// For each node with a known clock, by how many milliseconds it is at least ahead of this machine's.
     pub(crate) clocks_ahead_ms: BTreeMap<i32, i64>,
 }
+
+/// The ages of records in milliseconds, by topic, partition and offset.
+pub(crate) type Ages = BTreeMap<(String, i32, i64), i64>;
 
 /// Why a node's facts are missing.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -91,9 +99,30 @@ impl Survey {
         topics.flat_map(|topic| topic.partitions.iter().map(move |partition| (topic, partition)))
     }
 
+    /// A partition's entry in the metadata.
+    pub(crate) fn partition(&self, topic: &str, index: i32) -> Option<&PartitionFacts> {
+        let topics = &self.cluster.topics;
+        let topic = &topics[topics.binary_search_by(|it| it.name.as_str().cmp(topic)).ok()?];
+        Some(&topic.partitions[topic.partitions.binary_search_by_key(&index, |it| it.index).ok()?])
+    }
+
+    /// Where a node is reached from here.
+    pub(crate) fn address(&self, node: i32) -> Option<String> {
+        match node == self.first.0 {
+            true => Some(self.first.1.clone()),
+            false => self.registered(node).map(|it| it.address.clone()),
+        }
+    }
+
     /// Takes over a node's metadata and its view of the quorum.
     fn adopt(&mut self, facts: Facts) {
-        (self.source, self.cluster, self.quorum) = (facts.node_id, facts.cluster, facts.quorum);
+        (self.source, self.is_partial) = (facts.node_id, facts.is_partial);
+        self.cluster = facts.cluster;
+        self.set_quorum(facts.quorum);
+    }
+
+    fn set_quorum(&mut self, quorum: QuorumFacts) {
+        self.quorum = quorum;
         for voter in &self.quorum.voters {
             match self.cluster.nodes.iter_mut().find(|it| it.id == voter.id) {
                 Some(known) => known.is_controller = true,
@@ -108,16 +137,11 @@ impl Survey {
         self.cluster.nodes.sort_by_key(|it| it.id);
     }
 
-    /// Requests `sections` from the nodes that have not been asked yet. The bootstrap node is asked at
-    /// the address at which it has already responded.
-    fn ask_nodes(&mut self, access: &Access, first: (i32, &str), sections: i32, until: Instant) {
+    /// Requests `sections` from the nodes that have not been asked yet.
+    fn ask_nodes(&mut self, access: &Access, sections: i32, until: Instant) {
         self.nodes.retain(|id, _| self.cluster.nodes.iter().any(|it| it.id == *id));
         let new = self.cluster.nodes.iter().filter(|it| !self.nodes.contains_key(&it.id));
-        let address = |it: &RegisteredNode| match it.id == first.0 {
-            true => first.1.to_owned(),
-            false => it.address.clone(),
-        };
-        let new: Vec<_> = new.map(|it| (it.id, address(it))).collect();
+        let new: Vec<_> = new.filter_map(|it| Some((it.id, self.address(it.id)?))).collect();
         self.nodes.extend(new.iter().map(|(id, _)| (*id, Err(Missing::Silent))));
         let ask = move |conn: &mut Conn, id: &i32| {
             let before = now_ms();
@@ -137,13 +161,13 @@ impl Survey {
         }
     }
 
-    /// The address of a node with newer metadata, if the source has lost contact with the controller.
+    /// The address of a node with newer metadata, if the source has lost contact with the controller
+    /// or does not serve DescribeFacts.
     fn better_source(&self) -> Option<String> {
         let offset = |id: i32| self.facts(id).map_or(-1, |it| it.node.metadata_offset);
         let is_fresh = (0..FRESH_MS).contains(&self.quorum.leader_silent_ms);
         let newest = self.cluster.nodes.iter().max_by_key(|it| offset(it.id))?;
-        let own = offset(self.source);
-        (!is_fresh && own >= 0 && offset(newest.id) > own).then(|| newest.address.clone())
+        self.address(newest.id).filter(|_| !is_fresh && offset(newest.id) > offset(self.source))
     }
 
     /// Replaces the view of the quorum by the leader's.
@@ -165,8 +189,7 @@ impl Survey {
             found = views.find_map(|((), view)| view.ok());
         }
         if let Some(quorum) = found {
-            let cluster = std::mem::take(&mut self.cluster);
-            self.adopt(Facts { node_id: self.source, cluster, quorum, ..Facts::default() });
+            self.set_quorum(quorum);
             self.has_controller = true;
         }
     }
@@ -179,8 +202,7 @@ pub(crate) fn survey(access: &Access, sections: i32, limit: Duration) -> Result<
     let deadline = started + limit;
     let servers = access.servers.split(',').map(str::trim).filter(|it| !it.is_empty());
     let (address, first) = metadata_of(access, servers.map(str::to_owned).collect(), deadline)?;
-    let first_id = first.node_id;
-    let mut survey = Survey::default();
+    let mut survey = Survey { first: (first.node_id, address), ..Survey::default() };
     survey.adopt(first);
     let sections = (sections | section::NODE | section::QUORUM) & !section::CLUSTER;
     // A silent node uses up the time of its round, so some is kept for the later ones.
@@ -188,15 +210,15 @@ pub(crate) fn survey(access: &Access, sections: i32, limit: Duration) -> Result<
         let now = Instant::now();
         now + deadline.saturating_duration_since(now).mul_f64(share)
     };
-    survey.ask_nodes(access, (first_id, &address), sections, part(0.7));
+    survey.ask_nodes(access, sections, part(0.7));
     if let Some(better) = survey.better_source()
         && let Ok((_, newer)) = metadata_of(access, vec![better], part(0.4))
     {
         survey.adopt(newer);
-        survey.ask_nodes(access, (first_id, &address), sections, part(0.5));
+        survey.ask_nodes(access, sections, part(0.5));
     }
     survey.find_controller(access, part(0.8));
-    survey.ask_nodes(access, (first_id, &address), sections, deadline);
+    survey.ask_nodes(access, sections, deadline);
     Ok(survey)
 }
 
@@ -249,11 +271,7 @@ fn request(sections: i32, until: Instant) -> DescribeFactsRequest {
 
 /// How old the first record from each position on is, in milliseconds. `wanted` has the address of a
 /// replica for each. A position is left out if its node does not respond within `limit`, or cannot tell.
-pub(crate) fn ages(
-    access: &Access,
-    wanted: Vec<(String, Position)>,
-    limit: Duration,
-) -> BTreeMap<(String, i32, i64), i64> {
+pub(crate) fn ages(access: &Access, wanted: Vec<(String, Position)>, limit: Duration) -> Ages {
     let until = Instant::now() + limit;
     let mut by_node: BTreeMap<String, Vec<Position>> = BTreeMap::new();
     for (address, position) in wanted {

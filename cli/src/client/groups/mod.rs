@@ -4,7 +4,6 @@ mod describe;
 mod offsets;
 
 use std::collections::BTreeMap;
-use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
@@ -14,7 +13,8 @@ use wire::msg::find_coordinator::{FindCoordinatorRequest, FindCoordinatorRespons
 use wire::msg::list_groups::{ListGroupsRequest, ListGroupsResponse};
 
 use super::cluster::{Cluster, host_port};
-use super::conn::{Conn, check, check_with, code_of, is_broken, refused};
+use super::conn::{Conn, check_with, code_of, is_broken, refused};
+use super::gaps::Gaps;
 use super::partitions::TopicPartition;
 
 /// A group in a ListGroups response.
@@ -192,13 +192,15 @@ impl Groups {
         let deadline = Instant::now() + self.patience;
         loop {
             let outcome = self.coordinator(group).and_then(|coordinator| {
-                let conn = self.cluster.broker_at(coordinator.id, &coordinator.host_port)?;
-                request(conn, &coordinator)
+                self.cluster.learn(coordinator.id, &coordinator.host_port);
+                self.cluster.on_broker(coordinator.id, |conn| request(conn, &coordinator))
             });
             match outcome {
                 Err(failure) if may_pass(&failure) && Instant::now() < deadline => {
-                    thread::sleep(RETRY_PAUSE);
                     self.coordinators.remove(group);
+                    if !self.cluster.pause(RETRY_PAUSE) {
+                        return Err(failure);
+                    }
                     if is_broken(&failure) {
                         // If reconnecting fails, the next attempt fails too and reports it.
                         let _ = self.cluster.reconnect();
@@ -240,22 +242,34 @@ impl Groups {
 
 /// The groups of a cluster, sorted. `states` and `kinds` filter them unless they are empty.
 pub(crate) fn list(cluster: &mut Cluster, states: &[&str], kinds: &[&str]) -> Result<Vec<Listed>> {
-    let mut listed = Vec::new();
-    for broker in cluster.brokers()? {
+    let mut gaps = Gaps::default();
+    let listed = list_known(cluster, states, kinds, &mut gaps)?;
+    gaps.finish().map(|()| listed)
+}
+
+/// Like [`list`], but leaves out the groups whose coordinators are not available.
+pub(crate) fn list_known(
+    cluster: &mut Cluster,
+    states: &[&str],
+    kinds: &[&str],
+    gaps: &mut Gaps,
+) -> Result<Vec<Listed>> {
+    let mut listed = gaps.list_at_brokers(cluster, ("groups", "__consumer_offsets"), |conn| {
         let request = ListGroupsRequest {
             states_filter: states.to_vec().into(),
             types_filter: kinds.to_vec().into(),
         };
-        let answer: ListGroupsResponse<'_> = cluster.broker(broker)?.call(&request)?;
-        check(answer.error_code, &format!("groups of broker {broker}"))?;
-        listed.extend(answer.groups.iter().map(|group| Listed {
+        let answer: ListGroupsResponse<'_> = conn.call(&request)?;
+        refused(answer.error_code, None)?;
+        let listed = answer.groups.iter().map(|group| Listed {
             group: group.group_id.to_owned(),
             // Brokers that report no group type support only classic groups.
             kind: if group.group_type.is_empty() { "classic" } else { group.group_type }.to_owned(),
             protocol_type: group.protocol_type.to_owned(),
             state: group.group_state.to_owned(),
-        }));
-    }
+        });
+        Ok(listed.collect())
+    })?;
     listed.sort();
     Ok(listed)
 }

@@ -1,14 +1,17 @@
 //! `odradek group …`: lists, describes, resets and deletes consumer groups.
 
+mod lag;
 pub(crate) mod reset;
 
 use std::collections::BTreeMap;
 
 use anyhow::Result;
+use wire::error_code::ErrorCode;
 
 use super::table::print;
 use crate::args::{Bootstrap, GroupCommand};
-use crate::client::groups::{Group, Groups};
+use crate::client::gaps::Gaps;
+use crate::client::groups::{self, Group, Groups};
 use crate::client::offsets::{LATEST, look_up};
 use crate::client::partitions::{TopicPartition, in_short};
 
@@ -16,14 +19,19 @@ use crate::client::partitions::{TopicPartition, in_short};
 pub(crate) fn run(command: GroupCommand) -> Result<()> {
     match command {
         GroupCommand::List { bootstrap, state, kind } => {
-            list(&mut groups(&bootstrap)?, &state, &kind)
+            list(&mut briefly(&bootstrap)?, &state, &kind)
         }
-        GroupCommand::Describe { bootstrap, groups: names } => {
-            let mut groups = groups(&bootstrap)?;
-            names.iter().try_for_each(|group| describe(&mut groups, group))
+        GroupCommand::Describe { bootstrap, groups: names, seconds } => {
+            let (mut groups, mut gaps) = (briefly(&bootstrap)?, Gaps::default());
+            for name in &names {
+                describe(&mut groups, name, lag::shows_seconds(seconds), &mut gaps);
+            }
+            gaps.finish()
         }
-        GroupCommand::Members { bootstrap, group } => members(&mut groups(&bootstrap)?, &group),
-        GroupCommand::Lag { bootstrap, groups: names } => lag(&mut groups(&bootstrap)?, names),
+        GroupCommand::Members { bootstrap, group } => members(&mut briefly(&bootstrap)?, &group),
+        GroupCommand::Lag { bootstrap, groups: names, seconds } => {
+            lag::run(&mut briefly(&bootstrap)?, names, lag::shows_seconds(seconds))
+        }
         GroupCommand::Reset(args) => reset::run(&mut groups(&args.bootstrap)?, &args),
         GroupCommand::Delete { bootstrap, groups: names } => {
             let mut groups = groups(&bootstrap)?;
@@ -44,6 +52,8 @@ pub(crate) struct Progress {
     pub(crate) committed: Option<(i64, i32)>,
     /// The end offset; `None` if the partition was deleted or has no leader.
     pub(crate) end: Option<i64>,
+    /// The partition exists, but its leader gave no end offset.
+    is_offline: bool,
     /// The assigned member, as an index into [`Group::members`].
     pub(crate) member: Option<usize>,
 }
@@ -67,6 +77,7 @@ pub(crate) fn progress(groups: &mut Groups, name: &str, group: &Group) -> Result
     let ends = look_up(groups.cluster(), &wanted)?.into_iter();
     let rows = ends.map(|(at, end)| Progress {
         committed: committed.get(&at).map(|it| (it.offset, it.leader_epoch)),
+        is_offline: end.as_ref().is_err_and(|it| it.code != ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
         end: end.ok().map(|found| found.offset),
         member: members.get(&at).copied(),
         at,
@@ -78,25 +89,40 @@ fn groups(bootstrap: &Bootstrap) -> Result<Groups> {
     Ok(Groups::of(bootstrap.connect()?))
 }
 
+/// For the commands that only read.
+fn briefly(bootstrap: &Bootstrap) -> Result<Groups> {
+    let mut cluster = bootstrap.connect_briefly()?;
+    // If this shows that coordinators are offline, they are not waited for.
+    cluster.topics()?;
+    Ok(Groups::of(cluster))
+}
+
 fn list(groups: &mut Groups, states: &[String], kinds: &[String]) -> Result<()> {
     let [states, kinds] = [states, kinds].map(|list| list.iter().map(String::as_str).collect());
     let (states, kinds): (Vec<&str>, Vec<&str>) = (states, kinds);
-    let rows = groups.list(&states, &kinds)?.into_iter();
+    let mut gaps = Gaps::default();
+    let rows = groups::list_known(groups.cluster(), &states, &kinds, &mut gaps)?.into_iter();
     let rows = rows.map(|it| vec![it.group, it.kind, it.protocol_type, it.state]);
     print(&["GROUP", "KIND", "PROTOCOL-TYPE", "STATE"], rows.collect());
-    Ok(())
+    gaps.finish()
 }
 
-fn describe(groups: &mut Groups, name: &str) -> Result<()> {
-    let group = groups.describe(name)?;
+fn describe(groups: &mut Groups, name: &str, with_seconds: bool, gaps: &mut Gaps) {
+    let Some((group, rows)) = lag::known_progress(groups, name, gaps) else { return };
     summarize(name, &group);
-    let rows = progress(groups, name, &group)?.into_iter().map(|row| {
+    let ages = match with_seconds {
+        true => lag::seconds(groups.cluster(), &rows.iter().collect::<Vec<_>>()),
+        false => vec![None; rows.len()],
+    };
+    let head = ["TOPIC", "PARTITION", "OFFSET", "END", "LAG", "MEMBER", "HOST", "SECONDS"];
+    let head = &head[..head.len() - usize::from(!with_seconds)];
+    let rows = rows.into_iter().zip(ages).map(|(row, age)| {
         let member = row.member.and_then(|index| group.members.get(index));
         let (reader, host) = match member {
             Some(member) => (&*member.id, &*member.host),
             None => ("-", "-"),
         };
-        vec![
+        let cells = [
             row.at.topic.clone(),
             row.at.partition.to_string(),
             or_dash(row.committed.map(|(offset, _)| offset)),
@@ -104,11 +130,11 @@ fn describe(groups: &mut Groups, name: &str) -> Result<()> {
             or_dash(row.lag()),
             reader.to_owned(),
             host.to_owned(),
-        ]
+            or_dash(age),
+        ];
+        cells[..head.len()].to_vec()
     });
-    let rows = rows.collect();
-    print(&["TOPIC", "PARTITION", "OFFSET", "END", "LAG", "MEMBER", "HOST"], rows);
-    Ok(())
+    print(head, rows.collect());
 }
 
 fn members(groups: &mut Groups, name: &str) -> Result<()> {
@@ -136,31 +162,6 @@ fn summarize(name: &str, group: &Group) {
         group.coordinator.id,
         group.coordinator.host_port
     );
-}
-
-fn lag(groups: &mut Groups, names: Vec<String>) -> Result<()> {
-    let names = match names.is_empty() {
-        false => names,
-        true => groups.list(&[], &[])?.into_iter().map(|it| it.group).collect(),
-    };
-    let mut rows = Vec::new();
-    for name in names {
-        let group = groups.describe(&name)?;
-        // Per topic: the number of partitions, the number with unknown lag, and the total lag.
-        let mut topics: BTreeMap<String, (usize, usize, i64)> = BTreeMap::new();
-        for row in progress(groups, &name, &group)? {
-            let lag = row.lag();
-            let sum = topics.entry(row.at.topic).or_default();
-            sum.0 += 1;
-            sum.1 += usize::from(lag.is_none());
-            sum.2 += lag.unwrap_or(0);
-        }
-        rows.extend(topics.into_iter().map(|(topic, (partitions, unknown, lag))| {
-            vec![name.clone(), topic, partitions.to_string(), unknown.to_string(), lag.to_string()]
-        }));
-    }
-    print(&["GROUP", "TOPIC", "PARTITIONS", "UNKNOWN", "LAG"], rows);
-    Ok(())
 }
 
 fn or_dash(value: Option<impl ToString>) -> String {

@@ -1,17 +1,47 @@
-//! `odradek node list`.
+//! `odradek node list`: every node of the metadata, with its state.
 
 use std::process::ExitCode;
-use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
+use wire::msg::describe_facts::section;
 
-use crate::args::Bootstrap;
-use crate::client::facts;
+use crate::args::Nodes;
+use crate::cmd::status::screen::{or_dash, version_of};
+use crate::cmd::status::words::printable;
+use crate::cmd::status::{Observer, json};
 use crate::cmd::table::print;
 
-pub(super) fn run(bootstrap: &Bootstrap) -> Result<ExitCode> {
-    let survey = facts::survey(&bootstrap.access()?, 0, Duration::from_secs(2))?;
-    let rows = survey.cluster.nodes.iter().map(|it| vec![it.id.to_string(), it.address.clone()]);
-    print(&["NODE", "ADDRESS"], rows.collect());
+pub(super) fn run(nodes: &Nodes, as_json: bool) -> Result<ExitCode> {
+    let sections = if as_json { section::DIRS | section::REPLICAS } else { 0 };
+    let (survey, status) = Observer::new(nodes)?.observe(sections)?;
+    let rows = status.nodes.iter().zip(&survey.cluster.nodes).map(|(node, registered)| {
+        let roles = match (registered.is_broker, registered.is_controller) {
+            (true, true) => "broker,controller",
+            (true, false) => "broker",
+            (false, _) => "controller",
+        };
+        let cordoned = if registered.is_cordoned { ",cordoned" } else { "" };
+        vec![
+            node.id.to_string(),
+            or_dash(Some(printable(&registered.address))),
+            or_dash(registered.rack.as_deref().map(printable)),
+            roles.to_owned(),
+            format!("{}{cordoned}", node.state.name()),
+            printable(&version_of(&survey, node.id)),
+            node.vote.name().to_owned(),
+            node.leaders.to_string(),
+            node.replicas.to_string(),
+        ]
+    });
+    let head =
+        ["NODE", "ADDRESS", "RACK", "ROLES", "STATE", "VERSION", "VOTE", "LEADERS", "REPLICAS"];
+    match as_json {
+        true => println!("{}", json::nodes(&survey, &status)),
+        false => print(&head, rows.collect()),
+    }
+    ensure!(
+        survey.has_controller,
+        "there is no active controller, so the list may be stale; see odradek status"
+    );
     Ok(ExitCode::SUCCESS)
 }

@@ -1,0 +1,66 @@
+//! What a command could not find out on an ill cluster. It prints the rest, and then fails with this.
+
+use anyhow::{Result, bail};
+
+use super::cluster::{Cluster, Topic};
+use super::conn::Conn;
+
+/// The missing parts of a command's output.
+#[derive(Debug, Default)]
+pub(crate) struct Gaps(Vec<String>);
+
+impl Gaps {
+    pub(crate) fn add(&mut self, gap: String) {
+        self.0.push(gap);
+    }
+
+    pub(crate) fn list(&self) -> &[String] {
+        &self.0
+    }
+
+    /// The value, or `None` after recording the error.
+    pub(crate) fn keep<T>(&mut self, outcome: Result<T>) -> Option<T> {
+        outcome.map_err(|error| self.add(format!("{error:#}"))).ok()
+    }
+
+    /// Records the topic's partitions that have no leader, with what that means.
+    pub(crate) fn add_offline(&mut self, topic: &Topic, consequence: &str) {
+        if let Some(offline) = topic.offline() {
+            self.add(format!("{offline}{consequence}; see odradek status"));
+        }
+    }
+
+    /// Lists `what` at every broker that responds. Coordinators have their state in `internal_topic`,
+    /// so the items of its offline partitions are listed by no broker.
+    pub(crate) fn list_at_brokers<T>(
+        &mut self,
+        cluster: &mut Cluster,
+        (what, internal_topic): (&str, &str),
+        mut list: impl FnMut(&mut Conn) -> Result<Vec<T>>,
+    ) -> Result<Vec<T>> {
+        let mut listed = Vec::new();
+        if let Some(topic) = cluster.topics()?.iter().find(|it| it.name == internal_topic) {
+            self.add_offline(topic, &format!(", so the {what} that they hold are missing"));
+        }
+        for id in cluster.known_brokers() {
+            let found = cluster.on_broker(id, &mut list);
+            let found = found.map_err(|error| error.context(format!("{what} of broker {id}")));
+            listed.extend(self.keep(found).into_iter().flatten());
+        }
+        Ok(listed)
+    }
+
+    /// Fails if anything is missing.
+    pub(crate) fn finish(mut self) -> Result<()> {
+        if self.0.len() > SHOWN_MAX {
+            let more = self.0.split_off(SHOWN_MAX).len();
+            self.add(format!("and {more} more"));
+        }
+        match self.0.is_empty() {
+            true => Ok(()),
+            false => bail!("{}", self.0.join("\n  ")),
+        }
+    }
+}
+
+const SHOWN_MAX: usize = 20;

@@ -1,0 +1,67 @@
+//! Tests of DescribeFacts on a node with several cores.
+
+use std::time::Duration;
+
+use wire::api_key::ApiKey;
+use wire::error_code::ErrorCode;
+use wire::msg::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
+use wire::msg::describe_facts::{
+    DescribeFactsRequest, DescribeFactsResponse, POSITIONS_MAX, Position, section,
+};
+
+use super::{batch, produce};
+use crate::testing::{Client, Whole};
+
+async fn facts(client: &mut Client, request: &DescribeFactsRequest) -> DescribeFactsResponse {
+    let read = |cur: &mut wire::cursor::Cursor<'_>| DescribeFactsResponse::decode(cur, 0);
+    client.ask(ApiKey::DescribeFacts, 0, request, read).await.expect("a response").expect("valid")
+}
+
+#[test]
+fn the_request_is_announced_by_a_capability_and_not_by_its_key() {
+    Whole::start(71, 1, &[]).run(|rt, addr| async move {
+        let request =
+            ApiVersionsRequest { client_software_name: "a", client_software_version: "1" };
+        let mut client = Client::connect(&rt, addr).await;
+        let checked = client.ask(ApiKey::ApiVersions, 4, &request, |cur| {
+            let response = ApiVersionsResponse::decode(cur, 4).expect("valid");
+            assert_eq!(response.capabilities.to_vec(), ["facts"]);
+            assert!(response.api_keys.iter().all(|it| it.api_key != ApiKey::DescribeFacts.key()));
+        });
+        checked.await.expect("a response");
+    });
+}
+
+#[test]
+fn replicas_of_all_cores_have_their_sizes_and_rates() {
+    let node = Whole::start(72, 3, &[]);
+    node.run(|rt, addr| async move {
+        let mut client = Client::connect(&rt, addr).await;
+        assert_eq!(client.create("t", 6, &[]).await, ErrorCode::NONE);
+        for _ in 0..40 {
+            produce(&mut client, "t", 4, &["a", "b"]).await;
+            rt.sleep(Duration::from_secs(1)).await;
+        }
+        // Bits of later releases are ignored.
+        let all =
+            facts(&mut client, &DescribeFactsRequest { sections: -1, ..Default::default() }).await;
+        assert_eq!((all.sections, all.is_partial, all.replicas.len()), (section::ALL, false, 6));
+        assert_eq!((all.quorum.leader, all.quorum.voters.len()), (all.node_id, 1));
+        let (busy, bytes) = (all.replica("t", 4).expect("listed"), batch(&["a", "b"]).len() as i64);
+        assert_eq!((busy.high_watermark, busy.size_bytes), (80, 40 * bytes));
+        assert!((1.8..2.2).contains(&busy.records_in_per_s), "{busy:?}");
+        assert_eq!(all.dirs[0].replica_bytes, 40 * bytes);
+        assert!((bytes * 8 / 10..=bytes * 12 / 10).contains(&all.dirs[0].growth_bytes_per_s));
+
+        rt.sleep(Duration::from_secs(35)).await;
+        let at = |topic: &str, offset| Position { topic: topic.into(), partition: 4, offset };
+        let mut positions = vec![at("t", 80), at("t", 81), at("other", 0), at("t", 3)];
+        positions.resize(POSITIONS_MAX + 1, at("t", i64::MIN));
+        let request =
+            DescribeFactsRequest { sections: section::REPLICAS, positions, ..Default::default() };
+        let idle = facts(&mut client, &request).await;
+        assert_eq!(idle.replica("t", 4).expect("listed").bytes_in_per_s, 0);
+        assert_eq!((&idle.ages_ms[..3], idle.ages_ms.len()), (&[0, -1, -1][..], POSITIONS_MAX));
+        assert!(idle.ages_ms[3] >= 0 && idle.cluster.topics.is_empty());
+    });
+}
