@@ -9,6 +9,7 @@ mod core_counts;
 mod data_loss;
 mod deposed;
 mod dir_moves;
+mod facts;
 mod fetch_watches;
 mod fetchers;
 mod followers;
@@ -26,6 +27,7 @@ mod replicas;
 mod responses;
 mod secured;
 mod sequences;
+mod start;
 mod sync_counts;
 mod transactions;
 
