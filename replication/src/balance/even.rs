@@ -5,6 +5,8 @@
 //! the item weighs in each. A move with a positive gap lowers the sum of all squared loads. So no
 //! series of such moves leads back to where it began.
 
+mod swap;
+
 use super::Reason;
 
 /// A count, bytes, and bytes per second.
@@ -126,9 +128,19 @@ impl Bins {
         counted: Reason,
         rules: &mut impl Rules,
     ) {
-        if self.open.is_empty() || begin == Begin::IfUneven && !self.is_uneven(items, rules) {
-            return;
+        let has_begun = !self.open.is_empty()
+            && (begin == Begin::Always
+                || self.is_uneven(items, rules)
+                || self.swap(items, GAP_TO_BEGIN, rules));
+        for _ in (0..SWAP_ROUNDS_MAX).filter(|_| has_begun) {
+            self.close_gaps(items, counted, rules);
+            if !self.swap(items, GAP_TO_SWAP, rules) {
+                return;
+            }
         }
+    }
+
+    fn close_gaps(&mut self, items: &mut [Item], counted: Reason, rules: &mut impl Rules) {
         // The widest gaps close first. Otherwise an item would leave a bin that is refilled later.
         let least = self.least();
         let above = |load: &Load| MEASURES.map(|it| load[it] - least[it]);
@@ -243,6 +255,9 @@ const UNITS_MIN: Load = [1.0, 1_048_576.0, 1_048_576.0];
 /// next one.
 const GAP_TO_BEGIN: f64 = 0.1;
 const GAP_TO_END: f64 = 0.01;
+/// A swap copies two items for the effect of their difference, so it needs a wider gap.
+const GAP_TO_SWAP: f64 = 0.05;
+const SWAP_ROUNDS_MAX: usize = 6;
 const GAP_SHRINKS: f64 = 0.75;
 /// Enough to shrink the gap of one loaded broker among a thousand, with rounds to spare.
 const ROUNDS_MAX: usize = 48;
