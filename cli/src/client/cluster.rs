@@ -210,7 +210,7 @@ impl Cluster {
     }
 
     /// How to reach the cluster, also after its bootstrap servers have stopped.
-    pub(crate) fn access(&self) -> Access {
+    pub(crate) fn lasting_access(&self) -> Access {
         let known = self.brokers.values().map(String::as_str).take(SERVERS_MAX);
         let servers: Vec<_> = self.access.servers.split(',').chain(known).collect();
         Access { servers: servers.join(","), ..self.access.clone() }

@@ -15,7 +15,8 @@ use super::facts;
 pub(crate) fn model(cluster: &mut Cluster) -> Result<Model> {
     // This learns the brokers' addresses, in case the bootstrap broker stops before the next call.
     cluster.brokers()?;
-    let survey = facts::survey(&cluster.access(), section::DIRS | section::REPLICAS, TIMEOUT)?;
+    let survey =
+        facts::survey(&cluster.lasting_access(), section::DIRS | section::REPLICAS, TIMEOUT)?;
     ensure!(
         survey.cluster.hidden_topics == 0,
         "a plan must know all topics, but this user lacks DESCRIBE on {} of them",

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use super::plan::Move;
 use crate::client::partitions::TopicPartition;
+use crate::cmd::status::words;
 
 pub(super) struct Progress {
     total: Amount,
@@ -127,19 +128,11 @@ fn write(text: &str) {
 
 /// A number of bytes for people to read.
 pub(crate) fn size(bytes: u64) -> String {
-    let units = [("TiB", 40), ("GiB", 30), ("MiB", 20), ("KiB", 10)];
-    match units.into_iter().find(|(_, shift)| bytes >> shift > 0) {
-        Some((unit, shift)) => format!("{:.1} {unit}", bytes as f64 / (1_u64 << shift) as f64),
-        None => format!("{bytes} B"),
-    }
+    words::size(i64::try_from(bytes).unwrap_or(i64::MAX))
 }
 
 fn span(time: Duration) -> String {
-    match time.as_secs() {
-        seconds @ ..120 => format!("{seconds} s"),
-        seconds @ ..7_200 => format!("{} min", seconds / 60),
-        seconds => format!("{} h {} min", seconds / 3_600, seconds / 60 % 60),
-    }
+    words::span(i64::try_from(time.as_millis()).unwrap_or(i64::MAX))
 }
 
 /// The width of the bar, in characters.

@@ -82,7 +82,7 @@ pub(super) fn inspect(cluster: &mut Cluster) -> Result<Survey> {
     persist(cluster, |cluster| cluster.topics_of([]))?;
     let deadline = Instant::now() + SETTLE_TIMEOUT;
     loop {
-        match facts::survey(&cluster.access(), 0, SURVEY_TIMEOUT) {
+        match facts::survey(&cluster.lasting_access(), 0, SURVEY_TIMEOUT) {
             Ok(survey) if survey.has_controller => return Ok(survey),
             _ if Instant::now() < deadline => thread::sleep(PAUSE),
             Ok(_) => bail!("the cluster has no active controller; see odradek status"),
