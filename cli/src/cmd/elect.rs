@@ -1,8 +1,6 @@
 //! `odradek topic elect`.
 
 use std::collections::BTreeMap;
-use std::thread;
-use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use wire::error_code::ErrorCode;
@@ -141,10 +139,9 @@ fn start_empty(cluster: &mut Cluster, at: &TopicPartition, partition: &Partition
         moves::reassign(cluster, &[(at, None)])?;
         return Err(why).with_context(|| format!("cannot elect broker {broker} for {at}"));
     }
-    let deadline = Instant::now() + TIMEOUT;
-    while moves::reassignments(cluster)?.contains_key(at) {
-        ensure!(Instant::now() < deadline, "broker {broker} does not take over {at}; see its log");
-        thread::sleep(PAUSE);
+    // The controller ends a reassignment only at the next change of its partition.
+    if let Some(why) = moves::reassign(cluster, &[(at, Some(&[broker]))])?.remove(at) {
+        return Err(why).with_context(|| format!("cannot drop the lost replicas of {at}"));
     }
     note(&format!(
         "warning: all records of {at} are lost. It has one replica now, on broker {broker}. Broker \
@@ -153,6 +150,3 @@ fn start_empty(cluster: &mut Cluster, at: &TopicPartition, partition: &Partition
     ));
     Ok(())
 }
-
-const TIMEOUT: Duration = Duration::from_secs(30);
-const PAUSE: Duration = Duration::from_millis(50);

@@ -56,6 +56,7 @@ impl Cluster {
     fn start() -> Self {
         let settings = [
             "offsets.topic.num.partitions=2",
+            "offsets.topic.replication.factor=3",
             "group.initial.rebalance.delay.ms=0",
             "odradek.journal.bytes=4194304",
         ];
@@ -169,7 +170,7 @@ impl Clients {
             while !is_asked.load(Ordering::Relaxed) {
                 load.run_for(Duration::from_millis(1));
                 read_on();
-                thread::sleep(Duration::from_millis(50));
+                thread::sleep(Duration::from_millis(200));
             }
             load.finish();
             eventually("all is read", LIMIT, || (read_on() == load.acked()).then_some(()));
@@ -359,9 +360,9 @@ fn remove_the_active_controller(cluster: &mut Cluster) {
     cluster.rejects(&remove, "needs 3 brokers");
     let lower = "odradek topic alter orders --replication-factor 2 --config min.insync.replicas=1";
     cluster.run_line(lower).expect_success();
-    cluster.run("odradek topic alter __consumer_offsets --replication-factor 2").expect_success();
     let output = cluster.run(&remove).expect_success();
     assert!(output.contains("The quorum shrinks from 3 voters to 2."), "{output}");
+    assert!(output.contains("factor of __consumer_offsets falls to 2."), "{output}");
     assert!(cluster.node(active).ended().success());
     assert_eq!(BTreeSet::from_iter(cluster.voters()), BTreeSet::from_iter(cluster.running()));
     cluster.assert_at_rest(&[active]);

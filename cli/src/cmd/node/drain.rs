@@ -10,6 +10,7 @@ use anyhow::{Context, Result, bail, ensure};
 use config::cordon::{ALL, KEY};
 use engine::ids::BrokerId;
 use replication::balance::{self, Obstacle, Racks};
+use replication::controller::names::is_internal;
 use wire::error_code::ErrorCode;
 use wire::msg::describe_facts::{DescribeFactsRequest, section};
 
@@ -27,6 +28,8 @@ use crate::cmd::moves::{self, Move, cancel, note, say};
 /// The drain of one broker.
 pub(super) struct Drain<'a> {
     pub(super) args: &'a DrainArgs,
+    /// Whether the broker is being removed.
+    is_for_good: bool,
     /// Whether the broker was cordoned before this command.
     was_cordoned: bool,
     /// Whether the cordon has been seen in the metadata, so that its absence means a cancellation.
@@ -37,7 +40,7 @@ pub(super) fn run(args: &DrainArgs) -> Result<()> {
     let (mut cluster, id) = (args.bootstrap.connect()?, args.node);
     let survey = inspect(&mut cluster)?;
     check_broker(&survey, id)?;
-    let mut drain = Drain::new(args, &survey);
+    let mut drain = Drain::new(args, &survey, false);
     let planned = drain.check(&mut cluster, &survey)?;
     say(&format!("Draining broker {id}: {}.", moves::summary(&planned)));
     let interrupt = Interrupt::watch();
@@ -100,9 +103,9 @@ fn check_broker(survey: &Survey, id: i32) -> Result<()> {
 }
 
 impl<'a> Drain<'a> {
-    pub(super) fn new(args: &'a DrainArgs, survey: &Survey) -> Self {
+    pub(super) fn new(args: &'a DrainArgs, survey: &Survey, is_for_good: bool) -> Self {
         let was_cordoned = survey.registered(args.node).is_some_and(|node| node.is_cordoned);
-        Self { args, was_cordoned, is_watched: false }
+        Self { args, is_for_good, was_cordoned, is_watched: false }
     }
 
     /// Returns the moves, or why the drain cannot be finished. Changes nothing.
@@ -180,13 +183,16 @@ impl<'a> Drain<'a> {
         let deadline = Instant::now() + SETTLE_TIMEOUT;
         loop {
             let may_wait = waits && Instant::now() < deadline;
-            let model = match model(cluster) {
+            let mut model = match persist(cluster, model) {
                 Err(_) if may_wait => {
                     thread::sleep(PAUSE);
                     continue;
                 }
                 model => model?,
             };
+            if self.is_for_good {
+                shrink_internal_topics(&mut model, id);
+            }
             let leaving = model.partitions.iter().filter(|it| it.removing.contains(&id));
             let leaving = leaving.map(Move::under_way);
             match balance::drain(&model, id, racks) {
@@ -204,6 +210,19 @@ impl<'a> Drain<'a> {
                 }
                 Err(why) => return Err(why.into()),
             }
+        }
+    }
+}
+
+/// Marks the broker's replica as being removed where an internal topic is on all other brokers already.
+/// Those topics gain replicas by themselves, so an operator could not lower their factor beforehand.
+fn shrink_internal_topics(model: &mut balance::Cluster, id: BrokerId) {
+    let others = model.brokers.iter().filter(|it| it.id != id && !it.cordoned);
+    let others: Vec<_> = others.map(|it| it.id).collect();
+    for it in model.partitions.iter_mut().filter(|it| is_internal(&it.topic)) {
+        let is_everywhere = !others.is_empty() && others.iter().all(|other| it.isr.contains(other));
+        if is_everywhere && it.replicas.contains(&id) && !it.is_reassigning() {
+            it.removing.push(id);
         }
     }
 }

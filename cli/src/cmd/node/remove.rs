@@ -18,7 +18,7 @@ use crate::client::facts::Survey;
 use crate::client::interrupt::Interrupt;
 use crate::client::persist::persist;
 use crate::client::quorum;
-use crate::cmd::moves::{self, Move, note, say};
+use crate::cmd::moves::{self, Move, Target, note, say};
 
 pub(super) fn run(args: &DrainArgs, is_confirmed: bool) -> Result<()> {
     let (mut cluster, id) = (args.bootstrap.connect()?, args.node);
@@ -38,7 +38,7 @@ pub(super) fn run(args: &DrainArgs, is_confirmed: bool) -> Result<()> {
         "nothing was changed: no other broker is running. To end the cluster, stop its nodes"
     );
     let handover = vote::plan(&survey, id).context("nothing was changed")?;
-    let mut drain = Drain::new(args, &survey);
+    let mut drain = Drain::new(args, &survey, true);
     let planned = match is_broker || has_replicas {
         true => drain.check(&mut cluster, &survey)?,
         false => Vec::new(),
@@ -82,7 +82,14 @@ fn announcement(survey: &Survey, id: i32, planned: &[Move], handover: Option<Han
         Some(Handover { may_fail: 0, .. }) => " The failure of one more voter then stops it.",
         _ => "",
     };
-    format!("Removing node {id}{state}: {}.{vote}{risk}", moves::summary(planned))
+    let fewer = planned.iter().find_map(|it| match &it.to {
+        Target::Replicas { from, to } if to.len() < from.len() => Some((&it.at.topic, to.len())),
+        _ => None,
+    });
+    let fewer = fewer.map_or(String::new(), |(topic, left)| {
+        format!(" The replication factor of {topic} falls to {left}.")
+    });
+    format!("Removing node {id}{state}: {}.{fewer}{vote}{risk}", moves::summary(planned))
 }
 
 fn confirm(id: i32) -> Result<()> {
