@@ -79,6 +79,12 @@ impl Cluster {
         self.nodes.iter().map(Broker::address).collect::<Vec<_>>().join(",")
     }
 
+    /// The address of a running node, for clients that take a refused connection for an error.
+    fn any(&mut self) -> String {
+        let id = self.running()[0];
+        self.node(id).address().to_owned()
+    }
+
     /// The ids of the voters, the leader first.
     fn voters(&self) -> Vec<i32> {
         quorum::voters(&self.servers())
@@ -124,19 +130,20 @@ impl Cluster {
         self.run(&format!("{create} {topic} --replica-assignment {assignment}")).expect_success();
     }
 
-    /// Waits until no replica is moving or on these nodes, and no throttle is set.
+    /// Waits until no replica is on these nodes, and no throttle or cordon is set. Nothing may move.
     fn assert_at_rest(&mut self, empty: &[i32]) {
+        eventually("the cluster is at rest", LIMIT, || {
+            let mut shown = self.run("odradek topic describe").expect_success();
+            for id in self.running() {
+                let describe = format!("odradek config describe --broker {id}");
+                shown += &self.run(&describe).expect_success();
+            }
+            let lists = shown.split('\t').filter_map(|field| field.strip_prefix("Replicas: "));
+            let mut replicas = lists.flat_map(|list| list.split(',')).flat_map(str::parse::<i32>);
+            let is_clear = !shown.contains("throttled") && !shown.contains("cordoned");
+            (is_clear && replicas.all(|id| !empty.contains(&id))).then_some(())
+        });
         assert_eq!(self.run("odradek move list").expect_success(), "No move is under way.\n");
-        let described = self.run("odradek topic describe").expect_success();
-        assert!(!described.contains("throttled"), "{described}");
-        let lists = described.split('\t').filter_map(|field| field.strip_prefix("Replicas: "));
-        let mut replicas = lists.flat_map(|list| list.split(',')).flat_map(str::parse::<i32>);
-        assert!(replicas.all(|id| !empty.contains(&id)), "{described}");
-        for id in self.running() {
-            let configs = self.run(&format!("odradek config describe --broker {id}"));
-            let configs = configs.expect_success();
-            assert!(!configs.contains("throttled") && !configs.contains("cordoned"), "{configs}");
-        }
     }
 }
 
@@ -209,8 +216,8 @@ fn five_nodes_are_drained_removed_and_restarted_under_load() {
     remove_the_active_controller(&mut cluster);
 
     let load = clients.finish();
-    verify(&cluster.servers(), "orders", &load);
-    assert_eq!(client::consume(&cluster.servers(), "bulk", 0, Offset::Beginning, 16).len(), 16);
+    verify(&cluster.any(), "orders", &load);
+    assert_eq!(client::consume(&cluster.any(), "bulk", 0, Offset::Beginning, 16).len(), 16);
     assert_eq!(cluster.unused, BTreeSet::new(), "every command of the page is run");
 }
 
@@ -333,7 +340,7 @@ fn remove_a_dead_node(cluster: &mut Cluster, removed: i32) {
     assert!(elected.expect_success().contains("notes-1 has a leader already"));
     let written = client::produce(&cluster.servers(), &[], "notes", &[Record::of("new").to(0)]);
     assert_eq!(written, [(0, 0)]);
-    let read = client::consume(&cluster.servers(), "notes", 1, Offset::Beginning, 1);
+    let read = client::consume(&cluster.any(), "notes", 1, Offset::Beginning, 1);
     assert_eq!(client::payloads(&read), [b"kept"]);
 
     let output = cluster.run(&remove).expect_success();
