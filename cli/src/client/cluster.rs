@@ -188,12 +188,6 @@ impl Cluster {
         &mut self.bootstrap
     }
 
-    /// A connection to a broker whose address is known.
-    pub(crate) fn broker_at(&mut self, id: i32, host_port: &str) -> Result<&mut Conn> {
-        self.brokers.insert(id, host_port.to_owned());
-        self.broker(id)
-    }
-
     /// A connection to a broker by id.
     pub(crate) fn broker(&mut self, id: i32) -> Result<&mut Conn> {
         if !self.leaders.contains_key(&id) {

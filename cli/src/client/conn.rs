@@ -37,11 +37,7 @@ pub(crate) struct Conn {
 
 impl Conn {
     /// Connects, negotiates API versions, and authenticates if credentials are configured.
-    pub(crate) fn open(host_port: &str, access: &Access) -> Result<Self> {
-        Self::open_within(host_port, access, ANSWER_TIMEOUT)
-    }
-
-    /// Like [`Conn::open`], but no read or write on the connection waits longer than `timeout`.
+    /// No read or write on the connection waits longer than `timeout`.
     pub(crate) fn open_within(host_port: &str, access: &Access, timeout: Duration) -> Result<Self> {
         let server = config::listener::parse_server(host_port).map_err(Error::msg)?;
         let addrs = server
