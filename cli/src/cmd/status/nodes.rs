@@ -349,7 +349,7 @@ fn node_problem(survey: &Survey, node: &Node, registered: &RegisteredNode) -> Op
         State::Down | State::Silent | State::Stopping => (
             "node-down",
             format!("node {id} {}", node.absence()),
-            format!("start it again; if it is gone for good: odradek node remove {id}"),
+            format!("restart it; if it is gone for good: odradek node remove {id}"),
         ),
         // Without a controller, every node is cut off.
         _ if !survey.has_controller => return None,

@@ -39,12 +39,20 @@ pub(super) struct Transfer {
 /// What is wrong with a partition, the worst first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Kind {
-    Offline,
+    Offline(Successor),
     UnderMinIsr,
     UnderReplicated,
     SingleCopy,
     /// `min.insync.replicas` leaves no replica to spare.
     NoSpare,
+}
+
+/// The best replica that could lead an offline partition, among the brokers that serve.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Successor {
+    None,
+    OutOfSync,
+    InSync,
 }
 
 /// What partitions must share to be reported together.
@@ -72,7 +80,7 @@ pub(super) fn assess(survey: &Survey, nodes: &[Node]) -> (Counts, Vec<Problem>) 
             usize::from(!partition.adding.is_empty() || !partition.removing.is_empty());
         counts.single_copy += usize::from(wanted == 1);
         let (kind, number) = if !is_led(nodes, partition) {
-            (Kind::Offline, &mut counts.offline)
+            (Kind::Offline(successor(nodes, partition, &live)), &mut counts.offline)
         } else if live.len() < min_isr(topic, partition).min(wanted) {
             (Kind::UnderMinIsr, &mut counts.under_min_isr)
         } else if live.len() < wanted {
@@ -100,6 +108,15 @@ pub(super) fn assess(survey: &Survey, nodes: &[Node]) -> (Counts, Vec<Problem>) 
 fn is_led(nodes: &[Node], partition: &PartitionFacts) -> bool {
     use super::nodes::State::{Down, Silent};
     find(nodes, partition.leader).is_some_and(|it| !matches!(it.state, Down | Silent))
+}
+
+fn successor(nodes: &[Node], partition: &PartitionFacts, live: &[i32]) -> Successor {
+    let serves = |id: &i32| find(nodes, *id).is_some_and(|it| it.state.serves());
+    match live {
+        [_, ..] => Successor::InSync,
+        [] if partition.replicas.iter().any(serves) => Successor::OutOfSync,
+        [] => Successor::None,
+    }
 }
 
 /// The broker that a partition misses most: one that does not serve before one that does, and among
@@ -134,15 +151,21 @@ fn problem(cause: &Cause<'_>, affected: &Affected<'_>, nodes: &[Node], brokers: 
     };
     let (lacked, fix) = cause.missing.map(|it| lack(nodes, it)).unwrap_or_default();
     match cause.kind {
-        Kind::Offline => {
-            let text = format!("{who} {} offline without {lacked}", verb("is", "are"));
-            let unclean =
-                format!("accepting the loss of records: odradek topic elect {topic} --unclean");
-            let fix = match cause.missing.map(|(id, _)| (id, find(nodes, id))) {
-                Some((id, node)) if node.is_none_or(|it| !it.state.serves()) => {
-                    format!("start broker {id}; or, if another replica runs and {unclean}")
+        Kind::Offline(successor) => {
+            let without = if lacked.is_empty() { "" } else { " without " };
+            let text = format!("{who} {} offline{without}{lacked}", verb("is", "are"));
+            let absent = cause.missing.map(|(id, _)| id);
+            let absent = absent.filter(|id| find(nodes, *id).is_none_or(|it| !it.state.serves()));
+            let first =
+                absent.map_or("see the controller's log".into(), |id| format!("start broker {id}"));
+            let fix = match successor {
+                Successor::None => first,
+                Successor::OutOfSync => format!(
+                    "{first}; or, if records may be lost: odradek topic elect {topic} --unclean"
+                ),
+                Successor::InSync => {
+                    "an active controller elects another replica: odradek status --wait".into()
                 }
-                _ => format!("see the logs of the controller and the broker; or, {unclean}"),
             };
             Level::Failing.problem("offline", text, fix)
         }
@@ -174,7 +197,7 @@ fn problem(cause: &Cause<'_>, affected: &Affected<'_>, nodes: &[Node], brokers: 
 
 /// Names a missing broker with the reason, and the remedy.
 fn lack(nodes: &[Node], (id, reason): (i32, Option<i8>)) -> (String, String) {
-    let remove = format!("start broker {id}; if it is gone for good: odradek node remove {id}");
+    let remove = format!("restart broker {id}; if it is gone for good: odradek node remove {id}");
     let (which, fix) = match (find(nodes, id), reason) {
         (None, _) => ("is not registered".to_owned(), remove),
         (Some(node), _) if !node.state.serves() => (node.absence(), remove),

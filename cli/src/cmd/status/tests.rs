@@ -152,7 +152,9 @@ fn partitions_are_grouped_by_the_broker_that_they_lack() {
     fence(&mut survey, 3, Missing::Down);
     let status = judge(&survey);
     assert_eq!((status.verdict(), status.counts.offline), ("failing", 1));
-    assert!(status.problems[0].fix.ends_with("odradek topic elect alone --unclean"));
+    assert_eq!(status.problems[0].fix, "start broker 3");
+    survey.cluster.topics[0].partitions[0].replicas.push(1);
+    assert!(judge(&survey).problems[0].fix.ends_with("odradek topic elect alone --unclean"));
 }
 
 #[test]
@@ -162,6 +164,7 @@ fn a_hung_broker_counts_as_lost_before_the_controller_notices() {
     survey.nodes.insert(3, Err(Missing::Silent));
     let status = judge(&survey);
     assert_eq!((status.counts.offline, status.counts.under_replicated), (2, 2));
+    assert!(status.problems.iter().all(|it| !it.fix.contains("unclean")), "a failover is due");
     // It may be out of reach only from here, and still serve its only replica.
     assert_eq!(may_stop(&status), [0; 0]);
 }

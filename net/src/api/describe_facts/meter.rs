@@ -22,6 +22,8 @@ use crate::api::ApiCore;
 /// The samples of one core. Each round drops those of replicas and groups that are gone.
 pub(crate) struct Meter {
     pub(super) started: Instant,
+    /// The number of requests that are reading records for their ages.
+    pub(super) searches: Cell<usize>,
     /// When the last round began.
     sampled: Cell<Instant>,
     /// The traffic of each replica, and its size in the last round.
@@ -66,8 +68,8 @@ impl<const N: usize> Window<N> {
 
 impl Meter {
     pub(crate) fn new(now: Instant) -> Self {
-        let (replicas, followers, groups, grown) = Default::default();
-        Self { started: now, sampled: Cell::new(now), replicas, followers, groups, grown }
+        let (replicas, followers, groups, grown, searches) = Default::default();
+        Self { started: now, searches, sampled: Cell::new(now), replicas, followers, groups, grown }
     }
 
     /// A replica's window. Its counters begin at zero when it is opened, which was after the last round

@@ -75,6 +75,10 @@ async fn respond(cx: &Cx, request: DescribeFactsRequest) -> Reply {
         .replicas
         .sort_unstable_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
     response.groups.sort_unstable_by(|a, b| a.name.cmp(&b.name));
+    let of_groups = response.groups.iter().map(|it| 1 + it.members.len() + it.commits.len()).sum();
+    if GROUP_ELEMENTS < of_groups {
+        cx.claim(elements + of_groups).await;
+    }
     if wants(section::CLUSTER) {
         let mut room = Room::new(CLUSTER_BYTES_MAX);
         response.cluster = cluster::describe(&viewer, &topics, &mut room);
@@ -242,7 +246,7 @@ const REPLICA_BYTES_MAX: usize = 48 << 20;
 const GROUP_BYTES_MAX: usize = 16 << 20;
 /// What an element of a list counts for, besides its text. None is larger on the wire.
 const ELEMENT_BYTES: usize = 128;
-/// The elements to reserve memory for when groups are requested, whose number only their cores know.
+/// The elements to reserve memory for at first when groups are requested: only the cores know how many.
 const GROUP_ELEMENTS: usize = 4096;
 /// The range of `timeout_ms`.
 const TIMEOUT_MIN: Duration = Duration::from_millis(10);

@@ -180,15 +180,25 @@ pub(super) async fn ages(viewer: &Viewer<'_>, positions: &[Position], until: Ins
 
 impl Serve<ApiCore> for FindAges {
     async fn serve(core: Rc<ApiCore>, Self { parts, until }: Self) -> Vec<i64> {
-        let mut ages = Vec::new();
-        // One read at a time, so that the request holds one batch in memory.
-        for (key, offset) in parts {
-            if core.rt.now() >= until {
-                break;
-            }
-            ages.push(age(&core, key, offset).await.unwrap_or(-1));
+        let searches = core.meter.searches.get();
+        if searches >= SEARCHES_MAX {
+            return Vec::new();
         }
-        ages
+        core.meter.searches.set(searches + 1);
+        let (sender, found) = flume::bounded(1);
+        // A task of its own, because the handler stops waiting at its deadline, and a read must not be
+        // dropped half way.
+        let rt = core.rt.clone();
+        let search = async move {
+            let mut ages = Vec::new();
+            for (key, offset) in parts.into_iter().take_while(|_| core.rt.now() < until) {
+                ages.push(age(&core, key, offset).await.unwrap_or(-1));
+            }
+            core.meter.searches.set(core.meter.searches.get() - 1);
+            drop(sender.try_send(ages));
+        };
+        rt.spawn("record ages", search).detach();
+        found.recv_async().await.unwrap_or_default()
     }
 }
 
@@ -219,6 +229,8 @@ fn short(error: impl ToString) -> String {
     error.to_string().chars().take(500).collect()
 }
 
+/// How many requests may read for ages on one core at once. Each holds one batch in memory.
+const SEARCHES_MAX: usize = 4;
 /// How many transaction markers in a row are skipped in search of a record.
 const MARKERS_MAX: usize = 8;
 /// A follower that has not fetched for this long does not count as catching up.
