@@ -37,7 +37,7 @@ fn replicas_of_all_cores_have_their_sizes_and_rates() {
     let node = Whole::start(72, 3, &[]);
     node.run(|rt, addr| async move {
         let mut client = Client::connect(&rt, addr).await;
-        assert_eq!(client.create("t", 6, &[]).await, ErrorCode::NONE);
+        assert_eq!(client.create("t", 6, &[("retention.ms", "-1")]).await, ErrorCode::NONE);
         for _ in 0..40 {
             produce(&mut client, "t", 4, &["a", "b"]).await;
             rt.sleep(Duration::from_secs(1)).await;

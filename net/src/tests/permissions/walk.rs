@@ -200,6 +200,8 @@ async fn walk_before_loading(rt: &Rt, addr: SocketAddr, stranger: &str) -> Vec<S
             _ if is_between_nodes => (None, Some(not_loaded)),
             // A new node learns the cluster id from this API.
             ApiKey::DescribeCluster => (None, Some(not_loaded)),
+            // Nodes may read the metadata log, so they may have these facts too.
+            ApiKey::DescribeFacts => (None, Some(not_loaded)),
             _ => (Some(not_loaded), Some(not_loaded)),
         };
         for (user, denial) in [("admin", None), ("node", to_node), (stranger, to_stranger)] {
