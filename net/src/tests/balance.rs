@@ -233,7 +233,7 @@ fn share_under_crashes(mut cluster: Cluster, turn: usize) {
     cluster.expect("the fourth broker copies, throttled", is_copying);
     for round in turn..turn + 6 {
         // The first crash is that of the controller that has begun the moves.
-        let node = if (round - turn) % 2 == 0 {
+        let node = if (round - turn).is_multiple_of(2) {
             active().expect("it serves")
         } else {
             (round / 2 + 3) % 4

@@ -34,8 +34,8 @@ pub const FILL_TO_RELIEVE: u64 = 90;
 /// How full a disk may get by replicas that must go somewhere.
 pub const FILL_TO_PLACE: u64 = 95;
 
-/// Evens out the cluster. The plan is empty while no two brokers or directories that could trade
-/// load differ by more than a tenth of the average.
+/// Evens out the cluster. The plan is empty while no move would close a gap of more than a tenth of
+/// the average.
 #[must_use]
 pub fn balance(cluster: &Cluster) -> Plan {
     let mut layout = Layout::new(cluster, FILL_TO_EVEN);

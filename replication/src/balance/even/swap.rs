@@ -28,7 +28,7 @@ impl Bins {
             for &heavy in order.iter().rev() {
                 for &light in &order {
                     if differ(self, heavy, light) {
-                        let pair = Pair { heavy, light, gap, reason };
+                        let pair = Pair { heavy, light, measure, gap, reason };
                         has_swapped |= self.exchange(items, &held, &pair, rules);
                     }
                 }
@@ -65,7 +65,7 @@ impl Bins {
             let effect: f64 = net.iter().map(|it| it.abs()).sum();
             let ahead = MEASURES
                 .map(|it| self.loads[pair.heavy][it] - self.loads[pair.light][it] - net[it]);
-            if effect >= EFFECT_MIN * out.iter().chain(&back).sum::<f64>()
+            if net[pair.measure] > EFFECT_MIN * (out[pair.measure] + back[pair.measure])
                 && dot(net, ahead) > pair.gap * effect
             {
                 self.shift(&mut items[large], pair.light, pair.reason, rules);
@@ -81,6 +81,7 @@ impl Bins {
 struct Pair {
     heavy: usize,
     light: usize,
+    measure: usize,
     gap: f64,
     reason: Reason,
 }
