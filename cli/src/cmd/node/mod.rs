@@ -2,6 +2,7 @@
 
 mod drain;
 mod list;
+mod may_stop;
 mod remove;
 mod vote;
 
@@ -14,11 +15,12 @@ use crate::args::NodeCommand;
 /// Runs one of the node commands.
 pub(crate) fn run(command: NodeCommand) -> Result<ExitCode> {
     match command {
-        NodeCommand::List { bootstrap } => list::run(&bootstrap),
         NodeCommand::Drain(args) => drain::run(&args).map(|()| ExitCode::SUCCESS),
         NodeCommand::Undrain { bootstrap, node } => {
             drain::undo(&mut bootstrap.connect()?, node).map(|()| ExitCode::SUCCESS)
         }
         NodeCommand::Remove { drain, yes } => remove::run(&drain, yes).map(|()| ExitCode::SUCCESS),
+        NodeCommand::MayStop { nodes, id, wait } => may_stop::run(&nodes, id, wait),
+        NodeCommand::List { nodes, json } => list::run(&nodes, json),
     }
 }
