@@ -67,6 +67,8 @@ impl Cluster {
             .set("cluster.id=AAAAAAAAAAAAAAAAAAAAAg")
             .set("controller.listener.names=CONTROLLER")
             .set("odradek.journal.bytes=0")
+            // The tests' records are years older than the simulated clock.
+            .set("log.retention.ms=-1")
             .set(&format!("node.id={node}"))
             .set(&format!("process.roles={roles}"))
             .set(&format!("listeners=PLAINTEXT://{}:9092{controller}", ip(node)))
@@ -154,7 +156,10 @@ impl Cluster {
             let task = async move |mut client| fetch(&mut client, "t", partition, offset, 0).await;
             let (code, _, bytes) = self.at_leader(partition, task).expect("a leader");
             let start = String::from_utf8_lossy(&bytes[..bytes.len().min(100)]);
-            assert!(code.is_ok() && start.contains(&name), "{name} at {offset} of t-{partition}");
+            assert!(
+                code.is_ok() && start.contains(&name),
+                "{name} t-{partition}@{offset}: {code:?}"
+            );
         }
     }
 }
@@ -249,9 +254,11 @@ fn share_under_crashes(mut cluster: Cluster, turn: usize) {
     let is_even = || (0..4).all(|id| holds(id).abs_diff(21) <= 2 && leads(id).abs_diff(7) <= 1);
     cluster
         .expect("the brokers are even, and nothing is left behind", || is_at_rest() && is_even());
+    // The last moves of a plan may still follow, because the brokers are nearly even before them.
+    cluster.world.run_for(10 * SECOND);
     let rested = partitions();
     cluster.world.run_for(40 * SECOND);
-    assert_eq!((partitions(), leftovers()), (rested, 0));
+    assert!(partitions() == rested && is_at_rest() && is_even());
     assert!(cluster.written.len() > 4 * PARTITIONS as usize, "{}", cluster.written.len());
     cluster.assert_nothing_is_lost();
 }

@@ -122,7 +122,10 @@ fn is_online(facts: &DirFacts) -> bool {
 fn directory(facts: &DirFacts) -> Option<Directory> {
     is_online(facts).then(|| Directory {
         path: facts.path.as_str().into(),
-        total_bytes: unsigned(facts.total_bytes),
+        // Other files and the file system's own reserve are no sign that the logs need relief.
+        total_bytes: unsigned(
+            facts.total_bytes.min(facts.replica_bytes.saturating_add(facts.free_bytes)),
+        ),
         free_bytes: unsigned(facts.free_bytes),
         cordoned: facts.is_cordoned,
     })
@@ -146,7 +149,12 @@ mod tests {
         let topics = vec![TopicFacts { name: "t".to_owned(), partitions, ..Default::default() }];
         let nodes = vec![node(1), node(2)];
         let mut model = Cluster::of_facts(&ClusterFacts { nodes, topics, ..Default::default() });
-        let online = DirFacts { total_bytes: 900, free_bytes: 800, ..DirFacts::default() };
+        let online = DirFacts {
+            total_bytes: 900,
+            free_bytes: 800,
+            replica_bytes: 70,
+            ..DirFacts::default()
+        };
         let offline = DirFacts { error: Some("failed".to_owned()), ..online.clone() };
         let replica = ReplicaFacts {
             topic: "t".to_owned(),
@@ -162,6 +170,7 @@ mod tests {
         assert_eq!(model.measure(&BTreeMap::new()), Err(BrokerId(1)));
         assert_eq!(model.measure(&[(BrokerId(2), &facts)].into()), Ok(()));
         assert_eq!(model.brokers.iter().map(|it| it.directories.len()).collect::<Vec<_>>(), [0, 1]);
+        assert_eq!(model.brokers[1].directories[0].total_bytes, 870, "without other files");
         let found = &model.partitions[0];
         assert_eq!((found.bytes, &found.directories[..]), (70, &[None, Some(0)][..]));
         assert_eq!(model.measure(&[(BrokerId(1), &facts)].into()), Ok(()));

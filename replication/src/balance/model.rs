@@ -31,7 +31,7 @@ pub struct Broker {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Directory {
     pub path: Arc<str>,
-    /// The size of its file system.
+    /// The space that the logs could take: what they have, and what is free.
     pub total_bytes: u64,
     /// What is free on its file system.
     pub free_bytes: u64,
