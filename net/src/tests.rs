@@ -1,6 +1,7 @@
 //! Tests of a whole node, driven by client requests.
 
 mod acls;
+mod balance;
 mod budgets;
 mod configs;
 mod controllers;
@@ -8,6 +9,7 @@ mod core_counts;
 mod data_loss;
 mod deposed;
 mod dir_moves;
+mod facts;
 mod fetch_watches;
 mod fetchers;
 mod followers;

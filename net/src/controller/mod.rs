@@ -14,6 +14,7 @@
 //! commit. Callers use the [`link`].
 
 mod auto_join;
+mod balance;
 pub(crate) mod check;
 mod fast_fencing;
 mod incidents;
@@ -107,6 +108,7 @@ impl ActiveController {
     pub(crate) fn start_timers(self: &Rc<Self>) {
         let rt = &self.core.rt;
         rt.spawn("preferred-elections", upkeep::balance(Rc::clone(self))).detach();
+        rt.spawn("balancer", balance::run(Rc::clone(self))).detach();
         rt.spawn("unclean-elections", upkeep::elect_leaderless(Rc::clone(self))).detach();
         rt.spawn("metadata-watch", upkeep::watch(Rc::clone(self))).detach();
         rt.spawn("incidents", incidents::log(Rc::clone(self), self.replica.image())).detach();

@@ -15,6 +15,7 @@ mod clock;
 mod commit;
 mod contact;
 pub(crate) mod damage;
+mod facts;
 mod failure;
 mod fetch_snapshot;
 mod files;
