@@ -7,12 +7,13 @@ use config::Config;
 use config::listener::{Listener, ListenerSecurity};
 use replication::image::Image;
 
+use crate::core::node::Node;
+
 /// Logs the cores, memory and resource limits, with advice for each limit that is too low.
 pub(crate) fn starting(config: &Config, cores: usize, cpus: &[usize], available: usize) {
     let memory = config.core_memory(cores);
     tracing::info!(
         version = env!("CARGO_PKG_VERSION"),
-        node = config.node_id,
         cores,
         cpus = available,
         pinned_to = config::cpus::list(cpus),
@@ -65,6 +66,12 @@ pub(crate) fn starting(config: &Config, cores: usize, cpus: &[usize], available:
     for (why, keys) in config.inert() {
         tracing::warn!(keys = keys.join(" "), "these settings change nothing here: {why}");
     }
+}
+
+/// Logs which node this is. A node that joins a cluster knows that only after the first lines.
+pub(crate) fn identity(node: &Node) {
+    let version = env!("CARGO_PKG_VERSION");
+    tracing::info!(cluster_id = node.cluster_id, "this is node {} of Odradek {version}", node.id);
 }
 
 /// Warns about ACLs in the metadata that this node does not enforce.

@@ -205,7 +205,7 @@ fn healthy_work_logs_no_warning_and_each_failure_fires_its_alerts() {
     let warnings: Vec<_> =
         warnings.filter(|line| !of_this_machine.iter().any(|it| line.contains(it))).collect();
     assert_eq!(warnings, Vec::<&str>::new());
-    assert!(log.contains(concat!("starting version=\"", env!("CARGO_PKG_VERSION"), "\" node=2 ")));
+    assert!(log.contains(concat!("this is node 2 of Odradek ", env!("CARGO_PKG_VERSION"))));
     assert!(!log.contains("suppressed=0"));
     failures(three);
 }

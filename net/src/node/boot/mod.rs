@@ -480,6 +480,7 @@ async fn take_directories(
 
 /// Starts the other cores.
 async fn begin_others(port: &MeshPort<Msg<Core>>, node: &Arc<Node>) {
+    crate::node::report::identity(node);
     for core in 1..node.cores {
         let core = CoreId(u16::try_from(core).expect("cores are numbered by a u16"));
         let _ = port.send(core, Msg::Notice(Notice::Begin(Arc::clone(node)))).await;
