@@ -77,6 +77,21 @@ fn reassign(address: &str, name: &str, replicas: &[i32]) {
     stream.read_exact(&mut [0; 4]).expect("a response");
 }
 
+/// Node 3 is dead, so its new replica stays among those that are being added.
+fn describes_a_move_to_the_dead_node(first: &str) {
+    run(first, "odradek kafka-topics --bootstrap-server $ODRADEK_BOOTSTRAP_SERVER --create --topic moved --replica-assignment 1:2").expect_success();
+    reassign(first, "moved", &[1, 3]);
+    status(first, "a move", |it| {
+        it["partitions"]["moving"] == 1 && it["transfers"][0]["broker"] == 3
+    });
+    let described = run(first, "odradek topic describe moved").expect_success();
+    assert!(described.contains("\tAdding Replicas: 3\tRemoving Replicas: 2"), "{described}");
+    let filter = "--describe --under-replicated-partitions";
+    let line = format!("odradek kafka-topics --bootstrap-server {first} {filter}");
+    let lacking = run(first, &line).expect_success();
+    assert!(lacking.contains("orders") && !lacking.contains("moved"), "{lacking}");
+}
+
 #[test]
 fn the_status_follows_a_cluster_through_its_failures() {
     let voters = Voters::new();
@@ -128,18 +143,7 @@ fn the_status_follows_a_cluster_through_its_failures() {
     assert!(reasons.contains("majority") && reasons.contains("min.insync.replicas"), "{reasons}");
     assert!(fails(&first, "odradek status --wait 1").contains("Waiting: "));
 
-    // A replica on the dead node stays among those that are being added.
-    run(&first, "odradek kafka-topics --bootstrap-server $ODRADEK_BOOTSTRAP_SERVER --create --topic moved --replica-assignment 1:2").expect_success();
-    reassign(&first, "moved", &[1, 3]);
-    status(&first, "a move", |it| {
-        it["partitions"]["moving"] == 1 && it["transfers"][0]["broker"] == 3
-    });
-    let described = run(&first, "odradek topic describe moved").expect_success();
-    assert!(described.contains("\tAdding Replicas: 3\tRemoving Replicas: 2"), "{described}");
-    let filter = "--describe --under-replicated-partitions";
-    let line = format!("odradek kafka-topics --bootstrap-server {first} {filter}");
-    let lacking = run(&first, &line).expect_success();
-    assert!(lacking.contains("orders") && !lacking.contains("moved"), "{lacking}");
+    describes_a_move_to_the_dead_node(&first);
 
     nodes[1].kill();
     let reason = "there is no active controller: 1 of 3 voters is reachable, 2 are needed";
