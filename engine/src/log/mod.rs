@@ -17,6 +17,7 @@
 //! | records go | `retention`, `truncate`, `restart`, `clean` (compaction) |
 //! | a log is opened | `open`, `recovery`, `scan`, `relearn`, `aside` |
 //! | it is noted and closed | `capture`, `checkpoint`, `close`, `idle` |
+//! | it moves to another core | `handover` |
 //! | its directory | `dir`, `relocate`, `names`, `site`, `own` and `text` (formats of small files) |
 //! | memory, open files | `shelf`, `open_files` |
 //! | damage is found and repaired | `scrub`, `repair` |
@@ -37,6 +38,7 @@ pub mod dir;
 mod drive;
 mod epochs;
 mod flush;
+pub(crate) mod handover;
 mod idle;
 mod index;
 pub mod journal;

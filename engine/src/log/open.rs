@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
-use super::appender::Appender;
+use super::appender::{Appender, AppenderSpec};
 use super::checkpoint::Entry;
 use super::clean::swap::finish_swaps;
 use super::dir::LogDir;
@@ -210,8 +210,21 @@ async fn assemble(
     active.with_indexes_mut(|_| ());
     learn_start(&site, &active).await?;
     let appender_spec = site.appender_spec(&active, end, &spec.config).await?;
-    let cx = Rc::clone(&site.cx);
-    Ok(Rc::new_cyclic(|me: &Weak<Log>| {
+    let log = build(site, &spec.config, found, appender_spec, marks);
+    log.cleaned_through.set(spec.cleaned_through);
+    Ok(log)
+}
+
+/// Puts a log together from its parts, without any I/O.
+pub(super) fn build(
+    site: Site,
+    config: &Rc<TopicConfig>,
+    found: Recovered,
+    appender_spec: AppenderSpec,
+    marks: Marks,
+) -> Rc<Log> {
+    let (cx, active, end) = (Rc::clone(&site.cx), Rc::clone(&appender_spec.segment), found.end);
+    Rc::new_cyclic(|me: &Weak<Log>| {
         let me = me.clone();
         let on_progress = move || {
             if let Some(log) = me.upgrade() {
@@ -238,10 +251,10 @@ async fn assemble(
                 producers: found.producers,
                 closed: false,
             }),
-            config: RefCell::new(Rc::clone(&spec.config)),
+            config: RefCell::new(Rc::clone(config)),
             listener: RefCell::new(None),
             ends: Cell::new([None; 2]),
-            cleaned_through: Cell::new(spec.cleaned_through),
+            cleaned_through: Cell::new(None),
             saved: Cell::new(None),
             unsaved_txns_from: Cell::new(None),
             truncations: Cell::new(0),
@@ -252,7 +265,7 @@ async fn assemble(
             is_long: Cell::new(false),
             append_error: Cell::new(None),
         }
-    }))
+    })
 }
 
 /// Reads the first batch's timestamp, which `segment.ms` counts from.

@@ -1,5 +1,7 @@
 //! One segment: its files and its in-memory state.
 
+pub(super) mod handover;
+
 use std::cell::{Cell, RefCell};
 use std::io;
 use std::path::{Path, PathBuf};

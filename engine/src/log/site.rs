@@ -184,7 +184,7 @@ impl Site {
 
     /// Creates a segment's handle to the journal. The metadata log uses no journal, because it must be
     /// read before any journal is replayed.
-    fn slot(&self, base: i64) -> Option<JournalSlot> {
+    pub(super) fn slot(&self, base: i64) -> Option<JournalSlot> {
         let dir = self.dir.borrow();
         let journal = dir.journal();
         (!self.is_metadata())

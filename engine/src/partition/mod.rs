@@ -23,6 +23,7 @@
 
 mod append;
 mod follow;
+mod handover;
 mod health;
 mod maintenance;
 mod moving;
@@ -53,6 +54,7 @@ pub use crate::log::{EpochEnd, RecoveryReport};
 pub use crate::producer::ActiveProducer;
 pub use append::{Acks, AppendOptions, Appended};
 pub use follow::LeaderLog;
+pub use handover::{Flushed, PartitionHandover};
 pub use moving::{FutureReplica, Move, MoveOutcome};
 pub use query::{FoundOffset, OffsetQuery};
 pub use read::{AbortedTxn, ReadBound, ReadResult, ReadSpec};
@@ -220,16 +222,21 @@ impl Partition {
         // Transactions whose markers are replicated no longer hold back the last stable offset.
         log.producers_mut(|producers| producers.on_high_watermark(Offset(high_watermark)));
         let partition = Rc::new(Self::without_role(cx, &log, recovery, spec));
-        let me = Rc::downgrade(&partition);
-        log.listen(Rc::new(move || {
-            if let Some(partition) = me.upgrade() {
-                partition.on_progress();
-            }
-        }));
+        partition.listen();
         if note.is_some() {
             moving::keep(&partition).await;
         }
         Ok((partition, is_new))
+    }
+
+    /// Makes the log report its progress to this partition.
+    fn listen(self: &Rc<Self>) {
+        let me = Rc::downgrade(self);
+        self.log.listen(Rc::new(move || {
+            if let Some(partition) = me.upgrade() {
+                partition.on_progress();
+            }
+        }));
     }
 
     fn without_role(

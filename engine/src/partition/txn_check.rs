@@ -102,6 +102,10 @@ impl Partition {
 }
 
 impl TxnChecks {
+    pub(super) fn any(&self) -> bool {
+        !self.open.borrow().is_empty()
+    }
+
     fn find(&self, id: TxnCheckId) -> Option<Open> {
         self.open.borrow().iter().find(|open| open.id == id).copied()
     }

@@ -27,6 +27,7 @@
 //! the journal needs its space.
 
 mod device;
+pub(super) mod handover;
 mod state;
 mod tee;
 

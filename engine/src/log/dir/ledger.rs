@@ -40,7 +40,8 @@ pub(super) struct Ledger {
 
 struct Known {
     entry: Entry,
-    /// Whether the entry comes from an earlier run and has not been updated by this one.
+    /// Whether the entry comes from an earlier run and has not been updated by this one, or its log has moved
+    /// to another core.
     inherited: bool,
 }
 
@@ -78,6 +79,24 @@ impl LogDir {
             }
             None => drop(entries.remove(&key)),
         }
+    }
+
+    /// Unregisters a log that moves to another core, and returns its checkpoint entry. The entry stays here
+    /// too, until it is [forgotten](LogDir::forget) or the node shuts down cleanly.
+    pub(crate) fn hand_over(&self, log: &Log) -> Option<Entry> {
+        self.ledger.leave(log.key());
+        self.ledger.closed.borrow_mut().remove(&log.topic_partition());
+        let mut entries = self.ledger.entries.borrow_mut();
+        let known = entries.get_mut(&log.key())?;
+        known.inherited = true;
+        Some(known.entry.clone())
+    }
+
+    /// Registers a log that comes from another core, with its checkpoint entry from there.
+    pub(crate) fn take_over(&self, log: &Rc<Log>, entry: Option<Entry>) {
+        self.register(log);
+        let known = entry.map(|entry| (log.key(), Known { entry, inherited: false }));
+        self.ledger.entries.borrow_mut().extend(known);
     }
 
     /// Keeps the earlier checkpoint entries of a log that cannot be opened. The directory is then

@@ -115,7 +115,7 @@ impl LogDir {
     }
 
     /// Drops the checkpoint entry of a moved log, once both the controller and this node have recorded its
-    /// new log directory.
+    /// new log directory, or its new core has written a checkpoint.
     pub fn forget(self: &Rc<Self>, topic_id: TopicId, partition: PartitionId) {
         if self.ledger.forget((topic_id.0, partition.0)) {
             self.checkpoint_soon();

@@ -48,6 +48,17 @@ pub(crate) struct Health {
     alarm: Rc<Alarm>,
 }
 
+/// Which bytes of a segment without holes have been verified: the fields of [`Health`] that move with it to
+/// another core.
+#[derive(Clone, Copy)]
+pub(crate) struct Verified {
+    needs_care: bool,
+    is_examined: bool,
+    unchecked: (u64, u64),
+    resumed: Option<(u64, u64)>,
+    confirmed_ms: i64,
+}
+
 impl Alarm {
     pub(crate) fn raise(&self) {
         self.is_raised.set(true);
@@ -73,6 +84,24 @@ impl Health {
             confirmed_ms: Cell::new(-1),
             alarm: Rc::clone(alarm),
         }
+    }
+
+    pub(crate) fn verified(&self) -> Verified {
+        Verified {
+            needs_care: self.needs_care.get(),
+            is_examined: self.is_examined.get(),
+            unchecked: self.unchecked.get(),
+            resumed: self.resumed.get(),
+            confirmed_ms: self.confirmed_ms.get(),
+        }
+    }
+
+    pub(crate) fn set_verified(&self, verified: Verified) {
+        self.needs_care.set(verified.needs_care);
+        self.is_examined.set(verified.is_examined);
+        self.unchecked.set(verified.unchecked);
+        self.resumed.set(verified.resumed);
+        self.confirmed_ms.set(verified.confirmed_ms);
     }
 
     /// Schedules the segment for examination by the repair task.

@@ -1,0 +1,38 @@
+//! The end of a synced segment file as plain data, for a log that [moves to another core](crate::log::handover).
+
+use super::Appender;
+use crate::buf::BLOCK;
+
+/// What another core needs to continue the file without reading it.
+pub(in crate::log) struct FileEnd {
+    /// Length of the file.
+    pub(in crate::log) allocated: u64,
+    /// The bytes of the last, incomplete block.
+    pub(in crate::log) last_block: Vec<u8>,
+    /// The file was truncated, and its length still needs a sync before the log rolls.
+    pub(in crate::log) cut_unsynced: bool,
+}
+
+impl Appender {
+    /// The end of the file, or `None` unless everything is synced and no write or growth is pending.
+    pub(in crate::log) fn file_end(&self) -> Option<FileEnd> {
+        let state = self.state.borrow();
+        if !state.is_quiet() || state.growing || state.continues {
+            return None;
+        }
+        let inside = usize::try_from(state.end % BLOCK as u64).expect("less than a block");
+        let last_block = match inside {
+            0 => Vec::new(),
+            _ => {
+                let chunk = state.open.as_ref().or(state.last.as_ref())?;
+                chunk.bytes_from(state.end - inside as u64)[..inside].to_vec()
+            }
+        };
+        Some(FileEnd { allocated: state.allocated, last_block, cut_unsynced: state.cut_unsynced })
+    }
+
+    /// Continues with [`FileEnd::cut_unsynced`] of another core's appender.
+    pub(in crate::log) fn set_cut_unsynced(&self, cut_unsynced: bool) {
+        self.state.borrow_mut().cut_unsynced = cut_unsynced;
+    }
+}

@@ -1,0 +1,185 @@
+//! Moves an open log to another core of the same process.
+//!
+//! ```text
+//! old core: flush ── sync the active segment, cancel the log's journal entries; may fail, and changes nothing
+//!           hand_over ── the state in memory leaves as plain data
+//! new core: take_over ── the log continues; no I/O, so this cannot fail
+//! ```
+//!
+//! The files do not change, so a crash at any step finds an ordinary log. After the flush the journal has no
+//! valid entry of this log: the new core may truncate it without knowing what the old core has journaled. The
+//! old core's checkpoint keeps its entry until the new core has written one ([`LogDir::forget`]), because a
+//! start reads the checkpoints of all cores. Cached records stay behind.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use config::TopicConfig;
+
+use super::appender::AppenderSpec;
+use super::appender::handover::FileEnd;
+use super::checkpoint::Entry;
+use super::dir::LogDir;
+use super::epochs::EpochCache;
+use super::recovery::{Recovered, Report};
+use super::repair::marks::Marks;
+use super::segment::handover::SegmentHandover;
+use super::site::{Site, SiteSpec};
+use super::{Log, flush_policy, open};
+use crate::cx::EngineCx;
+use crate::error::LogError;
+use crate::ids::TopicId;
+use crate::producer::ProducerStates;
+
+/// Proof that a log was flushed for a move. It is valid until the log changes again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Flushed {
+    changes: u64,
+}
+
+/// A log between two cores.
+pub(crate) struct LogHandover {
+    name: Arc<str>,
+    topic: String,
+    topic_id: TopicId,
+    partition: i32,
+    config: TopicConfig,
+    /// Oldest first.
+    segments: Vec<SegmentHandover>,
+    file_end: FileEnd,
+    log_start: i64,
+    intended_start: i64,
+    log_end: i64,
+    high_watermark: i64,
+    epochs: EpochCache,
+    epochs_file: Option<u32>,
+    producers: ProducerStates,
+    cleaned_through: Option<i64>,
+    uncleanable: bool,
+    unsaved_txns_from: Option<i64>,
+    changes: u64,
+    repairs: u32,
+    /// The log's entry in the old core's checkpoint.
+    entry: Option<Entry>,
+}
+
+impl Log {
+    /// Whether long work keeps the log on this core: a compaction, truncation, deletion of segments, repair,
+    /// or a move to another log directory.
+    pub(crate) fn is_occupied(&self) -> bool {
+        self.rewrite_lock.try_lock().is_none()
+            || self.segments.lock.try_lock().is_none()
+            || self.moving.get()
+            || self.needs_repair()
+            || self.leftover.borrow().is_some()
+    }
+
+    /// The number of appends and other changes so far.
+    pub(crate) fn change_count(&self) -> u64 {
+        self.changes.get()
+    }
+
+    /// Syncs the log, and cancels its journal entries.
+    pub(crate) async fn flush_for_handover(self: &Rc<Self>) -> Result<Flushed, LogError> {
+        let _appends = self.append_lock.lock().await;
+        self.check_open()?;
+        let appender = self.appender();
+        appender.drain().await?;
+        appender.leave_journal().await?;
+        appender.stop_and_await_growth().await;
+        Ok(Flushed { changes: self.changes.get() })
+    }
+
+    /// Whether the log is unchanged since this flush.
+    pub(crate) fn is_flushed(&self, flushed: Flushed) -> bool {
+        flushed.changes == self.changes.get()
+    }
+
+    /// Closes the log on this core, and returns its state. Returns `None`, and changes nothing, if the log has
+    /// changed since the flush or a task is writing one of its files.
+    pub(crate) fn hand_over(&self, flushed: Flushed) -> Option<LogHandover> {
+        let _locks = (self.append_lock.try_lock()?, self.side_files_lock.try_lock()?);
+        if self.check_open().is_err() || self.is_occupied() || !self.is_flushed(flushed) {
+            return None;
+        }
+        let file_end = self.appender().file_end()?;
+        let (site, segments) = (&self.site, self.segments.all());
+        let entry = site.dir().hand_over(self);
+        segments.iter().rev().for_each(|segment| self.forget(segment));
+        let mut state = self.state.borrow_mut();
+        state.closed = true;
+        let no_producers = ProducerStates::new(site.cx.producer_limits(), state.producers.end());
+        Some(LogHandover {
+            name: Arc::clone(&site.name),
+            topic: site.topic.clone(),
+            topic_id: site.topic_id,
+            partition: site.partition,
+            config: TopicConfig::clone(&self.config()),
+            segments: segments.iter().map(|segment| segment.hand_over(&site.cx)).collect(),
+            file_end,
+            log_start: state.log_start,
+            intended_start: self.intended_start.get(),
+            log_end: state.log_end,
+            high_watermark: self.high_watermark.get(),
+            epochs: state.epochs.clone(),
+            epochs_file: state.epochs_file,
+            producers: std::mem::replace(&mut state.producers, no_producers),
+            cleaned_through: self.cleaned_through.get(),
+            uncleanable: self.uncleanable.get(),
+            unsaved_txns_from: self.unsaved_txns_from.get(),
+            changes: self.changes.get(),
+            repairs: site.repairs.get(),
+            entry,
+        })
+    }
+
+    /// Continues a log on the core of `cx`. `dir` is this core's handle of the log's directory.
+    pub(crate) fn take_over(cx: &Rc<EngineCx>, dir: &Rc<LogDir>, from: LogHandover) -> Rc<Self> {
+        let LogHandover { name, topic, topic_id, partition, file_end, .. } = from;
+        let (path, config) = (dir.partition_path(&topic, partition), Rc::new(from.config));
+        let site = SiteSpec { name, dir: Rc::clone(dir), topic, topic_id, partition, path };
+        let site = Site::new(cx, site);
+        site.repairs.set(from.repairs);
+        let segments = from.segments.into_iter().map(|segment| segment.take_over(&site));
+        let segments: BTreeMap<_, _> = segments.map(|segment| (segment.base, segment)).collect();
+        let active = Rc::clone(segments.values().next_back().expect("a log has a segment"));
+        segments.range(..active.base).for_each(|(_, closed)| closed.unpin(cx));
+        let is_long = file_end.allocated > active.size();
+        let appender = AppenderSpec {
+            log: Arc::clone(&site.name),
+            tail: Rc::clone(&site.tail),
+            policy: flush_policy(&config),
+            end: active.size(),
+            end_offset: from.log_end,
+            allocated: file_end.allocated,
+            last_block: file_end.last_block,
+            slot: site.slot(active.base),
+            segment: active,
+        };
+        let found = Recovered {
+            segments,
+            log_start: from.log_start,
+            end: from.log_end,
+            epochs: from.epochs,
+            epochs_file: from.epochs_file,
+            producers: from.producers,
+            high_watermark: from.high_watermark,
+            reread: Vec::new(),
+            report: Report::default(),
+            leftover: None,
+        };
+        let log = open::build(site, &config, found, appender, Marks::default());
+        log.appender().set_cut_unsynced(file_end.cut_unsynced);
+        log.intended_start.set(from.intended_start);
+        log.cleaned_through.set(from.cleaned_through);
+        log.uncleanable.set(from.uncleanable);
+        log.unsaved_txns_from.set(from.unsaved_txns_from);
+        log.changes.set(from.changes);
+        dir.take_over(&log, from.entry);
+        if is_long {
+            log.note_long_file();
+        }
+        log
+    }
+}

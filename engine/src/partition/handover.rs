@@ -1,0 +1,113 @@
+//! Moves a partition to another core with its role, offsets and producers. [`crate::log`]'s `handover` has
+//! the steps.
+
+use std::rc::Rc;
+
+use super::role::Role;
+use super::{Partition, PartitionSpec, RecoveryReport};
+use crate::cx::EngineCx;
+use crate::error::LogError;
+use crate::ids::PartitionId;
+use crate::log::Log;
+use crate::log::dir::LogDir;
+pub use crate::log::handover::Flushed;
+use crate::log::handover::LogHandover;
+
+/// A partition between two cores. If it is dropped, the partition is not served until the next start.
+#[must_use]
+pub struct PartitionHandover {
+    log: LogHandover,
+    role: Role,
+    noted_start: i64,
+    owes_checkpoint: bool,
+    acked_unsynced: i64,
+    /// The counters of [`Traffic`](super::Traffic), which must not go back.
+    traffic: [u64; 3],
+}
+
+impl Partition {
+    /// Whether long work keeps the partition on this core: a compaction, truncation, deletion of segments,
+    /// repair, or a move to another log directory.
+    #[must_use]
+    pub fn is_occupied(&self) -> bool {
+        self.log.is_occupied()
+    }
+
+    /// Whether no append is in progress or waits for its acknowledgement.
+    #[must_use]
+    pub fn is_at_rest(&self) -> bool {
+        self.is_settled() && self.acks.len() == 0 && self.log.append_lock.try_lock().is_some()
+    }
+
+    /// Whether a transaction's first records wait for their coordinator.
+    #[must_use]
+    pub fn awaits_txn_check(&self) -> bool {
+        self.txn_checks.any()
+    }
+
+    /// About how many appends the partition has had since it was opened, as a leader or follower.
+    #[must_use]
+    pub fn appends(&self) -> u64 {
+        self.log.change_count()
+    }
+
+    /// Syncs the log and cancels its journal entries, unless that was `done` already and nothing has changed
+    /// since. Reads continue meanwhile.
+    ///
+    /// # Errors
+    /// If the log or the journal has failed.
+    pub async fn flush_for_handover(&self, done: Option<Flushed>) -> Result<Flushed, LogError> {
+        match done.filter(|done| self.log.is_flushed(*done)) {
+            Some(done) => Ok(done),
+            None => self.log.flush_for_handover().await,
+        }
+    }
+
+    /// Closes the partition on this core, and returns its state. Requests that still use it would fail, so the
+    /// caller must wait for them first. Returns `None`, and changes nothing, if the log has changed since the
+    /// flush or is in use.
+    #[must_use]
+    pub fn hand_over(&self, flushed: Flushed) -> Option<PartitionHandover> {
+        let role = *self.role.borrow();
+        if !matches!(role, Role::Leader(_) | Role::Follower(_)) {
+            return None;
+        }
+        let log = self.log.hand_over(flushed)?;
+        self.end_role();
+        let traffic = &self.traffic;
+        Some(PartitionHandover {
+            log,
+            role,
+            noted_start: self.noted_start.get(),
+            owes_checkpoint: self.owes_checkpoint.get(),
+            acked_unsynced: self.acked_unsynced.get(),
+            traffic: [&traffic.bytes_in, &traffic.records_in, &traffic.bytes_out]
+                .map(|it| it.get()),
+        })
+    }
+
+    /// Continues a partition on the core of `cx`, in the same role and leader epoch. `dir` is this core's
+    /// handle of the partition's log directory.
+    #[must_use]
+    pub fn take_over(cx: &Rc<EngineCx>, dir: &Rc<LogDir>, from: PartitionHandover) -> Rc<Self> {
+        let log = Log::take_over(cx, dir, from.log);
+        let spec = PartitionSpec {
+            topic: log.site.topic.clone(),
+            topic_id: log.site.topic_id,
+            partition: PartitionId(log.site.partition),
+            log_dir: Rc::clone(dir),
+            config: log.config(),
+        };
+        let partition = Rc::new(Self::without_role(cx, &log, RecoveryReport::default(), spec));
+        partition.role.replace(from.role);
+        partition.noted_start.set(from.noted_start);
+        partition.owes_checkpoint.set(from.owes_checkpoint);
+        partition.acked_unsynced.set(from.acked_unsynced);
+        let [bytes_in, records_in, bytes_out] = from.traffic;
+        partition.traffic.bytes_in.add(bytes_in);
+        partition.traffic.records_in.add(records_in);
+        partition.traffic.bytes_out.add(bytes_out);
+        partition.listen();
+        partition
+    }
+}
