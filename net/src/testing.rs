@@ -30,6 +30,7 @@ use wire::schema::Message;
 use crate::api::ApiCore;
 use crate::conn::{self, listen};
 use crate::core::Core;
+use crate::core::busyness::Busyness;
 use crate::core::node::{Listening, Node};
 use crate::loggers::{Loggers, Severity};
 use crate::node::boot;
@@ -60,6 +61,7 @@ impl Shell {
             decides_alone: AtomicBool::new(true),
             session_has_expired: AtomicBool::new(false),
             cores,
+            busyness: Busyness::new(cores),
             listeners: vec![Listening {
                 name: "PLAINTEXT".to_owned(),
                 security: ListenerSecurity::Plaintext,
@@ -365,6 +367,11 @@ impl Whole {
         let is_there = || found.lock().expect("one thread").is_some();
         assert!(self.world.run_until(Duration::from_secs(60), is_there), "it ends");
         found.lock().expect("one thread").take().expect("it is there")
+    }
+
+    /// The handle of the running node.
+    pub(crate) fn handle(&self) -> Handle {
+        self.handle.clone().expect("it runs")
     }
 
     /// Whether every core has ended.

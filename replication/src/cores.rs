@@ -4,11 +4,15 @@
 //! returns to the core that holds its checkpoint, and measured load survives a restart.
 //!
 //! - A new partition goes to the core with the fewest partitions of its topic, then the least load.
+//!   On a node with many cores, [core 0 gets none](first_owner).
 //! - When the number of cores changes, as little as possible moves: the partitions of removed
 //!   cores, and just enough from overfull cores to fill the new ones.
-//! - [`CoreMap::rebalance`] evens out measured load, a bounded number of moves at a time.
+//! - [`CoreMap::rebalance`] evens out measured load at a start, when moves cost nothing. While the node
+//!   serves, [`hot`] decides the moves.
 //!
 //! The map is deterministic: the same calls give the same map on every machine.
+
+pub mod hot;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -159,6 +163,13 @@ impl CoreMap {
         }
     }
 
+    /// Records that a partition has moved to another core. Unknown ones are ignored.
+    pub fn note_move(&mut self, partition: PartitionKey, core: CoreId) {
+        if let Some(placement) = self.take(partition) {
+            self.put(partition, Placement { core, ..placement });
+        }
+    }
+
     /// Changes the number of cores and returns the moves needed: first the partitions of removed
     /// cores, then from the fullest to the emptiest core while that improves the balance.
     ///
@@ -306,14 +317,17 @@ impl CoreMap {
 
     fn emptiest(&self, of_topic: &[u64]) -> CoreId {
         self.ids()
+            .skip(first_owner(self.cores.len()))
             .min_by_key(|&core| (of_topic[core.index()], self.weight(core), core))
             .expect("a map has at least one core")
     }
 
     fn extreme(&self, fullest: bool) -> CoreId {
         let weight = |&core: &CoreId| self.weight(core);
-        let found =
-            if fullest { self.ids().max_by_key(weight) } else { self.ids().min_by_key(weight) };
+        let found = match fullest {
+            true => self.ids().max_by_key(weight),
+            false => self.ids().skip(first_owner(self.cores.len())).min_by_key(weight),
+        };
         found.expect("a map has at least one core")
     }
 
@@ -340,6 +354,13 @@ impl CoreMap {
         total.load = total.load.saturating_sub(placement.load);
         Some(placement)
     }
+}
+
+/// The index of the first core that gets new partitions. Core 0 accepts all connections and handles the
+/// metadata. That work grows with the node, while the share of one core in its capacity shrinks.
+#[must_use]
+pub fn first_owner(cores: usize) -> usize {
+    usize::from(cores >= MANY_CORES)
 }
 
 /// The partition whose weight is closest to half the gap between two cores. Any partition lighter
@@ -375,6 +396,9 @@ const VERSION: u16 = 1;
 const HEADER: usize = 12;
 const ENTRY: usize = 30;
 const CHECKSUM: usize = 4;
+
+/// From this many cores on, core 0 gets no new partitions.
+const MANY_CORES: usize = 16;
 
 /// The load that an idle partition counts for, in bytes per second. 10 000 idle partitions weigh as
 /// much as 40 MB/s, so cores get equal counts until real traffic differs.

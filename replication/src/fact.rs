@@ -48,6 +48,8 @@ pub enum Fact {
         topic: String,
         partition: i32,
     },
+    /// The broker has moved a partition to another core while it served.
+    MovedBetweenCores,
     /// The node follows a partition and is about to fetch.
     Synced {
         partition: PartitionKey,

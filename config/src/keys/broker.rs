@@ -505,6 +505,9 @@ keys! {
         "cores.spin.us" cores_spin_us: Count = 0, range(0, 1_000_000), fixed,
             "How many microseconds an idle pinned core polls for work before it sleeps. Higher \
              values lower latency and use more CPU.";
+        "cores.moves.enable" cores_moves_enable: Bool = true, dynamic,
+            "Whether busy partitions move from a busy core to a quieter one while they serve. A \
+             move needs half a minute of uneven load, and clients notice only a short delay.";
         "cores.memory.bytes" cores_memory_bytes: Bytes = 402_653_184, min(33_554_432), fixed,
             "Memory across all cores for the cache, requests and responses, allocated on demand. \
              If not set, it follows the machine or container: an eighth of its memory, but 64 to \

@@ -60,6 +60,7 @@ engine::metrics! {
         requests: Counter "Requests served",
         connections: Gauge "Connections now",
         partitions: Gauge "Partitions open now",
+        partitions_moved: Counter "Partitions that moved to this core from another while they served",
         messages_queued: Gauge "Messages from other cores that this core has not processed yet",
         messages_late: Gauge "Messages to other cores that wait for room in their mailboxes",
         calls_waiting: Gauge "Calls to other cores that await a response",

@@ -61,13 +61,13 @@ pub(super) async fn handle(cx: &Cx, request: AlterReplicaLogDirsRequest<'_>) -> 
             }
         });
     }
-    if !absent.is_empty() {
-        // The call fails only if core 0 has stopped. Other requests report that, so ignore the error here.
-        let _ = cx.call(CoreId(0), PreferDirectories(absent)).await;
-    }
     for (slot, outcome) in scatter.ask(cx, |parts| MovePartitions(parts.into_vec())).await {
         let outcome = outcome.unwrap_or_else(|error| Err(error.code()));
         results[slot] = outcome.err().unwrap_or(ErrorCode::NONE);
+    }
+    if !absent.is_empty() {
+        // The call fails only if core 0 has stopped. Other requests report that, so ignore the error here.
+        let _ = cx.call(CoreId(0), PreferDirectories(absent)).await;
     }
     let scrubs = super::scrub::start(cx, &request).await;
     let mut topics: BTreeMap<&str, Vec<AlterReplicaLogDirPartitionResult>> = BTreeMap::new();

@@ -44,7 +44,7 @@ pub(super) fn is_damaged(core: &BrokerCore, key: PartitionKey) -> bool {
     core.availability.damaged.borrow().contains(&key)
 }
 
-/// Drops the state of a deleted replica.
+/// Drops the state of a replica that was deleted, or has moved to another core.
 pub(super) fn forget(core: &Rc<BrokerCore>, key: PartitionKey) {
     set_damaged(core, key, false);
     let state = &core.availability;

@@ -47,7 +47,10 @@ pub(crate) async fn keep(core: Rc<BrokerCore>, stopped: flume::Receiver<()>) {
             return;
         }
         write(&core, &mut written).await;
-        meter.read(&core).await;
+        let loads = meter.read(&core).await;
+        if let Some(broker) = core.broker.get().filter(|_| !loads.is_empty()) {
+            broker.note_loads(&loads).await;
+        }
     }
 }
 

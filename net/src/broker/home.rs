@@ -1,8 +1,10 @@
 //! Assigns each partition of this node an owner core and a log directory (together a `Home`).
 //!
 //! Owner cores come from [`CoreMap`], which is saved in the metadata directory and stable across
-//! restarts. If that file is damaged or of a newer format, a new map is built and a warning is
-//! logged. A partition's directory is, in order of preference, the one that holds or held it, the
+//! restarts; only hot partitions [move](super::core_moves). If that file is damaged or of a newer format,
+//! a new map is built and a warning is logged.
+//!
+//! A partition's directory is, in order of preference, the one that holds or held it, the
 //! controller's assignment, or one that is [paired](pairing) with its core; the controller is notified. So
 //! the partitions of a lost directory are reported missing and not recreated elsewhere, unless
 //! another broker has their records to fetch.
@@ -14,10 +16,10 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use engine::ids::{BrokerId, PartitionId};
+use engine::ids::{BrokerId, CoreId, PartitionId};
 use engine::log::dir::DirContents;
 use engine::rt::Rt;
-use replication::cores::{CoreMap, PartitionKey};
+use replication::cores::{CoreMap, PartitionKey, first_owner};
 use replication::image::{self, Delta, PartitionChange, Topic, directory};
 use wire::primitives::Uuid;
 
@@ -203,6 +205,11 @@ impl Homes {
         loads.iter().for_each(|(key, load)| self.map.note_load(*key, *load));
     }
 
+    /// Records that a partition has moved to another core.
+    pub(crate) fn note_core(&mut self, key: PartitionKey, core: CoreId) {
+        self.map.note_move(key, core);
+    }
+
     /// The path and contents of the file that stores the map of partitions to cores.
     pub(crate) fn file(&self) -> (PathBuf, Vec<u8>) {
         (self.file.clone(), self.map.encode())
@@ -277,9 +284,10 @@ impl Homes {
     fn choose(&self, key: PartitionKey) -> usize {
         let well = self.dirs.iter().enumerate().filter(|(index, _)| !self.failed.contains(index));
         let (indices, counts): (Vec<_>, Vec<_>) = well.map(|(at, (_, count))| (at, *count)).unzip();
-        let core = self.map.core_of(key).map_or(0, |core| core.index());
+        let first = first_owner(self.map.cores());
+        let core = self.map.core_of(key).map_or(0, |core| core.index().saturating_sub(first));
         // The directory of the metadata log never goes offline, so there is one to choose.
-        indices[pairing::choose(core, self.map.cores(), &counts)]
+        indices[pairing::choose(core, self.map.cores() - first, &counts)]
     }
 }
 

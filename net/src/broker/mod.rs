@@ -1,5 +1,5 @@
 //! The broker's life cycle: it registers, opens its partitions, leads or follows them, moves them
-//! between log directories and deletes them. Core 0 drives this, and sends calls to the other
+//! between log directories and cores, and deletes them. Core 0 drives this, and sends calls to the other
 //! cores.
 //!
 //! The broker sends requests to the controller through the [link](crate::controller::link), and
@@ -9,6 +9,7 @@ pub(crate) mod availability;
 pub(crate) mod background;
 pub(crate) mod checkpoint_files;
 mod clock;
+pub(crate) mod core_moves;
 mod departed;
 pub(crate) mod dir_failure;
 mod directories;
@@ -51,6 +52,8 @@ pub(crate) struct Broker {
     homes: RefCell<Homes>,
     /// Held while the map of partitions to cores is saved.
     saving: Mutex<()>,
+    /// Held while the cores delete partitions, and while a partition moves between cores.
+    deleting: Mutex<()>,
     /// A random id, new for every registration.
     incarnation: Cell<Uuid>,
     /// The broker epoch; −1 until the broker is registered.
@@ -118,6 +121,7 @@ impl Broker {
             replica: Rc::clone(replica),
             homes: RefCell::new(homes),
             saving: Mutex::default(),
+            deleting: Mutex::default(),
             incarnation: Cell::new(incarnation),
             epoch: Cell::new(-1),
             offline: Cell::new(0),

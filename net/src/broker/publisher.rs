@@ -117,6 +117,7 @@ impl Broker {
 
     /// Deletes the partitions that this node no longer has.
     async fn remove(&self, change: &Arc<Change>) {
+        let _turn = self.deleting.lock().await;
         let delete = |core| self.core.call(core, DeletePartitions(Arc::clone(change)));
         // A stopped core cannot delete directories; the next start does it.
         drop(join_all(self.core.mesh.cores().map(delete).collect::<Vec<_>>()).await);
@@ -164,7 +165,7 @@ impl Broker {
     }
 
     /// Saves the map of partitions to cores. Losing it affects only performance.
-    async fn save_homes(&self) {
+    pub(super) async fn save_homes(&self) {
         let _turn = self.saving.lock().await;
         let (file, bytes) = self.homes.borrow().file();
         if let Err(error) = self.core.rt.replace_file(&file, &bytes).await {

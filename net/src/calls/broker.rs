@@ -143,5 +143,16 @@ pub(crate) struct DirPositions {
 /// Requests the traffic counters of a core's partitions.
 pub(crate) struct MeasureLoads;
 
-/// Bytes written and read by partition, since it was opened.
-pub(crate) type Loads = Vec<(PartitionKey, u64)>;
+/// The counters of each partition.
+pub(crate) type Loads = Vec<(PartitionKey, Usage)>;
+
+/// The work for one partition since it was opened. The counters move with it between cores.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Usage {
+    /// Bytes that it appended as a leader.
+    pub(crate) bytes_in: u64,
+    pub(crate) bytes_out: u64,
+    pub(crate) appends: u64,
+    /// The size of the log, whose growth shows what a follower appends.
+    pub(crate) log_bytes: u64,
+}

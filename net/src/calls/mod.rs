@@ -7,6 +7,7 @@
 pub(crate) mod acls;
 pub(crate) mod broker;
 pub(crate) mod connections;
+pub(crate) mod core_moves;
 pub(crate) mod counts;
 mod failure;
 pub(crate) mod fetch;
@@ -43,6 +44,10 @@ use self::broker::{
     ApplyChange, ChooseNewDirectories, DeletePartitions, FailDirectory, GatherLogEnds,
     GatherPositions, MeasureLoads, MovePartitions, OpenPartitions, PartitionMoved,
     PreferDirectories, ReportImpaired,
+};
+use self::core_moves::{
+    AdoptPartition, DropCheckpointEntry, PausePartition, ReleasePartition, ResumePartition,
+    WriteCheckpoint,
 };
 use self::counts::GatherCounts;
 pub(crate) use self::failure::Failure;
@@ -99,6 +104,12 @@ macro_rules! every_call {
             FailDirectory -> ();
             MovePartitions -> broker::MovesBegun;
             PartitionMoved -> bool;
+            ReleasePartition -> core_moves::Release;
+            PausePartition -> ();
+            AdoptPartition -> ();
+            ResumePartition -> ();
+            WriteCheckpoint -> bool;
+            DropCheckpointEntry -> ();
             ReportImpaired -> ();
             GatherLogEnds -> Vec<replication::controller::recovery::LogEnd>;
             ChooseNewDirectories -> broker::Placed;

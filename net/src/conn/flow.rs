@@ -395,7 +395,7 @@ impl<S: Service, F: Future<Output = Reply>> Flow<'_, S, F> {
             return;
         }
         let moves = self.conn.identity.borrow().moves;
-        self.destination = self.conn.traffic.better_home(self.core.id(), moves);
+        self.destination = self.conn.traffic.destination(self.core, moves);
         if self.destination.is_some() {
             watch.interrupt();
         }

@@ -3,11 +3,13 @@
 //! A request for partitions of another core costs a message each way. When most of a connection's
 //! traffic belongs to one other core, the connection moves there while nothing is in flight. Each
 //! move doubles the number of requests observed before the next, so a connection with shifting
-//! traffic settles down.
+//! traffic settles down. A core that is much busier takes no connections: see `core::busyness`.
 
 use std::cell::{Cell, RefCell};
 
 use engine::ids::CoreId;
+
+use crate::core::Core;
 
 /// Bytes a connection moved to and from the partitions of each core.
 #[derive(Debug)]
@@ -32,10 +34,24 @@ impl Traffic {
         }
     }
 
-    /// The core that the connection should move to, having moved `moves` times before.
-    pub(crate) fn better_home(&self, own: CoreId, moves: u32) -> Option<CoreId> {
-        let needed = REQUESTS_MIN.checked_shl(moves.min(MOVES_MAX)).unwrap_or(u32::MAX);
-        if self.requests.get() < needed {
+    /// The core that the connection should move to from `core`, having moved `moves` times before.
+    pub(crate) fn destination(&self, core: &Core, moves: u32) -> Option<CoreId> {
+        if !self.is_decisive(moves) {
+            return None;
+        }
+        let (own, busyness) = (core.id(), &core.node.busyness);
+        busyness.measure(own, &core.rt);
+        self.better_home(own, moves).filter(|&to| busyness.admits(own, to))
+    }
+
+    /// Whether enough requests were observed for a decision.
+    fn is_decisive(&self, moves: u32) -> bool {
+        self.requests.get() >= REQUESTS_MIN.checked_shl(moves.min(MOVES_MAX)).unwrap_or(u32::MAX)
+    }
+
+    /// The other core that most of the traffic belongs to.
+    fn better_home(&self, own: CoreId, moves: u32) -> Option<CoreId> {
+        if !self.is_decisive(moves) {
             return None;
         }
         let mut bytes = self.bytes.borrow_mut();

@@ -5,6 +5,7 @@
 //! for each lower layer that it uses, so no layer can reach the state of a higher one.
 
 pub(crate) mod authorizer;
+pub(crate) mod busyness;
 pub(crate) mod certificates;
 pub(crate) mod deadlines;
 pub(crate) mod expiry;

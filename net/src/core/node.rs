@@ -13,6 +13,7 @@ use replication::features::SUPPORTED;
 use replication::image::{Endpoint, LevelRange};
 use wire::api_key::ApiKey;
 
+use crate::core::busyness::Busyness;
 use crate::core::certificates::{Certificates, Outgoing};
 use crate::core::probes::Probes;
 use crate::core::quotas::Accounts;
@@ -38,6 +39,8 @@ pub(crate) struct Node {
     pub(crate) session_has_expired: AtomicBool,
     /// The number of cores.
     pub(crate) cores: usize,
+    /// How busy each of them is.
+    pub(crate) busyness: Busyness,
     /// The bound listeners, in the order of the `listeners` setting.
     pub(crate) listeners: Vec<Listening>,
     /// The listeners of `controller.listener.names`. Their indices follow those of

@@ -1,6 +1,8 @@
 //! The partitions of this node. Every core knows the owner core of each partition, and holds the state of
 //! those that it owns.
 
+mod pause;
+
 use std::cell::{Cell, RefCell};
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
@@ -13,7 +15,9 @@ use futures_util::lock::Mutex;
 use replication::cores::PartitionKey;
 use replication::image::Image;
 
+use self::pause::Pauses;
 use crate::calls::broker::Home;
+use crate::mesh::held::HELD;
 
 /// A partition that this core owns.
 #[derive(Clone)]
@@ -64,6 +68,9 @@ pub(crate) struct Partitions {
     pub(crate) change_lock: Mutex<()>,
     /// Set once shutdown has closed the partitions.
     pub(crate) are_closed: Cell<bool>,
+    pauses: Pauses,
+    /// The number of partitions that have moved to this core while they served.
+    pub(crate) moved_here: Cell<u64>,
 }
 
 impl Partitions {
@@ -75,10 +82,14 @@ impl Partitions {
             opened: RefCell::default(),
             change_lock: Mutex::new(()),
             are_closed: Cell::new(false),
+            pauses: Pauses::default(),
+            moved_here: Cell::new(0),
         }
     }
 
-    /// A partition's owner core and log directory; `None` if this node has no replica of it.
+    /// A partition's owner core and log directory; `None` if this node has no replica of it. While the
+    /// partition moves between cores its owner is [`HELD`], so use the owner only for a call, and before the
+    /// next await.
     pub(crate) fn home(&self, key: PartitionKey) -> Option<Home> {
         self.homes.borrow().get(&key).copied()
     }
@@ -154,7 +165,8 @@ impl Partitions {
     }
 
     pub(crate) fn settle(&self, key: PartitionKey, home: Home) {
-        self.homes.borrow_mut().insert(key, home);
+        let core = if self.is_paused(key) { HELD } else { home.core };
+        self.homes.borrow_mut().insert(key, Home { core, ..home });
     }
 
     pub(crate) fn unsettle(&self, key: PartitionKey) {

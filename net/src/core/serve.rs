@@ -55,6 +55,8 @@ pub(crate) enum Notice {
     Moved(ConnectionMoved),
     HungUp(BrokerHungUp),
     FetchWatch(WatchNotice),
+    /// From a core to itself: the calls for the paused partition go to this core now.
+    Resume(CoreId),
     /// The first message from core 0: the node's shared state.
     Begin(Arc<Node>),
 }

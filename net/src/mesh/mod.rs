@@ -18,6 +18,7 @@
 //! flight, which connections limit.
 
 mod call_task;
+pub(crate) mod held;
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -35,6 +36,7 @@ use futures_util::future::{AbortHandle, abortable};
 use slab::Slab;
 
 use call_task::CallTasks;
+use held::{HELD, Held};
 
 /// What the mesh needs from a core: the types of its messages, and its end of the mesh.
 pub(crate) trait Host: Sized + 'static {
@@ -112,6 +114,7 @@ pub(crate) struct Mesh<H: Host> {
     /// Calls being served here that may be cancelled.
     abortable: RefCell<Map<(CoreId, Ticket), AbortHandle>>,
     tasks: CallTasks,
+    held: Held<H::Request>,
 }
 
 /// Outgoing messages for one core that did not fit into the channel to it.
@@ -150,6 +153,7 @@ impl<H: Host> Mesh<H> {
             generation: Cell::new(0),
             abortable: RefCell::new(Map::with_hasher(rt.hash_state())),
             tasks: CallTasks::new(rt),
+            held: Held::default(),
         }
     }
 
@@ -299,6 +303,15 @@ pub(crate) fn ask<H: Host>(
     cancellable: bool,
 ) -> PendingReply<H> {
     let ticket = host.mesh().open_ticket(to);
+    if to == HELD {
+        held::push(host, ticket, request);
+        return PendingReply {
+            host: Rc::clone(host),
+            to,
+            ticket: Some(ticket),
+            cancellable: false,
+        };
+    }
     Mesh::send(host, to, Msg::Request { ticket, request });
     PendingReply { host: Rc::clone(host), to, ticket: Some(ticket), cancellable }
 }

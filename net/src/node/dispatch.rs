@@ -33,6 +33,11 @@ impl Receiver<Core> for Dispatcher {
             Notice::Moved(ConnectionMoved(to)) => core.conns.slots.moved(from, to),
             Notice::HungUp(BrokerHungUp(broker)) => core.controller.broker_hung_up(broker),
             Notice::FetchWatch(notice) => watch::take_notice(core, notice),
+            Notice::Resume(owner) => {
+                core.partitions.resume(owner);
+                let serve = |ticket, request| dispatch(core, core.id(), ticket, request);
+                mesh::held::release::<Core>(core, owner, serve);
+            }
             Notice::Begin(_) => unreachable!("a core begins once"),
         }
     }

@@ -155,7 +155,7 @@ fn one_core_sends_no_messages() {
 fn requests_cost_messages_only_for_cores_with_work() {
     for cores in [8, 64] {
         let [burst, wide, in_session, sessionless] = loads(cores);
-        let each_core = 2.0 * cores as f64;
+        let each_core = 2.0 * (cores - replication::cores::first_owner(cores)) as f64;
         burst.assert_at_most(&format!("burst, {cores} cores"), 2.1, 2.1);
         wide.assert_at_most(&format!("wide, {cores} cores"), each_core + 1.0, each_core + 1.0);
         assert!(wide.messages >= each_core - 3.0 && wide.wakeups >= 1.0, "the metrics count");

@@ -121,3 +121,14 @@ proptest! {
         prop_assert_eq!(rebuilt, map);
     }
 }
+
+#[test]
+fn core_0_of_many_gets_no_partitions() {
+    for (cores, on_core_0) in [(15, 4), (16, 0)] {
+        let mut map = CoreMap::new(cores);
+        let topic = TopicId(Uuid::ZERO);
+        map.place((0..60).map(|index| PartitionKey { topic, partition: PartitionId(index) }));
+        assert_eq!(map.rebalance(usize::MAX), []);
+        assert_eq!(map.iter().filter(|(_, core)| *core == CoreId(0)).count(), on_core_0);
+    }
+}

@@ -34,6 +34,13 @@ impl Outbox {
         self.waiting.insert(key, proposal);
     }
 
+    /// Whether a proposal of this partition is queued or in flight.
+    #[must_use]
+    pub fn has(&self, topic: TopicId, partition: PartitionId) -> bool {
+        self.waiting.contains_key(&(topic, partition))
+            || self.under_way.iter().any(|it| (it.topic, it.partition) == (topic, partition))
+    }
+
     /// The next action at `now`.
     pub fn next(&mut self, now: Duration) -> Step {
         if !self.under_way.is_empty() {

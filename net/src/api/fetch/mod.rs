@@ -25,6 +25,7 @@
 //! it has on disk, which advances the high watermark and lets it join the ISR (`broker::replicas`).
 //! Responses to followers have their own memory budget.
 
+mod cores;
 mod owner;
 mod plan;
 mod quorum;
@@ -52,7 +53,10 @@ pub(super) async fn handle(cx: &Cx, frame: Frame) -> Reply {
     drop(frame);
     match Plan::make(cx, request).await {
         Ok(mut plan) => {
-            let (found, memory) = plan.fetch(cx).await;
+            let (found, memory) = match cx.core.cores() {
+                1 => plan.fetch(cx).await,
+                _ => Box::pin(plan.fetch_from_cores(cx)).await,
+            };
             plan.build_response(cx, found, memory).await
         }
         Err(code) => response::error_response(cx, code),
@@ -65,24 +69,23 @@ impl Plan {
     /// only the size of the records found, for which it may have to wait.
     async fn fetch(&mut self, cx: &Cx) -> (Fetched, Option<Ticket>) {
         let deadline = cx.core.rt.now() + self.max_wait;
-        let mut watches = if cx.core.cores() > 1 { self.take_watches(cx) } else { None };
         loop {
             let over = cx.core.rt.now() >= deadline || cx.is_hurried();
             let charge = self.pinned(cx).try_acquire(self.max_bytes);
-            let may_read = charge.as_ref().map(Ticket::bytes);
-            let found = match &mut watches {
-                None => self.locate(cx, over, may_read).await,
-                Some(watches) => Box::pin(self.locate_watched(cx, watches, over, may_read)).await,
-            };
+            let found = self.locate(cx, over, charge.as_ref().map(Ticket::bytes)).await;
             if over || self.is_enough(&found) {
-                cx.conn.fetch_watches.set(watches);
                 return self.read(cx, found, charge).await;
             }
             drop(charge);
-            if let Some(replica) = &mut self.replica {
-                replica.is_news = false;
-            }
-            self.wait(cx, &found, watches.as_deref(), deadline).await;
+            self.note_reported();
+            self.wait(cx, &found, None, deadline).await;
+        }
+    }
+
+    /// Notes that the owner cores have recorded a follower's offsets.
+    fn note_reported(&mut self) {
+        if let Some(replica) = &mut self.replica {
+            replica.is_news = false;
         }
     }
 }

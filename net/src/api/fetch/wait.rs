@@ -110,7 +110,8 @@ impl Serve<ApiCore> for FetchWait {
             // `counted` is an estimate and may be lower than the previous one, so the subtraction saturates.
             left = left.saturating_sub(counted.saturating_sub(grown[slot]));
             grown[slot] = grown[slot].max(counted);
-            if left == 0 {
+            // A partition that is moving to another core must not be held here.
+            if left == 0 || core.partitions.is_paused(part.key) {
                 return;
             }
             // Bytes beyond the partition's limit do not count towards `min_bytes`.

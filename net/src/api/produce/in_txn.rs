@@ -30,6 +30,9 @@ pub(super) async fn append_all(
     parts: Parts<ProducePart>,
     acks: Acks,
 ) -> Parts<Begun> {
+    // The partitions are looked up again after each wait, so they must not move to another core meanwhile.
+    let in_use = |part: &ProducePart| core.partitions.open(part.key).ok();
+    let _in_use: Option<Vec<_>> = (core.cores() > 1).then(|| parts.iter().map(in_use).collect());
     let producers: Vec<_> = parts.iter().map(producer).collect();
     let mut turn =
         producers.iter().flatten().next().map(|of| core.coordinator.transactions.turns.take(of.id));

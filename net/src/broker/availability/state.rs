@@ -37,6 +37,13 @@ impl Availability {
         let _ = self.changed.0.try_send(());
     }
 
+    /// Whether a replica is damaged or unwritable, or has not been in the ISR since its check at startup.
+    pub(crate) fn has_state_of(&self, key: PartitionKey) -> bool {
+        self.damaged.borrow().contains(&key)
+            || self.unwritable.borrow().contains(&key)
+            || self.integrity.borrow().contains_key(&key)
+    }
+
     /// Doubles the pause before the next retry, unless the last failure was long ago.
     pub(crate) fn back_off(&self, key: PartitionKey, now: Instant) {
         let mut backoffs = self.backoffs.borrow_mut();

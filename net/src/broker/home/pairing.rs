@@ -1,8 +1,16 @@
 //! Pairs cores with log directories, so that few cores share a directory's journal and drive.
 //!
-//! Cores are dealt out to the directories in turn. Those that do not fill a last round divide all directories
-//! among them, so that every directory gets the same share of the partitions. That makes fewer pairs than there
-//! are cores and directories together.
+//! Core `n` puts its new partitions in directory `n % dirs`, as long as every directory gets the same number of
+//! such cores. The `cores % dirs` cores that remain would overfill the first directories that way, so each of
+//! them spreads its partitions over an equal part of all directories. With 6 cores and 4 directories:
+//!
+//! ```text
+//! core        0  1  2  3  4    5
+//! directory   0  1  2  3  0,1  2,3
+//! ```
+//!
+//! So all directories fill evenly, with fewer than `cores + dirs` pairs instead of `cores * dirs`. A partition
+//! that moves to another core later stays in its directory.
 
 use std::ops::RangeInclusive;
 

@@ -23,7 +23,7 @@ pub(super) fn start(core: &Rc<BrokerCore>) {
 async fn by_schedule(core: Rc<BrokerCore>, dir: Rc<LogDir>) {
     let (mut is_due, mut last) = (dir.is_scrub_due().await, core.rt.now());
     if is_due {
-        note_due(&dir).await;
+        note_due(&core, &dir).await;
     }
     loop {
         // The first delay lets the logs open and gives clients priority.
@@ -33,13 +33,14 @@ async fn by_schedule(core: Rc<BrokerCore>, dir: Rc<LogDir>) {
         }
         if !is_due && core.rt.now().since(last) >= millis(core.config().odradek_scrub_interval_ms) {
             is_due = true;
-            note_due(&dir).await;
+            note_due(&core, &dir).await;
         }
         if !is_due || core.joined.get().is_none() {
             continue;
         }
         (is_due, last) = (false, core.rt.now());
         let damaged_partitions = throttled(&core, &dir, async |it| dir.scrub(it).await).await;
+        core.repairs.scrubs_due.borrow_mut().remove(dir.path());
         if !core.is_draining() {
             core.engine.metrics.scrubs.inc();
             let (path, seconds) = (dir.path().display(), core.rt.now().since(last).as_secs());
@@ -48,7 +49,8 @@ async fn by_schedule(core: Rc<BrokerCore>, dir: Rc<LogDir>) {
     }
 }
 
-async fn note_due(dir: &LogDir) {
+async fn note_due(core: &BrokerCore, dir: &LogDir) {
+    core.repairs.scrubs_due.borrow_mut().insert(dir.path().to_owned());
     if let Err(error) = dir.note_scrub_due().await {
         tracing::debug!(%error, "failed to record that a scrub is due, so it will not resume after a clean restart");
     }

@@ -1,11 +1,13 @@
 //! The state of one core's scrubs and repairs. `broker::repair` carries them out.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use engine::ids::Offset;
+use engine::log::dir::LogDir;
 use engine::partition::Partition;
 use engine::rt::Instant;
 use replication::backoff::Backoff;
@@ -18,6 +20,8 @@ pub(crate) struct Repairs {
     pub(crate) unfinished: RefCell<BTreeMap<PartitionKey, Unfinished>>,
     /// Replicas that an operator wants scrubbed, and how often that was requested since the scrub began.
     pub(crate) scrubs: RefCell<BTreeMap<PartitionKey, u32>>,
+    /// The log directories whose scheduled scrub is due or running on this core.
+    pub(crate) scrubs_due: RefCell<BTreeSet<PathBuf>>,
     /// Why a requested scrub failed.
     pub(crate) failed_scrubs: RefCell<BTreeMap<PartitionKey, String>>,
     /// Replicas whose log end is withheld from elections, each with a deadline.
@@ -45,9 +49,17 @@ pub(crate) struct Unfinished {
 
 impl Default for Repairs {
     fn default() -> Self {
-        let (unfinished, scrubs, failed_scrubs, withheld) = Default::default();
+        let (unfinished, scrubs, scrubs_due, failed_scrubs, withheld) = Default::default();
         let (repair_requested, scrub_requested) = (flume::bounded(1), flume::bounded(1));
-        Self { unfinished, scrubs, failed_scrubs, withheld, repair_requested, scrub_requested }
+        Self {
+            unfinished,
+            scrubs,
+            scrubs_due,
+            failed_scrubs,
+            withheld,
+            repair_requested,
+            scrub_requested,
+        }
     }
 }
 
@@ -55,6 +67,17 @@ impl Repairs {
     /// Whether the controller must not learn this replica's log end yet.
     pub(crate) fn withholds(&self, key: PartitionKey) -> bool {
         self.withheld.borrow().contains_key(&key)
+    }
+
+    /// Whether a repair or a requested scrub of this replica has not finished.
+    pub(crate) fn has_work_for(&self, key: PartitionKey) -> bool {
+        self.withholds(key)
+            || self.unfinished.borrow().contains_key(&key)
+            || self.scrubs.borrow().contains_key(&key)
+    }
+
+    pub(crate) fn is_scrub_due(&self, dir: &LogDir) -> bool {
+        self.scrubs_due.borrow().contains(dir.path())
     }
 
     pub(crate) fn request_scrub(&self, key: PartitionKey) {

@@ -78,6 +78,21 @@ impl IsrTable {
         self.by_partition.borrow_mut().remove(&key);
     }
 
+    /// Whether a change of the partition's ISR awaits the controller's response, which comes to this core.
+    pub(crate) fn is_changing(&self, key: PartitionKey) -> bool {
+        self.outbox.borrow().has(key.topic, key.partition)
+    }
+
+    /// Removes the ISR of a partition that moves to another core.
+    pub(crate) fn take(&self, key: PartitionKey) -> Option<Isr> {
+        self.by_partition.borrow_mut().remove(&key)
+    }
+
+    /// Adds the ISR of a partition that comes from another core.
+    pub(crate) fn put(&self, key: PartitionKey, isr: Isr) {
+        self.by_partition.borrow_mut().insert(key, isr);
+    }
+
     /// Whether a fetch comes from a follower of the partition, and its broker epoch is not stale.
     pub(crate) fn knows(&self, part: &FetchPart, replica: FetchingReplica, image: &Image) -> bool {
         let sets = self.by_partition.borrow();

@@ -36,10 +36,11 @@ use crate::api;
 use crate::api::ApiCore;
 pub use crate::boot_error::{AdoptError, BootError, ExitCode};
 use crate::broker::Broker;
-use crate::broker::{availability, background, checkpoint_files, moves, replicas};
+use crate::broker::{availability, background, checkpoint_files, core_moves, moves, replicas};
 use crate::conn::{self, listen};
 use crate::controller::term::Terms;
 use crate::controller::{ActiveController, check};
+use crate::core::busyness::Busyness;
 use crate::core::certificates::{self, Certificates, Outgoing};
 use crate::core::node::{Listening, Node};
 use crate::core::token_keys::TokenKeys;
@@ -100,6 +101,8 @@ enum Purpose {
     /// To serve until a shutdown is requested.
     Serve {
         control: Inbox<Control>,
+        /// The requests of [`Handle::move_partition`].
+        core_moves: Inbox<u64>,
         loggers: Option<Arc<dyn Loggers>>,
         ready: Box<dyn FnOnce(Ready) + Send>,
         /// A test's hook into the node.
@@ -135,6 +138,7 @@ pub(crate) type Probe = Box<dyn FnOnce(Rc<ApiCore>) + Send>;
 #[derive(Clone, Debug)]
 pub struct Handle {
     control: InboxSender<Control>,
+    core_moves: InboxSender<u64>,
     pub(crate) admin: NodeChannel,
 }
 
@@ -143,6 +147,12 @@ impl Handle {
     pub fn stop(&self) {
         // A full channel already has the request, and a closed one means that the node stopped.
         drop(self.control.try_send(Control::Stop));
+    }
+
+    /// Requests a move of a partition to another core, whatever the load: a simulation has too little. `draw`
+    /// selects both. Ignored while an earlier request waits.
+    pub fn move_partition(&self, draw: u64) {
+        drop(self.core_moves.try_send(draw));
     }
 }
 
@@ -165,14 +175,16 @@ pub fn core_starts_with(
     ready: impl FnOnce(Ready) + Send + 'static,
 ) -> (Vec<CoreStart>, Handle) {
     let (sender, control) = inbox(CONTROL_CAPACITY);
+    let (mover, core_moves) = inbox(1);
     let purpose = Purpose::Serve {
         control,
+        core_moves,
         loggers,
         ready: Box::new(ready),
         #[cfg(test)]
         probe: None,
     };
-    with_handle(config, cores, purpose, sender)
+    with_handle(config, cores, purpose, sender, mover)
 }
 
 /// As [`core_starts_with`], with a hook for tests.
@@ -185,8 +197,9 @@ pub(crate) fn core_starts_probed(
     probe: Option<Probe>,
 ) -> (Vec<CoreStart>, Handle) {
     let (sender, control) = inbox(CONTROL_CAPACITY);
-    let purpose = Purpose::Serve { control, loggers, ready: Box::new(ready), probe };
-    with_handle(config, cores, purpose, sender)
+    let (mover, core_moves) = inbox(1);
+    let purpose = Purpose::Serve { control, core_moves, loggers, ready: Box::new(ready), probe };
+    with_handle(config, cores, purpose, sender, mover)
 }
 
 fn with_handle(
@@ -194,11 +207,12 @@ fn with_handle(
     cores: usize,
     purpose: Purpose,
     control: InboxSender<Control>,
+    core_moves: InboxSender<u64>,
 ) -> (Vec<CoreStart>, Handle) {
     let (sender, admin_requests) = inbox(ADMIN_REQUESTS_CAPACITY);
     (
         core_starts_for(config, cores, purpose, admin_requests),
-        Handle { control, admin: NodeChannel(sender) },
+        Handle { control, core_moves, admin: NodeChannel(sender) },
     )
 }
 
@@ -361,6 +375,7 @@ async fn lead(
     let done = match purpose {
         Purpose::Serve {
             control,
+            core_moves,
             loggers: _,
             ready,
             #[cfg(test)]
@@ -373,7 +388,7 @@ async fn lead(
             ready(readiness(&core, &roles, &listeners, rt.now().since(started)));
             match is_to_stop {
                 true => Ok(()),
-                false => serve(&core, &roles, &listeners, control).await,
+                false => serve(&core, &roles, &listeners, control, core_moves).await,
             }
         }
         Purpose::Adopt(adoption) => {
@@ -441,6 +456,7 @@ async fn prepare(
         decides_alone: AtomicBool::new(checked.is_alone),
         session_has_expired: AtomicBool::new(false),
         cores: workers.cores(),
+        busyness: Busyness::new(workers.cores()),
         listeners: listening,
         controller_listeners,
         loggers: purpose.loggers(),
@@ -518,8 +534,11 @@ async fn serve(
     roles: &Roles,
     listeners: &[Listener],
     control: Inbox<Control>,
+    move_requests: Inbox<u64>,
 ) -> Result<(), BootError> {
     let (stop, stopped) = flume::bounded(0);
+    let moving = core_moves::run(Rc::clone(&core.broker), move_requests, stopped.clone());
+    let mover = core.rt.spawn("moves between cores", moving);
     let keeper =
         core.rt.spawn("positions", checkpoint_files::keep(Rc::clone(&core.broker), stopped));
     for (index, listener) in listeners.iter().enumerate().take(core.node.listeners.len()) {
@@ -546,6 +565,7 @@ async fn serve(
     drop(stop);
     // A panic in that task was logged, and shutdown rewrites the files that it was writing.
     drop(keeper.await);
+    drop(mover.await);
     served
 }
 

@@ -259,6 +259,7 @@ fn load(core: &ApiCore, partitions: usize, (acks, readers): (usize, usize)) -> C
     metrics.requests.add(core.requests.count());
     metrics.connections.set(core.metrics.connections.get());
     metrics.partitions.set(level(partitions));
+    metrics.partitions_moved.add(core.partitions.moved_here.get());
     metrics.messages_queued.set(level(queued));
     metrics.messages_late.set(level(late));
     metrics.calls_waiting.set(level(core.mesh.calls_waiting()));

@@ -1,0 +1,61 @@
+//! A fetch on a node with several cores. It uses the connection's watches, and follows partitions that
+//! [move between cores](crate::broker::core_moves) while it waits.
+
+use super::plan::Plan;
+use crate::api::Cx;
+use crate::calls::fetch::Fetched;
+use crate::conn::budget::Ticket;
+
+impl Plan {
+    /// Like [`Plan::fetch`].
+    pub(super) async fn fetch_from_cores(&mut self, cx: &Cx) -> (Fetched, Option<Ticket>) {
+        let (deadline, partitions) = (cx.core.rt.now() + self.max_wait, &cx.core.partitions);
+        let mut seen = partitions.pauses_seen();
+        let mut watches = self.take_watches(cx);
+        loop {
+            if seen.is_none() || seen != partitions.pauses_seen() {
+                self.follow_moves(cx).await;
+                seen = partitions.pauses_seen();
+            }
+            let over = cx.core.rt.now() >= deadline || cx.is_hurried();
+            let charge = self.pinned(cx).try_acquire(self.max_bytes);
+            let may_read = charge.as_ref().map(Ticket::bytes);
+            let found = match &mut watches {
+                None => self.locate(cx, over, may_read).await,
+                Some(watches) => self.locate_watched(cx, watches, over, may_read).await,
+            };
+            if over || self.is_enough(&found) {
+                let (found, charge) = self.read(cx, found, charge).await;
+                if self.has_missed_a_move(cx, &found) {
+                    continue;
+                }
+                cx.conn.fetch_watches.set(watches);
+                return (found, charge);
+            }
+            drop(charge);
+            self.note_reported();
+            self.wait(cx, &found, watches.as_deref(), deadline).await;
+        }
+    }
+
+    /// Waits while one of the partitions is between two cores, and then looks up all owners again.
+    async fn follow_moves(&mut self, cx: &Cx) {
+        let partitions = &cx.core.partitions;
+        while partitions.unfetchable().is_some_and(|key| self.parts().any(|it| it.2.key == key)) {
+            partitions.pause_changed().await;
+        }
+        for (core, part) in self.slots.iter_mut().filter_map(|slot| slot.place.as_mut().ok()) {
+            // The last owner of a deleted partition reports that.
+            *core = partitions.fetched_from(part.key).unwrap_or(*core);
+        }
+    }
+
+    /// Whether a read has failed on a core that its partition has left since it was located.
+    fn has_missed_a_move(&self, cx: &Cx, found: &Fetched) -> bool {
+        let partitions = &cx.core.partitions;
+        self.parts().filter(|(slot, ..)| found[*slot].is_err()).any(|(_, core, part)| {
+            partitions.unfetchable() == Some(part.key)
+                || partitions.fetched_from(part.key).is_some_and(|owner| owner != core)
+        })
+    }
+}
