@@ -69,6 +69,7 @@ fn summarize(summary: &Summary, seconds: f64) {
         summary.seeds as f64 / seconds.max(1e-9),
     );
     println!("{:>9} with role changes", summary.role_changes);
+    println!("{:>9} moves of partitions between cores", summary.core_moves);
     for (fault, times) in &summary.faults {
         println!("{times:>9} {fault}");
     }

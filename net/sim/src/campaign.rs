@@ -21,6 +21,8 @@ pub struct Summary {
     pub faults: BTreeMap<Fault, u64>,
     /// Runs in which a partition changed its leader or leader epoch while the node was serving.
     pub role_changes: u64,
+    /// Moves of partitions between cores, over all runs.
+    pub core_moves: u64,
     /// The violations of the runs that failed, by seed.
     pub failed: BTreeMap<u64, Vec<Violation>>,
 }
@@ -65,6 +67,7 @@ fn fenced(seed: u64, options: Options) -> Outcome {
             operations: 0,
             faults: BTreeMap::new(),
             role_changes: 0,
+            core_moves: 0,
             polls: 0,
             virtual_time: std::time::Duration::ZERO,
             violations: vec![violation],
@@ -77,6 +80,7 @@ impl Summary {
         self.seeds += 1;
         self.operations += u64::from(outcome.operations);
         self.role_changes += u64::from(outcome.role_changes > 0);
+        self.core_moves += outcome.core_moves as u64;
         for (fault, times) in outcome.faults {
             *self.faults.entry(fault).or_default() += u64::from(times);
         }

@@ -12,6 +12,9 @@
 //! `run` simulates one node. `cluster` simulates several that replicate, elect leaders and fail
 //! over; its clients find leaders and coordinators as Kafka's do, and the replicas are compared.
 //!
+//! In both, nodes have up to 8 cores, and partitions move between them throughout and right before
+//! faults.
+//!
 //! The same seed and options give the same history, down to the last scheduling decision, which
 //! [`Outcome::hash`] confirms. A failure names its seed, and [`replay_command`] replays it with a
 //! full trace. Planted bugs show that the invariants catch real faults; see

@@ -1,15 +1,18 @@
 //! A node under test: the real code on simulated cores, with a disk that survives its restarts.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use config::Config;
 use engine::ids::CoreId;
 use engine::rt::sim::{Crash, NodeId, World};
 use net::boot::{self, BootError, Handle};
+
+use crate::rng::Rng;
 
 /// One node, with its current process if it has been started.
 pub(crate) struct Node {
@@ -20,6 +23,9 @@ pub(crate) struct Node {
     life: Option<Life>,
     cores: u16,
     starts: u32,
+    /// Chooses the moves of partitions between cores, and the operation at which the next is due.
+    moves: RefCell<Rng>,
+    next_move: Cell<u32>,
 }
 
 /// One process of a node, from its start until the simulation crashes it.
@@ -32,10 +38,12 @@ struct Life {
 
 impl Node {
     /// A node that was never started; `settings` are `KEY=VALUE`.
-    pub(crate) fn new(world: Rc<World>, settings: Vec<String>) -> Self {
+    pub(crate) fn new(world: Rc<World>, seed: u64, settings: Vec<String>) -> Self {
         let machine = world.add_node(CORES_MAX);
         let addr = SocketAddr::new(world.ip(machine), 9092);
-        Self { world, machine, addr, settings, life: None, cores: 0, starts: 0 }
+        let moves = RefCell::new(Rng::new(seed.rotate_left(16) ^ u64::from(machine.0)).fork());
+        let next_move = Cell::new(0);
+        Self { world, machine, addr, settings, life: None, cores: 0, starts: 0, moves, next_move }
     }
 
     /// Adds settings, which override earlier ones.
@@ -117,6 +125,22 @@ impl Node {
         self.life.as_ref().is_some_and(gave_up)
     }
 
+    /// Requests a move of a partition to another core every few operations. The workload is too
+    /// light for the node to move any by itself.
+    pub(crate) fn keep_moving(&self, operations: u32) {
+        if operations >= self.next_move.get() {
+            let gap = self.moves.borrow_mut().between(1, MOVE_GAP_MAX);
+            self.next_move.set(operations + u32::try_from(gap).expect("few"));
+            self.move_partition();
+        }
+    }
+
+    fn move_partition(&self) {
+        if let Some(life) = self.life.as_ref().filter(|_| self.cores > 1 && self.is_ready()) {
+            life.handle.move_partition(self.moves.borrow_mut().next());
+        }
+    }
+
     /// Requests a clean shutdown.
     pub(crate) fn stop(&self) {
         if let Some(life) = &self.life {
@@ -137,5 +161,24 @@ impl Life {
     }
 }
 
+/// Sometimes starts a move between cores on each node and lets it get under way, so that the fault
+/// that follows hits any of its steps.
+pub(crate) fn start_moves(nodes: &[Node]) {
+    let Some(first) = nodes.first() else { return };
+    let mut rng = first.moves.borrow_mut().fork();
+    if rng.one_in(2) {
+        nodes.iter().for_each(Node::move_partition);
+        let longest = *rng.pick(&[300, 3_000, 10_000]);
+        first.world.run_for(Duration::from_micros(rng.below(longest)));
+    }
+}
+
+/// The number of cores for a start. Mostly up to three, since each costs time to simulate.
+pub(crate) fn draw_cores(rng: &mut Rng) -> usize {
+    *rng.pick(&[1, 1, 1, 1, 2, 2, 2, 2, 2, 3, 3, 3, 3, 4, 5, CORES_MAX])
+}
+
 /// The most cores that a simulated node has.
-pub(crate) const CORES_MAX: usize = 3;
+const CORES_MAX: usize = 8;
+/// The most operations between two requests for a move between cores.
+const MOVE_GAP_MAX: u64 = 30;

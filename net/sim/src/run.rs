@@ -5,6 +5,7 @@
 //! start ─ clients at work ─ fault ─ fault ─ … ─ clients done ─ calm ─ audit ─ power loss ─ settle ─ audit
 //! ```
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::rc::Rc;
@@ -13,13 +14,14 @@ use std::time::Duration;
 use engine::ids::CoreId;
 use engine::rt::Rt;
 use engine::rt::sim::{Crash, LinkOptions, NodeId, SimOptions, World};
+use replication::fact::Fact;
 use wire::plant::Plant;
 
 use crate::cluster;
 use crate::faults::{self, Fault};
 use crate::history::{Event, History, Place, Violation};
 use crate::invariants;
-use crate::node::{CORES_MAX, Node};
+use crate::node::{Node, draw_cores, start_moves};
 use crate::rng::Rng;
 use crate::workload::member::{SimGroups, settle};
 use crate::workload::transactions;
@@ -65,6 +67,8 @@ pub struct Outcome {
     pub faults: BTreeMap<Fault, u32>,
     /// Times that partitions changed their leader epoch while the node served.
     pub role_changes: u32,
+    /// Times that a partition moved to another core while its node served.
+    pub core_moves: usize,
     /// Task polls: the simulation's measure of work.
     pub polls: u64,
     /// Virtual time that passed.
@@ -94,6 +98,7 @@ struct Run {
     end: Crash,
     faults: BTreeMap<Fault, u32>,
     role_changes: u32,
+    core_moves: Rc<Cell<usize>>,
 }
 
 impl Run {
@@ -111,7 +116,12 @@ impl Run {
         let mut crews = SimGroups::draw(seed);
         let mut settings = node_settings(&mut rng);
         settings.extend(crews.settings());
-        let node = Node::new(Rc::clone(&world), settings);
+        let node = Node::new(Rc::clone(&world), seed, settings);
+        let core_moves = Rc::new(Cell::new(0));
+        let count = Rc::clone(&core_moves);
+        world.observe(move |_, fact| {
+            count.set(count.get() + usize::from(matches!(fact, Fact::MovedBetweenCores)));
+        });
         let history = History { trace: options.trace, ..History::default() };
         let scene = Scene::new(rt, vec![node.addr], options.operations, history);
         Self {
@@ -125,6 +135,7 @@ impl Run {
             end: Crash::Kill,
             faults: BTreeMap::new(),
             role_changes: 0,
+            core_moves,
         }
     }
 
@@ -158,6 +169,7 @@ impl Run {
             operations: self.scene.operations.get(),
             faults: self.faults,
             role_changes: self.role_changes,
+            core_moves: self.core_moves.get(),
             polls: self.world.polls(),
             virtual_time: self.scene.now(),
             violations: invariants::check(&history),
@@ -167,7 +179,7 @@ impl Run {
     // Starting and stopping the node.
 
     fn start(&mut self) {
-        let cores = self.cores();
+        let cores = draw_cores(&mut self.rng);
         self.scene.say(|| format!("the node starts on {cores} cores"));
         self.node.start(cores);
     }
@@ -188,10 +200,6 @@ impl Run {
         }
         self.start();
         self.come_up();
-    }
-
-    fn cores(&mut self) -> usize {
-        usize::try_from(self.rng.between(1, CORES_MAX as u64)).expect("few")
     }
 
     fn crash(&mut self, kind: Crash) {
@@ -218,6 +226,7 @@ impl Run {
             let node = &self.node;
             let mut over = false;
             self.world.run_until(RUN_MAX, || {
+                node.keep_moving(self.scene.operations.get());
                 over = done();
                 over || node.has_ended()
             });
@@ -244,6 +253,7 @@ impl Run {
     // Injecting faults.
 
     fn inject(&mut self, fault: Fault) {
+        start_moves(std::slice::from_ref(&self.node));
         self.note(fault);
         match fault {
             Fault::CrashInFormat => unreachable!("it was before"),

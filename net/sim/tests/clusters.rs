@@ -12,6 +12,7 @@ fn some_seeds_hold() {
     println!("{} operations, {:?}", summary.operations, summary.faults);
     assert!(summary.failed.is_empty(), "{} seeds failed", summary.failed.len());
     assert!(summary.role_changes >= SEEDS / 2, "roles changed in {}", summary.role_changes);
+    assert!(summary.core_moves >= SEEDS * 5, "{} moves between cores", summary.core_moves);
 }
 
 #[test]

@@ -17,6 +17,7 @@ fn a_thousand_seeds_hold() {
     assert!(summary.faults.values().sum::<u64>() >= SEEDS);
     // Allow a few runs without a leader change: another fault may keep the node from serving at that time.
     assert!(summary.role_changes >= SEEDS * 19 / 20, "roles changed in {}", summary.role_changes);
+    assert!(summary.core_moves >= SEEDS * 5, "{} moves between cores", summary.core_moves);
 }
 
 #[test]

@@ -8,9 +8,11 @@ use engine::rt::sim::{Crash, DiskOptions, LinkOptions, NodeId};
 use super::Run;
 use crate::faults::{self, Fault};
 use crate::history::Event;
+use crate::node::start_moves;
 
 impl Run {
     pub(super) fn inject(&mut self, fault: Fault) {
+        start_moves(&self.nodes);
         let place = self.some_place();
         let fault = if self.survives(fault, place) { fault } else { Fault::PowerLoss };
         self.scene.say(|| format!("fault: {fault}"));

@@ -22,6 +22,7 @@ use std::time::Duration;
 
 use engine::ids::BrokerId;
 use engine::rt::sim::{Crash, NodeId, SimOptions, World};
+use replication::fact::Fact;
 use wire::plant::Plant;
 
 use self::members::Loss;
@@ -29,7 +30,7 @@ use self::settings::Layout;
 use crate::faults::{self, Fault};
 use crate::history::{History, Step};
 use crate::invariants;
-use crate::node::{CORES_MAX, Node};
+use crate::node::{Node, draw_cores};
 use crate::rng::Rng;
 use crate::run::{Options, Outcome};
 use crate::workload::member::{SimGroups, settle};
@@ -78,7 +79,7 @@ impl Run {
         let mut common = settings::common(&mut rng, options);
         common.extend(crews.settings());
         let layout = Layout::draw(&mut rng, options);
-        let nodes = layout.nodes().map(|_| Node::new(Rc::clone(&world), common.clone()));
+        let nodes = layout.nodes().map(|_| Node::new(Rc::clone(&world), seed, common.clone()));
         let mut nodes: Vec<Node> = nodes.collect();
         settings::introduce(&mut nodes, &layout);
         if !seed.is_multiple_of(4) {
@@ -170,12 +171,14 @@ impl Run {
         }
         let changes = history.leaders.keys().filter(|(place, epoch)| epochs[place] < *epoch);
         let role_changes = u32::try_from(changes.count()).unwrap_or(u32::MAX);
+        let is_move = |step: &&Step| matches!(step, Step::Reported(_, Fact::MovedBetweenCores));
         Outcome {
             seed: self.seed,
             hash: self.world.trace_hash(),
             operations: self.scene.operations.get(),
             faults: self.faults,
             role_changes,
+            core_moves: history.steps.iter().filter(is_move).count(),
             polls: self.world.polls(),
             virtual_time: self.scene.now(),
             violations: invariants::check(&history),
@@ -196,8 +199,8 @@ impl Run {
             return;
         }
         // A controller does its work on one core.
-        let most = if self.layout.brokers.contains(&place) { CORES_MAX } else { 1 };
-        let cores = usize::try_from(self.rng.between(1, most as u64)).expect("few");
+        let cores = draw_cores(&mut self.rng);
+        let cores = if self.layout.brokers.contains(&place) { cores } else { 1 };
         self.scene.say(|| format!("node {} starts on {cores} cores", place + 1));
         self.nodes[place].start(cores);
     }
@@ -244,6 +247,7 @@ impl Run {
             let mut over = false;
             let left = limit.saturating_sub(self.scene.now());
             self.world.run_until(left, || {
+                nodes.iter().for_each(|node| node.keep_moving(self.scene.operations.get()));
                 over = done();
                 over || nodes.iter().any(ended)
             });
