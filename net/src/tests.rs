@@ -5,6 +5,7 @@ mod budgets;
 mod configs;
 mod controllers;
 mod core_counts;
+mod core_moves;
 mod data_loss;
 mod deposed;
 mod dir_moves;

@@ -21,7 +21,12 @@ use super::{fetch, produce};
 use crate::testing::{Client, Whole};
 
 /// Requests to move partitions of one topic to `path`, and returns their error codes.
-async fn alter(client: &mut Client, topic: &str, partitions: &[i32], path: &str) -> Vec<ErrorCode> {
+pub(super) async fn alter(
+    client: &mut Client,
+    topic: &str,
+    partitions: &[i32],
+    path: &str,
+) -> Vec<ErrorCode> {
     let topics =
         vec![AlterReplicaLogDirTopic { name: topic, partitions: partitions.to_vec().into() }];
     let dirs = vec![AlterReplicaLogDir { path, topics: topics.into() }];
@@ -54,7 +59,7 @@ async fn replicas(client: &mut Client) -> Vec<(String, String, i32, i64, bool)> 
 }
 
 /// The directories of the partitions of `t`. None may have a future replica.
-async fn places(client: &mut Client) -> Vec<String> {
+pub(super) async fn places(client: &mut Client) -> Vec<String> {
     let mut found = replicas(client).await;
     found.retain(|(_, topic, ..)| topic == "t");
     found.sort_by_key(|(_, _, partition, ..)| *partition);
@@ -62,7 +67,7 @@ async fn places(client: &mut Client) -> Vec<String> {
     found.into_iter().map(|(dir, ..)| dir).collect()
 }
 
-async fn throttle(client: &mut Client, rate: &str) {
+pub(super) async fn throttle(client: &mut Client, rate: &str) {
     let name = "replica.alter.log.dirs.io.max.bytes.per.second";
     let config = AlterableConfig { name, config_operation: 0, value: Some(rate) };
     let resource =
@@ -77,7 +82,7 @@ async fn throttle(client: &mut Client, rate: &str) {
 }
 
 /// A node with two log directories and records in the two partitions of `t`.
-fn two(seed: u64) -> Whole {
+pub(super) fn two(seed: u64) -> Whole {
     let mut node = Whole::new(seed, 2, &["log.dirs=/a,/b"]);
     node.world.add_disk(node.node, Path::new("/b"), DiskOptions::default());
     node.boot();

@@ -13,7 +13,7 @@ use wire::msg::fetch::{FetchPartition, FetchRequest, FetchTopic};
 
 use super::many_cores::{Brokers, Consumer, Received};
 use super::replicas::delete_before;
-use super::{produce, transactions};
+use super::{produce, quotas, transactions};
 use crate::api::fetch::watch::owner::WEIGHT_MAX;
 use crate::testing::{Client, Whole, frame};
 
@@ -209,6 +209,80 @@ fn a_permission_that_is_withdrawn_ends_the_watches_with_the_next_fetch() {
     });
     assert_eq!(watches(&brokers), 0.0, "though the connection is open");
     drop(consumer);
+}
+
+#[test]
+fn records_that_a_quota_held_back_are_not_taken_for_delivered() {
+    Brokers::start(&[4], PARTITIONS, &["quota.window.num=2"]).run(async |rt, addrs| {
+        let mut producer = Client::connect(&rt, addrs[0]).await;
+        let user = [("user", Some("ANONYMOUS"))];
+        quotas::limit(&mut producer, &user, "consumer_byte_rate", 10_000.0).await;
+        let mut consumer = watching(&rt, addrs[0]).await;
+        consumer.max_wait_ms = 100_000;
+        for partition in 0..PARTITIONS {
+            write(&mut producer, partition, &"x".repeat(8_000)).await;
+            let (began, mut received) = (rt.now(), Vec::new());
+            while received.is_empty() {
+                received = with_records(&consumer.fetch().await);
+                assert!(rt.now().since(began) < 10 * SECOND, "no fetch waits for its deadline");
+            }
+            assert_eq!(received, [partition]);
+        }
+        assert!(consumer.throttled_ms > 3_000, "{} ms", consumer.throttled_ms);
+    });
+}
+
+/// Two brokers that send consumers to the replica in their rack.
+fn in_racks() -> Brokers {
+    let selector =
+        "replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector";
+    let settings = [selector, "replica.lag.time.max.ms=2000", "broker.session.timeout.ms=600000"];
+    Brokers::start(&[4, 4], PARTITIONS, &settings)
+}
+
+async fn in_second_rack(rt: &Rt, addr: SocketAddr) -> Consumer {
+    let mut consumer = Consumer::new(Client::connect(rt, addr).await, PARTITIONS, true);
+    (consumer.rack, consumer.max_wait_ms) = ("r2", 10);
+    consumer
+}
+
+#[test]
+fn a_consumer_of_quiet_partitions_is_redirected_once_its_replica_is_back_in_the_isr() {
+    let brokers = in_racks();
+    brokers.pause(1, 10 * SECOND);
+    brokers.run(async |rt, addrs| {
+        let redirects = |received: Vec<Received>| {
+            received.iter().filter(|it| it.preferred_replica == 2).count()
+        };
+        let mut producer = Client::connect(&rt, addrs[0]).await;
+        for partition in (0..PARTITIONS).step_by(2) {
+            super::produce_with_acks(&mut producer, "t", partition, &super::batch(&["x"]), 1).await;
+        }
+        rt.sleep(5 * SECOND).await;
+        let mut consumer = in_second_rack(&rt, addrs[0]).await;
+        assert_eq!(with_records(&consumer.fetch().await), [0, 2, 4, 6]);
+        for _ in 0..3 {
+            assert_eq!(consumer.fetch().await, []);
+        }
+        rt.sleep(10 * SECOND).await;
+        assert_eq!(redirects(consumer.fetch().await), 4);
+    });
+}
+
+#[test]
+fn a_consumer_that_watches_a_follower_wakes_when_the_high_watermark_arrives() {
+    in_racks().run(async |rt, addrs| {
+        let mut consumer = in_second_rack(&rt, addrs[1]).await;
+        consumer.fetch().await;
+        consumer.max_wait_ms = 20_000;
+        let mut producer = Client::connect(&rt, addrs[0]).await;
+        for partition in (0..PARTITIONS).step_by(2) {
+            let began = rt.now();
+            let (received, ()) = join(consumer.fetch(), write(&mut producer, partition, "x")).await;
+            assert_eq!(with_records(&received), [partition]);
+            assert!(rt.now().since(began) < 2 * SECOND, "it ended before its deadline");
+        }
+    });
 }
 
 #[test]

@@ -25,11 +25,12 @@ pub(super) struct Brokers {
     pub(super) world: World,
     pub(super) nodes: Vec<NodeId>,
     cores: Vec<usize>,
-    handles: Vec<Handle>,
+    pub(super) handles: Vec<Handle>,
 }
 
 impl Brokers {
-    /// Starts a broker for each entry of `cores`. They lead the partitions in turns.
+    /// Starts a broker for each entry of `cores`. They lead the partitions in turns, and broker `n`
+    /// is in rack `rn`.
     pub(super) fn start(cores: &[usize], partitions: i32, settings: &[&str]) -> Self {
         let world = World::new(1, SimOptions::default());
         let nodes: Vec<_> = cores.iter().map(|cores| world.add_node(*cores)).collect();
@@ -95,8 +96,9 @@ impl Brokers {
 
 fn start(world: &World, node: NodeId, cores: usize, settings: &[&str]) -> Handle {
     // Empty metadata records reach every core, and would blur the counts.
-    let settings =
-        [&["odradek.journal.bytes=0", "metadata.max.idle.interval.ms=0"], settings].concat();
+    let quiet = ["odradek.journal.bytes=0", "metadata.max.idle.interval.ms=0"];
+    let rack = format!("broker.rack=r{}", node.0 + 1);
+    let settings = [&quiet, &[rack.as_str()][..], settings].concat();
     start_node(world, node, broker_config(world, node, &settings), cores, None)
 }
 
@@ -128,6 +130,9 @@ pub(super) struct Consumer {
     pub(super) max_wait_ms: i32,
     pub(super) min_bytes: i32,
     pub(super) is_read_committed: bool,
+    pub(super) rack: &'static str,
+    /// The sum of the throttle times in its responses.
+    pub(super) throttled_ms: i32,
     /// The id and the next epoch of the fetch session.
     session: (i32, i32),
     /// The partitions that the next request lists.
@@ -143,6 +148,7 @@ pub(super) struct Received {
     pub(super) last_stable: i64,
     pub(super) log_start: i64,
     pub(super) has_records: bool,
+    pub(super) preferred_replica: i32,
 }
 
 impl Consumer {
@@ -157,6 +163,8 @@ impl Consumer {
             max_wait_ms: 20_000,
             min_bytes: 1,
             is_read_committed: false,
+            rack: "",
+            throttled_ms: 0,
             session,
             listed,
         }
@@ -185,6 +193,7 @@ impl Consumer {
             isolation_level: self.is_read_committed.into(),
             session_id: self.session.0,
             session_epoch: self.session.1,
+            rack_id: self.rack,
             topics: vec![topic].into(),
             ..FetchRequest::default()
         };
@@ -200,11 +209,13 @@ impl Consumer {
                     last_stable: data.last_stable_offset,
                     log_start: data.log_start_offset,
                     has_records: !matches!(data.records, None | Some(Records::Inline([]))),
+                    preferred_replica: data.preferred_read_replica,
                 }));
             }
-            (response.session_id, received)
+            (response.session_id, response.throttle_time_ms, received)
         });
-        let (id, received) = response.await.expect("answered");
+        let (id, throttled_ms, received) = response.await.expect("answered");
+        self.throttled_ms += throttled_ms;
         let advanced = || received.iter().filter(|it| it.has_records);
         advanced().for_each(|it| self.offsets[it.partition as usize] = (it.high_watermark, 0));
         if self.session.1 >= 0 {

@@ -22,7 +22,12 @@ use super::batch;
 use crate::testing::{Client, Whole, frame};
 
 /// Sets one quota.
-async fn limit(client: &mut Client, entity: &[(&str, Option<&str>)], key: &str, value: f64) {
+pub(super) async fn limit(
+    client: &mut Client,
+    entity: &[(&str, Option<&str>)],
+    key: &str,
+    value: f64,
+) {
     let entity = entity
         .iter()
         .map(|(entity_type, entity_name)| EntityData { entity_type, entity_name: *entity_name });

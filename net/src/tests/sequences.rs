@@ -31,7 +31,7 @@ pub(super) async fn send(
     produce_batch(client, "t", 0, &builder.build(&mut Codecs::default())).await
 }
 
-async fn new_producer(client: &mut Client) -> i64 {
+pub(super) async fn new_producer(client: &mut Client) -> i64 {
     let request = InitProducerIdRequest { transactional_id: None, ..Default::default() };
     let id = client.ask(ApiKey::InitProducerId, 4, &request, |cur| {
         InitProducerIdResponse::decode(cur, 4).expect("a response").producer_id

@@ -147,8 +147,21 @@ async fn add(client: &mut Client, id: &str, producer: Producer, partition: i32) 
 
 /// The last stable offset of a partition of `t`, the high watermark, and aborted transactions before it.
 async fn stable(client: &mut Client, partition: i32) -> (i64, i64, usize) {
-    let part =
-        FetchPartition { partition, partition_max_bytes: 1 << 20, ..FetchPartition::default() };
+    stable_from(client, partition, 0).await
+}
+
+/// The last stable offset, the high watermark, and the number of aborted transactions in a fetch's records.
+pub(super) async fn stable_from(
+    client: &mut Client,
+    partition: i32,
+    fetch_offset: i64,
+) -> (i64, i64, usize) {
+    let part = FetchPartition {
+        partition,
+        fetch_offset,
+        partition_max_bytes: 1 << 20,
+        ..FetchPartition::default()
+    };
     let topic = FetchTopic { topic: "t", partitions: vec![part].into(), ..FetchTopic::default() };
     let topics = vec![topic].into();
     let request = FetchRequest { isolation_level: 1, topics, ..FetchRequest::default() };
