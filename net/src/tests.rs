@@ -1,6 +1,7 @@
 //! Tests of a whole node, driven by client requests.
 
 mod acls;
+mod balance;
 mod budgets;
 mod configs;
 mod controllers;
@@ -9,6 +10,7 @@ mod core_moves;
 mod data_loss;
 mod deposed;
 mod dir_moves;
+mod facts;
 mod fetch_watches;
 mod fetchers;
 mod followers;

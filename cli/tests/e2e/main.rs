@@ -9,6 +9,7 @@
 
 mod admin_port;
 mod audit;
+mod balance;
 mod certificates;
 mod cluster_tools;
 mod commands;
@@ -33,6 +34,7 @@ mod kill_controllers;
 mod kill_nine;
 mod logins;
 mod lost_disk;
+mod maintain;
 mod measured_clusters;
 mod migration;
 mod misconfigured;
@@ -48,6 +50,7 @@ mod restart_time;
 mod secure;
 mod secure_nodes;
 mod start_up;
+mod status;
 mod support;
 mod tokens;
 mod typed_input;

@@ -92,6 +92,8 @@ macro_rules! any {
         $(#[$meta])*
         #[derive(Clone, Debug, PartialEq)]
         #[non_exhaustive]
+        // Tools hold one message at a time, so its size does not matter.
+        #[allow(clippy::large_enum_variant)]
         pub enum $name<$lt> {
             $(
                 #[doc = concat!("Of ", stringify!($api), ".")]
@@ -258,4 +260,5 @@ apis! {
     update_raft_voter UpdateRaftVoter UpdateRaftVoterRequest<'a> => UpdateRaftVoterResponse<'b>;
     unregister_controller UnregisterController
         UnregisterControllerRequest => UnregisterControllerResponse<'b>;
+    describe_facts DescribeFacts DescribeFactsRequest => DescribeFactsResponse;
 }

@@ -1,3 +1,5 @@
+mod balancing;
+mod leave;
 mod recovery;
 
 use super::adopt::{AdoptPartition, AdoptTopic, AdoptTopics};

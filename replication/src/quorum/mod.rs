@@ -457,7 +457,9 @@ impl Quorum {
         ReplicaKey { id: self.config.node, directory: self.config.directory }
     }
 
-    fn is_voter(&self) -> bool {
+    /// Whether the voter set has this node, with its present directory.
+    #[must_use]
+    pub fn is_voter(&self) -> bool {
         self.voters().has(self.own_key())
     }
 

@@ -557,6 +557,10 @@ async fn serve(
     };
     let served = match select(pin!(stop_requested), pin!(roles.replica.failed())).await {
         Either::Left(_) => Ok(()),
+        Either::Right((why @ BootError::Removed(_), _)) => {
+            tracing::info!("stopping: {why}");
+            Ok(())
+        }
         Either::Right((why, _)) => {
             tracing::error!("stopping: {why}");
             Err(why)
@@ -587,6 +591,7 @@ fn start_tasks(core: &Rc<ApiCore>) {
     core.rt.spawn("compaction", background::compact(Rc::clone(&core.broker))).detach();
     core.rt.spawn("availability", availability::watch(Rc::clone(&core.broker))).detach();
     core.rt.spawn("in-sync sets", replicas::run(Rc::clone(&core.broker))).detach();
+    core.rt.spawn("meter", api::describe_facts::meter::run(Rc::clone(core))).detach();
     crate::broker::repair::start(&core.broker);
 }
 
