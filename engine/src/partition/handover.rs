@@ -74,15 +74,13 @@ impl Partition {
         }
         let log = self.log.hand_over(flushed)?;
         self.end_role();
-        let traffic = &self.traffic;
         Some(PartitionHandover {
             log,
             role,
             noted_start: self.noted_start.get(),
             owes_checkpoint: self.owes_checkpoint.get(),
             acked_unsynced: self.acked_unsynced.get(),
-            traffic: [&traffic.bytes_in, &traffic.records_in, &traffic.bytes_out]
-                .map(|it| it.get()),
+            traffic: self.traffic.totals(),
         })
     }
 
@@ -103,10 +101,7 @@ impl Partition {
         partition.noted_start.set(from.noted_start);
         partition.owes_checkpoint.set(from.owes_checkpoint);
         partition.acked_unsynced.set(from.acked_unsynced);
-        let [bytes_in, records_in, bytes_out] = from.traffic;
-        partition.traffic.bytes_in.add(bytes_in);
-        partition.traffic.records_in.add(records_in);
-        partition.traffic.bytes_out.add(bytes_out);
+        partition.traffic.inherit(from.traffic);
         partition.listen();
         partition
     }

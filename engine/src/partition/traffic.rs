@@ -1,5 +1,7 @@
 //! The traffic counters of a partition.
 
+use std::cell::Cell;
+
 use crate::meter::Counter;
 
 /// Counted per partition, and summed by topic on demand. The counters start at zero when the
@@ -12,4 +14,28 @@ pub struct Traffic {
     pub records_in: Counter,
     /// Bytes of batches read, by consumers or replicas.
     pub bytes_out: Counter,
+    /// The totals when the partition moved to this core.
+    inherited: Cell<[u64; 3]>,
+}
+
+impl Traffic {
+    /// Bytes in, records in and bytes out since the partition was opened on this core or moved to it.
+    #[must_use]
+    pub fn on_this_core(&self) -> [u64; 3] {
+        let (totals, inherited) = (self.totals(), self.inherited.get());
+        std::array::from_fn(|at| totals[at] - inherited[at])
+    }
+
+    pub(super) fn totals(&self) -> [u64; 3] {
+        [self.bytes_in.get(), self.records_in.get(), self.bytes_out.get()]
+    }
+
+    /// Continues from the totals of another core.
+    pub(super) fn inherit(&self, totals: [u64; 3]) {
+        let [bytes_in, records_in, bytes_out] = totals;
+        self.bytes_in.add(bytes_in);
+        self.records_in.add(records_in);
+        self.bytes_out.add(bytes_out);
+        self.inherited.set(totals);
+    }
 }

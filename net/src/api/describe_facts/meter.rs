@@ -72,8 +72,8 @@ impl Meter {
         Self { started: now, searches, sampled: Cell::new(now), replicas, followers, groups, grown }
     }
 
-    /// A replica's window. Its counters begin at zero when it is opened, which was after the last round
-    /// if they are unknown or lower than they were.
+    /// A replica's window. Its counters begin at zero when it comes to this core, which was after the
+    /// last round if they are unknown or lower than they were.
     fn window(&self, key: PartitionKey, counters: [i64; 3]) -> Window<3> {
         let known = self.replicas.borrow().get(&key).map(|(window, _)| *window);
         let continues = |it: &Window<3>| it.newer.1.iter().zip(counters).all(|(a, b)| *a <= b);
@@ -198,8 +198,7 @@ async fn sample_groups(core: &ApiCore, round: Instant) {
 }
 
 fn counters(partition: &Partition) -> [i64; 3] {
-    let traffic = partition.traffic();
-    [traffic.bytes_in.get(), traffic.records_in.get(), traffic.bytes_out.get()].map(number)
+    partition.traffic().on_this_core().map(number)
 }
 
 /// The number of a group's committed offsets, and their sum.
