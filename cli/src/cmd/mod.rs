@@ -1,11 +1,15 @@
 //! One file per command.
 
 pub(crate) mod acl;
+pub(crate) mod balance;
 pub(crate) mod config;
 pub(crate) mod consume;
+mod elect;
+pub(crate) mod feature;
 pub(crate) mod group;
 pub(crate) mod log;
 pub(crate) mod metrics;
+pub(crate) mod moves;
 pub(crate) mod node;
 pub(crate) mod password;
 mod principal;
@@ -13,6 +17,7 @@ pub(crate) mod produce;
 pub(crate) mod quorum;
 pub(crate) mod quota;
 mod recover;
+mod replication_factor;
 pub(crate) mod report;
 pub(crate) mod scrub;
 pub(crate) mod secure;
