@@ -15,7 +15,6 @@ use engine::log::Throttle;
 use engine::partition::{Move, MoveOutcome, Partition};
 use futures_util::future::{Either, select};
 use replication::cores::PartitionKey;
-use wire::error_code::ErrorCode;
 
 use super::BrokerCore;
 use crate::calls::broker::{Holder, Home, MovePartitions, PartitionMoved};
@@ -113,8 +112,9 @@ pub(crate) async fn resume(core: &Rc<BrokerCore>) {
             }
             // Restart the copy from scratch, because it is unknown how much of it is durable.
             match core.call(home.core, MovePartitions(vec![(key, index)])).await.as_deref() {
+                Ok([Ok(())]) => {}
                 // The directory may have been cordoned since, which ends the move.
-                Ok([Ok(()) | Err(ErrorCode::INVALID_REPLICA_ASSIGNMENT)]) => {}
+                Ok([Err(begin::CORDONED)]) => {}
                 _ => {
                     tracing::error!(path = %path.display(), "failed to resume a move between log directories; its future replica stays on disk");
                     continue;

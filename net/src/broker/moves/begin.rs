@@ -32,7 +32,7 @@ async fn alter(core: &Rc<BrokerCore>, key: PartitionKey, dir: usize) -> Result<(
     }
     // Naming the current directory cancels a move, which a cordon must not prevent.
     if core.config().is_cordoned(target.path()) && !Rc::ptr_eq(&partition.log_dir(), target) {
-        return Err(ErrorCode::INVALID_REPLICA_ASSIGNMENT);
+        return Err(CORDONED);
     }
     match partition.begin_move(target).await {
         Ok(None) => Ok(()),
@@ -52,3 +52,6 @@ async fn alter(core: &Rc<BrokerCore>, key: PartitionKey, dir: usize) -> Result<(
         }
     }
 }
+
+/// The error for a move into a cordoned directory.
+pub(super) const CORDONED: ErrorCode = ErrorCode::INVALID_REPLICA_ASSIGNMENT;
